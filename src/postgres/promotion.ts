@@ -12,12 +12,12 @@ import { correctHistory, parseForkLsn } from "./timeline-history.js";
  * Asks for the promotion and waits in the server until recovery has ended, looking every millisecond: each one is a part
  * of the outage, and a question from here for each look would take the processor that the promotion needs. The request is
  * repeated: a startup process that has just lost its receiver takes the one signal for the other and sleeps its retry
- * interval without looking.
+ * interval without looking. With OR and AND instead of CASE the planner would drop the sleep, which decides nothing.
  */
 const requestSql = `
 SELECT CASE WHEN pg_is_in_recovery() THEN pg_promote(false) END AS asked,
   NOT EXISTS (SELECT FROM generate_series(1, 20)
-    WHERE NOT pg_is_in_recovery() OR (pg_sleep(0.001) IS NOT NULL AND NOT pg_is_in_recovery())) AS in_recovery`;
+    WHERE CASE WHEN NOT pg_is_in_recovery() THEN true WHEN pg_sleep(0.001) IS NOT NULL THEN NOT pg_is_in_recovery() END) AS in_recovery`;
 
 /** Between two requests to a server that lets nobody in. */
 const closedPollMs = 20;

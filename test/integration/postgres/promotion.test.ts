@@ -111,11 +111,19 @@ describe("promotion after the death of the primary", () => {
     await until("the server means to go there", () => third.logLines.some((line) => /target timeline is 5/.test(line)));
   });
 
-  it("gives up at its deadline when the server can not leave recovery", async () => {
+  it("gives up at its deadline when the server can not leave recovery, and sleeps until then", async () => {
     const startup = Number(await third.value("SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'"));
     process.kill(startup, "SIGSTOP");
     try {
-      await assert.rejects(third.local().promote(200), { code: "PROMOTION_NOT_DONE" });
+      const local = third.local();
+      let waiting: Promise<void> | null = null;
+      await until("the session that waits sleeps, and leaves the processor to the promotion", async () => {
+        waiting ??= assert.rejects(local.promote(200), { code: "PROMOTION_NOT_DONE" }).then(() => {
+          waiting = null;
+        });
+        return (await third.value("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'")) === "1";
+      });
+      await waiting;
     } finally {
       process.kill(startup, "SIGCONT");
     }
