@@ -72,6 +72,7 @@ async function giveBack(options: AfterlifeOptions, token: Token): Promise<void> 
     return;
   }
   await parts.executor.renounce(token);
+  await parts.tenureEnd.answered();
   const outcome = await parts.submit({ type: "release", token, ...proof });
   if (!outcome.ok) log.warning(`the lease was not given back: ${outcome.message}; the others wait it out`);
 }

@@ -42,8 +42,8 @@ export interface ExecutorOptions
   readonly gossip: LeaderInput["gossip"];
   /** Why no primary answers there, or null. */
   readonly whyNoPrimary: (dsn: string) => Promise<string | null>;
-  /** This node's server was shut down as the primary under `token`, and ended at `lsn`. */
-  readonly tellEnd: (token: Token, lsn: Lsn) => void;
+  /** This node's server was shut down as the primary under `token`, and ended at `lsn`. Resolves as `TenureEnd.answered`. */
+  readonly tellEnd: (token: Token, lsn: Lsn) => Promise<void>;
   /** Proposes through the leader, wherever it is. */
   readonly submit: (command: CommandBody) => Promise<Outcome>;
   /** Token of the rejoin that `prepare` gave up before this start; "": none. */
@@ -527,7 +527,7 @@ export class Executor {
     if (!(await prepareHandover(this.#options, token))) return;
     const shutdownLsn = await this.#departure.handOver(others.map(({ pid }) => pid));
     if (shutdownLsn === null) return;
-    this.#options.tellEnd(token, shutdownLsn);
+    await this.#options.tellEnd(token, shutdownLsn);
     const text = `${this.#options.selfName} shut down at ${shutdownLsn} for the switchover`;
     await this.#submit({ type: "release", token, shutdownLsn, text });
   }

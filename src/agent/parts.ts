@@ -234,7 +234,10 @@ export class Parts {
       heardTimeline: () => this.hearsay.newestTimeline,
       primaryOldestLsn: () => this.hearsay.oldestLsn(this.driver.state.lastGranted?.holder),
       markerKey,
-      tellEnd: (token, lsn) => this.tenureEnd.ended(token, lsn),
+      tellEnd: (token, lsn) => {
+        this.tenureEnd.ended(token, lsn);
+        return this.tenureEnd.answered();
+      },
       submit: this.submit,
       sendReport: (token, report) => courier.sendReport(token, report),
       rejoining: config().standsInFor === "rejoin",
@@ -253,8 +256,14 @@ export class Parts {
   }
 
   #makeTenureEnd(): TenureEnd {
-    const { tell } = this.#around;
-    return new TenureEnd({ selfId: this.selfId, state: () => this.driver.state, executor: this.executor, tell });
+    return new TenureEnd({
+      selfId: this.selfId,
+      state: () => this.driver.state,
+      executor: this.executor,
+      gossip: this.hearsay.gossip,
+      isAlive: (id) => this.hearsay.isAlive(id),
+      tell: this.#around.tell,
+    });
   }
 
   #makeLeader(): LeaderLoop {

@@ -2,6 +2,7 @@
  * The end of a primary's server, told around as it happens: the primary's agent says that it has ended, each standby that
  * all which came from there is replayed. The leader then knows who has what without asking for it in a recruit.
  */
+import type { HeardGossip } from "../control/heard.js";
 import { currentHolder, tokensEqual } from "../control/index.js";
 import type { ControlState, Gossip, Lsn, Token } from "../control/types.js";
 import type { NodeId } from "../raft/types.js";
@@ -11,9 +12,15 @@ export interface TenureEndOptions {
   readonly selfId: NodeId;
   readonly state: () => ControlState;
   readonly executor: Pick<Executor, "settled">;
+  readonly gossip: HeardGossip;
+  /** Whether a node was heard of within a lease. */
+  readonly isAlive: (id: NodeId) => boolean;
   /** Sends gossip now. */
   readonly tell: () => void;
 }
+
+/** What a standby that does not answer adds to the outage: about as much as the second commit and the pledges that are saved. */
+const answerPatienceMs = 30;
 
 export class TenureEnd {
   readonly #options: TenureEndOptions;
@@ -22,6 +29,7 @@ export class TenureEnd {
   /** Where the own server ended, if it was shut down in good order. */
   lsn: Lsn | null = null;
   #awaited: Token | null = null;
+  #onHeard: (() => void) | null = null;
 
   constructor(options: TenureEndOptions) {
     this.#options = options;
@@ -34,9 +42,34 @@ export class TenureEnd {
     this.#options.tell();
   }
 
+  /**
+   * After `ended`, and before the lease is given back: waits a moment for the standbys to say where they stand. With that known
+   * one commit carries the release and the next promotion, and nobody is recruited in between.
+   */
+  async answered(): Promise<void> {
+    if (this.#haveAllAnswered()) return;
+    let timer: NodeJS.Timeout | undefined;
+    await new Promise<void>((resolve) => {
+      timer = setTimeout(resolve, answerPatienceMs);
+      this.#onHeard = () => this.#haveAllAnswered() && resolve();
+    });
+    clearTimeout(timer);
+    this.#onHeard = null;
+  }
+
+  #haveAllAnswered(): boolean {
+    const { state, gossip, isAlive } = this.#options;
+    const target = state().handover?.target ?? null;
+    return [...gossip].every(([id, { gossip: said }]) => {
+      const isAwaited = said.role === "standby" && isAlive(id) && (target === null || id === target);
+      return !isAwaited || tokensEqual(said.endOf ?? null, this.token);
+    });
+  }
+
   /** The primary tells of its end: this node does as soon as it has replayed what came from there. */
   async heard(from: NodeId, { endOf = null, writeLsn }: Gossip): Promise<void> {
     const { selfId, state, executor, tell } = this.#options;
+    this.#onHeard?.();
     if (endOf === null || from === selfId || currentHolder(state()) !== from) return;
     if (!tokensEqual(state().current, endOf) || tokensEqual(this.#awaited, endOf)) return;
     this.#awaited = endOf;

@@ -186,7 +186,7 @@ class Node {
       primaryOldestLsn: () => this.oldestLsn,
       markerKey: "key",
       unhealthy: () => this.unhealthy,
-      tellEnd: (_token, lsn) => this.ends.push(lsn),
+      tellEnd: async (_token, lsn) => void this.ends.push(lsn),
       submit: async (command) => {
         this.events.push(command.type);
         this.submitted.push(command);

@@ -1,7 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate as turn } from "node:timers/promises";
+import { Hearsay } from "../../../src/agent/hearsay.js";
 import { TenureEnd } from "../../../src/agent/tenure-end.js";
-import type { Lsn } from "../../../src/control/types.js";
+import type { ControlState, Lsn } from "../../../src/control/types.js";
 import type { ServerObservation } from "../../../src/postgres/types.js";
 import { gossip, steadyCluster } from "../control/fixtures.js";
 
@@ -20,6 +22,8 @@ function standby() {
         return answers.shift() ?? null;
       },
     },
+    gossip: new Map(),
+    isAlive: () => true,
     tell: () => {
       told += 1;
     },
@@ -62,3 +66,49 @@ test("a primary tells where its server ended", () => {
   end.ended(cluster.first, "0/300");
   assert.deepEqual([end.token, end.lsn, told()], [cluster.first, "0/300", 1]);
 });
+
+/** Node 1, whose server has ended, waits for the answers of 2 and 3. */
+function endedPrimary({ target, dead }: { target?: number; dead?: number } = {}) {
+  const { state, first } = steadyCluster();
+  const handover = target === undefined ? null : ({ from: first, target } as ControlState["handover"]);
+  const hearsay = new Hearsay(
+    1,
+    () => state.leaseMs,
+    () => 0,
+  );
+  for (const id of [2, 3]) hearsay.note(id, gossip(id, { role: "standby" }));
+  const end = new TenureEnd({
+    selfId: 1,
+    state: () => ({ ...state, handover }),
+    executor: { settled: () => assert.fail("a primary has nothing to replay") },
+    gossip: hearsay.gossip,
+    isAlive: (id) => id !== dead,
+    tell: () => {},
+  });
+  end.ended(first, null);
+  const answered = end.answered();
+  const goesOnAfter = async (id: number, endOf = first) => {
+    const said = gossip(id, { role: "standby", endOf });
+    hearsay.note(id, said);
+    await end.heard(id, said);
+    return Promise.race([answered.then(() => true), turn(false)]);
+  };
+  return { answered, goesOnAfter };
+}
+
+test("the release waits until each standby has answered, about this very tenure", async ({ mock }) => {
+  mock.timers.enable({ apis: ["setTimeout"] });
+  const { goesOnAfter } = endedPrimary();
+  assert.equal(await goesOnAfter(2), false);
+  assert.equal(await goesOnAfter(3, { term: 0, index: 1 }), false);
+  assert.equal(await goesOnAfter(3), true);
+});
+
+test("it waits neither for the dead, nor for others than the target of a switchover", async ({ mock }) => {
+  mock.timers.enable({ apis: ["setTimeout"] });
+  assert.equal(await endedPrimary({ dead: 3 }).goesOnAfter(2), true);
+  assert.equal(await endedPrimary({ target: 2 }).goesOnAfter(2), true);
+  assert.equal(await endedPrimary({ target: 3 }).goesOnAfter(2), false);
+});
+
+test("standbys that do not answer do not keep the lease from being given back", () => endedPrimary().answered);
