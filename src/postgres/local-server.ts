@@ -1,6 +1,5 @@
 /** The executor for the running local server: every statement that the agent sends to its own PostgreSQL. */
 import { existsSync } from "node:fs";
-import type { Lsn } from "../control/types.js";
 import { writtenSetting } from "./configuration.js";
 import { probeConnection } from "./connection-probe.js";
 import { isInProduction } from "./control-file.js";
@@ -151,7 +150,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
       startupProcess.disturbed();
       return followUnasked(options.pgdata, target).finally(() => startupProcess.disturbed());
     },
-    writeMarker: async (marker): Promise<Lsn> => {
+    writeMarker: async (marker) => {
       if (marker.markerKey !== options.markerKey) {
         const once = open("marker", { markerKey: marker.markerKey });
         return writeMarker(once, marker).finally(() => once.close());

@@ -22,12 +22,11 @@ SELECT pg_replica._mark($1), pg_logical_emit_message(true, 'pg_replica', $2)::te
 WHERE NOT EXISTS (SELECT FROM pg_replica.token t WHERE (t.term, t.index) > ($3::bigint, $4::bigint))`;
 
 /** The session must have the marker key: this is written before the server is open. */
-export async function writeMarker(session: Session, marker: Marker): Promise<Lsn> {
+export async function writeMarker(session: Session, marker: Marker): Promise<void> {
   return session.run(async (statements) => {
     // The cluster's first primary: asked for the table it would write an error into a log that is a minute old.
     if (marker.parent === null) await createExtension(statements);
     await withExtension(statements, () => mark(statements, marker));
-    return positionOf(await statements.query("SELECT pg_current_wal_flush_lsn()::text AS lsn"));
   });
 }
 
@@ -46,14 +45,10 @@ function createExtension(statements: Statements): Promise<unknown> {
 
 /** A transaction of the agent's own, on disk when this resolves. @returns a position behind it. */
 export async function writeRecord(session: Session): Promise<Lsn> {
-  const rows = await session.run(async (statements) => {
+  const [row] = await session.run(async (statements) => {
     await statements.query("SELECT pg_logical_emit_message(true, 'pg_replica.proof', '')", [], markerDeadlineMs);
     return statements.query<{ lsn: string }>("SELECT pg_current_wal_flush_lsn()::text AS lsn");
   });
-  return positionOf(rows);
-}
-
-function positionOf([row]: ReadonlyArray<{ readonly lsn: string }>): Lsn {
   if (row === undefined) throw new ServerError("SERVER_STATE", "the server did not tell its flush position");
   return row.lsn;
 }

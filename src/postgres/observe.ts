@@ -156,7 +156,8 @@ async function lookOnce(statements: Statements, configuredAt: string | null): Pr
 /** The row of the last marker that this server has written or replayed; null when there was none yet. */
 async function readToken(statements: Statements): Promise<Token | null> {
   // Safe in JavaScript's numbers: terms and indexes count elections and log entries.
-  const [row] = await statements.query<{ term: string; index: string }>(
+  const [row] = await statements.prepared<{ term: string; index: string }>(
+    "token",
     "SELECT t.term::text AS term, t.index::text AS index FROM pg_replica.token t",
   );
   return row === undefined ? null : { term: Number(row.term), index: Number(row.index) };

@@ -31,7 +31,7 @@ export type Row = Record<string, unknown>;
 /** What a task on a session may do. `deadlineMs` is counted from the call. */
 export interface Statements {
   query<T extends Row>(text: string, values?: readonly unknown[], deadlineMs?: number): Promise<T[]>;
-  /** Parsed and planned once a connection. Only for what depends on no object that an operator may change. */
+  /** Parsed and planned once a connection. Only where no change of an object can change the types of the result. */
   prepared<T extends Row>(name: string, text: string, values?: readonly unknown[]): Promise<T[]>;
 }
 

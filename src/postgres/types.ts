@@ -144,7 +144,7 @@ export interface LocalServer {
   /** Whether `list.acks` of `list.members` have flushed everything up to `lsn`. */
   isFlushedBy(list: SyncList, lsn: Lsn): Promise<boolean>;
   /** In a marker session, waiting for no standby: CREATE EXTENSION if missing, upsert the token row, transactional logical message. */
-  writeMarker(marker: Marker & { readonly markerKey: string }): Promise<Lsn>;
+  writeMarker(marker: Marker & { readonly markerKey: string }): Promise<void>;
   /** Member slots: create missing, advance to what members confirmed, drop those of former members and lost ones. */
   maintainSlots(wanted: MemberSlots): Promise<void>;
   /** Does what PostgreSQL 17 asks for to keep logical slots in step. */

@@ -30,8 +30,9 @@ describe("marker of a promotion", () => {
     await agent.query(`CREATE FUNCTION no_ddl() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''no''; END'`);
     await agent.query("CREATE EVENT TRIGGER no_ddl ON ddl_command_start EXECUTE FUNCTION no_ddl()");
     await assert.rejects(agent.query("CREATE SCHEMA s"), /no/);
-    const lsn = await local.writeMarker({ ...marker, token: { term: 1, index: 1 }, markerKey: key });
-    assert.equal(await server.value(`SELECT pg_current_wal_flush_lsn() >= '${lsn}'`), "true");
+    const lsn = await server.value("SELECT pg_current_wal_insert_lsn()");
+    await local.writeMarker({ ...marker, token: { term: 1, index: 1 }, markerKey: key });
+    assert.equal(await server.value(`SELECT pg_current_wal_flush_lsn() > '${lsn}'`), "true");
     assert.deepEqual((await local.observe()).markerToken, { term: 1, index: 1 });
     await assert.rejects(server.sql("CREATE TABLE t (i int)"), { code: "25006" });
     assert.equal(await server.value("SELECT node FROM pg_replica.token"), "a");

@@ -117,7 +117,6 @@ class Node {
       },
       writeMarker: async () => {
         this.events.push("marker");
-        return "0/200";
       },
       setSyncList: async ({ members, acks }) => {
         this.events.push(`list ${acks} of ${members.join(" ")}`);
