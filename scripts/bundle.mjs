@@ -42,6 +42,10 @@ const common = {
   platform: "node",
   target: "node20",
   external: ["pg-native"],
+  // Node's own modules by require(), when a command comes to need them: imports would load those of all commands at every start.
+  // And a program inside of the binary of Node.js has nothing else.
+  format: "cjs",
+  supported: { "dynamic-import": false },
   // The agent keeps its program's text in memory, and all of it with two bytes a character if one comment has an odd one.
   // Names stay, for the traces of errors.
   minifyWhitespace: true,
@@ -61,16 +65,11 @@ if (process.argv[2] === "--standalone") {
     ...common,
     define: { ...common.define, "globalThis.PG_REPLICA_STANDALONE": "true" },
     outfile: process.argv[3],
-    format: "cjs",
-    // A program inside of the binary of Node.js has require() for Node's own modules, and no import().
-    supported: { "dynamic-import": false },
   });
 } else {
   await build({
     ...common,
     outfile: file("dist/pg_replica.mjs"),
-    format: "esm",
-    // Some dependencies are CommonJS and call require() for Node's own modules.
     banner: {
       js: '#!/usr/bin/env node\nimport { createRequire as pgReplicaCreateRequire } from "node:module";\nconst require = pgReplicaCreateRequire(import.meta.url);',
     },
