@@ -12,7 +12,7 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
 import pg from "pg";
-import { withClient } from "../src/cli/cluster-writer.js";
+import { type ClusterWriter, withClient } from "../src/cli/cluster-writer.js";
 import { type Account, serverAccount } from "../src/cli/demo-cluster.js";
 import { freePorts } from "../src/cli/free-ports.js";
 import { waitForShutdownCheckpoint } from "../src/postgres/postmaster.js";
@@ -89,8 +89,14 @@ export class BarePair {
   }
 
   /** SIGKILL of the primary's postmaster, then at once the promotion of the standby. @returns when it was killed */
-  killAndPromote(): Promise<number> {
+  killAndPromote(writer: ClusterWriter): Promise<number> {
     return this.#replacing(async (promoter) => {
+      // Nobody compares positions here: a follower with more than the promoted one could not follow it, and commits would hang.
+      if (this.#followers.length > 0) {
+        await writer.stop();
+        await this.waitForStreaming();
+        writer.start();
+      }
       const faultMs = performance.now();
       this.primary.process?.kill("SIGKILL");
       await promoter.untilDone();

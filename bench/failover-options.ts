@@ -56,6 +56,8 @@ export function readOptions(args: readonly string[]): FailoverOptions {
   if (withPatroni && nodes !== undefined) throw new Error("--with-patroni compares clusters of three nodes");
   if (sweep && withPatroni) throw new Error("--sweep and --with-patroni are two runs");
   if (sweep && (nodes ?? timeout) !== undefined) throw new Error("--sweep has its own sizes and timeouts");
+  if ((sweep || withPatroni) && values.cause?.split(",").includes("disk"))
+    throw new Error("--cause disk is measured without --sweep and --with-patroni");
   return {
     ...{ json, keep, quorum, sweep, resume, withPatroni },
     rounds: numberIn("--rounds", values.rounds, 1, 1000),

@@ -1,7 +1,7 @@
 /** What the rounds of `bench/failover.ts` say, without running anything. */
 import { round, type Summary } from "./statistics.js";
 
-export const causes = ["postmaster", "host", "silent", "hung", "switchover"] as const;
+export const causes = ["postmaster", "host", "silent", "hung", "disk", "switchover"] as const;
 export type Cause = (typeof causes)[number];
 export type Kind = Cause | "barePromote" | "bareSwitchover";
 
@@ -10,6 +10,7 @@ export const kindNames: Readonly<Record<Kind, string>> = {
   host: "host killed",
   silent: "host silent",
   hung: "server hung, its agent lives",
+  disk: "disk full",
   switchover: "switchover, write gap",
   barePromote: "bare: postmaster killed, pg_promote at once",
   bareSwitchover: "bare: fast shutdown, pg_promote",
@@ -27,9 +28,13 @@ export interface Conditions {
 
 export type Summaries = ReadonlyMap<Kind, Summary>;
 
-/** A switchover is compared with a bare one, everything else with a bare promotion. */
-export function kindsOf(wanted: readonly Cause[]): readonly Kind[] {
-  const kinds: Kind[] = [];
+/**
+ * What takes turns on one cluster: a full disk needs another one. A switchover is compared with a bare one, everything else with a
+ * bare promotion.
+ */
+export function kindsOf(asked: readonly Cause[]): ReadonlyArray<Exclude<Kind, "disk">> {
+  const wanted = asked.filter((cause) => cause !== "disk");
+  const kinds: Array<Exclude<Kind, Cause>> = [];
   if (wanted.some((cause) => cause !== "switchover")) kinds.push("barePromote");
   if (wanted.includes("switchover")) kinds.push("bareSwitchover");
   return [...wanted, ...kinds];
@@ -54,6 +59,7 @@ export interface FailoverResult extends Omit<Conditions, "causes"> {
   readonly hostKilledMs: number | null;
   readonly hostSilentMs: number | null;
   readonly serverHungMs: number | null;
+  readonly diskFullMs: number | null;
   readonly switchoverGapMs: number | null;
   readonly barePromoteMs: number | null;
   readonly bareSwitchoverMs: number | null;
@@ -83,6 +89,7 @@ export function evaluate(conditions: Conditions, summaries: Summaries): Failover
     hostKilledMs: rounded("host"),
     hostSilentMs: rounded("silent"),
     serverHungMs: rounded("hung"),
+    diskFullMs: rounded("disk"),
     switchoverGapMs: rounded("switchover"),
     barePromoteMs: rounded("barePromote"),
     bareSwitchoverMs: rounded("bareSwitchover"),
@@ -93,11 +100,16 @@ export function evaluate(conditions: Conditions, summaries: Summaries): Failover
       postmaster: floor("postmaster", bare, (base) => 1.5 * base + 50),
       host: floor("host", bare, afterLease),
       silent: floor("silent", bare, afterLease),
-      // How soon it is noticed depends on where the probes stand: docs/protocol.md, section 5b.
+      // How soon these are noticed depends on where the probes stand: docs/protocol.md, section 5b.
       hung: null,
+      disk: null,
       switchover: floor("switchover", bareGap, (base) => 1.5 * base),
     },
-    values: Object.fromEntries([...summaries].map(([kind, { values }]) => [kind, values.map((one) => round(one))])),
+    values: Object.fromEntries(
+      (Object.keys(kindNames) as Kind[])
+        .filter((kind) => summaries.has(kind))
+        .map((kind) => [kind, summaries.get(kind)?.values.map((one) => round(one))]),
+    ),
   };
 }
 

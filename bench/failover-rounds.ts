@@ -1,6 +1,7 @@
 /** One round of each measurement: a client writes all the time, something happens, and the client tells how long it took. */
 import { setTimeout as delay } from "node:timers/promises";
 import { ClusterWriter, type WriterOptions } from "../src/cli/cluster-writer.js";
+import type { SmallDisk } from "../test/lab/disk.js";
 import type { BarePair } from "./bare-pair.js";
 import type { Subject, SubjectNode } from "./failover-subject.js";
 
@@ -41,6 +42,15 @@ export function serverHung(scene: Scene): Promise<number> {
   return outage(scene, (old) => freezing(() => old.freezeServer()));
 }
 
+/** From one moment to the next, as when another program takes all that is free. */
+export function diskFilled(scene: Scene, disks: ReadonlyMap<string, SmallDisk>): Promise<number> {
+  return outage(scene, ({ name }) => {
+    const disk = disks.get(name);
+    if (disk === undefined) throw new Error(`node ${name} has no volume of its own`);
+    return { begin: () => disk.fill(), heal: () => disk.free() };
+  });
+}
+
 interface Fault {
   readonly begin: () => Promise<void> | void;
   readonly heal: () => void;
@@ -76,19 +86,22 @@ async function outage(scene: Scene, faultOf: (old: SubjectNode) => Fault): Promi
 /** @returns milliseconds from the last acknowledgement of the old primary to the first one of the new */
 export async function switchedOver(scene: Scene): Promise<number> {
   const old = await scene.subject.steady();
-  return withWriter(clientOf(scene), async (writer, before) => {
+  const took = await withWriter(clientOf(scene), async (writer, before) => {
     const sinceMs = performance.now();
     const command = old.switchOver();
     const gap = await writeGap(writer, sinceMs, before);
     await command;
     return gap;
   });
+  // The start of the old primary would make the next round slower, which is that of a bare limit.
+  await scene.subject.steady();
+  return took;
 }
 
 export async function bareKilled(pair: BarePair): Promise<number> {
   await pair.waitForStreaming();
   const outage = await withWriter(pairClient(pair), async (writer, before) => {
-    const faultMs = await pair.killAndPromote();
+    const faultMs = await pair.killAndPromote(writer);
     return (await firstElsewhere(writer, faultMs, before)).ackedMs - faultMs;
   });
   await pair.swap();

@@ -2,7 +2,7 @@
 import { chmod, copyFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { prepareTable } from "../src/cli/cluster-writer.js";
-import { createDemoCluster, type DemoCluster } from "../src/cli/demo-cluster.js";
+import { createDemoCluster, type DemoCluster, type DemoOptions } from "../src/cli/demo-cluster.js";
 import { serverConfig, waitForQuorum } from "../src/cli/demo-failover.js";
 import { BarePair } from "./bare-pair.js";
 import { type Conditions, clientDeadlineMs, type Kind, kindNames, kindsOf, type Summaries } from "./failover-result.js";
@@ -31,7 +31,9 @@ export interface Programs {
 
 export const serverSettings = { shared_buffers: "32MB", max_wal_size: "256MB" };
 
-export function measure(conditions: Conditions, programs: Programs): Promise<Summaries> {
+/** All causes but the full disk, which is `failover-disk.ts`. */
+export async function measure(conditions: Conditions, programs: Programs): Promise<Summaries> {
+  if (kindsOf(conditions.causes).length === 0) return new Map();
   return inDirectory(programs.keep, (directory) => measureIn(directory, conditions, programs));
 }
 
@@ -47,14 +49,11 @@ async function measureIn(directory: string, conditions: Conditions, programs: Pr
     acknowledgements: conditions.quorum ? Math.floor(conditions.nodes / 2) : 0,
   });
   const run = async () => {
-    note(`making a cluster of ${conditions.nodes} nodes, failover_timeout_ms = ${conditions.failoverTimeoutMs}`);
-    await cluster.start();
-    const primary = await cluster.waitForPrimary(cluster.nodes.map((node) => node.name));
-    await prepareTable(serverConfig(cluster, primary), table);
+    const scene = await startScene(conditions, cluster);
     note("making a primary and a standby without pg_replica");
     await pair.start();
     await prepareTable(pair.config(pair.primary), table);
-    return runRounds(conditions, cluster, pair);
+    return runRounds(conditions, cluster, runsOf(conditions, scene, pair));
   };
   try {
     return await unlessStopped(run());
@@ -64,13 +63,19 @@ async function measureIn(directory: string, conditions: Conditions, programs: Pr
   }
 }
 
-/** Rounds of all kinds take turns, so that they share the machine's moods. */
-async function runRounds(conditions: Conditions, cluster: DemoCluster, pair: BarePair): Promise<Summaries> {
-  const scene: Scene = {
-    subject: new ReplicaSubject(cluster),
-    clientDeadlineMs: clientDeadlineMs(conditions.failoverTimeoutMs),
-  };
-  const runs: Readonly<Record<Kind, () => Promise<number>>> = {
+export async function startScene({ nodes, failoverTimeoutMs }: Conditions, cluster: DemoCluster): Promise<Scene> {
+  note(`making a cluster of ${nodes} nodes, failover_timeout_ms = ${failoverTimeoutMs}`);
+  await cluster.start();
+  const primary = await cluster.waitForPrimary(cluster.nodes.map((node) => node.name));
+  await prepareTable(serverConfig(cluster, primary), table);
+  return { subject: new ReplicaSubject(cluster), clientDeadlineMs: clientDeadlineMs(failoverTimeoutMs) };
+}
+
+/** One round of each kind; it resolves with milliseconds. */
+type Runs = ReadonlyArray<readonly [Kind, () => Promise<number>]>;
+
+function runsOf({ causes }: Conditions, scene: Scene, pair: BarePair): Runs {
+  const runs = {
     postmaster: () => postmasterKilled(scene),
     host: () => hostKilled(scene),
     silent: () => hostSilent(scene),
@@ -79,12 +84,17 @@ async function runRounds(conditions: Conditions, cluster: DemoCluster, pair: Bar
     barePromote: () => bareKilled(pair),
     bareSwitchover: () => bareSwitchedOver(pair),
   };
+  return kindsOf(causes).map((kind) => [kind, runs[kind]]);
+}
+
+/** Rounds of all kinds take turns, so that they share the machine's moods. */
+export async function runRounds(conditions: Conditions, cluster: DemoCluster, runs: Runs): Promise<Summaries> {
   const values = new Map<Kind, number[]>();
   for (let number = 1; number <= conditions.rounds; number++) {
-    for (const kind of kindsOf(conditions.causes)) {
+    for (const [kind, run] of runs) {
       if (conditions.quorum)
         await waitForQuorum(cluster, await cluster.waitForPrimary(cluster.nodes.map(({ name }) => name)));
-      const took = await runs[kind]();
+      const took = await run();
       values.set(kind, [...(values.get(kind) ?? []), took]);
       note(`round ${number} of ${conditions.rounds}: ${kindNames[kind]}: ${took.toFixed(0)} ms`);
     }
@@ -92,13 +102,14 @@ async function runRounds(conditions: Conditions, cluster: DemoCluster, pair: Bar
   return new Map([...values].map(([kind, list]) => [kind, summarize(list)]));
 }
 
-async function makeCluster(
+export async function makeCluster(
   { nodes, failoverTimeoutMs, quorum }: Conditions,
   { bindir, bundle }: Programs,
   directory: string,
+  more: Pick<DemoOptions, "host"> = {},
 ): Promise<DemoCluster> {
   const names = Array.from({ length: nodes }, (_, index) => String.fromCharCode("a".charCodeAt(0) + index));
-  const common = { directory, bindir, names, failoverTimeoutMs };
+  const common = { directory, bindir, names, failoverTimeoutMs, ...more };
   const settings = { ...serverSettings, "pg_replica.synchronous": quorum ? "quorum" : "async" };
   if (bundle === null) return createDemoCluster({ ...common, settings });
   const copy = `${directory}.mjs`;

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Time from a fault to the first acknowledged write of a client, beside what bare PostgreSQL needs in the same run.
-#   bench/failover.sh [--json] [--rounds N] [--cause postmaster|host|silent|hung|switchover|all] [--nodes N]
+#   bench/failover.sh [--json] [--rounds N] [--cause postmaster|host|silent|hung|disk|switchover|all] [--nodes N]
 #                     [--failover-timeout-ms N]
 #   bench/failover.sh --sweep [--resume] [--json] [--rounds N]      several sizes and timeouts, one after the other
 #   bench/failover.sh --with-patroni [--resume] [--json] [--rounds N]   three nodes beside three that Patroni manages

@@ -4,6 +4,7 @@
  */
 import { loadavg } from "node:os";
 import { describeError } from "../src/cli/errors.js";
+import { measureFullDisk } from "./failover-disk.js";
 import { type FailoverOptions, readOptions } from "./failover-options.js";
 import { compareWithPatroni } from "./failover-patroni.js";
 import { evaluate, isHeld } from "./failover-result.js";
@@ -13,7 +14,8 @@ import { sweep } from "./failover-sweep.js";
 import { round } from "./statistics.js";
 
 async function runOnce(options: FailoverOptions): Promise<number> {
-  const result = evaluate(options, await measure(options, options));
+  const summaries = new Map([...(await measureFullDisk(options)), ...(await measure(options, options))]);
+  const result = evaluate(options, summaries);
   show(result);
   if (options.json) console.log(JSON.stringify({ ...result, load: loadavg().map((one) => round(one, 2)) }));
   return isHeld(result) ? 0 : 1;

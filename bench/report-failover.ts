@@ -21,6 +21,7 @@ const causeNames: Readonly<Record<string, string>> = {
   host: "host killed",
   silent: "host silent",
   hung: "server hung, its agent lives",
+  disk: "disk full, nodes on tmpfs",
   switchover: "switchover",
   barePromote: "bare: killed, pg_promote at once",
   bareSwitchover: "bare: fast shutdown, pg_promote",

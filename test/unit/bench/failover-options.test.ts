@@ -8,6 +8,7 @@ describe("bench/failover: options", () => {
   it("takes several causes, and refuses one that it does not know", () => {
     assert.deepEqual(read("--cause", "switchover,host").causes, ["host", "switchover"]);
     assert.throws(() => read("--cause", "host,fire"), /--cause takes .*, not "fire"/);
+    assert.throws(() => read("--cause", "disk", "--sweep"), /without --sweep/);
   });
 
   it("refuses clusters and timeouts that can not be", () => {

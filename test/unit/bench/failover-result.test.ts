@@ -21,6 +21,7 @@ describe("bench/failover: result", () => {
       host: { limitMs: 1200, held: true },
       silent: { limitMs: 1200, held: true },
       hung: null,
+      disk: null,
       switchover: { limitMs: 300, held: true },
     });
     for (const over of [{ postmaster: 201 }, { host: 1201 }, { silent: 1201 }, { switchover: 301 }])
@@ -37,6 +38,7 @@ describe("bench/failover: result", () => {
   it("measures the bare limits that the causes are compared with, and no others", () => {
     assert.deepEqual(kindsOf(["silent"]), ["silent", "barePromote"]);
     assert.deepEqual(kindsOf(["switchover"]), ["switchover", "bareSwitchover"]);
+    assert.deepEqual(kindsOf(["disk"]), []);
   });
 
   it("lets the client notice a silent host before any failover from it can be over", () => {
