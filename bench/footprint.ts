@@ -34,8 +34,11 @@ const usage = `footprint.sh [--json] [--nodes N] [--seconds N]
   --nodes    members of the cluster (default 3)
   --seconds  for which each state is watched (default 30)`;
 
-/** After a start: V8 has compiled what is hot, and the cluster has nothing left to do. */
-const settleMs = 10_000;
+/**
+ * After a start: V8 has compiled what is hot, and the cluster has nothing left to do. And V8 has collected the garbage of the start,
+ * which it does once, some 8 to 20 s later, for as much processor time as 20 s of idling take.
+ */
+const settleMs = 30_000;
 
 interface Reading {
   readonly atMs: number;

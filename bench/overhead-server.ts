@@ -96,6 +96,8 @@ export class OverheadServer {
   async stop(): Promise<void> {
     if (this.#variant === "stock") await this.#stopStock();
     else await this.#node.stopHost();
+    // An agent outlives its server until the next agent comes, and none comes with the stock server.
+    await this.#node.killHost();
     this.#variant = null;
   }
 

@@ -47,7 +47,7 @@ async function runRounds(
     const [stock, managed] = number % 2 === 0 ? servers : [servers[1], servers[0]];
     await Promise.all([stock.start("stock"), managed.start("managed")]);
     const share = Math.ceil((options.pairs - number) / options.rounds);
-    await takeTurns({ kinds, pairs: share, seconds: options.seconds }, stock, managed, pairs);
+    await takeTurns({ kinds, pairs: share, seconds: options.seconds, restMs: 0 }, stock, managed, pairs);
     note(`round ${number + 1} of ${options.rounds}: ${kinds.map((kind) => soFar(kind, pairs)).join(", ")}`);
     await Promise.all([stock.stop(), managed.stop()]);
   }

@@ -51,12 +51,15 @@ export function childrenCpuMs(pid: number): number {
   return ((Number(fields[13]) + Number(fields[14])) * 1000) / ticksPerSecond;
 }
 
-/** Whether a child has ended that it has not taken notice of: until then nobody tells that child's processor time. */
+/**
+ * Whether a child has ended that it has not taken notice of: until then nobody tells that child's processor time. It has no memory
+ * (vsize), and so no title, for a good while before it is a zombie.
+ */
 export function hasEndedChildren(pid: number): boolean {
   return readdirSync("/proc")
     .filter((name) => /^\d+$/.test(name))
     .flatMap((name) => unlessEnded(() => statOf(Number(name))))
-    .some(([state, parent]) => state === "Z" && Number(parent) === pid);
+    .some((fields) => Number(fields[1]) === pid && fields[20] === "0");
 }
 
 /** Of a server with all that works in its directory, what has ended too. */
@@ -68,7 +71,8 @@ export function serverCpuMs(pgdata: string, postmaster: number): number {
 
 /** Whether a server has sessions whose title holds `part`, or ended ones whose processor time it has not counted yet. */
 export function hasSessions(pgdata: string, postmaster: number, part: string): boolean {
-  return hasEndedChildren(postmaster) || serverProcesses(pgdata).some(({ title }) => title.includes(part));
+  // In this order: one that ends between the two looks is seen by the second.
+  return serverProcesses(pgdata).some(({ title }) => title.includes(part)) || hasEndedChildren(postmaster);
 }
 
 /** From the third field on, the state: the name before it may hold anything. */

@@ -22,6 +22,9 @@ const usage = `quorum.sh [--json] [--pairs N] [--rounds N] [--seconds N] [--clie
   --scale    of pgbench's tables (default 20: 300 MB)
   --fsync    default off, so that one disk for three servers does not hide what the processor does`;
 
+/** Agents that stood still for a lease elect a leader, which hands over to the primary: that is the bench's doing, and no cost of quorum mode. */
+const restMs = 2500;
+
 type Pairs = Map<Kind, Pair[]>;
 
 /** Both sides made anew, and their share of the pairs. */
@@ -47,7 +50,7 @@ async function runRound(options: ThroughputOptions, directory: string, share: nu
     await load.prepare(cluster.nodeConnectionString(primary.name).replace(/ dbname=\w+/, ""), scale);
     note("making three copies of its primary without pg_replica");
     await stock.start(await managed.ready());
-    await takeTurns({ kinds, pairs: share, seconds }, stock, managed, pairs);
+    await takeTurns({ kinds, pairs: share, seconds, restMs }, stock, managed, pairs);
   };
   try {
     await unlessStopped(run());

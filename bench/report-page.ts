@@ -120,6 +120,9 @@ Memory on the primary, under load; private dirty is what nobody shares and no fi
 
 ${table([["", "RSS", "PSS", "private dirty"], ...memory])}
 
+A failover manager inside the server could do with a few MB. Here only the background worker is that small: the agent is a Node.js process,
+which is the price of a control plane whose crash costs no session.
+
 \`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
 }
 
