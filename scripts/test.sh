@@ -15,6 +15,9 @@ say "extension: clean build with warnings as errors"
 make -s -C extension PG_CONFIG="$PG_CONFIG" clean
 make -s -C extension PG_CONFIG="$PG_CONFIG" COPT=-Werror
 
+# Nothing is fetched from here on, and with it each of some thousand starts of Node.js would read all root certificates.
+unset NODE_EXTRA_CA_CERTS
+
 tests() { find "build/test/$1" -name '*.test.js' | sort; }
 
 say "unit and simulator tests"
