@@ -11,6 +11,7 @@ import { type Heard, hear } from "../../src/control/heard.js";
 import { LeaseHolder } from "../../src/control/lease.js";
 import { markerOf } from "../../src/control/lineage.js";
 import { currentHolder } from "../../src/control/membership.js";
+import { answerPatienceMs, haveAllAnswered } from "../../src/control/tenure-end.js";
 import { compareTokens, newerToken, tokensEqual } from "../../src/control/token.js";
 import type { CommandBody, ControlState, Gossip, Lsn, Report, SyncList, Token } from "../../src/control/types.js";
 import type { LogIndex, NodeId, ReadToken } from "../../src/raft/types.js";
@@ -415,7 +416,7 @@ export class NodeAgent {
       if (shutdownLsn === null) cluster.marks.releaseWithProof++;
       else cluster.marks.releaseAtShutdown++;
       this.executor.save("renounce", { promotedUnder: token }, () => {
-        this.submit({ type: "release", token, shutdownLsn, text: "the server is gone" });
+        this.releaseWhenAnswered({ type: "release", token, shutdownLsn, text: "the server is gone" });
       });
     };
     look();
@@ -438,6 +439,20 @@ export class NodeAgent {
     const gossip = this.#describe();
     for (const { id } of this.state.members) if (id !== this.id) this.send(id, { kind: "gossip", gossip });
     this.#tellNow();
+  }
+
+  /** As `TenureEnd.answered`. No step of the executor: the end of the server, which abandons those, comes meanwhile. */
+  releaseWhenAnswered(release: Extract<CommandBody, { type: "release" }>): void {
+    const { cluster, gossip, id } = this;
+    const untilMs = cluster.host.nowMs + answerPatienceMs;
+    const isAlive = (other: NodeId) => this.now - (gossip.get(other)?.receivedAtMs ?? 0) <= this.state.leaseMs;
+    const look = (): void => {
+      if (cluster.agents[id] !== this) return;
+      const isOver = cluster.host.nowMs >= untilMs || haveAllAnswered(this.state, release.token, gossip, isAlive);
+      if (isOver) this.submit(release);
+      else cluster.agentLater(id, 5, "the standbys tell where they stand", look);
+    };
+    look();
   }
 
   #heardEnd(from: NodeId, { endOf = null, writeLsn }: Gossip): void {

@@ -684,7 +684,7 @@ export class Executor {
     const look = (): void => {
       if (server.shutdownAt !== null) {
         agent.tellEnd(token, toLsn(server.shutdownAt));
-        agent.submit({
+        agent.releaseWhenAnswered({
           type: "release",
           token,
           shutdownLsn: toLsn(server.shutdownAt),

@@ -4,6 +4,7 @@
  */
 import type { HeardGossip } from "../control/heard.js";
 import { currentHolder, tokensEqual } from "../control/index.js";
+import { answerPatienceMs, haveAllAnswered } from "../control/tenure-end.js";
 import type { ControlState, Gossip, Lsn, Token } from "../control/types.js";
 import type { NodeId } from "../raft/types.js";
 import type { Executor } from "./executor.js";
@@ -18,9 +19,6 @@ export interface TenureEndOptions {
   /** Sends gossip now. */
   readonly tell: () => void;
 }
-
-/** What a standby that does not answer adds to the outage: about as much as the second commit and the pledges that are saved. */
-const answerPatienceMs = 30;
 
 export class TenureEnd {
   readonly #options: TenureEndOptions;
@@ -59,11 +57,7 @@ export class TenureEnd {
 
   #haveAllAnswered(): boolean {
     const { state, gossip, isAlive } = this.#options;
-    const target = state().handover?.target ?? null;
-    return [...gossip].every(([id, { gossip: said }]) => {
-      const isAwaited = said.role === "standby" && isAlive(id) && (target === null || id === target);
-      return !isAwaited || tokensEqual(said.endOf ?? null, this.token);
-    });
+    return haveAllAnswered(state(), this.token, gossip, isAlive);
   }
 
   /** The primary tells of its end: this node does as soon as it has replayed what came from there. */
