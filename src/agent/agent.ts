@@ -284,6 +284,7 @@ export class Agent {
   #outlive(parts: Parts): void {
     parts.executor.serverDied();
     if (parts.lease.token !== null) parts.tenureEnd.ended(parts.lease.token, null);
+    parts.noteRole();
     outliveServer({
       parts,
       nodeName: this.#config.nodeId,
@@ -499,6 +500,7 @@ export class Agent {
     const sinceMs = monotonicMs() - this.#lookedAtMs;
     this.#lookedAtMs += sinceMs;
     parts.standing.look();
+    parts.noteRole();
     if (this.#standsIn && parts.standing.isRemoved) this.terminate();
     parts.freshness.ask();
     parts.leader.evaluate();

@@ -4,7 +4,7 @@
  * killed at its deadline, with everything that it started, and can not hold up or undo a failover, not even if it lives on.
  */
 import { type ChildProcess, spawn } from "node:child_process";
-import { formatToken } from "../control/index.js";
+import { formatToken, tokensEqual } from "../control/index.js";
 import type { Token } from "../control/types.js";
 import { describeError } from "./errors.js";
 import type { Logger } from "./logger.js";
@@ -36,6 +36,8 @@ interface HookResult {
 export class Hooks {
   /** The change that is being told of: the next one waits for it, so that a script sees them in their order. */
   #roleChange: Promise<void> = Promise.resolve();
+  /** Null: the last role that this agent has told of was another one. */
+  #primaryUnder: Token | null = null;
 
   constructor(readonly options: HooksOptions) {}
 
@@ -59,8 +61,19 @@ export class Hooks {
     return `pg_replica.pre_promote exited with ${result.code}${result.output === "" ? "" : `: ${result.output}`}`;
   }
 
+  /**
+   * Under which token the server takes writes now, if it does; a change is told. An old primary may be cut off, or down, for hours
+   * before it is a standby: its virtual address must not wait for that.
+   */
+  writesUnder(token: Token | null): void {
+    const before = this.#primaryUnder;
+    if (token !== null && !tokensEqual(token, before)) this.roleChanged("primary", token);
+    else if (token === null && before !== null) this.roleChanged("fenced", before);
+  }
+
   /** Returns at once. */
-  roleChanged(role: "primary" | "standby", token: Token): void {
+  roleChanged(role: "primary" | "fenced" | "standby", token: Token): void {
+    this.#primaryUnder = role === "primary" ? token : null;
     const command = this.options.onRoleChange();
     if (command === "") return;
     this.#roleChange = this.#roleChange.then(() => this.#tell(command, role, token));

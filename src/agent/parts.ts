@@ -72,6 +72,7 @@ export class Parts {
   readonly #past: Past;
   readonly #around: Surroundings;
   readonly #leaseMsAtStart: number;
+  readonly #hooks: Hooks;
   readonly identity: Identity;
   readonly selfId: NodeId;
   readonly server: LocalServer;
@@ -104,6 +105,7 @@ export class Parts {
     this.submitter = new Submitter(this.selfId, around.config().nodeId, this.driver, around.transport);
     this.lease = this.#makeLease();
     this.health = this.#makeHealth();
+    this.#hooks = this.#makeHooks();
     this.executor = new Executor(this.#executorOptions());
     this.tenureEnd = this.#makeTenureEnd();
     this.leader = this.#makeLeader();
@@ -126,6 +128,12 @@ export class Parts {
     const isAlive = (id: NodeId) => hearsay.isAlive(id);
     const { gossip } = hearsay;
     return isMissed({ selfId, raft: driver.status().config, gossip, isAlive, sinceMs });
+  }
+
+  /** Tells `pg_replica.on_role_change` when the server has ceased to take writes, or takes them again. */
+  noteRole(): void {
+    const { lease, executor } = this;
+    this.#hooks.writesUnder(lease.open && lease.live && !executor.serverGone ? lease.token : null);
   }
 
   /** Of this node's own commands. */
@@ -205,6 +213,16 @@ export class Parts {
     });
   }
 
+  #makeHooks(): Hooks {
+    const { log, config } = this.#around;
+    return new Hooks({
+      nodeName: config().nodeId,
+      log,
+      onRoleChange: () => config().onRoleChange,
+      prePromote: () => config().prePromote,
+    });
+  }
+
   #executorOptions(): ExecutorOptions {
     const { log, config, courier, link, onObserved, stopServer } = this.#around;
     const { nodeId, markerKey, stateDir, server } = config();
@@ -218,12 +236,7 @@ export class Parts {
       log,
       server: this.server,
       lease: this.lease,
-      hooks: new Hooks({
-        nodeName: nodeId,
-        log,
-        onRoleChange: () => config().onRoleChange,
-        prePromote: () => config().prePromote,
-      }),
+      hooks: this.#hooks,
       state: () => this.driver.state,
       removedAt: () => this.driver.status().removedAt,
       caughtUp: () => this.freshness.caughtUp,

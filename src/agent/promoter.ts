@@ -118,7 +118,7 @@ export class Promoter {
       return false;
     }
     log.info(`this server is the primary under token ${formatToken(token)}, timeline ${timeline}`);
-    hooks.roleChanged("primary", token);
+    hooks.writesUnder(token);
     this.#parts.watch.forget();
     await this.#parts.submit({ type: "opened", token, timeline, forkLsn });
     return true;

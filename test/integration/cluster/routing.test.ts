@@ -193,7 +193,7 @@ esac
   };
   const expectHolder = (name: string) =>
     cluster.waitFor(
-      `the address to be on ${name} alone`,
+      name === "" ? "nobody to have the address" : `the address to be on ${name} alone`,
       async () => {
         const found = (await holders()).join();
         return found === name || `it is on ${found || "no node"}`;
@@ -210,4 +210,20 @@ esac
   await expectHolder(last.name);
   await cluster.waitForHealthy();
   await expectHolder(last.name);
+
+  // A primary that has lost its majority becomes no standby, and neither does one whose server stays down.
+  const others = cluster.nodes.filter((node) => node !== last);
+  for (const node of others) node.pauseAgent();
+  try {
+    await expectHolder("");
+  } finally {
+    for (const node of others) node.resumeAgent();
+  }
+  await cluster.waitForHealthy();
+  const stopped = await cluster.waitForPrimary(names(cluster));
+  await expectHolder(stopped.name);
+  await stopped.stopHost();
+  await expectHolder((await cluster.waitForPrimary(names(cluster).filter((name) => name !== stopped.name))).name);
+  stopped.startHost();
+  await cluster.waitForHealthy();
 });

@@ -153,7 +153,7 @@ class Node {
       },
     });
     const mayVeto = () => this.veto !== null || this.whileHookRuns !== null;
-    const hooks: Pick<Hooks, "mayVeto" | "prePromote" | "roleChanged"> = {
+    const hooks: Pick<Hooks, "mayVeto" | "prePromote" | "roleChanged" | "writesUnder"> = {
       get mayVeto() {
         return mayVeto();
       },
@@ -162,6 +162,7 @@ class Node {
         return this.veto;
       },
       roleChanged: () => undefined,
+      writesUnder: () => undefined,
     };
     const options: ExecutorOptions = {
       selfId,

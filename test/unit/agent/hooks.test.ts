@@ -124,3 +124,12 @@ test("on_role_change that hangs or fails is logged, and the next one is told all
   assert.match(warnings[1] ?? "", /on_role_change failed \(exit code 2\)/);
   assert.equal(await textOf(file), "told\n");
 });
+
+test("on_role_change is told once when a primary takes no more writes, and once when it does again", async () => {
+  const file = join(directory, "fenced");
+  const { hooks: made } = hooks({ onRoleChange: `echo >> ${file}` });
+  for (const now of [null, token, token, null, null, token, null]) made.writesUnder(now);
+  made.roleChanged("standby", { term: 5, index: 90 });
+  await until("the last to be told", async () => (await textOf(file)).includes("standby"));
+  assert.equal(await textOf(file), `${"primary b 4.81\nfenced b 4.81\n".repeat(2)}standby b 5.90\n`);
+});
