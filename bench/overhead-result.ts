@@ -16,10 +16,53 @@ export interface Slice {
   readonly cpuMicros: number;
 }
 
-/** Two runs that followed each other. */
+/** Two runs that took turns. */
 export interface Pair {
   readonly stock: Slice;
   readonly managed: Slice;
+  /** How much of the machine the agents took, with all that they make their servers do. */
+  readonly upkeepShare: number;
+}
+
+/** What one side has done in its turns. */
+export interface Work {
+  readonly transactions: number;
+  readonly turnsMs: number;
+  /** Of its servers and agents, in the turns of both sides. */
+  readonly cpuMs: number;
+}
+
+/** Both sides' turns with the same clients. */
+export interface Heat {
+  readonly stock: Work;
+  readonly managed: Work;
+  /** The agents' processor time, of the `machineMs` that all processors had in the turns of both sides. */
+  readonly upkeepMs: number;
+  readonly machineMs: number;
+}
+
+/**
+ * The heat with the median ratio. Agents go on in the stock side's turns, and would so drop out of the ratio: the stock side is given back
+ * the share of the machine that they took, in all heats, so that what they do seldom counts too.
+ * @throws Error when there is no heat
+ */
+export function pairOf(heats: readonly Heat[]): Pair {
+  const ratio = ({ stock, managed }: Heat) => sliceOf(managed).perSecond / sliceOf(stock).perSecond;
+  const middle = [...heats].sort((a, b) => ratio(a) - ratio(b))[Math.floor((heats.length - 1) / 2)];
+  if (middle === undefined) throw new Error("a pair needs a heat");
+  const { stock, managed, upkeepMs } = middle;
+  const sum = (name: "upkeepMs" | "machineMs") => heats.reduce((all, heat) => all + heat[name], 0);
+  const upkeepShare = sum("upkeepMs") / sum("machineMs");
+  const inStockTurnsMs = (upkeepMs * stock.turnsMs) / (stock.turnsMs + managed.turnsMs);
+  return {
+    stock: sliceOf({ ...stock, turnsMs: stock.turnsMs * (1 - upkeepShare) }),
+    managed: sliceOf({ ...managed, cpuMs: managed.cpuMs - inStockTurnsMs }),
+    upkeepShare,
+  };
+}
+
+function sliceOf({ transactions, turnsMs, cpuMs }: Work): Slice {
+  return { perSecond: (transactions * 1000) / turnsMs, cpuMicros: (cpuMs * 1000) / transactions };
 }
 
 /** The least share of stock throughput that is good enough. */
@@ -44,6 +87,8 @@ export interface KindResult {
   readonly cpuInterval: readonly [number, number];
   readonly stockCpuMicros: number;
   readonly managedCpuMicros: number;
+  /** The part of the loss that is the agents', in percent. */
+  readonly upkeepPercent: number;
   readonly held: boolean;
 }
 
@@ -75,6 +120,7 @@ export function evaluate(pairs: readonly Pair[], floor: number): KindResult {
     cpuInterval: rounded(medianInterval(cpuRatios)),
     stockCpuMicros: round(medianOf(({ stock }) => stock.cpuMicros)),
     managedCpuMicros: round(medianOf(({ managed }) => managed.cpuMicros)),
+    upkeepPercent: round(100 * medianOf(({ upkeepShare }) => upkeepShare), 2),
     held: median >= floor,
   };
 }
@@ -84,17 +130,13 @@ function rounded([from, to]: readonly [number, number]): readonly [number, numbe
 }
 
 /**
- * What pgbench says at its end; the time to connect does not count.
- * @throws Error when the output names no rate, or when transactions have failed
+ * How many transactions pgbench says at its end that it has made.
+ * @throws Error when it does not say so, or when transactions have failed
  */
-export function readOutput(output: string): { readonly perSecond: number; readonly transactions: number } {
-  // "without initial connection time" since version 14, "excluding connections establishing" before.
-  const rate = /^tps = ([0-9.]+) \((?:without initial connection time|excluding connections establishing)\)$/m.exec(
-    output,
-  );
-  const count = /^number of transactions actually processed: ([0-9]+)/m.exec(output);
+export function readTransactions(output: string): number {
+  const count = /^number of transactions actually processed: ([1-9][0-9]*)/m.exec(output);
   const failed = /^number of failed transactions: ([0-9]+)/m.exec(output);
-  if (rate === null || count === null) throw new Error(`pgbench gave no rate:\n${output}`);
+  if (count === null) throw new Error(`pgbench has counted no transaction:\n${output}`);
   if (failed !== null && failed[1] !== "0") throw new Error(`transactions of pgbench have failed:\n${output}`);
-  return { perSecond: Number(rate[1]), transactions: Number(count[1]) };
+  return Number(count[1]);
 }

@@ -1,20 +1,18 @@
 /** One data directory, started with pg_replica (server, agent, lease) or without it (the server alone). */
-import { type ChildProcess, execFile, spawn } from "node:child_process";
+import { type ChildProcess, spawn } from "node:child_process";
 import { closeSync, openSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { promisify } from "node:util";
 import { withClient } from "../src/cli/cluster-writer.js";
 import { createDemoCluster, type DemoCluster, type DemoNode, serverAccount } from "../src/cli/demo-cluster.js";
 import { serverConfig } from "../src/cli/demo-failover.js";
-import { type Kind, readOutput, type Slice } from "./overhead-result.js";
-import { hasSessions, serverCpuMs } from "./processes.js";
+import { makeTables } from "./pgbench.js";
+import type { Side } from "./turns.js";
 
 export type Variant = "stock" | "managed";
 
 export interface OverheadServerOptions {
   readonly directory: string;
   readonly bindir: string;
-  readonly clients: number;
   readonly scale: number;
   readonly fsync: "on" | "off";
 }
@@ -48,6 +46,8 @@ export class OverheadServer {
       // A promotion leaves no WAL files to use again; the server without one must not profit from those that it has.
       wal_recycle: "off",
       wal_init_zero: "off",
+      // So soon after a checkpoint each update would write its page into the WAL, which takes long, and not always as long.
+      full_page_writes: "off",
     };
     return new OverheadServer(options, await createDemoCluster({ directory, bindir, names: ["a"], settings }));
   }
@@ -56,41 +56,17 @@ export class OverheadServer {
   async prepare(): Promise<void> {
     await this.#cluster.start();
     this.#variant = "managed";
-    await this.#pgbench(["-i", "-q", "-s", String(this.#options.scale)]);
+    await makeTables(this.#cluster, this.#node.port, this.#options.scale);
     await this.stop();
   }
 
-  async start(variant: Variant): Promise<void> {
+  async start(variant: Variant): Promise<Side> {
     await (variant === "stock" ? this.#startStock() : this.#startManaged());
     this.#variant = variant;
     await this.#expectLibraries(variant);
     await this.#query("CHECKPOINT");
-  }
-
-  /** One run of pgbench. */
-  async run(kind: Kind, seconds: number): Promise<Slice> {
-    if (this.#variant === "managed") await this.#waitUntilWritable();
-    const cpuBefore = this.#cpuMs();
-    const clients = String(this.#options.clients);
-    const args = ["-n", "-M", "prepared", "-c", clients, "-j", clients, "-T", String(seconds)];
-    const { perSecond, transactions } = readOutput(await this.#pgbench(kind === "select" ? ["-S", ...args] : args));
-    // Clients come by TCP, the agent by the server's socket. The processor time of a backend is its postmaster's to tell once it
-    // has ended.
-    await this.#cluster.waitFor(
-      "the backends of pgbench to end",
-      () => !hasSessions(this.#node.pgdata, this.#postmaster, ` ${this.#node.address}(`),
-      deadlineMs,
-    );
-    return { perSecond, cpuMicros: ((this.#cpuMs() - cpuBefore) * 1000) / transactions };
-  }
-
-  /** While another server is measured. Alone its agent loses no election meanwhile; its lease is renewed afterwards. */
-  pause(): void {
-    if (this.#variant === "managed") this.#node.pauseAgent();
-  }
-
-  resume(): void {
-    if (this.#variant === "managed") this.#node.resumeAgent();
+    const primary = { pgdata: this.#node.pgdata, postmaster: this.#postmaster };
+    return { cluster: this.#cluster, port: this.#node.port, primary, standbys: [] };
   }
 
   async stop(): Promise<void> {
@@ -112,10 +88,6 @@ export class OverheadServer {
     return pid;
   }
 
-  #cpuMs(): number {
-    return serverCpuMs(this.#node.pgdata, this.#postmaster);
-  }
-
   /** That it is what it is called: a measurement of the wrong thing would look perfect. */
   async #expectLibraries(variant: Variant): Promise<void> {
     const rows = await this.#query("SELECT current_setting('shared_preload_libraries') AS libraries");
@@ -124,13 +96,9 @@ export class OverheadServer {
     if (libraries !== wanted) throw new Error(`the ${variant} server has loaded "${libraries}", not "${wanted}"`);
   }
 
-  async #waitUntilWritable(): Promise<void> {
-    await this.#cluster.waitForPrimary([this.#node.name]);
-  }
-
   async #startManaged(): Promise<void> {
     this.#node.startHost();
-    await this.#waitUntilWritable();
+    await this.#cluster.waitForPrimary([this.#node.name]);
   }
 
   async #startStock(): Promise<void> {
@@ -162,14 +130,5 @@ export class OverheadServer {
 
   async #query(sql: string): Promise<readonly unknown[]> {
     return withClient(serverConfig(this.#cluster, this.#node), async (client) => (await client.query(sql)).rows);
-  }
-
-  async #pgbench(args: readonly string[]): Promise<string> {
-    const connection = this.#cluster.nodeConnectionString(this.#node.name);
-    const { stdout } = await promisify(execFile)(join(this.#options.bindir, "pgbench"), [...args, connection], {
-      cwd: this.#cluster.directory,
-      ...(serverAccount() ?? {}),
-    });
-    return stdout;
   }
 }

@@ -16,6 +16,7 @@ export function showRatios<Kind extends string>(
     "95 %",
     "quartiles",
     "stock's own",
+    "agents' part",
     "processor time",
     "",
   ];
@@ -30,6 +31,7 @@ export function showRatios<Kind extends string>(
       one.interval.join(" to "),
       `${one.lowerQuartile} to ${one.upperQuartile}`,
       `${round(100 * one.stockSpread)} %`,
+      `${one.upkeepPercent} %`,
       `x ${one.cpuRatio} (${one.cpuInterval.join(" to ")})`,
       verdict,
     ]);

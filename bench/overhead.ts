@@ -1,28 +1,27 @@
 /**
  * What pg_replica costs a primary that holds a valid lease: two servers run side by side, one with the library and its real
- * agent, one without, and pgbench goes to one after the other, a few seconds each time. A machine whose speed drifts is
- * the same machine for both runs of a pair. In each round both start anew with their parts exchanged, so that the luck of
- * one start (memory layout, place on the disk) does not decide.
+ * agent, one without, and take turns (`turns.ts`). For each pair both start anew with their parts exchanged.
  */
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { describeError } from "../src/cli/errors.js";
-import { evaluate, floor, type Kind, kindNames, kinds, type Pair } from "./overhead-result.js";
+import { floor, type Kind, kindNames, type Pair } from "./overhead-result.js";
 import { OverheadServer } from "./overhead-server.js";
+import type { Load } from "./pgbench.js";
 import { inDirectory, note, unlessStopped } from "./run.js";
-import { compareThroughput, readThroughputOptions, type ThroughputOptions } from "./throughput.js";
+import { collectPairs, compareThroughput, readThroughputOptions, type ThroughputOptions } from "./throughput.js";
 import { takeTurns } from "./turns.js";
 
-const usage = `overhead.sh [--json] [--pairs N] [--rounds N] [--seconds N] [--clients N] [--scale N] [--fsync on|off]
+const usage = `overhead.sh [--json] [--control] [--pairs N] [--seconds N] [--clients N] [--scale N] [--fsync on|off]
   --json     one JSON object as the last line
-  --pairs    runs of each kind on each of the two servers, in all (default 48)
-  --rounds   starts of the servers among which the pairs are shared out (default 4)
-  --seconds  length of a run (default 2)
+  --control  without pg_replica on both sides: shows what this machine can tell apart
+  --pairs    starts of the two servers, with one run of each kind on both (default 40)
+  --seconds  length of a run, all its turns together (default 2)
   --clients  connections of pgbench (default: one for each processor)
   --scale    of pgbench's tables (default 20: 300 MB)
   --fsync    default off, so that the disk does not hide what the processor does`;
 
-type Pairs = Map<Kind, Pair[]>;
+type Pairs = ReadonlyMap<Kind, readonly Pair[]>;
 
 async function measure(options: ThroughputOptions, directory: string): Promise<Pairs> {
   const servers = [
@@ -32,37 +31,36 @@ async function measure(options: ThroughputOptions, directory: string): Promise<P
   try {
     note(`making two servers with pgbench's tables (scale ${options.scale})`);
     for (const server of servers) await server.prepare();
-    return await unlessStopped(runRounds(options, servers));
+    return await unlessStopped(collectPairs(options.pairs, (managedFirst) => runPairs(options, servers, managedFirst)));
   } finally {
     await Promise.all(servers.map((server) => server.destroy()));
   }
 }
 
-async function runRounds(
-  options: ThroughputOptions,
+async function runPairs(
+  { clients, seconds, control }: ThroughputOptions,
   servers: readonly [OverheadServer, OverheadServer],
-): Promise<Pairs> {
-  const pairs: Pairs = new Map();
-  for (let number = 0; number < options.rounds; number++) {
-    const [stock, managed] = number % 2 === 0 ? servers : [servers[1], servers[0]];
-    await Promise.all([stock.start("stock"), managed.start("managed")]);
-    const share = Math.ceil((options.pairs - number) / options.rounds);
-    await takeTurns({ kinds, pairs: share, seconds: options.seconds, restMs: 0 }, stock, managed, pairs);
-    note(`round ${number + 1} of ${options.rounds}: ${kinds.map((kind) => soFar(kind, pairs)).join(", ")}`);
-    await Promise.all([stock.stop(), managed.stop()]);
-  }
+  managedFirst: boolean,
+): Promise<ReadonlyMap<Kind, Pair>> {
+  const tpcb: Load = { args: [], table: "pgbench_accounts", clients };
+  const loads = new Map<Kind, Load>([
+    ["select", { ...tpcb, args: ["-S"] }],
+    ["tpcb", tpcb],
+  ]);
+  const variant = (isManaged: boolean) => (isManaged && !control ? "managed" : "stock");
+  const [first, second] = await Promise.all([
+    servers[0].start(variant(managedFirst)),
+    servers[1].start(variant(!managedFirst)),
+  ]);
+  const [stock, managed] = managedFirst ? [second, first] : [first, second];
+  const pairs = await takeTurns({ loads, seconds, managedFirst }, stock, managed);
+  await Promise.all(servers.map((server) => server.stop()));
   return pairs;
-}
-
-function soFar(kind: Kind, pairs: Pairs): string {
-  const { medianRatio, interval } = evaluate(pairs.get(kind) ?? [], 0);
-  return `${kindNames[kind]} ${medianRatio} (${interval.join(" to ")})`;
 }
 
 async function main(): Promise<number> {
   const options = readThroughputOptions(usage, {
-    pairs: 48,
-    rounds: 4,
+    pairs: 40,
     seconds: 2,
     clients: availableParallelism(),
     scale: 20,

@@ -69,6 +69,17 @@ export function serverCpuMs(pgdata: string, postmaster: number): number {
     .reduce((sum, ms) => sum + ms, childrenCpuMs(postmaster));
 }
 
+/**
+ * The part of `serverCpuMs` that pg_replica spends by the clock, whatever the load: agent, supervisor, the agent's sessions (the only ones
+ * on the server's socket), and the connections that it probes with. Of use between two moments in which no other session began or ended.
+ */
+export function upkeepCpuMs(pgdata: string, postmaster: number): number {
+  return serverProcesses(pgdata)
+    .filter((one) => one.pid === postmaster || isAgent(one) || /pg_replica supervisor|\[local\]/.test(one.title))
+    .flatMap(({ pid }) => unlessEnded(() => ownCpuMs(pid)))
+    .reduce((sum, ms) => sum + ms, childrenCpuMs(postmaster));
+}
+
 /** Whether a server has sessions whose title holds `part`, or ended ones whose processor time it has not counted yet. */
 export function hasSessions(pgdata: string, postmaster: number, part: string): boolean {
   // In this order: one that ends between the two looks is seen by the second.

@@ -2,33 +2,42 @@
  * What quorum mode costs beside stock PostgreSQL that waits for as many standbys: a cluster of three, and three servers
  * without pg_replica that are copies of its primary, measured in turns.
  */
+import { chmod, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { createDemoCluster } from "../src/cli/demo-cluster.js";
 import { describeError } from "../src/cli/errors.js";
-import { evaluate, type Pair } from "./overhead-result.js";
-import { QuorumLoad } from "./quorum-load.js";
-import { floor, type Kind, kindNames, kinds } from "./quorum-result.js";
-import { ManagedTrio, StockTrio } from "./quorum-servers.js";
+import type { Pair } from "./overhead-result.js";
+import { type Load, makeTables } from "./pgbench.js";
+import { floor, type Kind, kindNames } from "./quorum-result.js";
+import { managedTrio, StockTrio } from "./quorum-servers.js";
 import { inDirectory, note, unlessStopped } from "./run.js";
-import { compareThroughput, readThroughputOptions, type ThroughputOptions } from "./throughput.js";
+import { collectPairs, compareThroughput, readThroughputOptions, type ThroughputOptions } from "./throughput.js";
 import { takeTurns } from "./turns.js";
 
-const usage = `quorum.sh [--json] [--pairs N] [--rounds N] [--seconds N] [--clients N] [--scale N] [--fsync on|off]
+const usage = `quorum.sh [--json] [--pairs N] [--seconds N] [--clients N] [--scale N] [--fsync on|off]
   --json     one JSON object as the last line
-  --pairs    runs of each kind on each side, in all (default 16)
-  --rounds   times that all servers are made anew, among which the pairs are shared out (default 2)
-  --seconds  length of a run (default 3)
+  --pairs    times that all servers are made anew, with one run of each kind on both sides (default 16)
+  --seconds  length of a run, all its turns together (default 3)
   --clients  connections of pgbench (default 8)
   --scale    of pgbench's tables (default 20: 300 MB)
   --fsync    default off, so that one disk for three servers does not hide what the processor does`;
 
-/** Agents that stood still for a lease elect a leader, which hands over to the primary: that is the bench's doing, and no cost of quorum mode. */
-const restMs = 2500;
+async function loadsIn(directory: string, clients: number): Promise<ReadonlyMap<Kind, Load>> {
+  const script = join(directory, "insert.sql");
+  await writeFile(script, "INSERT INTO single (at) VALUES (now());\n");
+  await chmod(script, 0o644);
+  return new Map<Kind, Load>([
+    ["insert", { args: ["-f", script], table: "single", clients }],
+    ["tpcb", { args: [], table: "pgbench_accounts", clients }],
+  ]);
+}
 
-type Pairs = Map<Kind, Pair[]>;
-
-/** Both sides made anew, and their share of the pairs. */
-async function runRound(options: ThroughputOptions, directory: string, share: number, pairs: Pairs): Promise<void> {
+/** Both sides are made anew for them. */
+async function runPairs(
+  options: ThroughputOptions,
+  directory: string,
+  managedFirst: boolean,
+): Promise<ReadonlyMap<Kind, Pair>> {
   const { bindir, clients, scale, seconds, fsync } = options;
   const settings = {
     "pg_replica.synchronous": "quorum",
@@ -40,40 +49,30 @@ async function runRound(options: ThroughputOptions, directory: string, share: nu
     checkpoint_timeout: "1h",
   };
   const cluster = await createDemoCluster({ directory, bindir, settings });
-  const load = new QuorumLoad(cluster.directory, bindir, clients);
-  const managed = new ManagedTrio(cluster, load);
-  const stock = await StockTrio.create(cluster, load);
+  const stock = await StockTrio.create(cluster);
   const run = async () => {
     note("making a cluster of three nodes in quorum mode");
     await cluster.start();
-    const primary = await managed.ready();
-    await load.prepare(cluster.nodeConnectionString(primary.name).replace(/ dbname=\w+/, ""), scale);
+    const managed = await managedTrio(cluster);
+    await makeTables(cluster, managed.port, scale);
     note("making three copies of its primary without pg_replica");
-    await stock.start(await managed.ready());
-    await takeTurns({ kinds, pairs: share, seconds, restMs }, stock, managed, pairs);
+    const loads = await loadsIn(cluster.directory, clients);
+    return takeTurns({ loads, seconds, managedFirst }, await stock.start(managed), managed);
   };
   try {
-    await unlessStopped(run());
+    return await unlessStopped(run());
   } finally {
     await stock.stop();
     await cluster.stop();
   }
 }
 
-async function measure(options: ThroughputOptions): Promise<Pairs> {
-  const pairs: Pairs = new Map();
-  for (let number = 0; number < options.rounds; number++) {
-    const share = Math.ceil((options.pairs - number) / options.rounds);
-    await inDirectory(false, (directory) => runRound(options, join(directory, "c"), share, pairs));
-    const soFar = [...pairs].map(([kind, list]) => `${kindNames[kind]} ${evaluate(list, 0).medianRatio}`);
-    note(`round ${number + 1} of ${options.rounds}: ${soFar.join(", ")}`);
-  }
-  return pairs;
-}
-
 async function main(): Promise<number> {
-  const options = readThroughputOptions(usage, { pairs: 16, rounds: 2, seconds: 3, clients: 8, scale: 20 });
-  return compareThroughput(options, kindNames, floor, () => measure(options));
+  const options = readThroughputOptions(usage, { pairs: 16, seconds: 3, clients: 8, scale: 20 });
+  if (options.control) throw new Error("--control is an option of bench/overhead.sh");
+  const measure = (managedFirst: boolean) =>
+    inDirectory(false, (directory) => runPairs(options, join(directory, "c"), managedFirst));
+  return compareThroughput(options, kindNames, floor, () => collectPairs(options.pairs, measure));
 }
 
 main().then(

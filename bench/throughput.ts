@@ -5,14 +5,16 @@ import { findBindir } from "../src/cli/bindir.js";
 import { type Machine, machine } from "./machine.js";
 import { evaluate, type Pair } from "./overhead-result.js";
 import { showRatios } from "./overhead-show.js";
-import { wholeNumber } from "./run.js";
+import { note, wholeNumber } from "./run.js";
 import { round } from "./statistics.js";
 
-const numbers = ["pairs", "rounds", "seconds", "clients", "scale"] as const;
+const numbers = ["pairs", "seconds", "clients", "scale"] as const;
 type Numbers = Readonly<Record<(typeof numbers)[number], number>>;
 
 export interface ThroughputOptions extends Numbers {
   readonly json: boolean;
+  /** Stock PostgreSQL on both sides: what differs then is the bench's own error. */
+  readonly control: boolean;
   readonly fsync: "on" | "off";
   readonly bindir: string;
 }
@@ -30,8 +32,8 @@ export function readThroughputOptions(usage: string, defaults: Numbers): Through
   const { values } = parseArgs({
     options: {
       json: { type: "boolean", default: false },
+      control: { type: "boolean", default: false },
       pairs: number("pairs"),
-      rounds: number("rounds"),
       seconds: number("seconds"),
       clients: number("clients"),
       scale: number("scale"),
@@ -44,18 +46,35 @@ export function readThroughputOptions(usage: string, defaults: Numbers): Through
     console.log(usage);
     process.exit(0);
   }
-  const { json, fsync } = values;
+  const { json, control, fsync } = values;
   if (fsync !== "on" && fsync !== "off") throw new Error(`--fsync takes on or off, not "${fsync}"`);
   return {
     json,
+    control,
     fsync,
     pairs: wholeNumber("--pairs", values.pairs),
-    rounds: wholeNumber("--rounds", values.rounds),
     seconds: wholeNumber("--seconds", values.seconds),
     clients: wholeNumber("--clients", values.clients),
     scale: wholeNumber("--scale", values.scale),
     bindir: findBindir(values.bindir),
   };
+}
+
+/**
+ * Each pair has to be of servers that were started for it: the luck of a start (where its memory lies) lasts until the next one, and would
+ * pass for a difference that is certain.
+ */
+export async function collectPairs<Kind extends string>(
+  count: number,
+  measure: (managedFirst: boolean) => Promise<ReadonlyMap<Kind, Pair>>,
+): Promise<ReadonlyMap<Kind, readonly Pair[]>> {
+  const pairs = new Map<Kind, Pair[]>();
+  for (let number = 1; number <= count; number++) {
+    for (const [kind, pair] of await measure(number % 2 === 0)) pairs.set(kind, [...(pairs.get(kind) ?? []), pair]);
+    const soFar = [...pairs].map(([kind, list]) => `${kind} ${evaluate(list, 0).medianRatio}`);
+    note(`after ${number} of ${count} pairs: ${soFar.join(", ")}`);
+  }
+  return pairs;
 }
 
 /** @returns the exit code: 0 when every median is at least `floor` */

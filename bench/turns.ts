@@ -1,61 +1,120 @@
-/** Two servers that are measured in turns: a machine whose speed drifts is the same machine for both runs of a pair. */
+/**
+ * Two servers that are measured in short turns. The speed of a shared machine changes by a tenth from one second to the next, which is ten
+ * times what is looked for; in turns of a fiftieth of a second both have the same machine.
+ */
+import { availableParallelism } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
-import type { Pair, Slice } from "./overhead-result.js";
+import type { DemoCluster } from "../src/cli/demo-cluster.js";
+import { type Heat, type Pair, pairOf, type Work } from "./overhead-result.js";
+import { database, fillBuffers, type Load, Pgbench } from "./pgbench.js";
+import { hasSessions, serverCpuMs, upkeepCpuMs } from "./processes.js";
 
-export interface Contender<Kind> {
-  run(kind: Kind, seconds: number): Promise<Slice>;
+export const turnMs = 20;
+/** Each with new clients and backends: about one in ten of those is slower by a tenth or more, for as long as it lives. */
+const heatsOfPair = 5;
+const deadlineMs = 60_000;
+
+export interface RunningServer {
+  readonly pgdata: string;
+  readonly postmaster: number;
 }
 
-export interface ManagedContender<Kind> extends Contender<Kind> {
-  /** Its agents stand still while the other one is measured. */
-  pause(): void;
-  resume(): void;
+/** A primary that takes writes, and all that works for it. */
+export interface Side {
+  readonly cluster: DemoCluster;
+  readonly port: number;
+  readonly primary: RunningServer;
+  readonly standbys: readonly RunningServer[];
 }
 
 export interface Turns<Kind> {
-  readonly kinds: readonly Kind[];
-  readonly pairs: number;
+  readonly loads: ReadonlyMap<Kind, Load>;
+  /** Of each side in a pair, all its turns together. */
   readonly seconds: number;
-  /** Before each run of either side, with the agents running. */
-  readonly restMs: number;
+  /** In everything; to be changed from pair to pair. */
+  readonly managedFirst: boolean;
 }
 
-/** Adds to `measured`; a first pair of each kind warms both up and does not count. */
+/** One pair of each kind. */
 export async function takeTurns<Kind>(
-  turns: Turns<Kind>,
-  stock: Contender<Kind>,
-  managed: ManagedContender<Kind>,
-  measured: Map<Kind, Pair[]>,
-): Promise<void> {
-  const { kinds, pairs } = turns;
-  for (const kind of kinds) await runPair(kind, turns, stock, managed, false);
-  for (let pair = 0; pair < pairs; pair++) {
-    // Who is first takes turns: what a run leaves behind favours nobody.
-    for (const kind of kinds) {
-      const made = await runPair(kind, turns, stock, managed, pair % 2 === 1);
-      measured.set(kind, [...(measured.get(kind) ?? []), made]);
+  { loads, seconds, managedFirst }: Turns<Kind>,
+  stock: Side,
+  managed: Side,
+): Promise<ReadonlyMap<Kind, Pair>> {
+  // At the same time: one after the other, two servers that were the same differed by a hundredth.
+  await onBoth(stock, managed, managedFirst, ({ cluster, port }) => fillBuffers(cluster, port));
+  const pairs = new Map<Kind, Pair>();
+  for (const [kind, load] of loads) {
+    const heats: Heat[] = [];
+    while (heats.length < heatsOfPair) {
+      const runs = await onBoth(stock, managed, managedFirst, (side) => Run.ready(side, load));
+      heats.push(await runHeat(...runs, seconds / heatsOfPair, managedFirst));
     }
+    pairs.set(kind, pairOf(heats));
   }
+  return pairs;
 }
 
-async function runPair<Kind>(
-  kind: Kind,
-  { seconds, restMs }: Turns<Kind>,
-  stock: Contender<Kind>,
-  managed: ManagedContender<Kind>,
-  managedFirst: boolean,
-): Promise<Pair> {
-  const runManaged = () => delay(restMs).then(() => managed.run(kind, seconds));
-  const runStock = async () => {
-    await delay(restMs);
-    managed.pause();
-    try {
-      return await stock.run(kind, seconds);
-    } finally {
-      managed.resume();
-    }
-  };
-  const first = managedFirst ? await runManaged() : null;
-  const ofStock = await runStock();
-  return { stock: ofStock, managed: first ?? (await runManaged()) };
+async function onBoth<T>(stock: Side, managed: Side, managedFirst: boolean, work: (side: Side) => Promise<T>) {
+  const begun = managedFirst ? work(managed) : null;
+  return Promise.all([work(stock), begun ?? work(managed)]);
+}
+
+async function runHeat(ofStock: Run, ofManaged: Run, seconds: number, managedFirst: boolean): Promise<Heat> {
+  const runs = managedFirst ? [ofManaged, ofStock] : [ofStock, ofManaged];
+  const upkeepBeforeMs = ofManaged.upkeepMs();
+  const beganAtMs = performance.now();
+  for (let ms = 0; ms < seconds * 1000; ms += turnMs) for (const run of runs) await run.takeTurn();
+  const machineMs = (performance.now() - beganAtMs) * availableParallelism();
+  const upkeepMs = ofManaged.upkeepMs() - upkeepBeforeMs;
+  const [stock, managed] = await Promise.all([ofStock.finish(), ofManaged.finish()]);
+  return { stock, managed, upkeepMs, machineMs };
+}
+
+/** One side's half of a heat. */
+class Run {
+  readonly #side: Side;
+  readonly #pgbench: Pgbench;
+  readonly #cpuBeforeMs: number;
+  #turnsMs = 0;
+
+  private constructor(side: Side, pgbench: Pgbench) {
+    this.#side = side;
+    this.#pgbench = pgbench;
+    this.#cpuBeforeMs = this.#cpuMs();
+  }
+
+  static async ready(side: Side, load: Load): Promise<Run> {
+    return new Run(side, await Pgbench.ready(side.cluster, side.port, load));
+  }
+
+  async takeTurn(): Promise<void> {
+    const beganAtMs = performance.now();
+    this.#pgbench.resume();
+    await delay(turnMs);
+    this.#pgbench.pause();
+    this.#turnsMs += performance.now() - beganAtMs;
+  }
+
+  upkeepMs(): number {
+    return this.#servers.reduce((sum, { pgdata, postmaster }) => sum + upkeepCpuMs(pgdata, postmaster), 0);
+  }
+
+  async finish(): Promise<Work> {
+    // While its backends live: what it costs to begin and end a session is not in it.
+    const cpuMs = this.#cpuMs() - this.#cpuBeforeMs;
+    const transactions = await this.#pgbench.finish();
+    const { cluster, primary } = this.#side;
+    const ended = () => !hasSessions(primary.pgdata, primary.postmaster, ` ${database} 127.0.0.1(`);
+    await cluster.waitFor("the backends of pgbench to end", ended, deadlineMs);
+    return { transactions, turnsMs: this.#turnsMs, cpuMs };
+  }
+
+  get #servers(): readonly RunningServer[] {
+    return [this.#side.primary, ...this.#side.standbys];
+  }
+
+  #cpuMs(): number {
+    return this.#servers.reduce((sum, { pgdata, postmaster }) => sum + serverCpuMs(pgdata, postmaster), 0);
+  }
 }

@@ -1,11 +1,12 @@
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
-import { evaluate, type Pair, readOutput } from "../../../bench/overhead-result.js";
+import { evaluate, type Pair, pairOf, readTransactions } from "../../../bench/overhead-result.js";
 import { medianInterval } from "../../../bench/statistics.js";
 
 const pair = (stock: number, managed: number): Pair => ({
   stock: { perSecond: stock, cpuMicros: 100 },
   managed: { perSecond: managed, cpuMicros: 102 },
+  upkeepShare: 0,
 });
 
 describe("bench/overhead: result", () => {
@@ -37,19 +38,30 @@ describe("bench/overhead: result", () => {
     assert.deepEqual(medianInterval([0.5]), [0.5, 0.5]);
   });
 
-  it("reads the rate that leaves out the time to connect, as every version says it", () => {
-    const count = "number of transactions actually processed: 183\n";
-    const v13 = "tps = 90.5 (including connections establishing)\ntps = 91.25 (excluding connections establishing)\n";
-    const v15 = "number of failed transactions: 0 (0.000%)\ntps = 91.25 (without initial connection time)\n";
-    assert.deepEqual(readOutput(count + v13), { perSecond: 91.25, transactions: 183 });
-    assert.deepEqual(readOutput(count + v15), { perSecond: 91.25, transactions: 183 });
+  it("counts the agents against pg_replica, although they slow both sides alike", () => {
+    const work = { transactions: 990, turnsMs: 1000, cpuMs: 990 };
+    const made = pairOf([{ stock: work, managed: { ...work, cpuMs: 1030 }, upkeepMs: 40, machineMs: 4000 }]);
+    const { medianRatio, stockTps, upkeepPercent, cpuRatio } = evaluate([made], 0.99);
+    assert.deepEqual([medianRatio, stockTps, upkeepPercent, cpuRatio], [0.99, 1000, 1, 1.0202]);
   });
 
-  it("refuses a run without a rate, and one with failed transactions", () => {
-    assert.throws(() => readOutput("pgbench (15.18)\n"), /no rate/);
-    const failed =
-      "number of transactions actually processed: 183\nnumber of failed transactions: 3 (0.1%)\n" +
-      "tps = 91.25 (without initial connection time)\n";
-    assert.throws(() => readOutput(failed), /have failed/);
+  it("takes the middle one of a pair's heats, but what the agents did in all of them", () => {
+    const stock = { transactions: 1000, turnsMs: 1000, cpuMs: 1000 };
+    const heat = (transactions: number, upkeepMs: number) => ({
+      stock,
+      managed: { ...stock, transactions },
+      upkeepMs,
+      machineMs: 4000,
+    });
+    const { managed, upkeepShare } = pairOf([heat(1300, 120), heat(600, 0), heat(995, 0)]);
+    assert.deepEqual([managed.perSecond, upkeepShare], [995, 0.01]);
+  });
+
+  it("reads the transactions of a run; refuses one without any, and one in which some failed", () => {
+    const count = "number of transactions actually processed: 183\n";
+    assert.equal(readTransactions(count), 183);
+    assert.equal(readTransactions(`${count}number of failed transactions: 0 (0.000%)\n`), 183);
+    assert.throws(() => readTransactions(count.replace("183", "0")), /no transaction/);
+    assert.throws(() => readTransactions(`${count}number of failed transactions: 3 (0.1%)\n`), /have failed/);
   });
 });

@@ -50,11 +50,11 @@ const footprint: FootprintResult = {
   loadBefore: [0.1],
 };
 const slice = (perSecond: number) => ({ perSecond, cpuMicros: 100 });
-const runs = { pairs: 2, rounds: 1, seconds: 2, clients: 2, scale: 20, fsync: "off", machine, loadBefore: [0.1] };
+const runs = { pairs: 2, seconds: 2, clients: 2, scale: 20, fsync: "off", machine, loadBefore: [0.1] };
 const overhead: OverheadResult = {
   ...runs,
   floor: 0.99,
-  select: evaluate([{ stock: slice(1000), managed: slice(995) }], 0.99),
+  select: evaluate([{ stock: slice(1000), managed: slice(995), upkeepShare: 0.002 }], 0.99),
 };
 const kept = <T>(result: T) => ({ command: "bench/some.sh --json", measuredOn: "2026-01-02", result });
 
@@ -68,7 +68,7 @@ describe("bench/report", () => {
   });
 
   it("shows quorum mode beside stock PostgreSQL with synchronous standbys", () => {
-    const insert = evaluate([{ stock: slice(1000), managed: slice(970) }], 0.98);
+    const insert = evaluate([{ stock: slice(1000), managed: slice(970), upkeepShare: 0 }], 0.98);
     const { page, plots } = report({ quorum: kept({ ...runs, floor: 0.98, insert }) });
     assert.match(page, /\| single inserts -M prepared \| 1000 \| 970 \| \*\*0\.970\*\* \|.*\*\*not kept\*\*/);
     assert.deepEqual([...plots.keys()], ["quorum.svg"]);
