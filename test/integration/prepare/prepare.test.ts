@@ -375,7 +375,8 @@ describe("a killed prepare", () => {
       await diverge(old, next, `random-${round}`);
       await old.ask(next);
       for (let attempt = 0; attempt < 4; attempt += 1) {
-        const result = await old.prepare({ killAfterMs: 150 + Math.floor(Math.random() * 1200) });
+        // The early moments first: after a run that was done in time there is nothing left to interrupt.
+        const result = await old.prepare({ killAfterMs: Math.floor(50 * 3 ** attempt * Math.random()) });
         if (result.status === null) kills += 1;
         else assert.equal(result.status, 0, result.text);
       }
