@@ -8,6 +8,8 @@ SOURCES = pg_replica guc lease sync_list fence fence_functions marker_guard sess
 
 # Without the folder's name in the debug information the same sources give the same library wherever they are built.
 PG_CFLAGS = -Wall -Werror -fdebug-prefix-map="$(CURDIR)"=.
+# Two more pages that each statement would touch: see HOT_PATH in pg_replica.h.
+PG_CFLAGS += -fno-plt -fno-jump-tables
 PG_CONFIG ?= pg_config
 PGXS := $(shell $(PG_CONFIG) --pgxs)
 

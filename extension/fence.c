@@ -39,6 +39,7 @@
 #include "postmaster/autovacuum.h"
 #include "replication/logicallauncher.h"
 #include "replication/logicalworker.h"
+#include "replication/walsender.h"
 #include "storage/latch.h"
 #include "tcop/dest.h"
 #include "tcop/utility.h"
@@ -82,7 +83,7 @@ typedef struct TransactionFacts
 static TransactionFacts transaction = {0};
 
 /* The key alone decides nothing: setting it needs a superuser, and so does using it. */
-bool
+HOT_PATH bool
 pg_replica_is_marker_session(void)
 {
 	return pg_replica_marker_key != NULL && pg_replica_marker_key[0] != '\0' &&
@@ -90,7 +91,7 @@ pg_replica_is_marker_session(void)
 }
 
 /* The clock first, recovery last: RecoveryInProgress() reads shared memory as long as recovery lasts. */
-static FenceState
+static HOT_PATH FenceState
 fence_state(bool marker)
 {
 	bool		open;
@@ -108,7 +109,7 @@ fence_state(bool marker)
 }
 
 /* As fence_state, but looks for the marker key only when that could make a difference. Needs a transaction. */
-static FenceState
+static HOT_PATH FenceState
 session_fence_state(void)
 {
 	FenceState	state = fence_state(false);
@@ -158,7 +159,7 @@ become_read_only(void)
 }
 
 /* Each statement passes here first. */
-static FenceState
+static HOT_PATH FenceState
 check_statement(void)
 {
 	FenceState	state = session_fence_state();
@@ -223,7 +224,7 @@ writes_permanent(const PlannedStmt *statement)
 	return false;
 }
 
-static void
+static HOT_PATH void
 executor_start(QueryDesc *query, int eflags)
 {
 	FenceState	state = check_statement();
@@ -246,7 +247,7 @@ executor_start(QueryDesc *query, int eflags)
 		standard_ExecutorStart(query, eflags);
 }
 
-bool
+HOT_PATH bool
 pg_replica_changes_rows(void)
 {
 	return transaction.changes_rows;
@@ -266,7 +267,7 @@ pg_replica_check_function(const char *name, bool minds_read_only)
 		refuse(state, name);
 }
 
-bool
+HOT_PATH bool
 pg_replica_finishes_prepared(const Node *statement)
 {
 	return IsA(statement, TransactionStmt) &&
@@ -367,7 +368,7 @@ look_afterwards(void)
 	FAULT_POINT("before_answer");
 }
 
-static void
+static HOT_PATH void
 process_utility(UTILITY_PARAMETERS)
 {
 	/* The standard function may free the tree of a transaction statement. */
@@ -390,7 +391,7 @@ static void
 end_leader_of_subscription(void)
 {
 #if PG_VERSION_NUM >= 160000
-	pid_t		leader = IsLogicalWorker() ? GetLeaderApplyWorkerPid(MyProcPid) : InvalidPid;
+	pid_t		leader = is_subscription_worker() ? GetLeaderApplyWorkerPid(MyProcPid) : InvalidPid;
 
 	if (leader != InvalidPid)
 		(void) kill(leader, SIGTERM);
@@ -444,7 +445,7 @@ wait_for_lease(void)
 {
 	static bool has_begun = false;
 
-	if (has_begun || !IsLogicalWorker())
+	if (has_begun || !is_subscription_worker())
 		return;
 	while (fence_state(false) != FENCE_CLEAR)
 	{
@@ -459,11 +460,11 @@ wait_for_lease(void)
 static bool
 has_finished_prepared(void)
 {
-	return IsLogicalWorker() && !TransactionIdIsValid(GetTopTransactionIdIfAny()) &&
+	return is_subscription_worker() && !TransactionIdIsValid(GetTopTransactionIdIfAny()) &&
 		XactLastRecEnd != InvalidXLogRecPtr;
 }
 
-static void
+static HOT_PATH void
 check_commit(const char *what)
 {
 	FenceState	state;
@@ -512,7 +513,7 @@ check_acknowledgement(void)
 }
 
 static void
-transaction_callback(XactEvent event, void *arg)
+fence_event(XactEvent event)
 {
 	switch (event)
 	{
@@ -539,6 +540,19 @@ transaction_callback(XactEvent event, void *arg)
 			break;
 	}
 	memset(&transaction, 0, sizeof(transaction));
+}
+
+/*
+ * The library's only one: each call from the server into it costs a short statement more than all that is done here. The
+ * fence comes last, so that it looks at the answer after the wait for standbys.
+ */
+static HOT_PATH void
+transaction_callback(XactEvent event, void *arg)
+{
+	if (am_walsender)
+		pg_replica_check_member_name(event);
+	pg_replica_sync_wait_event(event);
+	fence_event(event);
 }
 
 /*

@@ -69,11 +69,13 @@ static uint8 position_of[FirstGenbkiObjectId];
 
 static object_access_hook_type previous_object_access = NULL;
 
-static void
+static HOT_PATH void
 object_access(ObjectAccessType access, Oid class_id, Oid object_id, int sub_id, void *arg)
 {
 	if (previous_object_access)
 		previous_object_access(access, class_id, object_id, sub_id, arg);
+	if (access == OAT_DROP)
+		pg_replica_guard_drop(class_id, object_id);
 	if (access == OAT_FUNCTION_EXECUTE && class_id == ProcedureRelationId && object_id < lengthof(position_of) &&
 		position_of[object_id] != 0)
 	{

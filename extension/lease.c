@@ -157,7 +157,7 @@ pg_replica_times(void)
 }
 
 /* The deadline and the open bit as they stood together at one time. When they change under us again and again: expired. */
-static PgReplicaTimes
+static HOT_PATH PgReplicaTimes
 read_deadline(bool *open)
 {
 	PgReplicaTimes deadline = {0, 0, 0};
@@ -190,7 +190,7 @@ read_deadline(bool *open)
 }
 
 /* Is no clock past its deadline? The deadline is read first: a clock read before it would say less than is true. */
-bool
+HOT_PATH bool
 pg_replica_lease_valid(bool *open)
 {
 	PgReplicaTimes deadline = read_deadline(open);
@@ -353,7 +353,7 @@ pg_replica_publish_promise(int required_standbys)
 		pg_atomic_write_u64(&shared->promise, ((promise >> 32) + 1) << 32 | (uint32) required_standbys);
 }
 
-uint64
+HOT_PATH uint64
 pg_replica_published_promise(void)
 {
 	return shared != NULL ? pg_atomic_read_u64(&shared->promise) : 0;

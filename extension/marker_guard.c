@@ -11,7 +11,6 @@
  */
 #include "pg_replica.h"
 
-#include "catalog/objectaccess.h"
 #include "catalog/pg_authid.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_database.h"
@@ -30,8 +29,6 @@
 #include "utils/lsyscache.h"
 
 PG_FUNCTION_INFO_V1(pg_replica_mark);
-
-static object_access_hook_type previous_object_access = NULL;
 
 static void
 refuse(const char *what)
@@ -99,18 +96,16 @@ refuse_role(const char *what)
 			 errhint("Name another one in pg_replica.advertise_dsn (user=...) on every node, reload them, and switch over first.")));
 }
 
-static void
-object_access(ObjectAccessType access, Oid classId, Oid objectId, int subId, void *arg)
+/* An object is about to be dropped. */
+void
+pg_replica_guard_drop(Oid classId, Oid objectId)
 {
-	if (previous_object_access)
-		previous_object_access(access, classId, objectId, subId, arg);
 	/* An upgrade of the extension may replace them. */
-	if (access == OAT_DROP && !creating_extension && keeps_marker(classId, objectId) && is_marked() &&
-		!pg_replica_is_marker_session())
+	if (!creating_extension && keeps_marker(classId, objectId) && is_marked() && !pg_replica_is_marker_session())
 		refuse("drop");
-	if (access == OAT_DROP && classId == DatabaseRelationId && is_used(objectId, pg_replica_marker_database()))
+	if (classId == DatabaseRelationId && is_used(objectId, pg_replica_marker_database()))
 		refuse_database("drop");
-	if (access == OAT_DROP && classId == AuthIdRelationId && is_used(objectId, pg_replica_marker_role()))
+	if (classId == AuthIdRelationId && is_used(objectId, pg_replica_marker_role()))
 		refuse_role("drop");
 }
 
@@ -159,7 +154,7 @@ check_alter_role(const AlterRoleStmt *alter)
 		refuse_role("lock out");
 }
 
-void
+HOT_PATH void
 pg_replica_guard_marker(const Node *statement)
 {
 	if (IsA(statement, CommentStmt))
@@ -183,11 +178,4 @@ pg_replica_mark(PG_FUNCTION_ARGS)
 	pg_replica_note_marker_place(MyDatabaseId, GetSessionUserId());
 	CreateComments(fcinfo->flinfo->fn_oid, ProcedureRelationId, 0, text_to_cstring(PG_GETARG_TEXT_PP(0)));
 	PG_RETURN_VOID();
-}
-
-void
-pg_replica_install_marker_guard(void)
-{
-	previous_object_access = object_access_hook;
-	object_access_hook = object_access;
 }

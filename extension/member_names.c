@@ -13,7 +13,6 @@
 
 #include "access/xact.h"
 #include "miscadmin.h"
-#include "replication/walsender.h"
 #include "utils/guc.h"
 #include "utils/guc_tables.h"
 
@@ -37,13 +36,14 @@ name_that_stays(void)
 	return application_name;
 }
 
-static void
-transaction_callback(XactEvent event, void *arg)
+/* In a walsender only. */
+void
+pg_replica_check_member_name(XactEvent event)
 {
 	const char *name;
 	const char *role;
 
-	if (!am_walsender || (event != XACT_EVENT_PRE_COMMIT && event != XACT_EVENT_PRE_PREPARE))
+	if (event != XACT_EVENT_PRE_COMMIT && event != XACT_EVENT_PRE_PREPARE)
 		return;
 	name = name_that_stays();
 	if (name == NULL || pg_strncasecmp(name, MEMBER_PREFIX, strlen(MEMBER_PREFIX)) != 0)
@@ -56,10 +56,4 @@ transaction_callback(XactEvent event, void *arg)
 			 errmsg("role \"%s\" may not replicate as \"%s\"", role ? role : "?", name),
 			 errdetail("Such names are those of the cluster's members, whose confirmations count."),
 			 errhint("Choose another application_name.")));
-}
-
-void
-pg_replica_install_member_names(void)
-{
-	RegisterXactCallback(transaction_callback, NULL);
 }

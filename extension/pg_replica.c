@@ -532,7 +532,5 @@ _PG_init(void)
 	pg_replica_install_sync_wait();
 	pg_replica_install_statement_fence();
 	pg_replica_install_sessions();
-	pg_replica_install_marker_guard();
-	pg_replica_install_member_names();
 	pg_replica_register_supervisor();
 }

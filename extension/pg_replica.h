@@ -25,6 +25,7 @@
 
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "fmgr.h"
 #include "lib/stringinfo.h"
 #include "nodes/pg_list.h"
@@ -34,6 +35,20 @@
 
 #define PG_REPLICA_VERSION "0.1.0"
 #define NANOS_PER_MILLI INT64CONST(1000000)
+
+/*
+ * Marks what every statement or transaction passes, so that the linker puts it side by side. A backend that has waited for
+ * its client finds the caches filled by others: a short statement pays for each page that it touches here, and hardly for
+ * the instructions (bench/overhead.sh).
+ */
+#define HOT_PATH __attribute__((hot))
+
+/* For the same reason a client's backend does not ask. */
+#define is_subscription_worker() (MyProcPort == NULL && IsLogicalWorker())
+
+/* PostgreSQL finds it by its name. All that follows is the library's own, and is reached without a table of addresses. */
+extern PGDLLEXPORT void pg_replica_supervisor_main(Datum arg);
+#pragma GCC visibility push(hidden)
 
 /* ---- settings (guc.c) ---- */
 
@@ -216,7 +231,7 @@ extern bool pg_replica_session_reads_only(void);
 
 /* ---- the marker (marker_guard.c) ---- */
 
-extern void pg_replica_install_marker_guard(void);
+extern void pg_replica_guard_drop(Oid classId, Oid objectId);
 extern void pg_replica_guard_marker(const Node *statement);
 
 /* ---- sessions (sessions.c) ---- */
@@ -237,19 +252,19 @@ extern void pg_replica_suppress_acknowledgement(const char *reason);
 
 /* ---- waiting for a standby (sync_wait.c) ---- */
 
-/* Between the two of the fence: its refusal of a statement comes first, its look at the answer after the wait. */
+/* Before the fence's hooks for statements, whose refusal then comes first. */
 extern void pg_replica_install_sync_wait(void);
+extern void pg_replica_sync_wait_event(XactEvent event);
 extern void pg_replica_assign_required_standbys(int value, void *extra);
 extern int	pg_replica_promised_standbys(void);
 
 /* ---- the names of members (member_names.c) ---- */
 
-extern void pg_replica_install_member_names(void);
+extern void pg_replica_check_member_name(XactEvent event);
 
 /* ---- the supervisor (supervisor.c) ---- */
 
 extern void pg_replica_register_supervisor(void);
-extern PGDLLEXPORT void pg_replica_supervisor_main(Datum arg);
 
 /* ---- the agent process (agent_process.c) ---- */
 
@@ -322,5 +337,7 @@ extern char *agent_message_released(PgReplicaToken token, int backends, bool gon
 extern char *pg_replica_socket_directory(char **problem);
 extern char *pg_replica_socket_path(char **problem);
 extern void pg_replica_check_tablespace(const Node *statement);
+
+#pragma GCC visibility pop
 
 #endif							/* PG_REPLICA_H */

@@ -100,7 +100,7 @@ report_again(void)
 #endif
 
 /* At the start of each statement. */
-void
+HOT_PATH void
 pg_replica_session_sees(bool fenced)
 {
 	SessionView view = RecoveryInProgress() ? VIEW_STANDBY : fenced ? VIEW_FENCED : VIEW_WRITABLE;

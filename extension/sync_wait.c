@@ -102,7 +102,7 @@ pg_replica_assign_required_standbys(int value, void *extra)
  * How many standbys the cluster has promised. The agent always says a number, 0 too; when there is none, somebody has
  * written the files anew without it, and that ends no promise.
  */
-int
+HOT_PATH int
 pg_replica_promised_standbys(void)
 {
 	return pg_replica_required_standbys >= 0 ? pg_replica_required_standbys
@@ -320,7 +320,7 @@ insist(XLogRecPtr lsn)
 }
 
 /* Interrupts are held off. `lsn` is not read when nobody has to confirm. */
-static void
+static HOT_PATH void
 finish(XLogRecPtr lsn, bool statement_is_done)
 {
 	bool		dropped;
@@ -393,8 +393,8 @@ confirm_what_was_found(void)
 	RESUME_INTERRUPTS();
 }
 
-static void
-transaction_callback(XactEvent event, void *arg)
+HOT_PATH void
+pg_replica_sync_wait_event(XactEvent event)
 {
 	switch (event)
 	{
@@ -403,7 +403,7 @@ transaction_callback(XactEvent event, void *arg)
 			must_be_confirmed = may_be_promised = false;
 			if (!TransactionIdIsValid(GetTopTransactionIdIfAny()))
 			{
-				if (IsLogicalWorker())
+				if (is_subscription_worker())
 					confirm_work_of_subscription();
 				else if (pg_replica_changes_rows() && !proc_exit_inprogress && !RecoveryInProgress() && concerns_this_session())
 				{
@@ -516,7 +516,7 @@ check_alter_system(const AlterSystemStmt *statement)
 					 "pg_replica.synchronous = async on every node.")));
 }
 
-static void
+static HOT_PATH void
 process_utility(UTILITY_PARAMETERS)
 {
 	/* The standard function may free the tree of a transaction statement. */
@@ -547,5 +547,4 @@ pg_replica_install_sync_wait(void)
 {
 	previous_process_utility = ProcessUtility_hook;
 	ProcessUtility_hook = process_utility;
-	RegisterXactCallback(transaction_callback, NULL);
 }
