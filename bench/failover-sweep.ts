@@ -13,6 +13,7 @@ import { round } from "./statistics.js";
 /** @returns the exit code */
 export async function sweep(options: FailoverOptions): Promise<number> {
   const loadBefore = loadavg().map((one) => round(one, 2));
+  if (options.causes.includes("disk")) note("the full disk is left out: --cause disk measures it, without --sweep");
   const parts = new Parts<FailoverResult>("build/failover-sweep.json", options);
   const results: FailoverResult[] = [];
   for (const [index, point] of points.entries()) {

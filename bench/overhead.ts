@@ -4,6 +4,7 @@
  */
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
 import { describeError } from "../src/cli/errors.js";
 import { floor, type Kind, kindNames, type Pair } from "./overhead-result.js";
 import { OverheadServer } from "./overhead-server.js";
@@ -15,11 +16,14 @@ import { takeTurns } from "./turns.js";
 const usage = `overhead.sh [--json] [--control] [--pairs N] [--seconds N] [--clients N] [--scale N] [--fsync on|off]
   --json     one JSON object as the last line
   --control  without pg_replica on both sides: shows what this machine can tell apart
-  --pairs    starts of the two servers, with one run of each kind on both (default 40)
+  --pairs    starts of the two servers, with one run of each kind on both (default 24)
   --seconds  length of a run, all its turns together (default 2)
   --clients  connections of pgbench (default: one for each processor)
   --scale    of pgbench's tables (default 20: 300 MB)
   --fsync    default off, so that the disk does not hide what the processor does`;
+
+/** V8 collects the garbage of a start, once, 8 to 10 s after it if it is left in peace: as much processor time as 20 s of an agent's work. */
+const settleMs = 10_000;
 
 type Pairs = ReadonlyMap<Kind, readonly Pair[]>;
 
@@ -53,6 +57,7 @@ async function runPairs(
     servers[1].start(variant(!managedFirst)),
   ]);
   const [stock, managed] = managedFirst ? [second, first] : [first, second];
+  if (!control) await delay(settleMs);
   const pairs = await takeTurns({ loads, seconds, managedFirst }, stock, managed);
   await Promise.all(servers.map((server) => server.stop()));
   return pairs;
@@ -60,7 +65,7 @@ async function runPairs(
 
 async function main(): Promise<number> {
   const options = readThroughputOptions(usage, {
-    pairs: 40,
+    pairs: 24,
     seconds: 2,
     clients: availableParallelism(),
     scale: 20,

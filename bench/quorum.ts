@@ -4,6 +4,7 @@
  */
 import { chmod, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
 import { createDemoCluster } from "../src/cli/demo-cluster.js";
 import { describeError } from "../src/cli/errors.js";
 import type { Pair } from "./overhead-result.js";
@@ -16,11 +17,14 @@ import { takeTurns } from "./turns.js";
 
 const usage = `quorum.sh [--json] [--pairs N] [--seconds N] [--clients N] [--scale N] [--fsync on|off]
   --json     one JSON object as the last line
-  --pairs    times that all servers are made anew, with one run of each kind on both sides (default 16)
+  --pairs    times that all servers are made anew, with one run of each kind on both sides (default 12)
   --seconds  length of a run, all its turns together (default 3)
   --clients  connections of pgbench (default 8)
   --scale    of pgbench's tables (default 20: 300 MB)
   --fsync    default off, so that one disk for three servers does not hide what the processor does`;
+
+/** Until the agents have collected the garbage of their start: see `footprint.ts`. */
+const settleMs = 30_000;
 
 async function loadsIn(directory: string, clients: number): Promise<ReadonlyMap<Kind, Load>> {
   const script = join(directory, "insert.sql");
@@ -41,12 +45,16 @@ async function runPairs(
   const { bindir, clients, scale, seconds, fsync } = options;
   const settings = {
     "pg_replica.synchronous": "quorum",
-    shared_buffers: "256MB",
+    shared_buffers: "512MB",
     fsync,
     // Nothing but the benchmark's own work may happen during a run.
     autovacuum: "off",
     max_wal_size: "8GB",
     checkpoint_timeout: "1h",
+    // As in `overhead-server.ts`: copies have no WAL files to use again, and have just had a checkpoint.
+    wal_recycle: "off",
+    wal_init_zero: "off",
+    full_page_writes: "off",
   };
   const cluster = await createDemoCluster({ directory, bindir, settings });
   const stock = await StockTrio.create(cluster);
@@ -54,10 +62,13 @@ async function runPairs(
     note("making a cluster of three nodes in quorum mode");
     await cluster.start();
     const managed = await managedTrio(cluster);
+    const settled = delay(settleMs);
     await makeTables(cluster, managed.port, scale);
     note("making three copies of its primary without pg_replica");
     const loads = await loadsIn(cluster.directory, clients);
-    return takeTurns({ loads, seconds, managedFirst }, await stock.start(managed), managed);
+    const copies = await stock.start(managed);
+    await settled;
+    return takeTurns({ loads, seconds, managedFirst }, copies, managed);
   };
   try {
     return await unlessStopped(run());
@@ -68,7 +79,7 @@ async function runPairs(
 }
 
 async function main(): Promise<number> {
-  const options = readThroughputOptions(usage, { pairs: 16, seconds: 3, clients: 8, scale: 20 });
+  const options = readThroughputOptions(usage, { pairs: 12, seconds: 3, clients: 8, scale: 20 });
   if (options.control) throw new Error("--control is an option of bench/overhead.sh");
   const measure = (managedFirst: boolean) =>
     inDirectory(false, (directory) => runPairs(options, join(directory, "c"), managedFirst));

@@ -7,12 +7,19 @@ import { barPlot } from "./plot.js";
 import { type FailoverResult, failoverSection, patroniSection, sweepSection } from "./report-failover.js";
 import { saturatedSection, soakSection } from "./report-long.js";
 import { describeMachine, type Kept, megabytes, table } from "./report-parts.js";
-import { type OverheadResult, overheadSection, type QuorumResult, quorumSection } from "./report-throughput.js";
+import {
+  controlParagraph,
+  type OverheadResult,
+  overheadSection,
+  type QuorumResult,
+  quorumSection,
+} from "./report-throughput.js";
 import type { SaturatedResult, SoakResult } from "./soak-result.js";
 
 /** Each as its bench printed it, with the command that did; what was never measured is not there. */
 export interface Results {
   readonly overhead?: Kept<OverheadResult>;
+  readonly control?: Kept<OverheadResult>;
   readonly footprint?: Kept<FootprintResult>;
   readonly failover?: Kept<FailoverResult>;
   readonly sweep?: Kept<MeasuredSweep>;
@@ -25,6 +32,7 @@ export interface Results {
 /** In the order in which they are measured. */
 export const resultNames = [
   "overhead",
+  "control",
   "quorum",
   "footprint",
   "failover",
@@ -48,6 +56,7 @@ export function report(results: Results): Report {
   const sections = [
     intro,
     ...(results.overhead === undefined ? [] : [overheadSection(results.overhead, plots)]),
+    ...(results.control === undefined ? [] : [controlParagraph(results.control)]),
     ...(results.quorum === undefined ? [] : [quorumSection(results.quorum, plots)]),
     ...(results.footprint === undefined ? [] : [footprintSection(results.footprint, plots)]),
     ...(results.failover === undefined ? [] : [failoverSection(results.failover, plots)]),
@@ -69,7 +78,7 @@ This page is written by \`bench/report.sh\` from the results in \`bench/results/
 
 const again = `## Measuring it again
 
-\`bench/report.sh --measure\` runs the benches, keeps the results and writes this page. It takes about 45 minutes and wants
+\`bench/report.sh --measure\` runs the benches, keeps the results and writes this page. It takes about an hour and wants
 a machine that does nothing else; with the name of a bench it runs only that one. The comparison with Patroni (\`patroni\`, a quarter of an hour) and
 the long runs (\`saturated\`, half an hour, and \`soak\`, two hours) are run only when they are named.
 \`bench/report.sh\` alone writes the page from the results that are there.`;

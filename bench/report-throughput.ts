@@ -5,13 +5,7 @@ import { type Kind as QuorumKind, kindNames as quorumKindNames, kinds as quorumK
 import { describeMachine, type Kept, table } from "./report-parts.js";
 import type { ThroughputConditions } from "./throughput.js";
 
-/** A result from before processor time was told has null there. */
-export type KeptKind = Omit<KindResult, "cpuRatio" | "cpuInterval"> & {
-  readonly cpuRatio: number | null;
-  readonly cpuInterval: readonly [number, number] | null;
-};
-
-type Result<Of extends string> = ThroughputConditions & Readonly<Partial<Record<Of, KeptKind>>>;
+type Result<Of extends string> = ThroughputConditions & Readonly<Partial<Record<Of, KindResult>>>;
 export type OverheadResult = Result<Kind>;
 export type QuorumResult = Result<QuorumKind>;
 
@@ -25,7 +19,7 @@ export function overheadSection(
   );
   return `## Throughput
 
-pgbench on a primary that holds a valid lease, beside the same server without pg_replica, ${result.pairs} runs of ${result.seconds} s each in turns;
+pgbench on a primary that holds a valid lease, beside the same server without pg_replica, ${result.pairs} runs of ${result.seconds} s each in short turns;
 ${result.clients} clients, scale ${result.scale}, fsync ${result.fsync}. 1 means that it costs nothing. Each dot is a pair; how far they lie apart is the machine's own unrest.
 
 ![Throughput with pg_replica, by that without it](images/overhead.svg)
@@ -35,6 +29,14 @@ ${throughputTable(measured(result, kinds, kindNames), result.floor)}
 \`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
 }
 
+export function controlParagraph({ command, measuredOn, result }: Kept<OverheadResult>): string {
+  const ratios = measured(result, kinds, kindNames).map(
+    ([label, one]) => `${one.medianRatio.toFixed(3)} (${range(one.interval)}) for ${label}`,
+  );
+  return `With stock PostgreSQL on both sides, where 1 is the truth, the same bench says
+${ratios.join(" and ")}: \`${command}\`, ${measuredOn}.`;
+}
+
 export function quorumSection({ command, measuredOn, result }: Kept<QuorumResult>, plots: Map<string, string>): string {
   const title = "Throughput in quorum mode, by that of stock PostgreSQL with synchronous standbys";
   const rows = measured(result, quorumKinds, quorumKindNames);
@@ -42,7 +44,7 @@ export function quorumSection({ command, measuredOn, result }: Kept<QuorumResult
   return `## Throughput in quorum mode
 
 A cluster of three whose commits wait for one of two standbys, beside three servers without pg_replica that do the same by
-\`synchronous_standby_names = 'ANY 1 (...)'\`, ${result.pairs} runs of ${result.seconds} s each in turns; ${result.clients} clients, scale ${result.scale}, fsync ${result.fsync}.
+\`synchronous_standby_names = 'ANY 1 (...)'\`, ${result.pairs} runs of ${result.seconds} s each in short turns; ${result.clients} clients, scale ${result.scale}, fsync ${result.fsync}.
 
 ![${title}](images/quorum.svg)
 
@@ -51,7 +53,7 @@ ${throughputTable(rows, result.floor)}
 \`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
 }
 
-type Row = readonly [label: string, result: KeptKind];
+type Row = readonly [label: string, result: KindResult];
 
 function throughputPlot(title: string, measured: readonly Row[], floor: number): string {
   const rows = measured.map(([label, { ratios, medianRatio, interval }]) => ({
@@ -71,9 +73,8 @@ function throughputTable(measured: readonly Row[], floor: number): string {
     `**${one.medianRatio.toFixed(3)}**`,
     range(one.interval),
     `${one.lowerQuartile.toFixed(3)} to ${one.upperQuartile.toFixed(3)}`,
-    one.cpuRatio === null || one.cpuInterval === null
-      ? "not measured"
-      : `x ${one.cpuRatio.toFixed(3)} (${range(one.cpuInterval)})`,
+    `${one.upkeepPercent.toFixed(2)} %`,
+    `x ${one.cpuRatio.toFixed(3)} (${range(one.cpuInterval)})`,
     one.held ? "kept" : "**not kept**",
   ]);
   const head = [
@@ -83,6 +84,7 @@ function throughputTable(measured: readonly Row[], floor: number): string {
     "median of the pairs' ratios",
     "95 % interval",
     "quartiles",
+    "of the loss, the agents'",
     "processor time a transaction",
     `floor ${floor}`,
   ];
@@ -91,7 +93,7 @@ function throughputTable(measured: readonly Row[], floor: number): string {
 
 /** What was never measured is no row. */
 function measured<Kind extends string>(
-  result: Readonly<Partial<Record<Kind, KeptKind>>>,
+  result: Readonly<Partial<Record<Kind, KindResult>>>,
   kinds: readonly Kind[],
   names: Readonly<Record<Kind, string>>,
 ): readonly Row[] {

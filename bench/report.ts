@@ -13,9 +13,10 @@ const usage = `report.sh [--measure [${names.join(",")}]] [--resume]
 /** What stands behind each figure of the page. */
 const commands: Readonly<Record<keyof Results, string>> = {
   overhead: "bench/overhead.sh --json",
+  control: "bench/overhead.sh --control --json",
   quorum: "bench/quorum.sh --json",
   footprint: "bench/footprint.sh --json",
-  failover: "bench/failover.sh --json",
+  failover: "bench/failover.sh --rounds 11 --json",
   sweep: "bench/failover.sh --sweep --json",
   patroni: "bench/failover.sh --with-patroni --json",
   saturated: "bench/saturated.sh --json",

@@ -67,6 +67,13 @@ describe("bench/report", () => {
     assert.deepEqual([...plots.keys()], ["overhead.svg"]);
   });
 
+  it("tells what the bench says of two servers that are the same", () => {
+    assert.match(
+      report({ control: kept(overhead) }).page,
+      /on both sides.*\n0\.995 \(0\.995 to 0\.995\) for pgbench -S/,
+    );
+  });
+
   it("shows quorum mode beside stock PostgreSQL with synchronous standbys", () => {
     const insert = evaluate([{ stock: slice(1000), managed: slice(970), upkeepShare: 0 }], 0.98);
     const { page, plots } = report({ quorum: kept({ ...runs, floor: 0.98, insert }) });
