@@ -7,7 +7,7 @@ const marks: ReadonlyArray<readonly [mark: string, seed: number]> = [
   ["primaryWithoutAgent", 15],
   ["fencedWithoutAgent", 8],
   ["dataLost", 77],
-  ["dataRolledBack", 892],
+  ["dataRolledBack", 1448],
   ["replacedWithData", 8],
   ["replacedEmpty", 54],
   ["witnessReplaced", 54],
