@@ -12,6 +12,7 @@ import { leaseTimings, longestLeaseMs } from "./lease.js";
 import { currentHolder, isElectable, isReleased, memberById, nodeName, promotionOf } from "./membership.js";
 import { electors, heardWithin, isActive, isRejoining, onlyVotes } from "./positions.js";
 import { setChange, whyCommitsWait } from "./set-change.js";
+import { tokensEqual } from "./token.js";
 import type { FailoverReason, Member, Phase } from "./types.js";
 
 export interface FailoverRow {
@@ -304,8 +305,20 @@ function aliveElectors(input: LeaderInput): readonly Member[] {
 /** The opening may wait for the only others, which are rewound or copied from the promoted node: they would have to begin anew. */
 function isBeingCopied(input: LeaderInput): boolean {
   const holder = currentHolder(input.state);
-  if (holder === null || !isActive(input, holder) || aliveElectors(input).some(isElectable)) return false;
-  return input.state.members.some(({ id }) => id !== holder && isActive(input, id) && isRejoining(input, id));
+  if (holder === null || !isActive(input, holder)) return false;
+  const isAwaited = ({ id }: Member) =>
+    id !== holder && ((isActive(input, id) && isRejoining(input, id)) || isJustCopied(input, id));
+  return aliveElectors(input).filter(isElectable).every(isAwaited) && input.state.members.some(isAwaited);
+}
+
+/**
+ * It has yet to start and to stream, and has as long for that as an opening has: counted from the grant, the time would be over the
+ * moment that a long copy is. Not one that is back with an older marker: its rejoin came to nothing.
+ */
+function isJustCopied(input: LeaderInput, id: NodeId): boolean {
+  const heard = input.gossip.get(id);
+  if (heard?.rejoiningAtMs === undefined || input.now - heard.rejoiningAtMs > openTimeoutMs(input)) return false;
+  return heard.gossip.token === null || tokensEqual(heard.gossip.token, input.state.current);
 }
 
 function whyNobodyElse(input: LeaderInput): string {

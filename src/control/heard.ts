@@ -13,6 +13,8 @@ export interface Heard {
   readonly reached?: Reached | undefined;
   /** Since when it tells that it has received no more, although its primary had written more; on the hearer's own clock. */
   readonly getsNothingSinceMs?: Millis | undefined;
+  /** When it last told that it is being rewound or copied; on the hearer's own clock. */
+  readonly rejoiningAtMs?: Millis | undefined;
 }
 
 export type HeardGossip = ReadonlyMap<NodeId, Heard>;
@@ -29,7 +31,8 @@ export function hear(gossip: Gossip, id: NodeId, all: HeardGossip, receivedAtMs:
   const reached = furthest(before?.reached, reachedBy(gossip));
   const getsNothing = before?.gossip.receiveLsn === gossip.receiveLsn && lacksWal(gossip, all);
   const getsNothingSinceMs = getsNothing ? (before?.getsNothingSinceMs ?? receivedAtMs) : undefined;
-  return { receivedAtMs, gossip, written, reached, getsNothingSinceMs };
+  const rejoiningAtMs = gossip.state === "rejoining" ? receivedAtMs : before?.rejoiningAtMs;
+  return { receivedAtMs, gossip, written, reached, getsNothingSinceMs, rejoiningAtMs };
 }
 
 function lacksWal({ role, token, receiveLsn }: Gossip, all: HeardGossip): boolean {

@@ -240,6 +240,25 @@ test("granted: a node whose opening waits for the only others to be copied from 
   assert.equal(begins(at(copied.slice(1))), "open-timeout");
 });
 
+test("granted: the time to open begins anew when the copy that it has waited for is done", () => {
+  const cluster = steadyCluster();
+  cluster.begin();
+  const token = cluster.promote(2, cluster.first);
+  cluster.grant();
+  const progress = [{ id: 1, match: 1, recentActive: true }];
+  const at = (copiedUntilMs: number, marker: Token | null) => {
+    const all = new Map<number, Heard>();
+    all.set(1, hear(gossip(1, { state: "rejoining" }), 1, all, copiedUntilMs));
+    all.set(1, hear(gossip(1, { state: "in recovery", token: marker }), 1, all, 99_900));
+    const input = { selfId: 2, phaseSinceMs: 50_000, gossip: all, raft: { progress } };
+    return decideLeader(leaderInput(cluster.state, input));
+  };
+  waits(at(90_000, null), /open as the new primary/);
+  waits(at(90_000, token), /open as the new primary/);
+  assert.equal(begins(at(89_999, token)), "open-timeout");
+  assert.equal(begins(at(99_000, cluster.first)), "open-timeout");
+});
+
 test("granted: a release before the opening begins again, at most once a lease", () => {
   const cluster = steadyCluster();
   cluster.begin();
