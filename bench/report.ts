@@ -16,7 +16,7 @@ const commands: Readonly<Record<keyof Results, string>> = {
   control: "bench/overhead.sh --control --json",
   quorum: "bench/quorum.sh --json",
   footprint: "bench/footprint.sh --json",
-  failover: "bench/failover.sh --rounds 11 --json",
+  failover: "bench/failover.sh --json",
   sweep: "bench/failover.sh --sweep --json",
   patroni: "bench/failover.sh --with-patroni --json",
   saturated: "bench/saturated.sh --json",

@@ -6,7 +6,7 @@ import { availableParallelism } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
 import type { DemoCluster } from "../src/cli/demo-cluster.js";
 import { type Heat, type Pair, pairOf, type Work } from "./overhead-result.js";
-import { database, fillBuffers, type Load, Pgbench } from "./pgbench.js";
+import { database, type Load, levelTables, Pgbench } from "./pgbench.js";
 import { hasSessions, serverCpuMs, upkeepCpuMs } from "./processes.js";
 
 export const turnMs = 20;
@@ -42,7 +42,7 @@ export async function takeTurns<Kind>(
   managed: Side,
 ): Promise<ReadonlyMap<Kind, Pair>> {
   // At the same time: one after the other, two servers that were the same differed by a hundredth.
-  await onBoth(stock, managed, managedFirst, ({ cluster, port }) => fillBuffers(cluster, port));
+  await onBoth(stock, managed, managedFirst, ({ cluster, port }) => levelTables(cluster, port));
   const pairs = new Map<Kind, Pair>();
   for (const [kind, load] of loads) {
     const heats: Heat[] = [];
