@@ -75,7 +75,7 @@ function throughputTable(measured: readonly Row[], floor: number): string {
     `${one.lowerQuartile.toFixed(3)} to ${one.upperQuartile.toFixed(3)}`,
     `${one.upkeepPercent.toFixed(2)} %`,
     `x ${one.cpuRatio.toFixed(3)} (${range(one.cpuInterval)})`,
-    one.held ? "kept" : "**not kept**",
+    verdict(one),
   ]);
   const head = [
     "",
@@ -89,6 +89,12 @@ function throughputTable(measured: readonly Row[], floor: number): string {
     `floor ${floor}`,
   ];
   return table([head, ...rows]);
+}
+
+/** pg_replica makes nothing faster: where that seems certain, the two sides differ in something else. */
+function verdict({ held, interval }: KindResult): string {
+  if (interval[0] > 1) return "**not shown**: the sides differ in more than pg_replica";
+  return held ? "kept" : "**not kept**";
 }
 
 /** What was never measured is no row. */

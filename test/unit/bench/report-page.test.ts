@@ -74,6 +74,11 @@ describe("bench/report", () => {
     );
   });
 
+  it("takes no gain for a floor that is kept", () => {
+    const tpcb = evaluate([{ stock: slice(1000), managed: slice(1040), upkeepShare: 0 }], 0.98);
+    assert.match(report({ quorum: kept({ ...runs, floor: 0.98, tpcb }) }).page, /\*\*not shown\*\*/);
+  });
+
   it("shows quorum mode beside stock PostgreSQL with synchronous standbys", () => {
     const insert = evaluate([{ stock: slice(1000), managed: slice(970), upkeepShare: 0 }], 0.98);
     const { page, plots } = report({ quorum: kept({ ...runs, floor: 0.98, insert }) });
