@@ -2,16 +2,15 @@
  * What a node of pg_replica needs beside PostgreSQL: processor time and memory of the agent, of the worker that supervises
  * it, and of what it makes its server do, on a primary and on a standby, idle and under load.
  */
-import { execFile } from "node:child_process";
 import { chmod, mkdtemp, rm } from "node:fs/promises";
 import { loadavg, tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { parseArgs, promisify } from "node:util";
+import { parseArgs } from "node:util";
 import Table from "cli-table3";
 import { findBindir } from "../src/cli/bindir.js";
 import { withClient } from "../src/cli/cluster-writer.js";
-import { createDemoCluster, type DemoCluster, type DemoNode, serverAccount } from "../src/cli/demo-cluster.js";
+import { createDemoCluster, type DemoCluster, type DemoNode } from "../src/cli/demo-cluster.js";
 import { serverConfig } from "../src/cli/demo-failover.js";
 import { describeError } from "../src/cli/errors.js";
 import {
@@ -26,6 +25,7 @@ import {
   type Role,
 } from "./footprint-result.js";
 import { machine } from "./machine.js";
+import { runTool } from "./pgbench.js";
 import { childrenCpuMs, isAgent, type Memory, memoryOf, ownCpuMs, serverProcesses, sleeps } from "./processes.js";
 import { round } from "./statistics.js";
 
@@ -142,11 +142,7 @@ async function measure(cluster: DemoCluster, seconds: number): Promise<Costs> {
   await cluster.start();
   await delay(settleMs);
   const idle = await watch(cluster, seconds);
-  const pgbench = (...args: string[]) => {
-    const account = serverAccount() ?? {};
-    const all = [...args, cluster.connectionString()];
-    return promisify(execFile)(join(cluster.bindir, "pgbench"), all, { cwd: cluster.directory, ...account });
-  };
+  const pgbench = (...args: string[]) => runTool(cluster, "pgbench", [...args, cluster.connectionString()]);
   await pgbench("-i", "-q", "-s", "5");
   const load = pgbench("-n", "-M", "prepared", "-c", "2", "-T", String(seconds + 10));
   await delay(1000);

@@ -64,7 +64,11 @@ export function hasEndedChildren(pid: number): boolean {
 
 /** Of a server with all that works in its directory, what has ended too. */
 export function serverCpuMs(pgdata: string, postmaster: number): number {
-  return serverProcesses(pgdata)
+  return cpuMsWithEnded(serverProcesses(pgdata), postmaster);
+}
+
+function cpuMsWithEnded(living: readonly ServerProcess[], postmaster: number): number {
+  return living
     .flatMap(({ pid }) => unlessEnded(() => ownCpuMs(pid)))
     .reduce((sum, ms) => sum + ms, childrenCpuMs(postmaster));
 }
@@ -74,10 +78,9 @@ export function serverCpuMs(pgdata: string, postmaster: number): number {
  * on the server's socket), and the connections that it probes with. Of use between two moments in which no other session began or ended.
  */
 export function upkeepCpuMs(pgdata: string, postmaster: number): number {
-  return serverProcesses(pgdata)
-    .filter((one) => one.pid === postmaster || isAgent(one) || /pg_replica supervisor|\[local\]/.test(one.title))
-    .flatMap(({ pid }) => unlessEnded(() => ownCpuMs(pid)))
-    .reduce((sum, ms) => sum + ms, childrenCpuMs(postmaster));
+  const isUpkeep = (one: ServerProcess) =>
+    one.pid === postmaster || isAgent(one) || /pg_replica supervisor|\[local\]/.test(one.title);
+  return cpuMsWithEnded(serverProcesses(pgdata).filter(isUpkeep), postmaster);
 }
 
 /** Whether a server has sessions whose title holds `part`, or ended ones whose processor time it has not counted yet. */

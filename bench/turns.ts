@@ -9,7 +9,7 @@ import { type Heat, type Pair, pairOf, type Work } from "./overhead-result.js";
 import { database, type Load, levelTables, Pgbench } from "./pgbench.js";
 import { hasSessions, serverCpuMs, upkeepCpuMs } from "./processes.js";
 
-export const turnMs = 20;
+const turnMs = 20;
 /** Each with new clients and backends: about one in ten of those is slower by a tenth or more, for as long as it lives. */
 const heatsOfPair = 5;
 const deadlineMs = 60_000;
