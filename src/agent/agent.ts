@@ -562,7 +562,7 @@ export class Agent {
       look(smartStopEveryMs, () => smartStop.look());
       look(slotsEveryMs, () => {
         parts.slots.noteOldestWal();
-        parts.slots.maintain();
+        void parts.slots.maintain();
       });
     }
     every(scheduleEveryMs, () => parts.scheduler.look());
@@ -611,7 +611,7 @@ export class Agent {
     this.#peersKey = key;
     this.#transport?.setPeers(peers);
     // A new member can not stream before its slot is there.
-    this.#parts?.slots.maintain();
+    void this.#parts?.slots.maintain();
     parts.hearsay.keepOnly(new Set(peers.map((peer) => peer.id)));
   }
 

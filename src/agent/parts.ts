@@ -244,6 +244,7 @@ export class Parts {
       gossip: this.hearsay.gossip,
       whyNoPrimary,
       addressesOf,
+      maintainSlots: () => this.slots.maintain(),
       heardTimeline: () => this.hearsay.newestTimeline,
       primaryOldestLsn: () => this.hearsay.oldestLsn(this.driver.state.lastGranted?.holder),
       markerKey,

@@ -8,6 +8,7 @@ import type { CommandBody, ControlState, Lsn, SyncList, Token } from "../control
 import { ServerError } from "../postgres/errors.js";
 import type { LocalServer } from "../postgres/types.js";
 import type { NodeId } from "../raft/types.js";
+import { delay } from "./clock.js";
 import { describeError } from "./errors.js";
 import type { Hooks } from "./hooks.js";
 import type { LeaseKeeper } from "./lease-keeper.js";
@@ -27,6 +28,8 @@ export interface PromoterOptions {
   readonly markerKey: string;
   /** The newest that any member was on. */
   readonly heardTimeline: () => number;
+  /** Resolves when the members' slots are those of the token that is granted to this node. */
+  readonly maintainSlots: () => Promise<void>;
   /** Expires the lease word: no backend of this server writes from here on. */
   readonly expireWord: () => Promise<void>;
 }
@@ -41,6 +44,9 @@ interface PromoterParts {
   /** There is a next step to decide on. */
   readonly goOn: () => void;
 }
+
+/** For the standbys of a restarted primary to be sent away; it takes some ten milliseconds for each. */
+const dismissPatienceMs = 1000;
 
 /** Where the server has left its old timeline, and for which one. */
 interface Fork {
@@ -197,6 +203,7 @@ export class Promoter {
   async #endRecovery(token: Token, parent: Token | null): Promise<Fork | null> {
     const { server, heardTimeline } = this.#options;
     const isInRecovery = this.#parts.watch.last?.inRecovery !== false;
+    if (isInRecovery && this.#wasPrimaryOf(parent)) await this.#dismissStandbys();
     // Durable first: found in recovery afterwards, this node knows that the promotion did not hold, and releases.
     if (isInRecovery) await this.#parts.record.savePromotion(token);
     if (!this.#isGranted(token)) return null;
@@ -214,6 +221,18 @@ export class Promoter {
         this.#problems.tell(`still promoting this server: ${error.message}`);
       }
     }
+  }
+
+  #wasPrimaryOf(token: Token | null): boolean {
+    return promotionOf(this.#options.state(), token)?.holder === this.#options.selfId;
+  }
+
+  /**
+   * Standbys that have not pledged yet stream from their restarted primary. One whose pledge came between the new timeline and its
+   * marker could not tell whose timeline that is, and would be copied. That costs time and no data, so the promotion does not wait long.
+   */
+  async #dismissStandbys(): Promise<void> {
+    await Promise.race([this.#options.maintainSlots(), delay(dismissPatienceMs)]);
   }
 
   /**

@@ -61,10 +61,11 @@ export class SlotKeeper {
   /** A new primary's standbys can not stream before their slots are there: it does not wait for the next round. */
   maintainIfPromoted(): void {
     const token = this.#token();
-    if (token !== null && !tokensEqual(token, this.#lastToken)) this.maintain();
+    if (token !== null && !tokensEqual(token, this.#lastToken)) void this.maintain();
   }
 
-  maintain(): void {
+  /** Never rejects: what goes wrong is logged, and tried again in the next round. */
+  async maintain(): Promise<void> {
     const { executor, selfId, state, server, mustLetGo, gossip, isAlive } = this.#options;
     const token = this.#token();
     if (!executor.observation?.reachable || executor.leaving || token === null) return;
@@ -84,8 +85,10 @@ export class SlotKeeper {
         const confirmedLsn = isAlive(id) ? this.#confirmedLsn(id, token) : null;
         return { id, confirmedLsn, letGo: isAway && isFull, hasNoReaders: isDown || isStandby, noReceiverForMs };
       });
-    server
-      .maintainSlots({ token, members })
+    const isChosen =
+      isStandby && currentHolder(state()) === selfId && !tokensEqual(executor.observation.markerToken, token);
+    await server
+      .maintainSlots({ token, members, isChosen })
       .then(() => this.#keepLogical(token))
       .then(
         () => this.#problems.forget(),

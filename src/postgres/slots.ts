@@ -7,6 +7,7 @@
  * PostgreSQL does not notice. The slots of the promotion before become the new ones and keep what they hold.
  */
 import type { Lsn, Member, Token } from "../control/types.js";
+import { Deadline, sleep } from "./deadline.js";
 import { messageOf, ServerError } from "./errors.js";
 import type { Row, Session, Statements } from "./session.js";
 
@@ -15,6 +16,8 @@ type NodeId = Member["id"];
 export interface MemberSlots {
   /** The newest promotion that this server's data know of, or under which it is being promoted. */
   readonly token: Token;
+  /** This standby is about to be promoted under it: members that stream from it by older slots are sent away. */
+  readonly isChosen?: boolean;
   readonly members: ReadonlyArray<{
     readonly id: NodeId;
     readonly confirmedLsn: Lsn | null;
@@ -58,10 +61,15 @@ interface SlotRow extends Row {
   keeps_rows: boolean;
 }
 
+/** For a walsender to end. */
+const dismissMs = 1000;
+const dismissPollMs = 2;
+
 type Log = (level: "debug" | "warning", message: string) => void;
 
 /** @returns whether WAL was let go, which the next checkpoint removes */
-export async function maintainSlots(session: Session, { token, members }: MemberSlots, log: Log): Promise<boolean> {
+export async function maintainSlots(session: Session, wish: MemberSlots, log: Log): Promise<boolean> {
+  const { token, members, isChosen } = wish;
   return session.run(async (statements) => {
     const keeper = new Keeper(statements, log);
     let present = await keeper.present();
@@ -93,7 +101,7 @@ export async function maintainSlots(session: Session, { token, members }: Member
         full = error;
         continue;
       }
-      for (const slot of older) await keeper.drop(slot);
+      for (const slot of older) if (!(await keeper.drop(slot)) && isChosen) await keeper.dismiss(slot, id);
     }
     for (const slot of present) {
       const member = members.find(({ id }) => isOf(id)(slot));
@@ -144,6 +152,25 @@ class Keeper {
   async drop({ slot_name: name, active }: SlotRow): Promise<boolean> {
     const sql = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1";
     return !active && this.#unlessInUse(sql, [name], name);
+  }
+
+  /**
+   * Ends the stream of a member, and drops its slot before its receiver is back. Only in recovery: afterwards the member may have the
+   * new timeline, and needs the marker that follows.
+   */
+  async dismiss(slot: SlotRow, id: NodeId): Promise<void> {
+    const end = `SELECT pg_terminate_backend(a.pid) FROM pg_replication_slots s JOIN pg_stat_activity a ON a.pid = s.active_pid
+      WHERE s.slot_name = $1 AND a.application_name = $2 AND pg_is_in_recovery()`;
+    const deadline = new Deadline(dismissMs);
+    while (!deadline.passed) {
+      const ended = await this.#statements.query(end, [slot.slot_name, memberName(id)]);
+      if (ended.length > 0) await sleep(dismissPollMs);
+      if ((await this.drop({ ...slot, active: false })) || ended.length === 0) return;
+    }
+    this.#log(
+      "warning",
+      `the walsender of slot ${slot.slot_name} does not end: its member may have to be copied again`,
+    );
   }
 
   async make(name: string, from: SlotRow | null): Promise<void> {

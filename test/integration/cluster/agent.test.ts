@@ -1,6 +1,7 @@
 // Only the agent is hurt, the server beside it is healthy: killed it costs nothing, frozen it costs the lease.
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo-cluster.js";
 import { ask, expectOnePromotion, names, settle, standing } from "./checks.js";
 import { psql } from "./commands.js";
@@ -69,6 +70,51 @@ underLoad(
     await settle(load, "none");
     assert.deepEqual(await standing(cluster), before);
     expectNoFailedWrite(load, before.primary);
+  },
+);
+
+underLoad(
+  "a standby whose agent is late gets no WAL of the new timeline of a primary that is chosen again",
+  async (cluster, load) => {
+    const primary = cluster.node((await standing(cluster)).primary);
+    const [late, other] = cluster.nodes.filter((node) => node !== primary);
+    assert(late !== undefined && other !== undefined);
+    const slots = async () => {
+      const sql = "SELECT slot_name AS name FROM pg_replication_slots WHERE active AND pg_is_in_recovery()";
+      return (await ask<{ name: string }>(cluster, primary.name, sql)).map(({ name }) => name);
+    };
+    const segments = () => readdirSync(join(late.pgdata, "pg_wal")).filter((name) => /^[0-9A-F]{24}$/.test(name));
+    const newestTimeline = () => Math.max(...segments().map((name) => Number.parseInt(name.slice(0, 8), 16)));
+    const before = newestTimeline();
+    await ask(cluster, primary.name, "SELECT pg_replica.pause()");
+    // Without a majority nothing is decided before their receivers are back.
+    for (const node of [late, other]) node.pauseAgent();
+    try {
+      primary.killPostmaster();
+      await cluster.waitFor(
+        "both to stream from the restarted server",
+        async () => (await slots()).length === 2,
+        60_000,
+      );
+      const old = await slots();
+      other.resumeAgent();
+      await load.waitForClient(performance.now());
+      const left = await ask<{ name: string }>(
+        cluster,
+        primary.name,
+        "SELECT slot_name AS name FROM pg_replication_slots",
+      );
+      assert.deepEqual(
+        left.filter(({ name }) => old.includes(name)),
+        [],
+      );
+      assert.equal(newestTimeline(), before);
+    } finally {
+      for (const node of [late, other]) node.resumeAgent();
+    }
+    await ask(cluster, primary.name, "SELECT pg_replica.resume()");
+    await settle(load, "none");
+    assert.doesNotMatch(readFileSync(late.logFile, "utf8"), /rebuilding from|rewinding from/);
   },
 );
 

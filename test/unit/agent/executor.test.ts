@@ -37,6 +37,7 @@ class Node {
   /** Of the primary's WAL. */
   oldestLsn: string | null = null;
   heardTimeline = 1;
+  maintainSlots = async (): Promise<void> => undefined;
   /** Whether the standbys of the list have what was written. */
   flushed = true;
   whileHookRuns: (() => void) | null = null;
@@ -182,6 +183,7 @@ class Node {
         return this.whyNoPrimary;
       },
       addressesOf: async () => this.addresses,
+      maintainSlots: () => this.maintainSlots(),
       heardTimeline: () => this.heardTimeline,
       primaryOldestLsn: () => this.oldestLsn,
       markerKey: "key",
@@ -396,6 +398,36 @@ test("a timeline that somebody has begun by hand is remembered, and its number n
   assert.equal(above, 8);
   restarted.lease.forget();
 });
+
+for (const [name, holder, slots, expected] of [
+  ["a primary that is chosen again sends its standbys away first", 1, "answer", ["asked", "done", "promote"]],
+  ["slots that do not answer keep no primary from being promoted again", 1, "hang", ["asked", "promote"]],
+  ["the promotion of another node waits for no slots", 2, "answer", ["promote"]],
+] as const) {
+  test(name, async () => {
+    const cluster = newCluster(["a", "b", "c"], leaseMs);
+    const parent = cluster.failover(1, null, 7, "0/100");
+    cluster.begin();
+    cluster.promote(holder, parent);
+    cluster.grant();
+    const node = new Node(cluster, holder, { pointedAt: formatToken(parent) }, { markerToken: parent });
+    const steps: string[] = [];
+    node.maintainSlots = async () => {
+      steps.push("asked");
+      await new Promise((resolve) => slots === "answer" && setTimeout(resolve, 20));
+      steps.push("done");
+    };
+    node.server.promote = async () => {
+      steps.push("promote");
+      node.seen.inRecovery = false;
+      return { timeline: 8, forkLsn: "0/100" };
+    };
+    node.executor.kick();
+    await until(() => steps.includes("promote"), "it promotes");
+    node.lease.forget();
+    assert.deepEqual(steps, expected);
+  });
+}
 
 test("a full disk that can not take the number of a timeline keeps a standby from nothing else", async () => {
   const cluster = steadyCluster();

@@ -77,6 +77,7 @@ test("a slot moves on only with what its member says in the same history", () =>
   assert.deepEqual(node.slots, [
     {
       token: second,
+      isChosen: false,
       members: [
         { id: 1, confirmedLsn: null, letGo: false, hasNoReaders: true, noReceiverForMs: undefined },
         { id: 3, confirmedLsn: "0/240", letGo: false, hasNoReaders: true, noReceiverForMs: undefined },
