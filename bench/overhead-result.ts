@@ -99,9 +99,10 @@ export function evaluate(pairs: readonly Pair[], floor: number): KindResult {
   const stockRates = pairs.map(({ stock }) => stock.perSecond);
   const medianOf = (read: (pair: Pair) => number) => percentile(pairs.map(read), 50);
   const median = percentile(ratios, 50);
+  const interval = rounded(medianInterval(ratios));
   return {
     medianRatio: round(median, 4),
-    interval: rounded(medianInterval(ratios)),
+    interval,
     lowerQuartile: round(percentile(ratios, 25), 4),
     upperQuartile: round(percentile(ratios, 75), 4),
     min: round(percentile(ratios, 0), 4),
@@ -121,8 +122,16 @@ export function evaluate(pairs: readonly Pair[], floor: number): KindResult {
     stockCpuMicros: round(medianOf(({ stock }) => stock.cpuMicros)),
     managedCpuMicros: round(medianOf(({ managed }) => managed.cpuMicros)),
     upkeepPercent: round(100 * medianOf(({ upkeepShare }) => upkeepShare), 2),
-    held: median >= floor,
+    held: median >= floor && !isBiased({ ratios, interval }),
   };
+}
+
+/** With fewer, even all of them come out above 1 by chance more often than once in forty times. */
+const fewestPairsForBias = 6;
+
+/** pg_replica makes nothing faster: where that seems certain, the two sides differ in something else, and no floor is shown. */
+export function isBiased({ ratios, interval }: Pick<KindResult, "ratios" | "interval">): boolean {
+  return ratios.length >= fewestPairsForBias && interval[0] > 1;
 }
 
 function rounded([from, to]: readonly [number, number]): readonly [number, number] {

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { withClient } from "../src/cli/cluster-writer.js";
 import { createDemoCluster, type DemoCluster, type DemoNode, serverAccount } from "../src/cli/demo-cluster.js";
 import { serverConfig } from "../src/cli/demo-failover.js";
-import { makeTables } from "./pgbench.js";
+import { makeTables, serverSettings } from "./pgbench.js";
 import type { Side } from "./turns.js";
 
 export type Variant = "stock" | "managed";
@@ -36,19 +36,7 @@ export class OverheadServer {
   /** Nothing is made before `prepare()`. */
   static async create(options: OverheadServerOptions): Promise<OverheadServer> {
     const { directory, bindir, fsync } = options;
-    const settings = {
-      shared_buffers: "512MB",
-      fsync,
-      // Nothing but the benchmark's own work may happen during a run.
-      autovacuum: "off",
-      max_wal_size: "8GB",
-      checkpoint_timeout: "1h",
-      // A promotion leaves no WAL files to use again; the server without one must not profit from those that it has.
-      wal_recycle: "off",
-      wal_init_zero: "off",
-      // So soon after a checkpoint each update would write its page into the WAL, which takes long, and not always as long.
-      full_page_writes: "off",
-    };
+    const settings = serverSettings(fsync);
     return new OverheadServer(options, await createDemoCluster({ directory, bindir, names: ["a"], settings }));
   }
 

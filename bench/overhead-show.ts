@@ -1,6 +1,6 @@
 /** The table of throughput beside stock PostgreSQL, on the terminal. */
 import Table from "cli-table3";
-import type { KindResult } from "./overhead-result.js";
+import { isBiased, type KindResult } from "./overhead-result.js";
 import { round } from "./statistics.js";
 
 export function showRatios<Kind extends string>(
@@ -22,7 +22,8 @@ export function showRatios<Kind extends string>(
   ];
   const lines = new Table({ head, style: { head: [], border: [] } });
   for (const [kind, one] of results) {
-    const verdict = one.held ? `at least ${floor}` : `BELOW ${floor}`;
+    const missed = isBiased(one) ? "NOT SHOWN: the sides are not alike" : `BELOW ${floor}`;
+    const verdict = one.held ? `at least ${floor}` : missed;
     lines.push([
       names[kind],
       one.stockTps,

@@ -23,6 +23,23 @@ const deadlineMs = 60_000;
 /** Never reached: `finish()` rings its alarm. */
 const durationSeconds = 86_400;
 
+/** Of both sides. */
+export function serverSettings(fsync: "on" | "off"): Readonly<Record<string, string>> {
+  return {
+    shared_buffers: "512MB",
+    fsync,
+    // Nothing but the benchmark's own work may happen during a run.
+    autovacuum: "off",
+    max_wal_size: "8GB",
+    checkpoint_timeout: "1h",
+    // A promotion or a copy leaves no WAL files to use again; the other side must not profit from those that it has.
+    wal_recycle: "off",
+    wal_init_zero: "off",
+    // So soon after a checkpoint each update would write its page into the WAL, which takes long, and not always as long.
+    full_page_writes: "off",
+  };
+}
+
 /** One of PostgreSQL's programs, as the owner of the servers. */
 export function runTool({ bindir, directory }: DemoCluster, name: string, args: readonly string[]) {
   return promisify(execFile)(join(bindir, name), args, { cwd: directory, ...(serverAccount() ?? {}) });

@@ -7,7 +7,7 @@ import { type DemoCluster, type DemoNode, serverAccount } from "../src/cli/demo-
 import { waitForQuorum } from "../src/cli/demo-failover.js";
 import { freePorts } from "../src/cli/free-ports.js";
 import { toClientConfig } from "../src/postgres/conninfo.js";
-import { connectionTo, runTool } from "./pgbench.js";
+import { connectionTo, makeTables, runTool } from "./pgbench.js";
 import type { RunningServer, Side } from "./turns.js";
 
 const deadlineMs = 60_000;
@@ -26,6 +26,13 @@ export async function managedTrio(cluster: DemoCluster): Promise<Side> {
   return { cluster, port: primary.port, primary: running(primary), standbys };
 }
 
+/** Makes pgbench's tables, and waits until both standbys have replayed them. */
+export async function fillTrio({ cluster, port }: Side, scale: number): Promise<void> {
+  await makeTables(cluster, port, scale);
+  const level = "SELECT count(*) = 2 AS done FROM pg_stat_replication WHERE replay_lsn >= pg_current_wal_flush_lsn()";
+  await waitOn(cluster, port, `the standbys of port ${port} to replay the tables`, level);
+}
+
 interface StockServer {
   readonly name: string;
   readonly port: number;
@@ -37,20 +44,21 @@ export class StockTrio {
   readonly #servers: readonly [StockServer, ...StockServer[]];
   readonly #processes = new Map<StockServer, ChildProcess>();
 
-  private constructor(cluster: DemoCluster, ports: readonly number[]) {
+  private constructor(cluster: DemoCluster, prefix: string, ports: readonly number[]) {
     this.#cluster = cluster;
     const server = (number: number): StockServer => {
-      const name = `stock${number}`;
+      const name = `${prefix}${number}`;
       return { name, port: ports[number - 1] ?? 0, pgdata: join(cluster.directory, name) };
     };
     this.#servers = [server(1), server(2), server(3)];
   }
 
-  static async create(cluster: DemoCluster): Promise<StockTrio> {
-    return new StockTrio(cluster, await freePorts(3));
+  /** Its servers are named `prefix` and a number. Nothing is made before `start()`. */
+  static async create(cluster: DemoCluster, prefix: string): Promise<StockTrio> {
+    return new StockTrio(cluster, prefix, await freePorts(3));
   }
 
-  /** Copies of `source`, so that data and settings are the same by themselves. */
+  /** Copies of `source`, so that the settings are the same by themselves. */
   async start(source: Side): Promise<Side> {
     const [primary, ...standbys] = this.#servers;
     await this.#copy(source.port, primary);
@@ -58,7 +66,12 @@ export class StockTrio {
     rmSync(join(primary.pgdata, "standby.signal"));
     const names = standbys.map(({ name }) => name).join(", ");
     this.#launch(primary, { synchronous_standby_names: `ANY 1 (${names})` });
-    await this.#waitFor(primary, "stock1 to take writes", "SELECT NOT pg_is_in_recovery() AS done");
+    await waitOn(
+      this.#cluster,
+      primary.port,
+      `${primary.name} to take writes`,
+      "SELECT NOT pg_is_in_recovery() AS done",
+    );
     for (const standby of standbys) {
       // With a slot each, as in any cluster that must not lose a standby: a slot's position is work for the primary.
       await this.#copy(primary.port, standby, ["-R", "-C", "-S", standby.name]);
@@ -71,7 +84,7 @@ export class StockTrio {
     }
     const both =
       "SELECT count(*) = 2 AS done FROM pg_stat_replication WHERE state = 'streaming' AND sync_state = 'quorum'";
-    await this.#waitFor(primary, "commits on stock1 to wait for one of two standbys", both);
+    await waitOn(this.#cluster, primary.port, `commits on ${primary.name} to wait for one of two standbys`, both);
     return {
       cluster: this.#cluster,
       port: primary.port,
@@ -111,16 +124,14 @@ export class StockTrio {
     this.#processes.set(server, child);
     child.on("exit", () => this.#processes.delete(server));
   }
+}
 
-  async #waitFor(server: StockServer, what: string, question: string): Promise<void> {
-    const config = toClientConfig(`${connectionTo(this.#cluster, server.port)} dbname=postgres`);
-    await this.#cluster.waitFor(
-      what,
-      async () => {
-        const { rows } = await withClient(config, (client) => client.query<{ done: boolean }>(question));
-        return rows[0]?.done === true;
-      },
-      deadlineMs,
-    );
-  }
+/** Until the server at `port` answers `question` with a true `done`. */
+async function waitOn(cluster: DemoCluster, port: number, what: string, question: string): Promise<void> {
+  const config = toClientConfig(`${connectionTo(cluster, port)} dbname=postgres`);
+  const isDone = async () => {
+    const { rows } = await withClient(config, (client) => client.query<{ done: boolean }>(question));
+    return rows[0]?.done === true;
+  };
+  await cluster.waitFor(what, isDone, deadlineMs);
 }

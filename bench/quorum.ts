@@ -8,15 +8,16 @@ import { setTimeout as delay } from "node:timers/promises";
 import { createDemoCluster } from "../src/cli/demo-cluster.js";
 import { describeError } from "../src/cli/errors.js";
 import type { Pair } from "./overhead-result.js";
-import { type Load, makeTables } from "./pgbench.js";
+import { type Load, serverSettings } from "./pgbench.js";
 import { floor, type Kind, kindNames } from "./quorum-result.js";
-import { managedTrio, StockTrio } from "./quorum-servers.js";
+import { fillTrio, managedTrio, StockTrio } from "./quorum-servers.js";
 import { inDirectory, note, unlessStopped } from "./run.js";
 import { collectPairs, compareThroughput, readThroughputOptions, type ThroughputOptions } from "./throughput.js";
-import { takeTurns } from "./turns.js";
+import { onBoth, takeTurns } from "./turns.js";
 
-const usage = `quorum.sh [--json] [--pairs N] [--seconds N] [--clients N] [--scale N] [--fsync on|off]
+const usage = `quorum.sh [--json] [--control] [--pairs N] [--seconds N] [--clients N] [--scale N] [--fsync on|off]
   --json     one JSON object as the last line
+  --control  without pg_replica on both sides: shows what this machine can tell apart
   --pairs    times that all servers are made anew, with one run of each kind on both sides (default 12)
   --seconds  length of a run, all its turns together (default 3)
   --clients  connections of pgbench (default 8)
@@ -42,45 +43,34 @@ async function runPairs(
   directory: string,
   managedFirst: boolean,
 ): Promise<ReadonlyMap<Kind, Pair>> {
-  const { bindir, clients, scale, seconds, fsync } = options;
-  const settings = {
-    "pg_replica.synchronous": "quorum",
-    shared_buffers: "512MB",
-    fsync,
-    // Nothing but the benchmark's own work may happen during a run.
-    autovacuum: "off",
-    max_wal_size: "8GB",
-    checkpoint_timeout: "1h",
-    // As in `overhead-server.ts`: copies have no WAL files to use again, and have just had a checkpoint.
-    wal_recycle: "off",
-    wal_init_zero: "off",
-    full_page_writes: "off",
-  };
+  const { bindir, clients, scale, seconds, fsync, control } = options;
+  const settings = { ...serverSettings(fsync), "pg_replica.synchronous": "quorum" };
   const cluster = await createDemoCluster({ directory, bindir, settings });
-  const stock = await StockTrio.create(cluster);
+  const copies = await StockTrio.create(cluster, "stock");
+  const standIn = await StockTrio.create(cluster, "control");
   const run = async () => {
-    note("making a cluster of three nodes in quorum mode");
+    note("making a cluster of three nodes in quorum mode, and three copies of its primary without pg_replica");
     await cluster.start();
-    const managed = await managedTrio(cluster);
-    const settled = delay(settleMs);
-    await makeTables(cluster, managed.port, scale);
-    note("making three copies of its primary without pg_replica");
+    const source = await managedTrio(cluster);
+    const settled = delay(control ? 0 : settleMs);
+    const stock = await copies.start(source);
+    const managed = control ? await standIn.start(source) : source;
+    if (control) await cluster.stop();
+    // After the copy: a standby that has replayed the tables has them in its buffers, one that was copied with them reads them in.
+    await onBoth(stock, managed, managedFirst, (side) => fillTrio(side, scale));
     const loads = await loadsIn(cluster.directory, clients);
-    const copies = await stock.start(managed);
     await settled;
-    return takeTurns({ loads, seconds, managedFirst }, copies, managed);
+    return takeTurns({ loads, seconds, managedFirst }, stock, managed);
   };
   try {
     return await unlessStopped(run());
   } finally {
-    await stock.stop();
-    await cluster.stop();
+    await Promise.all([copies.stop(), standIn.stop(), cluster.stop()]);
   }
 }
 
 async function main(): Promise<number> {
   const options = readThroughputOptions(usage, { pairs: 12, seconds: 3, clients: 8, scale: 20 });
-  if (options.control) throw new Error("--control is an option of bench/overhead.sh");
   const measure = (managedFirst: boolean) =>
     inDirectory(false, (directory) => runPairs(options, join(directory, "c"), managedFirst));
   return compareThroughput(options, kindNames, floor, () => collectPairs(options.pairs, measure));

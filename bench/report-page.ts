@@ -8,10 +8,11 @@ import { type FailoverResult, failoverSection, patroniSection, sweepSection } fr
 import { saturatedSection, soakSection } from "./report-long.js";
 import { describeMachine, type Kept, megabytes, table } from "./report-parts.js";
 import {
-  controlParagraph,
   type OverheadResult,
+  overheadControlParagraph,
   overheadSection,
   type QuorumResult,
+  quorumControlParagraph,
   quorumSection,
 } from "./report-throughput.js";
 import type { SaturatedResult, SoakResult } from "./soak-result.js";
@@ -24,6 +25,7 @@ export interface Results {
   readonly failover?: Kept<FailoverResult>;
   readonly sweep?: Kept<MeasuredSweep>;
   readonly quorum?: Kept<QuorumResult>;
+  readonly "quorum-control"?: Kept<QuorumResult>;
   readonly patroni?: Kept<Comparison>;
   readonly saturated?: Kept<SaturatedResult>;
   readonly soak?: Kept<SoakResult>;
@@ -34,6 +36,7 @@ export const resultNames = [
   "overhead",
   "control",
   "quorum",
+  "quorum-control",
   "footprint",
   "failover",
   "sweep",
@@ -56,8 +59,9 @@ export function report(results: Results): Report {
   const sections = [
     intro,
     ...(results.overhead === undefined ? [] : [overheadSection(results.overhead, plots)]),
-    ...(results.control === undefined ? [] : [controlParagraph(results.control)]),
+    ...(results.control === undefined ? [] : [overheadControlParagraph(results.control)]),
     ...(results.quorum === undefined ? [] : [quorumSection(results.quorum, plots)]),
+    ...(results["quorum-control"] === undefined ? [] : [quorumControlParagraph(results["quorum-control"])]),
     ...(results.footprint === undefined ? [] : [footprintSection(results.footprint, plots)]),
     ...(results.failover === undefined ? [] : [failoverSection(results.failover, plots)]),
     ...(results.sweep === undefined ? [] : [sweepSection(results.sweep, plots)]),

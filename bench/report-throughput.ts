@@ -1,5 +1,5 @@
 /** The sections of docs/performance.md about throughput. */
-import { type Kind, type KindResult, kindNames, kinds } from "./overhead-result.js";
+import { isBiased, type Kind, type KindResult, kindNames, kinds } from "./overhead-result.js";
 import { dotPlot } from "./plot.js";
 import { type Kind as QuorumKind, kindNames as quorumKindNames, kinds as quorumKinds } from "./quorum-result.js";
 import { describeMachine, type Kept, table } from "./report-parts.js";
@@ -29,10 +29,16 @@ ${throughputTable(measured(result, kinds, kindNames), result.floor)}
 \`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
 }
 
-export function controlParagraph({ command, measuredOn, result }: Kept<OverheadResult>): string {
-  const ratios = measured(result, kinds, kindNames).map(
-    ([label, one]) => `${one.medianRatio.toFixed(3)} (${range(one.interval)}) for ${label}`,
-  );
+export function overheadControlParagraph(kept: Kept<OverheadResult>): string {
+  return controlParagraph(kept, measured(kept.result, kinds, kindNames));
+}
+
+export function quorumControlParagraph(kept: Kept<QuorumResult>): string {
+  return controlParagraph(kept, measured(kept.result, quorumKinds, quorumKindNames));
+}
+
+function controlParagraph({ command, measuredOn }: Kept<unknown>, rows: readonly Row[]): string {
+  const ratios = rows.map(([label, one]) => `${one.medianRatio.toFixed(3)} (${range(one.interval)}) for ${label}`);
   return `With stock PostgreSQL on both sides, where 1 is the truth, the same bench says
 ${ratios.join(" and ")}: \`${command}\`, ${measuredOn}.`;
 }
@@ -91,10 +97,9 @@ function throughputTable(measured: readonly Row[], floor: number): string {
   return table([head, ...rows]);
 }
 
-/** pg_replica makes nothing faster: where that seems certain, the two sides differ in something else. */
-function verdict({ held, interval }: KindResult): string {
-  if (interval[0] > 1) return "**not shown**: the sides differ in more than pg_replica";
-  return held ? "kept" : "**not kept**";
+function verdict(result: KindResult): string {
+  if (isBiased(result)) return "**not shown**: the sides differ in more than pg_replica";
+  return result.held ? "kept" : "**not kept**";
 }
 
 /** What was never measured is no row. */

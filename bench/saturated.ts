@@ -2,17 +2,17 @@
  * False failovers: three nodes on one machine whose processors pgbench keeps busy all the time. Nothing fails, so each
  * failover is one too many, and so is a lease that ran out before a renewal brought it back.
  */
-import { execFile } from "node:child_process";
 import { cpus, loadavg } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { parseArgs, promisify } from "node:util";
+import { parseArgs } from "node:util";
 import { findBindir } from "../src/cli/bindir.js";
 import { withClient } from "../src/cli/cluster-writer.js";
-import { createDemoCluster, type DemoCluster, type DemoNode, serverAccount } from "../src/cli/demo-cluster.js";
+import { createDemoCluster, type DemoCluster, type DemoNode } from "../src/cli/demo-cluster.js";
 import { serverConfig } from "../src/cli/demo-failover.js";
 import { describeError } from "../src/cli/errors.js";
 import { machine } from "./machine.js";
+import { runTool } from "./pgbench.js";
 import { inDirectory, note, unlessStopped, wholeNumber } from "./run.js";
 import type { SaturatedResult } from "./soak-result.js";
 import { round } from "./statistics.js";
@@ -83,11 +83,7 @@ async function measure(options: Options, directory: string): Promise<Seen & { re
   const { bindir, failoverTimeoutMs, clients, minutes } = options;
   const cluster = await createDemoCluster({ directory: join(directory, "c"), bindir, failoverTimeoutMs });
   const pgbench = async (...args: string[]): Promise<string> => {
-    const all = [...args, cluster.nodeConnectionString(primary.name)];
-    const { stdout } = await promisify(execFile)(join(bindir, "pgbench"), all, {
-      cwd: cluster.directory,
-      ...(serverAccount() ?? {}),
-    });
+    const { stdout } = await runTool(cluster, "pgbench", [...args, cluster.nodeConnectionString(primary.name)]);
     return stdout;
   };
   let primary: DemoNode;

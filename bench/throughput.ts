@@ -77,7 +77,7 @@ export async function collectPairs<Kind extends string>(
   return pairs;
 }
 
-/** @returns the exit code: 0 when every median is at least `floor` */
+/** @returns the exit code: 0 when every median is shown to be at least `floor` */
 export async function compareThroughput<Kind extends string>(
   { json, bindir, ...told }: ThroughputOptions,
   names: Readonly<Record<Kind, string>>,

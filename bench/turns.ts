@@ -55,7 +55,8 @@ export async function takeTurns<Kind>(
   return pairs;
 }
 
-async function onBoth<T>(stock: Side, managed: Side, managedFirst: boolean, work: (side: Side) => Promise<T>) {
+/** At the same time. @returns what `work` gives for the stock side, and for the other */
+export async function onBoth<T>(stock: Side, managed: Side, managedFirst: boolean, work: (side: Side) => Promise<T>) {
   const begun = managedFirst ? work(managed) : null;
   return Promise.all([work(stock), begun ?? work(managed)]);
 }

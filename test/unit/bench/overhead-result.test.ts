@@ -27,6 +27,12 @@ describe("bench/overhead: result", () => {
     assert.equal(held(0.98999), false);
   });
 
+  it("does not hold by a gain that is certain: that is the bench's error", () => {
+    const gains = (length: number) => Array.from({ length }, () => pair(1, 1.04));
+    assert.equal(evaluate(gains(6), 0.99).held, false);
+    assert.equal(evaluate(gains(1), 0.99).held, true, "one pair may be luck");
+  });
+
   it("says how sure the median is: the more pairs, the surer, and the same each time", () => {
     const few = [0.97, 0.98, 0.99, 1, 1.01];
     const many = Array.from({ length: 20 }, () => few).flat();

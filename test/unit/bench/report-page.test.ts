@@ -75,7 +75,8 @@ describe("bench/report", () => {
   });
 
   it("takes no gain for a floor that is kept", () => {
-    const tpcb = evaluate([{ stock: slice(1000), managed: slice(1040), upkeepShare: 0 }], 0.98);
+    const gains = Array.from({ length: 6 }, () => ({ stock: slice(1000), managed: slice(1040), upkeepShare: 0 }));
+    const tpcb = evaluate(gains, 0.98);
     assert.match(report({ quorum: kept({ ...runs, floor: 0.98, tpcb }) }).page, /\*\*not shown\*\*/);
   });
 
