@@ -58,7 +58,7 @@ export async function keepLogicalSlots(
   log: (level: "info", message: string) => void,
 ): Promise<SlotsFound> {
   return session.run(async (statements) => {
-    const [look] = await statements.query<Look>(lookSql);
+    const [look] = await statements.prepared<Look>("logical slots", lookSql);
     if (look === undefined) return { hasFailoverSlots: false, foreign: [] };
     const changes = look.version < firstWithFailoverSlots ? {} : wantedSettings(look, wish);
     await apply(statements, changes);

@@ -134,7 +134,8 @@ class Keeper {
 
   /** The one that holds the most WAL first. */
   present(): Promise<SlotRow[]> {
-    return this.#statements.query<SlotRow>(
+    return this.#statements.prepared<SlotRow>(
+      "slots",
       `SELECT s.slot_name, s.active, s.wal_status IS NOT DISTINCT FROM 'lost' OR s.restart_lsn IS NULL AS useless,
           NOT s.active AND coalesce(pg_wal_lsn_diff(CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn()
             ELSE pg_current_wal_lsn() END, s.restart_lsn) > pg_size_bytes(current_setting('max_wal_size')), false) AS hoards,
