@@ -6,7 +6,7 @@ import { enterLab } from "../test/lab/enter.js";
 import { ip } from "../test/lab/namespaces.js";
 import type { FailoverOptions } from "./failover-options.js";
 import { diskFilled } from "./failover-rounds.js";
-import { makeCluster, runRounds, startScene } from "./failover-run.js";
+import { makeCluster, Rounds, startScene } from "./failover-run.js";
 
 /** Room for `max_wal_size`, and for what slots keep while a node comes back. */
 const diskMb = 1500;
@@ -25,8 +25,10 @@ const cluster = await makeCluster(options, options, join(directory, "c"), {
 });
 try {
   const scene = await startScene(options, cluster);
-  const summaries = await runRounds(options, cluster, [["disk", () => diskFilled(scene, disks)]]);
-  console.log(JSON.stringify(summaries.get("disk")?.values));
+  const rounds = new Rounds(options, cluster);
+  for (let number = 1; number <= options.rounds; number++)
+    await rounds.run(number, [["disk", () => diskFilled(scene, disks)]]);
+  console.log(JSON.stringify(rounds.summaries.get("disk")?.values));
 } finally {
   await cluster.stop();
 }

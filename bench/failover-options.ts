@@ -8,6 +8,8 @@ export interface FailoverOptions extends Conditions, Programs {
   readonly json: boolean;
   /** Several sizes and timeouts instead of one. */
   readonly sweep: boolean;
+  /** Several sizes in turns, each server with the same share of a processor. */
+  readonly sizes: boolean;
   /** The same on a cluster that Patroni manages. */
   readonly withPatroni: boolean;
   /** What an earlier run has measured is not measured again. */
@@ -23,6 +25,7 @@ const usage = `failover.sh [--json] [--rounds N] [--cause ${causes.join("|")}|al
   --bundle   measure this pg_replica.mjs instead of the installed one
   --quorum   with pg_replica.synchronous = quorum
   --sweep    clusters of 3, 5, 7 and 9 nodes, and timeouts of 500, 1000 and 3000 ms; causes: postmaster,host
+  --sizes    3, 5, 7 and 9 nodes as on hosts of their own, each with the same share of a processor (root); cause: postmaster
   --with-patroni  the same faults on three nodes under Patroni, which has to be installed: postmaster,host,switchover
   --resume   go on with a sweep, or a comparison with Patroni, that broke off
   --keep     leave the servers' folder (with their logs) where it is`;
@@ -38,6 +41,7 @@ export function readOptions(args: readonly string[]): FailoverOptions {
       nodes: { type: "string" },
       "failover-timeout-ms": { type: "string" },
       sweep: { type: "boolean", default: false },
+      sizes: { type: "boolean", default: false },
       "with-patroni": { type: "boolean", default: false },
       resume: { type: "boolean", default: false },
       bindir: { type: "string" },
@@ -51,17 +55,18 @@ export function readOptions(args: readonly string[]): FailoverOptions {
     console.log(usage);
     process.exit(0);
   }
-  const { json, keep, quorum, sweep, resume, nodes, "failover-timeout-ms": timeout } = values;
+  const { json, keep, quorum, sweep, sizes, resume, nodes, "failover-timeout-ms": timeout } = values;
   const withPatroni = values["with-patroni"];
   if (withPatroni && nodes !== undefined) throw new Error("--with-patroni compares clusters of three nodes");
-  if (sweep && withPatroni) throw new Error("--sweep and --with-patroni are two runs");
-  if (sweep && (nodes ?? timeout) !== undefined) throw new Error("--sweep has its own sizes and timeouts");
-  if ((sweep || withPatroni) && values.cause?.split(",").includes("disk"))
-    throw new Error("--cause disk is measured without --sweep and --with-patroni");
+  const [run, other] = (["sweep", "sizes", "with-patroni"] as const).filter((name) => values[name]);
+  if (other !== undefined) throw new Error(`--${run} and --${other} are two runs`);
+  if ((sweep || sizes) && (nodes ?? timeout) !== undefined) throw new Error(`--${run} has its own sizes and timeouts`);
+  if (run !== undefined && values.cause?.split(",").includes("disk"))
+    throw new Error(`--cause disk is measured without --${run}`);
   return {
-    ...{ json, keep, quorum, sweep, resume, withPatroni },
+    ...{ json, keep, quorum, sweep, sizes, resume, withPatroni },
     rounds: numberIn("--rounds", values.rounds, 1, 1000),
-    causes: readCauses(values.cause ?? (sweep ? "postmaster,host" : "all")),
+    causes: readCauses(values.cause ?? (sweep ? "postmaster,host" : sizes ? "postmaster" : "all")),
     nodes: numberIn("--nodes", nodes ?? "3", 3, 9),
     failoverTimeoutMs: numberIn("--failover-timeout-ms", timeout ?? "2000", 500, 600_000),
     bindir: findBindir(values.bindir),

@@ -13,8 +13,17 @@ const writesBefore = 50;
 /** The id of the first row of the next round: rows of earlier rounds stay. */
 let nextId = 1;
 
+interface Hosts {
+  /** Called when the client writes, before the fault: it may slow the servers down. @returns what ends that */
+  readonly confine?: (() => () => void) | undefined;
+}
+
+export interface BareScene extends Hosts {
+  readonly pair: BarePair;
+}
+
 /** One cluster, and the client that writes to it. */
-export interface Scene {
+export interface Scene extends Hosts {
   readonly subject: Subject;
   /** How long the client waits for an answer before it takes a server for silent. */
   readonly clientDeadlineMs: number;
@@ -98,9 +107,10 @@ export async function switchedOver(scene: Scene): Promise<number> {
   return took;
 }
 
-export async function bareKilled(pair: BarePair): Promise<number> {
+export async function bareKilled(scene: BareScene): Promise<number> {
+  const { pair } = scene;
   await pair.waitForStreaming();
-  const outage = await withWriter(pairClient(pair), async (writer, before) => {
+  const outage = await withWriter(pairClient(scene), async (writer, before) => {
     const faultMs = await pair.killAndPromote(writer);
     return (await firstElsewhere(writer, faultMs, before)).ackedMs - faultMs;
   });
@@ -108,9 +118,10 @@ export async function bareKilled(pair: BarePair): Promise<number> {
   return outage;
 }
 
-export async function bareSwitchedOver(pair: BarePair): Promise<number> {
+export async function bareSwitchedOver(scene: BareScene): Promise<number> {
+  const { pair } = scene;
   await pair.waitForStreaming();
-  const gap = await withWriter(pairClient(pair), async (writer, before) => {
+  const gap = await withWriter(pairClient(scene), async (writer, before) => {
     const sinceMs = performance.now();
     await pair.shutDownAndPromote();
     return writeGap(writer, sinceMs, before);
@@ -119,24 +130,30 @@ export async function bareSwitchedOver(pair: BarePair): Promise<number> {
   return gap;
 }
 
-type Client = Pick<WriterOptions, "servers" | "attemptTimeoutMs" | "leavesSilent">;
+type Client = Pick<WriterOptions, "servers" | "attemptTimeoutMs" | "leavesSilent"> & Hosts;
 
-function clientOf({ subject, clientDeadlineMs }: Scene): Client {
-  return { servers: subject.servers, attemptTimeoutMs: clientDeadlineMs, leavesSilent: true };
+function clientOf({ subject, clientDeadlineMs, confine }: Scene): Client {
+  return { servers: subject.servers, attemptTimeoutMs: clientDeadlineMs, leavesSilent: true, confine };
 }
 
 /** @param measure gets the client, and which start of which server it has written to until now */
 async function withWriter<T>(
-  client: Client,
+  { confine, ...client }: Client,
   measure: (writer: ClusterWriter, before: string) => Promise<T>,
 ): Promise<T> {
   const returning = "pg_postmaster_start_time()";
   const writer = new ClusterWriter({ ...client, table, firstId: nextId, pauseMs: 1, returning });
+  let free: (() => void) | undefined;
   writer.start();
   try {
     await waitFor(writer, "the client to write", () => writer.acknowledged.length >= writesBefore);
+    free = confine?.();
+    // A write that waited meanwhile is no part of a gap.
+    const written = writer.acknowledged.length;
+    await waitFor(writer, "the client to go on", () => writer.acknowledged.length > written);
     return await measure(writer, writer.last?.returned ?? "");
   } finally {
+    free?.();
     await writer.stop();
     nextId += writer.acknowledged.length + writer.indeterminate.length + 1_000_000;
   }
@@ -166,6 +183,6 @@ async function waitFor(writer: ClusterWriter, what: string, done: () => boolean)
   }
 }
 
-function pairClient(pair: BarePair): Client {
-  return { servers: pair.servers.map((server) => ({ name: server.name, config: pair.config(server) })) };
+function pairClient({ pair, confine }: BareScene): Client {
+  return { servers: pair.servers.map((server) => ({ name: server.name, config: pair.config(server) })), confine };
 }

@@ -1,5 +1,5 @@
 /** One cluster and one bare pair, and all the rounds on them. */
-import { chmod, copyFile, writeFile } from "node:fs/promises";
+import { chmod, copyFile, mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { prepareTable } from "../src/cli/cluster-writer.js";
 import { createDemoCluster, type DemoCluster, type DemoOptions } from "../src/cli/demo-cluster.js";
@@ -7,6 +7,7 @@ import { serverConfig, waitForQuorum } from "../src/cli/demo-failover.js";
 import { BarePair } from "./bare-pair.js";
 import { type Conditions, clientDeadlineMs, type Kind, kindNames, kindsOf, type Summaries } from "./failover-result.js";
 import {
+  type BareScene,
   bareKilled,
   bareSwitchedOver,
   hostKilled,
@@ -18,6 +19,8 @@ import {
   table,
 } from "./failover-rounds.js";
 import { ReplicaSubject } from "./failover-subject.js";
+import { serverProcesses } from "./processes.js";
+import type { ProcessorShares } from "./processor-shares.js";
 import { inDirectory, note, unlessStopped } from "./run.js";
 import { summarize } from "./statistics.js";
 
@@ -34,32 +37,92 @@ export const serverSettings = { shared_buffers: "32MB", max_wal_size: "256MB" };
 /** All causes but the full disk, which is `failover-disk.ts`. */
 export async function measure(conditions: Conditions, programs: Programs): Promise<Summaries> {
   if (kindsOf(conditions.causes).length === 0) return new Map();
-  return inDirectory(programs.keep, (directory) => measureIn(directory, conditions, programs));
+  return inDirectory(programs.keep, async (directory) => {
+    const stage = await Stage.create(conditions, programs, directory);
+    const run = async () => {
+      await stage.start();
+      for (let number = 1; number <= conditions.rounds; number++) await stage.round(number);
+      return stage.summaries;
+    };
+    try {
+      return await unlessStopped(run());
+    } finally {
+      await stage.stop();
+    }
+  });
 }
 
-async function measureIn(directory: string, conditions: Conditions, programs: Programs): Promise<Summaries> {
-  const cluster = await makeCluster(conditions, programs, join(directory, "c"));
-  const { bindir } = programs;
-  const pair = await BarePair.prepare({
-    directory: join(directory, "b"),
-    bindir,
-    settings: serverSettings,
-    hosts: conditions.nodes,
-    // With the primary itself a majority, as the product has it.
-    acknowledgements: conditions.quorum ? Math.floor(conditions.nodes / 2) : 0,
-  });
-  const run = async () => {
-    const scene = await startScene(conditions, cluster);
+/** A cluster, its bare limit, and what was measured on them so far. */
+export class Stage {
+  readonly #cluster: DemoCluster;
+  readonly #pair: BarePair;
+  readonly #shares: ProcessorShares | null;
+  readonly #rounds: Rounds;
+  #runs: Runs = [];
+
+  private constructor(
+    readonly conditions: Conditions,
+    cluster: DemoCluster,
+    pair: BarePair,
+    shares: ProcessorShares | null,
+  ) {
+    this.#cluster = cluster;
+    this.#pair = pair;
+    this.#shares = shares;
+    this.#rounds = new Rounds(conditions, cluster);
+  }
+
+  /** Nothing runs before `start()`. @param shares what each server has of the machine while a round is measured; null: all of it */
+  static async create(
+    conditions: Conditions,
+    programs: Programs,
+    directory: string,
+    shares: ProcessorShares | null = null,
+  ): Promise<Stage> {
+    // The servers' user has to get through it.
+    await mkdir(directory, { recursive: true, mode: 0o711 });
+    const cluster = await makeCluster(conditions, programs, join(directory, "c"));
+    const pair = await BarePair.prepare({
+      directory: join(directory, "b"),
+      bindir: programs.bindir,
+      settings: serverSettings,
+      hosts: conditions.nodes,
+      // With the primary itself a majority, as the product has it.
+      acknowledgements: conditions.quorum ? Math.floor(conditions.nodes / 2) : 0,
+    });
+    return new Stage(conditions, cluster, pair, shares);
+  }
+
+  get summaries(): Summaries {
+    return this.#rounds.summaries;
+  }
+
+  async start(): Promise<void> {
+    const pair = this.#pair;
+    const scene = await startScene(this.conditions, this.#cluster);
     note("making a primary and a standby without pg_replica");
     await pair.start();
     await prepareTable(pair.config(pair.primary), table);
-    return runRounds(conditions, cluster, runsOf(conditions, scene, pair));
-  };
-  try {
-    return await unlessStopped(run());
-  } finally {
-    await pair.stop();
-    await cluster.stop();
+    const confined = { ...scene, confine: () => this.#confine(this.#cluster.nodes) };
+    this.#runs = runsOf(this.conditions, confined, { pair, confine: () => this.#confine(pair.servers) });
+  }
+
+  round(number: number): Promise<void> {
+    return this.#rounds.run(number, this.#runs);
+  }
+
+  async stop(): Promise<void> {
+    await this.#pair.stop();
+    await this.#cluster.stop();
+  }
+
+  #confine(hosts: ReadonlyArray<{ readonly pgdata: string; readonly supervisorPid?: number | null }>): () => void {
+    if (this.#shares === null) return () => {};
+    const pidsOf = ({ pgdata, supervisorPid }: (typeof hosts)[number]) => [
+      ...(supervisorPid ? [supervisorPid] : []),
+      ...serverProcesses(pgdata).map(({ pid }) => pid),
+    ];
+    return this.#shares.limit(new Map(hosts.map((host) => [host.pgdata, pidsOf(host)])));
   }
 }
 
@@ -74,32 +137,43 @@ export async function startScene({ nodes, failoverTimeoutMs }: Conditions, clust
 /** One round of each kind; it resolves with milliseconds. */
 type Runs = ReadonlyArray<readonly [Kind, () => Promise<number>]>;
 
-function runsOf({ causes }: Conditions, scene: Scene, pair: BarePair): Runs {
+function runsOf({ causes }: Conditions, scene: Scene, bare: BareScene): Runs {
   const runs = {
     postmaster: () => postmasterKilled(scene),
     host: () => hostKilled(scene),
     silent: () => hostSilent(scene),
     hung: () => serverHung(scene),
     switchover: () => switchedOver(scene),
-    barePromote: () => bareKilled(pair),
-    bareSwitchover: () => bareSwitchedOver(pair),
+    barePromote: () => bareKilled(bare),
+    bareSwitchover: () => bareSwitchedOver(bare),
   };
   return kindsOf(causes).map((kind) => [kind, runs[kind]]);
 }
 
 /** Rounds of all kinds take turns, so that they share the machine's moods. */
-export async function runRounds(conditions: Conditions, cluster: DemoCluster, runs: Runs): Promise<Summaries> {
-  const values = new Map<Kind, number[]>();
-  for (let number = 1; number <= conditions.rounds; number++) {
+export class Rounds {
+  readonly #values = new Map<Kind, number[]>();
+
+  constructor(
+    readonly conditions: Conditions,
+    readonly cluster: DemoCluster,
+  ) {}
+
+  get summaries(): Summaries {
+    return new Map([...this.#values].map(([kind, list]) => [kind, summarize(list)]));
+  }
+
+  /** One of each kind. */
+  async run(number: number, runs: Runs): Promise<void> {
+    const { cluster } = this;
+    const { quorum, rounds, nodes } = this.conditions;
     for (const [kind, run] of runs) {
-      if (conditions.quorum)
-        await waitForQuorum(cluster, await cluster.waitForPrimary(cluster.nodes.map(({ name }) => name)));
+      if (quorum) await waitForQuorum(cluster, await cluster.waitForPrimary(cluster.nodes.map(({ name }) => name)));
       const took = await run();
-      values.set(kind, [...(values.get(kind) ?? []), took]);
-      note(`round ${number} of ${conditions.rounds}: ${kindNames[kind]}: ${took.toFixed(0)} ms`);
+      this.#values.set(kind, [...(this.#values.get(kind) ?? []), took]);
+      note(`round ${number} of ${rounds}, ${nodes} nodes: ${kindNames[kind]}: ${took.toFixed(0)} ms`);
     }
   }
-  return new Map([...values].map(([kind, list]) => [kind, summarize(list)]));
 }
 
 export async function makeCluster(

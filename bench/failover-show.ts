@@ -1,6 +1,7 @@
-/** The table of one cluster's rounds, on the terminal. */
+/** The tables of the rounds, on the terminal. */
 import Table from "cli-table3";
 import { type FailoverResult, type Floor, type Kind, kindNames } from "./failover-result.js";
+import type { Flatness } from "./failover-sweep-result.js";
 import { summarize } from "./statistics.js";
 
 export function show(result: FailoverResult): void {
@@ -14,4 +15,22 @@ export function show(result: FailoverResult): void {
     lines.push([kindNames[kind as Kind], median.toFixed(0), min.toFixed(0), max.toFixed(0), ...verdict]);
   }
   console.log(lines.toString());
+}
+
+export function showSizes(points: readonly FailoverResult[], share: number): void {
+  console.log(`median ms, each server with ${share} of a processor`);
+  const lines = new Table({
+    head: ["", ...points.map(({ nodes }) => `${nodes} nodes`)],
+    style: { head: [], border: [] },
+  });
+  for (const kind of Object.keys(points[0]?.values ?? {}) as Kind[]) {
+    lines.push([kindNames[kind], ...points.map(({ values }) => summarize(values[kind] ?? []).median.toFixed(0))]);
+  }
+  console.log(lines.toString());
+}
+
+export function showFlatness(flat: Flatness | null): void {
+  if (flat === null) return;
+  const verdict = flat.held ? "kept" : "NOT KEPT";
+  console.log(`postmaster killed, 3 to 9 nodes: medians differ by x ${flat.ratio}, at most ${flat.limit}: ${verdict}`);
 }

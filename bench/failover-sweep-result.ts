@@ -11,8 +11,10 @@ export interface Point {
 /** Of the product. */
 const defaultTimeoutMs = 3000;
 
+export const sizes: readonly Point[] = [3, 5, 7, 9].map((nodes) => ({ nodes, failoverTimeoutMs: defaultTimeoutMs }));
+
 export const points: readonly Point[] = [
-  ...[3, 5, 7, 9].map((nodes) => ({ nodes, failoverTimeoutMs: defaultTimeoutMs })),
+  ...sizes,
   ...[500, 1000].map((failoverTimeoutMs) => ({ nodes: 3, failoverTimeoutMs })),
 ];
 
@@ -37,6 +39,16 @@ export interface MeasuredSweep extends SweepResult {
   readonly loadBefore: readonly number[];
 }
 
+/** With a share of a processor for each server. The floors of its points are meant for whole ones, and say nothing here. */
+export interface MeasuredSizes extends Omit<MeasuredSweep, "held"> {
+  readonly share: number;
+}
+
+/** Of a processor, whatever the size: there is as much for each node of the largest cluster, and for the client. */
+export function shareOfHost(processors: number): number {
+  return Math.min(1, processors / (Math.max(...sizes.map(({ nodes }) => nodes)) + 1));
+}
+
 export function bySize(results: readonly FailoverResult[]): readonly FailoverResult[] {
   return results.filter(({ failoverTimeoutMs }) => failoverTimeoutMs === defaultTimeoutMs);
 }
@@ -46,9 +58,14 @@ export function byTimeout(results: readonly FailoverResult[]): readonly Failover
   return ofThree.sort((one, other) => one.failoverTimeoutMs - other.failoverTimeoutMs);
 }
 
-export function evaluateSweep(results: readonly FailoverResult[]): SweepResult {
+/** Null when no postmaster was killed. */
+export function flatness(results: readonly FailoverResult[]): Flatness | null {
   const medians = bySize(results).flatMap(({ postmasterKilledMs }) => postmasterKilledMs ?? []);
   const ratio = Math.max(...medians) / Math.min(...medians);
-  const flat = medians.length === 0 ? null : { ratio: round(ratio, 3), limit: flatLimit, held: ratio <= flatLimit };
+  return medians.length === 0 ? null : { ratio: round(ratio, 3), limit: flatLimit, held: ratio <= flatLimit };
+}
+
+export function evaluateSweep(results: readonly FailoverResult[]): SweepResult {
+  const flat = flatness(results);
   return { points: results, flat, held: (flat?.held ?? true) && results.every(isHeld) };
 }

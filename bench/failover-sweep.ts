@@ -3,7 +3,7 @@ import { loadavg } from "node:os";
 import type { FailoverOptions } from "./failover-options.js";
 import { evaluate, type FailoverResult } from "./failover-result.js";
 import { measure } from "./failover-run.js";
-import { show } from "./failover-show.js";
+import { show, showFlatness } from "./failover-show.js";
 import { evaluateSweep, type MeasuredSweep, points } from "./failover-sweep-result.js";
 import { machine } from "./machine.js";
 import { Parts } from "./parts.js";
@@ -24,11 +24,7 @@ export async function sweep(options: FailoverOptions): Promise<number> {
   }
   const result = evaluateSweep(results);
   results.forEach(show);
-  const { flat } = result;
-  if (flat !== null)
-    console.log(
-      `postmaster killed, 3 to 9 nodes: medians differ by x ${flat.ratio}, at most ${flat.limit}: ${flat.held ? "kept" : "NOT KEPT"}`,
-    );
+  showFlatness(result.flat);
   const told: MeasuredSweep = { ...result, machine: machine(options.bindir), loadBefore };
   if (options.json) console.log(JSON.stringify(told));
   parts.forget();

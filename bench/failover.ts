@@ -10,6 +10,7 @@ import { compareWithPatroni } from "./failover-patroni.js";
 import { evaluate, isHeld } from "./failover-result.js";
 import { measure } from "./failover-run.js";
 import { show } from "./failover-show.js";
+import { compareSizes } from "./failover-sizes.js";
 import { sweep } from "./failover-sweep.js";
 import { round } from "./statistics.js";
 
@@ -24,6 +25,7 @@ async function runOnce(options: FailoverOptions): Promise<number> {
 async function main(): Promise<number> {
   const options = readOptions(process.argv.slice(2));
   if (options.sweep) return sweep(options);
+  if (options.sizes) return compareSizes(options);
   if (!options.withPatroni) return runOnce(options);
   await compareWithPatroni(options);
   return 0;

@@ -1,10 +1,10 @@
 /** The sections of docs/performance.md about failovers. */
 import type { Cause, Floor, FailoverResult as Measured } from "./failover-result.js";
-import { bySize, byTimeout, type MeasuredSweep } from "./failover-sweep-result.js";
+import { bySize, byTimeout, type Flatness, type MeasuredSizes, type MeasuredSweep } from "./failover-sweep-result.js";
 import { type Comparison, comparedCauses, type ManagerRun } from "./patroni-result.js";
 import { barPlot } from "./plot.js";
 import { describeMachine, type Kept, table } from "./report-parts.js";
-import { percentile } from "./statistics.js";
+import { medianInterval, percentile } from "./statistics.js";
 
 /** Of what `bench/failover.ts` prints, what is shown here. */
 export interface FailoverResult {
@@ -80,20 +80,47 @@ export function sweepSection({ command, measuredOn, result }: Kept<MeasuredSweep
     floorText(point.floors.host),
   ]);
   const head = ["", "`failover_timeout_ms`", "bare", "postmaster killed", "floor", "host killed", "floor"];
-  const flatness =
-    flat === null
-      ? ""
-      : ` From 3 to 9 nodes the medians of a killed postmaster differ by a factor of ${flat.ratio}; the limit of ${flat.limit} is ${flat.held ? "kept" : "**not kept**"}.`;
   return `## Failover by size and timeout
 
 The same client on clusters of other sizes and timeouts, medians of ${points[0]?.rounds ?? 0} rounds. All nodes share this one machine, so that part of what
-grows with their number is the machine.${flatness}
+grows with their number is the machine.${flatnessText(flat)}
 
 ![${sizes}](images/failover-nodes.svg)
 
 ![${timeouts}](images/failover-timeouts.svg)
 
 ${table([head, ...cells])}
+
+\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+}
+
+function flatnessText(flat: Flatness | null): string {
+  if (flat === null) return "";
+  const verdict = flat.held ? "kept" : "**not kept**";
+  return ` From 3 to 9 nodes the medians of a killed postmaster differ by a factor of ${flat.ratio}; the limit of ${flat.limit} is ${verdict}.`;
+}
+
+export function sizesSection({ command, measuredOn, result }: Kept<MeasuredSizes>, plots: Map<string, string>): string {
+  const { points, flat, share } = result;
+  const title = `Postmaster killed, ${share} of a processor for each server: median, ms`;
+  plots.set("failover-sizes.svg", barPlot(title, points.map(barOf("postmasterKilledMs", nodesOf))));
+  const cells = points.map((point) => [
+    nodesOf(point),
+    milliseconds(point.postmasterKilledMs),
+    medianInterval(point.values.postmaster ?? [])
+      .map(Math.round)
+      .join(" to "),
+    milliseconds(point.barePromoteMs),
+    `${point.postmasterRatio} x`,
+  ]);
+  return `## Failover by size, as on hosts of their own
+
+Here each server has ${share} of a processor, however many there are, so that more nodes do not mean less for each. Such hosts are slow: what
+counts is how the sizes compare. They take turns, ${points[0]?.rounds ?? 0} rounds each.${flatnessText(flat)}
+
+![${title}](images/failover-sizes.svg)
+
+${table([["", "postmaster killed, median", "95 % interval", "bare", "by the bare limit"], ...cells])}
 
 \`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
 }

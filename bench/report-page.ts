@@ -1,10 +1,10 @@
 /** docs/performance.md and its plots, out of results that were kept. */
-import type { MeasuredSweep } from "./failover-sweep-result.js";
+import type { MeasuredSizes, MeasuredSweep } from "./failover-sweep-result.js";
 import type { FootprintResult } from "./footprint-result.js";
 import { limits, partNames, parts } from "./footprint-result.js";
 import type { Comparison } from "./patroni-result.js";
 import { barPlot } from "./plot.js";
-import { type FailoverResult, failoverSection, patroniSection, sweepSection } from "./report-failover.js";
+import { type FailoverResult, failoverSection, patroniSection, sizesSection, sweepSection } from "./report-failover.js";
 import { saturatedSection, soakSection } from "./report-long.js";
 import { describeMachine, type Kept, megabytes, table } from "./report-parts.js";
 import {
@@ -24,6 +24,7 @@ export interface Results {
   readonly footprint?: Kept<FootprintResult>;
   readonly failover?: Kept<FailoverResult>;
   readonly sweep?: Kept<MeasuredSweep>;
+  readonly sizes?: Kept<MeasuredSizes>;
   readonly quorum?: Kept<QuorumResult>;
   readonly "quorum-control"?: Kept<QuorumResult>;
   readonly patroni?: Kept<Comparison>;
@@ -40,13 +41,14 @@ export const resultNames = [
   "footprint",
   "failover",
   "sweep",
+  "sizes",
   "patroni",
   "saturated",
   "soak",
 ] as const satisfies ReadonlyArray<keyof Results>;
 
 /** Those that take too long, or need too much, to be measured without being named. */
-export const namedOnly: ReadonlySet<keyof Results> = new Set(["patroni", "saturated", "soak"]);
+export const namedOnly: ReadonlySet<keyof Results> = new Set(["sizes", "patroni", "saturated", "soak"]);
 
 export interface Report {
   readonly page: string;
@@ -65,6 +67,7 @@ export function report(results: Results): Report {
     ...(results.footprint === undefined ? [] : [footprintSection(results.footprint, plots)]),
     ...(results.failover === undefined ? [] : [failoverSection(results.failover, plots)]),
     ...(results.sweep === undefined ? [] : [sweepSection(results.sweep, plots)]),
+    ...(results.sizes === undefined ? [] : [sizesSection(results.sizes, plots)]),
     ...(results.patroni === undefined ? [] : [patroniSection(results.patroni, plots)]),
     ...(results.saturated === undefined ? [] : [saturatedSection(results.saturated)]),
     ...(results.soak === undefined ? [] : [soakSection(results.soak)]),
@@ -83,8 +86,8 @@ This page is written by \`bench/report.sh\` from the results in \`bench/results/
 const again = `## Measuring it again
 
 \`bench/report.sh --measure\` runs the benches, keeps the results and writes this page. It takes about an hour and wants
-a machine that does nothing else; with the name of a bench it runs only that one. The comparison with Patroni (\`patroni\`, a quarter of an hour) and
-the long runs (\`saturated\`, half an hour, and \`soak\`, two hours) are run only when they are named.
+a machine that does nothing else; with the name of a bench it runs only that one. The comparison with Patroni (\`patroni\`, a quarter of an hour), the
+sizes as on hosts of their own (\`sizes\`, as root) and the long runs (\`saturated\`, half an hour, and \`soak\`, two hours) are run only when they are named.
 \`bench/report.sh\` alone writes the page from the results that are there.`;
 
 function footprintSection({ command, measuredOn, result }: Kept<FootprintResult>, plots: Map<string, string>): string {

@@ -19,6 +19,7 @@ const commands: Readonly<Record<keyof Results, string>> = {
   footprint: "bench/footprint.sh --json",
   failover: "bench/failover.sh --rounds 15 --json",
   sweep: "bench/failover.sh --sweep --json",
+  sizes: "bench/failover.sh --sizes --rounds 21 --json",
   patroni: "bench/failover.sh --with-patroni --json",
   saturated: "bench/saturated.sh --json",
   soak: "bench/soak.sh --minutes 120 --json",

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { existsSync, readFileSync } from "node:fs";
 import { describe, it } from "node:test";
 import { evaluate as evaluateFailover } from "../../../bench/failover-result.js";
-import { evaluateSweep } from "../../../bench/failover-sweep-result.js";
+import { evaluateSweep, flatness } from "../../../bench/failover-sweep-result.js";
 import type { FootprintResult, NodeCost } from "../../../bench/footprint-result.js";
 import { isHeld } from "../../../bench/footprint-result.js";
 import type { Machine } from "../../../bench/machine.js";
@@ -125,6 +125,24 @@ describe("bench/report", () => {
     assert.match(page, /differ by a factor of 1\.25; the limit of 1\.2 is \*\*not kept\*\*/);
     assert.match(plots.get("failover-nodes.svg") ?? "", /9 nodes/);
     assert.match(plots.get("failover-timeouts.svg") ?? "", />500 ms<.*>3000 ms</s);
+  });
+
+  it("shows sizes on shares of a processor without the floors that are meant for whole ones", () => {
+    const points = [1000, 1100].map((postmaster, at) =>
+      evaluateFailover(
+        { rounds: 1, causes: ["postmaster"], nodes: 3 + 6 * at, failoverTimeoutMs: 3000, quorum: false },
+        new Map([
+          ["postmaster", summarize([postmaster])],
+          ["barePromote", summarize([400])],
+        ]),
+      ),
+    );
+    const { page, plots } = report({
+      sizes: kept({ share: 0.2, points, flat: flatness(points), machine, loadBefore: [0.1] }),
+    });
+    assert.match(page, /\| 9 nodes \| 1100 ms \| 1100 to 1100 \| 400 ms \| 2\.75 x \|\n/);
+    assert.match(page, /differ by a factor of 1\.1; the limit of 1\.2 is kept/);
+    assert.match(plots.get("failover-sizes.svg") ?? "", /9 nodes/);
   });
 
   it("puts Patroni beside pg_replica, with what was set", () => {
