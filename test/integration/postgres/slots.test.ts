@@ -127,6 +127,10 @@ describe("member slots", () => {
       await primary.sql("INSERT INTO t SELECT generate_series(1, 1000)");
       await primary.sql("SELECT pg_switch_wal()");
     }
+    // A standby that is behind would lose its slot by the same checkpoint.
+    const isLevel = `SELECT restart_lsn >= '${await primary.value("SELECT pg_current_wal_flush_lsn()")}'
+      FROM pg_replication_slots WHERE slot_name = '${memberSlotName(2, token)}'`;
+    await until("the standby's own slot has moved on", async () => (await primary.value(isLevel)) === "true");
     await primary.sql("CHECKPOINT");
     const status = "SELECT wal_status FROM pg_replication_slots WHERE slot_name LIKE 'pg_replica_9_%'";
     assert.equal(await primary.value(status), "lost");
