@@ -2,6 +2,7 @@
 import type { WriterOptions } from "../src/cli/cluster-writer.js";
 import type { DemoCluster, DemoNode } from "../src/cli/demo-cluster.js";
 import { serverConfig } from "../src/cli/demo-failover.js";
+import { standbysBehind } from "../test/integration/cluster/checks.js";
 import { freezeHost, freezeServer } from "../test/integration/cluster/freeze.js";
 
 export type Servers = WriterOptions["servers"];
@@ -48,8 +49,8 @@ export class ReplicaSubject implements Subject {
       async () => {
         const view = await primary.view();
         if (view.leader !== primary.name) return `the leader is ${view.leader ?? "nobody"}`;
-        const behind = view.members.filter(({ role, lagBytes }) => role !== "primary" && lagBytes !== 0);
-        return behind.length === 0 || `behind: ${behind.map(({ name }) => name).join(", ")}`;
+        // Not by the view: in a calm cluster what a standby tells may always be older than the primary's last probe.
+        return (await standbysBehind(cluster)) || true;
       },
       deadlineMs,
     );

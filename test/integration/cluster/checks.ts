@@ -158,7 +158,7 @@ export async function expectSameAnswer<T extends pg.QueryResultRow>(cluster: Dem
 }
 
 /** A failover that is under way yet, or that load causes, ends some time: each look asks for the primary anew. */
-async function standbysBehind(cluster: DemoCluster): Promise<string> {
+export async function standbysBehind(cluster: DemoCluster): Promise<string> {
   const { primary } = await standing(cluster);
   const [end] = await ask<{ lsn: string }>(cluster, primary, "SELECT pg_current_wal_lsn() AS lsn");
   const text = `SELECT pg_last_wal_replay_lsn() AS at, pg_last_wal_replay_lsn() >= '${end?.lsn}'::pg_lsn AS level`;
