@@ -1,6 +1,5 @@
 /** Keeps a slot for every other data node, so that this server still has the WAL that they need next; and logical slots. */
-import { hasSet } from "../control/durability.js";
-import { currentHolder, memberById, newerToken, promotionOf, tokensEqual } from "../control/index.js";
+import { currentHolder, memberById, newerToken, tokensEqual } from "../control/index.js";
 import type { ControlState, Gossip, Lsn, Token } from "../control/types.js";
 import { readControlFile } from "../postgres/control-file.js";
 import type { LocalServer, SlotsFound } from "../postgres/types.js";
@@ -62,17 +61,7 @@ export class SlotKeeper {
   /** A new primary's standbys can not stream before their slots are there: it does not wait for the next round. */
   maintainIfPromoted(): void {
     const token = this.#token();
-    if (token !== null && !tokensEqual(token, this.#lastToken) && !this.#isTooEarly(token)) void this.maintain();
-  }
-
-  /**
-   * Each slot takes a dozen syncs from the promotion, and nobody comes for one before the fork is in the log. In quorum mode the
-   * opening waits for those who come then.
-   */
-  #isTooEarly(token: Token): boolean {
-    const state = this.#options.state();
-    const isUnderWay = tokensEqual(token, state.current) && promotionOf(state, token)?.forkLsn === null;
-    return isUnderWay && !hasSet(state.durability);
+    if (token !== null && !tokensEqual(token, this.#lastToken)) void this.maintain();
   }
 
   /** Never rejects: what goes wrong is logged, and tried again in the next round. */

@@ -182,21 +182,14 @@ test("slots are named after the promotion that this node is about to make, and a
   );
 });
 
-test("in asynchronous mode a promotion does not share the disk with the making of slots", () => {
+test("in asynchronous mode, too, slots are made during the promotion: until a standby streams, commits are on one disk", () => {
   const cluster = newCluster(["a", "b", "c"]);
   const first = cluster.failover(1, null, 2, "0/100");
   const node = new Keeper(cluster, first);
-  const named = () => {
-    node.keeper.maintainIfPromoted();
-    return node.slots.map(({ token }) => token);
-  };
-  assert.deepEqual(named(), [first]);
   cluster.begin();
   const second = cluster.promote(2, first);
-  cluster.grant();
-  assert.deepEqual(named(), [first]);
-  cluster.opened(3, "0/200");
-  assert.deepEqual(named(), [first, second]);
+  node.keeper.maintainIfPromoted();
+  assert.deepEqual(node.slots[0]?.token, second);
 });
 
 test("nothing is dropped on the word of a log that is not applied to its end", () => {
