@@ -414,7 +414,10 @@ for (const [name, holder, slots, expected] of [
     const steps: string[] = [];
     node.maintainSlots = async () => {
       steps.push("asked");
-      await new Promise((resolve) => slots === "answer" && setTimeout(resolve, 20));
+      if (slots === "hang") await new Promise(() => undefined);
+      // Longer than the one write to the disk that a promotion waits for anyway.
+      await settle();
+      await settle();
       steps.push("done");
     };
     node.server.promote = async () => {
