@@ -6,18 +6,20 @@ import { rejectingState } from "./observe.js";
 import { askForStandby } from "./plain-start.js";
 import { promoteServer } from "./postmaster.js";
 import type { Session } from "./session.js";
-import { correctHistory, parseForkLsn } from "./timeline-history.js";
+import { correctHistory, readForkLsn } from "./timeline-history.js";
 
 /**
  * Asks for the promotion and waits in the server until recovery has ended, looking every millisecond: each one is a part
  * of the outage, and a question from here for each look would take the processor that the promotion needs. The request is
  * repeated: a startup process that has just lost its receiver takes the one signal for the other and sleeps its retry
  * interval without looking. With OR and AND instead of CASE the planner would drop the sleep, which decides nothing.
+ * pg_control shows the new timeline only after the next checkpoint, the name of the WAL file at once.
  */
 const requestSql = `
 SELECT CASE WHEN pg_is_in_recovery() THEN pg_promote(false) END AS asked,
-  NOT EXISTS (SELECT FROM generate_series(1, 20)
-    WHERE CASE WHEN NOT pg_is_in_recovery() THEN true WHEN pg_sleep(0.001) IS NOT NULL THEN NOT pg_is_in_recovery() END) AS in_recovery`;
+  CASE WHEN EXISTS (SELECT FROM generate_series(1, 20)
+    WHERE CASE WHEN NOT pg_is_in_recovery() THEN true WHEN pg_sleep(0.001) IS NOT NULL THEN NOT pg_is_in_recovery() END)
+  THEN ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::int END AS timeline`;
 
 /** Between two requests to a server that lets nobody in. */
 const closedPollMs = 20;
@@ -29,42 +31,32 @@ export async function promote(
   parentTimeline: number | null = null,
 ): Promise<{ readonly timeline: number; readonly forkLsn: Lsn }> {
   const deadline = new Deadline(deadlineMs);
-  while (await requestPromotion(session, pgdata)) {
+  let timeline = await requestPromotion(session, pgdata);
+  while (timeline === null) {
     if (deadline.passed) {
       throw new ServerError("PROMOTION_NOT_DONE", `the server is still in recovery ${deadlineMs} ms after the request`);
     }
+    timeline = await requestPromotion(session, pgdata);
   }
   correctHistory(pgdata);
   // Before anybody can write here: see `plain-start.ts`.
   askForStandby(pgdata);
-  return readFork(session, parentTimeline);
+  return { timeline, forkLsn: readForkLsn(pgdata, timeline, parentTimeline) };
 }
 
-/** Asks once; false: the server is out of recovery. */
-async function requestPromotion(session: Session, pgdata: string): Promise<boolean> {
+/** Asks once. @returns the timeline on which the server writes; null: it is still in recovery */
+async function requestPromotion(session: Session, pgdata: string): Promise<number | null> {
   try {
-    const [row] = await session.query<{ in_recovery: boolean }>(requestSql);
-    return row?.in_recovery ?? true;
+    const [row] = await session.query<{ timeline: number | null }>(requestSql);
+    return row?.timeline ?? null;
   } catch (error) {
     if (!(error instanceof ServerError)) throw error;
     // Recovery ended between the two functions; the next request says so.
-    if (error.sqlState === "55000") return true;
+    if (error.sqlState === "55000") return null;
     if (error.sqlState !== rejectingState) throw error;
     // It waits for WAL that nobody has before it lets anybody in, and as a primary it waits for nothing.
     promoteServer(pgdata);
     await sleep(closedPollMs);
-    return true;
+    return null;
   }
-}
-
-/** pg_control shows the new timeline only after the next checkpoint, the name of the WAL file at once. */
-async function readFork(session: Session, parent: number | null): Promise<{ timeline: number; forkLsn: Lsn }> {
-  const [row] = await session.query<{ timeline: number; history: string | null }>(
-    `SELECT ('x' || t.hex)::bit(32)::int AS timeline, pg_read_file('pg_wal/' || t.hex || '.history', 0, 1048576, true) AS history
-      FROM (SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) AS hex) t`,
-  );
-  if (row === undefined) throw new ServerError("SERVER_STATE", "the server did not tell its timeline");
-  // The first timeline forks off nothing and has no history file.
-  if (row.timeline === 1) return { timeline: 1, forkLsn: "0/0" };
-  return { timeline: row.timeline, forkLsn: parseForkLsn(row.history ?? "", row.timeline, parent) };
 }

@@ -79,6 +79,14 @@ export function withoutUnreached(history: string): string {
   return [...lines.slice(0, left), last, ""].join("\n");
 }
 
+/** Of the timeline that this server writes on. @throws ServerError when its history is not here, or does not tell */
+export function readForkLsn(pgdata: string, timeline: number, parentTimeline: number | null): Lsn {
+  // The first timeline forks off nothing and has no history file.
+  if (timeline === 1) return "0/0";
+  const history = readFileIfThere(join(pgdata, "pg_wal", `${timelineName(timeline)}.history`));
+  return parseForkLsn(history ?? "", timeline, parentTimeline);
+}
+
 /**
  * Each line of a history file: a timeline, the position at which this one's history leaves it, the reason, separated by
  * tabs. The last line is where this promotion began. A promotion before it that ended without a marker has a line of its
