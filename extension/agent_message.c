@@ -141,9 +141,13 @@ read_message(Jsonb *object, AgentMessage *message)
 		return read_log(object, message);
 	if (strcmp(type, "stop") == 0)
 		return read_stop(object, message);
-	if (!number_field(object, "id", &message->id))
+	if (strcmp(type, "hold") == 0)
+		message->type = AGENT_HOLD;
+	else if (strcmp(type, "admit") == 0)
+		message->type = AGENT_ADMIT;
+	else if (!number_field(object, "id", &message->id))
 		return false;
-	if (strcmp(type, "stamp") == 0)
+	else if (strcmp(type, "stamp") == 0)
 		message->type = AGENT_STAMP;
 	else if (strcmp(type, "expire") == 0)
 		message->type = AGENT_EXPIRE;
@@ -328,6 +332,7 @@ agent_message_config(const char *marker_key)
 	append_number(&json, "maximumLagOnFailover",
 				  pg_replica_maximum_lag_kb < 0 ? -1 : (int64) pg_replica_maximum_lag_kb * 1024);
 	append_number(&json, "walSpaceReserve", (int64) pg_replica_wal_space_reserve_mb * 1024 * 1024);
+	append_number(&json, "connectionWaitMs", pg_replica_connection_wait_ms);
 	append_text(&json, "onRoleChange", pg_replica_on_role_change);
 	append_text(&json, "prePromote", pg_replica_pre_promote);
 	append_server(&json);

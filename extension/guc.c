@@ -41,6 +41,7 @@ int			pg_replica_log_level = 1;
 int			pg_replica_maximum_lag_kb = 1024;
 static int	pg_replica_rebuild_max_rate_kb = 0;
 int			pg_replica_wal_space_reserve_mb = 64;
+int			pg_replica_connection_wait_ms = 1000;
 char	   *pg_replica_on_role_change = NULL;
 char	   *pg_replica_pre_promote = NULL;
 char	   *pg_replica_marker_key = NULL;
@@ -512,6 +513,11 @@ define_failover(void)
 							"With less, or when it would be used up within 10 seconds, the primary hands over to a standby "
 							"that has more. 0: it is not looked at. A number without a unit is in megabytes.",
 							&pg_replica_wal_space_reserve_mb, 64, 0, INT_MAX, PGC_SIGHUP, GUC_UNIT_MB, NULL, NULL, NULL);
+	DefineCustomIntVariable("pg_replica.connection_wait",
+							"How long new connections wait for a server that is about to open as primary.",
+							"Afterwards they get a session that can only read. 0: they do not wait. "
+							"A number without a unit is in milliseconds.",
+							&pg_replica_connection_wait_ms, 1000, 0, 60000, PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
 	define_string("pg_replica.on_role_change",
 				  "Shell command that the agent runs after this node's role has changed.",
 				  "A failure is logged and changes nothing. Empty: none.",
@@ -559,8 +565,7 @@ static const char *const all_settings[] = {
 	"pg_replica.tls_ca_file", "pg_replica.http_token_file", "pg_replica.http_tls_cert_file",
 	"pg_replica.http_tls_key_file", "pg_replica.http_tls_ca_file", "pg_replica.http_protect_reads", "pg_replica.synchronous", "pg_replica.failover_timeout_ms",
 	"pg_replica.maximum_lag_on_failover", "pg_replica.rebuild_max_rate", "pg_replica.wal_space_reserve",
-	"pg_replica.on_role_change",
-	"pg_replica.pre_promote",
+	"pg_replica.connection_wait", "pg_replica.on_role_change", "pg_replica.pre_promote",
 	"pg_replica.node_path", "pg_replica.log_level", "pg_replica.reload_generation",
 	"pg_replica.required_standbys"
 };

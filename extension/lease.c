@@ -70,6 +70,7 @@ request_shared_memory(void)
 #endif
 	RequestAddinShmemSpace(MAXALIGN(sizeof(PgReplicaShared)));
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_sync_list_size()));
+	RequestAddinShmemSpace(MAXALIGN(pg_replica_arrivals_size()));
 }
 
 /* Runs at each (re)initialisation of shared memory, so that the lease is born expired after a crash restart as well. */
@@ -106,6 +107,7 @@ create_shared_memory(void)
 		}
 	}
 	pg_replica_sync_list_attach();
+	pg_replica_arrivals_attach();
 	LWLockRelease(AddinShmemInitLock);
 }
 

@@ -10,6 +10,7 @@
  * fence_functions.c	of it: PostgreSQL's functions that write without a statement that says so
  * marker_guard.c	nobody but the agent touches the marker
  * sessions.c		what sessions of a fenced server are told, and the end of those that have written
+ * arrivals.c		new connections wait for a server that is about to open
  * sync_wait.c		quorum mode: no acknowledgement that no standby stands behind
  * fault_points.c	where tests hold a process; in the fault-injection build only
  * supervisor.c		the background worker's loop: lease, reloads, shutdown, postmaster death
@@ -93,6 +94,7 @@ extern char *pg_replica_node_path;
 extern int	pg_replica_log_level;
 extern int	pg_replica_maximum_lag_kb;
 extern int	pg_replica_wal_space_reserve_mb;
+extern int	pg_replica_connection_wait_ms;
 extern char *pg_replica_on_role_change;
 extern char *pg_replica_pre_promote;
 extern char *pg_replica_marker_key;
@@ -250,6 +252,16 @@ extern bool pg_replica_changes_rows(void);
 /* Closes the connection without an answer. For the time after the commit record: never throws. */
 extern void pg_replica_suppress_acknowledgement(const char *reason);
 
+/* ---- new connections (arrivals.c) ---- */
+
+extern Size pg_replica_arrivals_size(void);
+extern void pg_replica_arrivals_attach(void);
+extern void pg_replica_install_arrivals(void);
+
+/* For the supervisor only. */
+extern void pg_replica_hold_arrivals(void);
+extern void pg_replica_admit_arrivals(void);
+
 /* ---- waiting for a standby (sync_wait.c) ---- */
 
 /* Before the fence's hooks for statements, whose refusal then comes first. */
@@ -304,6 +316,8 @@ typedef enum AgentMessageType
 	AGENT_OPEN,
 	AGENT_EXPIRE,
 	AGENT_REPLAY,
+	AGENT_HOLD,
+	AGENT_ADMIT,
 	AGENT_STOP
 } AgentMessageType;
 

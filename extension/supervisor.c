@@ -174,7 +174,10 @@ open_lease(const AgentMessage *message)
 	else if (!pg_replica_lease_valid(&open))
 		refuse("open", "the lease has ended");
 	else
+	{
 		pg_replica_lease_open();
+		pg_replica_admit_arrivals();
+	}
 }
 
 /* When the next renewal, due a fifth of the lease later, has not come either, there is nothing to wait for. */
@@ -282,6 +285,12 @@ obey(Supervisor *supervisor, const AgentMessage *message, const PgReplicaTimes *
 			return;
 		case AGENT_STOP:
 			stop_server(message->immediate);
+			return;
+		case AGENT_HOLD:
+			pg_replica_hold_arrivals();
+			return;
+		case AGENT_ADMIT:
+			pg_replica_admit_arrivals();
 			return;
 		case AGENT_TOKEN:
 			grant_token(supervisor, message);

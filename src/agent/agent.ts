@@ -588,6 +588,7 @@ export class Agent {
     this.#connectPeers(parts, []);
     this.#followLease(parts);
     if (parts.driver.state.clusterId === "" && !this.#standsIn) parts.members.keepRecord();
+    parts.arrivals.stateChanged();
     parts.slots.maintainIfPromoted();
     parts.leader.evaluate();
     parts.executor.stateChanged();

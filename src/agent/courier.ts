@@ -41,6 +41,7 @@ export class Courier {
     switch (message.kind) {
       case "gossip":
         parts.hearsay.note(from, message.gossip);
+        parts.arrivals.heard(from, message.gossip);
         if (message.gossip.endOf) this.#heardEnd(parts, from, message.gossip);
         return;
       case "renew":

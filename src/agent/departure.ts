@@ -20,6 +20,8 @@ export interface DepartureOptions {
   /** Expires the lease word: no backend of this server writes from here on. */
   readonly expireWord: () => Promise<void>;
   readonly stopServer: (mode: "fast" | "immediate") => void;
+  /** Sends gossip now. */
+  readonly tell: () => void;
   /** Resolves with the end of the shutdown checkpoint once pg_control says that the server is shut down. */
   readonly waitForShutdownCheckpoint: (deadlineMs: number) => Promise<Lsn>;
   /** Processes of the server. @returns how many of them were there still */
@@ -105,7 +107,7 @@ export class Departure {
    * @returns the end of the shutdown checkpoint; null: not shut down in time (then the server's end, or the lease's, counts).
    */
   async handOver(receivers: readonly number[]): Promise<Lsn | null> {
-    const { log, lease, expireWord, waitForShutdownCheckpoint } = this.#options;
+    const { log, lease, expireWord, tell, waitForShutdownCheckpoint } = this.#options;
     this.#underWay = true;
     // Forgotten first: a confirmation that is still on its way moves nothing any more.
     lease.forget();
@@ -113,6 +115,8 @@ export class Departure {
       await expireWord();
     } finally {
       this.#stop("fast");
+      // The next primary lets clients wait from here on (`Arrivals`).
+      tell();
       this.#endLate(receivers);
     }
     try {

@@ -15,5 +15,7 @@ export const noSupervisor: Link = {
   open: refuse,
   expire: refuse,
   replay: refuse,
+  holdArrivals: () => undefined,
+  admitArrivals: () => undefined,
   stopServer: () => undefined,
 };

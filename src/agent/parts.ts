@@ -12,6 +12,7 @@ import type { Millis, NodeId } from "../raft/types.js";
 import { writeFileAtomically, writeNodeState } from "../storage/index.js";
 import { addressesOf } from "../transport/index.js";
 import type { Transport } from "../transport/types.js";
+import { Arrivals } from "./arrivals.js";
 import { askMember } from "./ask-member.js";
 import { monotonicMs } from "./clock.js";
 import { refusalOf } from "./command-gate.js";
@@ -82,6 +83,7 @@ export class Parts {
   readonly submitter: Submitter;
   readonly lease: LeaseKeeper;
   readonly health: HealthKeeper;
+  readonly arrivals: Arrivals;
   readonly executor: Executor;
   readonly tenureEnd: TenureEnd;
   readonly leader: LeaderLoop;
@@ -106,6 +108,7 @@ export class Parts {
     this.lease = this.#makeLease();
     this.health = this.#makeHealth();
     this.#hooks = this.#makeHooks();
+    this.arrivals = this.#makeArrivals();
     this.executor = new Executor(this.#executorOptions());
     this.tenureEnd = this.#makeTenureEnd();
     this.leader = this.#makeLeader();
@@ -223,8 +226,21 @@ export class Parts {
     });
   }
 
+  #makeArrivals(): Arrivals {
+    const { link, config } = this.#around;
+    return new Arrivals({
+      selfId: this.selfId,
+      link,
+      state: () => this.driver.state,
+      gossip: this.hearsay.gossip,
+      now: monotonicMs,
+      waitMs: () => config().connectionWaitMs,
+      mayVeto: () => this.#hooks.mayVeto,
+    });
+  }
+
   #executorOptions(): ExecutorOptions {
-    const { log, config, courier, link, onObserved, stopServer } = this.#around;
+    const { log, config, courier, link, onObserved, stopServer, tell } = this.#around;
     const { nodeId, markerKey, stateDir, server } = config();
     const { nodeState, bootId, rejoinGivenUp } = this.#past;
     return {
@@ -237,6 +253,7 @@ export class Parts {
       server: this.server,
       lease: this.lease,
       hooks: this.#hooks,
+      arrivals: this.arrivals,
       state: () => this.driver.state,
       removedAt: () => this.driver.status().removedAt,
       caughtUp: () => this.freshness.caughtUp,
@@ -262,6 +279,7 @@ export class Parts {
         await link.expire();
       },
       stopServer,
+      tell,
       waitForShutdownCheckpoint: (deadlineMs) => waitForShutdownCheckpoint(server.pgdata, deadlineMs),
       endBackends: (pids) => endBackends(server.pgdata, pids),
       onObserved,

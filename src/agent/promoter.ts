@@ -8,6 +8,7 @@ import type { CommandBody, ControlState, Lsn, SyncList, Token } from "../control
 import { ServerError } from "../postgres/errors.js";
 import type { LocalServer } from "../postgres/types.js";
 import type { NodeId } from "../raft/types.js";
+import type { Arrivals } from "./arrivals.js";
 import { delay } from "./clock.js";
 import { describeError } from "./errors.js";
 import type { Hooks } from "./hooks.js";
@@ -24,6 +25,7 @@ export interface PromoterOptions {
   readonly server: Pick<LocalServer, "promote" | "writeMarker">;
   readonly lease: LeaseKeeper;
   readonly hooks: Hooks;
+  readonly arrivals: Pick<Arrivals, "promoting">;
   readonly state: () => ControlState;
   readonly markerKey: string;
   /** The newest that any member was on. */
@@ -201,8 +203,9 @@ export class Promoter {
    * here, in recovery or not. @returns null when the token was replaced meanwhile
    */
   async #endRecovery(token: Token, parent: Token | null): Promise<Fork | null> {
-    const { server, heardTimeline } = this.#options;
+    const { server, heardTimeline, arrivals } = this.#options;
     const isInRecovery = this.#parts.watch.last?.inRecovery !== false;
+    if (isInRecovery) arrivals.promoting(token);
     if (isInRecovery && this.#wasPrimaryOf(parent)) await this.#dismissStandbys();
     // Durable first: found in recovery afterwards, this node knows that the promotion did not hold, and releases.
     if (isInRecovery) await this.#parts.record.savePromotion(token);

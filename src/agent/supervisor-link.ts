@@ -48,8 +48,9 @@ export const configSchema = v.object({
   synchronous: v.picklist(["async", "quorum"]),
   failoverTimeoutMs: v.number(),
   advertiseDsn: v.string(),
-  // A server that was not restarted since the upgrade does not tell it.
+  // A server that was not restarted since the upgrade does not tell these two.
   replicationUser: v.exactOptional(v.string()),
+  connectionWaitMs: v.exactOptional(v.number()),
   stateDir: v.string(),
   tags: tagsSchema,
   secretFile: v.string(),
@@ -124,7 +125,7 @@ const messageSchema = v.variant("type", [
 /** What the agent asks of whoever runs it. */
 export type Link = Pick<
   SupervisorLink,
-  "log" | "stamp" | "token" | "renew" | "open" | "expire" | "replay" | "stopServer"
+  "log" | "stamp" | "token" | "renew" | "open" | "expire" | "replay" | "holdArrivals" | "admitArrivals" | "stopServer"
 >;
 
 type Waiter = { readonly resolve: (value: never) => void; readonly reject: (error: Error) => void };
@@ -185,6 +186,15 @@ export class SupervisorLink {
   /** Where recovery stands, also of a server that lets nobody in. */
   replay(): Promise<ReplayEnd> {
     return this.#request<ReplayEnd>((id) => ({ type: "replay", id }));
+  }
+
+  /** New connections wait until the word is opened, for `pg_replica.connection_wait` from now at most. */
+  holdArrivals(): void {
+    this.#send({ type: "hold" });
+  }
+
+  admitArrivals(): void {
+    this.#send({ type: "admit" });
   }
 
   stopServer(mode: "fast" | "immediate"): void {

@@ -109,7 +109,8 @@ export class ClusterWriter {
       ...server.config,
       connectionTimeoutMillis: timeoutMs,
       query_timeout: timeoutMs,
-      application_name: "pg_replica writer",
+      // Not one of the product's own names, which a server treats differently.
+      application_name: "cluster writer",
     });
     let lost: Error | null = null;
     let askedMs = performance.now();

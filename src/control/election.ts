@@ -8,7 +8,7 @@ import { hasSet } from "./durability.js";
 import { writtenUnder } from "./heard.js";
 import { estimateLoss, nothingLost } from "./loss.js";
 import { compareLsn, lsnDifference } from "./lsn.js";
-import { isElectable, memberById, showToken } from "./membership.js";
+import { byPreference, isElectable, memberById, showToken } from "./membership.js";
 import {
   type Candidate,
   comparePositions,
@@ -186,7 +186,7 @@ function preferred(input: LeaderInput, recruit: Recruit, eligible: readonly Cand
     if (byPosition !== 0) return byPosition;
     const byLuck = Number(a.member.id === unlucky) - Number(b.member.id === unlucky);
     if (byLuck !== 0) return byLuck;
-    return b.member.tags.failoverPriority - a.member.tags.failoverPriority || a.member.id - b.member.id;
+    return byPreference(a.member, b.member);
   });
   const first = ranked[0] as Candidate;
   const target = ranked.find(({ member }) => member.id === recruit.target);

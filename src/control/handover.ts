@@ -3,7 +3,7 @@ import type { Millis, NodeId } from "../raft/types.js";
 import type { LeaderInput } from "./decisions.js";
 import { hasSet } from "./durability.js";
 import { compareLsn } from "./lsn.js";
-import { currentHolder, isElectable, memberById, nodeName } from "./membership.js";
+import { byPreference, currentHolder, isElectable, memberById, nodeName } from "./membership.js";
 import { tokensEqual } from "./token.js";
 import type { ControlState, Lsn, Member } from "./types.js";
 
@@ -31,6 +31,17 @@ export function notReadyFor(input: HandoverInput): string | null {
   const missing = candidates.map((member) => missingOf(input, member, target));
   if (missing.includes(null)) return null;
   return missing.length === 0 ? "there is no other node that may become primary" : missing.join("; ");
+}
+
+/**
+ * Who follows the primary that stops now, if the standbys get all of its WAL; null: nobody. A guess, for what may be begun early and
+ * undone: the choice is the leader's (`elect`).
+ */
+export function expectedSuccessor(input: Omit<HandoverInput, "lsn">): NodeId | null {
+  const { members, handover, paused } = input.state;
+  if (paused && handover === null) return null;
+  const able = members.filter((member) => missingOf({ ...input, lsn: "0/0" }, member, null) === null);
+  return (able.find(({ id }) => id === handover?.target) ?? able.sort(byPreference)[0])?.id ?? null;
 }
 
 /** Replayed, not received: a node whose receiver, replay or agent stands still has not. */

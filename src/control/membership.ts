@@ -43,6 +43,11 @@ export function isElectable(member: Member | undefined): member is Member {
   return member !== undefined && member.kind === "data" && !member.tags.nofailover && member.maintenance === undefined;
 }
 
+/** Of members that have the same: who is promoted comes first. */
+export function byPreference(a: Member, b: Member): number {
+  return b.tags.failoverPriority - a.tags.failoverPriority || a.id - b.id;
+}
+
 /** The holder of the newest granted token has given it back, so that no lease of it can be running. */
 export function isReleased(state: ControlState): boolean {
   return (

@@ -538,6 +538,8 @@ export interface AgentConfig {
   readonly advertiseDsn: string;
   /** As whom the others use this server; absent or empty: as the user of `advertiseDsn`. */
   readonly replicationUser?: string;
+  /** `pg_replica.connection_wait`; undefined: the server does not know of it. */
+  readonly connectionWaitMs?: Millis;
   readonly stateDir: string;
   readonly tags: Tags;
   readonly secretFile: string;

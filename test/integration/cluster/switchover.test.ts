@@ -1,14 +1,20 @@
 // Planned switchovers under load, by SQL and by the command line, and what is refused.
 import assert from "node:assert/strict";
-import { type ChildProcess, spawn } from "node:child_process";
-import { mkdirSync } from "node:fs";
+import { type ChildProcess, execFile, spawn } from "node:child_process";
+import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { promisify } from "node:util";
 import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
+import { messageOf } from "../../../src/postgres/errors.js";
+import { isStopping } from "../../../src/postgres/postmaster.js";
+import { serversIn, titleOf } from "../../../src/postgres/prepare/processes.js";
 import { own, user } from "../prepare/servers.js";
 import { ask, expectOnePromotion, names, type Standing, settle, standing } from "./checks.js";
 import { pgReplica } from "./commands.js";
+import { backendPid, freeze } from "./freeze.js";
 import type { Load } from "./load.js";
 import { useCluster, watchLog } from "./scenario.js";
+import { configure } from "./settings.js";
 
 const { scenario, underLoad } = useCluster();
 
@@ -86,6 +92,66 @@ underLoad(
     assert.equal(after.primary, candidate);
   },
 );
+
+/** It writes, if it finds a primary. @returns on which node */
+async function tryAllHostsOnce(cluster: DemoCluster): Promise<string> {
+  const sql = "SELECT current_setting('pg_replica.node_id') WHERE txid_current() > 0";
+  const args = ["-qAtXc", sql, cluster.connectionString()];
+  return (await promisify(execFile)(join(cluster.bindir, "psql"), args, { ...user, cwd: "/" })).stdout.trim();
+}
+
+function isWaitedFor(cluster: DemoCluster, name: string): boolean {
+  return serversIn(cluster.node(name).pgdata).some((pid) => /waiting for the primary to open/.test(titleOf(pid)));
+}
+
+scenario("a client that tries all hosts once, while the next primary is promoted, writes there", async (cluster) => {
+  const before = await standing(cluster);
+  const target = standbyOf(cluster, before);
+  await configure(cluster, [target], {
+    "pg_replica.connection_wait": "1min",
+    // With a hook nobody waits before the promotion.
+    "pg_replica.pre_promote": "true",
+    recovery_end_command: "touch begun; until [ -e go-on ]; do sleep 0.02; done; rm begun go-on",
+  });
+  const file = (name: string) => join(cluster.node(target).pgdata, name);
+  await ask(cluster, before.primary, `SELECT pg_replica.failover('${target}')`);
+  await cluster.waitFor("the promotion to be under way", () => existsSync(file("begun")), 30_000);
+  const writing = tryAllHostsOnce(cluster);
+  const waiting = cluster.waitFor("the client to wait", () => isWaitedFor(cluster, target), 30_000);
+  await Promise.race([writing, waiting]).finally(() => writeFileSync(file("go-on"), ""));
+  assert.equal(await writing, target);
+  await configure(cluster, [target], { "pg_replica.pre_promote": "", recovery_end_command: "" });
+});
+
+scenario("so does one that comes while the old primary shuts down", async (cluster) => {
+  const before = await standing(cluster);
+  const target = standbyOf(cluster, before);
+  await configure(cluster, [target], { "pg_replica.connection_wait": "1min" });
+  // The shutdown waits for this process, and no failover comes when the lease runs out meanwhile.
+  const thaw = freeze(await backendPid(cluster, before.primary, "background writer"));
+  await ask(cluster, before.primary, "SELECT pg_replica.pause()");
+  let writing = Promise.resolve("");
+  try {
+    await ask(cluster, before.primary, `SELECT pg_replica.failover('${target}')`);
+    // One that is quicker than the news of the stop still finds the old primary, or none.
+    let isUnderWay = false;
+    const tryUntilOneWaits = () => {
+      if (isUnderWay) return isWaitedFor(cluster, target);
+      isUnderWay = true;
+      writing = tryAllHostsOnce(cluster).catch(messageOf);
+      void writing.then(() => {
+        isUnderWay = false;
+      });
+      return false;
+    };
+    await cluster.waitFor("a client to wait", tryUntilOneWaits, 30_000);
+    assert.ok(isStopping(cluster.node(before.primary).pgdata), "the old primary has not ended yet");
+  } finally {
+    thaw();
+  }
+  assert.equal(await writing, target);
+  await ask(cluster, target, "SELECT pg_replica.resume()");
+});
 
 scenario("a switchover to an unknown node or to the primary itself is refused and changes nothing", async (cluster) => {
   const before = await standing(cluster);

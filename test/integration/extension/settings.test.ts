@@ -41,6 +41,7 @@ describe("settings", () => {
     ["rebuild_max_rate", "31kB"],
     ["rebuild_max_rate", "2GB"],
     ["wal_space_reserve", "-1"],
+    ["connection_wait", "2min"],
     ["log_level", "loud"],
     ["no_such_setting", "1"],
   ] as const) {
@@ -92,6 +93,7 @@ describe("settings", () => {
       [
         "advertise_dsn",
         "bootstrap",
+        "connection_wait",
         "enabled",
         "failover_timeout_ms",
         "http_port",

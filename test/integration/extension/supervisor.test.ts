@@ -61,6 +61,7 @@ describe("supervisor: the conversation on fd 3", () => {
       logLevel: "info",
       maximumLagOnFailover: 1024 * 1024,
       walSpaceReserve: 64 * 1024 * 1024,
+      connectionWaitMs: 1000,
       onRoleChange: "",
       prePromote: "",
     });

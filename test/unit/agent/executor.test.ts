@@ -25,6 +25,10 @@ class Node {
   readonly submitted: CommandBody[] = [];
   readonly reports: Report[] = [];
   readonly stops: string[] = [];
+  /** `stops` at each time that gossip was sent out of turn. */
+  readonly toldAfterStops: string[][] = [];
+  /** Under which new connections were made to wait. */
+  readonly holds: Token[] = [];
   endSessions = (): void => undefined;
   readonly ends: string[] = [];
   readonly intents: RejoinIntent[] = [];
@@ -172,6 +176,7 @@ class Node {
       server: this.server,
       lease: this.lease,
       hooks: hooks as Hooks,
+      arrivals: { promoting: (token) => this.holds.push(token) },
       state: () => this.state,
       removedAt: () => 0,
       caughtUp: () => true,
@@ -212,6 +217,7 @@ class Node {
         this.events.push("expired");
       },
       stopServer: (mode) => this.stops.push(mode),
+      tell: () => this.toldAfterStops.push([...this.stops]),
       waitForShutdownCheckpoint: async () => {
         await until(() => !this.isHeldUp, "everybody has all WAL");
         return "0/300";
@@ -282,6 +288,7 @@ test("a granted node writes and opens only with a live lease, and is durable abo
   node.confirmAll();
   await until(() => node.submitted.length > 0, "it opens");
   assert.deepEqual(node.events, [`saved ${text} 0.0 ${text}`, "promote", "marker", "opened"]);
+  assert.deepEqual(node.holds, [node.state.current], "clients waited for it");
   node.lease.forget();
 });
 
@@ -474,6 +481,7 @@ test("a veto forgets the token, is durable, and expires the word before the leas
   node.lease.confirmed(late.token, late.stampNs);
   await settle();
   assert.deepEqual(node.events, [`saved 0.0 0.0 ${text}`, "expired", "release"]);
+  assert.deepEqual(node.holds, [], "nobody was made to wait for it");
   assert.equal(node.supervisor.deadlineMs, 0);
 });
 
@@ -577,6 +585,7 @@ test("a switchover forgets the token and expires the word before it stops the se
   assert.deepEqual(node.events, ["expired", "release"]);
   assert.deepEqual(node.ends, ["0/300"], "the standbys are told how far to replay");
   assert.deepEqual(node.stops, ["fast"]);
+  assert.deepEqual(node.toldAfterStops, [["fast"]], "the next primary hears of the stop at once");
   assert.equal(node.lease.token, null);
   assert.equal(bodyOfType(node.submitted, "release")?.shutdownLsn, "0/300");
 });

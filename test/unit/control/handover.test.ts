@@ -1,7 +1,7 @@
 /** Whether a switchover may stop the primary. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { notReadyFor } from "../../../src/control/handover.js";
+import { expectedSuccessor, notReadyFor } from "../../../src/control/handover.js";
 import type { Gossip, Token } from "../../../src/control/types.js";
 import { type Cluster, gossip, newMember, quorumCluster, steadyCluster, tags } from "./fixtures.js";
 
@@ -14,11 +14,15 @@ function ask(cluster: Cluster & { first: Token }, target: number | null, said: R
 }
 
 function judge(cluster: Cluster & { first: Token }, said: ReadonlyArray<Partial<Gossip>>, agoMs = 10): string | null {
+  return notReadyFor({ ...inputOf(cluster, said, agoMs), lsn });
+}
+
+function inputOf(cluster: Cluster & { first: Token }, said: ReadonlyArray<Partial<Gossip>>, agoMs = 10) {
   const heard = said.map(({ id = 0, ...rest }) => {
     const message = gossip(id, { token: cluster.first, replayLsn: lsn, ...rest });
     return [id, { receivedAtMs: 1000 - agoMs, gossip: message }] as const;
   });
-  return notReadyFor({ now: 1000, state: cluster.state, gossip: new Map(heard), lsn });
+  return { now: 1000, state: cluster.state, gossip: new Map(heard) };
 }
 
 test("the target has replayed the checkpoint, nobody else counts", () => {
@@ -49,4 +53,27 @@ test("a node that is silent, follows another primary, or was given the tag nofai
 test("in quorum mode the target is in the set", () => {
   assert.equal(ask(quorumCluster(), 2, [{ id: 2 }]), null);
   assert.match(ask(quorumCluster(undefined, 1, [1, 3]), 2, [{ id: 2 }]) ?? "", /b is not in the durability set/);
+});
+
+const both = [{ id: 2 }, { id: 3 }];
+
+test("the expected successor is the target, else who is preferred of those that follow", () => {
+  const cluster = steadyCluster();
+  assert.equal(expectedSuccessor(inputOf(cluster, both)), 2);
+  assert.equal(expectedSuccessor(inputOf(cluster, [{ id: 2, role: "stopped" }, { id: 3 }])), 3);
+  assert.equal(expectedSuccessor(inputOf(cluster, [])), null);
+  assert.equal(expectedSuccessor(inputOf(quorumCluster(undefined, 1, [1, 3]), both)), 3);
+  const preferred = { id: 3, ...newMember("c", { tags: { ...tags, failoverPriority: tags.failoverPriority + 1 } }) };
+  cluster.apply({ type: "updateMember", member: preferred });
+  assert.equal(expectedSuccessor(inputOf(cluster, both)), 3);
+  cluster.apply({ type: "handover", from: cluster.first, target: 2 });
+  assert.equal(expectedSuccessor(inputOf(cluster, both)), 2);
+});
+
+test("in a paused cluster nobody is expected, but after a switchover", () => {
+  const cluster = steadyCluster();
+  const paused = () => ({ ...inputOf(cluster, both), state: { ...cluster.state, paused: true } });
+  assert.equal(expectedSuccessor(paused()), null);
+  cluster.apply({ type: "handover", from: cluster.first, target: null });
+  assert.equal(expectedSuccessor(paused()), 2);
 });
