@@ -162,7 +162,7 @@ become_read_only(void)
 static HOT_PATH FenceState
 check_statement(void)
 {
-	FenceState	state = session_fence_state();
+	FenceState	state = pg_replica_lease_open_for_statement() ? FENCE_CLEAR : session_fence_state();
 
 	pg_replica_session_sees(state != FENCE_CLEAR);
 	return state;

@@ -52,6 +52,8 @@ typedef struct PgReplicaShared
 #define WORD_SLOT UINT64CONST(2)
 #define WORD_FLAGS (WORD_OPEN | WORD_SLOT)
 
+#define LOOK_SERVES_MS 10
+
 static PgReplicaShared *shared = NULL;
 static shmem_startup_hook_type previous_shmem_startup = NULL;
 #if PG_VERSION_NUM >= 150000
@@ -158,6 +160,12 @@ pg_replica_times(void)
 	return now;
 }
 
+static inline uint64
+time_left(uint64 deadline_ns, uint64 now_ns)
+{
+	return deadline_ns > now_ns ? deadline_ns - now_ns : 0;
+}
+
 /* The deadline and the open bit as they stood together at one time. When they change under us again and again: expired. */
 static HOT_PATH PgReplicaTimes
 read_deadline(bool *open)
@@ -191,18 +199,51 @@ read_deadline(bool *open)
 	return deadline;
 }
 
-/* Is no clock past its deadline? The deadline is read first: a clock read before it would say less than is true. */
-HOT_PATH bool
-pg_replica_lease_valid(bool *open)
+/* Is no clock within `margin_ns` of its deadline? That is read first: a clock read before it would say less than is true. */
+static HOT_PATH bool
+lasts(uint64 margin_ns, bool *open)
 {
 	PgReplicaTimes deadline = read_deadline(open);
 
 	/* Without a lease no clock needs to be read. */
 	if (deadline.boottime_ns == 0)
 		return false;
-	return read_clock(CLOCK_BOOTTIME) < deadline.boottime_ns &&
-		read_clock(CLOCK_MONOTONIC) < deadline.monotonic_ns &&
-		read_clock(CLOCK_REALTIME) < deadline.realtime_ns;
+	return time_left(deadline.boottime_ns, read_clock(CLOCK_BOOTTIME)) > margin_ns &&
+		time_left(deadline.monotonic_ns, read_clock(CLOCK_MONOTONIC)) > margin_ns &&
+		time_left(deadline.realtime_ns, read_clock(CLOCK_REALTIME)) > margin_ns;
+}
+
+HOT_PATH bool
+pg_replica_lease_valid(bool *open)
+{
+	return lasts(0, open);
+}
+
+/*
+ * For the start of a statement, never for a commit: was the lease open and valid when PostgreSQL received the statement at hand? False
+ * also when that is not sure. Three clocks cost a short statement more than all else here, so that a look serves those that come right
+ * after it, by the time that PostgreSQL has read for each. What runs inside of a statement has no time of its own, and is looked at anew;
+ * so is all after a wall clock that went back, and after a change of the word.
+ */
+HOT_PATH bool
+pg_replica_lease_open_for_statement(void)
+{
+	static uint64 looked_at_word = 0;
+	static TimestampTz looked_at = 0;
+	static TimestampTz last_statement = 0;
+	TimestampTz received = GetCurrentStatementStartTimestamp();
+	bool		is_next = received > last_statement;
+	uint64		word = shared != NULL ? pg_atomic_read_u64(&shared->word) : 0;
+	bool		open;
+
+	last_statement = received;
+	if ((word & WORD_OPEN) == 0)
+		return false;
+	if (is_next && word == looked_at_word && received - looked_at < LOOK_SERVES_MS * 1000)
+		return true;
+	looked_at = received;
+	looked_at_word = lasts(LOOK_SERVES_MS * NANOS_PER_MILLI, &open) && open ? word : 0;
+	return looked_at_word != 0;
 }
 
 /*
@@ -230,12 +271,6 @@ pg_replica_lease_read(void)
 	}
 	memset(&lease, 0, sizeof(lease));
 	return lease;
-}
-
-static uint64
-time_left(uint64 deadline_ns, uint64 now_ns)
-{
-	return deadline_ns > now_ns ? deadline_ns - now_ns : 0;
 }
 
 uint64

@@ -163,6 +163,7 @@ extern PgReplicaTimes pg_replica_times(void);
 /* For every backend. */
 extern PgReplicaLease pg_replica_lease_read(void);
 extern bool pg_replica_lease_valid(bool *open);
+extern bool pg_replica_lease_open_for_statement(void);
 extern bool pg_replica_marker_key_matches(const char *key);
 extern uint64 pg_replica_lease_remaining_ms(const PgReplicaLease *lease);
 

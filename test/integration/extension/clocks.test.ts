@@ -4,6 +4,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { after, before, beforeEach, describe, it } from "node:test";
 import { allClocks, ShiftedClocks } from "./clock-shim.js";
 import { Server } from "./server.js";
+import { eventually } from "./standby.js";
 
 const fenced = { code: "25006" };
 
@@ -85,6 +86,31 @@ describe("clocks of the lease", () => {
     clocks.move(60, "realtime");
     assert.equal(await remaining(), 0, "60 s after the newer stamp, an hour before the older deadline");
     await assert.rejects(insert(), fenced);
+  });
+
+  /** Not only its commit. */
+  const refusedAtStart = { ...fenced, message: /^cannot execute INSERT/ };
+
+  it("refuses the next statement of a busy session, also when the wall clock was set back since its last one", async () => {
+    const client = await server.connect();
+    await client.query("BEGIN; INSERT INTO t VALUES (1)");
+    clocks.move(-3600, "realtime");
+    clocks.move(60, "boottime");
+    await assert.rejects(client.query("INSERT INTO t VALUES (1)"), refusedAtStart);
+    await client.end();
+  });
+
+  it("refuses a statement inside of one that was received under the lease", async () => {
+    const [holder, client] = [await server.connect(), await server.connect()];
+    await holder.query("SELECT pg_advisory_lock(1)");
+    const running = client.query("DO $$ BEGIN PERFORM pg_advisory_lock(1); INSERT INTO t VALUES (1); END $$");
+    const refused = assert.rejects(running, refusedAtStart);
+    const waits = "SELECT count(*) = 1 FROM pg_locks WHERE NOT granted";
+    await eventually("it waits for the lock", async () => (await server.value(waits)) === true);
+    clocks.move(60, ...allClocks);
+    await holder.end();
+    await refused;
+    await client.end();
   });
 
   it("keeps the lease while no clock has reached its end", async () => {
