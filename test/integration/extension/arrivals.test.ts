@@ -116,11 +116,20 @@ describe("connections during a hold", () => {
     await untilIn(arrive().attempt);
   });
 
+  it("keeps no old rows for who waits: on a standby that would hold up replay, and the promotion", async () => {
+    await say("hold");
+    await arriveAndWait();
+    const later = Number(await server.value("SELECT txid_current()"));
+    await server.value("VACUUM FREEZE pg_authid");
+    assert.ok(Number(await server.value("SELECT relfrozenxid FROM pg_class WHERE relname = 'pg_authid'")) > later);
+  });
+
   it("does not keep the server from stopping", async () => {
     await say("hold");
     const { attempt } = await arriveAndWait();
     await server.stop();
     await attempt.failed();
     await server.start();
+    await until("the next fake agent", () => server.messages("started").length === 2);
   });
 });
