@@ -17,7 +17,7 @@ const commands: Readonly<Record<keyof Results, string>> = {
   quorum: "bench/quorum.sh --json",
   "quorum-control": "bench/quorum.sh --control --json",
   footprint: "bench/footprint.sh --json",
-  failover: "bench/failover.sh --rounds 15 --json",
+  failover: "bench/failover.sh --rounds 31 --json",
   sweep: "bench/failover.sh --sweep --json",
   sizes: "bench/failover.sh --sizes --rounds 21 --json",
   patroni: "bench/failover.sh --with-patroni --json",
