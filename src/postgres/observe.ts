@@ -23,6 +23,9 @@ export const parkedWaitEvent = "RecoveryRetrieveRetryInterval";
 /** cannot_connect_now */
 export const rejectingState = "57P03";
 
+/** Out of recovery only. pg_control shows a new timeline only after the next checkpoint, the name of the WAL file at once. */
+export const writeTimelineSql = "('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::int";
+
 interface LookRow extends Row {
   in_recovery: boolean;
   write_timeline: number | null;
@@ -63,7 +66,7 @@ const isRaised = `EXISTS (SELECT FROM pg_file_settings f WHERE f.name = s.name A
 const lookSql = `
 SELECT r.in_recovery,
   CASE WHEN NOT r.in_recovery
-    THEN ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::int END AS write_timeline,
+    THEN ${writeTimelineSql} END AS write_timeline,
   CASE WHEN r.in_recovery THEN pg_last_wal_replay_lsn() END::text AS replay_lsn,
   CASE WHEN r.in_recovery THEN pg_last_wal_receive_lsn() END::text AS receive_lsn,
   CASE WHEN NOT r.in_recovery THEN pg_current_wal_lsn() END::text AS write_lsn,

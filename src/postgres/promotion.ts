@@ -2,7 +2,7 @@
 import type { Lsn } from "../control/types.js";
 import { Deadline, sleep } from "./deadline.js";
 import { ServerError } from "./errors.js";
-import { rejectingState } from "./observe.js";
+import { rejectingState, writeTimelineSql } from "./observe.js";
 import { askForStandby } from "./plain-start.js";
 import { promoteServer } from "./postmaster.js";
 import type { Session } from "./session.js";
@@ -13,13 +13,12 @@ import { correctHistory, readForkLsn } from "./timeline-history.js";
  * of the outage, and a question from here for each look would take the processor that the promotion needs. The request is
  * repeated: a startup process that has just lost its receiver takes the one signal for the other and sleeps its retry
  * interval without looking. With OR and AND instead of CASE the planner would drop the sleep, which decides nothing.
- * pg_control shows the new timeline only after the next checkpoint, the name of the WAL file at once.
  */
 const requestSql = `
 SELECT CASE WHEN pg_is_in_recovery() THEN pg_promote(false) END AS asked,
   CASE WHEN EXISTS (SELECT FROM generate_series(1, 20)
     WHERE CASE WHEN NOT pg_is_in_recovery() THEN true WHEN pg_sleep(0.001) IS NOT NULL THEN NOT pg_is_in_recovery() END)
-  THEN ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::int END AS timeline`;
+  THEN ${writeTimelineSql} END AS timeline`;
 
 /** Between two requests to a server that lets nobody in. */
 const closedPollMs = 20;

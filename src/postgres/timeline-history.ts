@@ -27,10 +27,14 @@ export function correctHistory(pgdata: string): void {
   if (correct !== history) replaceFileDurably(path, correct);
 }
 
+/** Empty when its file is not here. */
+function readHistory(pgdata: string, timeline: number): string {
+  return readFileIfThere(join(pgdata, "pg_wal", `${timelineName(timeline)}.history`)) ?? "";
+}
+
 /** Where the history of `timeline` has left an earlier one; null: it does not come from that one, or its file is not here. */
 export function leftTimelineAt(pgdata: string, timeline: number, earlier: number): Lsn | null {
-  const history = readFileIfThere(join(pgdata, "pg_wal", `${timelineName(timeline)}.history`));
-  const lsn = forkOf(withoutUnreached(history ?? ""), earlier);
+  const lsn = forkOf(withoutUnreached(readHistory(pgdata, timeline)), earlier);
   return lsn === null ? null : formatLsn(lsn);
 }
 
@@ -49,7 +53,7 @@ export function reserveTimelines(pgdata: string, newest: number): void {
   // A copy that was made on this timeline may have come without its history.
   const { timeline: started, minRecoveryPointTimeline } = readControlFile(pgdata);
   const own = Math.max(heard, started, minRecoveryPointTimeline);
-  const history = readFileIfThere(join(directory, `${timelineName(own)}.history`)) ?? "";
+  const history = readHistory(pgdata, own);
   const unreached = `${history}${own}\t${nowhere}\tits successor is not known here\n`;
   for (let timeline = own + 1; timeline <= newest; timeline += 1) {
     replaceFileDurably(join(directory, `${timelineName(timeline)}.history`), unreached);
@@ -83,8 +87,7 @@ export function withoutUnreached(history: string): string {
 export function readForkLsn(pgdata: string, timeline: number, parentTimeline: number | null): Lsn {
   // The first timeline forks off nothing and has no history file.
   if (timeline === 1) return "0/0";
-  const history = readFileIfThere(join(pgdata, "pg_wal", `${timelineName(timeline)}.history`));
-  return parseForkLsn(history ?? "", timeline, parentTimeline);
+  return parseForkLsn(readHistory(pgdata, timeline), timeline, parentTimeline);
 }
 
 /**
