@@ -111,7 +111,8 @@ scenario("a client that tries all hosts once, while the next primary is promoted
     "pg_replica.connection_wait": "1min",
     // With a hook nobody waits before the promotion.
     "pg_replica.pre_promote": "true",
-    recovery_end_command: "touch begun; until [ -e go-on ]; do sleep 0.02; done; rm begun go-on",
+    // Holds the promotion until this test lets it go on.
+    recovery_end_command: 'touch begun; timeout 60 sh -c "until [ -e go-on ]; do sleep 0.02; done"; rm begun go-on',
   });
   const file = (name: string) => join(cluster.node(target).pgdata, name);
   await ask(cluster, before.primary, `SELECT pg_replica.failover('${target}')`);
