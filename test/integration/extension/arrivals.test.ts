@@ -92,6 +92,8 @@ describe("connections during a hold", () => {
     const told = server.messages("config").length;
     await reconfigure(server, { "pg_replica.connection_wait": "1min" });
     await until("the supervisor has read it", () => server.messages("config").length > told);
+    // This one would wait for a minute, if only each connection's own wait had an end.
+    await untilIn(arrive().attempt);
   });
 
   it("lets nobody wait until authentication_timeout ends the connection", async () => {

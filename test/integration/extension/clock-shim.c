@@ -3,6 +3,7 @@
  * numbers for CLOCK_BOOTTIME, CLOCK_MONOTONIC and CLOCK_REALTIME. A test writes the file while the server runs, so that
  * one clock jumps and the others do not. The library under test is the one that is shipped: it calls clock_gettime()
  * through the dynamic linker, which finds this one first, and never reaches the kernel's own page of clocks (vDSO).
+ * A fourth number, unless it is 0, is where gettimeofday() stands still: PostgreSQL's own time.
  */
 #define _GNU_SOURCE
 #include <fcntl.h>
@@ -15,6 +16,7 @@
 #include <unistd.h>
 
 #define NANOS 1000000000LL
+#define PINNED 3
 
 static const volatile int64_t *offsets;
 
@@ -27,7 +29,7 @@ map_offsets(void)
 
 	if (fd < 0)
 		return;
-	mapped = mmap(NULL, 3 * sizeof(int64_t), PROT_READ, MAP_SHARED, fd, 0);
+	mapped = mmap(NULL, 4 * sizeof(int64_t), PROT_READ, MAP_SHARED, fd, 0);
 	close(fd);
 	if (mapped != MAP_FAILED)
 		offsets = mapped;
@@ -71,6 +73,8 @@ gettimeofday(struct timeval *restrict time, void *restrict zone)
 	(void) zone;
 	if (clock_gettime(CLOCK_REALTIME, &now) != 0)
 		return -1;
+	if (offsets != NULL && offsets[PINNED] != 0)
+		now = (struct timespec) {offsets[PINNED] / NANOS, offsets[PINNED] % NANOS};
 	time->tv_sec = now.tv_sec;
 	time->tv_usec = now.tv_nsec / 1000;
 	return 0;

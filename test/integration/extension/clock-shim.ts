@@ -26,7 +26,7 @@ export class ShiftedClocks {
 
   /** Compiles the shim into `folder`, which the server's user must be able to read. */
   constructor(folder: string, beginNs: Record<ClockName, bigint> = startedNs) {
-    this.#offsets = BigInt64Array.from(clocks, (name) => beginNs[name]);
+    this.#offsets = BigInt64Array.from([...clocks.map((name) => beginNs[name]), 0n]);
     this.#file = join(folder, "clock-offsets");
     this.#library = join(folder, "clock-shim.so");
     const source = fileURLToPath(new URL("../../../../test/integration/extension/clock-shim.c", import.meta.url));
@@ -45,6 +45,12 @@ export class ShiftedClocks {
       const index = clocks.indexOf(name);
       this.#offsets[index] = (this.#offsets[index] ?? 0n) + BigInt(seconds) * secondNs;
     }
+    this.#write();
+  }
+
+  /** PostgreSQL's own time, as that of a statement, stands still at `atMs` since 1970; 0: it goes on. */
+  pinServerTime(atMs: number): void {
+    this.#offsets[clocks.length] = BigInt(atMs) * 1_000_000n;
     this.#write();
   }
 

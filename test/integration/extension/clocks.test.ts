@@ -100,6 +100,20 @@ describe("clocks of the lease", () => {
     await client.end();
   });
 
+  it("refuses a statement that comes a millisecond after the last one, when the lease has changed in between", async (t) => {
+    t.after(() => clocks.pinServerTime(0));
+    const client = await server.connect();
+    const nowMs = Date.now();
+    clocks.pinServerTime(nowMs);
+    await client.query("INSERT INTO t VALUES (1)");
+    // Another word that is open, too, and whose deadline has passed.
+    await server.renew("1.1", 61_000);
+    clocks.move(120, "boottime");
+    clocks.pinServerTime(nowMs + 1);
+    await assert.rejects(client.query("INSERT INTO t VALUES (1)"), refusedAtStart);
+    await client.end();
+  });
+
   it("refuses a statement inside of one that was received under the lease", async () => {
     const [holder, client] = [await server.connect(), await server.connect()];
     await holder.query("SELECT pg_advisory_lock(1)");
