@@ -25,6 +25,7 @@
 #include <signal.h>
 #include <sys/socket.h>
 
+#include "access/relation.h"
 #include "access/transam.h"
 #include "access/xact.h"
 #include "access/xlog.h"
@@ -45,6 +46,7 @@
 #include "tcop/utility.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
+#include "utils/rel.h"
 #if PG_VERSION_NUM >= 140000
 #include "utils/wait_event.h"
 #endif
@@ -82,7 +84,7 @@ typedef struct TransactionFacts
 
 static TransactionFacts transaction = {0};
 
-/* The key alone decides nothing: setting it needs a superuser, and so does using it. */
+/* The key alone decides nothing: setting it needs a superuser, and so does using it. Other sessions have none to read. */
 HOT_PATH bool
 pg_replica_is_marker_session(void)
 {
@@ -198,30 +200,47 @@ is_temporary(Oid relation)
 	return OidIsValid(relation) && get_rel_persistence(relation) == RELPERSISTENCE_TEMP;
 }
 
-static bool
-writes_only_temporary(const PlannedStmt *statement)
+/* Not from the catalog's cache: the executor is about to open it, so that this touches no memory that it would not. It is locked. */
+static char
+persistence_of(Oid target)
 {
-	ListCell   *cell;
+	Relation	relation = relation_open(target, NoLock);
+	char		persistence = relation->rd_rel->relpersistence;
 
-	foreach(cell, statement->resultRelations)
-	{
-		if (!is_temporary(rt_fetch(lfirst_int(cell), statement->rtable)->relid))
-			return false;
-	}
-	return statement->resultRelations != NIL;
+	relation_close(relation, NoLock);
+	return persistence;
 }
 
-static bool
-writes_permanent(const PlannedStmt *statement)
+/* The persistence of the longest-lived table that it changes. Unlogged, when it names none: that is not known to be temporary. */
+static char
+persistence_of_targets(const PlannedStmt *statement)
 {
+	char		longest = statement->resultRelations != NIL ? RELPERSISTENCE_TEMP : RELPERSISTENCE_UNLOGGED;
 	ListCell   *cell;
 
 	foreach(cell, statement->resultRelations)
 	{
-		if (get_rel_persistence(rt_fetch(lfirst_int(cell), statement->rtable)->relid) == RELPERSISTENCE_PERMANENT)
-			return true;
+		char		persistence = persistence_of(rt_fetch(lfirst_int(cell), statement->rtable)->relid);
+
+		if (persistence == RELPERSISTENCE_PERMANENT)
+			return persistence;
+		if (persistence != RELPERSISTENCE_TEMP)
+			longest = persistence;
 	}
-	return false;
+	return longest;
+}
+
+static HOT_PATH void
+check_change(const QueryDesc *query, FenceState state)
+{
+	char		persistence = persistence_of_targets(query->plannedstmt);
+
+	if (persistence == RELPERSISTENCE_TEMP)
+		return;
+	if (state != FENCE_CLEAR)
+		refuse(state, operation_name(query->operation));
+	transaction.beyond_temporary = true;
+	transaction.changes_rows = persistence == RELPERSISTENCE_PERMANENT;
 }
 
 static HOT_PATH void
@@ -229,14 +248,8 @@ executor_start(QueryDesc *query, int eflags)
 {
 	FenceState	state = check_statement();
 
-	if (changes_rows(query) && !(eflags & EXEC_FLAG_EXPLAIN_ONLY) &&
-		(state != FENCE_CLEAR || !transaction.changes_rows) && !writes_only_temporary(query->plannedstmt))
-	{
-		if (state != FENCE_CLEAR)
-			refuse(state, operation_name(query->operation));
-		transaction.beyond_temporary = true;
-		transaction.changes_rows = writes_permanent(query->plannedstmt);
-	}
+	if (changes_rows(query) && !(eflags & EXEC_FLAG_EXPLAIN_ONLY) && (state != FENCE_CLEAR || !transaction.changes_rows))
+		check_change(query, state);
 	/* Row locks, nextval() and whatever functions do inside. */
 	if (state != FENCE_CLEAR)
 		become_read_only();
@@ -254,7 +267,7 @@ pg_replica_changes_rows(void)
 }
 
 /* A function of PostgreSQL that writes is about to be called (fence_functions.c). */
-void
+HOT_PATH void
 pg_replica_check_function(const char *name, bool minds_read_only)
 {
 	FenceState	state = check_statement();

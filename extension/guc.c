@@ -543,7 +543,7 @@ define_agent(void)
 	/* Internal: the agent sets these itself. */
 	DefineCustomStringVariable("pg_replica.marker_key",
 							   "Internal: opens the agent's own session past the fence.",
-							   NULL, &pg_replica_marker_key, "", PGC_SUSET,
+							   NULL, &pg_replica_marker_key, NULL, PGC_SUSET,
 							   HIDDEN_FLAGS | GUC_SUPERUSER_ONLY | GUC_DISALLOW_IN_FILE, NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.reload_generation",
 							"Internal: number of a reload that the startup process, the checkpointer and walsenders acknowledge.",
@@ -617,7 +617,7 @@ pg_replica_synchronous_name(void)
 }
 
 /* The published promise: a long statement may have begun before this session could read of it. */
-HOT_PATH bool
+HOT_PATH HOT_PATH bool
 pg_replica_quorum_mode(void)
 {
 	return pg_replica_promised_standbys() > 0 || pg_replica_synchronous == SYNCHRONOUS_QUORUM ||

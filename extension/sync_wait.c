@@ -120,13 +120,14 @@ promise_has_ended(void)
 
 /* ---- before the commit ---- */
 
+/* A client's backend does not ask whether it is autovacuum: see HOT_PATH. */
 static bool
 answers_somebody(void)
 {
-	return !is_autovacuum_worker() && !pg_replica_is_marker_session();
+	return (MyProcPort != NULL || !is_autovacuum_worker()) && !pg_replica_is_marker_session();
 }
 
-static bool
+static HOT_PATH bool
 concerns_this_session(void)
 {
 	return pg_replica_quorum_mode() && answers_somebody();
@@ -222,7 +223,7 @@ hold_cancel(void)
 	QueryCancelPending = false;
 }
 
-static void
+static HOT_PATH void
 begin(void)
 {
 	check_standby_list();

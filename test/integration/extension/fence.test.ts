@@ -22,6 +22,7 @@ describe("fence: a promoted server without a lease", () => {
     await server.value("INSERT INTO t VALUES (1)");
     await server.value("CREATE EXTENSION pg_replica");
     await server.value("SELECT pg_create_physical_replication_slot('kept')");
+    await server.value("CREATE UNLOGGED TABLE unlogged (a int)");
     client = await server.connect();
     await client.query("CREATE TEMP TABLE mine (a int); CREATE TEMP SEQUENCE my_sequence");
     await server.ask({ type: "expire" });
@@ -94,6 +95,16 @@ describe("fence: a promoted server without a lease", () => {
       readOnly,
     );
     await client.query("ROLLBACK");
+  });
+
+  it("refuses a statement that changes a temporary and an unlogged table at its start, whichever comes first", async () => {
+    for (const [first, second] of [
+      ["mine", "unlogged"],
+      ["unlogged", "mine"],
+    ]) {
+      const statement = `WITH x AS (INSERT INTO ${first} VALUES (1)) INSERT INTO ${second} VALUES (1)`;
+      await assert.rejects(client.query(statement), { ...readOnly, detail: /no valid lease/ });
+    }
   });
 
   it("says why in DETAIL and where to go in HINT", async () => {
