@@ -108,10 +108,13 @@ export async function maintainSlots(session: Session, wish: MemberSlots, log: Lo
       if (slot.keeps_rows && member?.hasNoReaders === true) await keeper.letRowsGo(slot);
       if (slot.active && member?.noReceiverForMs !== undefined) await keeper.free(slot, member.noReceiverForMs);
     }
+    // One that is in use is moved by its walsender.
+    const inUse = new Set(present.filter(({ active }) => active).map((slot) => slot.slot_name));
     await keeper.advance(
-      members.flatMap(({ id, confirmedLsn }) =>
-        confirmedLsn === null ? [] : [{ name: memberSlotName(id, token), lsn: confirmedLsn }],
-      ),
+      members.flatMap(({ id, confirmedLsn: lsn }) => {
+        const name = memberSlotName(id, token);
+        return lsn === null || inUse.has(name) ? [] : [{ name, lsn }];
+      }),
     );
     if (full !== null) throw full;
     return hasLetGo;
@@ -152,7 +155,7 @@ class Keeper {
   /** @returns whether it is gone; one in use stays until it is not. */
   async drop({ slot_name: name, active }: SlotRow): Promise<boolean> {
     const sql = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1";
-    return !active && this.#unlessInUse(sql, [name], name);
+    return !active && this.#unlessInUse(this.#statements.query(sql, [name]), name);
   }
 
   /**
@@ -244,13 +247,14 @@ SELECT pg_replication_slot_advance(s.slot_name, g.upto) FROM pg_replication_slot
       ELSE pg_current_wal_flush_lsn() END) AS upto
     FROM unnest($1::name[], $2::pg_lsn[]) AS w(name, lsn)) g ON g.name = s.slot_name
   WHERE NOT s.active AND (g.upto > s.restart_lsn OR g.upto = s.restart_lsn AND pg_is_in_recovery())`;
-    await this.#unlessInUse(sql, [known.map(({ name }) => name), known.map(({ lsn }) => lsn)], "advance");
+    const values = [known.map(({ name }) => name), known.map(({ lsn }) => lsn)];
+    await this.#unlessInUse(this.#statements.prepared("advance", sql, values), "advance");
   }
 
   /** A member may connect to its slot between the look and the act; then the slot is in good hands, until next time. */
-  async #unlessInUse(sql: string, values: readonly unknown[], what: string): Promise<boolean> {
+  async #unlessInUse(statement: Promise<unknown>, what: string): Promise<boolean> {
     try {
-      await this.#statements.query(sql, values);
+      await statement;
       return true;
     } catch (error) {
       if (!(error instanceof ServerError) || error.sqlState !== "55006") throw error;
