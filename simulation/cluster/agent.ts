@@ -11,7 +11,7 @@ import { type Heard, hear } from "../../src/control/heard.js";
 import { LeaseHolder } from "../../src/control/lease.js";
 import { markerOf } from "../../src/control/lineage.js";
 import { currentHolder } from "../../src/control/membership.js";
-import { answerPatienceMs, haveAllAnswered } from "../../src/control/tenure-end.js";
+import { answerPatienceMs, countUnanswered } from "../../src/control/tenure-end.js";
 import { compareTokens, newerToken, tokensEqual } from "../../src/control/token.js";
 import type { CommandBody, ControlState, Gossip, Lsn, Report, SyncList, Token } from "../../src/control/types.js";
 import type { LogIndex, NodeId, ReadToken } from "../../src/raft/types.js";
@@ -444,12 +444,15 @@ export class NodeAgent {
   /** As `TenureEnd.answered`. No step of the executor: the end of the server, which abandons those, comes meanwhile. */
   releaseWhenAnswered(release: Extract<CommandBody, { type: "release" }>): void {
     const { cluster, gossip, id } = this;
-    const untilMs = cluster.host.nowMs + answerPatienceMs;
+    let untilMs = 0;
+    let fewest = Number.POSITIVE_INFINITY;
     const isAlive = (other: NodeId) => this.now - (gossip.get(other)?.receivedAtMs ?? 0) <= this.state.leaseMs;
     const look = (): void => {
       if (cluster.agents[id] !== this) return;
-      const isOver = cluster.host.nowMs >= untilMs || haveAllAnswered(this.state, release.token, gossip, isAlive);
-      if (isOver) this.submit(release);
+      const unanswered = countUnanswered(this.state, release.token, gossip, isAlive);
+      if (unanswered < fewest) untilMs = cluster.host.nowMs + answerPatienceMs;
+      fewest = Math.min(fewest, unanswered);
+      if (unanswered === 0 || cluster.host.nowMs >= untilMs) this.submit(release);
       else cluster.agentLater(id, 5, "the standbys tell where they stand", look);
     };
     look();

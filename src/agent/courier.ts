@@ -119,7 +119,8 @@ export class Courier {
   }
 
   #heardEnd(parts: Parts, from: NodeId, gossip: Gossip): void {
-    parts.leader.evaluate();
+    if (gossip.role === "standby") parts.leader.positionHeard();
+    else parts.leader.evaluate();
     parts.tenureEnd
       .heard(from, gossip)
       .catch((error: unknown) => this.#options.log.warning(`looking for the end of replay: ${describeError(error)}`));

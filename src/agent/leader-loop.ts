@@ -16,6 +16,7 @@ import {
   type Unsynced,
   whyCommitsWait,
 } from "../control/index.js";
+import { isReleased } from "../control/membership.js";
 import { compareTokens, formatToken } from "../control/token.js";
 import type { Command, CommandBody, ControlState, Outcome, Report, Token } from "../control/types.js";
 import type { LogIndex, NodeId, ReadState, ReadToken, Status } from "../raft/types.js";
@@ -90,6 +91,15 @@ export class LeaderLoop {
     this.#promoteAhead();
     if (this.#acting !== 0) return;
     this.#act(state, status);
+  }
+
+  /** A standby has told where it stands after its primary's end. Each of them does, and before the release that decides nothing. */
+  positionHeard(): void {
+    const { driver } = this.#options;
+    const { state } = driver;
+    const { applied, lastIndex } = driver.status();
+    const isSteady = state.phase.kind === "steady" && state.handover === null && !isReleased(state);
+    if (!isSteady || applied !== lastIndex) this.evaluate();
   }
 
   renewal(from: NodeId, token: Token, stampNs: string): void {

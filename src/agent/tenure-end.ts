@@ -4,7 +4,7 @@
  */
 import type { HeardGossip } from "../control/heard.js";
 import { currentHolder, tokensEqual } from "../control/index.js";
-import { answerPatienceMs, haveAllAnswered } from "../control/tenure-end.js";
+import { answerPatienceMs, countUnanswered } from "../control/tenure-end.js";
 import type { ControlState, Gossip, Lsn, Token } from "../control/types.js";
 import type { NodeId } from "../raft/types.js";
 import type { Executor } from "./executor.js";
@@ -45,19 +45,25 @@ export class TenureEnd {
    * one commit carries the release and the next promotion, and nobody is recruited in between.
    */
   async answered(): Promise<void> {
-    if (this.#haveAllAnswered()) return;
+    let fewest = Number.POSITIVE_INFINITY;
     let timer: NodeJS.Timeout | undefined;
     await new Promise<void>((resolve) => {
-      timer = setTimeout(resolve, answerPatienceMs);
-      this.#onHeard = () => this.#haveAllAnswered() && resolve();
+      this.#onHeard = () => {
+        const unanswered = this.#countUnanswered();
+        if (unanswered >= fewest) return;
+        fewest = unanswered;
+        clearTimeout(timer);
+        if (unanswered === 0) resolve();
+        else timer = setTimeout(resolve, answerPatienceMs);
+      };
+      this.#onHeard();
     });
-    clearTimeout(timer);
     this.#onHeard = null;
   }
 
-  #haveAllAnswered(): boolean {
+  #countUnanswered(): number {
     const { state, gossip, isAlive } = this.#options;
-    return haveAllAnswered(state(), this.token, gossip, isAlive);
+    return countUnanswered(state(), this.token, gossip, isAlive);
   }
 
   /** The primary tells of its end: this node does as soon as it has replayed what came from there. */

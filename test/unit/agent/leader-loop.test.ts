@@ -331,7 +331,7 @@ test("who has replayed the shutdown checkpoint is promoted in the same commit as
     if (!isHeardBefore) {
       assert.deepEqual(types(), ["release", "begin"]);
       tell();
-      loop.evaluate();
+      loop.positionHeard();
     }
     assert.deepEqual(types(), ["release", "begin", "promote", "grant"]);
     const promote = driver.proposed[2];

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { Hearsay } from "../../../src/agent/hearsay.js";
 import { TenureEnd } from "../../../src/agent/tenure-end.js";
+import { answerPatienceMs } from "../../../src/control/tenure-end.js";
 import type { ControlState, Lsn } from "../../../src/control/types.js";
 import type { ServerObservation } from "../../../src/postgres/types.js";
 import { gossip, steadyCluster } from "../control/fixtures.js";
@@ -102,6 +103,17 @@ test("the release waits until each standby has answered, about this very tenure"
   assert.equal(await goesOnAfter(2), false);
   assert.equal(await goesOnAfter(3, { term: 0, index: 1 }), false);
   assert.equal(await goesOnAfter(3), true);
+});
+
+test("each new answer gives the others a little more time, and a repeated one does not", async ({ mock }) => {
+  mock.timers.enable({ apis: ["setTimeout"] });
+  const { goesOnAfter } = endedPrimary();
+  mock.timers.tick(answerPatienceMs - 1);
+  assert.equal(await goesOnAfter(2), false);
+  mock.timers.tick(answerPatienceMs - 1);
+  assert.equal(await goesOnAfter(2), false);
+  mock.timers.tick(1);
+  assert.equal(await goesOnAfter(2), true);
 });
 
 test("it waits neither for the dead, nor for others than the target of a switchover", async ({ mock }) => {
