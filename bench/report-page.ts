@@ -13,6 +13,7 @@ import {
   overheadSection,
   type QuorumResult,
   quorumControlParagraph,
+  quorumFsyncParagraph,
   quorumSection,
 } from "./report-throughput.js";
 import type { SaturatedResult, SoakResult } from "./soak-result.js";
@@ -27,6 +28,7 @@ export interface Results {
   readonly sizes?: Kept<MeasuredSizes>;
   readonly quorum?: Kept<QuorumResult>;
   readonly "quorum-control"?: Kept<QuorumResult>;
+  readonly "quorum-fsync"?: Kept<QuorumResult>;
   readonly patroni?: Kept<Comparison>;
   readonly saturated?: Kept<SaturatedResult>;
   readonly soak?: Kept<SoakResult>;
@@ -38,6 +40,7 @@ export const resultNames = [
   "control",
   "quorum",
   "quorum-control",
+  "quorum-fsync",
   "footprint",
   "failover",
   "sweep",
@@ -64,6 +67,7 @@ export function report(results: Results): Report {
     ...(results.control === undefined ? [] : [overheadControlParagraph(results.control)]),
     ...(results.quorum === undefined ? [] : [quorumSection(results.quorum, plots)]),
     ...(results["quorum-control"] === undefined ? [] : [quorumControlParagraph(results["quorum-control"])]),
+    ...(results["quorum-fsync"] === undefined ? [] : [quorumFsyncParagraph(results["quorum-fsync"])]),
     ...(results.footprint === undefined ? [] : [footprintSection(results.footprint, plots)]),
     ...(results.failover === undefined ? [] : [failoverSection(results.failover, plots)]),
     ...(results.sweep === undefined ? [] : [sweepSection(results.sweep, plots)]),

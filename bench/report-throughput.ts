@@ -59,6 +59,14 @@ ${throughputTable(rows, result.floor)}
 \`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
 }
 
+export function quorumFsyncParagraph({ command, measuredOn, result }: Kept<QuorumResult>): string {
+  return `The same with fsync ${result.fsync}, as one runs quorum mode; here all servers share one disk:
+
+${throughputTable(measured(result, quorumKinds, quorumKindNames), result.floor)}
+
+\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+}
+
 type Row = readonly [label: string, result: KindResult];
 
 function throughputPlot(title: string, measured: readonly Row[], floor: number): string {
