@@ -24,8 +24,8 @@ const usage = `quorum.sh [--json] [--control] [--pairs N] [--seconds N] [--clien
   --scale    of pgbench's tables (default 20: 300 MB)
   --fsync    default off, so that one disk for three servers does not hide what the processor does`;
 
-/** Until the agents have collected the garbage of their start: see `footprint.ts`. */
-const settleMs = 30_000;
+/** Until the agents have collected the garbage of their start (see `footprint.ts`), which on a busy machine V8 puts off past 30 s. */
+const settleMs = 45_000;
 
 async function loadsIn(directory: string, clients: number): Promise<ReadonlyMap<Kind, Load>> {
   const script = join(directory, "insert.sql");
