@@ -617,7 +617,7 @@ pg_replica_synchronous_name(void)
 }
 
 /* The published promise: a long statement may have begun before this session could read of it. */
-HOT_PATH HOT_PATH bool
+HOT_PATH bool
 pg_replica_quorum_mode(void)
 {
 	return pg_replica_promised_standbys() > 0 || pg_replica_synchronous == SYNCHRONOUS_QUORUM ||
