@@ -67,8 +67,8 @@ typedef enum FenceState
 	FENCE_NOT_OPEN
 } FenceState;
 
-static ExecutorStart_hook_type previous_executor_start = NULL;
-static ProcessUtility_hook_type previous_process_utility = NULL;
+static HOT_DATA ExecutorStart_hook_type previous_executor_start = NULL;
+static HOT_DATA ProcessUtility_hook_type previous_process_utility = NULL;
 
 /* What is known about the transaction at hand; emptied at its end. */
 typedef struct TransactionFacts
@@ -82,7 +82,7 @@ typedef struct TransactionFacts
 	bool		became_read_only;	/* by the fence, not by its own wish */
 } TransactionFacts;
 
-static TransactionFacts transaction = {0};
+static HOT_DATA TransactionFacts transaction = {0};
 
 /* The key alone decides nothing: setting it needs a superuser, and so does using it. Other sessions have none to read. */
 HOT_PATH bool
@@ -141,7 +141,7 @@ state_detail(FenceState state)
 		: "This node has been promoted but is not open for writing yet.";
 }
 
-static void
+static COLD_PATH void
 refuse(FenceState state, const char *what)
 {
 	ereport(ERROR,
@@ -153,7 +153,7 @@ refuse(FenceState state, const char *what)
 
 /* ---- statements ---- */
 
-static void
+static COLD_PATH void
 become_read_only(void)
 {
 	transaction.became_read_only |= !XactReadOnly;
@@ -372,7 +372,7 @@ check_utility(const Node *statement)
 }
 
 /* It has ended with its work done, perhaps under another transaction's id, or under none. */
-static void
+static COLD_PATH void
 look_afterwards(void)
 {
 	FAULT_POINT("after_commit");
@@ -458,7 +458,7 @@ wait_for_lease(void)
 {
 	static bool has_begun = false;
 
-	if (has_begun || !is_subscription_worker())
+	if (!is_subscription_worker() || has_begun)
 		return;
 	while (fence_state(false) != FENCE_CLEAR)
 	{

@@ -21,7 +21,7 @@ int			pg_replica_raft_port = 7400;
 char	   *pg_replica_listen_addresses = NULL;
 int			pg_replica_http_port = 8008;
 bool		pg_replica_bootstrap = false;
-int			pg_replica_synchronous = 0;
+HOT_DATA int pg_replica_synchronous = 0;
 int			pg_replica_failover_timeout_ms = 3000;
 char	   *pg_replica_advertise_dsn = NULL;
 char	   *pg_replica_replication_user = NULL;
@@ -44,9 +44,9 @@ int			pg_replica_wal_space_reserve_mb = 64;
 int			pg_replica_connection_wait_ms = 1000;
 char	   *pg_replica_on_role_change = NULL;
 char	   *pg_replica_pre_promote = NULL;
-char	   *pg_replica_marker_key = NULL;
+HOT_DATA char *pg_replica_marker_key = NULL;
 int			pg_replica_reload_generation = 0;
-int			pg_replica_required_standbys = -1;
+HOT_DATA int pg_replica_required_standbys = -1;
 
 #define SYNCHRONOUS_ASYNC 0
 #define SYNCHRONOUS_QUORUM 1

@@ -36,11 +36,11 @@ typedef struct PgReplicaShared
 {
 	pg_atomic_uint64 word;		/* deadline by CLOCK_BOOTTIME with WORD_OPEN and WORD_SLOT */
 	DeadlineSlot slots[2];
+	pg_atomic_uint64 promise;	/* sync_wait.c; in the word's cache line, since each commit reads both */
 	pg_atomic_uint64 version;	/* odd while token is being changed */
 	pg_atomic_uint64 term;
 	pg_atomic_uint64 index;
 	pg_atomic_uint32 startup_generation;
-	pg_atomic_uint64 promise;	/* sync_wait.c */
 	pg_atomic_uint32 marker_database;	/* marker_guard.c */
 	pg_atomic_uint32 marker_role;
 	pg_atomic_uint64 logged_at_ns[REPEATING_LINES];	/* log_throttle.c */
@@ -54,7 +54,7 @@ typedef struct PgReplicaShared
 
 #define LOOK_SERVES_MS 10
 
-static PgReplicaShared *shared = NULL;
+static HOT_DATA PgReplicaShared *shared = NULL;
 static shmem_startup_hook_type previous_shmem_startup = NULL;
 #if PG_VERSION_NUM >= 150000
 static shmem_request_hook_type previous_shmem_request = NULL;
@@ -228,9 +228,9 @@ pg_replica_lease_valid(bool *open)
 HOT_PATH bool
 pg_replica_lease_open_for_statement(void)
 {
-	static uint64 looked_at_word = 0;
-	static TimestampTz looked_at = 0;
-	static TimestampTz last_statement = 0;
+	static HOT_DATA uint64 looked_at_word = 0;
+	static HOT_DATA TimestampTz looked_at = 0;
+	static HOT_DATA TimestampTz last_statement = 0;
 	TimestampTz received = GetCurrentStatementStartTimestamp();
 	bool		is_next = received > last_statement;
 	uint64		word = shared != NULL ? pg_atomic_read_u64(&shared->word) : 0;

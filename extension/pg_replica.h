@@ -44,6 +44,12 @@
  */
 #define HOT_PATH __attribute__((hot))
 
+/* What such a function calls seldom: kept out of it, together with the branch that leads there. */
+#define COLD_PATH __attribute__((cold, noinline))
+
+/* The variables that such a function reads: a few cache lines hold them all. */
+#define HOT_DATA __attribute__((section(".data.hot")))
+
 /* For the same reason a client's backend does not ask. */
 #define is_subscription_worker() (MyProcPort == NULL && IsLogicalWorker())
 

@@ -33,7 +33,7 @@ typedef enum SessionView
 } SessionView;
 
 /* What the client of this session was last told about the server. */
-static SessionView told = VIEW_UNKNOWN;
+static HOT_DATA SessionView told = VIEW_UNKNOWN;
 
 static struct config_bool *default_read_only = NULL;
 
@@ -78,7 +78,7 @@ show_in_hot_standby(void)
 }
 
 /* Settings are reported before the server is ready for the next query, and only if what they show has changed. */
-static void
+static COLD_PATH void
 report_again(void)
 {
 	struct config_generic *setting = &default_read_only->gen;

@@ -43,6 +43,7 @@
 #include "tcop/utility.h"
 #include "utils/guc.h"
 #include "utils/timeout.h"
+#include "utils/timestamp.h"
 #include "utils/varlena.h"
 
 #if PG_VERSION_NUM >= 170000
@@ -60,18 +61,19 @@
 /* How long a list that this backend has read may take to be in force. */
 #define LIST_PATIENCE_MS 2000
 
-static ProcessUtility_hook_type previous_process_utility = NULL;
+static HOT_DATA ProcessUtility_hook_type previous_process_utility = NULL;
 
 /* The commit that is under way. */
-static bool must_be_confirmed = false;
-static int	required_at_start = 0;
+static HOT_DATA bool must_be_confirmed = false;
+static HOT_DATA int required_at_start = 0;
 
 /* It began in asynchronous mode, which may end before its record is written: it may queue behind another NOTIFY. */
-static bool may_be_promised = false;
+static HOT_DATA bool may_be_promised = false;
 
 /* Query cancel: whether it is only noted now, and whether one has been. Blocking it would cost three system calls a commit. */
-static volatile sig_atomic_t cancel_is_held = false;
-static volatile sig_atomic_t cancel_came = false;
+static HOT_DATA volatile sig_atomic_t cancel_is_held = false;
+static HOT_DATA volatile sig_atomic_t cancel_came = false;
+static HOT_DATA bool cancel_is_watched = false;
 static struct sigaction cancel_before;
 
 /* One line a session: an application that lowers it does so in each transaction. */
@@ -133,11 +135,26 @@ concerns_this_session(void)
 	return pg_replica_quorum_mode() && answers_somebody();
 }
 
-/* The list as this backend has read it. Files can be edited by hand; ALTER SYSTEM is refused below. */
+/* By the list as this backend has read it. That changes only with a reload, and lies on a page that nothing else needs. */
+static int
+standbys_asked_for(void)
+{
+	static HOT_DATA TimestampTz counted_for = -1;
+	static HOT_DATA int count = 0;
+
+	if (counted_for != PgReloadTime)
+	{
+		count = SyncRepConfig != NULL ? SyncRepConfig->num_sync : 0;
+		counted_for = PgReloadTime;
+	}
+	return count;
+}
+
+/* Files can be edited by hand; ALTER SYSTEM is refused below. */
 static void
 check_standby_list(void)
 {
-	int			asked_for = SyncRepConfig != NULL ? SyncRepConfig->num_sync : 0;
+	int			asked_for = standbys_asked_for();
 	int			promised = pg_replica_promised_standbys();
 
 	if (asked_for >= promised)
@@ -151,7 +168,7 @@ check_standby_list(void)
 }
 
 /* For this transaction only, so that SHOW stays true. */
-static void
+static COLD_PATH void
 set_synchronous_commit(const char *value)
 {
 	(void) set_config_option("synchronous_commit", value, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, ERROR,
@@ -159,11 +176,9 @@ set_synchronous_commit(const char *value)
 }
 
 /* A role, a database, a function or the client asked for less. */
-static void
+static COLD_PATH void
 raise_synchronous_commit(void)
 {
-	if (synchronous_commit >= SYNCHRONOUS_COMMIT_ON)
-		return;
 	if (!raise_was_logged)
 		ereport(LOG,
 				(errmsg("pg_replica: this session's synchronous_commit = %s counts as \"on\" for transactions that write",
@@ -189,15 +204,12 @@ note_cancel(int signal_number)
  * Puts the note in front of this process's own handler, once. A process that ignores SIGINT is not cancelled by it. A
  * library that takes the signal for itself later loses its client the answer, not more: see insist().
  */
-static void
+static COLD_PATH void
 watch_cancel(void)
 {
-	static bool is_watching = false;
 	struct sigaction noting;
 
-	if (is_watching)
-		return;
-	is_watching = true;
+	cancel_is_watched = true;
 	if (sigaction(SIGINT, NULL, &cancel_before) != 0)
 		elog(ERROR, "the handler of SIGINT can not be read: %m");
 	if ((cancel_before.sa_flags & SA_SIGINFO) != 0 || cancel_before.sa_handler == SIG_IGN ||
@@ -213,7 +225,8 @@ watch_cancel(void)
 static void
 hold_cancel(void)
 {
-	watch_cancel();
+	if (!cancel_is_watched)
+		watch_cancel();
 	cancel_came = false;
 	cancel_is_held = true;
 	CHECK_FOR_INTERRUPTS();
@@ -227,7 +240,8 @@ static HOT_PATH void
 begin(void)
 {
 	check_standby_list();
-	raise_synchronous_commit();
+	if (synchronous_commit < SYNCHRONOUS_COMMIT_ON)
+		raise_synchronous_commit();
 	required_at_start = Max(pg_replica_promised_standbys(), (int) (uint32) pg_replica_published_promise());
 	must_be_confirmed = required_at_start > 0 || (SyncRepStandbyNames != NULL && SyncRepStandbyNames[0] != '\0');
 	hold_cancel();
@@ -296,14 +310,12 @@ wait_again(XLogRecPtr lsn)
 }
 
 /*
- * PostgreSQL's wait is over: did it end because of a confirmation? The lsn of a PREPARE is not told, so it may lie past
+ * PostgreSQL's wait is over, and not because of a confirmation of this. The lsn of a PREPARE is not told, so it may lie past
  * the one that PostgreSQL waited for; and a recovery conflict's late cancel comes by another signal.
  */
-static void
+static COLD_PATH void
 insist(XLogRecPtr lsn)
 {
-	if (is_confirmed(lsn))
-		return;
 	wait_again(lsn);
 	if (is_confirmed(lsn))
 		return;
@@ -320,6 +332,16 @@ insist(XLogRecPtr lsn)
 	pg_replica_suppress_acknowledgement("a commit was not confirmed by the standbys");
 }
 
+static COLD_PATH void
+warn_of_late_cancel(void)
+{
+	ereport(WARNING,
+			(errmsg("pg_replica: a request to cancel came too late: the commit was waiting for a standby"),
+			 errdetail("The transaction is committed and confirmed."),
+			 errhint("To give up such a wait, close the connection or use pg_terminate_backend(); the outcome is "
+					 "unknown then.")));
+}
+
 /* Interrupts are held off. `lsn` is not read when nobody has to confirm. */
 static HOT_PATH void
 finish(XLogRecPtr lsn, bool statement_is_done)
@@ -331,16 +353,12 @@ finish(XLogRecPtr lsn, bool statement_is_done)
 		required_at_start = 0;
 		must_be_confirmed = true;
 	}
-	if (must_be_confirmed)
+	if (must_be_confirmed && !is_confirmed(lsn))
 		insist(lsn);
 	must_be_confirmed = may_be_promised = false;
 	dropped = release_cancel(statement_is_done);
 	if (dropped && !ProcDiePending)
-		ereport(WARNING,
-				(errmsg("pg_replica: a request to cancel came too late: the commit was waiting for a standby"),
-				 errdetail("The transaction is committed and confirmed."),
-				 errhint("To give up such a wait, close the connection or use pg_terminate_backend(); the outcome is "
-						 "unknown then.")));
+		warn_of_late_cancel();
 }
 
 /* The record's end, or a little past it, but nothing that is not on its way to the standbys. */
@@ -353,7 +371,7 @@ end_of_finished(void)
 }
 
 /* A prepared transaction has been finished: by this backend, but not as its own. */
-static void
+static COLD_PATH void
 finish_prepared(bool statement_is_done)
 {
 	HOLD_INTERRUPTS();
@@ -369,7 +387,7 @@ finish_prepared(bool statement_is_done)
  * The first thing that it tells is how far the workers before it have come, and one of them may have been ended while it
  * waited. So its first commit, before it connects, waits for all that is there.
  */
-static void
+static COLD_PATH void
 confirm_work_of_subscription(void)
 {
 	static bool has_begun = false;
@@ -478,7 +496,7 @@ names_this_library(char *value)
 }
 
 /* After the next start this server would have no fence: a primary that was replaced meanwhile would be a second one. */
-static void
+static COLD_PATH void
 keep_library(VariableSetStmt *set)
 {
 	if (set->kind != VAR_SET_VALUE || pg_strcasecmp(set->name, "shared_preload_libraries") != 0 ||
@@ -492,7 +510,7 @@ keep_library(VariableSetStmt *set)
 }
 
 /* Emptying the list acknowledges all who wait; who may do that is the cluster, by its committed durability set. */
-static void
+static COLD_PATH void
 check_alter_system(const AlterSystemStmt *statement)
 {
 	const char *name = statement->setstmt->name;
