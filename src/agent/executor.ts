@@ -324,8 +324,10 @@ export class Executor {
 
   /** A look that is under way when something urgent is committed is not waited for: it may take a new connection. */
   async #lookUnlessUrgent(): Promise<void> {
+    const { phase, handover } = this.#options.state();
+    const isRoutine = phase.kind === "steady" && handover === null && this.#action === "none";
     try {
-      await this.#unlessUrgent(this.#watch.look());
+      await this.#unlessUrgent(this.#watch.look(isRoutine));
     } finally {
       this.#watch.dropPending();
     }

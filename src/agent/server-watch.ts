@@ -136,10 +136,13 @@ export class ServerWatch {
     if (this.#last?.inRecovery === true) this.#last = seen;
   }
 
-  /** @returns what was seen, also when a later look has made it old meanwhile */
-  async look(): Promise<ServerObservation> {
+  /**
+   * @param isRoutine see `LocalServer.observe`
+   * @returns what was seen, also when a later look has made it old meanwhile
+   */
+  async look(isRoutine = false): Promise<ServerObservation> {
     const look = this.#looks;
-    const seen = this.#withMarker(await this.#options.server.observe());
+    const seen = this.#withMarker(await this.#options.server.observe(isRoutine));
     if (this.#isGone || look !== this.#looks) return seen;
     this.#followsQuietly = followsQuietly(this.#last, seen);
     this.#last = seen;

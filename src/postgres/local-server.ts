@@ -80,7 +80,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
   const slots = open("slots");
   const openTimeline = () => open("timeline", { markerKey: "", replication: true });
   const timeline = new ReplayTimeline(openTimeline);
-  const memory = { timeline, pendingRestart: new PendingRestart(), collations: {} };
+  const memory = { timeline, pendingRestart: new PendingRestart(), collations: {}, marker: null };
   let probe: { readonly key: string; readonly session: Session } | null = null;
   let generation = 0;
   let closed = false;
@@ -108,8 +108,8 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
   const rehearsal = new PledgeRehearsal(control, options.log);
 
   return {
-    observe: async () => {
-      const seen = await observe(commands, memory);
+    observe: async (isRoutine = false) => {
+      const seen = await observe(commands, memory, isRoutine);
       if (seen.receiver?.status === "streaming" && seen.primarySlotName !== streamedBy) {
         // A primary sends its histories before its WAL.
         keepReservedFromArchive(options.pgdata);

@@ -5,7 +5,7 @@ import { readCollationVersions } from "./collations.js";
 import { messageOf, ServerError } from "./errors.js";
 import { archiveWaitEvent } from "./pledge-proof.js";
 import { newestTimelineSql, type ReplayTimeline, type TimelineHint } from "./replay-timeline.js";
-import type { Row, Session, Statements } from "./session.js";
+import type { Session, Statements } from "./session.js";
 import type { ServerObservation } from "./types.js";
 
 /** The extension forces these; a configured other value leaves `pending_restart` true for ever. */
@@ -26,7 +26,7 @@ export const rejectingState = "57P03";
 /** Out of recovery only. pg_control shows a new timeline only after the next checkpoint, the name of the WAL file at once. */
 export const writeTimelineSql = "('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::int";
 
-interface LookRow extends Row {
+interface LookRow {
   in_recovery: boolean;
   write_timeline: number | null;
   replay_lsn: string | null;
@@ -46,6 +46,8 @@ interface LookRow extends Row {
   primary_slot_name: string;
   reads_archive: boolean;
   has_marker_view: boolean;
+  /** As of the begin of the statement. */
+  marker_text: string | null;
   configured_at: string;
   /** Names of settings; null: nothing was configured since the last look. */
   pending_restart: string[] | null;
@@ -63,8 +65,9 @@ const isRaised = `EXISTS (SELECT FROM pg_file_settings f WHERE f.name = s.name A
 
 // Many a second on every node, so that the parts that read every setting, every process or a directory are only asked
 // for where they can have something to tell. $2: what `configured_at` told when `pending_restart` was last looked up.
+// As one value: to take in the description of each column costs the agent more than all that is in them.
 const lookSql = `
-SELECT r.in_recovery,
+SELECT to_json(look) AS look FROM (SELECT r.in_recovery,
   CASE WHEN NOT r.in_recovery
     THEN ${writeTimelineSql} END AS write_timeline,
   CASE WHEN r.in_recovery THEN pg_last_wal_replay_lsn() END::text AS replay_lsn,
@@ -88,6 +91,8 @@ SELECT r.in_recovery,
   current_setting('primary_slot_name') AS primary_slot_name,
   current_setting('server_version_num')::int >= 140000 AND current_setting('restore_command') <> '' AS reads_archive,
   to_regclass('pg_replica.token') IS NOT NULL AS has_marker_view,
+  (SELECT d.description FROM pg_description d WHERE d.objoid = to_regprocedure('pg_replica._mark(text)')
+    AND d.classoid = 'pg_proc'::regclass AND d.objsubid = 0) AS marker_text,
   pg_conf_load_time()::text AS configured_at,
   CASE WHEN pg_conf_load_time()::text IS DISTINCT FROM $2::text
     THEN ARRAY(SELECT s.name FROM pg_settings s
@@ -103,7 +108,7 @@ SELECT r.in_recovery,
       (pg_control_checkpoint()).timeline_id, (pg_control_recovery()).min_recovery_end_timeline)
     END AS timeline_hint,
   CASE WHEN r.in_recovery THEN ${newestTimelineSql} END AS newest_timeline
-FROM (SELECT pg_is_in_recovery() AS in_recovery) r LEFT JOIN pg_stat_wal_receiver w ON true`;
+FROM (SELECT pg_is_in_recovery() AS in_recovery) r LEFT JOIN pg_stat_wal_receiver w ON true) look`;
 
 /** Whether settings wait for a restart, which takes a scan of all of them: looked up again when one may have changed. */
 export class PendingRestart {
@@ -128,18 +133,24 @@ export interface LookMemory {
   readonly pendingRestart: PendingRestart;
   /** Looked up when the server has read its configuration, which is at its start at the latest. */
   collations: CollationVersions;
+  /** The token that was read last, and the marker's text just before. */
+  marker: { readonly text: string | null; readonly token: Token | null } | null;
 }
 
-export async function observe(session: Session, memory: LookMemory): Promise<ServerObservation> {
+export async function observe(session: Session, memory: LookMemory, isRoutine: boolean): Promise<ServerObservation> {
   try {
-    const { row, token } = await session.run((statements) => look(statements, memory));
+    const { row, token } = await session.run((statements) => look(statements, memory, isRoutine));
     return await observationOf(row, token, memory);
   } catch (error) {
     return unreachable(messageOf(error), error instanceof ServerError ? error.sqlState : null);
   }
 }
 
-async function look(statements: Statements, memory: LookMemory): Promise<{ row: LookRow; token: Token | null }> {
+async function look(
+  statements: Statements,
+  memory: LookMemory,
+  isRoutine: boolean,
+): Promise<{ row: LookRow; token: Token | null }> {
   const { configuredAt } = memory.pendingRestart;
   const row = await lookOnce(statements, configuredAt).catch((error: unknown) => {
     // The end of recovery may fall between two functions of one statement: the second look is out of recovery.
@@ -147,13 +158,18 @@ async function look(statements: Statements, memory: LookMemory): Promise<{ row: 
     throw error;
   });
   if (row.pending_restart !== null) memory.collations = await readCollationVersions(statements);
-  return { row, token: row.has_marker_view ? await readToken(statements) : null };
+  if (!row.has_marker_view) return { row, token: null };
+  // The text is older than the position, the token newer: only with that one a position may decide who is promoted.
+  if (!isRoutine || memory.marker?.text !== row.marker_text) {
+    memory.marker = { text: row.marker_text, token: await readToken(statements) };
+  }
+  return { row, token: memory.marker.token };
 }
 
 async function lookOnce(statements: Statements, configuredAt: string | null): Promise<LookRow> {
-  const [row] = await statements.prepared<LookRow>("look", lookSql, [forcedSettings, configuredAt]);
+  const [row] = await statements.prepared<{ look: LookRow }>("look", lookSql, [forcedSettings, configuredAt]);
   if (row === undefined) throw new ServerError("SERVER_STATE", "the server gave no row for its own state");
-  return row;
+  return row.look;
 }
 
 /** The row of the last marker that this server has written or replayed; null when there was none yet. */

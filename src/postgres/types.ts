@@ -107,7 +107,8 @@ export interface SlotsFound {
 }
 
 export interface LocalServer {
-  observe(): Promise<ServerObservation>;
+  /** @param isRoutine one statement instead of two: a marker that is replayed in the midst of it may be seen by the next look only */
+  observe(isRoutine?: boolean): Promise<ServerObservation>;
   /**
    * Ends streaming for good and proves it: clears primary_conninfo and restore_command durably,
    * reload, SIGTERM to the receiver, waits for the startup process's own acknowledgement and for replay to be done.

@@ -49,6 +49,18 @@ describe("marker of a promotion", () => {
     assert.deepEqual((await local.observe()).markerToken, { term: 2, index: 7 });
   });
 
+  it("is known to a routine look by one statement, and a new one with the first look after it", async () => {
+    const wasRead = "SELECT count(*) > 0 FROM pg_stat_activity WHERE query LIKE 'SELECT t.term::text%'";
+    const tokenBy = async (isRoutine: boolean) => [
+      (await local.observe(isRoutine)).markerToken,
+      await server.value(wasRead),
+    ];
+    assert.deepEqual(await tokenBy(true), [{ term: 2, index: 7 }, "false"]);
+    assert.deepEqual(await tokenBy(false), [{ term: 2, index: 7 }, "true"]);
+    await local.writeMarker({ ...marker, token: { term: 2, index: 8 }, markerKey: key });
+    assert.deepEqual(await tokenBy(true), [{ term: 2, index: 8 }, "true"]);
+  });
+
   it("needs the key", async () => {
     const wrong = server.local({}, "0".repeat(key.length));
     const written = wrong.writeMarker({ ...marker, token: { term: 3, index: 1 }, markerKey: "0".repeat(key.length) });
@@ -68,7 +80,7 @@ describe("marker of a promotion", () => {
     const standby = await cluster.standby("standby", server);
     await caughtUp(server, standby);
     const result = await standby.local().pledge({ waitLsn: null, waitMs: 0, deadlineMs: 10_000 });
-    assert.deepEqual(result.markerToken, { term: 2, index: 7 });
+    assert.deepEqual(result.markerToken, { term: 2, index: 8 });
     assert.equal(result.timeline, 2);
   });
 

@@ -340,6 +340,28 @@ test("where a standby has settled is what it tells, also when an older look ends
   assert.equal(node.executor.observation?.replayLsn, "0/300");
 });
 
+test("no look whose position may decide a failover is a routine one", async () => {
+  const cluster = steadyCluster(["a", "b", "c"]);
+  const text = formatToken(cluster.first);
+  const node = new Node(cluster, 2, { pledge: text, pointedAt: text }, { markerToken: cluster.first, timeline: 2 });
+  Object.assign(node.seen, { receiver: { status: "streaming", latestEndLsn: null }, primaryConninfo: "host=a" });
+  const routine: boolean[] = [];
+  const { observe } = node.server;
+  node.server.observe = (isRoutine = false) => {
+    routine.push(isRoutine);
+    return observe();
+  };
+  node.executor.kick();
+  await settle();
+  assert.deepEqual(routine.splice(0), [true]);
+  await node.executor.settled("0/100", () => true);
+  assert.deepEqual(routine.splice(0), [false]);
+  node.apply(() => cluster.apply({ type: "handover", from: cluster.first, target: null }));
+  node.executor.kick();
+  await settle();
+  assert.deepEqual(new Set(routine), new Set([false]));
+});
+
 test("a promotion that takes longer than a lease is waited for, and not taken for a restart", async () => {
   const { node } = granted();
   const { promote } = node.server;
