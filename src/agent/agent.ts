@@ -560,10 +560,7 @@ export class Agent {
         stopFast: () => this.#stopServer("fast"),
       });
       look(smartStopEveryMs, () => smartStop.look());
-      look(slotsEveryMs, () => {
-        parts.slots.noteOldestWal();
-        void parts.slots.maintain();
-      });
+      look(slotsEveryMs, () => parts.slots.regularRound());
     }
     every(scheduleEveryMs, () => parts.scheduler.look());
     every(rivalsEveryMs, () => parts.rivals.look());

@@ -24,6 +24,9 @@ export interface SlotKeeperOptions {
   readonly log: Logger;
 }
 
+/** Of the regular rounds of a standby that has nothing to do but to move its slots on: they keep some seconds of WAL more. */
+const settledRoundEvery = 3;
+
 export class SlotKeeper {
   readonly #options: SlotKeeperOptions;
   #oldestLsn: Lsn | null = null;
@@ -32,6 +35,9 @@ export class SlotKeeper {
   /** Of each member that is neither the primary nor streams: since the first look that found it so. */
   readonly #goneSinceMs = new Map<NodeId, Millis>();
   readonly #problems: Problems;
+  /** All was well when the last round began, and it has succeeded. */
+  #wasSettled = false;
+  #roundsLeftOut = 0;
 
   constructor(options: SlotKeeperOptions) {
     this.#options = options;
@@ -48,7 +54,31 @@ export class SlotKeeper {
     return this.#found;
   }
 
-  noteOldestWal(): void {
+  /** Every few seconds. */
+  regularRound(): void {
+    if (this.#wasSettled && this.#isSettled() && ++this.#roundsLeftOut < settledRoundEvery) return;
+    this.#roundsLeftOut = 0;
+    this.#noteOldestWal();
+    void this.maintain();
+  }
+
+  /** A standby in a cluster where all stream, with room for WAL, and without failover slots to keep in step. */
+  #isSettled(): boolean {
+    const { executor, selfId, state, gossip, mustLetGo } = this.#options;
+    const { phase, members } = state();
+    const holder = currentHolder(state());
+    if (phase.kind !== "steady" || holder === null || executor.observation?.receiver?.status !== "streaming")
+      return false;
+    if (mustLetGo() || gossip.get(holder)?.gossip.failoverSlots === true) return false;
+    return members.every(({ id, kind }) => kind !== "data" || id === selfId || this.#isHere(id));
+  }
+
+  #isHere(id: NodeId): boolean {
+    const said = this.#options.gossip.get(id)?.gossip;
+    return this.#options.isAlive(id) && (said?.role === "primary" || said?.state === "streaming");
+  }
+
+  #noteOldestWal(): void {
     const { pgdata, log } = this.#options;
     oldestWalLsn(pgdata()).then(
       (lsn) => {
@@ -70,6 +100,8 @@ export class SlotKeeper {
     const token = this.#token();
     if (!executor.observation?.reachable || executor.leaving || token === null) return;
     this.#lastToken = token;
+    this.#wasSettled = false;
+    const isSettled = this.#isSettled();
     const isFull = mustLetGo();
     const isStandby = executor.observation.inRecovery === true;
     const members = state()
@@ -91,7 +123,10 @@ export class SlotKeeper {
       .maintainSlots({ token, members, isChosen })
       .then(() => this.#keepLogical(token))
       .then(
-        () => this.#problems.forget(),
+        () => {
+          this.#wasSettled = isSettled;
+          this.#problems.forget();
+        },
         (error: unknown) => this.#problems.tell(`replication slots: ${describeError(error)}`),
       );
   }
@@ -113,9 +148,8 @@ export class SlotKeeper {
    * one is back in a moment, and needs its WAL.
    */
   #isAway(id: NodeId): boolean {
-    const { gossip, isAlive, state, now } = this.#options;
-    const said = gossip.get(id)?.gossip;
-    if (isAlive(id) && (said?.role === "primary" || said?.state === "streaming")) {
+    const { state, now } = this.#options;
+    if (this.#isHere(id)) {
       this.#goneSinceMs.delete(id);
       return false;
     }

@@ -4,7 +4,7 @@ import { SlotKeeper } from "../../../src/agent/slot-keeper.js";
 import type { Gossip, Token } from "../../../src/control/types.js";
 import type { MemberSlots } from "../../../src/postgres/slots.js";
 import type { LogicalSlotWish, ServerObservation } from "../../../src/postgres/types.js";
-import { type Cluster, gossip, newCluster, quorumCluster } from "../control/fixtures.js";
+import { type Cluster, gossip, newCluster, quorumCluster, steadyCluster } from "../control/fixtures.js";
 import { LogLines, settle } from "./fakes.js";
 
 /** Node 2's keeper, over what its server and the others say. */
@@ -153,6 +153,35 @@ test("a slot is freed for a standby that runs and has received nothing for a lea
   node.nowMs += cluster.state.leaseMs + 1;
   const olderThanMs = 2 * cluster.state.leaseMs;
   assert.deepEqual(freed(), [[1, olderThanMs]], "3 is not heard of: it may be streaming all the same");
+});
+
+test("a standby leaves out two of three rounds only while all is well", async () => {
+  const disturbances: Record<string, (node: Keeper, token: Token) => void> = {
+    "a member is not heard of": (node) => node.gone.add(3),
+    "a member does not stream": (node, token) => node.says(3, { token, state: "in recovery" }),
+    "it does not stream itself": (node) => Object.assign(node.seen, { receiver: null }),
+    "the volume runs full": (node) => Object.assign(node, { isFull: true }),
+    "the primary has failover slots": (node, token) => node.says(1, { token, role: "primary", failoverSlots: true }),
+    "its rounds fail": (node) => Object.assign(node, { problem: "all slots are in use" }),
+  };
+  for (const [what, disturb] of Object.entries(disturbances)) {
+    const cluster = steadyCluster(["a", "b", "c"]);
+    const token = cluster.first;
+    const node = new Keeper(cluster, token, { receiver: { status: "streaming", latestEndLsn: null } });
+    node.gone.clear();
+    node.says(1, { token, role: "primary" });
+    node.says(3, { token, state: "streaming" });
+    const made = async (rounds: number) => {
+      for (let round = 0; round < rounds; round++) {
+        node.keeper.regularRound();
+        await settle();
+      }
+      return node.slots.splice(0).length;
+    };
+    assert.equal(await made(9), 3);
+    disturb(node, token);
+    assert.equal(await made(6), 6, what);
+  }
 });
 
 test("the old primary, which says nothing any more, keeps what the rewind of it needs", () => {
