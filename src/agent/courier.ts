@@ -17,8 +17,9 @@ export interface CourierOptions {
 }
 
 /**
- * Of the regular gossip: what says nothing new, or only to those whom it does not concern, is left out, but for every fourth, a
- * fifth of a lease after the last. If all told everybody all at once, a failover would cost each node of nine the work of all.
+ * Of the regular gossip: what says nothing new, or only to those whom it does not concern, is left out, but for every fourth: a
+ * fifth of a lease after the last, four fifths on a calm node. If all told everybody all at once, a failover would cost each node of
+ * nine the work of all.
  */
 const repeatEvery = 4;
 

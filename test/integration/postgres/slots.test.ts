@@ -86,6 +86,8 @@ describe("member slots", () => {
         (await primary.value(`SELECT active FROM pg_replication_slots WHERE slot_name = '${name}'`)) === "true",
     );
     await onPrimary.maintainSlots(wish({ 2: "0/1000000" }));
+    const asked = "SELECT count(*) FROM pg_stat_activity WHERE query ~ '^\\s*SELECT pg_replication_slot_advance'";
+    assert.equal(await primary.value(asked), "0", "the server is not even asked to");
     await onPrimary.maintainSlots(wish({}));
     assert.deepEqual(await slotsOf(primary), [name]);
     await onPrimary.maintainSlots(wish({ 2: null }, { term: 5, index: 1 }));

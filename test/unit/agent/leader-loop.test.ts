@@ -342,6 +342,21 @@ test("who has replayed the shutdown checkpoint is promoted in the same commit as
   }
 });
 
+test("a position that is heard before the release costs the leader no decision", () => {
+  const { driver } = steady();
+  const { loop } = loopWith(driver);
+  let evaluations = 0;
+  loop.evaluate = () => {
+    evaluations += 1;
+  };
+  loop.positionHeard();
+  assert.equal(evaluations, 0);
+  driver.cluster.begin();
+  driver.state = driver.cluster.state;
+  loop.positionHeard();
+  assert.equal(evaluations, 1);
+});
+
 test("nothing is decided ahead behind an entry that this leader does not know", () => {
   const { driver: fake, token } = steady();
   const driver = new PendingDriver(fake.cluster);
