@@ -19,7 +19,7 @@ const usage = `quorum.sh [--json] [--control] [--pairs N] [--seconds N] [--clien
   --json     one JSON object as the last line
   --control  without pg_replica on both sides: shows what this machine can tell apart
   --pairs    times that all servers are made anew, with one run of each kind on both sides (default 12)
-  --seconds  length of a run, all its turns together (default 3)
+  --seconds  length of a run, all its turns together (default 20: with 3 a pair is uncertain by more than all that is lost)
   --clients  connections of pgbench (default 8)
   --scale    of pgbench's tables (default 20: 300 MB)
   --fsync    default off, so that one disk for three servers does not hide what the processor does`;
@@ -70,7 +70,7 @@ async function runPairs(
 }
 
 async function main(): Promise<number> {
-  const options = readThroughputOptions(usage, { pairs: 12, seconds: 3, clients: 8, scale: 20 });
+  const options = readThroughputOptions(usage, { pairs: 12, seconds: 20, clients: 8, scale: 20 });
   const measure = (managedFirst: boolean) =>
     inDirectory(false, (directory) => runPairs(options, join(directory, "c"), managedFirst));
   return compareThroughput(options, kindNames, floor, () => collectPairs(options.pairs, measure));

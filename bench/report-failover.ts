@@ -27,26 +27,11 @@ const causeNames: Readonly<Record<string, string>> = {
   bareSwitchover: "bare: fast shutdown, pg_promote",
 };
 
-export function failoverSection(
-  { command, measuredOn, result }: Kept<FailoverResult>,
-  plots: Map<string, string>,
-): string {
+export function failoverSection(kept: Kept<FailoverResult>, plots: Map<string, string>): string {
+  const { result } = kept;
   const title = "From the fault to the first write that is acknowledged again, ms";
-  const rows = Object.entries(result.values).map(([cause, values]) => ({
-    cause,
-    label: causeNames[cause] ?? cause,
-    values,
-    median: percentile(values, 50),
-  }));
-  const bars = rows.map(({ label, median }) => ({ label, value: median, text: `${median.toFixed(0)} ms` }));
+  const bars = causeRows(result).map(({ label, median }) => ({ label, value: median, text: milliseconds(median) }));
   plots.set("failover.svg", barPlot(title, bars));
-  const cells = rows.map(({ cause, label, values, median }) => [
-    label,
-    `${median.toFixed(0)} ms`,
-    `${Math.min(...values).toFixed(0)} to ${Math.max(...values).toFixed(0)} ms`,
-    `${values.length}`,
-    floorText(result.floors?.[cause] ?? null),
-  ]);
   return `## Failover
 
 How long a client that knows all hosts can not write, with \`failover_timeout_ms = ${result.failoverTimeoutMs}\`; bare is PostgreSQL without any
@@ -55,7 +40,33 @@ the timeout is the floor there.
 
 ![${title}](images/failover.svg)
 
-${table([["", "median", "range", "rounds", "floor"], ...cells])}
+${causeTable(kept)}`;
+}
+
+export function failoverQuorumParagraph(kept: Kept<FailoverResult>): string {
+  return `The same in quorum mode, where the bare servers, too, wait for a standby:
+
+${causeTable(kept)}`;
+}
+
+function causeRows({ values }: FailoverResult) {
+  return Object.entries(values).map(([cause, ofRounds]) => ({
+    cause,
+    label: causeNames[cause] ?? cause,
+    values: ofRounds,
+    median: percentile(ofRounds, 50),
+  }));
+}
+
+function causeTable({ command, measuredOn, result }: Kept<FailoverResult>): string {
+  const cells = causeRows(result).map(({ cause, label, values, median }) => [
+    label,
+    milliseconds(median),
+    `${Math.min(...values).toFixed(0)} to ${Math.max(...values).toFixed(0)} ms`,
+    `${values.length}`,
+    floorText(result.floors?.[cause] ?? null),
+  ]);
+  return `${table([["", "median", "range", "rounds", "floor"], ...cells])}
 
 \`${command}\`, ${measuredOn}; load ${result.load[0] ?? "?"} at the end.`;
 }

@@ -4,7 +4,14 @@ import type { FootprintResult } from "./footprint-result.js";
 import { limits, partNames, parts } from "./footprint-result.js";
 import type { Comparison } from "./patroni-result.js";
 import { barPlot } from "./plot.js";
-import { type FailoverResult, failoverSection, patroniSection, sizesSection, sweepSection } from "./report-failover.js";
+import {
+  type FailoverResult,
+  failoverQuorumParagraph,
+  failoverSection,
+  patroniSection,
+  sizesSection,
+  sweepSection,
+} from "./report-failover.js";
 import { saturatedSection, soakSection } from "./report-long.js";
 import { describeMachine, type Kept, megabytes, table } from "./report-parts.js";
 import {
@@ -24,6 +31,7 @@ export interface Results {
   readonly control?: Kept<OverheadResult>;
   readonly footprint?: Kept<FootprintResult>;
   readonly failover?: Kept<FailoverResult>;
+  readonly "failover-quorum"?: Kept<FailoverResult>;
   readonly sweep?: Kept<MeasuredSweep>;
   readonly sizes?: Kept<MeasuredSizes>;
   readonly quorum?: Kept<QuorumResult>;
@@ -43,6 +51,7 @@ export const resultNames = [
   "quorum-fsync",
   "footprint",
   "failover",
+  "failover-quorum",
   "sweep",
   "sizes",
   "patroni",
@@ -70,6 +79,7 @@ export function report(results: Results): Report {
     ...(results["quorum-fsync"] === undefined ? [] : [quorumFsyncParagraph(results["quorum-fsync"])]),
     ...(results.footprint === undefined ? [] : [footprintSection(results.footprint, plots)]),
     ...(results.failover === undefined ? [] : [failoverSection(results.failover, plots)]),
+    ...(results["failover-quorum"] === undefined ? [] : [failoverQuorumParagraph(results["failover-quorum"])]),
     ...(results.sweep === undefined ? [] : [sweepSection(results.sweep, plots)]),
     ...(results.sizes === undefined ? [] : [sizesSection(results.sizes, plots)]),
     ...(results.patroni === undefined ? [] : [patroniSection(results.patroni, plots)]),
@@ -89,7 +99,7 @@ This page is written by \`bench/report.sh\` from the results in \`bench/results/
 
 const again = `## Measuring it again
 
-\`bench/report.sh --measure\` runs the benches, keeps the results and writes this page. It takes about an hour and wants
+\`bench/report.sh --measure\` runs the benches, keeps the results and writes this page. It takes about two hours and wants
 a machine that does nothing else; with the name of a bench it runs only that one. The comparison with Patroni (\`patroni\`, a quarter of an hour), the
 sizes as on hosts of their own (\`sizes\`, as root) and the long runs (\`saturated\`, half an hour, and \`soak\`, two hours) are run only when they are named.
 \`bench/report.sh\` alone writes the page from the results that are there.`;

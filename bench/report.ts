@@ -19,6 +19,7 @@ const commands: Readonly<Record<keyof Results, string>> = {
   "quorum-fsync": "bench/quorum.sh --fsync on --json",
   footprint: "bench/footprint.sh --json",
   failover: "bench/failover.sh --rounds 31 --json",
+  "failover-quorum": "bench/failover.sh --quorum --rounds 31 --cause postmaster,host,switchover --json",
   sweep: "bench/failover.sh --sweep --json",
   sizes: "bench/failover.sh --sizes --rounds 41 --json",
   patroni: "bench/failover.sh --with-patroni --json",
