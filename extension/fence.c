@@ -359,7 +359,8 @@ check_utility(const Node *statement)
 	state = check_statement();
 	if (state == FENCE_CLEAR)
 	{
-		pg_replica_check_tablespace(statement);
+		if (IsA(statement, CreateTableSpaceStmt))
+			pg_replica_check_tablespace((const CreateTableSpaceStmt *) statement);
 		if (IsA(statement, NotifyStmt))
 			transaction.has_effect = true;
 	}

@@ -29,6 +29,7 @@
 #include "access/xact.h"
 #include "fmgr.h"
 #include "lib/stringinfo.h"
+#include "nodes/parsenodes.h"
 #include "nodes/pg_list.h"
 #include "port/atomics.h"
 
@@ -357,7 +358,7 @@ extern char *agent_message_released(PgReplicaToken token, int backends, bool gon
 /* <first unix_socket_directories entry>/.s.pg_replica.<port>; NULL when there is none, with *problem set. */
 extern char *pg_replica_socket_directory(char **problem);
 extern char *pg_replica_socket_path(char **problem);
-extern void pg_replica_check_tablespace(const Node *statement);
+extern void pg_replica_check_tablespace(const CreateTableSpaceStmt *create);
 
 #pragma GCC visibility pop
 

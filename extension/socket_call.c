@@ -354,13 +354,12 @@ pg_replica_call(PG_FUNCTION_ARGS)
 
 /* CREATE TABLESPACE: the agent asks the others for the directory, without which their servers would end. */
 void
-pg_replica_check_tablespace(const Node *statement)
+pg_replica_check_tablespace(const CreateTableSpaceStmt *create)
 {
-	const CreateTableSpaceStmt *create = (const CreateTableSpaceStmt *) statement;
 	StringInfoData args;
 
 	/* Whoever may not make one is told so by PostgreSQL. */
-	if (!IsA(statement, CreateTableSpaceStmt) || !superuser())
+	if (!superuser())
 		return;
 	initStringInfo(&args);
 	appendStringInfoString(&args, "{\"location\":");
