@@ -62,9 +62,9 @@ export async function makeTables(cluster: DemoCluster, port: number, scale: numb
   await runTool(cluster, "pgbench", ["-iqs", String(scale), `${connectionTo(cluster, port)} dbname=${database}`]);
 }
 
-/** To be called before each pair. */
+/** To be called before each heat. */
 export async function levelTables(cluster: DemoCluster, port: number): Promise<void> {
-  // Each transaction of TPC-B scans them, and they do not grow alike on both sides.
+  // Each transaction of TPC-B scans them, and they do not grow alike on both sides: one that has grown gets another plan.
   await execute(cluster, port, database, "VACUUM (FULL, ANALYZE) pgbench_branches, pgbench_tellers");
   // Reading pages in would make both sides slower alike, and so hide what one costs more.
   await execute(cluster, port, database, "SELECT pg_prewarm('pgbench_accounts'), pg_prewarm('pgbench_accounts_pkey')");

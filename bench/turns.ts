@@ -41,12 +41,12 @@ export async function takeTurns<Kind>(
   stock: Side,
   managed: Side,
 ): Promise<ReadonlyMap<Kind, Pair>> {
-  // At the same time: one after the other, two servers that were the same differed by a hundredth.
-  await onBoth(stock, managed, managedFirst, ({ cluster, port }) => levelTables(cluster, port));
   const pairs = new Map<Kind, Pair>();
   for (const [kind, load] of loads) {
     const heats: Heat[] = [];
     while (heats.length < heatsOfPair) {
+      // At the same time: one after the other, two servers that were the same differed by a hundredth.
+      await onBoth(stock, managed, managedFirst, ({ cluster, port }) => levelTables(cluster, port));
       const runs = await onBoth(stock, managed, managedFirst, (side) => Run.ready(side, load));
       heats.push(await runHeat(...runs, seconds / heatsOfPair, managedFirst));
     }
