@@ -15,9 +15,12 @@ export async function inDirectory<T>(keep: boolean, use: (directory: string) => 
   }
 }
 
+/** One for all pairs of a bench: each would add its listeners. */
+let stopped: Promise<never> | null = null;
+
 /** Ctrl-C ends the measurement, and what it started ends with it. */
 export async function unlessStopped<T>(work: Promise<T>): Promise<T> {
-  const stopped = new Promise<never>((_, reject) => {
+  stopped ??= new Promise<never>((_, reject) => {
     const stop = () => reject(new Error("stopped"));
     // More than once: `timeout` sends it to the process and to its group, and the second one would end it in the middle of that.
     process.on("SIGINT", stop).on("SIGTERM", stop).on("SIGHUP", stop);
