@@ -37,9 +37,9 @@ export function quorumControlParagraph(kept: Kept<QuorumResult>): string {
   return controlParagraph(kept, measured(kept.result, quorumKinds, quorumKindNames));
 }
 
-function controlParagraph({ command, measuredOn }: Kept<unknown>, rows: readonly Row[]): string {
+function controlParagraph({ command, measuredOn, result }: Kept<ThroughputConditions>, rows: readonly Row[]): string {
   const ratios = rows.map(([label, one]) => `${one.medianRatio.toFixed(3)} (${range(one.interval)}) for ${label}`);
-  return `With stock PostgreSQL on both sides, where 1 is the truth, the same bench says
+  return `With stock PostgreSQL on both sides, where 1 is the truth, the same bench says, in runs of ${result.seconds} s,
 ${ratios.join(" and ")}: \`${command}\`, ${measuredOn}.`;
 }
 
@@ -60,7 +60,7 @@ ${throughputTable(rows, result.floor)}
 }
 
 export function quorumFsyncParagraph({ command, measuredOn, result }: Kept<QuorumResult>): string {
-  return `The same with fsync ${result.fsync}, as one runs quorum mode; here all servers share one disk:
+  return `The same with fsync ${result.fsync}, as one runs quorum mode, in runs of ${result.seconds} s; here all servers share one disk:
 
 ${throughputTable(measured(result, quorumKinds, quorumKindNames), result.floor)}
 
