@@ -69,6 +69,8 @@ export class SlotKeeper {
     const holder = currentHolder(state());
     if (phase.kind !== "steady" || holder === null || executor.observation?.receiver?.status !== "streaming")
       return false;
+    // A whole switchover may fall between two rounds.
+    if (!tokensEqual(this.#token(), this.#lastToken)) return false;
     if (mustLetGo() || gossip.get(holder)?.gossip.failoverSlots === true) return false;
     return members.every(({ id, kind }) => kind !== "data" || id === selfId || this.#isHere(id));
   }

@@ -184,6 +184,26 @@ test("a standby leaves out two of three rounds only while all is well", async ()
   }
 });
 
+test("a standby that rests renames its slots with the next round after a switchover that fell between two", async () => {
+  const cluster = steadyCluster(["a", "b", "c"]);
+  const { first } = cluster;
+  const node = new Keeper(cluster, first, { receiver: { status: "streaming", latestEndLsn: null } });
+  node.gone.clear();
+  node.says(1, { token: first, role: "primary" });
+  node.says(3, { token: first, state: "streaming" });
+  node.keeper.regularRound();
+  await settle();
+  const second = cluster.failover(3, first, 3, "0/200");
+  node.says(1, { token: second, state: "streaming" });
+  node.says(3, { token: second, role: "primary" });
+  node.seen = { ...node.seen, markerToken: second };
+  node.keeper.regularRound();
+  assert.deepEqual(
+    node.slots.map(({ token }) => token),
+    [first, second],
+  );
+});
+
 test("the old primary, which says nothing any more, keeps what the rewind of it needs", () => {
   const { cluster, first, second } = twoPromotions();
   const node = new Keeper(cluster, second);
