@@ -1,6 +1,6 @@
 // The token that lets HTTP requests change a cluster.
 import { randomBytes } from "node:crypto";
-import { chown, stat, writeFile } from "node:fs/promises";
+import { chmod, chown, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
 import { ask } from "./checks.js";
@@ -13,6 +13,8 @@ export async function configureHttpToken(cluster: DemoCluster, name: string): Pr
   const token = randomBytes(24).toString("hex");
   const path = join(pgdata, tokenFile);
   await writeFile(path, `${token}\n`, { mode: 0o600 });
+  // An earlier test may have left the file open to others.
+  await chmod(path, 0o600);
   const { uid, gid } = await stat(pgdata);
   await chown(path, uid, gid);
   await ask(cluster, name, `ALTER SYSTEM SET pg_replica.http_token_file = '${tokenFile}'`);
