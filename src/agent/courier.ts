@@ -32,7 +32,7 @@ interface Told {
 export class Courier {
   readonly #options: CourierOptions;
   /** What each connected member was told last. */
-  #told: ReadonlyMap<NodeId, Told> = new Map();
+  #told = new Map<NodeId, Told>();
 
   constructor(options: CourierOptions) {
     this.#options = options;
@@ -91,8 +91,13 @@ export class Courier {
     else this.#options.transport()?.sendApp(to, answer);
   }
 
+  /** One agent may take another's place between two rounds of gossip, and has heard nothing. */
+  connected(id: NodeId): void {
+    this.#told.delete(id);
+  }
+
   /**
-   * To be called regularly. A member that was not connected at the last call is told at once.
+   * To be called regularly. A member that has connected since the last call is told at once.
    * @param concerned who decides by it or acts on it, and hears news at once; null: everybody
    */
   sendGossip(

@@ -158,6 +158,7 @@ class TcpTransport implements Transport {
       onUp: (version) => {
         this.#present.add(id);
         this.#spoken.set(id, version);
+        this.#options.events.onConnect?.(id);
       },
       onDown: () => this.#onDown(id),
     });

@@ -51,6 +51,8 @@ export interface TransportEvents {
   onRaft(message: Message): void;
   onApp(from: NodeId, message: AppMessage): void;
   onGuest(request: GuestRequest, peer: GuestPeer): Promise<GuestResponse>;
+  /** What is sent to this member reaches it from now on: it may be another process than before. */
+  onConnect?(peer: NodeId): void;
   /** An established connection to this member ended (not: a connection attempt failed). */
   onDisconnect(peer: NodeId): void;
   /** A refused or broken peer, once per cause and peer: what was wrong and from where. */

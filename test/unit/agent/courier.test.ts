@@ -33,7 +33,7 @@ function talker() {
     courier.sendGossip({ hearsay, selfId: 1 }, gossip(1, change), concerned);
     return sent.splice(0);
   };
-  return { say, connected, hearsay, reminded };
+  return { say, connected, courier, hearsay, reminded };
 }
 
 test("news are told at once, the same again only now and then", () => {
@@ -72,6 +72,16 @@ test("a member that has connected is told how far it had come", () => {
   assert.deepEqual(reminded.get(3), { token, timeline: 2, lsn: "0/300" });
   say({ replayLsn: "0/400" });
   assert.equal(reminded.get(3), undefined, "once");
+});
+
+test("a member whose agent was replaced between two rounds is told at once, and how far it had come", () => {
+  const { say, courier, hearsay, reminded } = talker();
+  const token = { term: 1, index: 1 };
+  say();
+  hearsay.note(3, gossip(3, { token, replayLsn: "0/300" }));
+  courier.connected(3);
+  assert.deepEqual(say(), [3]);
+  assert.deepEqual(reminded.get(3), { token, timeline: 2, lsn: "0/300" });
 });
 
 test("news that concern some members are told to these at once, to the others with the next repetition", () => {

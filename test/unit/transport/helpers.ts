@@ -30,6 +30,7 @@ export interface TestNode {
   readonly raft: Message[];
   readonly app: Array<{ from: number; message: AppMessage }>;
   readonly problems: string[];
+  readonly connects: number[];
   readonly disconnects: number[];
   readonly guests: GuestRequest[];
 }
@@ -52,7 +53,10 @@ export async function startNode(t: TestContext, id: number, settings: NodeSettin
   const { tuning = {}, answer = async () => ({ ok: true, result: id }) satisfies GuestResponse } = settings;
   const { tuning: _, answer: __, onGuestPeer: ___, secret = null, tls = null, ...options } = settings;
   const port = options.port ?? (await freePort());
-  const node = { port, raft: [], app: [], problems: [], disconnects: [], guests: [] } as Omit<TestNode, "transport">;
+  const node = { port, raft: [], app: [], problems: [], connects: [], disconnects: [], guests: [] } as Omit<
+    TestNode,
+    "transport"
+  >;
   const transport = createTransport(
     {
       self: identity(id),
@@ -71,6 +75,7 @@ export async function startNode(t: TestContext, id: number, settings: NodeSettin
           node.guests.push(request);
           return answer(request);
         },
+        onConnect: (peer) => node.connects.push(peer),
         onDisconnect: (peer) => node.disconnects.push(peer),
         onProblem: (text) => node.problems.push(text),
       },

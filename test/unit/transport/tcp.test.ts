@@ -202,6 +202,7 @@ it("onDisconnect comes once when a connected peer dies, not for failed dials, an
     await connectPair(a, b);
     assert.equal(a.disconnects.length, round);
   }
+  assert.deepEqual(a.connects, [2, 2, 2], "and onConnect for each of its lives");
   assert.deepEqual(a.problems, []);
   a.transport.sendRaft(heartbeat(7));
   await until("messages flow again", () => b.raft.length === 1);
