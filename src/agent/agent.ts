@@ -37,13 +37,14 @@ import { outliveServer } from "./afterlife.js";
 import { askMember } from "./ask-member.js";
 import { calmOf } from "./calm.js";
 import { delay, monotonicMs, wallClockMs } from "./clock.js";
-import { handleCommand } from "./commands.js";
+import { changingCommands, handleCommand } from "./commands.js";
 import { Courier } from "./courier.js";
 import { AgentError, CommandError, describeError } from "./errors.js";
 import { collectEveryMs, garbageCollector } from "./garbage.js";
 import { answerGuest, type GuestContext } from "./guests.js";
 import { HttpEndpoint } from "./http-endpoint.js";
 import { establishIdentity, founderId, type Identity, type KnownPeer, requireReadableDsn } from "./identity.js";
+import { untilInformed } from "./informed.js";
 import { Invitation, type Invited } from "./invitation.js";
 import { LocalSocket, localSocketPath } from "./local-socket.js";
 import { Logger, Problems } from "./logger.js";
@@ -634,18 +635,17 @@ export class Agent {
     };
   }
 
-  #command(command: string, args: Readonly<Record<string, unknown>>): Promise<unknown> {
+  async #command(command: string, args: Readonly<Record<string, unknown>>): Promise<unknown> {
     if (command === "join") return this.#invitation.answer(args, () => this.#invited());
     const parts = this.#parts;
     if (parts === null) {
-      return Promise.reject(
-        new CommandError(
-          "starting",
-          "this node has not joined its cluster yet",
-          "See the server's log for what it waits for.",
-        ),
+      throw new CommandError(
+        "starting",
+        "this node has not joined its cluster yet",
+        "See the server's log for what it waits for.",
       );
     }
+    if (changingCommands.has(command)) await untilInformed(parts);
     return handleCommand(
       {
         view: () => this.view(),

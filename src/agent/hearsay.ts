@@ -53,10 +53,14 @@ export class Hearsay {
     return heard !== undefined && this.#now() - heard.receivedAtMs <= this.#leaseMs();
   }
 
+  /** This agent has not listened for a lease yet. */
+  get isNew(): boolean {
+    return this.#now() - this.#listeningSinceMs < this.#leaseMs();
+  }
+
   /** Who was not heard of is dead only for an agent that has listened for a lease. */
   mayLive(id: NodeId): boolean {
-    if (id === this.#selfId || this.#now() - this.#listeningSinceMs < this.#leaseMs()) return true;
-    return this.isAlive(id);
+    return id === this.#selfId || this.isNew || this.isAlive(id);
   }
 
   /** Where the oldest WAL begins that this node still has. */

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { findAgent } from "../../../src/cli/agent-client.js";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo-cluster.js";
 import { ask, expectOnePromotion, names, settle, standing } from "./checks.js";
 import { psql } from "./commands.js";
@@ -11,7 +12,7 @@ import { useCluster } from "./scenario.js";
 /** A killed agent costs nothing when the next one is up within the lease: also on a machine that is busy otherwise. */
 const failoverTimeoutMs = 6000;
 const shortLeaseMs = 2000;
-const { underLoad } = useCluster({ failoverTimeoutMs });
+const { scenario, underLoad } = useCluster({ failoverTimeoutMs });
 
 /** Of the whole cluster, as an operator changes it. Resolves when the primary has been confirmed such a lease. */
 async function setLease(cluster: DemoCluster, primary: string, leaseMs: number): Promise<void> {
@@ -55,6 +56,24 @@ function expectNoFailedWrite(load: Load, primary: string): void {
   assert.deepEqual(load.client.indeterminate, []);
   assert.deepEqual([...new Set(load.client.acknowledged.map(({ server }) => server))], [primary]);
 }
+
+scenario("an agent that has just started does not take a healthy primary for a lost one", async (cluster) => {
+  const { primary } = await standing(cluster);
+  const standby = cluster.node(names(cluster).find((name) => name !== primary) ?? "");
+  const agent = await findAgent({ socket: standby.socketPath });
+  const at = new Date(Date.now() + 3_600_000).toISOString();
+  for (let round = 0; round < 3; round++) {
+    const old = standby.agentPid();
+    standby.killAgent();
+    await cluster.waitFor(
+      "the first answer of a new agent",
+      async () => standby.agentPid() !== old && (await standby.view()).self.name === standby.name,
+      30_000,
+    );
+    assert.match(String(await agent.call("schedule", { at })), /scheduled for/);
+    await agent.call("unschedule");
+  }
+});
 
 underLoad(
   "killing the agents, one after the other, costs nothing: no failover, not one failed write",

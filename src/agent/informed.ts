@@ -1,0 +1,25 @@
+/** An agent that has just started knows too little to judge an operator's command. */
+import type { NodeId } from "../raft/types.js";
+import { delay, monotonicMs } from "./clock.js";
+import type { Hearsay } from "./hearsay.js";
+
+export interface InformedOptions {
+  readonly driver: { readonly state: { readonly members: ReadonlyArray<{ readonly id: NodeId }> } };
+  readonly freshness: { readonly caughtUp: boolean };
+  readonly hearsay: Pick<Hearsay, "isNew" | "isAlive">;
+}
+
+const pollMs = 20;
+/** Who asks waits for 30 s in all, and `primary-health.ts` may take the rest. */
+const patienceMs = 5000;
+
+/**
+ * Until it has caught up with the log and heard of every member, or has listened for a lease. Before that the log on its disk
+ * may end in the midst of the last failover, and a primary that works is one that it has not heard of: it would refuse a
+ * switchover, and make a failover of a wish that a switchover would have met without a loss.
+ */
+export async function untilInformed({ driver, freshness, hearsay }: InformedOptions): Promise<void> {
+  const isInformed = () => freshness.caughtUp && driver.state.members.every(({ id }) => hearsay.isAlive(id));
+  const untilMs = monotonicMs() + patienceMs;
+  while (hearsay.isNew && !isInformed() && monotonicMs() < untilMs) await delay(pollMs);
+}
