@@ -456,7 +456,7 @@ export class Executor {
     this.step("promotion", 2, look);
   }
 
-  /** Out of recovery. With a list the steps to the opening are actions of their own. */
+  /** Out of recovery. With a list the steps after the marker are actions of their own. */
   #promoted(token: Token, list: SyncList | null): void {
     const agent = this.#agent;
     if (!agent.isAttached || !agent.stillHolds(token)) {
@@ -465,7 +465,8 @@ export class Executor {
     }
     if (agent.cluster.faults.opensBeforeMarker) agent.server.openWord(token);
     if (list !== null) {
-      this.#done();
+      if (agent.sync.list !== null && sameSet(agent.sync.list, list)) this.#mark(token, () => this.#done());
+      else this.#done();
       return;
     }
     const { timeline } = agent.server.branch;

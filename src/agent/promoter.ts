@@ -1,6 +1,6 @@
 /**
  * From the grant of a token to the opening of the local server as primary (docs/protocol.md sections 3 and 3a). In quorum mode
- * each step is an action of its own.
+ * each step after the marker is an action of its own.
  */
 import type { NodeAction } from "../control/decisions.js";
 import { formatToken, promotionOf, tokensEqual } from "../control/index.js";
@@ -105,7 +105,9 @@ export class Promoter {
     if (list !== null) {
       // The steps to the opening are actions of their own, on a server that is not as it was seen last.
       watch.doubt();
-      goOn();
+      // The standbys, and so the clients, wait for the marker: it does not wait for another look.
+      if (syncList.isInForce(list)) await this.#markAt(fork, token, parent);
+      else goOn();
       return;
     }
     if (!this.#stillHolds(token)) return;
@@ -137,12 +139,15 @@ export class Promoter {
     this.#parts.goOn();
   }
 
-  /** By a commit that waits for nobody: nobody streams from here before the marker is in the log. */
   async mark(token: Token, parent: Token | null): Promise<void> {
-    const { server } = this.#options;
-    const fork = await server.promote(this.#patienceMs, this.#timelineOf(parent));
+    const fork = await this.#options.server.promote(this.#patienceMs, this.#timelineOf(parent));
+    await this.#markAt(fork, token, parent);
+  }
+
+  /** By a commit that waits for nobody: nobody streams from here before the marker is in the log. */
+  async #markAt(fork: Fork, token: Token, parent: Token | null): Promise<void> {
     if (!this.#stillHolds(token)) return;
-    await server.writeMarker(this.#marker(token, parent));
+    await this.#options.server.writeMarker(this.#marker(token, parent));
     await this.#parts.submit({ type: "marked", token, ...fork });
   }
 

@@ -8,7 +8,8 @@ import { delay, monotonicMs } from "./clock.js";
 
 /** How long a proof is looked for before the server as a whole is looked at again. */
 const proofSliceMs = 200;
-const proofPollMs = 5;
+/** The clients of a new primary wait for it. */
+const proofPollMs = 2;
 
 export class SyncListKeeper {
   readonly #server: Pick<LocalServer, "setSyncList" | "writeRecord" | "switchWal" | "isFlushedBy">;

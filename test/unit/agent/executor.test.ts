@@ -955,7 +955,7 @@ test("an agent started again beside its healthy primary takes up the renewals an
 });
 
 /** Node 2 of three in quorum mode was chosen and granted, and its lease is live. */
-async function quorumGranted(): Promise<{ node: Node; token: Token; first: Token; text: string }> {
+async function quorumGranted() {
   const cluster = quorumCluster();
   const { first } = cluster;
   cluster.begin();
@@ -963,18 +963,25 @@ async function quorumGranted(): Promise<{ node: Node; token: Token; first: Token
   cluster.grant();
   const node = new Node(cluster, 2, {}, { markerToken: first });
   node.flushed = false;
+  const { observe } = node.server;
+  const looksAfter: Array<string | undefined> = [];
+  node.server.observe = () => {
+    looksAfter.push(node.events.at(-1));
+    return observe();
+  };
   node.executor.kick();
   await until(() => node.renewals.length > 0, "it renews");
   node.confirmAll();
   await until(() => bodyOfType(node.submitted, "marked") !== undefined, "it tells its fork");
-  return { node, token, first, text: `${token.term}.${token.index}` };
+  return { node, token, first, looksAfter, text: `${token.term}.${token.index}` };
 }
 
-test("in quorum mode the list is in force before the promotion, and the marker opens nothing", async () => {
-  const { node, text } = await quorumGranted();
-  // The second one is asked for the fork only.
-  const promotion = ["list 1 of 1 3", `saved ${text} 0.0 ${text}`, "promote", "promote"];
-  assert.deepEqual(node.events, [...promotion, "marker", "marked"]);
+test("in quorum mode the list is in force before the promotion, and the marker follows at once and opens nothing", async () => {
+  const { node, text, looksAfter } = await quorumGranted();
+  const promotion = ["list 1 of 1 3", `saved ${text} 0.0 ${text}`, "promote"];
+  // It says so again until the log has it.
+  assert.deepEqual(node.events.slice(0, 5), [...promotion, "marker", "marked"]);
+  assert.ok(!looksAfter.includes("promote"), "the marker has waited for a look");
   assert.equal(node.supervisor.writable, false);
   node.lease.forget();
 });
@@ -1041,6 +1048,8 @@ test("in quorum mode a server whose extension was dropped is promoted before its
   node.confirmAll();
   await until(() => node.events.includes("list 1 of 1 3"), "it sets its list");
   assert.ok(node.events.indexOf("promote") < node.events.indexOf("list 1 of 1 3"), node.events.join(", "));
+  await until(() => node.events.includes("marked"), "it tells its fork");
+  assert.ok(node.events.indexOf("list 1 of 1 3") < node.events.indexOf("marker"), node.events.join(", "));
   node.lease.forget();
 });
 
