@@ -138,12 +138,16 @@ async function requireInForce(session: Session, text: string, deadline: Deadline
 /** By slot, which one walsender can use at a time: the name alone could be shown twice. */
 export async function isFlushedBy(session: Session, { members, acks }: SyncList, lsn: Lsn): Promise<boolean> {
   if (acks === 0) return true;
-  const [row] = await session.query<{ flushed: number }>(
-    `SELECT count(DISTINCT r.application_name)::int AS flushed
+  // Asked again and again while the standbys need the processor, and to plan it takes longer than to run it.
+  const [row] = await session.run((statements) =>
+    statements.prepared<{ flushed: number }>(
+      "flushed",
+      `SELECT count(DISTINCT r.application_name)::int AS flushed
       FROM pg_replication_slots s JOIN pg_stat_replication r ON r.pid = s.active_pid
       WHERE r.application_name = ANY ($1::text[]) AND r.flush_lsn >= $2::pg_lsn
         AND s.slot_name ~ ('^' || r.application_name || $3)`,
-    [members.map(memberName), lsn, slotSuffixPattern],
+      [members.map(memberName), lsn, slotSuffixPattern],
+    ),
   );
   return (row?.flushed ?? 0) >= acks;
 }
