@@ -51,12 +51,13 @@ export class Executor {
     this.#perform(urgent ?? agent.decide(this.#seen as Observation));
   }
 
-  /** A recruit or promotion does not wait for another look: the last one will do. */
+  /** A recruit, a promotion, or the opening after its proof does not wait for another look: the last one will do. */
   #urgent(): NodeAction | null {
     if (this.#seen?.reachable !== true) return null;
     const action = this.#agent.decide(this.#seen);
     const isRecruited = action.type === "pledge" && this.#agent.state.phase.kind === "recruit";
-    return isRecruited || action.type === "promote" ? action : null;
+    const isProven = action.type === "open" && this.#agent.lastAction === "proveSyncList";
+    return isRecruited || isProven || action.type === "promote" ? action : null;
   }
 
   #reconsider(): void {

@@ -314,12 +314,16 @@ export class Executor {
     this.#options.log.warning("the new copy that was asked for is not made: this is no standby of an open primary now");
   }
 
-  /** A recruit or promotion does not wait for another look: the last one, at most a gossip interval old, will do. */
+  /**
+   * A recruit or promotion does not wait for another look: the last one, at most a gossip interval old, will do. Nor does an opening
+   * whose proof the server has just given.
+   */
   #urgent(): NodeAction | null {
     if (this.#watch.isDoubtful || this.#watch.last?.reachable !== true) return null;
     const action = this.#decide();
     const isRecruited = action.type === "pledge" && this.#options.state().phase.kind === "recruit";
-    return isRecruited || action.type === "promote" ? action : null;
+    const isProven = action.type === "open" && this.#action === "proveSyncList";
+    return isRecruited || isProven || action.type === "promote" ? action : null;
   }
 
   /** A look that is under way when something urgent is committed is not waited for: it may take a new connection. */

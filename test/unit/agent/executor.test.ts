@@ -1017,6 +1017,25 @@ test("in quorum mode a server opens only when the standbys have a record that wa
   node.lease.forget();
 });
 
+test("the opening follows its proof without another look, and when it has failed the next one does not", async () => {
+  const { node, token, looksAfter } = await quorumGranted();
+  node.apply((cluster) => cluster.apply({ type: "marked", token, timeline: 3, forkLsn: "0/100" }));
+  node.seen.markerToken = token;
+  node.server.isFlushedBy = async () => {
+    node.events.push("proven");
+    node.unhealthy = "it hangs";
+    return true;
+  };
+  node.executor.kick();
+  await until(() => node.log.has("not opening this server"), "it tries to open");
+  assert.ok(!looksAfter.includes("proven"));
+  node.unhealthy = null;
+  node.executor.kick();
+  await until(() => bodyOfType(node.submitted, "opened") !== undefined, "it opens");
+  assert.ok(looksAfter.includes("proven"));
+  node.lease.forget();
+});
+
 test("a list that could not be proven promotes nothing", async () => {
   const cluster = quorumCluster();
   cluster.begin();
