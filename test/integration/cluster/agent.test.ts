@@ -4,6 +4,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { findAgent } from "../../../src/cli/agent-client.js";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo-cluster.js";
+import { leaseTimings } from "../../../src/control/lease.js";
 import { ask, expectOnePromotion, names, settle, standing } from "./checks.js";
 import { psql } from "./commands.js";
 import type { Load } from "./load.js";
@@ -49,6 +50,13 @@ async function replaceAgent(cluster: DemoCluster, node: DemoNode, end: () => unk
   );
 }
 
+/** An agent that has just started gives no votes (R51): with the leader's killed meanwhile, two of three would be missing. */
+async function outlastRestartGrace(cluster: DemoCluster): Promise<void> {
+  const { electionTimeoutMs } = leaseTimings(failoverTimeoutMs);
+  const sinceMs = performance.now();
+  await cluster.waitFor("the new agent to vote again", () => performance.now() - sinceMs >= electionTimeoutMs, 30_000);
+}
+
 /** Not one write failed: the sessions on the primary were neither refused anything nor broken. */
 function expectNoFailedWrite(load: Load, primary: string): void {
   const { refused, indeterminate, breaks } = load.session(primary);
@@ -56,6 +64,26 @@ function expectNoFailedWrite(load: Load, primary: string): void {
   assert.deepEqual(load.client.indeterminate, []);
   assert.deepEqual([...new Set(load.client.acknowledged.map(({ server }) => server))], [primary]);
 }
+
+underLoad(
+  "killing the agents, one after the other, costs nothing: no failover, not one failed write",
+  async (cluster, load) => {
+    const before = await standing(cluster);
+    const others = cluster.nodes.filter(({ name }) => name !== before.primary);
+    for (const node of [cluster.node(before.primary), ...others]) {
+      await replaceAgent(cluster, node);
+      await outlastRestartGrace(cluster);
+    }
+    // The worker that has started the agent is started again, too, and its agent takes the place of the one before.
+    const primary = cluster.node(before.primary);
+    const worker = /^PPid:\s+(\d+)/m.exec(readFileSync(`/proc/${primary.agentPid()}/status`, "utf8"))?.[1];
+    await replaceAgent(cluster, primary, () => process.kill(Number(worker), "SIGTERM"));
+    await outlastLeases(load, before.primary);
+    await settle(load, "none");
+    assert.deepEqual(await standing(cluster), before);
+    expectNoFailedWrite(load, before.primary);
+  },
+);
 
 scenario("an agent that has just started does not take a healthy primary for a lost one", async (cluster) => {
   const { primary } = await standing(cluster);
@@ -74,23 +102,6 @@ scenario("an agent that has just started does not take a healthy primary for a l
     await agent.call("unschedule");
   }
 });
-
-underLoad(
-  "killing the agents, one after the other, costs nothing: no failover, not one failed write",
-  async (cluster, load) => {
-    const before = await standing(cluster);
-    const others = cluster.nodes.filter(({ name }) => name !== before.primary);
-    for (const node of [cluster.node(before.primary), ...others]) await replaceAgent(cluster, node);
-    // The worker that has started the agent is started again, too, and its agent takes the place of the one before.
-    const primary = cluster.node(before.primary);
-    const worker = /^PPid:\s+(\d+)/m.exec(readFileSync(`/proc/${primary.agentPid()}/status`, "utf8"))?.[1];
-    await replaceAgent(cluster, primary, () => process.kill(Number(worker), "SIGTERM"));
-    await outlastLeases(load, before.primary);
-    await settle(load, "none");
-    assert.deepEqual(await standing(cluster), before);
-    expectNoFailedWrite(load, before.primary);
-  },
-);
 
 underLoad(
   "a standby whose agent is late gets no WAL of the new timeline of a primary that is chosen again",
