@@ -20,13 +20,24 @@ unset NODE_EXTRA_CA_CERTS
 
 tests() { find "build/test/$1" -name '*.test.js' | sort; }
 
+# Nobody finds a failure in thousands of lines of TAP: each is shown again at the end, as the runner does it on a terminal.
+run_tests() {
+  local run=(node --test --enable-source-maps "$@") log=build/tests.tap
+  if [ -t 1 ]; then "${run[@]}"; return; fi
+  "${run[@]}" | tee "$log" && return
+  say "what failed (all of it is in $log)"
+  grep -A 14 '^ *not ok' "$log" | grep -Ev '^ *(---|duration_ms|failureType)' | sed 's/^ */# /' || true
+  tail -n 8 "$log"
+  return 1
+}
+
 say "unit and simulator tests"
 mapfile -t files < <(tests unit)
 # Left to itself the runner keeps one processor free.
-node --test --enable-source-maps --test-concurrency="$(nproc)" "${files[@]}"
+run_tests --test-concurrency="$(nproc)" "${files[@]}"
 
 # They wait for elections and leases, too: a third one uses what two leave of two processors.
-integration() { node --test --enable-source-maps --test-concurrency="$(($(nproc) + 1))" "$@"; }
+integration() { run_tests --test-concurrency="$(($(nproc) + 1))" "$@"; }
 
 if [ "${1:-}" != --unit ]; then
   say "extension: regression tests"
