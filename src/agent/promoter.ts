@@ -187,7 +187,7 @@ export class Promoter {
     // promoted. It opens only with its list proven, either way.
     const canProve = watch.last?.rejecting !== true && watch.last?.markerToken != null;
     const isTold = list === null || syncList.isInForce(list) || !canProve;
-    if (!isTold) await this.setSyncList(list);
+    if (!isTold) await syncList.set(list, this.#patienceMs);
     return this.#stillHolds(token);
   }
 

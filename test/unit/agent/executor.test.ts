@@ -979,8 +979,7 @@ async function quorumGranted() {
 test("in quorum mode the list is in force before the promotion, and the marker follows at once and opens nothing", async () => {
   const { node, text, looksAfter } = await quorumGranted();
   const promotion = ["list 1 of 1 3", `saved ${text} 0.0 ${text}`, "promote"];
-  // It says so again until the log has it.
-  assert.deepEqual(node.events.slice(0, 5), [...promotion, "marker", "marked"]);
+  assert.deepEqual(node.events, [...promotion, "marker", "marked"]);
   assert.ok(!looksAfter.includes("promote"), "the marker has waited for a look");
   assert.equal(node.supervisor.writable, false);
   node.lease.forget();
