@@ -4,7 +4,7 @@ import * as v from "valibot";
 import type { ControlState } from "../control/types.js";
 import { type Candidate, askCandidate as realAsk, inspectCandidate as realInspect } from "../postgres/candidate.js";
 import { ConninfoError, describeConninfo, expandHosts, parseConninfo } from "../postgres/conninfo.js";
-import { delay, monotonicMs } from "./clock.js";
+import { waitUntil } from "./clock.js";
 import { type Args, type CommandContext, noMajority } from "./command-context.js";
 import { CommandError, describeError, hintOf } from "./errors.js";
 import { serverMajor } from "./identity.js";
@@ -233,9 +233,7 @@ function checkJoined(clusterId: string | null, state: ControlState, node: string
 async function outcomeText(context: CommandContext, node: string, id: number | null): Promise<string> {
   const role = () => context.view().members.find((member) => member.id === id)?.raftRole;
   const votes = () => role() === "voter" || role() === "leader";
-  for (const untilMs = monotonicMs() + voterWaitMs; !votes(); await delay(pollMs)) {
-    if (monotonicMs() < untilMs) continue;
-    return `node ${node} joined as member ${id}; it becomes a voter when it has caught up`;
-  }
-  return `node ${node} joined as member ${id}, has caught up and votes`;
+  if (await waitUntil(votes, voterWaitMs, pollMs))
+    return `node ${node} joined as member ${id}, has caught up and votes`;
+  return `node ${node} joined as member ${id}; it becomes a voter when it has caught up`;
 }

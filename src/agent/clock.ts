@@ -55,3 +55,13 @@ export function fastestElapsedMs(since: ClockReadings, now: ClockReadings): numb
 export function delay(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
+
+/** Looks until `isMet`, for `patienceMs` at most. @returns whether it was */
+export async function waitUntil(isMet: () => boolean, patienceMs: number, pollMs = 20): Promise<boolean> {
+  const untilMs = monotonicMs() + patienceMs;
+  while (!isMet()) {
+    if (monotonicMs() >= untilMs) return false;
+    await delay(pollMs);
+  }
+  return true;
+}

@@ -1,6 +1,6 @@
 /** An agent that has just started knows too little to judge an operator's command. */
 import type { NodeId } from "../raft/types.js";
-import { delay, monotonicMs } from "./clock.js";
+import { waitUntil } from "./clock.js";
 import type { Hearsay } from "./hearsay.js";
 
 export interface InformedOptions {
@@ -9,7 +9,6 @@ export interface InformedOptions {
   readonly hearsay: Pick<Hearsay, "isNew" | "isAlive">;
 }
 
-const pollMs = 20;
 /** Who asks waits for 30 s in all, and `primary-health.ts` may take the rest. */
 const patienceMs = 5000;
 
@@ -20,6 +19,5 @@ const patienceMs = 5000;
  */
 export async function untilInformed({ driver, freshness, hearsay }: InformedOptions): Promise<void> {
   const isInformed = () => freshness.caughtUp && driver.state.members.every(({ id }) => hearsay.isAlive(id));
-  const untilMs = monotonicMs() + patienceMs;
-  while (hearsay.isNew && !isInformed() && monotonicMs() < untilMs) await delay(pollMs);
+  await waitUntil(() => !hearsay.isNew || isInformed(), patienceMs);
 }

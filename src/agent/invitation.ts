@@ -3,7 +3,7 @@
  * besides at its own pg_replica.peers. Kept in memory: once it has registered, the log tells it of all members.
  */
 import { splitAddress } from "../control/index.js";
-import { delay, monotonicMs } from "./clock.js";
+import { waitUntil } from "./clock.js";
 import type { Args } from "./command-context.js";
 import { CommandError } from "./errors.js";
 
@@ -32,8 +32,7 @@ export class Invitation {
     if (args.dry_run === true || current().clusterId !== null) return current();
     this.#addresses = addressesOf(args.addresses);
     const { problem } = this;
-    for (const untilMs = monotonicMs() + joinWaitMs; current().clusterId === null; await delay(pollMs)) {
-      if (monotonicMs() < untilMs) continue;
+    if (!(await waitUntil(() => current().clusterId !== null, joinWaitMs, pollMs))) {
       const why = this.problem === "" ? problem : this.problem;
       throw new CommandError(
         "not-joined",

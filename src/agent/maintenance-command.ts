@@ -1,13 +1,12 @@
 /** Taking one node out for a while, as SQL, the command line and guests ask for it. */
 import { maintenanceRisks } from "../control/index.js";
 import type { ControlState, Member } from "../control/types.js";
-import { delay, monotonicMs } from "./clock.js";
+import { waitUntil } from "./clock.js";
 import { type Args, accepted, type CommandContext, namedMember, primaryId } from "./command-context.js";
 import { CommandError } from "./errors.js";
 
 /** How long the answer waits until no commit needs the node any more. */
 const letGoMs = 10_000;
-const pollMs = 20;
 
 export async function setMaintenance(context: CommandContext, args: Args): Promise<string> {
   const on = args.on !== false;
@@ -16,9 +15,7 @@ export async function setMaintenance(context: CommandContext, args: Args): Promi
   if (on) refusePrimary(context.state(), member);
   accepted(context, await context.submit({ type: "maintenance", id, on }));
   if (!on) return `${name} is in service again`;
-  const untilMs = monotonicMs() + letGoMs;
-  while (isWaitedFor(context.state(), member) && monotonicMs() < untilMs) await delay(pollMs);
-  const isFree = !isWaitedFor(context.state(), member);
+  const isFree = await waitUntil(() => !isWaitedFor(context.state(), member), letGoMs);
   const effect = isFree ? `${name} is in maintenance and may be stopped.` : stillNeeded(name);
   return [effect, ...maintenanceRisks(context.view(), name)].join(" ");
 }

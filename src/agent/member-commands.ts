@@ -1,26 +1,20 @@
 /** Taking a node out of the cluster, as SQL, the command line and guests ask for it. */
 import { majorityOf, memberById, nodeName } from "../control/index.js";
 import type { ControlState, Member } from "../control/types.js";
-import { delay, monotonicMs } from "./clock.js";
+import { waitUntil } from "./clock.js";
 import { type Args, accepted, type CommandContext, namedMember, primaryId } from "./command-context.js";
 import { CommandError } from "./errors.js";
 
 /** How long the answer waits for the removal itself; the cluster goes on with it afterwards. */
 const removalWaitMs = 10_000;
-const pollMs = 20;
 
 /** Resolves when the node is no member any more, or says what it still waits for. */
 export async function removeNode(context: CommandContext, args: Args): Promise<string> {
   const member = memberToRemove(context, args.node);
   accepted(context, await context.submit({ type: "removeMember", id: member.id }));
-  const untilMs = monotonicMs() + removalWaitMs;
-  while (memberById(context.state(), member.id) !== undefined) {
-    if (monotonicMs() > untilMs) {
-      return `node ${member.name} is removed as soon as the other standbys can acknowledge commits without it`;
-    }
-    await delay(pollMs);
-  }
-  return `node ${member.name} was removed`;
+  const isRemoved = await waitUntil(() => memberById(context.state(), member.id) === undefined, removalWaitMs);
+  if (isRemoved) return `node ${member.name} was removed`;
+  return `node ${member.name} is removed as soon as the other standbys can acknowledge commits without it`;
 }
 
 /** What can be told before anything is proposed, with what to do about it. */

@@ -1,5 +1,5 @@
 /** Whether the cluster has a primary that works, as an operator's command wants to know it. */
-import { delay, monotonicMs } from "./clock.js";
+import { waitUntil } from "./clock.js";
 import type { Hearsay } from "./hearsay.js";
 import type { Parts } from "./parts.js";
 
@@ -9,7 +9,6 @@ export interface PrimaryHealthOptions extends Pick<Parts, "selfId" | "leaseMs"> 
   readonly hearsay: Pick<Hearsay, "gossip" | "isAlive">;
 }
 
-const pollMs = 20;
 /** Who asks waits for 30 s in all. */
 const patienceMs = 10_000;
 
@@ -18,25 +17,20 @@ const patienceMs = 10_000;
  * command replace a server that works: for a lease, a node that is alive may still say that it holds one.
  */
 export async function isPrimaryHealthy(options: PrimaryHealthOptions): Promise<boolean> {
-  const untilMs = monotonicMs() + Math.min(options.leaseMs(), patienceMs);
-  for (;;) {
-    const { phase, lastGranted } = options.driver.state;
-    if (phase.kind !== "steady" || lastGranted === null) return false;
-    const { holder } = lastGranted;
-    if (holdsLease(options, holder)) return true;
-    if (!options.hearsay.isAlive(holder) || monotonicMs() >= untilMs) return false;
-    await delay(pollMs);
-  }
+  await waitUntil(() => healthOf(options) !== "unknown", Math.min(options.leaseMs(), patienceMs));
+  return healthOf(options) === "healthy";
+}
+
+function healthOf(options: PrimaryHealthOptions): "healthy" | "lost" | "unknown" {
+  const { phase, lastGranted } = options.driver.state;
+  if (phase.kind !== "steady" || lastGranted === null) return "lost";
+  if (holdsLease(options, lastGranted.holder)) return "healthy";
+  return options.hearsay.isAlive(lastGranted.holder) ? "unknown" : "lost";
 }
 
 /** Right after an opening, and while standbys are restarted, they are about to stream: that is waited for as long. */
 export async function isPrimaryStranded(look: () => boolean, leaseMs: number): Promise<boolean> {
-  const untilMs = monotonicMs() + Math.min(leaseMs, patienceMs);
-  while (look()) {
-    if (monotonicMs() >= untilMs) return true;
-    await delay(pollMs);
-  }
-  return false;
+  return !(await waitUntil(() => !look(), Math.min(leaseMs, patienceMs)));
 }
 
 function holdsLease({ selfId, lease, hearsay }: PrimaryHealthOptions, holder: number): boolean {

@@ -1,5 +1,5 @@
 /** Whether a dead server's backends are all known to have ended, by the word of the supervisor that killed them. */
-import { delay, monotonicMs } from "./clock.js";
+import { waitUntil } from "./clock.js";
 
 /** A little more than the supervisor takes when there is no lease to wait for. */
 const shortestWaitMs = 1000;
@@ -10,7 +10,6 @@ const pollMs = 2;
  * nothing: the others wait for that moment then.
  */
 export async function provenEnd(told: () => boolean | null, leaseRemainingMs: number): Promise<boolean> {
-  const untilMs = monotonicMs() + Math.max(shortestWaitMs, leaseRemainingMs);
-  while (told() === null && monotonicMs() < untilMs) await delay(pollMs);
+  await waitUntil(() => told() !== null, Math.max(shortestWaitMs, leaseRemainingMs), pollMs);
   return told() === true;
 }

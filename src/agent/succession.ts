@@ -1,7 +1,7 @@
 /** How an agent ends whose server is gone: it stays while it is of use, and names the next Raft leader if it leads. */
 import { successorOf } from "../control/index.js";
 import type { NodeId } from "../raft/types.js";
-import { delay, monotonicMs } from "./clock.js";
+import { waitUntil } from "./clock.js";
 import type { RaftDriver } from "./raft-driver.js";
 
 const pollMs = 5;
@@ -14,8 +14,7 @@ export async function stayOn(
   lock: { readonly wanted: boolean } | null,
   { isDone, patienceMs }: { isDone: () => boolean; patienceMs: number },
 ): Promise<void> {
-  const untilMs = monotonicMs() + patienceMs;
-  while (lock?.wanted === false && !isDone() && monotonicMs() < untilMs) await delay(20);
+  await waitUntil(() => lock?.wanted !== false || isDone(), patienceMs);
 }
 
 /** Resolves when another node leads, this one did not, or `patienceMs` are over. */
@@ -29,6 +28,5 @@ export async function passLeadership(
   const successor = successorOf(status.progress, others, primary);
   if (successor === null) return;
   driver.transferLeadership(successor);
-  const untilMs = monotonicMs() + patienceMs;
-  while (driver.status().role === "leader" && monotonicMs() < untilMs) await delay(pollMs);
+  await waitUntil(() => driver.status().role !== "leader", patienceMs, pollMs);
 }
