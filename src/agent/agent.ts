@@ -15,7 +15,7 @@ import {
 } from "../control/index.js";
 import type { AgentConfig, NodeView, Token } from "../control/types.js";
 import { createLocalServer } from "../postgres/local-server.js";
-import { isStopping, reloadServer, stopServer } from "../postgres/postmaster.js";
+import { isStopping, reloadServer, serverRunOf, stopServer } from "../postgres/postmaster.js";
 import { forgetRejoinNote, readRejoinNote } from "../postgres/prepare/index.js";
 import type { LocalServer } from "../postgres/types.js";
 import type { NodeId } from "../raft/types.js";
@@ -36,7 +36,8 @@ import type { Transport } from "../transport/types.js";
 import { outliveServer } from "./afterlife.js";
 import { askMember } from "./ask-member.js";
 import { calmOf } from "./calm.js";
-import { delay, monotonicMs, wallClockMs } from "./clock.js";
+import { ChangedSettings } from "./changed-settings.js";
+import { delay, monotonicMs, waitUntil, wallClockMs } from "./clock.js";
 import { changingCommands, handleCommand } from "./commands.js";
 import { Courier } from "./courier.js";
 import { AgentError, CommandError, describeError } from "./errors.js";
@@ -88,6 +89,7 @@ export class Agent {
   readonly #loop = new LoopClock((lagMs) => this.#noteLag(lagMs));
   readonly #invitation = new Invitation();
   readonly #collectGarbage = garbageCollector();
+  readonly #changed: ChangedSettings;
   readonly #files: SecretFiles;
   readonly #http: HttpEndpoint;
   readonly #courier: Courier;
@@ -116,6 +118,7 @@ export class Agent {
     this.#config = config;
     this.#exit = exit;
     this.#log = new Logger((level, message) => link.log(level, message), config.logLevel);
+    this.#changed = new ChangedSettings(config, this.#log);
     this.#files = new SecretFiles({
       config: () => this.#config,
       log: this.#log,
@@ -163,6 +166,7 @@ export class Agent {
     });
     // The volume may be full. It is there before the log can be compacted.
     await keepSpare(config.stateDir).catch(() => undefined);
+    if (this.#hasServer) await this.#changed.resume(config.stateDir, serverRunOf(config.server.pgdata));
     const parts = await this.#assemble(identity);
     await this.#openTransport(parts, identity);
     await this.#http.open();
@@ -186,8 +190,7 @@ export class Agent {
     const config = this.#withReadableDsn(given);
     this.#config = config;
     this.#log.level = config.logLevel;
-    if (config.failoverTimeoutMs !== before.failoverTimeoutMs) this.#parts?.members.askForLease();
-    if (config.synchronous !== before.synchronous) this.#parts?.members.askForMode();
+    if (this.#changed.note(config)) this.#parts?.members.keepSettings();
     if (this.#parts === null && JSON.stringify(config.peers) !== JSON.stringify(before.peers)) {
       this.#log.info("pg_replica.peers changed before this node has found its cluster: starting this agent again");
       this.terminate();
@@ -277,8 +280,7 @@ export class Agent {
 
   /** The agent before this one has already left its place to it: who ended now would leave this node without a vote. */
   async #endUnlessStarted(): Promise<void> {
-    const untilMs = monotonicMs() + lockWaitMs;
-    while (this.#parts === null && this.#lock?.wanted !== true && monotonicMs() < untilMs) await delay(20);
+    await waitUntil(() => this.#parts !== null || this.#lock?.wanted === true, lockWaitMs);
     if (this.#parts === null) this.#end(0, null);
   }
 
@@ -415,6 +417,7 @@ export class Agent {
       courier: this.#courier,
       server: this.#localServer(),
       config: () => this.#config,
+      changed: this.#changed,
       transport: () => this.#transport,
       view: () => this.view(),
       calm: () => this.#calm(),
@@ -572,10 +575,7 @@ export class Agent {
     if (this.#standsIn) return;
     every(2000, () => {
       parts.members.keepRecord();
-      if (this.#hasServer) {
-        parts.members.keepMode();
-        parts.members.keepLease();
-      }
+      if (this.#hasServer) parts.members.keepSettings();
     });
   }
 

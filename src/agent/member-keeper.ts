@@ -2,6 +2,7 @@
 import type { HeardGossip } from "../control/heard.js";
 import { modeDisagreement, wantedMode } from "../control/index.js";
 import type { AgentConfig, CommandBody, Outcome } from "../control/types.js";
+import type { ChangedSettings } from "./changed-settings.js";
 import { monotonicMs } from "./clock.js";
 import { describeSelf, founderId, holdsPassword, type Identity, serverMajor } from "./identity.js";
 import type { LeaseKeeper } from "./lease-keeper.js";
@@ -12,6 +13,9 @@ export interface MemberKeeperOptions {
   readonly identity: Identity;
   readonly config: () => AgentConfig;
   readonly driver: Pick<RaftDriver, "state" | "status">;
+  /** Before, what the log says of a setting may be what it was long ago. */
+  readonly caughtUp: () => boolean;
+  readonly changed: Pick<ChangedSettings, "has" | "takenOver">;
   readonly gossip: HeardGossip;
   readonly lease: Pick<LeaseKeeper, "settlement">;
   readonly submit: (command: CommandBody) => Promise<Outcome>;
@@ -22,11 +26,7 @@ export class MemberKeeper {
   readonly #options: MemberKeeperOptions;
   #submitting = false;
   #said: string | null = null;
-  /** An operator changed pg_replica.failover_timeout_ms to this here, and the cluster has not taken it over yet. */
-  #leaseAskedMs: number | null = null;
   #leaseSaid = 0;
-  /** The same of pg_replica.synchronous. */
-  #isModeChanged = false;
   #passwordSaid = false;
 
   constructor(options: MemberKeeperOptions) {
@@ -73,26 +73,26 @@ export class MemberKeeper {
     this.#passwordSaid = holds;
   }
 
-  /** `pg_replica.failover_timeout_ms` of this node was changed by a reload: it is to be the cluster's. */
-  askForLease(): void {
-    this.#leaseAskedMs = this.#options.config().failoverTimeoutMs;
-    this.keepLease();
+  /** What is set on one node and counts for all. */
+  keepSettings(): void {
+    if (!this.#options.caughtUp()) return;
+    this.#keepMode();
+    this.#keepLease();
   }
 
   /** Only a change counts: the settings of nodes that were never touched must not undo it at the next failover. */
-  keepLease(): void {
-    const { driver, lease, log } = this.#options;
+  #keepLease(): void {
+    const { config, changed, driver, lease, log } = this.#options;
     const { state } = driver;
     const settlement = lease.settlement(state);
     if (settlement !== null) this.#submit(settlement);
-    const wantedMs = this.#options.config().failoverTimeoutMs;
+    const wantedMs = config().failoverTimeoutMs;
     if (state.clusterId === "" || state.leaseMs === wantedMs) {
-      this.#leaseAskedMs = null;
+      changed.takenOver("failoverTimeoutMs");
       this.#leaseSaid = 0;
-    } else if (this.#leaseAskedMs !== null) {
+    } else if (changed.has("failoverTimeoutMs")) {
       this.#submit({ type: "settings", leaseMs: wantedMs }, () => {
-        // Once is enough: what another node's operator changes after that stays.
-        if (this.#leaseAskedMs === wantedMs) this.#leaseAskedMs = null;
+        if (config().failoverTimeoutMs === wantedMs) changed.takenOver("failoverTimeoutMs");
       });
     } else if (this.#leaseSaid !== state.leaseMs) {
       this.#leaseSaid = state.leaseMs;
@@ -102,20 +102,13 @@ export class MemberKeeper {
     }
   }
 
-  /** `pg_replica.synchronous` of this node was changed by a reload. */
-  askForMode(): void {
-    this.#isModeChanged = true;
-    this.keepMode();
-  }
-
   /** The primary proposes the mode that is configured; others only say when theirs is another. */
-  keepMode(): void {
-    const { driver, identity, gossip, log } = this.#options;
+  #keepMode(): void {
+    const { changed, driver, identity, gossip, log } = this.#options;
     const selfId = identity.meta.raftId;
     const configured = this.#options.config().synchronous;
-    // What another node's operator asks for after that counts.
-    if (driver.state.durability.mode === configured) this.#isModeChanged = false;
-    const isChanged = this.#isModeChanged;
+    if (driver.state.durability.mode === configured) changed.takenOver("synchronous");
+    const isChanged = changed.has("synchronous");
     const input = { state: driver.state, selfId, configured, isChanged, gossip, now: monotonicMs() };
     const mode = wantedMode(input);
     if (mode !== null) this.#submit({ type: "durabilityMode", mode });

@@ -14,6 +14,7 @@ import { addressesOf } from "../transport/index.js";
 import type { Transport } from "../transport/types.js";
 import { Arrivals } from "./arrivals.js";
 import { askMember } from "./ask-member.js";
+import type { ChangedSettings } from "./changed-settings.js";
 import { monotonicMs } from "./clock.js";
 import { refusalOf } from "./command-gate.js";
 import type { Courier } from "./courier.js";
@@ -53,6 +54,7 @@ export interface Surroundings {
   readonly server: LocalServer;
   /** As of the last reload. */
   readonly config: () => AgentConfig;
+  readonly changed: ChangedSettings;
   readonly transport: () => Transport | null;
   readonly view: () => NodeView;
   readonly calm: () => Calm | null;
@@ -312,9 +314,20 @@ export class Parts {
   }
 
   #makeMembers(): MemberKeeper {
-    const { config, log } = this.#around;
+    const { config, changed, log } = this.#around;
     const { identity, driver, hearsay, lease } = this;
-    return new MemberKeeper({ identity, config, driver, gossip: hearsay.gossip, lease, submit: this.#submitAny, log });
+    const caughtUp = () => this.freshness.caughtUp;
+    return new MemberKeeper({
+      identity,
+      config,
+      changed,
+      driver,
+      caughtUp,
+      gossip: hearsay.gossip,
+      lease,
+      submit: this.#submitAny,
+      log,
+    });
   }
 
   #makeSlots(): SlotKeeper {

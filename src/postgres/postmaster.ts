@@ -92,6 +92,13 @@ export function isStopping(pgdata: string): boolean {
   return readPidFile(pgdata)?.split("\n")[7]?.trim() === "stopping";
 }
 
+/** Tells one run of the server from the next, which in a container has the same pid. "": none runs. */
+export function serverRunOf(pgdata: string): string {
+  // miscadmin.h, LOCK_FILE_LINE_PID and LOCK_FILE_LINE_START_TIME
+  const [pid, , startedAt] = readPidFile(pgdata)?.split("\n") ?? [];
+  return pid === undefined ? "" : `${pid} ${startedAt}`;
+}
+
 function readPidFile(pgdata: string): string | null {
   try {
     return readFileSync(join(pgdata, "postmaster.pid"), "utf8");

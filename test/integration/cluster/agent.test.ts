@@ -17,8 +17,16 @@ const { scenario, underLoad } = useCluster({ failoverTimeoutMs });
 
 /** Of the whole cluster, as an operator changes it. Resolves when the primary has been confirmed such a lease. */
 async function setLease(cluster: DemoCluster, primary: string, leaseMs: number): Promise<void> {
-  await ask(cluster, primary, `ALTER SYSTEM SET pg_replica.failover_timeout_ms = ${leaseMs}`);
-  await ask(cluster, primary, "SELECT pg_reload_conf()");
+  await reloadWithLease(cluster, primary, leaseMs);
+  await waitForLease(cluster, primary, leaseMs);
+}
+
+async function reloadWithLease(cluster: DemoCluster, node: string, leaseMs: number): Promise<void> {
+  await ask(cluster, node, `ALTER SYSTEM SET pg_replica.failover_timeout_ms = ${leaseMs}`);
+  await ask(cluster, node, "SELECT pg_reload_conf()");
+}
+
+async function waitForLease(cluster: DemoCluster, primary: string, leaseMs: number): Promise<void> {
   await cluster.waitFor(
     `a lease of ${leaseMs} ms`,
     async () => {
@@ -34,8 +42,14 @@ async function setLease(cluster: DemoCluster, primary: string, leaseMs: number):
   );
 }
 
-/** Ends it and waits until another one has taken its place and knows its cluster. */
-async function replaceAgent(cluster: DemoCluster, node: DemoNode, end: () => unknown = () => node.killAgent()) {
+interface Replacement {
+  readonly end?: () => unknown;
+  readonly until?: "it answers" | "it knows a leader";
+}
+
+/** Ends it and waits until another one has taken its place. */
+async function replaceAgent(cluster: DemoCluster, node: DemoNode, how: Replacement = {}): Promise<void> {
+  const { end = () => node.killAgent(), until = "it knows a leader" } = how;
   const old = node.agentPid();
   await end();
   await cluster.waitFor(
@@ -44,7 +58,7 @@ async function replaceAgent(cluster: DemoCluster, node: DemoNode, end: () => unk
       const pid = node.agentPid();
       if (pid === null || pid === old) return "there is none";
       const { quorum } = await node.view();
-      return quorum || "it has not heard of a leader yet";
+      return quorum || until === "it answers" || "it has not heard of a leader yet";
     },
     30_000,
   );
@@ -77,7 +91,7 @@ underLoad(
     // The worker that has started the agent is started again, too, and its agent takes the place of the one before.
     const primary = cluster.node(before.primary);
     const worker = /^PPid:\s+(\d+)/m.exec(readFileSync(`/proc/${primary.agentPid()}/status`, "utf8"))?.[1];
-    await replaceAgent(cluster, primary, () => process.kill(Number(worker), "SIGTERM"));
+    await replaceAgent(cluster, primary, { end: () => process.kill(Number(worker), "SIGTERM") });
     await outlastLeases(load, before.primary);
     await settle(load, "none");
     assert.deepEqual(await standing(cluster), before);
@@ -91,13 +105,7 @@ scenario("an agent that has just started does not take a healthy primary for a l
   const agent = await findAgent({ socket: standby.socketPath });
   const at = new Date(Date.now() + 3_600_000).toISOString();
   for (let round = 0; round < 3; round++) {
-    const old = standby.agentPid();
-    standby.killAgent();
-    await cluster.waitFor(
-      "the first answer of a new agent",
-      async () => standby.agentPid() !== old && (await standby.view()).self.name === standby.name,
-      30_000,
-    );
+    await replaceAgent(cluster, standby, { until: "it answers" });
     assert.match(String(await agent.call("schedule", { at })), /scheduled for/);
     await agent.call("unschedule");
   }
@@ -147,6 +155,19 @@ underLoad(
     assert.doesNotMatch(readFileSync(late.logFile, "utf8"), /rebuilding from|rewinding from/);
   },
 );
+
+scenario("a reload that no agent has seen changes the lease all the same", async (cluster) => {
+  const { primary } = await standing(cluster);
+  const standby = cluster.node(names(cluster).find((name) => name !== primary) ?? "");
+  const longerMs = 3 * failoverTimeoutMs;
+  standby.pauseAgent();
+  try {
+    await reloadWithLease(cluster, standby.name, longerMs);
+  } finally {
+    await replaceAgent(cluster, standby);
+  }
+  await waitForLease(cluster, primary, longerMs);
+});
 
 underLoad(
   "a frozen agent's primary stops by itself, is replaced, and rejoins when the agent goes on",

@@ -1,0 +1,100 @@
+/**
+ * Which of the cluster's settings a reload has changed on this node, until the cluster has taken them over. Only a change counts,
+ * and the agent that is there at the reload may be starting, or end before it has proposed anything: each leaves the next one
+ * what it has seen. A server that starts has changed nothing, whatever its files say.
+ */
+import { readFile } from "node:fs/promises";
+import { join } from "node:path";
+import * as v from "valibot";
+import type { AgentConfig } from "../control/types.js";
+import { writeFileAtomically } from "../storage/index.js";
+import { describeError } from "./errors.js";
+import type { Logger } from "./logger.js";
+
+const names = ["failoverTimeoutMs", "synchronous"] as const;
+export type ClusterSetting = (typeof names)[number];
+type Values = Pick<AgentConfig, ClusterSetting>;
+
+const recordSchema = v.object({
+  serverRun: v.string(),
+  seen: v.object({ failoverTimeoutMs: v.number(), synchronous: v.picklist(["async", "quorum"]) }),
+  changed: v.array(v.picklist(names)),
+});
+type Kept = v.InferOutput<typeof recordSchema>;
+
+export class ChangedSettings {
+  readonly #log: Logger;
+  readonly #changed = new Set<ClusterSetting>();
+  #seen: Values;
+  #place: { readonly path: string; readonly serverRun: string } | null = null;
+  #saving: Promise<void> = Promise.resolve();
+
+  constructor(first: Values, log: Logger) {
+    this.#seen = first;
+    this.#log = log;
+  }
+
+  /**
+   * Goes on where the agent before this one has stopped, if that was beside the same server.
+   * @param serverRun tells this run of the server from every other one
+   */
+  async resume(stateDir: string, serverRun: string): Promise<void> {
+    const path = join(stateDir, "changed-settings");
+    const kept = await this.#read(path);
+    if (kept?.serverRun === serverRun) {
+      for (const name of [...kept.changed, ...differing(kept.seen, this.#seen)]) this.#changed.add(name);
+    }
+    this.#place = { path, serverRun };
+    this.#save();
+  }
+
+  /** After a reload. @returns whether it has changed any of them */
+  note(now: Values): boolean {
+    const changed = differing(this.#seen, now);
+    this.#seen = now;
+    for (const name of changed) this.#changed.add(name);
+    if (changed.length > 0) this.#save();
+    return changed.length > 0;
+  }
+
+  has(name: ClusterSetting): boolean {
+    return this.#changed.has(name);
+  }
+
+  /** The cluster has it. Once is enough: what an operator changes on another node after that stays. */
+  takenOver(name: ClusterSetting): void {
+    if (this.#changed.delete(name)) this.#save();
+  }
+
+  /** Resolves when the next agent would find all that this one knows. */
+  get saved(): Promise<void> {
+    return this.#saving;
+  }
+
+  async #read(path: string): Promise<Kept | null> {
+    try {
+      return v.parse(recordSchema, JSON.parse(await readFile(path, "utf8")));
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === "ENOENT") return null;
+      this.#log.warning(`${path} can not be used, and is written anew: ${describeError(error)}`);
+      return null;
+    }
+  }
+
+  /** Nobody waits for it: an agent that ends before has left the older values, in which the next one sees the same change. */
+  #save(): void {
+    if (this.#place === null) return;
+    const { path, serverRun } = this.#place;
+    const { failoverTimeoutMs, synchronous } = this.#seen;
+    const kept: Kept = { serverRun, seen: { failoverTimeoutMs, synchronous }, changed: [...this.#changed] };
+    this.#saving = this.#saving
+      .then(() => writeFileAtomically(path, `${JSON.stringify(kept)}\n`, 0o600))
+      .catch((error: unknown) =>
+        this.#log.warning(`a reload while this agent is restarted may go unnoticed: ${describeError(error)}`),
+      );
+  }
+}
+
+function differing(before: Values, after: Values): ClusterSetting[] {
+  return names.filter((name) => before[name] !== after[name]);
+}
