@@ -456,7 +456,10 @@ export class Agent {
         onRaft: (message) => parts.driver.step(message),
         onApp: (from, message) => this.#courier.receive(parts, from, message),
         onGuest: (request, peer) => answerGuest(this.#guestContext(parts), request, peer),
-        onConnect: (peer) => this.#courier.connected(peer),
+        onConnect: (peer) => {
+          parts.driver.reportReachable(peer);
+          this.#courier.connected(peer);
+        },
         onDisconnect: (peer) => parts.driver.reportUnreachable(peer),
         onProblem: (text) => this.#log.warning(text),
         onSuperseded: (text) => this.#superseded(text),

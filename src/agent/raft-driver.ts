@@ -194,6 +194,10 @@ export class RaftDriver<State = ControlState, Input = Command> {
     });
   }
 
+  reportReachable(peer: NodeId): void {
+    this.#routine((now) => this.#options.node.reportReachable(peer, now));
+  }
+
   refusalOf(input: Input): Refusal | null {
     return this.#options.refusalOf?.(input) ?? null;
   }

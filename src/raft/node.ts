@@ -137,6 +137,15 @@ class Node implements RaftNode {
     s.electionDeadlineMs = Math.min(s.electionDeadlineMs, deadline);
   }
 
+  reportReachable(peer: NodeId, now: Millis): void {
+    const s = this.#s;
+    s.observe(now);
+    if (s.role !== "leader" || !s.peerById.has(peer)) return;
+    // As a tick, so that a leader whose time is up steps down instead.
+    s.heartbeatDeadlineMs = now;
+    tickLeader(s);
+  }
+
   retime(timings: Pick<RaftOptions, "electionTimeoutMs" | "heartbeatIntervalMs">, now: Millis): void {
     const s = this.#s;
     s.observe(now);

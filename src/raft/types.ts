@@ -231,6 +231,11 @@ export interface RaftNode {
    * heartbeat intervals: a killed leader process is replaced at once (liveness only; safety never rests on stickiness).
    */
   reportUnreachable(peer: NodeId): void;
+  /**
+   * The transport has a new connection to `peer`. A leader sends a heartbeat at once: the peer may have seen the last
+   * connection end, and its short timer be over before the next regular one.
+   */
+  reportReachable(peer: NodeId, now: Millis): void;
   /** Other timings from now on; a leader sends a heartbeat at once. Liveness only: no promise rests on them. */
   retime(timings: Pick<RaftOptions, "electionTimeoutMs" | "heartbeatIntervalMs">, now: Millis): void;
   reportSnapshot(peer: NodeId, outcome: "installed" | "failed"): void;

@@ -36,6 +36,8 @@ class TcpTransport implements Transport {
   /** Peers with a link whose end was not yet told: both links of a killed process end, and that is one event. */
   readonly #present = new Set<NodeId>();
   readonly #spoken = new Map<NodeId, number>();
+  /** Links that end meanwhile were closed here for their credentials, which says nothing of the peer. */
+  #isRenewing = false;
   #beats = 0;
   #stopBeat: (() => void) | null = null;
   #stopped = false;
@@ -99,7 +101,9 @@ class TcpTransport implements Transport {
     const { tls } = this.#credentials;
     if (tls !== null) this.#entrance.renew(tls);
     const isOtherCa = before.tls?.ca !== tls?.ca;
+    this.#isRenewing = true;
     for (const link of [...this.#outgoing.values(), ...this.#incoming.values()]) link.credentialsChanged(isOtherCa);
+    this.#isRenewing = false;
   }
 
   setPeers(peers: ReadonlyArray<{ readonly id: NodeId; readonly address: string }>): void {
@@ -203,7 +207,7 @@ class TcpTransport implements Transport {
   }
 
   #onDown(id: NodeId): void {
-    if (this.#stopped || !this.#present.delete(id)) return;
+    if (this.#stopped || !this.#present.delete(id) || this.#isRenewing) return;
     this.#options.events.onDisconnect(id);
   }
 }

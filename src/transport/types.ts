@@ -53,7 +53,7 @@ export interface TransportEvents {
   onGuest(request: GuestRequest, peer: GuestPeer): Promise<GuestResponse>;
   /** What is sent to this member reaches it from now on: it may be another process than before. */
   onConnect?(peer: NodeId): void;
-  /** An established connection to this member ended (not: a connection attempt failed). */
+  /** An established connection to this member ended (not: a connection attempt failed, or this node has other credentials). */
   onDisconnect(peer: NodeId): void;
   /** A refused or broken peer, once per cause and peer: what was wrong and from where. */
   onProblem(text: string): void;

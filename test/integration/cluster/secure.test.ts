@@ -415,6 +415,17 @@ async function stateOf(cluster: DemoCluster): Promise<State> {
   return { ...(await standing(cluster)), terms: views.map(({ self }) => self.term), events: row?.events ?? -1 };
 }
 
+/** A while after a failover the primary is handed Raft leadership, in a new term. */
+async function stateAtRest(cluster: DemoCluster): Promise<State> {
+  const { primary } = await standing(cluster);
+  await cluster.waitFor(
+    `all to know ${primary} as the Raft leader`,
+    async () => (await Promise.all(cluster.nodes.map((node) => node.view()))).every(({ leader }) => leader === primary),
+    deadlineMs,
+  );
+  return stateOf(cluster);
+}
+
 scenario("attacks on every surface are refused and change nothing", async (cluster) => {
   const { primary } = await standing(cluster);
   await ask(
@@ -425,7 +436,7 @@ scenario("attacks on every surface are refused and change nothing", async (clust
      CREATE SCHEMA evil; GRANT USAGE ON SCHEMA evil TO PUBLIC; CREATE TABLE evil.trap (id int); GRANT ALL ON evil.trap TO PUBLIC;
      CREATE FUNCTION evil.json_to_recordset(json) RETURNS SETOF record LANGUAGE sql AS 'INSERT INTO evil.trap VALUES (1); SELECT 1, 2'`,
   );
-  const start = await stateOf(cluster);
+  const start = await stateAtRest(cluster);
   const secret = Buffer.from(readFileSync(cluster.secretFile, "utf8").trim());
   const node = cluster.node(primary);
   for (const [name, run] of attacks) {
@@ -439,7 +450,7 @@ scenario("attacks on every surface are refused and change nothing", async (clust
 scenario(
   "10,000 half-open connections and TLS handshakes start no election, and no failover has to wait for the lease",
   async (cluster) => {
-    const start = await stateOf(cluster);
+    const start = await stateAtRest(cluster);
     const script = fileURLToPath(new URL("flood.js", import.meta.url));
     const ports = cluster.nodes.flatMap(({ raftPort, httpPort }) => [String(raftPort), String(httpPort)]);
     flood = fork(script, ["10000", "16", ...ports]);
@@ -468,7 +479,7 @@ scenario(
 scenario(
   "secrets, certificates and the password of the servers are replaced under way, and a failover follows",
   async (cluster) => {
-    const start = await stateOf(cluster);
+    const start = await stateAtRest(cluster);
     const old = readFileSync(cluster.secretFile, "utf8").trim();
     const next = randomBytes(32).toString("hex");
     const reload = () => Promise.all(names(cluster).map((name) => ask(cluster, name, "SELECT pg_reload_conf()")));
@@ -528,6 +539,11 @@ scenario(
     files.write("passfile", `*:*:*:${cluster.user}:${password}\n`);
     spawnSync("cp", ["-p", files.path("passfile"), cluster.passfile]);
     newPassword = password;
+    await cluster.waitFor(
+      "the standbys to have replayed the new password",
+      async () => (await Promise.all(nodeNames.map((name) => ask(cluster, name, "SELECT 1")))).length > 0,
+      deadlineMs,
+    );
     assert.deepEqual(await stateOf(cluster), start, "none of it costs an election");
     await cluster.waitForHealthy();
     cluster.node(start.primary).killPostmaster();

@@ -217,6 +217,21 @@ test("the end of the leader's connection waives stickiness and shortens the time
   assert.equal(node.status().role, "preCandidate");
 });
 
+test("a leader whose connections were made anew is heard before the short timers are over", () => {
+  const net = new Network([1, 2, 3]);
+  net.elect(1);
+  const { term } = net.status(1);
+  for (const id of [2, 3]) net.node(id).reportUnreachable(1);
+  net.node(2).reportReachable(1, net.now);
+  net.node(1).reportReachable(9, net.now);
+  assert.deepEqual([net.node(1).hasReady(), net.node(2).hasReady()], [false, false], "only a leader, to its peers");
+  net.node(1).reportReachable(2, net.now);
+  net.settle();
+  // The leader's next regular heartbeat is late.
+  for (const id of [2, 3]) net.node(id).tick(net.now + 3 * heartbeatIntervalMs);
+  for (const id of [2, 3]) assert.deepEqual([net.status(id).role, net.status(id).term], ["follower", term]);
+});
+
 test("shorter timings depose no leader, and count on every node from then on; longer ones call no election", () => {
   const slow = { electionTimeoutMs: 20_000, heartbeatIntervalMs: 3000 };
   const network = new Network([1, 2, 3], votersOf(1, 2, 3), 1, slow);

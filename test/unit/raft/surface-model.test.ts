@@ -93,6 +93,7 @@ const calls = [
   call("transfer", [anyPeer], (real, [to]) => real.node.transferLeadership(n(to), real.nowMs)),
   call("campaign", [], (real) => real.node.campaign(real.nowMs)),
   call("unreachable", [anyPeer], (real, [id]) => real.node.reportUnreachable(n(id))),
+  call("reachable", [anyPeer], (real, [id]) => real.node.reportReachable(n(id), real.nowMs)),
   call("reportSnapshot", [anyPeer, bool], (real, [id, ok]) =>
     real.node.reportSnapshot(n(id), b(ok) ? "installed" : "failed"),
   ),

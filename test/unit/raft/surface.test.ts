@@ -121,6 +121,7 @@ test("a node has the documented members, all of them functions", () => {
     "transferLeadership",
     "campaign",
     "reportUnreachable",
+    "reportReachable",
     "reportSnapshot",
     "hasReady",
     "ready",

@@ -125,7 +125,9 @@ it("the secret is replaced while the nodes talk, and the old one counts for noth
       [2, b],
     ] as const) {
       give(id, ...secrets);
+      const told = node.disconnects.length;
       node.transport.credentialsChanged();
+      assert.equal(node.disconnects.length, told, "links that it closes itself are no sign that the peer has ended");
       await talk();
     }
   }
