@@ -76,6 +76,7 @@ class Node implements RaftNode {
   tick(now: Millis): void {
     const s = this.#s;
     s.observe(now);
+    receiveEarlyPreVotes(s);
     if (s.role === "leader") tickLeader(s);
     else if (now >= s.electionDeadlineMs) electionTimeout(s);
   }
@@ -217,6 +218,7 @@ function receive(s: NodeState, m: Message): void {
   checkOwnDisk(s, m);
   noteDurableTerm(s, m);
   if ((m.type === "PreVote" || m.type === "RequestVote") && ignoresVoteRequest(s, m)) {
+    if (m.type === "PreVote" && inRestartGrace(s)) s.earlyPreVotes.set(m.from, m);
     tellIfRemoved(s, m);
     return;
   }
@@ -226,6 +228,16 @@ function receive(s: NodeState, m: Message): void {
   if (m.term > s.term && !isHypothetical(m)) becomeFollower(s, m.term, isFromLeader(m) ? m.from : 0);
   if (m.term < s.term) answerStale(s, m);
   else dispatch(s, m);
+}
+
+/**
+ * As if the network had held them back. Who asked has used up its short timers on a node that gave no answer, and would ask
+ * again only after a whole election timeout, or two.
+ */
+function receiveEarlyPreVotes(s: NodeState): void {
+  if (s.earlyPreVotes.size === 0 || inRestartGrace(s)) return;
+  for (const m of s.earlyPreVotes.values()) receive(s, m);
+  s.earlyPreVotes.clear();
 }
 
 function ignoresVoteRequest(s: NodeState, m: MessageOf<"PreVote"> | MessageOf<"RequestVote">): boolean {

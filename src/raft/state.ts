@@ -73,6 +73,8 @@ export class NodeState {
   /** Local time of the last leader message this node acknowledged (reference 4.2); unused while it leads. */
   lastAckMs: Millis = 0;
   startedAtMs: Millis = 0;
+  /** The last one of each node that came in the restart grace; they are looked at when it is over. */
+  readonly earlyPreVotes = new Map<NodeId, MessageOf<"PreVote">>();
   /** Not 0: a peer knows this node removed as of this index (R38). */
   removedAt: LogIndex = 0;
   /** What this node knows of its peers' disks, whatever its role (R51). */

@@ -4,7 +4,6 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { findAgent } from "../../../src/cli/agent-client.js";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo-cluster.js";
-import { leaseTimings } from "../../../src/control/lease.js";
 import { ask, expectOnePromotion, names, settle, standing } from "./checks.js";
 import { psql } from "./commands.js";
 import type { Load } from "./load.js";
@@ -64,13 +63,6 @@ async function replaceAgent(cluster: DemoCluster, node: DemoNode, how: Replaceme
   );
 }
 
-/** An agent that has just started gives no votes (R51): with the leader's killed meanwhile, two of three would be missing. */
-async function outlastRestartGrace(cluster: DemoCluster): Promise<void> {
-  const { electionTimeoutMs } = leaseTimings(failoverTimeoutMs);
-  const sinceMs = performance.now();
-  await cluster.waitFor("the new agent to vote again", () => performance.now() - sinceMs >= electionTimeoutMs, 30_000);
-}
-
 /** Not one write failed: the sessions on the primary were neither refused anything nor broken. */
 function expectNoFailedWrite(load: Load, primary: string): void {
   const { refused, indeterminate, breaks } = load.session(primary);
@@ -84,10 +76,7 @@ underLoad(
   async (cluster, load) => {
     const before = await standing(cluster);
     const others = cluster.nodes.filter(({ name }) => name !== before.primary);
-    for (const node of [cluster.node(before.primary), ...others]) {
-      await replaceAgent(cluster, node);
-      await outlastRestartGrace(cluster);
-    }
+    for (const node of [cluster.node(before.primary), ...others]) await replaceAgent(cluster, node);
     // The worker that has started the agent is started again, too, and its agent takes the place of the one before.
     const primary = cluster.node(before.primary);
     const worker = /^PPid:\s+(\d+)/m.exec(readFileSync(`/proc/${primary.agentPid()}/status`, "utf8"))?.[1];

@@ -115,6 +115,24 @@ test("R51: a young life gives no vote, but to the candidate that its leader name
   assert.equal(asked.status().vote, 2);
 });
 
+test("R51: who asked during the grace is answered at its end, unless a leader was heard meanwhile", () => {
+  const answersAtEnd = (isLed: boolean) => {
+    const node = restarted(electionTimeoutMs);
+    node.tick(5000);
+    node.step({ ...base, ...logEnd, type: "PreVote", term: 3 }, 5001);
+    if (isLed) node.step({ type: "Heartbeat", from: 3, to: 1, term: 2, commit: 0, round: 0 }, 5002);
+    const answersAt = (now: number) => {
+      node.tick(now);
+      const ready = node.ready();
+      node.advance(ready);
+      return ready.messagesAfterPersist.flatMap((m) => (m.type === "PreVoteResponse" ? [m.granted] : []));
+    };
+    return [-1, 0, 1].map((ms) => answersAt(5000 + electionTimeoutMs + ms));
+  };
+  assert.deepEqual(answersAtEnd(false), [[], [true], []]);
+  assert.deepEqual(answersAtEnd(true), [[], [], []]);
+});
+
 test("R51: with the grace, a cluster that lost its power as a whole elects a leader again", () => {
   const net = new Network([1, 2, 3], undefined, 3, { restartGraceMs: electionTimeoutMs });
   net.run(4 * electionTimeoutMs);
