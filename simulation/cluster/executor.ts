@@ -1,6 +1,7 @@
 /** Carries out one action of `decideNode` at a time, in durable steps; the order is that of src/agent/executor.ts and its parts. */
 import type { NodeAction } from "../../src/control/decisions.js";
 import { sameSet } from "../../src/control/durability.js";
+import { isUrgent } from "../../src/control/follow.js";
 import { lastFollowable, promotionOf } from "../../src/control/membership.js";
 import { newerToken, tokensEqual } from "../../src/control/token.js";
 import type { Lsn, Report, SyncList, Token } from "../../src/control/types.js";
@@ -51,13 +52,10 @@ export class Executor {
     this.#perform(urgent ?? agent.decide(this.#seen as Observation));
   }
 
-  /** A recruit, a promotion, or the opening after its proof does not wait for another look: the last one will do. */
   #urgent(): NodeAction | null {
     if (this.#seen?.reachable !== true) return null;
     const action = this.#agent.decide(this.#seen);
-    const isRecruited = action.type === "pledge" && this.#agent.state.phase.kind === "recruit";
-    const isProven = action.type === "open" && this.#agent.lastAction === "proveSyncList";
-    return isRecruited || isProven || action.type === "promote" ? action : null;
+    return isUrgent(action, this.#agent.lastAction, this.#agent.state) ? action : null;
   }
 
   #reconsider(): void {

@@ -3,7 +3,7 @@
  * a time, each idempotent, so that an agent that restarts in the middle just goes on.
  */
 import type { LeaderInput, LossClaim, NodeAction } from "../control/decisions.js";
-import { CurrentClock, compareLsn, decideNode, formatToken, tokensEqual } from "../control/index.js";
+import { CurrentClock, compareLsn, decideNode, formatToken, isUrgent, tokensEqual } from "../control/index.js";
 import { isTurnToRestart } from "../control/restart-turn.js";
 import type { CommandBody, Lsn, Member, Outcome, Token } from "../control/types.js";
 import { ServerError } from "../postgres/errors.js";
@@ -314,16 +314,11 @@ export class Executor {
     this.#options.log.warning("the new copy that was asked for is not made: this is no standby of an open primary now");
   }
 
-  /**
-   * A recruit or promotion does not wait for another look: the last one, at most a gossip interval old, will do. Nor does an opening
-   * whose proof the server has just given.
-   */
+  /** What is to be done by the last look, if it does not wait for another one. */
   #urgent(): NodeAction | null {
     if (this.#watch.isDoubtful || this.#watch.last?.reachable !== true) return null;
     const action = this.#decide();
-    const isRecruited = action.type === "pledge" && this.#options.state().phase.kind === "recruit";
-    const isProven = action.type === "open" && this.#action === "proveSyncList";
-    return isRecruited || isProven || action.type === "promote" ? action : null;
+    return isUrgent(action, this.#action, this.#options.state()) ? action : null;
   }
 
   /** A look that is under way when something urgent is committed is not waited for: it may take a new connection. */

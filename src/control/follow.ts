@@ -45,6 +45,17 @@ export function decideNode(input: NodeInput): NodeAction {
 }
 
 /**
+ * A recruit or a promotion does not wait for another look at the server: the last one, at most a gossip interval old, will do. Nor
+ * does an opening whose proof the server has just given.
+ * @param before the action that was carried out last
+ */
+export function isUrgent({ type }: NodeAction, before: NodeAction["type"], { phase }: ControlState): boolean {
+  const isRecruited = type === "pledge" && phase.kind === "recruit";
+  const isProven = type === "open" && before === "proveSyncList";
+  return isRecruited || isProven || type === "promote";
+}
+
+/**
  * The node's own durable state knows of something newer than the log that is applied here: an agent that was just
  * started has not caught up yet. Acting on such a state could stop a healthy primary.
  */
