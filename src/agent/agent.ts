@@ -166,7 +166,7 @@ export class Agent {
     });
     // The volume may be full. It is there before the log can be compacted.
     await keepSpare(config.stateDir).catch(() => undefined);
-    if (this.#hasServer) await this.#changed.resume(config.stateDir, serverRunOf(config.server.pgdata));
+    if (this.#hasServer) await this.#changed.resume(config.stateDir, () => serverRunOf(config.server.pgdata));
     const parts = await this.#assemble(identity);
     await this.#openTransport(parts, identity);
     await this.#http.open();

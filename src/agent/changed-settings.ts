@@ -38,13 +38,19 @@ export class ChangedSettings {
    * Goes on where the agent before this one has stopped, if that was beside the same server.
    * @param serverRun tells this run of the server from every other one
    */
-  async resume(stateDir: string, serverRun: string): Promise<void> {
+  async resume(stateDir: string, serverRun: () => string): Promise<void> {
     const path = join(stateDir, "changed-settings");
     const kept = await this.#read(path);
-    if (kept?.serverRun === serverRun) {
+    try {
+      this.#place = { path, serverRun: serverRun() };
+    } catch (error) {
+      // Beside a server whose files can not be read this agent is needed all the more.
+      this.#warnOfLoss(error);
+      return;
+    }
+    if (kept?.serverRun === this.#place.serverRun) {
       for (const name of [...kept.changed, ...differing(kept.seen, this.#seen)]) this.#changed.add(name);
     }
-    this.#place = { path, serverRun };
     this.#save();
   }
 
@@ -89,9 +95,11 @@ export class ChangedSettings {
     const kept: Kept = { serverRun, seen: { failoverTimeoutMs, synchronous }, changed: [...this.#changed] };
     this.#saving = this.#saving
       .then(() => writeFileAtomically(path, `${JSON.stringify(kept)}\n`, 0o600))
-      .catch((error: unknown) =>
-        this.#log.warning(`a reload while this agent is restarted may go unnoticed: ${describeError(error)}`),
-      );
+      .catch((error: unknown) => this.#warnOfLoss(error));
+  }
+
+  #warnOfLoss(error: unknown): void {
+    this.#log.warning(`a reload while this agent is restarted may go unnoticed: ${describeError(error)}`);
   }
 }
 

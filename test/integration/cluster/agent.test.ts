@@ -148,14 +148,14 @@ underLoad(
 scenario("a reload that no agent has seen changes the lease all the same", async (cluster) => {
   const { primary } = await standing(cluster);
   const standby = cluster.node(names(cluster).find((name) => name !== primary) ?? "");
-  const longerMs = 3 * failoverTimeoutMs;
+  const otherMs = 4000;
   standby.pauseAgent();
   try {
-    await reloadWithLease(cluster, standby.name, longerMs);
+    await reloadWithLease(cluster, standby.name, otherMs);
   } finally {
     await replaceAgent(cluster, standby);
   }
-  await waitForLease(cluster, primary, longerMs);
+  await waitForLease(cluster, primary, otherMs);
 });
 
 underLoad(

@@ -15,7 +15,7 @@ async function node(t: TestContext) {
   const log = new LogLines();
   const agent = async (values: ConstructorParameters<typeof ChangedSettings>[0], serverRun = "1 100") => {
     const changed = new ChangedSettings(values, log.logger);
-    await changed.resume(stateDir, serverRun);
+    await changed.resume(stateDir, () => serverRun);
     await changed.saved;
     return changed;
   };
@@ -37,7 +37,7 @@ test("a reload before an agent has its state directory is a change", async (t) =
   const changed = new ChangedSettings(first, log.logger);
   assert.equal(changed.note(longer), true);
   assert.equal(changed.note(longer), false);
-  await changed.resume(stateDir, "1 100");
+  await changed.resume(stateDir, () => "1 100");
   await changed.saved;
   assert.deepEqual(changes(changed), [true, false]);
 });
@@ -61,6 +61,14 @@ test("a server that starts with other values has changed nothing", async (t) => 
   one.note(longer);
   await one.saved;
   assert.deepEqual(changes(await agent({ ...longer, synchronous: "async" }, "1 160")), [false, false]);
+});
+
+test("a server whose files can not be read keeps no agent from starting", async (t) => {
+  const { stateDir, log } = await node(t);
+  await new ChangedSettings(first, log.logger).resume(stateDir, () => {
+    throw new Error("postmaster.pid can not be read");
+  });
+  assert.ok(log.has(/may go unnoticed: postmaster.pid can not be read/));
 });
 
 test("a file that can not be read or written is told of, and stops nothing", async (t) => {
