@@ -133,7 +133,12 @@ export class Agent {
       command: (name, args) => this.#command(name, args),
       log: this.#log,
     });
-    this.#courier = new Courier({ parts: () => this.#parts, transport: () => this.#transport, log: this.#log });
+    this.#courier = new Courier({
+      parts: () => this.#parts,
+      transport: () => this.#transport,
+      log: this.#log,
+      now: monotonicMs,
+    });
   }
 
   /** @throws when this node's identity, secrets, ports or files do not allow it to run; the message says what to do. */

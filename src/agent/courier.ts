@@ -3,7 +3,7 @@
  * itself, and its answers back.
  */
 import type { Gossip, Report, Token } from "../control/types.js";
-import type { NodeId } from "../raft/types.js";
+import type { Millis, NodeId } from "../raft/types.js";
 import type { AppMessage, Transport } from "../transport/types.js";
 import { describeError } from "./errors.js";
 import type { Logger } from "./logger.js";
@@ -14,6 +14,7 @@ export interface CourierOptions {
   readonly parts: () => Parts | null;
   readonly transport: () => Transport | null;
   readonly log: Logger;
+  readonly now: () => Millis;
 }
 
 /**
@@ -22,11 +23,17 @@ export interface CourierOptions {
  * nine the work of all.
  */
 const repeatEvery = 4;
+/**
+ * The others count a lease down from what they were told, which is four fifths of it on a calm node. So its holder tells them again
+ * when this share of it has passed: they would show a healthy primary as one that takes no writes.
+ */
+const leaseRetoldAfter = 1 / 3;
 
 interface Told {
   /** What was sent last. */
   readonly news: string;
   readonly leftOut: number;
+  readonly atMs: Millis;
 }
 
 export class Courier {
@@ -108,15 +115,17 @@ export class Courier {
     parts.hearsay.note(parts.selfId, gossip);
     const transport = this.#options.transport();
     const news = newsOf(gossip);
+    const nowMs = this.#options.now();
+    const silenceMs = (gossip.lease?.remainingMs ?? Number.POSITIVE_INFINITY) * leaseRetoldAfter;
     const told = new Map<NodeId, Told>();
     for (const id of transport?.connected() ?? []) {
       const before = this.#told.get(id);
       const isNews = before?.news !== news && (concerned === null || concerned.has(id));
-      if (before !== undefined && !isNews && before.leftOut < repeatEvery - 1) {
-        told.set(id, { news: before.news, leftOut: before.leftOut + 1 });
+      if (before !== undefined && !isNews && before.leftOut < repeatEvery - 1 && nowMs - before.atMs < silenceMs) {
+        told.set(id, { ...before, leftOut: before.leftOut + 1 });
         continue;
       }
-      told.set(id, { news, leftOut: 0 });
+      told.set(id, { news, leftOut: 0, atMs: nowMs });
       const youReached = before === undefined ? parts.hearsay.gossip.get(id)?.reached : undefined;
       const message = youReached === undefined ? gossip : { ...gossip, youReached };
       transport?.sendApp(id, { kind: "gossip", gossip: message });

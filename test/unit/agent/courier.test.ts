@@ -18,7 +18,9 @@ function talker() {
       if (message.kind === "gossip") reminded.set(to, message.gossip.youReached);
     },
   };
+  const clock = { nowMs: 0 };
   const courier = new Courier({
+    now: () => clock.nowMs,
     parts: () => null,
     // Nothing else of it is used for gossip.
     transport: () => transport as Transport,
@@ -33,7 +35,7 @@ function talker() {
     courier.sendGossip({ hearsay, selfId: 1 }, gossip(1, change), concerned);
     return sent.splice(0);
   };
-  return { say, connected, courier, hearsay, reminded };
+  return { say, connected, courier, hearsay, reminded, clock };
 }
 
 test("news are told at once, the same again only now and then", () => {
@@ -48,6 +50,18 @@ test("news are told at once, the same again only now and then", () => {
   }
   assert.deepEqual(say({ ...lease(2000), replayLsn: "0/300" }), [2, 3]);
   assert.deepEqual(say({ replayLsn: "0/300" }), [2, 3], "the lease is gone");
+});
+
+test("a calm primary tells of its lease again long before the others have counted it down", () => {
+  const { say, clock } = talker();
+  // A lease of 2 s: it has a round with each renewal, before that is confirmed.
+  const round = (lease: Gossip["lease"]) => {
+    clock.nowMs += 400;
+    return say({ lease }).length > 0;
+  };
+  const held = { token: { term: 1, index: 1 }, remainingMs: 1600 };
+  assert.deepEqual([held, held, held, held, held].map(round), [true, false, true, false, true]);
+  assert.deepEqual([null, null, null, null, null].map(round), [true, false, false, false, true], "nobody else does");
 });
 
 test("a member that has connected is told at once, also one that was away", () => {
