@@ -23,11 +23,8 @@ export class Actions {
       void this.#tryToken(this.#input.value.trim());
     });
     byId("lock").addEventListener("click", () => this.#forget(""));
-    this.#pause.addEventListener(
-      "click",
-      () => void this.#run(this.#state?.paused === true ? "/resume" : "/pause", {}),
-    );
-    this.#switchover.addEventListener("click", () => this.#ask());
+    onPress(this.#pause, () => void this.#run(this.#state?.paused === true ? "/resume" : "/pause", {}));
+    onPress(this.#switchover, () => this.#ask());
     this.#dialog.addEventListener("close", () => {
       if (this.#dialog.returnValue !== "ok") return;
       const candidate = this.#candidate.value;
@@ -44,15 +41,15 @@ export class Actions {
     this.#unlock.hidden = !offered || this.#token !== null;
     this.#buttons.hidden = !offered || this.#token === null;
     const steady = state.phase === "steady" && state.writable;
-    this.#switchover.disabled = !home || !steady;
-    this.#pause.disabled = !home;
+    setEnabled(this.#switchover, home && steady);
+    setEnabled(this.#pause, home);
     setText(this.#pause, state.paused ? "Resume failover" : "Pause failover");
   }
 
   lost(): void {
     this.#home = false;
-    this.#switchover.disabled = true;
-    this.#pause.disabled = true;
+    setEnabled(this.#switchover, false);
+    setEnabled(this.#pause, false);
   }
 
   async #tryToken(token: string): Promise<void> {
@@ -119,6 +116,20 @@ export class Actions {
     setText(this.#result, text);
     setTone(this.#result, tone);
   }
+}
+
+/**
+ * Not by `disabled`, with which a button can not have the focus: each change of the cluster would move the keyboard's place, and
+ * the next Enter would press another button than it was meant for.
+ */
+function setEnabled(button: HTMLButtonElement, isEnabled: boolean): void {
+  button.setAttribute("aria-disabled", String(!isEnabled));
+}
+
+function onPress(button: HTMLButtonElement, act: () => void): void {
+  button.addEventListener("click", () => {
+    if (button.getAttribute("aria-disabled") !== "true") act();
+  });
 }
 
 /** Refusals are JSON with a message and a hint, everything else is a line. */

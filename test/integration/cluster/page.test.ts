@@ -49,11 +49,31 @@ async function onPage(
       }
     });
     await page.goto(`http://127.0.0.1:${cluster.node(node).httpPort}/`);
-    await body(page);
+    // As text: the tests are compiled without the browser's types.
+    await page.evaluate(`
+      globalThis.seen = [];
+      const pill = document.getElementById("pill");
+      new MutationObserver(() => seen.push(pill.textContent)).observe(pill, { childList: true });
+    `);
+    await body(page).catch(async (cause: Error) => {
+      throw new Error(`${cause.message.trim()}\n${await describePage(page)}`, { cause });
+    });
     assert.deepEqual(complaints, []);
   } finally {
     await context.close();
   }
+}
+
+/** What the pill has said since the page was loaded. */
+const pillsOf = (page: Page) => page.evaluate<string[]>("seen");
+
+const focusOf = (page: Page) => page.evaluate<string>("document.activeElement.id || document.activeElement.tagName");
+
+/** What somebody in front of the page would know of a failure. */
+async function describePage(page: Page): Promise<string> {
+  const pills = (await pillsOf(page)).join(", ");
+  const result = await page.locator("#result").textContent();
+  return `the pill said: ${pills}; the last action said: "${result}"; the focus is on ${await focusOf(page)}`;
 }
 
 async function shoot(page: Page, name: string): Promise<void> {
@@ -62,6 +82,13 @@ async function shoot(page: Page, name: string): Promise<void> {
 
 const sees = (page: Page, selector: string, text: string | RegExp) =>
   page.locator(selector).filter({ hasText: text }).first().waitFor();
+
+/** Leaves the focus on "Switch over…". */
+async function unlock(page: Page, token: string): Promise<void> {
+  await page.locator("#token").fill(token);
+  await page.keyboard.press("Enter");
+  await sees(page, "#result", "Unlocked");
+}
 
 async function standbysOf(cluster: DemoCluster): Promise<{ primary: string; standby: string; other: string }> {
   const { primary } = await standing(cluster);
@@ -105,12 +132,6 @@ scenario("it follows a failover without a reload", async (cluster) => {
   const { primary, standby, other } = await standbysOf(cluster);
   await onPage(cluster, standby, async (page) => {
     await sees(page, "#pill", "healthy");
-    // As text: the tests are compiled without the browser's types.
-    await page.evaluate(`
-      globalThis.seen = [];
-      const pill = document.getElementById("pill");
-      new MutationObserver(() => seen.push(pill.textContent)).observe(pill, { childList: true });
-    `);
     await cluster.node(primary).killHost();
     await sees(page, "#rows tr", "Unreachable");
     await shoot(page, "page-failover");
@@ -120,8 +141,7 @@ scenario("it follows a failover without a reload", async (cluster) => {
     await sees(page, `#rows tr[data-member=${next.name}]`, "Primary");
     await sees(page, `#rows tr[data-member=${primary}]`, /Unreachable/);
     await sees(page, "#events li", `promote`);
-    const seen = await page.evaluate<string[]>("seen");
-    assert(seen.includes("failover in progress"), `the page said: ${seen.join(", ")}`);
+    assert((await pillsOf(page)).includes("failover in progress"), "the failover was never shown");
     cluster.node(primary).startHost();
     await sees(page, "#pill", "healthy");
   });
@@ -140,10 +160,7 @@ scenario("with the token and the keyboard alone it pauses, resumes and switches 
     await page.keyboard.type("not-the-token");
     await page.keyboard.press("Enter");
     await sees(page, "#result", "not the cluster's HTTP token");
-    await page.locator("#token").fill(token);
-    await page.keyboard.press("Enter");
-    await sees(page, "#result", "Unlocked");
-    // The focus is on "Switch over…"; the pause is next.
+    await unlock(page, token);
     await page.keyboard.press("Tab");
     await page.keyboard.press("Enter");
     await sees(page, "#pill", "failover paused");
@@ -171,10 +188,17 @@ scenario("it says when the connection is lost, goes on at another node, and come
   const { standby } = await standbysOf(cluster);
   await onPage(cluster, standby, async (page) => {
     await sees(page, "#pill", "healthy");
+    await unlock(page, await configureHttpToken(cluster, standby));
     await page.context().route(/\/events$/, (route) => route.abort());
     await cluster.node(standby).killHost();
     await sees(page, "#banner", "The connection is lost");
     await sees(page, "#pill", "connection lost");
+    // A button that can not be pressed now does nothing, and the keyboard keeps its place.
+    await page.keyboard.press("Enter");
+    assert.equal(await focusOf(page), "switchover");
+    await page.keyboard.press("Tab");
+    assert.equal(await focusOf(page), "pause");
+    assert(await page.locator("#pause").isDisabled());
     await page.context().unroute(/\/events$/);
     await sees(page, "#from", "this page's own node is gone");
     await sees(page, `#rows tr[data-member=${standby}]`, "Unreachable");
