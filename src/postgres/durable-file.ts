@@ -4,6 +4,7 @@ import {
   existsSync,
   fchmodSync,
   fchownSync,
+  fsync,
   fsyncSync,
   openSync,
   readFileSync,
@@ -14,6 +15,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { basename, dirname, join } from "node:path";
+import { promisify } from "node:util";
 import { errorCode } from "../storage/errors.js";
 
 /** Makes created, renamed and removed entries of a directory durable. */
@@ -49,13 +51,28 @@ export function replaceFileDurably(path: string, content: string | Uint8Array, n
 
 /** Makes an empty file, whose name is all that has to reach the disk; it belongs to the owner of its directory, too. */
 export function markDurably(path: string): void {
+  makeEmpty(path);
+  fsyncDirectory(dirname(path));
+}
+
+/** The same while other things go on: the file is there at once, and on the disk when this resolves. */
+export async function markMeanwhile(path: string): Promise<void> {
+  if (!existsSync(path)) makeEmpty(path);
+  const fd = openSync(dirname(path), "r");
+  try {
+    await promisify(fsync)(fd);
+  } finally {
+    closeSync(fd);
+  }
+}
+
+function makeEmpty(path: string): void {
   const fd = openSync(path, "w", 0o600);
   try {
     giveTo(statSync(dirname(path)), fd);
   } finally {
     closeSync(fd);
   }
-  fsyncDirectory(dirname(path));
 }
 
 function giveTo({ uid, gid }: { readonly uid: number; readonly gid: number }, fd: number): void {

@@ -13,6 +13,7 @@ import { keepLogicalSlots } from "./logical-slots.js";
 import { countCommits } from "./lost-commits.js";
 import { writeMarker, writeRecord } from "./marker.js";
 import { observe, PendingRestart } from "./observe.js";
+import { askForStandbyMeanwhile } from "./plain-start.js";
 import { PledgeRehearsal, pledge } from "./pledge.js";
 import { promote } from "./promotion.js";
 import { ReplayTimeline } from "./replay-timeline.js";
@@ -86,6 +87,8 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
   let closed = false;
   /** By this slot, of which each primary has another one. */
   let streamedBy: string | null = null;
+  /** By the last promotion. */
+  let standbyAsked = Promise.resolve();
 
   const probeSession = (key: string): Session => {
     if (probe === null || probe.key !== key) {
@@ -138,7 +141,11 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
     promote: async (deadlineMs, parentTimeline, newestTimeline = 1) => {
       completeForkSegments(options.pgdata, true);
       reserveTimelines(options.pgdata, newestTimeline);
-      return promote(control, options.pgdata, deadlineMs, parentTimeline);
+      const fork = await promote(control, options.pgdata, deadlineMs, parentTimeline);
+      standbyAsked = askForStandbyMeanwhile(options.pgdata);
+      // Its error comes out with the marker, without which nothing opens.
+      standbyAsked.catch(() => undefined);
+      return fork;
     },
     leftTimelineAt: (timeline, earlier) => leftTimelineAt(options.pgdata, timeline, earlier),
     follow: async (target) => {
@@ -151,11 +158,9 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
       return followUnasked(options.pgdata, target).finally(() => startupProcess.disturbed());
     },
     writeMarker: async (marker) => {
-      if (marker.markerKey !== options.markerKey) {
-        const once = open("marker", { markerKey: marker.markerKey });
-        return writeMarker(once, marker).finally(() => once.close());
-      }
-      return writeMarker(control, marker);
+      const once = marker.markerKey === options.markerKey ? null : open("marker", { markerKey: marker.markerKey });
+      await writeMarker(once ?? control, marker).finally(() => once?.close());
+      await standbyAsked;
     },
     setSyncList: (list, deadlineMs) => setSyncList({ session: control, nextGeneration }, list, deadlineMs),
     writeRecord: () => writeRecord(control),

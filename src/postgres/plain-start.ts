@@ -5,16 +5,24 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { clearPrimaryConninfo, namesLibrary } from "./configuration.js";
-import { markDurably } from "./durable-file.js";
+import { markDurably, markMeanwhile } from "./durable-file.js";
 
 /**
  * Has PostgreSQL start as a standby, whoever starts it and with whatever libraries. It heeds the file in a start only and removes
  * it in a promotion, so that a primary has to get it again.
  */
 export function askForStandby(pgdata: string): void {
-  const path = join(pgdata, "standby.signal");
-  // A promotion waits for it: one request to the disk.
+  const path = signalPath(pgdata);
   if (!existsSync(path)) markDurably(path);
+}
+
+/** The same after a promotion, whose marker goes to the disk meanwhile. Nobody may write there before this has resolved. */
+export function askForStandbyMeanwhile(pgdata: string): Promise<void> {
+  return markMeanwhile(signalPath(pgdata));
+}
+
+function signalPath(pgdata: string): string {
+  return join(pgdata, "standby.signal");
 }
 
 /**

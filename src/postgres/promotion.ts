@@ -3,7 +3,6 @@ import type { Lsn } from "../control/types.js";
 import { Deadline, sleep } from "./deadline.js";
 import { ServerError } from "./errors.js";
 import { rejectingState, writeTimelineSql } from "./observe.js";
-import { askForStandby } from "./plain-start.js";
 import { promoteServer } from "./postmaster.js";
 import type { Session } from "./session.js";
 import { correctHistory, readForkLsn } from "./timeline-history.js";
@@ -38,8 +37,6 @@ export async function promote(
     timeline = await requestPromotion(session, pgdata);
   }
   correctHistory(pgdata);
-  // Before anybody can write here: see `plain-start.ts`.
-  askForStandby(pgdata);
   return { timeline, forkLsn: readForkLsn(pgdata, timeline, parentTimeline) };
 }
 
