@@ -23,6 +23,7 @@ export const noServer: LocalServer = {
   writeMarker: refuse,
   // It keeps no slots: there are none to keep.
   maintainSlots: async () => undefined,
+  copySlots: async () => true,
   keepLogicalSlots: refuse,
   probeCommit: refuse,
   probeConnection: refuse,

@@ -1,7 +1,8 @@
 /** Keeps a slot for every other data node, so that this server still has the WAL that they need next; and logical slots. */
-import { currentHolder, memberById, newerToken, tokensEqual } from "../control/index.js";
+import { currentHolder, memberById, newerToken, promotionOf, tokensEqual } from "../control/index.js";
 import type { ControlState, Gossip, Lsn, Token } from "../control/types.js";
 import { readControlFile } from "../postgres/control-file.js";
+import type { SlotCopies } from "../postgres/slots.js";
 import type { LocalServer, SlotsFound } from "../postgres/types.js";
 import { oldestWalLsn } from "../postgres/wal-files.js";
 import type { Millis, NodeId } from "../raft/types.js";
@@ -20,12 +21,14 @@ export interface SlotKeeperOptions {
   readonly mustLetGo: () => boolean;
   readonly now: () => Millis;
   readonly executor: Pick<Executor, "observation" | "leaving">;
-  readonly server: Pick<LocalServer, "maintainSlots" | "keepLogicalSlots">;
+  readonly server: Pick<LocalServer, "maintainSlots" | "copySlots" | "keepLogicalSlots">;
   readonly log: Logger;
 }
 
 /** Of the regular rounds of a standby that has nothing to do but to move its slots on: they keep some seconds of WAL more. */
 const settledRoundEvery = 3;
+/** From a promotion's begin to the slots that it does not need: longer than it takes, shorter than the start of a member. */
+const putOffMs = 250;
 
 export class SlotKeeper {
   readonly #options: SlotKeeperOptions;
@@ -38,6 +41,7 @@ export class SlotKeeper {
   /** All was well when the last round began, and it has succeeded. */
   #wasSettled = false;
   #roundsLeftOut = 0;
+  #putOff: NodeJS.Timeout | undefined;
 
   constructor(options: SlotKeeperOptions) {
     this.#options = options;
@@ -93,44 +97,94 @@ export class SlotKeeper {
   /** A new primary's standbys can not stream before their slots are there: it does not wait for the next round. */
   maintainIfPromoted(): void {
     const token = this.#token();
-    if (token !== null && !tokensEqual(token, this.#lastToken)) void this.maintain();
+    if (token === null || tokensEqual(token, this.#lastToken)) return;
+    const copies = this.#neededAtOnce(token);
+    void (copies === null ? this.maintain() : this.#copyOnly(copies));
+  }
+
+  /**
+   * Each slot that is made or dropped takes several syncs, of the disk that the promotion waits for. Null: nothing can be left for
+   * later, since this is no promotion, or members may have been pointed here under the older token and must not be served.
+   */
+  #neededAtOnce(token: Token): SlotCopies | null {
+    const { executor, selfId, state, gossip, isAlive } = this.#options;
+    const parent = executor.observation?.markerToken ?? null;
+    if (parent === null || !this.#isChosen(token) || !tokensEqual(parent, this.#lastToken)) return null;
+    const replaced = promotionOf(state(), parent)?.holder ?? selfId;
+    if (replaced === selfId || executor.leaving) return null;
+    const comesAtOnce = (id: NodeId) => isAlive(id) && (id !== replaced || gossip.get(id)?.gossip.role === "standby");
+    return { parent, token, members: this.#others().filter(comesAtOnce) };
+  }
+
+  async #copyOnly(copies: SlotCopies): Promise<void> {
+    this.#lastToken = copies.token;
+    this.#wasSettled = false;
+    this.#maintainLater();
+    const isDone = await this.#options.server.copySlots(copies).catch((error: unknown) => {
+      this.#tell(error);
+      return false;
+    });
+    if (!isDone) await this.maintain();
+  }
+
+  /** Again and again until a round has begun: just after its opening the server has not been looked at. */
+  #maintainLater(): void {
+    clearTimeout(this.#putOff);
+    this.#putOff = setTimeout(() => {
+      this.#maintainLater();
+      void this.maintain();
+    }, putOffMs).unref();
   }
 
   /** Never rejects: what goes wrong is logged, and tried again in the next round. */
   async maintain(): Promise<void> {
-    const { executor, selfId, state, server, mustLetGo, gossip, isAlive } = this.#options;
+    const { executor, state, server, mustLetGo, gossip, isAlive } = this.#options;
     const token = this.#token();
     if (!executor.observation?.reachable || executor.leaving || token === null) return;
+    clearTimeout(this.#putOff);
     this.#lastToken = token;
     this.#wasSettled = false;
     const isSettled = this.#isSettled();
     const isFull = mustLetGo();
     const isStandby = executor.observation.inRecovery === true;
-    const members = state()
-      .members.filter((member) => member.kind === "data" && member.id !== selfId)
-      .map(({ id }) => {
-        const isAway = this.#isAway(id);
-        const said = isAlive(id) ? gossip.get(id)?.gossip : undefined;
-        // One whose receiver is only interrupted has its readers still.
-        const isDown = isAway && (said === undefined || said.role === "stopped");
-        // Not one in rejoin: its copy may be using the slot. What it said last may be a lease old.
-        const noReceiverForMs = isAway && said?.state === "in recovery" ? 2 * state().leaseMs : undefined;
-        // That of one that is gone stays unused, so that PostgreSQL can end it (idle_replication_slot_timeout).
-        const confirmedLsn = isAlive(id) ? this.#confirmedLsn(id, token) : null;
-        return { id, confirmedLsn, letGo: isAway && isFull, hasNoReaders: isDown || isStandby, noReceiverForMs };
-      });
-    const isChosen =
-      isStandby && currentHolder(state()) === selfId && !tokensEqual(executor.observation.markerToken, token);
+    const members = this.#others().map((id) => {
+      const isAway = this.#isAway(id);
+      const said = isAlive(id) ? gossip.get(id)?.gossip : undefined;
+      // One whose receiver is only interrupted has its readers still.
+      const isDown = isAway && (said === undefined || said.role === "stopped");
+      // Not one in rejoin: its copy may be using the slot. What it said last may be a lease old.
+      const noReceiverForMs = isAway && said?.state === "in recovery" ? 2 * state().leaseMs : undefined;
+      // That of one that is gone stays unused, so that PostgreSQL can end it (idle_replication_slot_timeout).
+      const confirmedLsn = isAlive(id) ? this.#confirmedLsn(id, token) : null;
+      return { id, confirmedLsn, letGo: isAway && isFull, hasNoReaders: isDown || isStandby, noReceiverForMs };
+    });
     await server
-      .maintainSlots({ token, members, isChosen })
+      .maintainSlots({ token, members, isChosen: this.#isChosen(token) })
       .then(() => this.#keepLogical(token))
       .then(
         () => {
           this.#wasSettled = isSettled;
           this.#problems.forget();
         },
-        (error: unknown) => this.#problems.tell(`replication slots: ${describeError(error)}`),
+        (error: unknown) => this.#tell(error),
       );
+  }
+
+  #tell(error: unknown): void {
+    this.#problems.tell(`replication slots: ${describeError(error)}`);
+  }
+
+  /** The members that have a slot here. */
+  #others(): NodeId[] {
+    const { state, selfId } = this.#options;
+    return state().members.flatMap(({ id, kind }) => (kind === "data" && id !== selfId ? [id] : []));
+  }
+
+  /** `MemberSlots.isChosen`. */
+  #isChosen(token: Token): boolean {
+    const { executor, selfId, state } = this.#options;
+    const seen = executor.observation;
+    return seen?.inRecovery === true && currentHolder(state()) === selfId && !tokensEqual(seen.markerToken, token);
   }
 
   /** What the slots are named after: the newest marker in the data, or the promotion that is about to write its own. */

@@ -18,7 +18,7 @@ import { PledgeRehearsal, pledge } from "./pledge.js";
 import { promote } from "./promotion.js";
 import { ReplayTimeline } from "./replay-timeline.js";
 import { Session, type SessionOptions } from "./session.js";
-import { maintainSlots } from "./slots.js";
+import { copySlots, maintainSlots } from "./slots.js";
 import { lowerThanRecorded } from "./standby-limits.js";
 import { type ReplayEnd, StartupProcess } from "./startup-process.js";
 import { isFlushedBy, setSyncList } from "./sync-list.js";
@@ -172,6 +172,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
     maintainSlots: async (wanted) => {
       if (await maintainSlots(slots, wanted, options.log)) await slots.query("CHECKPOINT", [], deadlines.checkpointMs);
     },
+    copySlots: (copies) => copySlots(slots, copies),
     keepLogicalSlots: (wish) => keepLogicalSlots(slots, wish, options.log),
     probeCommit: async (markerKey) => {
       await probeSession(markerKey).query("SELECT pg_logical_emit_message(true, 'pg_replica.probe', '')");

@@ -121,6 +121,37 @@ export async function maintainSlots(session: Session, wish: MemberSlots, log: Lo
   });
 }
 
+/** The slots that standbys will ask for under `token`, in a server that has them under `parent`. */
+export interface SlotCopies {
+  readonly parent: Token;
+  readonly token: Token;
+  readonly members: readonly NodeId[];
+}
+
+/**
+ * The part of `maintainSlots` that a promotion can not leave for later, in one statement.
+ * @returns false when there is more to do for one of them: its slot is missing, is of no use, or there is none to spare
+ */
+export async function copySlots(session: Session, { parent, token, members }: SlotCopies): Promise<boolean> {
+  const sql = `
+SELECT pg_copy_physical_replication_slot(s.slot_name, w.copy) FROM pg_replication_slots s
+  JOIN unnest($1::name[], $2::name[]) AS w(name, copy) ON w.name = s.slot_name
+  WHERE NOT s.active AND s.restart_lsn IS NOT NULL AND s.wal_status IS DISTINCT FROM 'lost'
+    AND NOT EXISTS (SELECT FROM pg_replication_slots made WHERE made.slot_name = w.copy)`;
+  const names = [parent, token].map((under) => members.map((id) => memberSlotName(id, under)));
+  try {
+    return (await session.query(sql, names)).length === members.length;
+  } catch (error) {
+    if (isFull(error) || hasLostWal(error)) return false;
+    throw error;
+  }
+}
+
+/** object_not_in_prerequisite_state: the WAL of a slot went between the look and the act. */
+function hasLostWal(error: unknown): boolean {
+  return error instanceof ServerError && error.sqlState === "55000";
+}
+
 /** configuration_limit_exceeded: max_replication_slots */
 function isFull(error: unknown): boolean {
   return error instanceof ServerError && error.sqlState === "53400";
@@ -185,8 +216,7 @@ class Keeper {
       } catch (error) {
         // Without a slot to spare the old one makes room: the WAL that it held is still here, and its member comes for it now.
         const isReplaced = isFull(error) && (await this.drop(from));
-        // Its WAL went between the look and the act.
-        if (!isReplaced && !(error instanceof ServerError && error.sqlState === "55000")) throw error;
+        if (!isReplaced && !hasLostWal(error)) throw error;
         this.#log("debug", `slot ${from.slot_name} could not be copied: ${messageOf(error)}`);
       }
     }

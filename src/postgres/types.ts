@@ -5,7 +5,7 @@ import type { CollationVersions, ForeignSlot, Lsn, Member, SyncList, Token } fro
 import type { WalPiece } from "./lost-commits.js";
 import type { Marker } from "./marker.js";
 import type { PledgeOptions } from "./pledge.js";
-import type { MemberSlots } from "./slots.js";
+import type { MemberSlots, SlotCopies } from "./slots.js";
 
 /**
  * One look at the local server. `reachable` false: the rest is null. But of one that is rejecting because it waits for WAL that
@@ -148,6 +148,8 @@ export interface LocalServer {
   writeMarker(marker: Marker & { readonly markerKey: string }): Promise<void>;
   /** Member slots: create missing, advance to what members confirmed, drop those of former members and lost ones. */
   maintainSlots(wanted: MemberSlots): Promise<void>;
+  /** Makes these slots and does nothing else. @returns false when it takes `maintainSlots` to make them all */
+  copySlots(copies: SlotCopies): Promise<boolean>;
   /** Does what PostgreSQL 17 asks for to keep logical slots in step. */
   keepLogicalSlots(wish: LogicalSlotWish): Promise<SlotsFound>;
   /** A committing probe (synchronous_commit = local) on its own connection. Resolves when the commit is durable. */

@@ -137,6 +137,7 @@ class Node {
       },
       isFlushedBy: async () => this.flushed,
       maintainSlots: unexpected,
+      copySlots: unexpected,
       keepLogicalSlots: unexpected,
       probeCommit: unexpected,
       probeConnection: unexpected,

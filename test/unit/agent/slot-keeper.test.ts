@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SlotKeeper } from "../../../src/agent/slot-keeper.js";
 import type { Gossip, Token } from "../../../src/control/types.js";
-import type { MemberSlots } from "../../../src/postgres/slots.js";
+import type { MemberSlots, SlotCopies } from "../../../src/postgres/slots.js";
 import type { LogicalSlotWish, ServerObservation } from "../../../src/postgres/types.js";
 import { type Cluster, gossip, newCluster, quorumCluster, steadyCluster } from "../control/fixtures.js";
 import { LogLines, settle } from "./fakes.js";
@@ -10,6 +10,8 @@ import { LogLines, settle } from "./fakes.js";
 /** Node 2's keeper, over what its server and the others say. */
 class Keeper {
   readonly slots: MemberSlots[] = [];
+  readonly copies: SlotCopies[] = [];
+  canCopy = true;
   readonly logical: LogicalSlotWish[] = [];
   readonly said = new Map<number, { readonly gossip: Gossip }>();
   readonly keeper: SlotKeeper;
@@ -45,6 +47,10 @@ class Keeper {
         maintainSlots: async (wanted) => {
           this.slots.push(wanted);
           if (this.problem !== null) throw new Error(this.problem);
+        },
+        copySlots: async (copies) => {
+          this.copies.push(copies);
+          return this.canCopy;
         },
         keepLogicalSlots: async (wish) => {
           this.logical.push(wish);
@@ -212,16 +218,18 @@ test("the old primary, which says nothing any more, keeps what the rewind of it 
   assert.equal(node.slots[0]?.members.find(({ id }) => id === 1)?.confirmedLsn, null);
 });
 
-test("slots are named after the promotion that this node is about to make, and again after its marker when it comes to nothing", () => {
+test("slots are named after the promotion that this node is about to make, and again after its marker when it comes to nothing", async () => {
   const cluster = quorumCluster();
   const { first } = cluster;
   const node = new Keeper(cluster, first);
+  node.canCopy = false;
   node.keeper.maintainIfPromoted();
   cluster.begin();
   node.keeper.maintainIfPromoted();
   const second = cluster.promote(2, first);
   node.keeper.maintainIfPromoted();
   node.keeper.maintainIfPromoted();
+  await settle();
   cluster.begin();
   node.keeper.maintainIfPromoted();
   assert.deepEqual(
@@ -239,6 +247,44 @@ test("in asynchronous mode, too, slots are made during the promotion: until a st
   const second = cluster.promote(2, first);
   node.keeper.maintainIfPromoted();
   assert.deepEqual(node.slots[0]?.token, second);
+});
+
+/** Node 2 is chosen after a primary whose slots it has; node 1 is down, node 3 a standby. */
+function chosenAfter(holder: number) {
+  const cluster = newCluster(["a", "b", "c"]);
+  const parent = cluster.failover(holder, null, 2, "0/100");
+  const node = new Keeper(cluster, parent);
+  node.gone.clear();
+  node.says(1, { role: "stopped" });
+  node.says(3, { role: "standby" });
+  node.keeper.maintainIfPromoted();
+  node.slots.length = 0;
+  cluster.begin();
+  const token = cluster.promote(2, parent);
+  node.keeper.maintainIfPromoted();
+  return { node, parent, token };
+}
+
+test("a promotion shares the disk with the slots of the standbys only; the rest follows once, when the server can be asked", async (context) => {
+  context.mock.timers.enable({ apis: ["setTimeout"] });
+  const { node, parent, token } = chosenAfter(1);
+  await settle();
+  assert.deepEqual(node.copies, [{ parent, token, members: [3] }]);
+  node.seen = { reachable: false };
+  context.mock.timers.tick(1000);
+  assert.equal(node.slots.length, 0);
+  node.seen = { reachable: true, inRecovery: false, markerToken: token };
+  for (let turn = 0; turn < 3; turn++) context.mock.timers.tick(1000);
+  assert.deepEqual(
+    node.slots.map((wish) => [wish.token, wish.members.map(({ id }) => id)]),
+    [[token, [1, 3]]],
+  );
+});
+
+test("a primary that is chosen again leaves nothing for later: members were pointed at it by the old slots", () => {
+  const { node, token } = chosenAfter(2);
+  assert.deepEqual(node.copies, []);
+  assert.deepEqual([node.slots[0]?.token, node.slots[0]?.isChosen], [token, true]);
 });
 
 test("nothing is dropped on the word of a log that is not applied to its end", () => {
