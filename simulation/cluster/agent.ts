@@ -446,10 +446,9 @@ export class NodeAgent {
     const { cluster, gossip, id } = this;
     let untilMs = 0;
     let fewest = Number.POSITIVE_INFINITY;
-    const isAlive = (other: NodeId) => this.now - (gossip.get(other)?.receivedAtMs ?? 0) <= this.state.leaseMs;
     const look = (): void => {
       if (cluster.agents[id] !== this) return;
-      const unanswered = countUnanswered(this.state, release.token, gossip, isAlive);
+      const unanswered = countUnanswered(this.state, release.token, gossip, this.now);
       if (unanswered < fewest) untilMs = cluster.host.nowMs + answerPatienceMs;
       fewest = Math.min(fewest, unanswered);
       if (unanswered === 0 || cluster.host.nowMs >= untilMs) this.submit(release);

@@ -295,7 +295,7 @@ export class Parts {
       state: () => this.driver.state,
       executor: this.executor,
       gossip: this.hearsay.gossip,
-      isAlive: (id) => this.hearsay.isAlive(id),
+      now: monotonicMs,
       tell: this.#around.tell,
     });
   }

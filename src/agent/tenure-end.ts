@@ -6,7 +6,7 @@ import type { HeardGossip } from "../control/heard.js";
 import { currentHolder, tokensEqual } from "../control/index.js";
 import { answerPatienceMs, countUnanswered } from "../control/tenure-end.js";
 import type { ControlState, Gossip, Lsn, Token } from "../control/types.js";
-import type { NodeId } from "../raft/types.js";
+import type { Millis, NodeId } from "../raft/types.js";
 import type { Executor } from "./executor.js";
 
 export interface TenureEndOptions {
@@ -14,8 +14,7 @@ export interface TenureEndOptions {
   readonly state: () => ControlState;
   readonly executor: Pick<Executor, "settled">;
   readonly gossip: HeardGossip;
-  /** Whether a node was heard of within a lease. */
-  readonly isAlive: (id: NodeId) => boolean;
+  readonly now: () => Millis;
   /** Sends gossip now. */
   readonly tell: () => void;
 }
@@ -62,8 +61,8 @@ export class TenureEnd {
   }
 
   #countUnanswered(): number {
-    const { state, gossip, isAlive } = this.#options;
-    return countUnanswered(state(), this.token, gossip, isAlive);
+    const { state, gossip, now } = this.#options;
+    return countUnanswered(state(), this.token, gossip, now());
   }
 
   /** The primary tells of its end: this node does as soon as it has replayed what came from there. */

@@ -1,5 +1,6 @@
 /** For whom a primary whose server has ended waits before it gives the lease back (`src/agent/tenure-end.ts`). */
-import type { Millis, NodeId } from "../raft/types.js";
+import type { Millis } from "../raft/types.js";
+import { expectedSuccessor } from "./handover.js";
 import type { HeardGossip } from "./heard.js";
 import { tokensEqual } from "./token.js";
 import type { ControlState, Token } from "./types.js";
@@ -10,16 +11,15 @@ import type { ControlState, Token } from "./types.js";
  */
 export const answerPatienceMs: Millis = 30;
 
-/** How many living standbys have not told where they stand at the end of `token`; in a switchover only the one that it names counts. */
-export function countUnanswered(
-  { handover }: ControlState,
-  token: Token | null,
-  gossip: HeardGossip,
-  isAlive: (id: NodeId) => boolean,
-): number {
-  const target = handover?.target ?? null;
-  return [...gossip].filter(([id, { gossip: said }]) => {
-    const isAwaited = said.role === "standby" && isAlive(id) && (target === null || id === target);
+/**
+ * How many living standbys have not told where they stand at the end of `token`. In a switchover only the one counts that it names,
+ * or that is preferred: with the shutdown checkpoint that one has everything, and is compared with nobody (`isBeyondCompare`).
+ */
+export function countUnanswered(state: ControlState, token: Token | null, gossip: HeardGossip, now: Millis): number {
+  const { handover, leaseMs } = state;
+  const target = handover === null ? null : (handover.target ?? expectedSuccessor({ state, gossip, now }));
+  return [...gossip].filter(([id, { gossip: said, receivedAtMs }]) => {
+    const isAwaited = said.role === "standby" && now - receivedAtMs <= leaseMs && (target === null || id === target);
     return isAwaited && !tokensEqual(said.endOf ?? null, token);
   }).length;
 }

@@ -24,7 +24,7 @@ function standby() {
       },
     },
     gossip: new Map(),
-    isAlive: () => true,
+    now: () => 0,
     tell: () => {
       told += 1;
     },
@@ -69,27 +69,31 @@ test("a primary tells where its server ended", () => {
 });
 
 /** Node 1, whose server has ended, waits for the answers of 2 and 3. */
-function endedPrimary({ target, dead }: { target?: number; dead?: number } = {}) {
+function endedPrimary({ target, dead }: { target?: number | null; dead?: number } = {}) {
   const { state, first } = steadyCluster();
   const handover = target === undefined ? null : ({ from: first, target } as ControlState["handover"]);
+  let nowMs = 0;
   const hearsay = new Hearsay(
     1,
     () => state.leaseMs,
-    () => 0,
+    () => nowMs,
   );
-  for (const id of [2, 3]) hearsay.note(id, gossip(id, { role: "standby" }));
+  const follows = (id: number) => gossip(id, { role: "standby", token: first, replayLsn: "0/300" });
+  if (dead !== undefined) hearsay.note(dead, follows(dead));
+  nowMs += state.leaseMs + 1;
+  for (const id of [2, 3]) if (id !== dead) hearsay.note(id, follows(id));
   const end = new TenureEnd({
     selfId: 1,
     state: () => ({ ...state, handover }),
     executor: { settled: () => assert.fail("a primary has nothing to replay") },
     gossip: hearsay.gossip,
-    isAlive: (id) => id !== dead,
+    now: () => nowMs,
     tell: () => {},
   });
   end.ended(first, null);
   const answered = end.answered();
   const goesOnAfter = async (id: number, endOf = first) => {
-    const said = gossip(id, { role: "standby", endOf });
+    const said = { ...follows(id), endOf };
     hearsay.note(id, said);
     await end.heard(id, said);
     return Promise.race([answered.then(() => true), turn(false)]);
@@ -121,6 +125,15 @@ test("it waits neither for the dead, nor for others than the target of a switcho
   assert.equal(await endedPrimary({ dead: 3 }).goesOnAfter(2), true);
   assert.equal(await endedPrimary({ target: 2 }).goesOnAfter(2), true);
   assert.equal(await endedPrimary({ target: 3 }).goesOnAfter(2), false);
+});
+
+test("in a switchover without a target it waits for the standby that is preferred, and for no other", async ({
+  mock,
+}) => {
+  mock.timers.enable({ apis: ["setTimeout"] });
+  assert.equal(await endedPrimary({ target: null }).goesOnAfter(2), true);
+  assert.equal(await endedPrimary({ target: null }).goesOnAfter(3), false);
+  assert.equal(await endedPrimary({ target: null, dead: 2 }).goesOnAfter(3), true);
 });
 
 test("standbys that do not answer do not keep the lease from being given back", () => endedPrimary().answered);
