@@ -1,17 +1,16 @@
 import assert from "node:assert/strict";
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { ChangedSettings } from "../../../src/agent/changed-settings.js";
+import { temporaryDir } from "../storage/helpers.js";
 import { LogLines } from "./fakes.js";
 
 const first = { failoverTimeoutMs: 3000, synchronous: "quorum" } as const;
 const longer = { ...first, failoverTimeoutMs: 5000 };
 
 async function node(t: TestContext) {
-  const stateDir = await mkdtemp(join(tmpdir(), "pgr-"));
-  t.after(() => rm(stateDir, { recursive: true, force: true }));
+  const stateDir = await temporaryDir(t);
   const log = new LogLines();
   const agent = async (values: ConstructorParameters<typeof ChangedSettings>[0], serverRun = "1 100") => {
     const changed = new ChangedSettings(values, log.logger);

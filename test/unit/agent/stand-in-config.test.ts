@@ -1,17 +1,11 @@
 import assert from "node:assert/strict";
-import { mkdtemp, readFile, rm, stat, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { readFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { type TestContext, test } from "node:test";
+import { test } from "node:test";
 import { keepForStandIn, readForStandIn } from "../../../src/agent/stand-in-config.js";
 import { witnessConfig } from "../../../src/cli/witness.js";
 import type { AgentConfig } from "../../../src/control/types.js";
-
-async function stateDirectory(t: TestContext): Promise<string> {
-  const directory = await mkdtemp(join(tmpdir(), "pgr-"));
-  t.after(() => rm(directory, { recursive: true, force: true }));
-  return directory;
-}
+import { temporaryDir } from "../storage/helpers.js";
 
 function configOf(stateDir: string): AgentConfig {
   const flags = { nodeId: "b", peers: "a=h1:7400,b=h2:7400", raftPort: 7400, httpPort: 8008, listenAddresses: "*" };
@@ -27,7 +21,7 @@ function configOf(stateDir: string): AgentConfig {
 }
 
 test("a stand-in gets the node's configuration, with paths of secrets and no secrets", async (t) => {
-  const stateDir = await stateDirectory(t);
+  const stateDir = await temporaryDir(t);
   await keepForStandIn(configOf(stateDir));
   const path = join(stateDir, "rejoin.agent");
   assert.equal((await stat(path)).mode & 0o777, 0o600);
@@ -40,7 +34,7 @@ test("a stand-in gets the node's configuration, with paths of secrets and no sec
 });
 
 test("a configuration that is missing or not understood is an error that names the file", async (t) => {
-  const stateDir = await stateDirectory(t);
+  const stateDir = await temporaryDir(t);
   await assert.rejects(readForStandIn(stateDir, "rejoin"), {
     code: "no-configuration",
     message: /rejoin\.agent can not be used/,
