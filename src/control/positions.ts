@@ -35,7 +35,7 @@ export function isActive(input: LeaderInput, id: NodeId): boolean {
   return id === input.selfId || input.raft.progress.some((one) => one.id === id && one.recentActive);
 }
 
-export function heardWithin(input: LeaderInput, id: NodeId | null, limitMs: Millis): boolean {
+export function heardWithin(input: Pick<LeaderInput, "gossip" | "now">, id: NodeId | null, limitMs: Millis): boolean {
   const heard = id === null ? undefined : input.gossip.get(id);
   return heard !== undefined && input.now - heard.receivedAtMs <= limitMs;
 }

@@ -2,6 +2,7 @@
 import type { Millis } from "../raft/types.js";
 import { expectedSuccessor } from "./handover.js";
 import type { HeardGossip } from "./heard.js";
+import { heardWithin } from "./positions.js";
 import { tokensEqual } from "./token.js";
 import type { ControlState, Token } from "./types.js";
 
@@ -18,8 +19,9 @@ export const answerPatienceMs: Millis = 30;
 export function countUnanswered(state: ControlState, token: Token | null, gossip: HeardGossip, now: Millis): number {
   const { handover, leaseMs } = state;
   const target = handover === null ? null : (handover.target ?? expectedSuccessor({ state, gossip, now }));
-  return [...gossip].filter(([id, { gossip: said, receivedAtMs }]) => {
-    const isAwaited = said.role === "standby" && now - receivedAtMs <= leaseMs && (target === null || id === target);
+  return [...gossip].filter(([id, { gossip: said }]) => {
+    const isAwaited =
+      said.role === "standby" && heardWithin({ gossip, now }, id, leaseMs) && (target === null || id === target);
     return isAwaited && !tokensEqual(said.endOf ?? null, token);
   }).length;
 }

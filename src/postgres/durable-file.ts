@@ -4,7 +4,6 @@ import {
   existsSync,
   fchmodSync,
   fchownSync,
-  fsync,
   fsyncSync,
   openSync,
   readFileSync,
@@ -15,7 +14,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import { promisify } from "node:util";
+import { realDisk } from "../storage/disk.js";
 import { errorCode } from "../storage/errors.js";
 
 /** Makes created, renamed and removed entries of a directory durable. */
@@ -58,12 +57,7 @@ export function markDurably(path: string): void {
 /** The same while other things go on: the file is there at once, and on the disk when this resolves. */
 export async function markMeanwhile(path: string): Promise<void> {
   if (!existsSync(path)) makeEmpty(path);
-  const fd = openSync(dirname(path), "r");
-  try {
-    await promisify(fsync)(fd);
-  } finally {
-    closeSync(fd);
-  }
+  await realDisk.syncDirectory(dirname(path));
 }
 
 function makeEmpty(path: string): void {
