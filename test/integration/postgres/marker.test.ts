@@ -3,6 +3,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import type { LocalServer } from "../../../src/postgres/types.js";
+import { realDisk } from "../../../src/storage/disk.js";
 import { markerKeyOf, withLibrary } from "./library.js";
 import { caughtUp, TestCluster, type TestServer, until } from "./servers.js";
 
@@ -37,6 +38,17 @@ describe("marker of a promotion", () => {
     await assert.rejects(server.sql("CREATE TABLE t (i int)"), { code: "25006" });
     assert.equal(await server.value("SELECT node FROM pg_replica.token"), "a");
     await agent.query("DROP EVENT TRIGGER no_ddl");
+  });
+
+  it("does not count as written, so that nothing opens, unless standby.signal is on the disk as well", async (t) => {
+    const first = { ...marker, token: { term: 1, index: 1 }, markerKey: key };
+    const sync = t.mock.method(realDisk, "syncDirectory", () => Promise.reject(new Error("the disk failed")));
+    await local.promote(10_000);
+    assert.deepEqual(sync.mock.calls[0]?.arguments, [server.pgdata]);
+    await assert.rejects(local.writeMarker(first), /the disk failed/);
+    sync.mock.restore();
+    await local.promote(10_000);
+    await local.writeMarker(first);
   });
 
   it("replaces an older one, names its parent, and never goes back", async () => {
