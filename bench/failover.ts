@@ -13,12 +13,14 @@ import { show } from "./failover-show.js";
 import { compareSizes } from "./failover-sizes.js";
 import { sweep } from "./failover-sweep.js";
 import { round } from "./statistics.js";
+import { stealPercentSoFar } from "./steal.js";
 
 async function runOnce(options: FailoverOptions): Promise<number> {
   const summaries = new Map([...(await measureFullDisk(options)), ...(await measure(options, options))]);
   const result = evaluate(options, summaries);
   show(result);
-  if (options.json) console.log(JSON.stringify({ ...result, load: loadavg().map((one) => round(one, 2)) }));
+  const load = loadavg().map((one) => round(one, 2));
+  if (options.json) console.log(JSON.stringify({ ...result, load, stealPercent: stealPercentSoFar() }));
   return isHeld(result) ? 0 : 1;
 }
 

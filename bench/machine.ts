@@ -3,6 +3,7 @@ import { execFileSync } from "node:child_process";
 import { cpus, release, totalmem } from "node:os";
 import { join } from "node:path";
 import { round } from "./statistics.js";
+import { stealPercentSoFar } from "./steal.js";
 
 export interface Machine {
   readonly cores: number;
@@ -14,6 +15,8 @@ export interface Machine {
   /** Processor time; they differ much between machines, virtual ones above all. */
   readonly systemCallMicros: number;
   readonly pageFaultMicros: number;
+  /** During the bench; older results do not have it. */
+  readonly stealPercent?: number;
 }
 
 export function machine(bindir: string): Machine {
@@ -27,6 +30,7 @@ export function machine(bindir: string): Machine {
     postgres: /[0-9][0-9.a-z]*/.exec(version)?.[0] ?? version.trim(),
     systemCallMicros: systemCallMicros(),
     pageFaultMicros: pageFaultMicros(),
+    stealPercent: stealPercentSoFar(),
   };
 }
 

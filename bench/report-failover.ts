@@ -3,7 +3,7 @@ import type { Cause, Floor, FailoverResult as Measured } from "./failover-result
 import { bySize, byTimeout, type Flatness, type MeasuredSizes, type MeasuredSweep } from "./failover-sweep-result.js";
 import { type Comparison, comparedCauses, type ManagerRun } from "./patroni-result.js";
 import { barPlot } from "./plot.js";
-import { describeMachine, type Kept, table } from "./report-parts.js";
+import { describeMachine, type Kept, stealClause, table } from "./report-parts.js";
 import { medianInterval, percentile } from "./statistics.js";
 
 /** Of what `bench/failover.ts` prints, what is shown here. */
@@ -14,6 +14,8 @@ export interface FailoverResult {
   /** By what happened; null: it has none. */
   readonly floors?: Readonly<Record<string, Floor | null>>;
   readonly load: readonly number[];
+  /** As `Machine.stealPercent`. */
+  readonly stealPercent?: number;
 }
 
 const causeNames: Readonly<Record<string, string>> = {
@@ -68,7 +70,7 @@ function causeTable({ command, measuredOn, result }: Kept<FailoverResult>): stri
   ]);
   return `${table([["", "median", "range", "rounds", "floor"], ...cells])}
 
-\`${command}\`, ${measuredOn}; load ${result.load[0] ?? "?"} at the end.`;
+\`${command}\`, ${measuredOn}; load ${result.load[0] ?? "?"} at the end${stealClause(result.stealPercent)}.`;
 }
 
 function floorText(floor: Floor | null): string {

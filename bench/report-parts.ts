@@ -16,8 +16,12 @@ export function describeMachine({
   readonly machine: Machine;
   readonly loadBefore: readonly number[];
 }) {
-  const { cores, cpu, kernel, postgres, node, memoryBytes } = machine;
-  return `${cores} cores (${cpu}), ${megabytes(memoryBytes)}, Linux ${kernel}, PostgreSQL ${postgres}, Node ${node}, load ${loadBefore[0] ?? "?"} before.`;
+  const { cores, cpu, kernel, postgres, node, memoryBytes, stealPercent } = machine;
+  return `${cores} cores (${cpu}), ${megabytes(memoryBytes)}, Linux ${kernel}, PostgreSQL ${postgres}, Node ${node}, load ${loadBefore[0] ?? "?"} before${stealClause(stealPercent)}.`;
+}
+
+export function stealClause(percent: number | undefined): string {
+  return percent === undefined ? "" : `, steal time ${percent.toFixed(1)} %`;
 }
 
 export function megabytes(bytes: number): string {

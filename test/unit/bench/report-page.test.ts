@@ -105,6 +105,17 @@ describe("bench/report", () => {
     assert.match(report({ failover: kept({ ...failover, floors }) }).page, /\| 3 \| 150 ms: \*\*not kept\*\* \|\n/);
   });
 
+  it("tells how much of the processors the host withheld, where a result has that", () => {
+    const failover = { failoverTimeoutMs: 2000, values: { postmaster: [200] }, load: [0.5] };
+    assert.doesNotMatch(report({ failover: kept(failover), overhead: kept(overhead) }).page, /steal time/);
+    const { page } = report({
+      failover: kept({ ...failover, stealPercent: 8 }),
+      overhead: kept({ ...overhead, machine: { ...machine, stealPercent: 0.5 } }),
+    });
+    assert.match(page, /steal time 8\.0 %/);
+    assert.match(page, /steal time 0\.5 %/);
+  });
+
   it("shows failovers by size and by timeout, each beside its floor", () => {
     const at = (nodes: number, failoverTimeoutMs: number, postmaster: number, host: number) =>
       evaluateFailover(

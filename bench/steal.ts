@@ -1,0 +1,28 @@
+/** Steal time: a virtual machine's processor had work, and its host ran something else (proc_stat(5)). */
+import { readFileSync } from "node:fs";
+import { round } from "./statistics.js";
+
+/** The columns of /proc/stat from `user` to `steal`; those of guests, behind them, are counted in `user` and `nice` already. */
+const columns = 8;
+
+/** @returns percent of all processors' time, idle too, between two texts of /proc/stat */
+export function stealPercent(before: string, after: string): number {
+  const earlier = ticksOf(before);
+  const passed = ticksOf(after).map((ticks, column) => ticks - (earlier[column] ?? 0));
+  const total = passed.reduce((sum, ticks) => sum + ticks, 0);
+  return total === 0 ? 0 : round((100 * (passed.at(-1) ?? 0)) / total);
+}
+
+function ticksOf(stat: string): number[] {
+  const ticks = /^cpu +(.*)/.exec(stat)?.[1]?.split(" ") ?? [];
+  if (ticks.length < columns) throw new Error("/proc/stat does not begin with the times of all processors");
+  return ticks.slice(0, columns).map(Number);
+}
+
+const readStat = () => readFileSync("/proc/stat", "utf8");
+const atStart = readStat();
+
+/** Since the start of this bench. */
+export function stealPercentSoFar(): number {
+  return stealPercent(atStart, readStat());
+}
