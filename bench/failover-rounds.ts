@@ -1,6 +1,6 @@
 /** One round of each measurement: a client writes all the time, something happens, and the client tells how long it took. */
 import { setTimeout as delay } from "node:timers/promises";
-import { ClusterWriter, type WriterOptions } from "../src/cli/cluster-writer.js";
+import { ClusterWriter, type WriterOptions, withClient } from "../src/cli/cluster-writer.js";
 import type { SmallDisk } from "../test/lab/disk.js";
 import type { BarePair } from "./bare-pair.js";
 import type { Subject, SubjectNode } from "./failover-subject.js";
@@ -94,6 +94,7 @@ async function outage(scene: Scene, faultOf: (old: SubjectNode) => Fault): Promi
 
 /** @returns milliseconds from the last acknowledgement of the old primary to the first one of the new */
 export async function switchedOver(scene: Scene): Promise<number> {
+  await beginSegment(scene.subject);
   const old = await scene.subject.steady();
   const took = await withWriter(clientOf(scene), async (writer, before) => {
     const sinceMs = performance.now();
@@ -105,6 +106,17 @@ export async function switchedOver(scene: Scene): Promise<number> {
   // The start of the old primary would make the next round slower, which is that of a bare limit.
   await scene.subject.steady();
   return took;
+}
+
+/**
+ * A standby gets the segment in which a new timeline begins once more from its first byte, and a commit that waits for that standby
+ * waits for all of it. The bare pair's is always next to empty, since the copy that ends each of its rounds begins a new one.
+ */
+async function beginSegment(subject: Subject): Promise<void> {
+  const { name } = await subject.steady();
+  const primary = subject.servers.find((server) => server.name === name);
+  if (primary === undefined) throw new Error(`the primary ${name} is none of the cluster's servers`);
+  await withClient(primary.config, (client) => client.query("SELECT pg_switch_wal()"));
 }
 
 export async function bareKilled(scene: BareScene): Promise<number> {
