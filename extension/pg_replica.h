@@ -282,6 +282,11 @@ extern int	pg_replica_promised_standbys(void);
 
 extern void pg_replica_check_member_name(XactEvent event);
 
+/* ---- a shutdown (walsenders.c) ---- */
+
+/* Only after the postmaster was told to stop: it can not be taken back. */
+extern void pg_replica_prepare_walsenders_to_stop(void);
+
 /* ---- the supervisor (supervisor.c) ---- */
 
 extern void pg_replica_register_supervisor(void);

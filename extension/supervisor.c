@@ -266,6 +266,8 @@ stop_server(bool immediate)
 	if (kill(PostmasterPid, immediate ? SIGQUIT : SIGINT) != 0)
 		ereport(WARNING,
 				(errmsg("pg_replica: could not signal the postmaster: %m")));
+	else if (!immediate)
+		pg_replica_prepare_walsenders_to_stop();
 }
 
 static void

@@ -1,0 +1,72 @@
+// At a fast stop that the agent asks for, the walsenders of standbys know of it before the checkpointer tells them.
+import assert from "node:assert/strict";
+import { after, before, describe, it } from "node:test";
+import pg from "pg";
+import { waitForShutdownCheckpoint } from "../../../src/postgres/postmaster.js";
+import { asPostgres, processIsAlive, Server, until } from "./server.js";
+import { eventually, freeze, Standby } from "./standby.js";
+
+describe("walsenders at a fast stop", () => {
+  let server: Server;
+  let standby: Standby;
+  before(async () => {
+    server = await (await Server.create({ wal_level: "logical" })).start();
+    await server.makeWritable();
+    await server.value("CREATE PUBLICATION everything FOR ALL TABLES");
+    await server.value("SELECT pg_create_logical_replication_slot('subscriber', 'pgoutput')");
+    standby = await Standby.of(server, "standby");
+  });
+  after(async () => {
+    await standby.stop();
+    await server.destroy();
+  });
+
+  /** A walsender that speaks SQL: it outlives the backends in a shutdown. */
+  async function watch(): Promise<(name: string, column: string) => Promise<unknown>> {
+    const place = { host: server.folder, port: server.port, user: "postgres", database: "postgres" };
+    const options: pg.ClientConfig & { readonly replication: string } = { ...place, replication: "database" };
+    const client = new pg.Client(options);
+    // The shutdown ends it.
+    client.on("error", () => undefined);
+    await client.connect();
+    return async (name, column) => {
+      const sql = `SELECT ${column} AS value FROM pg_stat_replication WHERE application_name = '${name}'`;
+      return (await client.query(sql)).rows[0]?.value;
+    };
+  }
+
+  function subscribe(): Promise<unknown> {
+    const source = `host=${server.folder} port=${server.port} user=postgres dbname=postgres application_name=subscriber`;
+    const plugin = ["-o", "proto_version=1", "-o", "publication_names=everything"];
+    const run = ["--start", "--no-loop", "--status-interval=1", "--file=-"];
+    return asPostgres("pg_recvlogical", ["-d", source, "--slot=subscriber", ...plugin, ...run]);
+  }
+
+  it("a standby's is told while backends are left, and still sends the checkpoint; a subscriber's is not", async () => {
+    const subscription = subscribe();
+    const seen = await watch();
+    for (const name of ["standby", "subscriber"]) {
+      await eventually(`${name} streams`, async () => (await seen(name, "state")) === "streaming");
+    }
+    const postmaster = server.postmasterPid();
+    // The checkpointer waits for it.
+    const backend = (await (await server.connect()).query("SELECT pg_backend_pid() AS pid")).rows[0].pid as number;
+    await freeze(backend);
+    try {
+      await server.say({ type: "stop", mode: "fast" });
+      await eventually("the standby's walsender knows", async () => (await seen("standby", "state")) === "stopping");
+      // One that was told would end with the next answer of its subscriber.
+      const later = await seen("standby", "(now() + '200 ms')::text");
+      await eventually(
+        "the subscriber stays",
+        async () => (await seen("subscriber", `reply_time > '${later}'`)) === true,
+      );
+    } finally {
+      process.kill(backend, "SIGCONT");
+    }
+    await until("the end of the postmaster", () => !processIsAlive(postmaster));
+    await subscription;
+    const endLsn = await waitForShutdownCheckpoint(server.data, 0);
+    assert.equal(await standby.value("SELECT pg_last_wal_receive_lsn()"), endLsn);
+  });
+});
