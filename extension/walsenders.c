@@ -3,8 +3,9 @@
  *		Tells the walsenders of standbys early that the server stops.
  *
  * Before the shutdown checkpoint the checkpointer tells every walsender so, and then looks every 10 ms whether all have taken
- * note (WalSndWaitStopping). None has at the first look, and in a switchover nobody writes meanwhile. Told while the backends
- * are still ending, they have. A physical walsender goes on sending until the checkpoint has arrived, whenever it was told.
+ * note (WalSndWaitStopping). At the first look they often have not, and in a switchover nobody writes meanwhile. Told while the
+ * backends are still ending, they have.
+ * A physical walsender goes on sending until the checkpoint has arrived, whenever it was told.
  */
 #include "pg_replica.h"
 
