@@ -1,7 +1,6 @@
 // A role for backups can not stream as a member of the cluster, whose confirmations let commits be acknowledged.
 import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
-import pg from "pg";
 import { Server } from "./server.js";
 
 const denied = { code: "42501", message: /may not replicate as/ };
@@ -16,24 +15,10 @@ describe("the names of members in replication", () => {
   });
   after(() => server.destroy());
 
-  /** A walsender; `replication`: "true" for one that speaks no SQL, "database" for one that does. */
-  async function walsender(user: string, name: string, replication: string): Promise<pg.Client> {
-    const place = { host: server.folder, port: server.port, user, database: "postgres" };
-    const options: pg.ClientConfig & { readonly replication: string } = {
-      ...place,
-      application_name: name,
-      replication,
-    };
-    const client = new pg.Client(options);
-    client.on("error", () => undefined);
-    await client.connect();
-    return client;
-  }
-
   for (const replication of ["true", "database"]) {
     it(`are for superusers and the role of the members (replication=${replication})`, async () => {
       for (const name of ["pg_replica_2", "PG_Replica_2"]) {
-        await assert.rejects(walsender("backup", name, replication), denied);
+        await assert.rejects(server.walsender("backup", name, replication), denied);
       }
       for (const [user, name] of [
         ["backup", "nightly"],
@@ -41,7 +26,7 @@ describe("the names of members in replication", () => {
         ["replicator", "pg_replica_2"],
         ["postgres", "pg_replica_2"],
       ] as const) {
-        await (await walsender(user, name, replication)).end();
+        await (await server.walsender(user, name, replication)).end();
       }
     });
   }
@@ -53,7 +38,7 @@ describe("the names of members in replication", () => {
       "BEGIN; SET application_name = 'pg_replica_2'; COMMIT",
       "BEGIN; SET application_name = 'pg_replica_2'; SET LOCAL application_name = 'x'; COMMIT",
     ]) {
-      const client = await walsender("backup", "nightly", "database");
+      const client = await server.walsender("backup", "nightly", "database");
       await assert.rejects(client.query(change), denied, change);
       await assert.rejects(client.query("SELECT 1"), "the session has ended");
     }

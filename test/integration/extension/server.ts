@@ -213,6 +213,21 @@ export class Server {
     return client;
   }
 
+  /** `replication`: "true" for one that speaks no SQL, "database" for one that does. */
+  async walsender(user: string, name: string, replication: string): Promise<pg.Client> {
+    const place = { host: this.folder, port: this.port, user, database: "postgres" };
+    const options: pg.ClientConfig & { readonly replication: string } = {
+      ...place,
+      application_name: name,
+      replication,
+    };
+    const client = new pg.Client(options);
+    // As in `connect`.
+    client.on("error", () => undefined);
+    await client.connect();
+    return client;
+  }
+
   /** One statement on a connection of its own; the first column of the first row. */
   async value(sql: string): Promise<unknown> {
     const client = await this.connect();

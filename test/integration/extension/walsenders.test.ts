@@ -1,7 +1,6 @@
 // At a fast stop that the agent asks for, the walsenders of standbys know of it before the checkpointer tells them.
 import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
-import pg from "pg";
 import { waitForShutdownCheckpoint } from "../../../src/postgres/postmaster.js";
 import { asPostgres, processIsAlive, Server, until } from "./server.js";
 import { eventually, freeze, Standby } from "./standby.js";
@@ -23,12 +22,7 @@ describe("walsenders at a fast stop", () => {
 
   /** A walsender that speaks SQL: it outlives the backends in a shutdown. */
   async function watch(): Promise<(name: string, column: string) => Promise<unknown>> {
-    const place = { host: server.folder, port: server.port, user: "postgres", database: "postgres" };
-    const options: pg.ClientConfig & { readonly replication: string } = { ...place, replication: "database" };
-    const client = new pg.Client(options);
-    // The shutdown ends it.
-    client.on("error", () => undefined);
-    await client.connect();
+    const client = await server.walsender("postgres", "watcher", "database");
     return async (name, column) => {
       const sql = `SELECT ${column} AS value FROM pg_stat_replication WHERE application_name = '${name}'`;
       return (await client.query(sql)).rows[0]?.value;
