@@ -282,7 +282,9 @@ extern int	pg_replica_promised_standbys(void);
 
 extern void pg_replica_check_member_name(XactEvent event);
 
-/* ---- a shutdown (walsenders.c) ---- */
+/* ---- the end of a server with standbys (walsenders.c) ---- */
+
+extern void pg_replica_install_walsenders(void);
 
 /* Only after the postmaster was told to stop: it can not be taken back. */
 extern void pg_replica_prepare_walsenders_to_stop(void);

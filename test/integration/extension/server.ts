@@ -110,6 +110,15 @@ export function processIsAlive(pid: number): boolean {
   }
 }
 
+export function agentPid(server: Server): number {
+  return server.messages("started").at(-1)?.pid as number;
+}
+
+/** The supervisor. */
+export function workerOf(agent: number): number {
+  return Number(/^PPid:\s+(\d+)/m.exec(readFileSync(`/proc/${agent}/status`, "utf8"))?.[1]);
+}
+
 export class Server {
   /** Another program than the installation's. */
   program = join(installed("--bindir"), "postgres");

@@ -2,14 +2,10 @@ import assert from "node:assert/strict";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
-import { type Message, processIsAlive, Server, until } from "./server.js";
+import { agentPid, type Message, processIsAlive, Server, until, workerOf } from "./server.js";
 
 async function started(settings: Record<string, string | null> = {}): Promise<Server> {
   return (await Server.create(settings)).start();
-}
-
-function agentPid(server: Server): number {
-  return server.messages("started").at(-1)?.pid as number;
 }
 
 describe("supervisor: the conversation on fd 3", () => {
@@ -223,10 +219,6 @@ describe("supervisor: the conversation on fd 3", () => {
 });
 
 /** The process that has started the agent. */
-function workerOf(agent: number): number {
-  return Number(/^PPid:\s+(\d+)/m.exec(readFileSync(`/proc/${agent}/status`, "utf8"))?.[1]);
-}
-
 describe("supervisor: ends", () => {
   it("crashed, it ends the server like any crashed backend, and the agent sees both go", async () => {
     const server = await started();

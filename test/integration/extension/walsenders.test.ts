@@ -1,8 +1,8 @@
-// At a fast stop that the agent asks for, the walsenders of standbys know of it before the checkpointer tells them.
+// The walsenders of standbys keep nobody waiting when their server stops or dies.
 import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
 import { waitForShutdownCheckpoint } from "../../../src/postgres/postmaster.js";
-import { asPostgres, processIsAlive, Server, until } from "./server.js";
+import { agentPid, asPostgres, processIsAlive, Server, until, workerOf } from "./server.js";
 import { eventually, freeze, Standby } from "./standby.js";
 
 describe("walsenders at a fast stop", () => {
@@ -62,5 +62,35 @@ describe("walsenders at a fast stop", () => {
     await subscription;
     const endLsn = await waitForShutdownCheckpoint(server.data, 0);
     assert.equal(await standby.value("SELECT pg_last_wal_receive_lsn()"), endLsn);
+  });
+});
+
+describe("walsenders when the postmaster dies", () => {
+  it("a physical one ends without its exit handlers, and only then; one in a database has them", async () => {
+    // One of the handlers writes these lines.
+    const server = await (await Server.create({ log_disconnections: "on", log_line_prefix: "%a " })).start();
+    const hasLeft = (name: string) => server.log().includes(`${name} LOG:  disconnection:`);
+    const pidOf = async (name: string) =>
+      (await server.value(`SELECT pid FROM pg_stat_activity WHERE application_name = '${name}'`)) as number;
+    try {
+      await server.makeWritable();
+      await (await server.walsender("postgres", "early", "true")).end();
+      await until("the exit handlers of a walsender in a living server", () => hasLeft("early"));
+      await server.walsender("postgres", "physical", "true");
+      await server.walsender("postgres", "logical", "database");
+      const walsenders = [await pidOf("physical"), await pidOf("logical")];
+      // It would kill them both.
+      const worker = workerOf(agentPid(server));
+      await freeze(worker);
+      try {
+        process.kill(server.postmasterPid(), "SIGKILL");
+        await until("the end of the walsenders", () => !walsenders.some(processIsAlive));
+      } finally {
+        process.kill(worker, "SIGCONT");
+      }
+      assert.deepEqual([hasLeft("physical"), hasLeft("logical")], [false, true]);
+    } finally {
+      await server.destroy();
+    }
   });
 });
