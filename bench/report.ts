@@ -21,7 +21,7 @@ const commands: Readonly<Record<keyof Results, string>> = {
   failover: "bench/failover.sh --rounds 31 --json",
   "failover-quorum": "bench/failover.sh --quorum --rounds 31 --cause postmaster,host,switchover --json",
   sweep: "bench/failover.sh --sweep --json",
-  sizes: "bench/failover.sh --sizes --rounds 41 --json",
+  sizes: "bench/failover.sh --sizes --rounds 61 --json",
   patroni: "bench/failover.sh --with-patroni --json",
   saturated: "bench/saturated.sh --json",
   soak: "bench/soak.sh --minutes 120 --json",
