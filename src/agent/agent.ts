@@ -4,15 +4,7 @@
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import {
-  bracketed,
-  currentHolder,
-  formatToken,
-  isStranded,
-  leaseTimings,
-  memberById,
-  whyNotRenewed,
-} from "../control/index.js";
+import { bracketed, formatToken, isStranded, leaseTimings, memberById, whyNotRenewed } from "../control/index.js";
 import type { AgentConfig, NodeView, Token } from "../control/types.js";
 import { createLocalServer } from "../postgres/local-server.js";
 import { isStopping, reloadServer, serverRunOf, stopServer } from "../postgres/postmaster.js";
@@ -35,6 +27,7 @@ import { createTransport, requireFreePort } from "../transport/index.js";
 import type { Transport } from "../transport/types.js";
 import { outliveServer } from "./afterlife.js";
 import { askMember } from "./ask-member.js";
+import { audienceOf } from "./audience.js";
 import { calmOf } from "./calm.js";
 import { ChangedSettings } from "./changed-settings.js";
 import { delay, monotonicMs, waitUntil, wallClockMs } from "./clock.js";
@@ -705,13 +698,15 @@ export class Agent {
     parts.leader.evaluate();
   }
 
-  /** What a primary has written, and its end, everybody has to know; a standby's news are for who leads and who has the lease. */
   #tell(parts: Parts): void {
-    const { leader } = parts.driver.status();
-    const holder = currentHolder(parts.driver.state);
-    const isForAll = leader === 0 || holder === parts.selfId;
-    const concerned = isForAll ? null : new Set([leader, ...(holder === null ? [] : [holder])]);
-    this.#courier.sendGossip(parts, buildGossip(this.#viewSources(parts)), concerned);
+    const { driver, selfId, tenureEnd } = parts;
+    const audience = audienceOf({
+      state: driver.state,
+      selfId,
+      leader: driver.status().leader,
+      ended: tenureEnd.token,
+    });
+    this.#courier.sendGossip(parts, buildGossip(this.#viewSources(parts)), audience);
   }
 
   /** Everything here waited for that long: probes, renewals, elections. */

@@ -5,6 +5,7 @@
 import type { Gossip, Report, Token } from "../control/types.js";
 import type { Millis, NodeId } from "../raft/types.js";
 import type { AppMessage, Transport } from "../transport/types.js";
+import type { Audience } from "./audience.js";
 import { describeError } from "./errors.js";
 import type { Logger } from "./logger.js";
 import type { Parts } from "./parts.js";
@@ -105,13 +106,9 @@ export class Courier {
 
   /**
    * To be called regularly. A member that has connected since the last call is told at once.
-   * @param concerned who decides by it or acts on it, and hears news at once; null: everybody
+   * @param audience null: everybody hears news at once
    */
-  sendGossip(
-    parts: Pick<Parts, "hearsay" | "selfId">,
-    gossip: Gossip,
-    concerned: ReadonlySet<NodeId> | null = null,
-  ): void {
+  sendGossip(parts: Pick<Parts, "hearsay" | "selfId">, gossip: Gossip, audience: Audience | null = null): void {
     parts.hearsay.note(parts.selfId, gossip);
     const transport = this.#options.transport();
     const news = newsOf(gossip);
@@ -120,8 +117,10 @@ export class Courier {
     const told = new Map<NodeId, Told>();
     for (const id of transport?.connected() ?? []) {
       const before = this.#told.get(id);
-      const isNews = before?.news !== news && (concerned === null || concerned.has(id));
-      if (before !== undefined && !isNews && before.leftOut < repeatEvery - 1 && nowMs - before.atMs < silenceMs) {
+      const isConcerned = audience === null || audience.concerned.has(id);
+      const isNews = before?.news !== news && isConcerned;
+      const quietMs = isConcerned ? 0 : audience.othersAfterMs;
+      if (before !== undefined && !isNews && !isDueAgain(before, nowMs, { quietMs, silenceMs })) {
         told.set(id, { ...before, leftOut: before.leftOut + 1 });
         continue;
       }
@@ -150,6 +149,16 @@ export class Courier {
     else return false;
     return true;
   }
+}
+
+/** By the count of rounds, but not before `quietMs` have passed; at the latest after `silenceMs`. */
+function isDueAgain(
+  { leftOut, atMs }: Told,
+  nowMs: Millis,
+  { quietMs, silenceMs }: { quietMs: Millis; silenceMs: Millis },
+): boolean {
+  const sinceMs = nowMs - atMs;
+  return (leftOut >= repeatEvery - 1 && sinceMs >= quietMs) || sinceMs >= silenceMs;
 }
 
 /** What changes by itself is no news: the time, what is left of a lease and of a volume. */

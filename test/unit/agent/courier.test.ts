@@ -31,8 +31,8 @@ function talker() {
     () => 1000,
     () => 0,
   );
-  const say = (change: Partial<Gossip> = {}, concerned: ReadonlySet<number> | null = null) => {
-    courier.sendGossip({ hearsay, selfId: 1 }, gossip(1, change), concerned);
+  const say = (change: Partial<Gossip> = {}, concerned: ReadonlySet<number> | null = null, othersAfterMs = 0) => {
+    courier.sendGossip({ hearsay, selfId: 1 }, gossip(1, change), concerned && { concerned, othersAfterMs });
     return sent.splice(0);
   };
   return { say, connected, courier, hearsay, reminded, clock };
@@ -106,4 +106,13 @@ test("news that concern some members are told to these at once, to the others wi
   assert.deepEqual(told, [[2], [2], [2], [2, 3]]);
   say({ replayLsn: "0/600" }, concerned);
   assert.deepEqual(say({ replayLsn: "0/600" }, new Set([3])), [3], "whom it concerns from now on has not heard it yet");
+});
+
+test("whom it does not concern hears a repetition no sooner than the audience says, the others as always", () => {
+  const { say, clock } = talker();
+  const round = () => {
+    clock.nowMs += 50;
+    return say({}, new Set([2]), 300);
+  };
+  assert.deepEqual(Array.from({ length: 7 }, round), [[2, 3], [], [], [], [2], [], [3]]);
 });
