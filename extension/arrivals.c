@@ -104,11 +104,18 @@ is_exempt(const Port *port)
 		(port->application_name != NULL && strncmp(port->application_name, OWN_PREFIX, strlen(OWN_PREFIX)) == 0);
 }
 
+uint64
+pg_replica_connection_wait_limit_ns(void)
+{
+	/* authentication_timeout is still running. */
+	return from_now_ns(Min(pg_replica_connection_wait_ms, AuthenticationTimeout * 1000 / 2));
+}
+
 static void
 wait_for_opening(void)
 {
-	/* A hold may be begun anew; and authentication_timeout is still running. */
-	uint64		limit_ns = from_now_ns(Min(pg_replica_connection_wait_ms, AuthenticationTimeout * 1000 / 2));
+	/* A hold may be begun anew. */
+	uint64		limit_ns = pg_replica_connection_wait_limit_ns();
 	long		wait_ms;
 
 	/* With a snapshot this process could be in the way of replay, which the promotion waits for. */

@@ -16,9 +16,6 @@
 #include "utils/guc.h"
 #include "utils/guc_tables.h"
 
-/* memberName() in src/postgres/slots.ts. PostgreSQL compares these names without regard to case. */
-#define MEMBER_PREFIX "pg_replica_"
-
 static bool
 may_be_a_member(Oid role, const char *name)
 {
@@ -46,7 +43,8 @@ pg_replica_check_member_name(XactEvent event)
 	if (event != XACT_EVENT_PRE_COMMIT && event != XACT_EVENT_PRE_PREPARE)
 		return;
 	name = name_that_stays();
-	if (name == NULL || pg_strncasecmp(name, MEMBER_PREFIX, strlen(MEMBER_PREFIX)) != 0)
+	/* PostgreSQL compares these names without regard to case. */
+	if (name == NULL || pg_strncasecmp(name, PG_REPLICA_MEMBER_PREFIX, strlen(PG_REPLICA_MEMBER_PREFIX)) != 0)
 		return;
 	role = GetUserNameFromId(GetSessionUserId(), true);
 	if (may_be_a_member(GetSessionUserId(), role))

@@ -266,6 +266,9 @@ extern Size pg_replica_arrivals_size(void);
 extern void pg_replica_arrivals_attach(void);
 extern void pg_replica_install_arrivals(void);
 
+/* Until when, by CLOCK_BOOTTIME, a connection that has just been authenticated may be kept waiting. */
+extern uint64 pg_replica_connection_wait_limit_ns(void);
+
 /* For the supervisor only. */
 extern void pg_replica_hold_arrivals(void);
 extern void pg_replica_admit_arrivals(void);
@@ -280,9 +283,12 @@ extern int	pg_replica_promised_standbys(void);
 
 /* ---- the names of members (member_names.c) ---- */
 
+/* memberName() in src/postgres/slots.ts */
+#define PG_REPLICA_MEMBER_PREFIX "pg_replica_"
+
 extern void pg_replica_check_member_name(XactEvent event);
 
-/* ---- the end of a server with standbys (walsenders.c) ---- */
+/* ---- the walsenders of standbys (walsenders.c) ---- */
 
 extern void pg_replica_install_walsenders(void);
 

@@ -482,27 +482,25 @@ typedef struct Orphans
 	int			left;
 } Orphans;
 
-/*
- * Every other process of the server. `writers` are those in a database, who may be about to acknowledge a commit; the others
- * write files and send WAL, and end with them, so that the data directory is free for the next start the sooner.
- */
-static void
-kill_orphans(Orphans *writers, Orphans *others)
+/* The other processes of the server. `only_writers`: those in a database, who may be about to acknowledge a commit. */
+static Orphans
+kill_orphans(bool only_writers)
 {
-	writers->pids = palloc(sizeof(pid_t) * ProcGlobal->allProcCount);
-	others->pids = palloc(sizeof(pid_t) * ProcGlobal->allProcCount);
-	writers->left = others->left = 0;
+	Orphans		orphans = {palloc(sizeof(pid_t) * ProcGlobal->allProcCount), 0};
+
 	for (uint32 i = 0; i < ProcGlobal->allProcCount; i++)
 	{
 		volatile PGPROC *proc = &ProcGlobal->allProcs[i];
 		pid_t		pid = proc->pid;
-		Orphans    *orphans = OidIsValid(proc->databaseId) ? writers : others;
 
+		if (only_writers && !OidIsValid(proc->databaseId))
+			continue;
 		/* Before PostgreSQL 17 a free entry keeps its last process id, which may be another server's by now. */
 		if (pid <= 0 || pid == MyProcPid || !runs_our_program(pid) || !is_in_our_directory(pid) || kill(pid, SIGKILL) != 0)
 			continue;
-		orphans->pids[orphans->left++] = pid;
+		orphans.pids[orphans.left++] = pid;
 	}
+	return orphans;
 }
 
 static bool
@@ -572,11 +570,13 @@ postmaster_died(Supervisor *supervisor)
 	bool		gone;
 
 	pg_replica_lease_expire();
-	kill_orphans(&writers, &others);
+	writers = kill_orphans(true);
 	killed = writers.left;
 	gone = have_ended_within(&writers, Min(wait_ms, ORPHAN_WAIT_MAX_MS));
 	agent_process_send(&supervisor->agent, agent_message_released(lease.token, killed, gone));
 	flush_within(&supervisor->agent, ORPHAN_WAIT_MS);
+	/* So that the data directory is free for the next start. Not sooner: walsenders put their end off by themselves (walsenders.c). */
+	others = kill_orphans(false);
 	(void) have_ended_within(&others, ORPHAN_WAIT_MS);
 	hang_up_gently(&supervisor->agent, ORPHAN_WAIT_MS);
 	/* No exit handlers: they would touch shared memory that the killed may have left in any state. */

@@ -1,4 +1,5 @@
 /** Keeps a slot for every other data node, so that this server still has the WAL that they need next; and logical slots. */
+import { hasSet } from "../control/durability.js";
 import { currentHolder, memberById, newerToken, promotionOf, tokensEqual } from "../control/index.js";
 import type { ControlState, Gossip, Lsn, Token } from "../control/types.js";
 import { readControlFile } from "../postgres/control-file.js";
@@ -27,7 +28,7 @@ export interface SlotKeeperOptions {
 
 /** Of the regular rounds of a standby that has nothing to do but to move its slots on: they keep some seconds of WAL more. */
 const settledRoundEvery = 3;
-/** From a promotion's begin to the slots that it does not need: longer than it takes, shorter than the start of a member. */
+/** From the standbys' slots to the rest: longer than a promotion and their arrival take, shorter than the start of a member. */
 const putOffMs = 250;
 
 export class SlotKeeper {
@@ -42,6 +43,8 @@ export class SlotKeeper {
   #wasSettled = false;
   #roundsLeftOut = 0;
   #putOff: NodeJS.Timeout | undefined;
+  /** Of a promotion here that is under way, and does not need them. */
+  #afterFork: SlotCopies | null = null;
 
   constructor(options: SlotKeeperOptions) {
     this.#options = options;
@@ -60,6 +63,7 @@ export class SlotKeeper {
 
   /** Every few seconds. */
   regularRound(): void {
+    if (this.#afterFork !== null) return;
     if (this.#wasSettled && this.#isSettled() && ++this.#roundsLeftOut < settledRoundEvery) return;
     this.#roundsLeftOut = 0;
     this.#noteOldestWal();
@@ -98,15 +102,31 @@ export class SlotKeeper {
   maintainIfPromoted(): void {
     const token = this.#token();
     if (token === null || tokensEqual(token, this.#lastToken)) return;
-    const copies = this.#neededAtOnce(token);
-    void (copies === null ? this.maintain() : this.#copyOnly(copies));
+    const state = this.#options.state();
+    if (this.#afterFork !== null && tokensEqual(this.#afterFork.token, token)) {
+      if (promotionOf(state, token)?.forkLsn) void this.#copyOnly(this.#afterFork);
+      return;
+    }
+    const copies = this.#neededFirst(token);
+    if (copies === null) void this.maintain();
+    else if (hasSet(state.durability)) void this.#copyOnly(copies);
+    else this.#copyAfterFork(copies);
+  }
+
+  /**
+   * An opening that waits for no standby would only be slowed down, the more so the more there are. None comes before the fork is in the
+   * log, and one that is faster than its slot then waits for it (extension/walsenders.c).
+   */
+  #copyAfterFork(copies: SlotCopies): void {
+    this.#afterFork = copies;
+    this.#maintainIn(this.#options.state().leaseMs);
   }
 
   /**
    * Each slot that is made or dropped takes several syncs, of the disk that the promotion waits for. Null: nothing can be left for
    * later, since this is no promotion, or members may have been pointed here under the older token and must not be served.
    */
-  #neededAtOnce(token: Token): SlotCopies | null {
+  #neededFirst(token: Token): SlotCopies | null {
     const { executor, selfId, state, gossip, isAlive } = this.#options;
     const parent = executor.observation?.markerToken ?? null;
     if (parent === null || !this.#isChosen(token) || !tokensEqual(parent, this.#lastToken)) return null;
@@ -117,9 +137,10 @@ export class SlotKeeper {
   }
 
   async #copyOnly(copies: SlotCopies): Promise<void> {
+    this.#afterFork = null;
     this.#lastToken = copies.token;
     this.#wasSettled = false;
-    this.#maintainLater();
+    this.#maintainIn(putOffMs);
     const isDone = await this.#options.server.copySlots(copies).catch((error: unknown) => {
       this.#tell(error);
       return false;
@@ -128,12 +149,12 @@ export class SlotKeeper {
   }
 
   /** Again and again until a round has begun: just after its opening the server has not been looked at. */
-  #maintainLater(): void {
+  #maintainIn(ms: Millis): void {
     clearTimeout(this.#putOff);
     this.#putOff = setTimeout(() => {
-      this.#maintainLater();
+      this.#maintainIn(putOffMs);
       void this.maintain();
-    }, putOffMs).unref();
+    }, ms).unref();
   }
 
   /** Never rejects: what goes wrong is logged, and tried again in the next round. */
@@ -142,6 +163,7 @@ export class SlotKeeper {
     const token = this.#token();
     if (!executor.observation?.reachable || executor.leaving || token === null) return;
     clearTimeout(this.#putOff);
+    this.#afterFork = null;
     this.#lastToken = token;
     this.#wasSettled = false;
     const isSettled = this.#isSettled();

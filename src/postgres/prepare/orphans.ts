@@ -59,7 +59,7 @@ function isArchiver(pid: number): boolean {
 }
 
 /** A segment of System V shared memory is mapped as a file whose inode is the segment's number (proc(5)). */
-function isAttached(pid: number, memory: string): boolean {
+export function isAttached(pid: number, memory: string): boolean {
   try {
     const maps = readFileSync(`/proc/${pid}/maps`, "latin1").split("\n");
     return maps.some((line) => line.includes(" /SYSV") && line.split(/\s+/)[4] === memory);

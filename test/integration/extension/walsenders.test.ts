@@ -1,9 +1,13 @@
-// The walsenders of standbys keep nobody waiting when their server stops or dies.
+// The walsenders of standbys keep nobody waiting when their server stops or dies, and wait for their slots in a new primary.
 import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
+import { formatToken } from "../../../src/control/token.js";
 import { waitForShutdownCheckpoint } from "../../../src/postgres/postmaster.js";
+import { isAttached } from "../../../src/postgres/prepare/orphans.js";
+import { serversIn, titleOf } from "../../../src/postgres/prepare/processes.js";
+import { memberName, memberSlotName } from "../../../src/postgres/slots.js";
 import { agentPid, asPostgres, processIsAlive, Server, until, workerOf } from "./server.js";
-import { eventually, freeze, Standby } from "./standby.js";
+import { Attempt, eventually, freeze, reconfigure, Standby } from "./standby.js";
 
 describe("walsenders at a fast stop", () => {
   let server: Server;
@@ -65,25 +69,55 @@ describe("walsenders at a fast stop", () => {
   });
 });
 
+async function pidOf(server: Server, name: string): Promise<number> {
+  return (await server.value(`SELECT pid FROM pg_stat_activity WHERE application_name = '${name}'`)) as number;
+}
+
 describe("walsenders when the postmaster dies", () => {
-  it("a physical one ends without its exit handlers, and only then; one in a database has them", async () => {
+  it("one that does not notice it is killed, also though it is in no database", async () => {
+    const server = await (await Server.create()).start();
+    try {
+      await server.makeWritable();
+      await server.walsender("postgres", "physical", "true");
+      const walsender = await pidOf(server, "physical");
+      await freeze(walsender);
+      process.kill(server.postmasterPid(), "SIGKILL");
+      await until("the end of the walsender", () => !processIsAlive(walsender));
+    } finally {
+      await server.destroy();
+    }
+  });
+
+  it("a physical one leaves shared memory and ends without its exit handlers, and only then; one in a database has them", async () => {
     // One of the handlers writes these lines.
     const server = await (await Server.create({ log_disconnections: "on", log_line_prefix: "%a " })).start();
     const hasLeft = (name: string) => server.log().includes(`${name} LOG:  disconnection:`);
-    const pidOf = async (name: string) =>
-      (await server.value(`SELECT pid FROM pg_stat_activity WHERE application_name = '${name}'`)) as number;
     try {
       await server.makeWritable();
       await (await server.walsender("postgres", "early", "true")).end();
       await until("the exit handlers of a walsender in a living server", () => hasLeft("early"));
       await server.walsender("postgres", "physical", "true");
       await server.walsender("postgres", "logical", "database");
-      const walsenders = [await pidOf("physical"), await pidOf("logical")];
+      const walsenders = [await pidOf(server, "physical"), await pidOf(server, "logical")];
+      const memory = server.read("postmaster.pid").split("\n")[6]?.trim().split(/\s+/)[1] ?? "";
+      assert.deepEqual(
+        walsenders.filter((pid) => isAttached(pid, memory)),
+        walsenders,
+      );
       // It would kill them both.
       const worker = workerOf(agentPid(server));
       await freeze(worker);
       try {
         process.kill(server.postmasterPid(), "SIGKILL");
+        await until(
+          "both have left the data directory",
+          () => !serversIn(server.data).some((pid) => walsenders.includes(pid)),
+        );
+        // Nobody would wait for one that is left, and the server would not start.
+        assert.deepEqual(
+          walsenders.filter((pid) => isAttached(pid, memory)),
+          [],
+        );
         await until("the end of the walsenders", () => !walsenders.some(processIsAlive));
       } finally {
         process.kill(worker, "SIGCONT");
@@ -92,5 +126,56 @@ describe("walsenders when the postmaster dies", () => {
     } finally {
       await server.destroy();
     }
+  });
+});
+
+describe("the walsender of a member in a new primary", () => {
+  const [parent, token] = [
+    { term: 1, index: 1 },
+    { term: 2, index: 7 },
+  ];
+  let server: Server;
+  before(async () => {
+    // Longer than any test waits: who comes in was let in.
+    server = await Server.create({ "pg_replica.connection_wait": "1min", authentication_timeout: "10min" });
+    await server.start();
+    await server.makeWritable(formatToken(token));
+  });
+  after(() => server.destroy());
+
+  const makeSlot = (name: string) => server.value(`SELECT pg_create_physical_replication_slot('${name}', true)`);
+  const arrive = (name: string) =>
+    new Attempt(server.walsender("postgres", name, "true").then((client) => client.end()));
+  const untilIn = (attempt: Attempt) => until("the walsender is let in", () => attempt.outcome === "acknowledged");
+  const isWaiting = () => serversIn(server.data).some((pid) => /waiting for its replication slot/.test(titleOf(pid)));
+
+  it("waits until the slot of this promotion is made and free", async () => {
+    await makeSlot(memberSlotName(2, parent));
+    const first = arrive(memberName(2));
+    await until("the walsender waits", isWaiting);
+    await makeSlot(memberSlotName(2, token));
+    await untilIn(first);
+
+    await makeSlot(memberSlotName(3, parent));
+    // A temporary slot is held for as long as its session lives, as any is while it is being made.
+    const maker = await server.connect();
+    await maker.query("SELECT pg_create_physical_replication_slot($1, true, true)", [memberSlotName(3, token)]);
+    const second = arrive(memberName(3));
+    await until("the walsender waits", isWaiting);
+    await maker.end();
+    await server.value(`SELECT pg_drop_replication_slot('${memberSlotName(3, parent)}')`);
+    await untilIn(second);
+  });
+
+  it("does not wait without an older slot of its own, and nobody else does", async () => {
+    await makeSlot(memberSlotName(40, parent));
+    await makeSlot("backup_1_1");
+    for (const name of [memberName(4), "backup"]) await untilIn(arrive(name));
+  });
+
+  it("waits no longer than connection_wait", async () => {
+    await makeSlot(memberSlotName(5, parent));
+    await reconfigure(server, { "pg_replica.connection_wait": "20ms" });
+    await untilIn(arrive(memberName(5)));
   });
 });

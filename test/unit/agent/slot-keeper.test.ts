@@ -239,7 +239,7 @@ test("slots are named after the promotion that this node is about to make, and a
   );
 });
 
-test("in asynchronous mode, too, slots are made during the promotion: until a standby streams, commits are on one disk", () => {
+test("a node that has not made its slots yet makes them during its promotion", () => {
   const cluster = newCluster(["a", "b", "c"]);
   const first = cluster.failover(1, null, 2, "0/100");
   const node = new Keeper(cluster, first);
@@ -250,9 +250,8 @@ test("in asynchronous mode, too, slots are made during the promotion: until a st
 });
 
 /** Node 2 is chosen after a primary whose slots it has; node 1 is down, node 3 a standby. */
-function chosenAfter(holder: number) {
-  const cluster = newCluster(["a", "b", "c"]);
-  const parent = cluster.failover(holder, null, 2, "0/100");
+function chosenAfter(cluster: Cluster) {
+  const parent = cluster.state.current;
   const node = new Keeper(cluster, parent);
   node.gone.clear();
   node.says(1, { role: "stopped" });
@@ -262,12 +261,12 @@ function chosenAfter(holder: number) {
   cluster.begin();
   const token = cluster.promote(2, parent);
   node.keeper.maintainIfPromoted();
-  return { node, parent, token };
+  return { cluster, node, parent, token };
 }
 
-test("a promotion shares the disk with the slots of the standbys only; the rest follows once, when the server can be asked", async (context) => {
+test("a promotion that waits for standbys shares the disk with their slots only; the rest follows once, when the server can be asked", async (context) => {
   context.mock.timers.enable({ apis: ["setTimeout"] });
-  const { node, parent, token } = chosenAfter(1);
+  const { node, parent, token } = chosenAfter(quorumCluster());
   await settle();
   assert.deepEqual(node.copies, [{ parent, token, members: [3] }]);
   node.seen = { reachable: false };
@@ -281,8 +280,44 @@ test("a promotion shares the disk with the slots of the standbys only; the rest 
   );
 });
 
+test("a promotion that waits for no standby has the disk to itself; their slots follow with its fork, then the rest", async (context) => {
+  context.mock.timers.enable({ apis: ["setTimeout"] });
+  const { cluster, node, parent, token } = chosenAfter(steadyCluster(["a", "b", "c"]));
+  cluster.grant();
+  node.keeper.maintainIfPromoted();
+  node.keeper.regularRound();
+  context.mock.timers.tick(cluster.state.leaseMs - 1);
+  assert.deepEqual([node.copies.length, node.slots.length], [0, 0]);
+  cluster.opened(3, "0/200");
+  node.keeper.maintainIfPromoted();
+  node.keeper.maintainIfPromoted();
+  await settle();
+  assert.deepEqual([node.copies, node.slots.length], [[{ parent, token, members: [3] }], 0]);
+  context.mock.timers.tick(1000);
+  node.keeper.regularRound();
+  assert.equal(node.slots.length, 2);
+});
+
+test("a promotion that is stuck, or comes to nothing, keeps the slots from being looked after for a lease at most", (context) => {
+  context.mock.timers.enable({ apis: ["setTimeout"] });
+  for (const isReplaced of [false, true]) {
+    const { cluster, node, parent, token } = chosenAfter(steadyCluster(["a", "b", "c"]));
+    if (isReplaced) cluster.begin();
+    node.keeper.maintainIfPromoted();
+    context.mock.timers.tick(cluster.state.leaseMs);
+    node.keeper.regularRound();
+    const named = isReplaced ? parent : token;
+    assert.deepEqual(
+      node.slots.map((wish) => wish.token),
+      [named, named],
+    );
+  }
+});
+
 test("a primary that is chosen again leaves nothing for later: members were pointed at it by the old slots", () => {
-  const { node, token } = chosenAfter(2);
+  const cluster = newCluster(["a", "b", "c"]);
+  cluster.failover(2, null, 2, "0/100");
+  const { node, token } = chosenAfter(cluster);
   assert.deepEqual(node.copies, []);
   assert.deepEqual([node.slots[0]?.token, node.slots[0]?.isChosen], [token, true]);
 });
