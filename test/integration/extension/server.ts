@@ -114,7 +114,7 @@ export function agentPid(server: Server): number {
   return server.messages("started").at(-1)?.pid as number;
 }
 
-/** The supervisor. */
+/** The process that has started the agent. */
 export function workerOf(agent: number): number {
   return Number(/^PPid:\s+(\d+)/m.exec(readFileSync(`/proc/${agent}/status`, "utf8"))?.[1]);
 }

@@ -218,7 +218,6 @@ describe("supervisor: the conversation on fd 3", () => {
   });
 });
 
-/** The process that has started the agent. */
 describe("supervisor: ends", () => {
   it("crashed, it ends the server like any crashed backend, and the agent sees both go", async () => {
     const server = await started();
