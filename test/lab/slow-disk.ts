@@ -1,8 +1,7 @@
 /** A disk that takes its time for each flush while a fault says so (slow-disk.c): of the server and of its agent. */
-import { execFileSync } from "node:child_process";
 import { closeSync, openSync, writeFileSync, writeSync } from "node:fs";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
+import { compilePreload } from "../preload.js";
 
 export class SlowDisk {
   readonly #file: string;
@@ -13,9 +12,7 @@ export class SlowDisk {
   /** Compiles the shim into `folder`, which the server's user must be able to read. */
   constructor(folder: string) {
     this.#file = join(folder, "slow-disk-delay");
-    this.#library = join(folder, "slow-disk.so");
-    const source = fileURLToPath(new URL("../../../test/lab/slow-disk.c", import.meta.url));
-    execFileSync("cc", ["-shared", "-fPIC", "-O1", "-Wall", "-Werror", "-o", this.#library, source]);
+    this.#library = compilePreload("lab/slow-disk.c", folder);
     writeFileSync(this.#file, new BigInt64Array([0n]));
   }
 

@@ -1,8 +1,7 @@
 /** Clocks of a server under test that jump when a test says so (clock-shim.c). */
-import { execFileSync } from "node:child_process";
 import { closeSync, openSync, writeSync } from "node:fs";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
+import { compilePreload } from "../../preload.js";
 
 const clocks = ["boottime", "monotonic", "realtime"] as const;
 export type ClockName = (typeof clocks)[number];
@@ -28,9 +27,7 @@ export class ShiftedClocks {
   constructor(folder: string, beginNs: Record<ClockName, bigint> = startedNs) {
     this.#offsets = BigInt64Array.from([...clocks.map((name) => beginNs[name]), 0n]);
     this.#file = join(folder, "clock-offsets");
-    this.#library = join(folder, "clock-shim.so");
-    const source = fileURLToPath(new URL("../../../../test/integration/extension/clock-shim.c", import.meta.url));
-    execFileSync("cc", ["-shared", "-fPIC", "-O1", "-Wall", "-Werror", "-o", this.#library, source]);
+    this.#library = compilePreload("integration/extension/clock-shim.c", folder);
     this.#write();
   }
 

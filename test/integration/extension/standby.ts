@@ -28,10 +28,14 @@ function cancelIsPending(pid: number): boolean {
   return (BigInt(`0x${statusOf(pid, "ShdPnd")}`) & (1n << (sigint - 1n))) !== 0n;
 }
 
+export function isFrozen(pid: number): boolean {
+  return statusOf(pid, "State").startsWith("T");
+}
+
 /** SIGSTOP, and it does stand still. */
 export async function freeze(pid: number): Promise<void> {
   process.kill(pid, "SIGSTOP");
-  await until(`process ${pid} stands still`, () => statusOf(pid, "State").startsWith("T"));
+  await until(`process ${pid} stands still`, () => isFrozen(pid));
 }
 
 export class Standby {

@@ -6,8 +6,10 @@ import { waitForShutdownCheckpoint } from "../../../src/postgres/postmaster.js";
 import { isAttached } from "../../../src/postgres/prepare/orphans.js";
 import { serversIn, titleOf } from "../../../src/postgres/prepare/processes.js";
 import { memberName, memberSlotName } from "../../../src/postgres/slots.js";
+import { compilePreload } from "../../preload.js";
+import { signal } from "../../signal.js";
 import { agentPid, asPostgres, processIsAlive, Server, until, workerOf } from "./server.js";
-import { Attempt, eventually, freeze, reconfigure, Standby } from "./standby.js";
+import { Attempt, eventually, freeze, isFrozen, reconfigure, Standby } from "./standby.js";
 
 describe("walsenders at a fast stop", () => {
   let server: Server;
@@ -123,6 +125,31 @@ describe("walsenders when the postmaster dies", () => {
         process.kill(worker, "SIGCONT");
       }
       assert.deepEqual([hasLeft("physical"), hasLeft("logical")], [false, true]);
+    } finally {
+      await server.destroy();
+    }
+  });
+
+  it("a physical one rests before it ends, and has hung up by then", async () => {
+    const server = await Server.create();
+    try {
+      await server.start([], { LD_PRELOAD: compilePreload("integration/extension/rest-shim.c", server.folder) });
+      await server.makeWritable();
+      let hasHungUp = false;
+      (await server.walsender("postgres", "physical", "true")).on("end", () => {
+        hasHungUp = true;
+      });
+      const walsender = await pidOf(server, "physical");
+      const worker = workerOf(agentPid(server));
+      await freeze(worker);
+      try {
+        process.kill(server.postmasterPid(), "SIGKILL");
+        await until("the walsender is held in its rest", () => processIsAlive(walsender) && isFrozen(walsender));
+        await until("the end of the connection", () => hasHungUp);
+      } finally {
+        signal(walsender, "SIGKILL");
+        process.kill(worker, "SIGCONT");
+      }
     } finally {
       await server.destroy();
     }
