@@ -335,6 +335,8 @@ agent_message_config(const char *marker_key)
 	append_number(&json, "connectionWaitMs", pg_replica_connection_wait_ms);
 	append_text(&json, "onRoleChange", pg_replica_on_role_change);
 	append_text(&json, "prePromote", pg_replica_pre_promote);
+	append_number(&json, "prePromoteTimeoutMs", pg_replica_pre_promote_timeout_ms);
+	append_number(&json, "unresponsiveTimeoutMs", pg_replica_unresponsive_timeout_ms);
 	append_server(&json);
 	append_text(&json, "markerKey", marker_key);
 	appendStringInfoString(&json, "}}");

@@ -42,6 +42,8 @@ int			pg_replica_maximum_lag_kb = 1024;
 static int	pg_replica_rebuild_max_rate_kb = 0;
 int			pg_replica_wal_space_reserve_mb = 64;
 int			pg_replica_connection_wait_ms = 1000;
+int			pg_replica_unresponsive_timeout_ms = 15000;
+int			pg_replica_pre_promote_timeout_ms = 30000;
 char	   *pg_replica_on_role_change = NULL;
 char	   *pg_replica_pre_promote = NULL;
 HOT_DATA char *pg_replica_marker_key = NULL;
@@ -430,8 +432,8 @@ define_identity(void)
 				  &pg_replica_state_dir, "", PGC_POSTMASTER, FILE_NAME_FLAGS, NULL);
 	define_string("pg_replica.tags",
 				  "What this node may be used for.",
-				  "A list of nofailover (never promoted), failover_priority=N (higher wins an exact tie; default 100), "
-				  "nosync (never waited for) and noloadbalance.",
+				  "A list of nofailover (never promoted), failover_priority=N (higher wins an exact tie; default 100; "
+				  "0 means never promoted), nosync (never waited for) and noloadbalance.",
 				  &pg_replica_tags, "", PGC_SIGHUP, 0, check_tags);
 }
 
@@ -499,6 +501,12 @@ define_failover(void)
 							"The duration of the primary's lease: after this time without a renewal it stops writing, and "
 							"the others may take over. All other intervals are derived from it.",
 							&pg_replica_failover_timeout_ms, 3000, 500, 600000, PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
+	DefineCustomIntVariable("pg_replica.unresponsive_timeout",
+							"How long a running primary may be unresponsive before a healthy standby replaces it.",
+							"Applies to stalled storage and hung processes. Dead hosts and network partitions are governed "
+							"by pg_replica.failover_timeout_ms. A number without a unit is in milliseconds.",
+							&pg_replica_unresponsive_timeout_ms, 15000, 500, 3600000, PGC_SIGHUP, GUC_UNIT_MS,
+							NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.maximum_lag_on_failover",
 							"How far a standby may be behind the last known position of the primary and still be promoted.",
 							"Counts in asynchronous mode. -1: no limit. A number without a unit is in kilobytes.",
@@ -524,8 +532,14 @@ define_failover(void)
 				  &pg_replica_on_role_change, "", PGC_SIGHUP, GUC_SUPERUSER_ONLY, NULL);
 	define_string("pg_replica.pre_promote",
 				  "Shell command that must succeed before this node is promoted.",
-				  "When it fails, the node is not promoted. Empty: none.",
+				  "If it fails, times out or cannot be run, the node is not promoted. Empty: none.",
 				  &pg_replica_pre_promote, "", PGC_SIGHUP, GUC_SUPERUSER_ONLY, NULL);
+	DefineCustomIntVariable("pg_replica.pre_promote_timeout",
+							"How long pg_replica.pre_promote may run.",
+							"After this time the command is killed and the node is not promoted. A number without a unit "
+							"is in milliseconds.",
+							&pg_replica_pre_promote_timeout_ms, 30000, 100, 3600000, PGC_SIGHUP, GUC_UNIT_MS,
+							NULL, NULL, NULL);
 }
 
 static void
@@ -566,6 +580,7 @@ static const char *const all_settings[] = {
 	"pg_replica.http_tls_key_file", "pg_replica.http_tls_ca_file", "pg_replica.http_protect_reads", "pg_replica.synchronous", "pg_replica.failover_timeout_ms",
 	"pg_replica.maximum_lag_on_failover", "pg_replica.rebuild_max_rate", "pg_replica.wal_space_reserve",
 	"pg_replica.connection_wait", "pg_replica.on_role_change", "pg_replica.pre_promote",
+	"pg_replica.pre_promote_timeout", "pg_replica.unresponsive_timeout",
 	"pg_replica.node_path", "pg_replica.log_level", "pg_replica.reload_generation",
 	"pg_replica.required_standbys"
 };

@@ -102,6 +102,8 @@ extern int	pg_replica_log_level;
 extern int	pg_replica_maximum_lag_kb;
 extern int	pg_replica_wal_space_reserve_mb;
 extern int	pg_replica_connection_wait_ms;
+extern int	pg_replica_unresponsive_timeout_ms;
+extern int	pg_replica_pre_promote_timeout_ms;
 extern char *pg_replica_on_role_change;
 extern char *pg_replica_pre_promote;
 extern char *pg_replica_marker_key;

@@ -32,5 +32,6 @@ export const noServer: LocalServer = {
   countCommits: refuse,
   terminateClients: refuse,
   countClients: refuse,
+  inspect: refuse,
   close: async () => undefined,
 };

@@ -48,9 +48,11 @@ export const configSchema = v.object({
   synchronous: v.picklist(["async", "quorum"]),
   failoverTimeoutMs: v.number(),
   advertiseDsn: v.string(),
-  // A server that was not restarted since the upgrade does not tell these two.
+  // A server that was not restarted since the upgrade does not send the optional fields.
   replicationUser: v.exactOptional(v.string()),
   connectionWaitMs: v.exactOptional(v.number()),
+  prePromoteTimeoutMs: v.exactOptional(v.number()),
+  unresponsiveTimeoutMs: v.exactOptional(v.number()),
   stateDir: v.string(),
   tags: tagsSchema,
   secretFile: v.string(),

@@ -540,6 +540,10 @@ export interface AgentConfig {
   readonly replicationUser?: string;
   /** `pg_replica.connection_wait`; undefined: the server does not know of it. */
   readonly connectionWaitMs?: Millis;
+  /** `pg_replica.pre_promote_timeout`; undefined if the server still runs the 0.1.0 library. */
+  readonly prePromoteTimeoutMs?: Millis;
+  /** `pg_replica.unresponsive_timeout`; undefined if the server still runs the 0.1.0 library. */
+  readonly unresponsiveTimeoutMs?: Millis;
   readonly stateDir: string;
   readonly tags: Tags;
   readonly secretFile: string;

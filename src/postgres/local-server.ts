@@ -193,6 +193,8 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
       while (pids.some((pid) => existsSync(`/proc/${pid}`)) && !deadline.passed) await sleep(endPollMs);
     },
     countCommits: (piece, deadlineMs) => countCommits(options, piece, deadlineMs),
+    inspect: async <T>(text: string, values: readonly unknown[] = []) =>
+      (await slots.query<{ row: T }>(`SELECT to_json(q) AS row FROM (${text}) q`, values)).map(({ row }) => row),
     terminateClients: () => terminateClients(commands, ownPids),
     // A server that shuts down lets no new session in. When none of these is left, none of them keeps it from ending.
     countClients: () =>

@@ -167,6 +167,8 @@ export interface LocalServer {
   countCommits(piece: WalPiece, deadlineMs: number): Promise<number>;
   /** Ends every other client backend that is in, or could start, a write transaction; returns how many. */
   terminateClients(): Promise<number>;
+  /** Runs one short read-only query as a superuser. Values are returned as `to_json` renders them. */
+  inspect<T extends Record<string, unknown>>(text: string, values?: readonly unknown[]): Promise<T[]>;
   /** Without the sessions of this node's agent. */
   countClients(): Promise<number>;
   close(): Promise<void>;

@@ -145,6 +145,7 @@ class Node {
       endSessions: async () => this.endSessions(),
       countCommits: unexpected,
       terminateClients: unexpected,
+      inspect: async () => [],
       countClients: unexpected,
       close: async () => undefined,
     };
