@@ -20,6 +20,8 @@ export interface ServerObservation {
   readonly rejecting: boolean;
   /** It runs, and does not let the agent in: it is full, or the agent's role may not log in any more. */
   readonly refusing: boolean;
+  /** True if the background workers are unavailable, so that the agent depends on a SQL login. */
+  readonly usesLogin?: boolean;
   readonly inRecovery: boolean | null;
   readonly timeline: number | null;
   readonly replayLsn: Lsn | null;
