@@ -39,6 +39,11 @@ export function leaseTimings(leaseMs: Millis): LeaseTimings {
   };
 }
 
+/** The longest round trip between two agents that a lease of this length supports. */
+export function maxRoundTripMs(leaseMs: Millis): Millis {
+  return fraction(leaseMs, 4);
+}
+
 function fraction(leaseMs: Millis, part: number): Millis {
   return Math.max(1, Math.floor(leaseMs / part));
 }

@@ -9,6 +9,7 @@ import { errorCode } from "./errors.js";
 import { encodeFrame, FrameError, maxFrameBytes } from "./frames.js";
 import { Dialer, describePeer, HandshakeError } from "./handshake.js";
 import type { Problems } from "./problems.js";
+import { RoundTrip } from "./round-trip.js";
 import type { Tuning } from "./tuning.js";
 import type { AppMessage, PeerIdentity, TransportOptions } from "./types.js";
 import { parseMemberFrame, raftFrame } from "./wire.js";
@@ -61,6 +62,7 @@ export class OutgoingLink {
   #timer: NodeJS.Timeout | null = null;
   #delayMs: number;
   #unanswered = 0;
+  #roundTrip = new RoundTrip();
   #stopped = false;
 
   constructor(
@@ -88,6 +90,10 @@ export class OutgoingLink {
   /** How the last attempt ended, or the connection that there was; null: it is there, or was not tried to its end yet. */
   get failure(): string | null {
     return this.#failure;
+  }
+
+  get roundTripMs(): number | null {
+    return this.#established ? this.#roundTrip.estimateMs : null;
   }
 
   get isAwaitingAnswer(): boolean {
@@ -174,12 +180,13 @@ export class OutgoingLink {
     let opened = false;
     const socket: Socket = dial(host, port, tls, () => {
       opened = true;
-      connection.send(dialer.hello);
+      this.#roundTrip = new RoundTrip();
+      this.#request(dialer.hello);
     });
     const connection = new Connection(socket, this.#tuning.outboxBytes, {
       onFrame: (frame) => {
         if (this.#established) this.#onAnswer(frame);
-        else this.#onHandshake(dialer, connection, frame);
+        else this.#onHandshake(dialer, frame);
       },
       onEnd: (ending) => this.#onEnd(ending, opened),
     });
@@ -224,10 +231,17 @@ export class OutgoingLink {
     if (!verdict.ok) throw new HandshakeError(`is ${describePeer(peer)}, which is not accepted: ${verdict.why}`);
   }
 
-  #onHandshake(dialer: Dialer, connection: Connection, frame: unknown): void {
+  /** Sends a frame that the peer answers at once, and times the answer. */
+  #request(frame: object): void {
+    this.#roundTrip.sent(performance.now());
+    this.#connection?.send(frame);
+  }
+
+  #onHandshake(dialer: Dialer, frame: unknown): void {
+    this.#roundTrip.answered(performance.now());
     const reply = dialer.receive(frame);
     if (reply !== null) {
-      connection.send(reply);
+      this.#request(reply);
       return;
     }
     if (this.#timer !== null) clearTimeout(this.#timer);
@@ -250,7 +264,7 @@ export class OutgoingLink {
       return;
     }
     this.#unanswered += 1;
-    this.#connection?.send({ t: "ping" });
+    this.#request({ t: "ping" });
   }
 
   #onAnswer(frame: unknown): void {
@@ -260,6 +274,7 @@ export class OutgoingLink {
       return;
     }
     if (answer.t !== "pong") throw new FrameError("sent a message on a connection that only answers");
+    this.#roundTrip.answered(performance.now());
     this.#unanswered = 0;
   }
 

@@ -143,6 +143,10 @@ class TcpTransport implements Transport {
     return this.#outgoing.get(id)?.failure ?? null;
   }
 
+  roundTripMs(id: NodeId): number | null {
+    return this.#outgoing.get(id)?.roundTripMs ?? null;
+  }
+
   spoken(): ReadonlyMap<NodeId, number> {
     return this.#spoken;
   }

@@ -93,6 +93,8 @@ export interface Transport {
   connected(): readonly NodeId[];
   /** Why there is no connection to a member, in words; null: there is one, or nothing is known. */
   failure(id: NodeId): string | null;
+  /** The round-trip time to a member, measured by the handshake and by keepalive pings. Null while not connected. */
+  roundTripMs(id: NodeId): number | null;
   /** The newest version of the peer protocol that each member has said it speaks, since this node was started. */
   spoken(): ReadonlyMap<NodeId, number>;
   /** `credentials()` gives others now. Connections made with what is no longer accepted end, and are made again. */
