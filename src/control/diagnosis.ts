@@ -1,0 +1,83 @@
+/** Combines the nodes' own findings with the problems that are visible only in the cluster's view. */
+import { bySeverity, type Finding, skipped, warning } from "./findings.js";
+import { failoverOutlook, isAgentAlive } from "./outlook.js";
+import { healthyPrimary } from "./progress.js";
+import type { MemberView, NodeView } from "./types.js";
+
+/** The public form of a finding, as `doctor`, `pg_replica.readiness()` and the page show it. */
+export interface Diagnosis extends Omit<Finding, "peer"> {
+  /** Null for the cluster as a whole. */
+  readonly node: string | null;
+}
+
+const noResults = skipped(
+  "node",
+  "the node has reported no results",
+  "Wait a few seconds, or upgrade the node if it is older than 0.2.0.",
+);
+
+/** Returns all findings, the most severe first. */
+export function diagnose(view: NodeView): Diagnosis[] {
+  const on =
+    (node: string | null) =>
+    ({ check, level, subject, blocks, problem, fix }: Finding): Diagnosis => ({
+      node,
+      check,
+      level,
+      subject,
+      blocks,
+      problem,
+      fix,
+    });
+  return [
+    ...clusterFindings(view).map(on(null)),
+    ...view.members.flatMap((member) => memberFindings(member, view).map(on(member.name))),
+  ].sort(bySeverity);
+}
+
+function clusterFindings(view: NodeView): Finding[] {
+  const outlook = failoverOutlook(view);
+  if (!outlook.ready)
+    return [
+      {
+        check: "failover",
+        level: "error",
+        subject: "cluster",
+        blocks: ["failover"],
+        problem: outlook.problem,
+        fix: outlook.fix,
+      },
+    ];
+  return view.waitingFor ? [warning("waiting", "cluster", view.waitingFor, 'Run "pg_replica explain".')] : [];
+}
+
+function memberFindings(member: MemberView, view: NodeView): readonly Finding[] {
+  const { name, state, maintenance } = member;
+  const down = (problem: string, fix: string): Finding => ({
+    ...warning("node", name, problem, fix),
+    level: maintenance === undefined ? "error" : "warning",
+  });
+  if (!isAgentAlive(member, view)) {
+    const cause = member.connectionFailure === undefined ? "" : `: ${member.connectionFailure}`;
+    return [
+      down(
+        `the agent is unreachable${cause}`,
+        `Start the node and check its pg_replica.raft_port, or run "pg_replica remove ${name}".`,
+      ),
+    ];
+  }
+  const findings = [...(member.findings ?? [noResults]), ...(member.mismatches ?? [])];
+  if (member.role === "stopped") {
+    return [
+      down(`the server is ${state === "running" ? "fenced" : state}`, "See the server log on this node."),
+      ...findings,
+    ];
+  }
+  if (member.role === "standby" && state !== "streaming" && healthyPrimary(view) !== undefined) {
+    return [
+      warning("node", name, "the standby is not streaming from the primary", "See the server log on this node."),
+      ...findings,
+    ];
+  }
+  return findings;
+}

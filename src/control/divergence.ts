@@ -1,0 +1,16 @@
+/** Decides whether a standby may hold rows that are not part of the cluster's history, and so must not be offered to readers. */
+import { type Branch, judgeLineage, overshot } from "./lineage.js";
+import { lastFollowable } from "./membership.js";
+import { compareTokens, newerToken, tokensEqual } from "./token.js";
+import type { ControlState } from "./types.js";
+
+export function mayHaveDiverged(state: ControlState, branch: Branch): boolean {
+  const own = newerToken(newerToken(branch.marker, branch.pointedAt), branch.promotedUnder);
+  // A restarted primary may not know yet that it was replaced. It stays suspect until it follows a newer primary.
+  if (own !== null && tokensEqual(own, branch.promotedUnder)) return true;
+  const target = state.current === null ? null : lastFollowable(state, state.current);
+  // The applied log can be older than the data while the agent catches up.
+  if (target === null || (own !== null && compareTokens(own, target) > 0)) return false;
+  if (judgeLineage(state, target, branch).kind !== "follow") return true;
+  return !tokensEqual(branch.marker, target) && overshot(state, target, branch) !== null;
+}

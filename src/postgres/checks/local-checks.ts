@@ -1,0 +1,119 @@
+/** Runs the checks of one node's configuration and files, for both the agent and `config check`. */
+import { join } from "node:path";
+import { type Finding, skipped } from "../../control/findings.js";
+import { checkHooks, type HookCommands } from "./hooks.js";
+import { checkServerTls } from "./server-tls.js";
+import { type Installation, readStartSettings, type StartSettings } from "./settings.js";
+import * as startup from "./startup.js";
+import {
+  checkConfigurationSyntax,
+  checkExtensionSettings,
+  checkHba,
+  checkIdent,
+  type Inspect,
+  readAuthFile,
+} from "./syntax.js";
+import { runProgram } from "./system.js";
+
+export interface RunningServer {
+  readonly inspect: Inspect;
+  readonly versionNum: number;
+  /** The hooks in effect, which may differ from those in the files until the next reload. */
+  readonly hooks: () => HookCommands;
+}
+
+export interface LocalResult {
+  readonly findings: readonly Finding[];
+  readonly values: StartSettings["values"];
+  readonly hbaText: string | null;
+}
+
+type Check = () => Promise<readonly Finding[]>;
+
+export class LocalChecks {
+  readonly #installation: Installation;
+  readonly #server: RunningServer | null;
+  readonly #parsed = new Map<string, { readonly input: string | null; readonly findings: readonly Finding[] }>();
+  #libdir: string | null = null;
+
+  constructor(installation: Installation, server: RunningServer | null) {
+    this.#installation = installation;
+    this.#server = server;
+  }
+
+  /**
+   * Makes one file system request at a time, so that a stalled disk cannot exhaust the thread pool.
+   * @param reparse if false, PostgreSQL is asked only about files that changed, so an idle node runs no query
+   */
+  async run(reparse: boolean): Promise<LocalResult> {
+    const installation = this.#installation;
+    const server = this.#server;
+    const inspect = server?.inspect ?? null;
+    const settings = await readStartSettings(installation);
+    const { values, fingerprint } = settings;
+    const hba = await readAuthFile("hba", installation, settings);
+    const ident = await readAuthFile("ident", installation, settings);
+    const hooks = server?.hooks() ?? {
+      prePromote: values.get("pg_replica.pre_promote") ?? "",
+      onRoleChange: values.get("pg_replica.on_role_change") ?? "",
+    };
+    const parse = (key: string, input: string | null, check: Check) => () => this.#parse(key, input, reparse, check);
+    const checks: ReadonlyArray<readonly [string, Check]> = [
+      ["configuration", parse("core", fingerprint, () => checkConfigurationSyntax(installation, settings))],
+      ["restart", async () => [...startup.checkMembership(settings), ...startup.checkCombinations(values)]],
+      ["restart", async () => startup.checkLibraries(installation, values, await this.#findLibdir())],
+      ["restart", () => startup.checkPrograms(installation, values)],
+      ["restart", () => startup.checkDataDirectory(installation, values)],
+      ["restart", () => startup.checkLogDirectory(installation, values)],
+      ["restart", () => startup.checkSocketDirectories(installation, values)],
+      ["restart", () => startup.checkListenAddresses(values)],
+      ["restart", () => startup.checkMemory(values)],
+      ["restart", () => checkServerTls(installation, values)],
+      ["hooks", () => checkHooks(hooks, installation.pgdata)],
+      [
+        "configuration",
+        parse("extensions", fingerprint, async () =>
+          inspect === null ? [] : checkExtensionSettings(inspect, settings),
+        ),
+      ],
+      ["hba", parse("hba", hba.text, () => checkHba(hba, inspect))],
+      [
+        "ident",
+        parse("ident", ident.text, () => checkIdent(ident, (server?.versionNum ?? 0) >= 150000 ? inspect : null)),
+      ],
+    ];
+    const findings: Finding[] = [];
+    for (const [name, check] of checks)
+      findings.push(...(await check().catch((error: unknown) => [skipped(name, error)])));
+    return { findings, values, hbaText: hba.text };
+  }
+
+  /** If the check cannot run, an earlier result for the same input still holds. */
+  async #parse(key: string, input: string | null, reparse: boolean, check: Check): Promise<readonly Finding[]> {
+    const last = this.#parsed.get(key);
+    const known = last?.input === input ? last.findings : null;
+    if (known !== null && !reparse) return known;
+    try {
+      const findings = await check();
+      this.#parsed.set(key, { input, findings });
+      return findings;
+    } catch (error) {
+      if (known === null) throw error;
+      return known;
+    }
+  }
+
+  /** Some distributions ship the pg_config program only with the development files, so the server is asked first. */
+  async #findLibdir(): Promise<string> {
+    if (this.#libdir !== null) return this.#libdir;
+    const rows = await this.#server
+      ?.inspect<{ setting: string }>("SELECT setting FROM pg_catalog.pg_config() WHERE name = 'PKGLIBDIR'")
+      .catch(() => []);
+    const libdir =
+      rows?.[0]?.setting ??
+      (await runProgram(join(this.#installation.bindir, "pg_config"), ["--pkglibdir"])).stdout.trim();
+    if (libdir === "") throw new Error("could not determine the library directory");
+    this.#libdir = libdir;
+    return libdir;
+  }
+}

@@ -1,0 +1,61 @@
+/** Checks the server's own TLS files. A reload ignores unusable files, but a start fails on them. */
+import { createPrivateKey, X509Certificate } from "node:crypto";
+import { readFile, stat } from "node:fs/promises";
+import { resolve } from "node:path";
+import { type Finding, restartBlocker } from "../../control/findings.js";
+import type { Installation, StartSettings } from "./settings.js";
+import { isOn } from "./startup.js";
+import { pathProblem } from "./system.js";
+
+const defaults = {
+  ssl_cert_file: "server.crt",
+  ssl_key_file: "server.key",
+  ssl_ca_file: "",
+  ssl_crl_file: "",
+  ssl_dh_params_file: "",
+};
+type Setting = keyof typeof defaults;
+
+export async function checkServerTls({ pgdata }: Installation, values: StartSettings["values"]): Promise<Finding[]> {
+  if (!isOn(values, "ssl")) return [];
+  const path = (setting: Setting) => resolve(pgdata, values.get(setting) ?? defaults[setting]);
+  const blocker = (setting: Setting, problem: string, fix = `Restore the file, or correct ${setting}.`) =>
+    restartBlocker("restart", setting, `file "${path(setting)}" (${setting}) ${problem}`, fix);
+
+  const findings: Finding[] = [];
+  for (const setting of (Object.keys(defaults) as Setting[]).filter((name) => values.get(name) || defaults[name])) {
+    const problem = await pathProblem(path(setting), "readable");
+    if (problem !== null) findings.push(blocker(setting, problem));
+  }
+  if (findings.length > 0) return findings;
+
+  if (!(await isPrivate(path("ssl_key_file"), pgdata))) {
+    return [
+      blocker(
+        "ssl_key_file",
+        "has the wrong owner or permissions",
+        "Give it to the server's user with mode 0600, or to root with mode 0640.",
+      ),
+    ];
+  }
+  const certificate = await parseFile(path("ssl_cert_file"), (pem) => new X509Certificate(pem));
+  if (certificate === null) return [blocker("ssl_cert_file", "is not a PEM certificate")];
+  const key = await parseFile(path("ssl_key_file"), createPrivateKey);
+  if (key !== null)
+    return certificate.checkPrivateKey(key) ? [] : [blocker("ssl_key_file", "does not match the certificate")];
+  return values.get("ssl_passphrase_command") ? [] : [blocker("ssl_key_file", "is not an unencrypted PEM private key")];
+}
+
+async function isPrivate(path: string, pgdata: string): Promise<boolean> {
+  const { uid, mode } = await stat(path);
+  return uid === 0 ? (mode & 0o037) === 0 : uid === (await stat(pgdata)).uid && (mode & 0o077) === 0;
+}
+
+async function parseFile<T>(path: string, parse: (pem: string) => T): Promise<T | null> {
+  const pem = await readFile(path, "utf8");
+  try {
+    return parse(pem);
+  } catch {
+    return null;
+  }
+}

@@ -1,0 +1,171 @@
+/**
+ * Has PostgreSQL parse its own configuration files. Findings name files, lines and parameters but never repeat a value or
+ * token, because it could be part of a password.
+ */
+import { readFile } from "node:fs/promises";
+import { dirname, join, resolve } from "node:path";
+import { type Finding, restartBlocker, warning } from "../../control/findings.js";
+import type { LocalServer } from "../types.js";
+import { contentLines, type Installation, type StartSettings } from "./settings.js";
+import { pathProblem, runProgram } from "./system.js";
+
+export type Inspect = LocalServer["inspect"];
+
+const plainMessages = [
+  "lc_messages=C",
+  "log_line_prefix=",
+  "log_destination=stderr",
+  "log_min_messages=warning",
+  "log_error_verbosity=terse",
+];
+
+/** Runs `postgres -C`, which processes the configuration as a server start does and works beside a running server. */
+export async function checkConfigurationSyntax(
+  { pgdata, bindir, configFile }: Installation,
+  settings: StartSettings,
+): Promise<Finding[]> {
+  const overrides = [`config_file=${configFile}`, `data_directory=${pgdata}`, ...plainMessages];
+  // root may run postgres only if -C is the first option.
+  const args = ["-C", "port", "-D", pgdata, ...overrides.flatMap((setting) => ["-c", setting])];
+  const { ok, stderr } = await runProgram(join(bindir, "postgres"), args);
+  if (ok) return [];
+  const findings: Finding[] = [];
+  for (const line of stderr.split("\n")) {
+    const finding = await interpret(line.replace(/^[A-Z]+: +/, ""), settings);
+    if (finding !== null) findings.push(finding);
+  }
+  if (findings.length > 0) return findings;
+  const fix = `Run "postgres -C port -D ${dirname(configFile)}" to see the error.`;
+  return [
+    restartBlocker("configuration", "config_file", `PostgreSQL rejects the configuration in "${configFile}"`, fix),
+  ];
+}
+
+async function interpret(message: string, { locations }: StartSettings): Promise<Finding | null> {
+  const [name] = /(?<=parameter ")[^"]+/.exec(message) ?? [];
+  const [problem, file] =
+    /^(?:syntax error|unrecognized configuration parameter "[^"]*") in file "(.*?)" line \d+/.exec(message) ?? [];
+  if (problem !== undefined && file !== undefined) return rejectedLine(name ?? "config_file", problem, file);
+  if (/^could not open configuration (file|directory)|could not access the server configuration file/.test(message)) {
+    return restartBlocker("configuration", "config_file", message, "Restore it, or remove the line that includes it.");
+  }
+  if (name === undefined) return null;
+  return restartBlocker("configuration", name, invalidValue(name, locations), correctLine);
+}
+
+const correctLine = "Correct or remove the line, then reload.";
+
+export function invalidValue(name: string, locations: StartSettings["locations"]): string {
+  return `invalid value for parameter "${name}" in ${locations.get(name.toLowerCase()) ?? "the configuration"}`;
+}
+
+/** Such a line makes PostgreSQL discard every reload. A failover needs a reload, so the agent must be able to disable it. */
+async function rejectedLine(subject: string, problem: string, file: string): Promise<Finding> {
+  const finding = restartBlocker("configuration", subject, problem, correctLine);
+  if ((await pathProblem(file, "writable")) === null) return finding;
+  return {
+    ...finding,
+    blocks: ["restart", "promotion", "replication"],
+    problem: `${problem}; the file is not writable by the server's user, so a failover cannot comment out the line`,
+  };
+}
+
+/** Checks the parameters of loaded extensions, which `postgres -C` accepts with any value. */
+export async function checkExtensionSettings(inspect: Inspect, { locations }: StartSettings): Promise<Finding[]> {
+  // pg_file_settings reports the same error for a valid change that awaits a restart, so those parameters are left out.
+  const rows = await inspect<{ name: string; known: boolean }>(
+    `SELECT f.name, s.name IS NOT NULL AS known
+       FROM pg_catalog.pg_show_all_file_settings() f
+       LEFT JOIN pg_catalog.pg_show_all_settings() s ON lower(s.name COLLATE "C") = lower(f.name COLLATE "C")
+      WHERE f.error IS NOT NULL AND f.name LIKE '%.%' AND s.context IS DISTINCT FROM 'postmaster'`,
+  );
+  return rows.map(({ name, known }) => {
+    if (!known)
+      return warning(
+        "configuration",
+        name,
+        `the running server does not recognize parameter "${name}"`,
+        "Check its spelling. A parameter added by an upgrade needs a restart.",
+      );
+    // Other extensions fall back to the default value; pg_replica refuses to start.
+    const report = /^pg_replica\./i.test(name) ? restartBlocker : warning;
+    return report("configuration", name, invalidValue(name, locations), correctLine);
+  });
+}
+
+export interface AuthFile {
+  readonly path: string;
+  /** Null if the file cannot be read. */
+  readonly text: string | null;
+}
+
+export async function readAuthFile(
+  kind: "hba" | "ident",
+  { pgdata, configFile }: Installation,
+  { values }: StartSettings,
+): Promise<AuthFile> {
+  const path = resolve(pgdata, values.get(`${kind}_file`) ?? join(dirname(configFile), `pg_${kind}.conf`));
+  return { path, text: await readFile(path, "utf8").catch(() => null) };
+}
+
+interface AuthRow extends Record<string, unknown> {
+  readonly line: number;
+  /** Null before PostgreSQL 16, which added include directives. */
+  readonly file: string | null;
+  readonly error: string | null;
+}
+
+const authColumns = "line_number AS line, to_json(r) ->> 'file_name' AS file, error";
+
+function describeRow({ line, file, error }: AuthRow, path: string): string {
+  // Text from the file follows a quotation mark or a colon.
+  const cause = error?.split(/[":«»„“]/)[0]?.trim() || "invalid entry";
+  return `${cause} in file "${file ?? path}" line ${line}`;
+}
+
+/** Only a running server can parse the entries, and only those of the file that it was started with. */
+export async function checkHba({ path, text }: AuthFile, inspect: Inspect | null): Promise<Finding[]> {
+  const blocker = (problem: string, fix: string) => restartBlocker("hba", "hba_file", problem, fix);
+  if (text === null)
+    return [blocker(`could not read "${path}"`, "Restore the file and make it readable by the server's user.")];
+  if (contentLines(text).length === 0) return [blocker(`"${path}" contains no entries`, "Restore its entries.")];
+  // A row with both a type and an error, such as hostssl while SSL is off, never matches but is accepted.
+  const rows = await inspect?.<AuthRow>(
+    `SELECT ${authColumns} FROM pg_catalog.pg_hba_file_rules() r WHERE type IS NULL`,
+  );
+  return (rows ?? []).map((row) => blocker(describeRow(row, path), correctLine));
+}
+
+/** A server starts despite errors in this file, but without any user name map. `inspect` needs PostgreSQL 15. */
+export async function checkIdent({ path, text }: AuthFile, inspect: Inspect | null): Promise<Finding[]> {
+  if (text === null)
+    return [warning("ident", "ident_file", `could not read "${path}"`, "Restore the file; it may be empty.")];
+  const rows = await inspect?.<AuthRow>(
+    `SELECT ${authColumns} FROM pg_catalog.pg_ident_file_mappings() r WHERE map_name IS NULL`,
+  );
+  return (rows ?? incompleteMappings(text)).map((row) =>
+    warning(
+      "ident",
+      "ident_file",
+      `${describeRow(row, path)}; no user name map would work after a restart`,
+      correctLine,
+    ),
+  );
+}
+
+function incompleteMappings(text: string): AuthRow[] {
+  // Join continuation lines, and move their line breaks to the end to keep the numbering.
+  const joined = text.replace(
+    /^(?:.*\\\r?\n)+.*/gm,
+    (lines) => lines.replace(/\\\r?\n/g, "") + lines.replace(/[^\n]/g, ""),
+  );
+  return contentLines(joined).flatMap(({ line, number }) => {
+    const fields = line
+      .replace(/"[^"]*"/g, "x")
+      .replace(/#.*/, "")
+      .trim()
+      .split(/\s+/);
+    const isComplete = fields.length >= 3 || /^include(_if_exists|_dir)?$/.test(fields[0] ?? "");
+    return isComplete ? [] : [{ line: number, file: null, error: "missing entry at end of line" }];
+  });
+}
