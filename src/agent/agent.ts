@@ -48,6 +48,7 @@ import { Parts, type Past, type Surroundings } from "./parts.js";
 import { acceptPeer } from "./peer-check.js";
 import { isPrimaryHealthy, isPrimaryStranded } from "./primary-health.js";
 import { reconnectDelays, tickIntervalMs } from "./raft-settings.js";
+import { createProbes } from "./readiness-probes.js";
 import { Recurring } from "./recurring.js";
 import { heedRejoinNote } from "./rejoin-note.js";
 import { SecretFiles } from "./secret-files.js";
@@ -63,6 +64,7 @@ const expiryLookEveryMs = 3_600_000;
 const measureEveryMs = 1000;
 const smartStopEveryMs = 2000;
 const scheduleEveryMs = 500;
+const readinessEveryMs = 1000;
 const socketEveryMs = 10_000;
 /** Several times before the first primary of a new cluster opens: it waits for the old one's lease. */
 const rivalsEveryMs = 1000;
@@ -227,6 +229,7 @@ export class Agent {
 
   filesMayHaveChanged(): void {
     this.#files.readAgain();
+    this.#parts?.readiness.reloaded();
   }
 
   /** `prepare` tells whoever stands in how far it is. */
@@ -408,12 +411,15 @@ export class Agent {
   }
 
   #surroundings(): Surroundings {
+    const server = this.#localServer();
     return {
       link: this.#link,
       log: this.#log,
       clock: this.#loop,
       courier: this.#courier,
-      server: this.#localServer(),
+      server,
+      probes: this.#hasServer ? createProbes(() => this.#config, server) : null,
+      preflight: (target) => this.#command("preflight", { target }),
       config: () => this.#config,
       changed: this.#changed,
       transport: () => this.#transport,
@@ -569,6 +575,7 @@ export class Agent {
       look(slotsEveryMs, () => parts.slots.regularRound());
     }
     every(scheduleEveryMs, () => parts.scheduler.look());
+    every(readinessEveryMs, () => parts.readiness.tick());
     every(rivalsEveryMs, () => parts.rivals.look());
     every(socketEveryMs, () => void this.#socket?.restore());
     every(collectEveryMs, this.#collectGarbage);
@@ -671,6 +678,7 @@ export class Agent {
           this.#log.info("an operator asked for a new copy of this server");
           parts.executor.rebuildServer();
         },
+        checkReadiness: (loginsTo) => parts.readiness.check(loginsTo),
         askMember: (member, name, memberArgs) => askMember(this.#config, member, name, memberArgs),
       },
       command,
@@ -730,6 +738,8 @@ export class Agent {
       state: parts.driver.state,
       gossip: parts.hearsay.gossip,
       observation: parts.executor.observation,
+      lineage: parts.executor.lineage,
+      readiness: parts.readiness.current,
       oldestLsn: parts.slots.oldestLsn,
       slots: parts.slots.found,
       serverGone: parts.executor.serverGone,

@@ -125,6 +125,11 @@ export class Executor {
     return this.#watch.last;
   }
 
+  /** The last promotions that this node followed and held. */
+  get lineage(): Pick<NodeRecord, "pointedAt" | "promotedUnder"> {
+    return this.#record;
+  }
+
   /** What the last decision was. */
   get action(): NodeAction["type"] {
     return this.#action;

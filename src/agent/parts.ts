@@ -31,6 +31,8 @@ import type { LoopClock } from "./loop-clock.js";
 import { MemberKeeper } from "./member-keeper.js";
 import { type Calm, RaftDriver } from "./raft-driver.js";
 import { compactEvery, raftSettings, tickIntervalMs } from "./raft-settings.js";
+import { ReadinessMonitor, type ReadinessProbes } from "./readiness.js";
+import { readinessInputs } from "./readiness-inputs.js";
 import { type Claim, Rivals } from "./rivals.js";
 import { Scheduler } from "./schedule-commands.js";
 import { SlotKeeper } from "./slot-keeper.js";
@@ -52,6 +54,10 @@ export interface Surroundings {
   readonly clock: LoopClock;
   readonly courier: Courier;
   readonly server: LocalServer;
+  /** Null on a node without a server. */
+  readonly probes: ReadinessProbes | null;
+  /** Rejects if a switchover to `target` would be refused. */
+  readonly preflight: (target: string | null) => Promise<unknown>;
   /** As of the last reload. */
   readonly config: () => AgentConfig;
   readonly changed: ChangedSettings;
@@ -94,6 +100,7 @@ export class Parts {
   readonly standing: Standing;
   readonly scheduler: Scheduler;
   readonly rivals: Rivals;
+  readonly readiness: ReadinessMonitor;
 
   /** Each part may ask for any other one later, but not while it is made. */
   constructor(past: Past, around: Surroundings) {
@@ -117,8 +124,15 @@ export class Parts {
     this.members = this.#makeMembers();
     this.slots = this.#makeSlots();
     this.standing = this.#makeStanding();
-    this.scheduler = new Scheduler({ driver: this.driver, submit: this.#submitAny, log: around.log });
+    this.scheduler = new Scheduler({
+      driver: this.driver,
+      submit: this.#submitAny,
+      preflight: around.preflight,
+      log: around.log,
+    });
     this.rivals = this.#makeRivals();
+    const inputs = readinessInputs(this, (id) => around.transport()?.roundTripMs(id) ?? null);
+    this.readiness = new ReadinessMonitor({ ...inputs, probes: around.probes, now: monotonicMs, log: around.log });
   }
 
   /** Before a cluster is known, as long as this node would have it. */

@@ -3,6 +3,7 @@
  * surfaces (SQL, CLI, HTTP) show. Plain data only; every type here crosses a process or network border as JSON.
  */
 import type { LogIndex, Millis, NodeId, Term } from "../raft/types.js";
+import type { Finding, Readiness } from "./findings.js";
 
 /** A WAL position in PostgreSQL's notation, e.g. "0/3000148". Compare with `compareLsn`, never as text. */
 export type Lsn = string;
@@ -390,6 +391,8 @@ export interface Gossip {
   readonly waitingFor?: string;
   /** Undefined: it does not say. */
   readonly collations?: CollationVersions;
+  /** Absent before the first check, and from 0.1.0 agents. */
+  readonly readiness?: Readiness;
   /** Free on the WAL volume beyond this node's reserve; undefined or null: it does not say. */
   readonly walRoomBytes?: number | null;
   /** How much of the rewind or copy is done; undefined: there is none, or it is not known. */
@@ -435,6 +438,8 @@ export interface NodeView {
     readonly postmasterStartTime: string | null;
     readonly pendingRestart: boolean;
     readonly replayPaused: boolean;
+    /** True if this standby may hold rows that the cluster has lost. */
+    readonly diverged?: boolean;
     /** Holder only: the lease is live and open, ordinary clients may write. */
     readonly writable: boolean;
     readonly leaseRemainingMs: Millis | null;
@@ -459,6 +464,8 @@ export interface NodeView {
   readonly phase: Phase["kind"];
   /** `quorum` only while the promise is in force, whatever was asked for. */
   readonly synchronous: "async" | "quorum";
+  /** The synchronous set that an election would count with; absent in asynchronous mode. */
+  readonly syncSet?: SyncSet;
   readonly paused: boolean;
   /** A switchover for later. */
   readonly scheduled: { readonly atMs: Millis; readonly from: string; readonly to: string | null } | null;
@@ -506,7 +513,11 @@ export interface MemberView {
   readonly pendingSettings: readonly string[];
   /** Absent: none, or its agent does not say. */
   readonly foreignSlots?: readonly ForeignSlot[];
-  /** Why it should not become the primary although it can, in words; null: nothing is known. */
+  /** Results of the member's own readiness checks; absent if it is unreachable or has reported none. */
+  readonly findings?: readonly Finding[];
+  /** Problems found by comparing the member with the others. */
+  readonly mismatches?: readonly Finding[];
+  /** Both of the above as text that follows the member's name; null if there is no known problem. */
   readonly problem: string | null;
   /** Of its agent; null: nothing was heard of it. */
   readonly version: string | null;

@@ -110,7 +110,7 @@ export function checkServerSettings(settings: Readonly<Record<string, string>>):
 
 /** Whether shared_preload_libraries has this extension's. */
 export function namesLibrary(libraries: string): boolean {
-  return splitList(libraries).some((library) => /^(?:.*\/)?pg_replica$/.test(library));
+  return splitList(libraries).some((library) => /^(?:.*\/)?pg_replica(?:\.so)?$/.test(library));
 }
 
 function splitList(text: string): string[] {

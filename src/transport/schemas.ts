@@ -1,5 +1,6 @@
 /** Checks of everything but Raft messages at the border (rule 61). */
 import * as v from "valibot";
+import type { Finding } from "../control/findings.js";
 import type { Command, Gossip, Loss, Member, Outcome, Report, Tags, Token } from "../control/types.js";
 import type { AppMessage, GuestRequest, GuestResponse } from "./types.js";
 
@@ -168,6 +169,18 @@ const report: Schema<Report> = v.variant("kind", [
   v.object({ kind: v.literal("unable"), why: text }),
 ]);
 
+const findings: Schema<Finding[]> = v.array(
+  v.object({
+    check: text,
+    level: v.picklist(["error", "warning", "unknown"]),
+    subject: text,
+    blocks: v.array(text),
+    peer: v.exactOptional(nodeId),
+    problem: text,
+    fix: text,
+  }),
+);
+
 const gossip: Schema<Gossip> = v.object({
   id: nodeId,
   name: text,
@@ -208,6 +221,7 @@ const gossip: Schema<Gossip> = v.object({
   synchronous: v.exactOptional(v.picklist(["async", "quorum"])),
   waitingFor: v.exactOptional(text),
   collations: v.exactOptional(v.record(text, text)),
+  readiness: v.exactOptional(v.object({ findings, hbaRevision: integer })),
   walRoomBytes: v.exactOptional(v.nullable(v.pipe(v.number(), v.finite()))),
   rejoinPercent: v.exactOptional(integer),
   youReached: v.exactOptional(v.object({ token, timeline: integer, lsn })),
@@ -244,6 +258,7 @@ const guestResponse: Schema<GuestResponse> = v.variant("ok", [
 ]);
 
 export const parseAppMessage = (value: unknown): AppMessage => parse(appMessage, value);
+export const parseFindings = (value: unknown): Finding[] => parse(findings, value);
 export const parseGuestRequest = (value: unknown): GuestRequest => parse(guestRequest, value);
 export const parseGuestResponse = (value: unknown): GuestResponse => parse(guestResponse, value);
 
