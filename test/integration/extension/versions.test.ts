@@ -135,6 +135,20 @@ test("every version is updated to the current one, and that to the next, as if i
   }
 });
 
+test("the update from 0.1.0 keeps users' grants and views", async () => {
+  const objects = await objectsAfter(
+    "CREATE EXTENSION pg_replica VERSION '0.1.0'",
+    "GRANT EXECUTE ON FUNCTION pg_replica.members() TO pg_signal_backend",
+    "CREATE VIEW public.overview AS SELECT m.*, s.leader FROM pg_replica.members() m, pg_replica.status() s",
+    "ALTER EXTENSION pg_replica UPDATE",
+    "SELECT 'public.overview'::regclass",
+  );
+  assert.match(
+    JSON.stringify(objects.find(({ object }) => object === "function pg_replica.members()")),
+    /pg_signal_backend=X/,
+  );
+});
+
 test("an update that leaves a privilege behind is seen", async () => {
   const wanted = await fresh("careless");
   const found = await updated(current, "careless");
