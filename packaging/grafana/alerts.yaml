@@ -81,6 +81,30 @@ groups:
         annotations:
           summary: "Cluster {{ $labels.cluster }} waits for nodes: commits may hang"
           description: "pg_replica list says for which, and why."
+      - alert: PgReplicaFailoverNotReady
+        expr: >-
+          max by (cluster) (pg_replica_failover_ready) == 0
+          unless max by (cluster) (pg_replica_paused) == 1
+          unless max by (cluster) (pg_replica_member_maintenance) == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} could not fail over if its primary failed"
+          description: "Run pg_replica doctor for the cause and the fix."
+      - alert: PgReplicaReadinessErrors
+        expr: pg_replica_readiness_errors > 0 and pg_replica_maintenance == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.node }} would fail to restart, replicate, rejoin or be promoted"
+          description: "Run pg_replica doctor for the cause and the fix."
+      - alert: PgReplicaReadinessWarnings
+        expr: pg_replica_readiness_warnings + pg_replica_readiness_unknown > 0 and pg_replica_maintenance == 0
+        for: 1h
+        labels: { severity: info }
+        annotations:
+          summary: "{{ $labels.node }} has readiness checks that warn or cannot run"
+          description: "Run pg_replica doctor for the cause and the fix."
       - alert: PgReplicaPaused
         expr: max by (cluster) (pg_replica_paused) == 1
         for: 1h

@@ -1,4 +1,5 @@
 /** What the commands of SQL, CLI and guests are given, and what they have in common. */
+import type { Finding } from "../control/findings.js";
 import { currentHolder, isElectable, majorityOf, nodeName } from "../control/index.js";
 import { candidateHint, whyNotPromoted } from "../control/progress.js";
 import type { CommandBody, ControlState, Member, NodeView, Outcome } from "../control/types.js";
@@ -26,6 +27,8 @@ export interface CommandContext {
   readonly reloadServer: () => Promise<boolean>;
   /** Stops the local server, to be copied from the primary before it is started again. */
   readonly rebuildServer: () => void;
+  /** Runs this node's readiness checks now; see `ReadinessMonitor.check`. */
+  readonly checkReadiness: (loginsTo?: readonly NodeId[]) => Promise<readonly Finding[]>;
   /** The same command, asked of another member's agent. @throws CommandError with its answer, or why there is none */
   readonly askMember: (member: Member, command: string, args: Args) => Promise<unknown>;
 }

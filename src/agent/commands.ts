@@ -1,4 +1,5 @@
 /** The commands of SQL, CLI and guests, answered from the node's view or carried to the leader. */
+import { diagnose } from "../control/diagnosis.js";
 import { formatToken } from "../control/index.js";
 import { healthyPrimary } from "../control/progress.js";
 import type { NodeView, Token } from "../control/types.js";
@@ -18,10 +19,11 @@ import { historyRow } from "./history-row.js";
 import { setMaintenance } from "./maintenance-command.js";
 import { removeNode } from "./member-commands.js";
 import { nodeView, reinitNode, reloadNode, restartNode } from "./node-commands.js";
+import { checkNode, preflight, requireSafeSwitchover } from "./preflight.js";
 import { schedule, unschedule } from "./schedule-commands.js";
 import { checkSpace, lookAtSpace } from "./space-commands.js";
 
-/** Commands that change the cluster, or tell of the machine's files. */
+/** Commands that change the cluster or probe arbitrary paths. Remote callers must be authenticated. */
 export const changingCommands: ReadonlySet<string> = new Set([
   ...["failover", "pause", "resume", "maintenance", "add", "remove", "join", "restart"],
   ...["reload", "reinit", "schedule", "unschedule", "checkSpace", "lookAtSpace"],
@@ -38,6 +40,12 @@ export async function handleCommand(context: CommandContext, command: string, ar
       return context.view();
     case "history":
       return context.view().history.map(historyRow);
+    case "readiness":
+      return diagnose(context.view());
+    case "check":
+      return checkNode(context, args);
+    case "preflight":
+      return preflight(context, args);
     case "failover":
       return failover(context, args);
     case "pause":
@@ -75,7 +83,7 @@ function statusRow(view: NodeView): Record<string, unknown> {
   const { self } = view;
   return {
     node_id: self.name,
-    // As the others see it: a primary whose lease is over is none.
+    // Use the member view, in which a primary with an expired lease is not shown as primary.
     role: view.members.find(({ id }) => id === self.id)?.role ?? self.role,
     raft_role: self.raftRole,
     term: self.term,
@@ -128,21 +136,17 @@ async function failover(context: CommandContext, args: Args): Promise<string> {
   if (state.handover !== null) {
     throw new CommandError("in-progress", "a switchover is in progress already", "See pg_replica.history().");
   }
-  if (state.phase.kind === "recruit" && (target !== null || allowDataLoss)) {
+  const holder = state.members.find((member) => member.id === state.lastGranted?.holder);
+  // A switchover request assumes a healthy primary, so it must not redirect a running failover.
+  if (state.phase.kind === "recruit" && args.planned !== true && (target !== null || allowDataLoss)) {
+    requirePrimary(args.from, holder?.name);
     return amendRecruit(context, { current, target, allowDataLoss });
   }
   if (state.phase.kind === "recruit" || isOpening(context, target !== null, allowDataLoss)) {
     throw new CommandError("in-progress", "a failover is in progress already", "See pg_replica.history().");
   }
-  const holder = state.members.find((member) => member.id === state.lastGranted?.holder);
-  if (typeof args.from === "string" && args.from !== holder?.name) {
-    throw new CommandError(
-      "other-primary",
-      `${args.from} is not the primary: it is ${holder?.name ?? "unknown"}`,
-      "See pg_replica.status().",
-    );
-  }
-  // Who accepts a loss is in a hurry, and gets a failover in any case.
+  requirePrimary(args.from, holder?.name);
+  // Accepting data loss always forces a failover, so there is no need to wait for the primary's health.
   const isAsked = args.planned === true || !allowDataLoss;
   const isHealthy = isAsked && (await context.primaryHealthy()) && !(await context.primaryStranded());
   if (args.planned === true && !isHealthy) {
@@ -157,6 +161,8 @@ async function failover(context: CommandContext, args: Args): Promise<string> {
   }
   if (isHealthy && !allowDataLoss) {
     requireCandidate(state, state.lastGranted?.holder ?? null, target);
+    // An explicit failover may be an emergency even though the primary still holds its lease.
+    if (args.planned !== false) await requireSafeSwitchover(context, target);
     accepted(context, await context.submit({ type: "handover", from: current, target }));
     return `switchover from ${holder?.name ?? "?"} to ${targetName(state, target)} started`;
   }
@@ -175,10 +181,20 @@ async function failover(context: CommandContext, args: Args): Promise<string> {
   return `failover from ${holder?.name ?? "?"} to ${targetName(state, target)} started`;
 }
 
+/** Refuses a request that was meant for another primary. */
+function requirePrimary(expected: unknown, actual: string | undefined): void {
+  if (typeof expected !== "string" || expected === actual) return;
+  throw new CommandError(
+    "other-primary",
+    `${expected} is not the primary: it is ${actual ?? "unknown"}`,
+    "See pg_replica.status().",
+  );
+}
+
 /**
- * Somebody was chosen and is about to open. Who asks for a failover now means the primary before, and another choice would
- * end the one that is nearly done. A chosen node that fails is replaced by itself, unless that is paused: then whoever names
- * another one decides, and who accepts a loss always does.
+ * True if a chosen node is about to accept writes. A request arriving now refers to the previous primary and would abort
+ * a nearly complete failover. The operator can override the choice by accepting data loss or, while automatic failover
+ * is paused, by naming another node.
  */
 function isOpening({ state, isAlive }: CommandContext, isNamed: boolean, allowDataLoss: boolean): boolean {
   const { phase, paused } = state();
@@ -186,7 +202,7 @@ function isOpening({ state, isAlive }: CommandContext, isNamed: boolean, allowDa
   return !allowDataLoss && !(paused && isNamed) && isAlive(phase.holder);
 }
 
-/** A failover that waits for nodes that do not come back: the operator says what it is to do instead. */
+/** Changes the target or the data loss policy of a failover that is waiting for missing nodes. */
 async function amendRecruit(
   context: CommandContext,
   { current, target, allowDataLoss }: { current: Token; target: NodeId | null; allowDataLoss: boolean },

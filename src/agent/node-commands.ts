@@ -3,6 +3,7 @@ import { isElectable } from "../control/index.js";
 import type { ControlState, Member, NodeView } from "../control/types.js";
 import { type Args, type CommandContext, namedMember, primaryId } from "./command-context.js";
 import { CommandError } from "./errors.js";
+import { requireRestartable } from "./preflight.js";
 
 /** The view of one member, as its own agent has it. */
 export async function nodeView(context: CommandContext, args: Args): Promise<NodeView> {
@@ -16,6 +17,9 @@ export async function restartNode(context: CommandContext, args: Args): Promise<
   if (member.id !== context.selfId) return context.askMember(member, "restart", { node: member.name });
   checkRestart(context.state(), member);
   requireServer(context, member);
+  await requireRestartable(context, member);
+  // A failover may have begun while the checks ran.
+  checkRestart(context.state(), member);
   context.restartServer();
   return `the server of ${member.name} stops, and is started again by its service manager`;
 }
@@ -49,6 +53,7 @@ export async function reinitNode(context: CommandContext, args: Args): Promise<u
   if (!(await context.primaryHealthy())) {
     throw new CommandError("no-primary", "there is no healthy primary to copy from", "See pg_replica list.");
   }
+  await requireRestartable(context, member);
   context.rebuildServer();
   return `the server of ${member.name} stops, is copied from the primary again, and started by its service manager`;
 }

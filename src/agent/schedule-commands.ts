@@ -1,18 +1,12 @@
-/** A switchover for later: ordering it, taking it back, and starting it when its time has come. */
+/** Schedules a switchover, cancels it, and starts it when it is due. */
 import { dueSwitchover, nodeName } from "../control/index.js";
 import type { CommandBody, Outcome } from "../control/types.js";
+import type { NodeId } from "../raft/types.js";
 import { wallClockMs } from "./clock.js";
-import {
-  type Args,
-  accepted,
-  type CommandContext,
-  primaryId,
-  requireCandidate,
-  resolveTarget,
-  targetName,
-} from "./command-context.js";
+import { type Args, accepted, type CommandContext, primaryId, resolveTarget, targetName } from "./command-context.js";
 import { CommandError } from "./errors.js";
 import type { Logger } from "./logger.js";
+import { requireSafeSwitchover } from "./preflight.js";
 import type { RaftDriver } from "./raft-driver.js";
 import { parseTime } from "./schedule-time.js";
 
@@ -33,7 +27,7 @@ export async function schedule(context: CommandContext, args: Args): Promise<str
   if (target === holder) {
     throw new CommandError("is-primary", `${name} is the primary already`, "Name another node.", "22023");
   }
-  requireCandidate(state, holder, target);
+  await requireSafeSwitchover(context, target);
   const due = new Date(dueMs).toISOString();
   accepted(context, await context.submit({ type: "schedule", from: current, target, dueMs, due }));
   return `switchover from ${name} to ${targetName(state, target)} scheduled for ${due}`;
@@ -53,10 +47,12 @@ export async function unschedule(context: CommandContext): Promise<string> {
 export interface SchedulerOptions {
   readonly driver: Pick<RaftDriver, "state" | "status">;
   readonly submit: (command: CommandBody) => Promise<Outcome>;
+  /** Rejects with code "not-ready" if the switchover fails its readiness checks. */
+  readonly preflight: (target: string | null) => Promise<unknown>;
   readonly log: Pick<Logger, "warning">;
 }
 
-/** On every node; whoever leads starts what is due. */
+/** Runs on every node, but only the Raft leader starts a switchover. */
 export class Scheduler {
   readonly #options: SchedulerOptions;
   #submitting = false;
@@ -66,17 +62,45 @@ export class Scheduler {
   }
 
   look(wallMs: number = wallClockMs()): void {
-    const { driver, submit, log } = this.#options;
+    const { driver } = this.#options;
     if (this.#submitting || driver.status().role !== "leader") return;
     const command = dueSwitchover(driver.state, wallMs);
-    if (command === null) return;
+    if (command?.type !== "startScheduled") return;
     this.#submitting = true;
-    submit(command)
-      .then((outcome) => {
-        if (!outcome.ok) log.warning(`the scheduled switchover was not started: ${outcome.message}`);
-      })
-      .finally(() => {
-        this.#submitting = false;
-      });
+    void this.#start(command).finally(() => {
+      this.#submitting = false;
+    });
+  }
+
+  async #start(command: Extract<CommandBody, { type: "startScheduled" }>): Promise<void> {
+    const { driver, submit, log } = this.#options;
+    const { scheduled } = driver.state;
+    const refusal = command.missed ? null : await this.#refusal(scheduled?.target ?? null);
+    // The schedule or the cluster may have changed while the checks ran.
+    if (
+      driver.state.scheduled !== scheduled ||
+      driver.state.phase.kind !== "steady" ||
+      driver.status().role !== "leader"
+    )
+      return;
+    const commands: CommandBody[] = [command];
+    if (refusal !== null && driver.state.handover === null) {
+      // Protocol 1 cannot drop a schedule with a reason. Proposed in the same turn, the cancellation shares the commit of
+      // the start, so it is applied before the primary finishes the checkpoint that precedes its shutdown.
+      const text = `The scheduled switchover was canceled: ${refusal}.`;
+      commands.push({ type: "cancelHandover", from: command.from, text });
+      log.warning(text);
+    }
+    const [outcome] = await Promise.all(commands.map((body) => submit(body)));
+    if (outcome?.ok === false) log.warning(`the scheduled switchover was not started: ${outcome.message}`);
+  }
+
+  /** Other obstacles, such as an ineligible target, are recorded in history when the command is applied. */
+  #refusal(target: NodeId | null): Promise<string | null> {
+    const { driver, preflight } = this.#options;
+    return preflight(target === null ? null : nodeName(driver.state, target)).then(
+      () => null,
+      (error: unknown) => (error instanceof CommandError && error.code === "not-ready" ? error.message : null),
+    );
   }
 }

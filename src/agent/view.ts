@@ -1,5 +1,7 @@
 /** Makes what the surfaces show (NodeView) and what the others are told (Gossip) out of the agent's parts. Pure. */
 
+import { mayHaveDiverged } from "../control/divergence.js";
+import type { Readiness } from "../control/findings.js";
 import { type HeardGossip, hear } from "../control/heard.js";
 import {
   formatToken,
@@ -12,6 +14,7 @@ import {
   type WalSpace,
   walRoomBytes,
 } from "../control/index.js";
+import type { Branch } from "../control/lineage.js";
 import type {
   AgentConfig,
   ControlState,
@@ -36,6 +39,8 @@ export interface ViewSources {
   readonly state: ControlState;
   readonly gossip: HeardGossip;
   readonly observation: ServerObservation | null;
+  readonly lineage: Pick<Branch, "pointedAt" | "promotedUnder">;
+  readonly readiness: Readiness | undefined;
   readonly oldestLsn: Lsn | null;
   readonly slots: SlotsFound;
   readonly serverGone: boolean;
@@ -93,6 +98,7 @@ export function buildGossip(sources: ViewSources): Gossip {
     ...(sources.rejoining || sources.serverGone ? {} : { synchronous: sources.config.synchronous }),
     waitingFor: sources.waitingFor,
     collations: observation?.collations ?? {},
+    ...(sources.readiness === undefined ? {} : { readiness: sources.readiness }),
     walRoomBytes: sources.walSpace === null ? null : walRoomBytes(sources.walSpace),
     ...(sources.rejoinPercent === null ? {} : { rejoinPercent: sources.rejoinPercent }),
   };
@@ -127,6 +133,7 @@ export function buildView(sources: ViewSources): NodeView {
       postmasterStartTime: observation?.postmasterStartTime ?? null,
       pendingRestart: own.pendingRestart,
       replayPaused: observation?.replayPaused ?? false,
+      diverged: own.role === "standby" && isDiverged(sources, own),
       writable,
       leaseRemainingMs: lease.token === null ? null : lease.remainingMs,
       token: own.token,
@@ -142,7 +149,7 @@ export function buildView(sources: ViewSources): NodeView {
     primary: holderName(state),
     token: state.current,
     phase: state.phase.kind,
-    synchronous: state.durability.inForce === null ? "async" : "quorum",
+    ...durabilityView(state),
     paused: state.paused,
     scheduled: scheduledView(state),
     waitingFor: gossip.get(raft.leader)?.gossip.waitingFor || null,
@@ -160,6 +167,16 @@ export function buildView(sources: ViewSources): NodeView {
     ),
     version: agentVersion,
   };
+}
+
+function isDiverged({ state, lineage }: ViewSources, { token, replayLsn, timeline }: Gossip): boolean {
+  const { pointedAt, promotedUnder } = lineage;
+  return mayHaveDiverged(state, { marker: token, pointedAt, promotedUnder, replayLsn, timeline });
+}
+
+function durabilityView({ durability }: ControlState): Pick<NodeView, "synchronous" | "syncSet"> {
+  const { inForce, members, acks } = durability;
+  return inForce === null ? { synchronous: "async" } : { synchronous: "quorum", syncSet: { members, acks } };
 }
 
 function scheduledView(state: ControlState): NodeView["scheduled"] {

@@ -1,6 +1,7 @@
 /** The cluster as `list`, `topology`, `history` and `uri` show it. Pure. */
 import type { Colors } from "picocolors/types.js";
 import { historyRow } from "../agent/history-row.js";
+import { describeOutlook, failoverOutlook } from "../control/outlook.js";
 import { healthyPrimary } from "../control/progress.js";
 import type { MemberView, NodeView } from "../control/types.js";
 import { bracketed } from "../control/view.js";
@@ -39,6 +40,7 @@ function clusterData(view: NodeView, members: readonly MemberView[]): Record<str
     paused: view.paused,
     scheduled_switchover: view.scheduled ? scheduledText(view.scheduled) : null,
     quorum: view.quorum,
+    failover_ready: failoverOutlook(view).ready,
     waiting_for: view.waitingFor,
     members: members.map(memberData),
   };
@@ -88,7 +90,9 @@ function prettyCluster(view: NodeView, members: readonly MemberView[], options: 
   ];
   const title = `Cluster: ${view.clusterId ?? "(none yet)"} (${view.systemIdentifier ?? "?"})`;
   const paint = (row: number, text: string) => memberColor(members[row], colors)(text);
-  return [prettyTable(title, { columns, rows }, paint), ...footer(view, colors)].join("\n");
+  return [prettyTable(title, { columns, rows }, paint), ...footer(view, colors), ...readinessFooter(view, colors)].join(
+    "\n",
+  );
 }
 
 function optionalColumn(rows: ReadonlyArray<Record<string, Cell>>, key: string, title: string): Rows["columns"] {
@@ -195,6 +199,15 @@ function footer(view: NodeView, colors: Colors): string[] {
   }
   if (view.paused) lines.push(colors.red(" Paused: no automatic failover"));
   return lines;
+}
+
+function readinessFooter(view: NodeView, colors: Colors): string[] {
+  // The footer already reports these states.
+  if (!view.quorum || view.paused || view.phase !== "steady") return [];
+  const outlook = failoverOutlook(view);
+  if (outlook.ready && !view.members.some(({ problem }) => problem)) return [];
+  const paint = outlook.ready ? colors.yellow : colors.red;
+  return [paint(` ${printable(describeOutlook(outlook))} Run "pg_replica doctor" for details.`)];
 }
 
 function isoTime(atMs: number): string {

@@ -1,11 +1,16 @@
-/** `pg_replica config check`: what would hurt later, found before. The judgement is pure; reading the facts is not. */
+/** `pg_replica config check`: the readiness checks of one node, plus advice on its settings. The server need not be running. */
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { isAbsolute, join, resolve } from "node:path";
+import { bySeverity, type Finding as ReadinessFinding } from "../control/findings.js";
+import { LocalChecks } from "../postgres/checks/local-checks.js";
+import { type Installation, parseBoolean, parseInteger, parseList } from "../postgres/checks/settings.js";
 import { checkedSettings, checkServerSettings, lastConfigFile, readSetting } from "../postgres/configuration.js";
 import { parseConninfo } from "../postgres/conninfo.js";
 import { ToolError } from "../postgres/tools.js";
 import { certificateEndMs, describeExpiry } from "../transport/credentials.js";
+import { findAgent } from "./agent-client.js";
 import { findBindir } from "./bindir.js";
+import { freshFindings } from "./doctor.js";
 import { CliError, describeError, exitCodes } from "./errors.js";
 import { isLoopback, nodeId, type Peer, parsePeers } from "./node-options.js";
 import { formatted, parseFormat, prettyTable, type Rows } from "./output.js";
@@ -22,13 +27,13 @@ export interface Finding {
 export interface FileFact {
   readonly setting: string;
   readonly path: string;
-  /** null: it is not there, or can not be looked at. */
+  /** Null if the file is missing or unreadable. */
   readonly mode: number | null;
   readonly ownedByServer: boolean;
-  /** Its group may read it then, as that of the server's own keys. */
+  /** A file owned by root may be group-readable, like the server's own key. */
   readonly ownedByRoot?: boolean;
   readonly bytes: number;
-  /** Of a certificate. */
+  /** Expiry time, if the file is a certificate. */
   readonly endMs?: number;
 }
 
@@ -92,7 +97,7 @@ export interface ConfigFlags {
 /** @throws CliError when there are errors */
 export async function runConfigCheck(flags: ConfigFlags, terminal: Terminal): Promise<void> {
   const format = parseFormat(flags.format ?? "pretty");
-  const findings = checkConfig(await readFacts(flags));
+  const findings = await collectFindings(findInstallation(flags), terminal);
   const rows = findings.map((finding) => ({ ...finding }));
   const keys = columns.map(({ key }) => key);
   terminal.print(formatted(format, findings, [keys, rows], () => pretty(findings, { columns, rows }, terminal)));
@@ -113,13 +118,47 @@ function pretty(findings: readonly Finding[], table: Rows, terminal: Terminal): 
   return prettyTable("", table, (row, text) => (findings[row]?.level === "error" ? red : yellow)(text));
 }
 
-async function readFacts(flags: ConfigFlags): Promise<ConfigFacts> {
+function findInstallation(flags: ConfigFlags): Installation {
   const pgdata = resolve(flags.pgdata);
   if (!existsSync(pgdata)) throw new CliError("no-pgdata", `${pgdata} is not there`, "Check -D and PGDATA.");
-  const bindir = findBindir(flags.bindir);
-  const options = { pgdata, bindir, configFile: flags.configFile ?? lastConfigFile(pgdata) };
+  const configFile = resolve(flags.configFile ?? configFileInUse(pgdata));
+  return { pgdata, bindir: findBindir(flags.bindir), configFile };
+}
+
+function configFileInUse(pgdata: string): string {
+  return resolve(lastConfigFile(pgdata) ?? join(pgdata, "postgresql.conf"));
+}
+
+async function collectFindings(installation: Installation, terminal: Terminal): Promise<Finding[]> {
+  const offline = (await new LocalChecks(installation, null).run(true)).findings;
+  const { pgdata, configFile } = installation;
+  const online = configFile === configFileInUse(pgdata) ? await askAgent(pgdata) : null;
+  if (online === null)
+    terminal.note("pg_hba.conf entries, values of extension settings and logins are checked only by a running node");
+  // PostgreSQL reports no setting from a configuration that it rejects.
+  const isRejected = offline.some(({ check, level }) => check === "configuration" && level === "error");
+  const advice = isRejected ? [] : checkConfig(await readFacts(installation));
+  const readiness = (online ?? offline).flatMap(({ check, level, subject, problem, fix }): Finding[] => {
+    if (level !== "unknown")
+      return [{ level, setting: check === "login" ? "pg_replica.advertise_dsn" : subject, problem, fix }];
+    terminal.note(`${check}: ${problem}`);
+    return [];
+  });
+  const isRepeated = ({ setting, level }: Finding) =>
+    advice.some((other) => other.setting === setting && other.level === level);
+  return [...advice, ...readiness.filter((finding) => !isRepeated(finding))].sort(bySeverity);
+}
+
+/** The agent has the server's user, environment and parsers, so its results are preferred. Null if it cannot check. */
+async function askAgent(pgdata: string): Promise<readonly ReadinessFinding[] | null> {
+  const findings = await findAgent({ pgdata }).then(freshFindings, () => null);
+  return findings?.some(({ check }) => check === "node") ? null : findings;
+}
+
+async function readFacts(options: Installation): Promise<ConfigFacts> {
+  const { pgdata } = options;
   const settings: Record<string, string> = {};
-  // Checksums stand in pg_control; asked here, a running server would not tell.
+  // postgres -C cannot report data_checksums while the server is running.
   const names = [...checkedSettings.filter((name) => name !== "data_checksums"), ...ownSettings, ...otherSettings];
   for (const name of names) {
     settings[name] = await readSetting({ ...options, name }).catch((error: unknown) => {
@@ -142,7 +181,7 @@ function passfileOf(dsn: string): string {
   try {
     return parseConninfo(dsn).get("passfile") ?? "";
   } catch {
-    // Complained about as advertise_dsn.
+    // checkAdvertised reports the error.
     return "";
   }
 }
@@ -161,7 +200,7 @@ function fileFact(setting: string, file: string, pgdata: string, owner: number):
   }
 }
 
-/** Forced on by the server's own start; and a standby outside of the cluster may bear any name. */
+/** The extension forces the first two on, and a standby outside the cluster may have any name. */
 const harmless: ReadonlySet<string> = new Set(["wal_log_hints", "hot_standby", "synchronous_standby_names"]);
 
 export function checkConfig(facts: ConfigFacts): Finding[] {
@@ -184,7 +223,7 @@ export function checkConfig(facts: ConfigFacts): Finding[] {
     ...checkTls(settings),
     ...facts.files.flatMap((file) => checkFile(file, facts.nowMs)),
     ...checkRest(facts),
-  ].sort((a, b) => (a.level === b.level ? 0 : a.level === "error" ? -1 : 1));
+  ].sort(bySeverity);
 }
 
 function checkIdentity(settings: ConfigFacts["settings"]): Finding[] {
@@ -203,11 +242,11 @@ function checkIdentity(settings: ConfigFacts["settings"]): Finding[] {
     );
   }
   const peers = peersOf(settings["pg_replica.peers"] ?? "", complain);
-  // Without its own name it can not be told from the others.
+  // The remaining checks need a valid node name.
   if (peers === null || found.length > 0) return found;
   const own = peers.find((peer) => peer.name === name);
   const raftPort = settings["pg_replica.raft_port"] || "7400";
-  if (own !== undefined && String(own.port) !== raftPort) {
+  if (own !== undefined && own.port !== parseInteger(raftPort)) {
     complain(
       "error",
       "pg_replica.peers",
@@ -217,7 +256,7 @@ function checkIdentity(settings: ConfigFacts["settings"]): Finding[] {
   }
   const count = new Set([...peers.map((peer) => peer.name), name]).size;
   if (count === 1) {
-    if (settings["pg_replica.bootstrap"] !== "on") {
+    if (parseBoolean(settings["pg_replica.bootstrap"] ?? "") !== true) {
       complain(
         "error",
         "pg_replica.peers",
@@ -248,7 +287,7 @@ function peersOf(
   }
 }
 
-/** All on one machine is a trial, and works. */
+/** Loopback addresses are fine if all nodes run on one host. */
 function hasRemotePeers(settings: ConfigFacts["settings"]): boolean {
   const hosts = (settings["pg_replica.peers"] ?? "").split(",").map((peer) => peer.split("=")[1]?.trim() ?? "");
   return hosts.some((host) => host !== "" && !isLoopback(host));
@@ -331,10 +370,16 @@ function checkExpiry(setting: string, path: string, endMs: number, nowMs: number
   return [{ level, setting, problem: `${path} ${text}`, fix: "Replace it and its key, and reload." }];
 }
 
+function isNeverPromoted(tags: string): boolean {
+  return parseList(tags).some((tag) => {
+    const [name, value = "on"] = tag.split("=").map((part) => part.trim());
+    return name === "nofailover" ? parseBoolean(value) === true : name === "failover_priority" && Number(value) === 0;
+  });
+}
+
 function checkRest({ pgdata, settings }: ConfigFacts): Finding[] {
   const found: Finding[] = [];
-  const sockets = (settings.unix_socket_directories ?? "").split(",").map((directory) => directory.trim());
-  const [first = ""] = sockets;
+  const [first = ""] = parseList(settings.unix_socket_directories ?? "");
   if (first === "" || `${resolve(first)}/`.startsWith(`${pgdata}/`)) {
     found.push({
       level: "error",
@@ -389,7 +434,7 @@ function checkRest({ pgdata, settings }: ConfigFacts): Finding[] {
     });
   }
   const tags = settings["pg_replica.tags"] ?? "";
-  if (!["", "0"].includes(settings.recovery_min_apply_delay ?? "") && !/nofailover/.test(tags)) {
+  if (!["", "0"].includes(settings.recovery_min_apply_delay ?? "") && !isNeverPromoted(tags)) {
     found.push({
       level: "warning",
       setting: "recovery_min_apply_delay",

@@ -1,9 +1,12 @@
-/** `pg_replica explain`: in sentences, why the cluster is as it is and did or did not fail over. Pure but for the asking. */
-import { healthyPrimary, whyNotPromoted } from "../control/progress.js";
+/** `pg_replica explain`: describes the cluster's state and why it did or did not fail over. */
+import { describeFinding, isProblem } from "../control/findings.js";
+import { exceedsLagLimit, failoverOutlook } from "../control/outlook.js";
+import { healthyPrimary } from "../control/progress.js";
 import type { HistoryEntry, MemberView, NodeView } from "../control/types.js";
 import { describeClosedNodes, findClosedNodes, findFailedNodes } from "./admission.js";
-import { findAgent, readView, type TargetOptions } from "./agent-client.js";
+import { type AgentClient, findAgent, readView, type TargetOptions } from "./agent-client.js";
 import { tokenText } from "./cluster-output.js";
+import { freshFindings } from "./doctor.js";
 import { slotsLeftBehind } from "./failover.js";
 import { formatBytes, formatted, parseFormat, printable } from "./output.js";
 import type { Terminal } from "./terminal.js";
@@ -19,14 +22,24 @@ export async function runExplain(
 ): Promise<void> {
   const format = parseFormat(flags.format ?? "pretty");
   const agent = await findAgent(flags);
-  const view = await readView(agent);
-  const findings = [...explain(view), ...(agent.remote ? [] : await admission(view))];
+  const findings = agent.remote ? explain(await readView(agent)) : await explainLocally(agent);
   const rows = findings.map((finding) => ({ ...finding }));
   const pretty = () => findings.map(({ about, text }) => `${terminal.colors.bold(`${about}:`)} ${lines(text)}`);
   terminal.print(formatted(format, findings, [["about", "text"], rows], () => pretty().join("\n")));
 }
 
-/** What has several sentences of its own stands below, one a line. */
+/** On a node's own host its logins are tested again, and a cached login failure must not contradict that test. */
+async function explainLocally(agent: AgentClient): Promise<Finding[]> {
+  const view = await readView(agent);
+  const refusals = await admission(view);
+  const own = view.members.find(({ id }) => id === view.self.id);
+  if (!own?.findings?.some(({ check }) => check === "login")) return [...explain(view), ...refusals];
+  const findings = await freshFindings(agent);
+  const members = view.members.map((member) => (member === own ? { ...own, findings, problem: null } : member));
+  return [...explain({ ...view, members }), ...refusals];
+}
+
+/** Multi-line text starts on a new line and is indented. */
 function lines(text: string): string {
   const each = text.split("\n").map(printable);
   return each.length === 1 ? (each[0] ?? "") : ["", ...each].join("\n  ");
@@ -41,12 +54,14 @@ export function explain(view: NodeView): Finding[] {
     ...lastFailover(view),
     { about: "If the primary fails now", text: ifItFails(view) },
     ...view.members.flatMap((member) => memberTrouble(member, view)),
+    ...view.members.flatMap(memberProblems),
+    ...(view.self.diverged ? [{ about: view.self.name, text: divergedText }] : []),
     ...slotsOfPrimary(view),
     ...view.members.flatMap((member) => idleSlots(member)),
   ];
 }
 
-/** Whether the others' servers let this node in, asked from its machine. */
+/** Tests from this host whether the other servers accept this node's logins. */
 async function admission({ self, members }: NodeView): Promise<Finding[]> {
   if (members.find(({ name }) => name === self.name)?.role === "witness") return [];
   const others = members.filter(({ name, role }) => name !== self.name && role !== "stopped");
@@ -101,6 +116,7 @@ function why(view: NodeView): string {
       if (view.paused) {
         return `None is begun because automatic failover is paused: ${view.primary ?? "the last primary"} is waited for. "pg_replica resume" ends that, "pg_replica failover --candidate NODE" does it now.`;
       }
+      if (view.waitingFor !== null) return `None has begun: ${view.waitingFor}`;
       return `None has begun yet: the lease of ${view.primary ?? "the last primary"} has to run out first (at most ${view.leaseMs} ms after its last renewal).`;
   }
 }
@@ -113,12 +129,7 @@ function lastText(view: NodeView, kind: string): string {
 function lastFailover(view: NodeView): Finding[] {
   const begin = view.history.findLast((entry) => entry.kind === "begin");
   if (begin === undefined) return [];
-  const last = (...kinds: string[]) =>
-    view.history.findLast((entry) => kinds.includes(entry.kind) && isJustBefore(entry, begin));
-  // Why the primary hands over stands there, and not in its release.
-  const handover = last("handover", "cancelHandover");
-  const before = handover?.kind === "handover" ? handover : last("release");
-  const first = before ?? begin;
+  const first = firstStep(view.history.filter(({ index }) => index < begin.index)) ?? begin;
   const opened = view.history.find((entry) => entry.index > begin.index && entry.kind === "opened");
   const lastIndex = opened?.index ?? Number.POSITIVE_INFINITY;
   const entries = view.history.filter(
@@ -137,29 +148,25 @@ const steps: ReadonlySet<string> = new Set([
   "opened",
   "amendRecruit",
 ]);
-const sameFailoverMs = 60_000;
 
-function isJustBefore(entry: HistoryEntry, begin: HistoryEntry): boolean {
-  return entry.index < begin.index && begin.atMs - entry.atMs < sameFailoverMs;
+/** Finds the entry that led to a `begin`, looking no further back than the previous change of primary or attempt at one. */
+function firstStep(earlier: readonly HistoryEntry[]): HistoryEntry | undefined {
+  const boundary = earlier.findLastIndex(({ kind }) => ["opened", "begin", "cancelHandover"].includes(kind));
+  const since = earlier.slice(boundary + 1);
+  return since.findLast(({ kind }) => kind === "handover") ?? since.findLast(({ kind }) => kind === "release");
 }
 
 function ifItFails(view: NodeView): string {
   if (!view.quorum) return "Only members that reach a majority can say that.";
   if (view.paused) return 'Nobody takes over until "pg_replica resume": automatic failover is paused.';
-  const voters = view.members.filter(({ raftRole }) => raftRole === "voter" || raftRole === "leader");
-  const alive = voters.filter(({ state, role }) => state !== "unreachable" && role !== "primary");
-  const majority = Math.floor(voters.length / 2) + 1;
-  if (alive.length < majority) {
-    return `Nobody takes over: without it ${alive.length} of ${voters.length} voters would be left, and ${majority} are needed.`;
-  }
-  const able = view.members.filter((member) => member.role === "standby" && whyNotPromoted(member) === null);
-  if (able.length === 0)
-    return "Nobody takes over: no other node may become primary (standbys that run, not tagged nofailover, not in maintenance).";
-  const names = able.map(({ name }) => name).join(" or ");
+  if (healthyPrimary(view) === undefined) return "The cluster has no primary.";
+  const outlook = failoverOutlook(view);
+  if (!outlook.ready) return `Nobody takes over: ${outlook.problem}. ${outlook.fix}`;
+  const names = outlook.candidates.join(" or ");
   if (view.synchronous === "quorum")
     return `${names} takes over, whoever has the most, and no acknowledged commit is lost.`;
   const limit = view.self.maximumLagOnFailover;
-  const behind = able.filter(({ lagBytes }) => limit >= 0 && (lagBytes ?? 0) > limit);
+  const behind = view.members.filter((member) => member.role === "standby" && exceedsLagLimit(member, view));
   const refused = behind.map(({ name }) => name).join(", ");
   const lag =
     refused === ""
@@ -175,7 +182,7 @@ function slotsOfPrimary(view: NodeView): Finding[] {
   return [{ about: view.primary, text }];
 }
 
-/** An old primary keeps them, and who used them has gone with the new one. */
+/** A former primary keeps its slots after their consumers have moved to the new one. */
 function idleSlots({ name, role, foreignSlots = [] }: MemberView): Finding[] {
   const idle = role === "standby" ? foreignSlots.filter(({ isIdle }) => isIdle) : [];
   if (idle.length === 0) return [];
@@ -184,9 +191,22 @@ function idleSlots({ name, role, foreignSlots = [] }: MemberView): Finding[] {
   return [{ about: name, text: [text, ...drops].join("\n") }];
 }
 
+const divergedText =
+  "It may hold rows that the cluster has lost, so /replica answers 503 until it follows the current primary.";
+
+function memberProblems({ name, findings = [], mismatches = [], problem }: MemberView): Finding[] {
+  const texts = [
+    ...findings.filter(isProblem).map((finding) => `It ${describeFinding(finding)}. ${finding.fix}`),
+    ...mismatches.map((finding) => `${finding.problem}. ${finding.fix}`),
+  ];
+  // A 0.1.0 agent sends only the summary.
+  if (texts.length === 0 && problem) texts.push(`It ${problem}.`);
+  return texts.map((text) => ({ about: name, text }));
+}
+
 function memberTrouble(member: MemberView, view: NodeView): Finding[] {
   const isIdle = member.role === "standby" && member.state === "in recovery" && member.maintenance === undefined;
-  // With nobody to stream from there is nothing wrong with it.
+  // Not streaming is normal while there is no primary.
   if (isIdle && healthyPrimary(view) === undefined) return [];
   const trouble = troubleOf(member, view.leaseMs);
   return trouble === null ? [] : [{ about: member.name, text: trouble }];
@@ -219,7 +239,6 @@ function troubleOf(member: MemberView, leaseMs: number): string | null {
     return `It runs and does not stream (${member.state}): its server's log says why, and "pg_replica explain" on ${member.name} whether it is a pg_hba.conf or a password.`;
   }
   if (member.raftRole === "learner") return "It is catching up and does not vote yet.";
-  if (member.problem) return `It ${member.problem}.`;
   if (member.pendingRestart) {
     const names = member.pendingSettings.join(", ");
     return `${names === "" ? "A setting waits" : `Settings wait (${names})`} for a restart of its server.`;

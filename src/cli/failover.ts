@@ -12,6 +12,7 @@ import type { ForeignSlot, HistoryEntry, MemberView, NodeView } from "../control
 import { type AgentClient, readView } from "./agent-client.js";
 import { tokenText } from "./cluster-output.js";
 import { CliError, describeError, exitCodes } from "./errors.js";
+import { preflight } from "./preflight.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "./terminal.js";
 import { missingAfter } from "./wait-until.js";
 
@@ -29,6 +30,8 @@ const pauseDeadlineMs = 10_000;
 export async function runFailover(agent: AgentClient, options: FailoverOptions, terminal: Terminal): Promise<void> {
   const before = await readView(agent);
   checkRequest(before, options);
+  const planned = options.kind === "switchover";
+  if (planned && options.dryRun) await preflight(agent, { target: options.candidate }, terminal);
   const what = `${options.kind} from ${before.primary ?? "no primary"} to ${options.candidate ?? "the most advanced standby"}${options.allowDataLoss ? ", accepting the loss of data" : ""}`;
   const left = slotsLeftBehind(before, options.candidate);
   if (left !== "") {
@@ -40,6 +43,7 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
     target: options.candidate,
     // Another one may have taken over while somebody thought about it, or by the first of two attempts.
     from: before.primary,
+    planned,
     allow_data_loss: options.allowDataLoss,
   };
   const asked = async () => (await readView(agent)).history.some((entry) => isRequest(entry, before));

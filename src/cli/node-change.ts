@@ -2,6 +2,7 @@
 import type { MemberView, NodeView } from "../control/types.js";
 import { type AgentClient, readView } from "./agent-client.js";
 import { CliError, describeError } from "./errors.js";
+import { preflight } from "./preflight.js";
 import { serverNamed, startTime, waitForRestart } from "./restart.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "./terminal.js";
 
@@ -34,6 +35,7 @@ export async function runReinit(
 ): Promise<void> {
   const view = await readView(agent);
   checkReinit(view, node);
+  if (options.dryRun) await preflight(agent, { restart: node }, terminal);
   const what = `throw away the data of ${node} and copy ${view.primary ?? "the primary"} again`;
   if (!(await isAgreed(terminal, what, options))) return;
   const before = await startTime(agent, node);

@@ -2,6 +2,7 @@
 import { type Command, InvalidArgumentError } from "commander";
 import type { TargetOptions } from "./agent-client.js";
 import type { ConfigFlags } from "./config-check.js";
+import type { DoctorFlags } from "./doctor.js";
 import type { HaproxyOptions } from "./haproxy.js";
 import { configFileOption, wholeNumber, withDataDirectory } from "./node-options.js";
 import type { ReportFlags } from "./report.js";
@@ -18,6 +19,10 @@ export function addExplainCommands(program: Command, terminal: Terminal, { withT
   withTarget(
     withFormat(program.command("explain").description("why the cluster is as it is, and did or did not fail over")),
   ).action(async (flags: Flags) => (await import("./explain.js")).runExplain(flags, terminal));
+  withTarget(withFormat(program.command("doctor").description("check on every node whether a failover would work")))
+    .option("--strict", "also fail on warnings and on checks that could not run")
+    .addHelpText("after", "\nExits with status 2 if it finds an error.\nExample: pg_replica doctor -D $PGDATA -f json")
+    .action(async (flags: DoctorFlags) => (await import("./doctor.js")).runDoctor(flags, terminal));
   withTarget(program.command("events").description("every decision as it is taken, one line each"))
     .option("-f, --format <format>", "json or pretty", "pretty")
     .option("--follow", "go on with new ones (without --since: only new ones)")

@@ -4,6 +4,7 @@ import type { MemberView, NodeView } from "../control/types.js";
 import { type AgentClient, parseView, readView } from "./agent-client.js";
 import { CliError, exitCodes } from "./errors.js";
 import { memberNamed, runFailover } from "./failover.js";
+import { preflight } from "./preflight.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "./terminal.js";
 import { missingAfter } from "./wait-until.js";
 
@@ -39,6 +40,11 @@ export async function runRestart(agent: AgentClient, options: RestartOptions, te
   if (steps.length === 0) {
     terminal.print("no server waits for a restart");
     return;
+  }
+  // The agent checks each step when it is requested. Check the whole plan first, so that it is not abandoned halfway.
+  if (options.dryRun || options.rolling) {
+    for (const name of plan.restarts) await preflight(agent, { restart: name }, terminal);
+    if (plan.switchover !== null) await preflight(agent, { target: plan.switchover.to }, terminal);
   }
   if (!(await isAgreed(terminal, steps.join("; "), options))) return;
   for (const name of plan.restarts) {

@@ -2,6 +2,7 @@
 import { type AgentClient, readView } from "./agent-client.js";
 import { CliError, exitCodes } from "./errors.js";
 import { checkRequest } from "./failover.js";
+import { preflight } from "./preflight.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "./terminal.js";
 
 export interface ScheduleOptions extends ChangeOptions {
@@ -14,6 +15,7 @@ export async function runSchedule(agent: AgentClient, options: ScheduleOptions, 
   const { at } = options;
   const view = await readView(agent);
   checkRequest(view, { kind: "switchover", candidate: options.candidate });
+  if (options.dryRun) await preflight(agent, { target: options.candidate }, terminal);
   const what = `switch over from ${view.primary} to ${options.candidate ?? "the most advanced standby"} at ${at}`;
   if (!(await isAgreed(terminal, what, options))) return;
   terminal.print(String(await agent.call("schedule", { target: options.candidate, from: view.primary, at })));

@@ -1,5 +1,6 @@
 /** What the surfaces show of each member: the committed members, the Raft status and the latest gossip put together. */
 import type { Millis, NodeId, Status } from "../raft/types.js";
+import { describeFinding, type Finding, isProblem, warning } from "./findings.js";
 import { type Heard, type HeardGossip, writtenUnder } from "./heard.js";
 import { lsnDifference } from "./lsn.js";
 import { currentHolder } from "./membership.js";
@@ -61,15 +62,39 @@ function memberView(
     pendingRestart: said?.pendingRestart ?? false,
     pendingSettings: said?.pendingSettings ?? [],
     ...(said?.foreignSlots === undefined ? {} : { foreignSlots: said.foreignSlots }),
-    problem:
-      addressProblem(member, state.members) ??
-      collationProblem(said?.collations, primary?.gossip.collations) ??
-      (heard !== undefined && !isSilent && isStreaming && getsNothing(state, heard, now) ? arrivesNothing : null) ??
-      clockProblem(heard, primary),
+    ...problemsOf(member.name, isSilent ? undefined : said?.readiness?.findings, {
+      address: addressProblem(member, state.members),
+      collation: collationProblem(said?.collations, primary?.gossip.collations),
+      streaming: heard !== undefined && isStreaming && getsNothing(state, heard, now) ? arrivesNothing : null,
+      clock: clockProblem(heard, primary),
+    }),
     version: said?.agentVersion ?? null,
     upstream: isSilent ? null : (said?.upstream ?? null),
     ...(isSilent || said?.rejoinPercent === undefined ? {} : { rejoinPercent: said.rejoinPercent }),
     leaseRemainingMs: leaseRemainingMs(said, lastSeenMs),
+  };
+}
+
+const mismatchFixes = {
+  address: "Give each node its own address in pg_replica.peers and pg_replica.advertise_dsn.",
+  collation: "Install the same collation library version on every node.",
+  streaming: "Check the network path from the primary and this node's disk.",
+  clock: "Synchronize the clocks, for example with NTP.",
+};
+type Mismatch = keyof typeof mismatchFixes;
+
+function problemsOf(
+  name: string,
+  findings: readonly Finding[] | undefined,
+  compared: Readonly<Record<Mismatch, string | null>>,
+): Pick<MemberView, "findings" | "mismatches" | "problem"> {
+  const checks = (Object.keys(compared) as Mismatch[]).filter((check) => compared[check] !== null);
+  const mismatches = checks.map((check) => warning(check, name, `${name} ${compared[check]}`, mismatchFixes[check]));
+  const texts = [...(findings ?? []).filter(isProblem).map(describeFinding), ...checks.map((check) => compared[check])];
+  return {
+    ...(findings === undefined ? {} : { findings }),
+    ...(mismatches.length === 0 ? {} : { mismatches }),
+    problem: texts.join("; ") || null,
   };
 }
 

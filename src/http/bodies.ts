@@ -22,6 +22,7 @@ export function nodeBody(view: NodeView): Record<string, unknown> {
     xlog: xlog(view),
     ...(state === null ? {} : { replication_state: state }),
     tags: patroniTags(self.tags),
+    ...(self.diverged ? { diverged: true } : {}),
     ...(self.pendingRestart ? { pending_restart: true } : {}),
     ...(view.paused ? { pause: true } : {}),
     ...(ownMember(view)?.maintenance === undefined ? {} : { maintenance: true }),

@@ -44,7 +44,7 @@ export function replicationState(view: NodeView): HealthQuery["replicationState"
 
 function isReplica(view: NodeView, query: HealthQuery): boolean {
   const { self } = view;
-  if (self.role !== "standby" || !replicaStates.has(self.state)) return false;
+  if (self.role !== "standby" || !replicaStates.has(self.state) || self.diverged === true) return false;
   if (query.replicationState !== null && replicationState(view) !== query.replicationState) return false;
   return withinLag(view, query);
 }

@@ -4,6 +4,8 @@
  * of the answer rather than shown as 0.
  */
 import { Gauge, Registry } from "prom-client";
+import type { Finding } from "../control/findings.js";
+import { failoverOutlook } from "../control/outlook.js";
 import type { MemberView, NodeView, ServerState } from "../control/types.js";
 import { isUnlocked, toBytes } from "./bodies.js";
 import { isUp, isWritablePrimary, ownMember, replicationState } from "./health.js";
@@ -47,6 +49,14 @@ const up = ofServer((view) => flag(isUp(view)));
 const ownWriteLsn = (view: NodeView): number | null =>
   view.self.role === "primary" ? toBytes(ownMember(view)?.lsn ?? view.self.flushLsn) : null;
 
+const findingCount = (level: Finding["level"]) =>
+  ofCluster((view) => {
+    const { findings, mismatches = [] } = ownMember(view) ?? {};
+    return findings === undefined
+      ? null
+      : [...findings, ...mismatches].filter((finding) => finding.level === level).length;
+  });
+
 const ownMetrics: readonly Metric[] = [
   { name: "up", help: "1 if the local PostgreSQL server answers; no sample of a witness.", value: up },
   {
@@ -69,6 +79,26 @@ const ownMetrics: readonly Metric[] = [
     name: "lease_remaining_seconds",
     help: "Time until this node's lease runs out; no sample without a lease.",
     value: (view) => seconds(view.self.leaseRemainingMs),
+  },
+  {
+    name: "failover_ready",
+    help: "1 if an automatic failover would succeed if the primary failed now.",
+    value: ofCluster((view) => flag(failoverOutlook(view).ready)),
+  },
+  {
+    name: "readiness_errors",
+    help: "Number of errors found by this node's readiness checks.",
+    value: findingCount("error"),
+  },
+  {
+    name: "readiness_warnings",
+    help: "Number of warnings from this node's readiness checks.",
+    value: findingCount("warning"),
+  },
+  {
+    name: "readiness_unknown",
+    help: "Number of this node's readiness checks that could not run.",
+    value: findingCount("unknown"),
   },
   { name: "lease_duration_seconds", help: "Duration of the primary's lease.", value: (view) => seconds(view.leaseMs) },
   { name: "timeline", help: "Timeline of the local server.", value: (view) => view.self.timeline },

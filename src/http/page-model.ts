@@ -1,4 +1,6 @@
 /** What the live page is told, several times a second: the view in a small, stable shape. */
+import { type Diagnosis, diagnose } from "../control/diagnosis.js";
+import { describeOutlook, failoverOutlook } from "../control/outlook.js";
 import { whyNotPromoted } from "../control/progress.js";
 import { formatToken } from "../control/token.js";
 import type { HistoryEntry, MemberView, NodeView } from "../control/types.js";
@@ -46,6 +48,8 @@ export interface PageState {
   /** A primary takes writes, by its own word. */
   readonly writable: boolean;
   readonly members: readonly PageMember[];
+  /** Absent if the page has reconnected to a 0.1.0 node. */
+  readonly readiness?: { readonly ready: boolean; readonly summary: string; readonly findings: readonly Diagnosis[] };
   /** Whether this endpoint takes changes at all, given the token. */
   readonly takesChanges: boolean;
 }
@@ -64,6 +68,7 @@ const shownEvents = 100;
 export function pageState(view: NodeView, takesChanges: boolean, nowMs: number = Date.now()): PageState {
   const primary = view.members.find((member) => member.role === "primary");
   const own = view.self.name === primary?.name;
+  const outlook = failoverOutlook(view);
   return {
     atMs: nowMs,
     node: view.self.name,
@@ -81,6 +86,7 @@ export function pageState(view: NodeView, takesChanges: boolean, nowMs: number =
     // A node says that it is primary only while its lease is open.
     writable: own ? isWritablePrimary(view) : primary !== undefined && (primary.leaseRemainingMs ?? 0) > 0,
     members: view.members.map(pageMember),
+    readiness: { ready: outlook.ready, summary: describeOutlook(outlook), findings: diagnose(view) },
     takesChanges,
   };
 }

@@ -224,6 +224,7 @@ const precondition: ReadonlySet<string> = new Set([
   "other-primary",
   "no-primary",
   "no-candidate",
+  "not-ready",
 ]);
 const unavailable: ReadonlySet<string> = new Set([
   "starting",

@@ -5,6 +5,7 @@ import { Connection } from "./connection.js";
 import { byId, element, setText, setTone } from "./dom.js";
 import { eventTone, headline, lagText, pill, roleText, secondsText } from "./layout.js";
 import { Plots } from "./plots.js";
+import { showReadiness } from "./readiness.js";
 import { Topology } from "./topology.js";
 
 const topology = new Topology(byId("topology"));
@@ -23,6 +24,7 @@ const connection = new Connection({
     setText(byId("pill"), text);
     setTone(byId("pill"), tone);
     setText(byId("headline"), headline(state));
+    showReadiness(state.readiness);
     showFacts(state);
     topology.show(state);
     plots.show(state);
@@ -36,6 +38,7 @@ const connection = new Connection({
     banner.hidden = false;
     setText(byId("pill"), "connection lost");
     setTone(byId("pill"), "bad");
+    showReadiness(undefined);
     actions.lost();
   },
 });

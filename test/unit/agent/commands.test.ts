@@ -4,6 +4,7 @@ import type { CommandContext } from "../../../src/agent/command-context.js";
 import { handleCommand } from "../../../src/agent/commands.js";
 import type { CommandError } from "../../../src/agent/errors.js";
 import { noDurability } from "../../../src/control/durability.js";
+import { type Finding, restartBlocker, skipped } from "../../../src/control/findings.js";
 import type { CommandBody, ControlState, Member, NodeView, Outcome, Phase } from "../../../src/control/types.js";
 import { fakeMember, primaryView } from "../http/fake-view.js";
 
@@ -74,6 +75,7 @@ function context(options: {
       voters: () => [1, 2, 3],
       isAlive: (id) => !(options.dead ?? []).includes(id),
       selfId: 1,
+      checkReadiness: async () => [],
       rejoining: () => options.rejoining ?? false,
       restartServer: () => options.restarts?.push("a"),
       reloadServer: async () => options.isRunning ?? true,
@@ -362,4 +364,67 @@ test("maintenance is asked for by name, and refused for the primary", async () =
     { type: "maintenance", id: 2, on: true },
     { type: "maintenance", id: 2, on: false },
   ]);
+});
+
+test("a switchover request or a request for another primary does not amend a running failover", async () => {
+  const phase: Phase = {
+    kind: "recruit",
+    from: token,
+    reason: "lease-expired",
+    target: null,
+    waitLsn: null,
+    allowDataLoss: false,
+  };
+  const { context: ctx, submitted } = context({ state: state({ phase }) });
+  await assert.rejects(handleCommand(ctx, "failover", { target: "b", from: "a", planned: true }), {
+    code: "in-progress",
+  });
+  await assert.rejects(handleCommand(ctx, "failover", { from: "c", allow_data_loss: true }), { code: "other-primary" });
+  assert.equal(submitted.length, 0);
+  await handleCommand(ctx, "failover", { target: "b", from: "a", planned: false });
+  assert.equal(submitted[0]?.type, "amendRecruit");
+});
+
+const typo = restartBlocker("configuration", "work_men", "a typo", "Fix it.");
+const noHook: Finding = { ...typo, blocks: ["promotion"] };
+const noLoginToB: Finding = { ...typo, blocks: ["replication"], peer: 2 };
+
+/** Returns the type of the submitted command, or the code of the refusal. */
+async function outcomeWith(
+  findings: Record<string, Finding[]>,
+  args: Record<string, unknown>,
+  options: Parameters<typeof context>[0] = {},
+) {
+  const { context: base, submitted } = context(options);
+  const ctx: CommandContext = {
+    ...base,
+    checkReadiness: async () => findings.a ?? [],
+    askMember: async ({ name }) => findings[name] ?? [],
+  };
+  return handleCommand(ctx, "failover", args).then(
+    () => submitted[0]?.type,
+    (error: CommandError) => error.code,
+  );
+}
+
+test("a switchover is refused only for findings that affect it", async () => {
+  assert.equal(await outcomeWith({ a: [typo] }, { target: "b" }), "not-ready");
+  assert.equal(await outcomeWith({ b: [noHook] }, { target: "b" }), "not-ready");
+  assert.equal(await outcomeWith({ b: [noHook] }, {}), "not-ready");
+  assert.equal(await outcomeWith({ a: [noLoginToB] }, { target: "b" }), "not-ready");
+  assert.equal(await outcomeWith({ a: [noLoginToB, noHook], b: [noHook], c: [typo] }, { target: "c" }), "handover");
+  assert.equal(await outcomeWith({ a: [skipped("hba", "lock timeout")] }, {}, { dead: [3] }), "handover");
+});
+
+test("a switchover is refused if too few standbys could confirm the new primary's commits", async () => {
+  const quorum = (acks: number) => ({ state: state({ durability: { ...noDurability, members: [1, 2, 3], acks } }) });
+  assert.equal(await outcomeWith({ c: [noLoginToB] }, { target: "b" }, quorum(1)), "handover");
+  assert.equal(await outcomeWith({ c: [noLoginToB] }, { target: "b" }, quorum(2)), "not-ready");
+});
+
+test("readiness checks never refuse an emergency failover", async () => {
+  const findings = { a: [typo], b: [noHook] };
+  assert.equal(await outcomeWith(findings, { target: "b" }, { healthy: false }), "begin");
+  assert.equal(await outcomeWith(findings, { target: "b", allow_data_loss: true }), "begin");
+  assert.equal(await outcomeWith(findings, { target: "b", planned: false }), "handover");
 });

@@ -97,6 +97,7 @@ test("switchover waits until the new primary is open and prints the timeline", a
   assert.deepEqual(fake.calls.find((call) => call.command === "failover")?.args, {
     target: "b",
     from: "a",
+    planned: true,
     allow_data_loss: false,
   });
   assert.deepEqual(terminal.lines, [
@@ -125,7 +126,7 @@ test("a dry run changes nothing", async () => {
   const terminal = fakeTerminal();
   await runFailover(await findAgent({ socket: fake.path }), { ...options, dryRun: true }, terminal);
   await runPause(await findAgent({ socket: fake.path }), true, { yes: true, dryRun: true }, terminal);
-  assert.deepEqual(new Set(fake.calls.map((call) => call.command)), new Set(["view"]));
+  assert.deepEqual(new Set(fake.calls.map((call) => call.command)), new Set(["view", "preflight"]));
   assert.match(terminal.lines.join("\n"), /would do: switchover from a to b .*\nwould do: pause automatic failover/);
 });
 

@@ -84,6 +84,7 @@ test("explain: what keeps the cluster from failing over", () => {
   assert.match(about(primaryView({ paused: true }), /fails now/), /paused/);
   const dead = standbyView({ paused: true, members: [gone(1, "a"), fakeMember(2, "b"), fakeMember(3, "c")] });
   assert.match(about(dead, /^Failover/), /because automatic failover is paused: a is waited for/);
+  assert.equal(about({ ...dead, paused: false, waitingFor: "b is slow" }, /^Failover/), "None has begun: b is slow");
   const parted = [gone(1, "a"), fakeMember(2, "b", { state: "in recovery" })];
   assert.equal(about(standbyView({ members: parted }), /^b$/), "", "there is nobody that it could stream from");
   assert.match(about(standbyView({ quorum: false }), /^Now/), /no word from a majority/);
@@ -94,7 +95,11 @@ test("explain: what keeps the cluster from failing over", () => {
   assert.equal(about(primaryView({ waitingFor: "commits wait for b" }), /^Waiting/), "commits wait for b");
   const tagged = fakeMember(2, "b", { tags: { ...fakeMember(2, "b").tags, nofailover: true } });
   assert.match(about(primaryView({ members: [fakeMember(1, "a"), tagged] }), /fails now/), /Nobody takes over/);
-  const behind = [fakeMember(1, "a"), fakeMember(2, "b", { lagBytes: 5_000_000 }), fakeMember(3, "c")];
+  const behind = [
+    fakeMember(1, "a"),
+    fakeMember(2, "b", { lagBytes: 5_000_000, receiveLagBytes: 5_000_000 }),
+    fakeMember(3, "c"),
+  ];
   assert.match(about(primaryView({ members: behind }), /fails now/), /b is further behind than .*\(1\.0 MB\)/);
 });
 
@@ -128,6 +133,9 @@ test("explain: a failover begins with the handover that led to it, not with one 
   };
   assert.equal(first("handover", "release", "begin", "opened"), "handover");
   assert.equal(first("handover", "cancelHandover", "release", "begin", "opened"), "release");
+  const switchover = ["handover", "release", "begin", "opened"];
+  assert.equal(first(...switchover, "release", "begin", "opened"), "release");
+  assert.equal(first(...switchover, "begin", "opened"), "begin");
 });
 
 const terminal: Terminal = {

@@ -25,6 +25,7 @@ export function fakeMember(id: number, name: string, changes: Partial<MemberView
     lastSeenMs: 1500,
     pendingRestart: false,
     pendingSettings: [],
+    findings: [],
     problem: null,
     version: "0.1.0",
     upstream: primary ? null : "a",
