@@ -17,7 +17,7 @@ PGXS := $(shell $(PG_CONFIG) --pgxs)
 
 # regress/installcheck.sh starts a server of its own and runs these through pg_regress.
 REGRESS_TESTS = extension settings lease
-EXTRA_CLEAN = results regression.diffs regression.out fault_injection
+EXTRA_CLEAN = results regression.diffs regression.out fault_injection pg_replica_libpq
 
 ifneq ($(FAULT_INJECTION),1)
 
@@ -26,10 +26,15 @@ OBJS = $(addsuffix .o,$(SOURCES))
 EXTENSION = pg_replica
 # Of every version, and from each to the next: docs/extension-versions.md
 DATA = $(wildcard sql/pg_replica--*.sql)
+# PGXS installs these into bindir. PROGRAM cannot be used, because it shares OBJS with MODULE_big.
+SCRIPTS_built = pg_replica_libpq
 
 include $(PGXS)
 
 $(OBJS): pg_replica.h fault_points.h Makefile
+
+pg_replica_libpq: libpq_bridge.c Makefile
+	$(CC) $(CFLAGS) -I$(includedir) $(CPPFLAGS) -DSERVER_VERSION_NUM=$(VERSION_NUM) -o $@ $< $(LDFLAGS) $(LDFLAGS_EX) $(libpq)
 
 else
 

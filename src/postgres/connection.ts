@@ -1,35 +1,24 @@
-/** One connection for a few questions to a server, this node's or another's. */
-import type { EventEmitter } from "node:events";
-import type { Duplex } from "node:stream";
+/** Short-lived sessions with a server. libpq makes the connection; node-postgres only encodes queries and decodes rows. */
+import { Duplex } from "node:stream";
 import pg from "pg";
-import { parseConninfo, toClientConfig, withParameters } from "./conninfo.js";
+import { databaseOf, expandHosts, withParameters } from "./conninfo.js";
+import { connectWithLibpq } from "./libpq.js";
 
-const connectTimeoutMs = 5_000;
-
-/** @throws whatever connecting or `use` throws; the connection is closed in any case */
-export async function withConnection<T>(
-  dsn: string,
-  options: pg.ClientConfig,
-  use: (client: pg.Client) => Promise<T>,
-): Promise<T> {
-  const client = trustedClient(dsn, { connectionTimeoutMillis: connectTimeoutMs, ...options });
-  // A connection that breaks makes its query fail; without a listener it would end the process as well.
-  client.on("error", () => {});
-  try {
-    await client.connect();
-    // A walsender for physical replication knows no SQL.
-    if (!("replication" in options)) await client.query(`SELECT ${endlessSql}`);
-    return await use(client);
-  } finally {
-    await client.end().catch(() => {});
-  }
+export interface ConnectionOptions {
+  readonly application_name?: string;
+  /** Limit for each statement, in milliseconds. Both the server and the client enforce it. */
+  readonly query_timeout?: number;
+  /** Limit for the whole login, whatever `connect_timeout` says. */
+  readonly connectionTimeoutMillis?: number;
+  /** "true" requests a physical replication connection. */
+  readonly replication?: string;
 }
 
+const loginDeadlineMs = 60_000;
+
 /**
- * Against what somebody who is no superuser can set for all who come into a database of theirs (ALTER DATABASE ... SET): to
- * run functions of their own with the rights of the role that comes here, to take these rights away from it, or to keep it out.
- * And against what is set for applications: a checkpoint may take longer than a query of theirs, and a standby refuses
- * whoever wants to be serializable.
+ * Overrides settings with which a database owner could run code as our role, take away its privileges or lock it out,
+ * and limits meant for applications: a checkpoint can take long, and a standby rejects serializable transactions.
  */
 export const trustedSettings: Readonly<Record<string, string>> = {
   search_path: "pg_catalog",
@@ -41,76 +30,117 @@ export const trustedSettings: Readonly<Record<string, string>> = {
   default_transaction_isolation: "read\\ committed",
 };
 
-/** Of PostgreSQL 14 and 17: where they are not known, a connection that names them is refused. */
+/** Also fixes how SQL is parsed and how values are printed. Any role may set all of these. */
+const remoteSettings: Readonly<Record<string, string>> = {
+  ...trustedSettings,
+  // Ends a lock wait even if this host can no longer send a cancel request.
+  lock_timeout: "30s",
+  default_transaction_read_only: "off",
+  default_transaction_deferrable: "off",
+  exit_on_error: "off",
+  standard_conforming_strings: "on",
+  array_nulls: "on",
+  transform_null_equals: "off",
+  quote_all_identifiers: "off",
+  bytea_output: "hex",
+  DateStyle: "ISO,MDY",
+  IntervalStyle: "postgres",
+  TimeZone: "UTC",
+  extra_float_digits: "1",
+  client_min_messages: "error",
+  log_parameter_max_length_on_error: "0",
+  jit: "off",
+};
+
+/** Disables the timeouts added in PostgreSQL 14 and 17. Older servers reject a startup packet that names them. */
 export const endlessSql = ["idle_session_timeout", "transaction_timeout"]
   .map((name) => `CASE WHEN current_setting('${name}', true) IS NOT NULL THEN set_config('${name}', '0', false) END`)
   .join(", ");
 
-/**
- * Only PostgreSQL's own functions and operators are found. Without a name the database is the one where the agents keep the marker:
- * libpq would take the one that is named after the role, and a role that only replicates has none.
- */
-export function trustedConfig(dsn: string, options: pg.ClientConfig): pg.ClientConfig {
-  const dbname = parseConninfo(dsn).get("dbname") || "postgres";
-  const config = toClientConfig(withParameters(dsn, { dbname }), options);
-  return { ...config, options: `${config.options ?? ""} ${settingOptions(trustedSettings)}`.trim() };
-}
-
-/** Each request of a server by the name that `require_auth` has for what it wants. */
-const authentications = {
-  authenticationCleartextPassword: "password",
-  authenticationMD5Password: "md5",
-  authenticationSASL: "scram-sha-256",
-};
-
-/**
- * By `trustedConfig`, and with libpq's `require_auth`, which this client does not know: whoever poses as the server could ask for the
- * password itself, or let everybody in and hand out WAL.
- */
-export function trustedClient(dsn: string, options: pg.ClientConfig): pg.Client {
-  const client = new pg.Client(trustedConfig(dsn, options));
-  const wanted = (parseConninfo(dsn).get("require_auth") || process.env.PGREQUIREAUTH || "").split(",").filter(Boolean);
-  if (wanted.length === 0) return client;
-  const isRefused = wanted[0]?.startsWith("!")
-    ? (method: string) => wanted.includes(`!${method}`)
-    : (method: string) => !wanted.includes(method);
-  const { connection } = client as unknown as { readonly connection: EventEmitter & { readonly stream: Duplex } };
-  const check = (method: string) => {
-    if (!isRefused(method)) return;
-    // At once: the server may have sent more already.
-    connection.emit("error", new Error(`the server asks for "${method}", against require_auth`));
-    connection.stream.destroy();
-  };
-  let done = "none";
-  // The client's own listeners, which answer, come after these.
-  for (const [request, method] of Object.entries(authentications)) {
-    connection.on(request, () => {
-      // In SCRAM the server has to show that it knows the password, too.
-      if (method !== authentications.authenticationSASL) done = method;
-      check(method);
-    });
-  }
-  connection.on("authenticationSASLFinal", () => {
-    done = authentications.authenticationSASL;
-  });
-  connection.on("authenticationOk", () => check(done));
-  return client;
-}
-
-/** For the startup packet, which wins over what is set for roles and databases. */
+/** Formats settings for the startup packet, which overrides role and database settings. */
 export function settingOptions(settings: Readonly<Record<string, string>>): string {
   return Object.entries(settings)
     .map(([name, value]) => `-c ${name}=${value}`)
     .join(" ");
 }
 
-/** The first row of the answer. @throws Error when there is none */
+/**
+ * Opens a session as a stream of protocol messages; see `connectWithLibpq`.
+ * @throws ConninfoError, LoginError
+ */
+export async function openSession(dsn: string, options: ConnectionOptions, encoding = "UTF8"): Promise<Duplex> {
+  // Validates the ports. libpq would quote an invalid one, which in a malformed URI is a part of the password.
+  expandHosts(dsn);
+  const { replication = "false" } = options;
+  const conninfo = withParameters(dsn, {
+    application_name: options.application_name ?? "pg_replica",
+    replication,
+    // A WAL receiver looks up its password under the database name "replication".
+    dbname: replication === "true" ? "replication" : databaseOf(dsn),
+    client_encoding: encoding,
+    // The caller has chosen the node, which may be a standby or a primary that does not accept writes yet.
+    target_session_attrs: "any",
+  });
+  const settings = { ...remoteSettings, statement_timeout: String(options.query_timeout ?? 0) };
+  return connectWithLibpq(conninfo, settingOptions(settings), options.connectionTimeoutMillis ?? loginDeadlineMs);
+}
+
+/**
+ * Calls `use` with a new connection and always closes it afterwards.
+ * @throws ConninfoError, LoginError, or whatever `use` throws
+ */
+export async function withConnection<T>(
+  dsn: string,
+  options: ConnectionOptions,
+  use: (client: pg.Client) => Promise<T>,
+): Promise<T> {
+  const session = await openSession(dsn, options);
+  try {
+    const client = new pg.Client({
+      ...inertConfig,
+      stream: () => asSocket(session),
+      query_timeout: options.query_timeout,
+    });
+    // A broken connection fails the current query. Without a listener it would also crash the process.
+    client.on("error", () => undefined);
+    await client.connect();
+    return await use(client);
+  } finally {
+    session.destroy();
+  }
+}
+
+/** Keeps node-postgres from acting on libpq's environment variables. */
+const inertConfig = { user: "unused", ssl: false, sslnegotiation: "postgres", client_encoding: "utf8" } as const;
+
+/** Presents a session as the socket that node-postgres expects, and drops the startup packet that it writes first. */
+function asSocket(session: Duplex): Duplex {
+  let isStarted = false;
+  const socket = new Duplex({
+    read: () => undefined,
+    write(chunk, _encoding, done) {
+      if (isStarted) session.write(chunk);
+      else session.on("data", (data) => socket.push(data));
+      isStarted = true;
+      done();
+    },
+  });
+  session.on("error", (error) => socket.destroy(error));
+  session.on("close", () => socket.destroy());
+  socket.on("close", () => session.destroy());
+  return Object.assign(socket, {
+    setNoDelay: () => undefined,
+    connect: () => process.nextTick(() => socket.emit("connect")),
+  });
+}
+
+/** Returns the first row of the result. @throws Error if there is none */
 export async function oneRow<T extends pg.QueryResultRow>(
   client: pg.Client,
   sql: string,
   values: unknown[] = [],
 ): Promise<T> {
   const row = (await client.query<T>(sql, values)).rows[0];
-  if (row === undefined) throw new Error(`the server gave no row for: ${sql}`);
+  if (row === undefined) throw new Error(`query returned no rows: ${sql}`);
   return row;
 }

@@ -255,6 +255,11 @@ export function withParameters(dsn: string, changes: Readonly<Record<string, str
   return formatConninfo(parameters);
 }
 
+/** The database that holds the promotion marker. libpq's default, the role's name, does not exist for a replication role. */
+export function databaseOf(dsn: string): string {
+  return parseConninfo(dsn).get("dbname") || "postgres";
+}
+
 /** `dsn` for people and logs: without passwords and other secrets. Text that cannot be read is not shown at all. */
 export function describeConninfo(dsn: string): string {
   let parameters: Map<string, string>;

@@ -11,7 +11,7 @@ export interface ReplicationRole {
 }
 
 /** What pg_rewind calls on its source (PostgreSQL's documentation of pg_rewind, "Notes"). */
-const rewindFunctions = [
+export const rewindFunctions = [
   "pg_ls_dir(text, boolean, boolean)",
   "pg_stat_file(text, boolean)",
   "pg_read_binary_file(text)",

@@ -11,10 +11,10 @@ import { createServer, type Server, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
-import { endlessSql, trustedClient } from "../connection.js";
+import { openSession } from "../connection.js";
+import { protocolMessage as frame } from "../libpq.js";
 
 const port = 5432;
-const connectTimeoutMs = 10_000;
 /** Requests that come before a session. */
 const sslRequest = 80877103;
 const gssRequest = 80877104;
@@ -82,11 +82,15 @@ export class RewindRelay {
   async #serve(client: Socket, sourceDsn: string): Promise<void> {
     const messages = new MessageReader(client);
     await messages.startup();
-    const { stream, greeting } = await connectRaw(sourceDsn);
+    // SQL_ASCII disables conversion, so file names arrive as the bytes they are.
+    const stream = await openSession(sourceDsn, { application_name: "pg_replica rewind" }, "SQL_ASCII");
+    if (client.destroyed) {
+      stream.destroy();
+      return;
+    }
     this.#keep(stream);
     client.on("close", () => stream.destroy());
     stream.on("close", () => client.destroy());
-    client.write(greeting);
     stream.pipe(client);
     for (;;) {
       const message = await messages.next();
@@ -108,40 +112,6 @@ function removeLeftovers(prefix: string): void {
   }
 }
 
-/** A session with the source, past its authentication, as a plain stream of protocol messages. */
-async function connectRaw(sourceDsn: string): Promise<{ stream: Duplex; greeting: Buffer }> {
-  const client = trustedClient(sourceDsn, {
-    application_name: "pg_replica rewind",
-    connectionTimeoutMillis: connectTimeoutMs,
-  });
-  client.on("error", () => {});
-  try {
-    await client.connect();
-    // pg_rewind says nothing for as long as it reads the WAL here.
-    await client.query(`SELECT ${endlessSql}`);
-    const { rows } = await client.query<{ name: string; setting: string }>(
-      `SELECT name, setting FROM pg_settings WHERE name IN ('server_version', 'server_encoding', 'integer_datetimes',
-          'standard_conforming_strings')
-        UNION ALL SELECT 'client_encoding', set_config('client_encoding', current_setting('server_encoding'), false)`,
-    );
-    const { stream } = (client as unknown as { readonly connection: { readonly stream: Duplex } }).connection;
-    // From here on nobody reads it but the relay.
-    stream.removeAllListeners("data");
-    stream.pause();
-    const settings = rows.map(({ name, setting }) => frame("S", Buffer.from(`${name}\0${setting}\0`)));
-    const greeting = [
-      frame("R", Buffer.alloc(4)),
-      ...settings,
-      frame("K", Buffer.alloc(8)),
-      frame("Z", Buffer.from("I")),
-    ];
-    return { stream, greeting: Buffer.concat(greeting) };
-  } catch (error) {
-    client.end().catch(() => {});
-    throw error;
-  }
-}
-
 /** pg_rewind's one simple query that lists the files; any other message stays what it is. */
 export function withoutWal(message: Buffer): Buffer {
   if (message[0] !== "Q".charCodeAt(0)) return message;
@@ -150,13 +120,6 @@ export function withoutWal(message: Buffer): Buffer {
   const inner = text.trim().replace(/;$/, "");
   const query = `SELECT * FROM (${inner}) AS listed(path, size, isdir, link) WHERE path !~ '^pg_wal/[0-9A-F]{24}(\\.partial)?$'`;
   return frame("Q", Buffer.from(`${query}\0`, "latin1"));
-}
-
-function frame(type: string, body: Buffer): Buffer {
-  const head = Buffer.alloc(5);
-  head.write(type);
-  head.writeInt32BE(body.length + 4, 1);
-  return Buffer.concat([head, body]);
 }
 
 function errorResponse(text: string): Buffer {

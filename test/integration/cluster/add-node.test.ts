@@ -70,7 +70,7 @@ underLoad(
     );
     assert.match(
       await addNode(cluster, dsn("b")),
-      /^08001 the server at host=127\.0\.0\.1 .* can not be asked: .*ECONNREFUSED/,
+      /^08001 the server at host=127\.0\.0\.1 .* can not be asked: .*Connection refused/,
     );
     assert.match(await addNode(cluster, dsn("a")), /is node a of this cluster already/);
 

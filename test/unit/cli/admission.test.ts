@@ -13,5 +13,5 @@ test("a node whose server does not answer from here is named, with why", async (
     failed.map(({ name, isWrongPassword }) => [name, isWrongPassword]),
     [["b", false]],
   );
-  assert.match(failed[0]?.why ?? "", /ECONNREFUSED/);
+  assert.match(failed[0]?.why ?? "", /Connection refused/);
 });
