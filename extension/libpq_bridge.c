@@ -41,7 +41,7 @@
 #endif
 
 #define CANCEL_TIMEOUT_S 5
-#define STALLED_LOGIN_TIMEOUT_MS (10 * 60 * 1000)
+#define LOGIN_TIMEOUT_S 600
 
 static PGconn *conn;
 
@@ -273,7 +273,7 @@ complete_login(void)
 			 * responds, so that the caller can count such backends.
 			 */
 			send_connection_error("timeout expired while waiting for the server to complete the login");
-			wait_for_server(events, STALLED_LOGIN_TIMEOUT_MS);
+			wait_for_server(events, -1);
 			finish(1);
 		}
 		events = PQconnectPoll(conn) == PGRES_POLLING_READING ? POLLIN : POLLOUT;
@@ -558,12 +558,14 @@ main(int argc, char **argv)
 
 	read_request();
 	conninfo = get_string();
+	alarm(LOGIN_TIMEOUT_S);
 	connect_to_server(conninfo, argc, argv, VERSION_OPTIONS);
 	/* undefined_object: the server may have an older major version. */
 	if (PQstatus(conn) != CONNECTION_OK && strstr(PQerrorMessage(conn), ":  42704: ") != NULL)
 		connect_to_server(conninfo, argc, argv, "");
 	if (PQstatus(conn) != CONNECTION_OK)
 		fail_connection(PQerrorMessage(conn));
+	alarm(0);
 	PQsetErrorVerbosity(conn, PQERRORS_DEFAULT);
 	send_greeting();
 

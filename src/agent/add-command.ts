@@ -3,7 +3,7 @@
 import * as v from "valibot";
 import type { ControlState } from "../control/types.js";
 import { type Candidate, askCandidate as realAsk, inspectCandidate as realInspect } from "../postgres/candidate.js";
-import { ConninfoError, describeConninfo, expandHosts, parseConninfo } from "../postgres/conninfo.js";
+import { ConninfoError, describeConninfo, expandHosts, parseConninfo, secretsIn } from "../postgres/conninfo.js";
 import { waitUntil } from "./clock.js";
 import { type Args, type CommandContext, noMajority } from "./command-context.js";
 import { CommandError, describeError, hintOf } from "./errors.js";
@@ -68,13 +68,13 @@ function candidateDsn(value: unknown): string {
   }
   try {
     const parameters = parseConninfo(value);
-    if (parameters.has("password")) {
+    if (secretsIn(value).length > 0) {
       throw wrong(
         "the connection string holds a password, which logs and statistics of statements would show",
-        "Put it into a file that this node's server can read, and name that: passfile=FILE.",
+        "Put it into a file that this node's server can read, and name that: passfile=FILE. Other secrets belong in a service file.",
       );
     }
-    if ((parameters.get("host") ?? parameters.get("hostaddr") ?? "") === "") {
+    if (!["host", "hostaddr", "service"].some((keyword) => parameters.get(keyword))) {
       throw wrong("the connection string names no host: it would lead to this node itself", example);
     }
     if (expandHosts(value).length > 1) {

@@ -20,7 +20,7 @@ import { serversIn } from "../postgres/prepare/processes.js";
 import { lowLimits } from "../postgres/standby-limits.js";
 import { runSingleUserRecovery, runTool } from "../postgres/tools.js";
 import { readMeta } from "../storage/index.js";
-import { checkAdvertisedRole, waysIn } from "./adopt-role.js";
+import { checkAdvertisedRole, socketDsn } from "./adopt-role.js";
 import { describeSecret, makeSecret } from "./cluster-secret.js";
 import { CliError } from "./errors.js";
 import { serverMajor } from "./init.js";
@@ -132,7 +132,8 @@ async function planAdoption(flags: NodeFlags, bindir: string, bootstrap: boolean
   const makeWhatIsMissing = async (): Promise<void> => {
     if (secret !== null) makeSecret(flags);
     if (role === null) return;
-    if (isRunning) await addReplicationRole(flags, waysIn(flags.advertiseDsn ?? "", local));
+    const dsn = flags.advertiseDsn ?? "";
+    if (isRunning) await addReplicationRole(flags, [dsn, socketDsn(dsn, local)]);
     else await makeReplicationRole(flags, place);
   };
   const hbaFile = resolve(pgdata, current.hba_file ?? "pg_hba.conf");

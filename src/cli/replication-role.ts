@@ -1,7 +1,7 @@
 /** `init --replication-user`: the role of that name is made, or given what it lacks. */
 import type { Configured } from "../postgres/configuration.js";
 import { withConnection } from "../postgres/connection.js";
-import { parseConninfo, toClientConfig, withParameters } from "../postgres/conninfo.js";
+import { databaseOf, findPassword, withParameters } from "../postgres/conninfo.js";
 import { majorVersionOf } from "../postgres/prepare/index.js";
 import { replicationRoleSql } from "../postgres/replication-role.js";
 import { runSingleUserSql } from "../postgres/tools.js";
@@ -16,19 +16,19 @@ export function describeReplicationRole({ replicationUser: role }: NodeFlags): s
     : `role ${role}: made if it is not there, with LOGIN, REPLICATION and what pg_rewind needs of its source`;
 }
 
-/** On a server that does not run. @throws CliError, ToolError */
+/** Creates the role on a stopped server. @throws CliError, ToolError */
 export async function makeReplicationRole(flags: NodeFlags, server: Configured): Promise<void> {
   const statements = statementsFor(flags);
-  if (statements.length > 0) await runSingleUserSql({ ...server, database: databaseOf(flags), statements });
+  if (statements.length > 0)
+    await runSingleUserSql({ ...server, database: databaseOf(flags.advertiseDsn ?? ""), statements });
 }
 
-/** On one that runs. @param ways connection strings of a superuser; the first that lets in is used */
-export async function addReplicationRole(flags: NodeFlags, ways: readonly string[]): Promise<void> {
+/** Creates the role on a running server. @param dsns connection strings of a superuser, tried in order */
+export async function addReplicationRole(flags: NodeFlags, dsns: readonly string[]): Promise<void> {
   const statements = statementsFor(flags);
   if (statements.length === 0) return;
   const problems: string[] = [];
-  for (const way of ways) {
-    const dsn = withParameters(way, { dbname: databaseOf(flags) });
+  for (const dsn of dsns) {
     try {
       await withConnection(dsn, { application_name: "pg_replica init" }, async (client) => {
         await client.query(["BEGIN", ...statements, "COMMIT"].join("; "));
@@ -45,10 +45,6 @@ export async function addReplicationRole(flags: NodeFlags, ways: readonly string
   );
 }
 
-function databaseOf({ advertiseDsn = "" }: NodeFlags): string {
-  return parseConninfo(advertiseDsn).get("dbname") || "postgres";
-}
-
 function statementsFor(flags: NodeFlags): string[] {
   const { pgdata, replicationUser: name } = flags;
   if (name === undefined) return [];
@@ -59,8 +55,8 @@ function statementsFor(flags: NodeFlags): string[] {
 function passwordOf(flags: NodeFlags, user: string): string | null {
   if (!needsPassword(flags.auth ?? "scram-sha-256")) return null;
   // Receivers look for a database of this name in the password file, the others for the one that they use.
-  const found = ["replication", databaseOf(flags)].map(
-    (dbname) => toClientConfig(withParameters(flags.advertiseDsn ?? "", { user, dbname })).password,
+  const found = ["replication", databaseOf(flags.advertiseDsn ?? "")].map((dbname) =>
+    findPassword(withParameters(flags.advertiseDsn ?? "", { user, dbname })),
   );
   const [password] = found;
   if (typeof password === "string" && found.every((one) => one === password)) return password;

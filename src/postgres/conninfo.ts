@@ -1,22 +1,19 @@
 /**
- * libpq connection strings: reading, writing, changing, and turning them into a configuration of the `pg` client.
- *
- * One string has to serve libpq (PostgreSQL's tools, the walreceiver) and node-postgres alike, so both see what libpq
- * would see. Rules: PostgreSQL documentation, "Connection Strings" and "The Password File" (libpq chapter).
+ * Parses, edits and formats libpq connection strings, following "Connection Strings" and "The Password File" in
+ * PostgreSQL's manual. The meaning of the parameters is left to libpq (libpq.ts).
  */
-import { existsSync, readFileSync, statSync } from "node:fs";
-import { isIP } from "node:net";
+import { readFileSync, statSync } from "node:fs";
 import { homedir, userInfo } from "node:os";
 import { join } from "node:path";
 import type { ClientConfig } from "pg";
 
-/** What is wrong with a connection string. The message says where, and never repeats a value (it may be a password). */
+/** An invalid connection string. The message never quotes a value, which could be a password. */
 export class ConninfoError extends Error {
   override readonly name = "ConninfoError";
   constructor(
     readonly code: "CONNINFO_SYNTAX" | "CONNINFO_KEYWORD" | "CONNINFO_VALUE" | "CONNINFO_UNSUPPORTED",
     message: string,
-    /** Where in the text the trouble begins, counted from 1; null when it is no single place. */
+    /** Position of the error, counted from 1, or null if it has none. */
     readonly position: number | null,
   ) {
     super(position === null ? message : `${message} (character ${position} of the connection string)`);
@@ -32,7 +29,7 @@ const keywords: ReadonlySet<string> = new Set(
     "sslcrl sslcrldir sslsni requirepeer require_auth min_protocol_version max_protocol_version " +
     "ssl_min_protocol_version ssl_max_protocol_version sslnegotiation gssencmode krbsrvname gsslib gssdelegation " +
     "replication target_session_attrs load_balance_hosts scram_client_key scram_server_key oauth_issuer " +
-    "oauth_client_id oauth_client_secret oauth_scope sslkeylogfile servicefile authtype requiressl"
+    "oauth_client_id oauth_client_secret oauth_scope sslkeylogfile servicefile authtype tty requiressl"
   ).split(" "),
 );
 
@@ -86,7 +83,7 @@ function parseKeywordValue(text: string): Map<string, string> {
   }
 }
 
-/** A word may be the rest of a password with a blank in it: then it is not repeated. */
+/** Quotes `word` for a message, unless it could be the rest of a password that contains a space. */
 function nameWord(word: string, previous: string | null): string {
   if (previous !== null && secretKeywords.has(previous)) {
     return `the word that follows "${previous}=..." (quote a value that contains blanks)`;
@@ -152,7 +149,7 @@ function parseUri(text: string): Map<string, string> {
   return result;
 }
 
-/** Reads `user[:password]@` if it is there; gives where the hosts begin. */
+/** Reads `user[:password]@` if present and returns the position of the host list. */
 function parseUriUser(text: string, start: number, put: (keyword: string, start: number, end: number) => void): number {
   const end = indexOfAny(text, "@/", start);
   if (text[end] !== "@") return start;
@@ -260,190 +257,112 @@ export function databaseOf(dsn: string): string {
   return parseConninfo(dsn).get("dbname") || "postgres";
 }
 
-/** `dsn` for people and logs: without passwords and other secrets. Text that cannot be read is not shown at all. */
+/** Returns the keywords in `dsn` whose values are secret. */
+export function secretsIn(dsn: string): string[] {
+  return [...parseConninfo(dsn).keys()].filter((keyword) => secretKeywords.has(keyword));
+}
+
+export function withoutSecrets(dsn: string): string {
+  return withParameters(dsn, Object.fromEntries(secretsIn(dsn).map((keyword) => [keyword, null])));
+}
+
+/** Formats `dsn` for messages, without secrets. A string that cannot be parsed is not shown at all. */
 export function describeConninfo(dsn: string): string {
-  let parameters: Map<string, string>;
   try {
-    parameters = parseConninfo(dsn);
-    // An unescaped "/" in a URI's password makes a "port" out of it.
-    splitHosts(parameters);
+    // An unescaped "/" in the password of a URI turns a part of it into the port.
+    expandHosts(dsn);
+    return withoutSecrets(dsn);
   } catch {
     return "(unreadable connection string)";
   }
-  for (const keyword of secretKeywords) parameters.delete(keyword);
-  return formatConninfo(parameters);
 }
 
-/** One connection string for each host that `dsn` names, in its order; everything else is kept. */
+/**
+ * Returns one connection string for each host in `dsn`, in order. Parameters that `dsn` omits stay omitted, so that
+ * libpq can take them from a service file or the environment.
+ * @throws ConninfoError
+ */
 export function expandHosts(dsn: string): string[] {
   const parameters = parseConninfo(dsn);
-  const hosts = parameters.get("host")?.split(",");
-  const addresses = parameters.get("hostaddr")?.split(",");
-  return splitHosts(parameters).map((place, index) => {
-    const one = new Map(parameters);
-    const host = hosts?.[index];
-    const address = addresses?.[index];
-    if (host !== undefined) one.set("host", host);
-    if (address !== undefined) one.set("hostaddr", address);
-    if (host !== undefined || address !== undefined) one.set("port", String(place.port));
-    return formatConninfo(one);
-  });
-}
-
-/**
- * One configuration of the `pg` client for each host that the string names, in its order (libpq would try them so).
- *
- * Defaults are libpq's: the environment (PGHOST, PGPORT, PGUSER, PGDATABASE, PGPASSWORD, PGPASSFILE), the socket
- * directory, port 5432, the name of the operating system's user. `sslmode=allow` and `prefer` connect without TLS:
- * the client cannot fall back from one to the other; a server that insists on TLS needs `require` or more.
- * @throws ConninfoError for unreadable text and for `service=`, which only libpq can look up.
- */
-export function toClientConfigs(dsn: string, overrides: ClientConfig = {}): ClientConfig[] {
-  const parameters = parseConninfo(dsn);
-  const service = parameters.get("service") ?? process.env.PGSERVICE;
-  if (service !== undefined && service !== "") {
-    const message = '"service" is not supported here: write out host, port, user and dbname';
-    throw new ConninfoError("CONNINFO_UNSUPPORTED", message, null);
-  }
-  return splitHosts(parameters).map((place) => ({ ...clientConfig(parameters, place), ...overrides }));
-}
-
-/**
- * The configuration of the `pg` client for a string that names one server; see `toClientConfigs`.
- * @throws ConninfoError also when the string names several hosts: which one to use is then the caller's decision.
- */
-export function toClientConfig(dsn: string, overrides: ClientConfig = {}): ClientConfig {
-  const [first, ...others] = toClientConfigs(dsn, overrides);
-  if (first === undefined || others.length > 0) {
-    throw new ConninfoError("CONNINFO_VALUE", "the string must name one server, not several hosts", null);
-  }
-  return first;
-}
-
-interface Place {
-  /** Name or socket directory as written; used for certificates and the password file. */
-  readonly host: string;
-  /** Where to connect: the address when one is given. */
-  readonly connectTo: string;
-  readonly port: number;
-}
-
-function splitHosts(parameters: ReadonlyMap<string, string>): Place[] {
-  const hosts = (parameters.get("host") ?? process.env.PGHOST ?? "").split(",");
-  const addresses = parameters.get("hostaddr")?.split(",");
-  const ports = (parameters.get("port") ?? process.env.PGPORT ?? "").split(",");
-  const count = addresses?.length ?? hosts.length;
-  if (addresses !== undefined && parameters.has("host") && hosts.length !== count) {
+  const list = (keyword: string) => (parameters.get(keyword) || undefined)?.split(",");
+  const [hosts, addresses, ports = []] = [list("host"), list("hostaddr"), list("port")];
+  for (const port of ports) parsePort(port);
+  const count = (addresses ?? hosts)?.length;
+  if (count === undefined) return [formatConninfo(parameters)];
+  if (hosts !== undefined && hosts.length !== count) {
     const message = `${hosts.length} names in "host" do not match ${count} addresses in "hostaddr"`;
     throw new ConninfoError("CONNINFO_VALUE", message, null);
   }
-  if (ports.length !== 1 && ports.length !== count) {
+  if (ports.length > 1 && ports.length !== count) {
     throw new ConninfoError("CONNINFO_VALUE", `${ports.length} ports in "port" do not match ${count} hosts`, null);
   }
   return Array.from({ length: count }, (_, index) => {
-    const address = addresses?.[index]?.trim() || undefined;
-    const host = (hosts[index] ?? "").trim() || address || defaultSocketDirectory();
-    const port = (ports.length === 1 ? ports[0] : ports[index])?.trim() || "5432";
-    return { host, connectTo: address ?? host, port: parsePort(port) };
+    const single = new Map(parameters);
+    for (const [keyword, values] of Object.entries({ host: hosts, hostaddr: addresses, port: ports })) {
+      const value = values?.[index];
+      if (value !== undefined) single.set(keyword, value);
+    }
+    return formatConninfo(single);
   });
 }
 
+const plainKeywords = ["host", "port", "user", "dbname", "password", "passfile", "application_name", "options"];
+
+/**
+ * Configures node-postgres for an unencrypted login to a server on this host. Use `withConnection` for any other server.
+ * @throws ConninfoError if `dsn` has several hosts, or a parameter that only libpq implements
+ */
+export function toClientConfig(dsn: string, overrides: ClientConfig = {}): ClientConfig {
+  const parameters = parseConninfo(dsn);
+  const unsupported = [...parameters.keys()].find((keyword) => !plainKeywords.includes(keyword));
+  if (unsupported !== undefined) {
+    throw new ConninfoError("CONNINFO_UNSUPPORTED", `"${unsupported}" is not supported for a local login`, null);
+  }
+  if (expandHosts(dsn).length > 1) {
+    throw new ConninfoError("CONNINFO_VALUE", "the string must name one server, not several hosts", null);
+  }
+  return {
+    ...passwordKey(parameters),
+    password: findPassword(dsn),
+    application_name: parameters.get("application_name"),
+    options: parameters.get("options"),
+    ssl: false,
+    ...overrides,
+  };
+}
+
+/** Returns the password for the first host in `dsn` from the string, PGPASSWORD or the password file. */
+export function findPassword(dsn: string): string | undefined {
+  const parameters = parseConninfo(expandHosts(dsn)[0] ?? dsn);
+  return (
+    parameters.get("password") ||
+    process.env.PGPASSWORD ||
+    lookUpPassword(passwordFile(parameters), passwordKey(parameters))
+  );
+}
+
+function passwordKey(parameters: ReadonlyMap<string, string>): PasswordKey {
+  const user = parameters.get("user") || process.env.PGUSER || userInfo().username;
+  return {
+    host: parameters.get("host") || process.env.PGHOST || parameters.get("hostaddr") || defaultSocketDirectory(),
+    port: parsePort(parameters.get("port") ?? process.env.PGPORT ?? ""),
+    database: parameters.get("dbname") || process.env.PGDATABASE || user,
+    user,
+  };
+}
+
 function parsePort(text: string): number {
-  const port = /^\d{1,5}$/.test(text) ? Number(text) : 0;
+  if (text === "") return 5432;
+  const port = /^\s*\+?\d+\s*$/.test(text) ? Number(text) : 0;
   if (port < 1 || port > 65535) {
     throw new ConninfoError("CONNINFO_VALUE", 'a port in "port" is not a number from 1 to 65535', null);
   }
   return port;
 }
 
-/** libpq's is compiled in; Debian and Red Hat use the first one, PostgreSQL's own builds the second. */
+/** libpq's default is set at build time; Debian and Red Hat use the first one, PostgreSQL's own builds the second. */
 function defaultSocketDirectory(): string {
   return statSync("/var/run/postgresql", { throwIfNoEntry: false })?.isDirectory() ? "/var/run/postgresql" : "/tmp";
-}
-
-function clientConfig(parameters: ReadonlyMap<string, string>, place: Place): ClientConfig {
-  const user = parameters.get("user") || process.env.PGUSER || userInfo().username;
-  const database = parameters.get("dbname") || process.env.PGDATABASE || user;
-  const password =
-    parameters.get("password") ||
-    process.env.PGPASSWORD ||
-    lookUpPassword(passwordFile(parameters), { ...place, database, user });
-  const config: ClientConfig = {
-    host: place.connectTo,
-    port: place.port,
-    user,
-    database,
-    ssl: place.host.startsWith("/") ? false : tlsOptions(parameters, place),
-  };
-  if (password !== undefined) config.password = password;
-  const applicationName = parameters.get("application_name") || parameters.get("fallback_application_name");
-  if (applicationName) config.application_name = applicationName;
-  const options = parameters.get("options");
-  if (options) config.options = options;
-  const timeoutMs = connectTimeoutMs(parameters.get("connect_timeout"));
-  if (timeoutMs !== undefined) config.connectionTimeoutMillis = timeoutMs;
-  if (parameters.get("keepalives") !== "0") {
-    config.keepAlive = true;
-    // Linux begins after two hours.
-    config.keepAliveInitialDelayMillis = 1000 * (Number(parameters.get("keepalives_idle")) || 10);
-  }
-  return config;
-}
-
-function connectTimeoutMs(text: string | undefined): number | undefined {
-  if (text === undefined || text === "") return undefined;
-  if (!/^\s*-?\d+\s*$/.test(text)) {
-    throw new ConninfoError("CONNINFO_VALUE", '"connect_timeout" is not a whole number of seconds', null);
-  }
-  const seconds = Number(text);
-  return seconds <= 0 ? undefined : seconds * 1000;
-}
-
-function tlsOptions(parameters: ReadonlyMap<string, string>, place: Place): ClientConfig["ssl"] {
-  const isPublic = (parameters.get("sslrootcert") || process.env.PGSSLROOTCERT) === "system";
-  const mode = parameters.get("sslmode") || process.env.PGSSLMODE || (isPublic ? "verify-full" : "prefer");
-  if (mode === "disable" || mode === "allow" || mode === "prefer") return false;
-  if (mode !== "require" && mode !== "verify-ca" && mode !== "verify-full") {
-    const message = '"sslmode" must be disable, allow, prefer, require, verify-ca or verify-full';
-    throw new ConninfoError("CONNINFO_VALUE", message, null);
-  }
-  const rootFile = rootCertificate(parameters, mode);
-  // libpq: `require` checks the chain only when a root certificate is there; only verify-full checks the name.
-  return {
-    rejectUnauthorized: mode !== "require" || rootFile !== undefined,
-    // An address is never a server name (RFC 6066); without one the client checks against what it connects to.
-    ...(isIP(place.host) === 0 ? { servername: place.host } : {}),
-    ...(rootFile === undefined || rootFile === "system" ? {} : { ca: readCredential("sslrootcert", rootFile) }),
-    ...(mode === "verify-full" ? {} : { checkServerIdentity: () => undefined }),
-    ...clientCertificate(parameters),
-  };
-}
-
-function rootCertificate(parameters: ReadonlyMap<string, string>, mode: string): string | undefined {
-  const named = parameters.get("sslrootcert") || process.env.PGSSLROOTCERT;
-  if (named) return named;
-  const usual = join(homedir(), ".postgresql", "root.crt");
-  return mode !== "require" || existsSync(usual) ? usual : undefined;
-}
-
-function clientCertificate(parameters: ReadonlyMap<string, string>): { cert?: string; key?: string } {
-  const cert = parameters.get("sslcert") || process.env.PGSSLCERT;
-  const key = parameters.get("sslkey") || process.env.PGSSLKEY;
-  const passphrase = parameters.get("sslpassword");
-  return {
-    ...(cert ? { cert: readCredential("sslcert", cert) } : {}),
-    ...(key ? { key: readCredential("sslkey", key) } : {}),
-    ...(passphrase ? { passphrase } : {}),
-  };
-}
-
-function readCredential(keyword: string, path: string): string {
-  try {
-    return readFileSync(path, "utf8");
-  } catch (error) {
-    const why = error instanceof Error ? error.message : String(error);
-    throw new ConninfoError("CONNINFO_VALUE", `the file named by "${keyword}" cannot be read: ${why}`, null);
-  }
 }
 
 function passwordFile(parameters: ReadonlyMap<string, string>): string {
@@ -476,7 +395,7 @@ export function lookUpPassword(path: string, key: PasswordKey): string | undefin
   return undefined;
 }
 
-/** libpq skips a file that it cannot even look at, such as one in another user's home, as if it were not there. */
+/** Like libpq, ignore a file that cannot be accessed, such as one in another user's home directory. */
 function isPrivateFile(path: string): boolean {
   try {
     const stat = statSync(path);
@@ -486,9 +405,11 @@ function isPrivateFile(path: string): boolean {
   }
 }
 
-/** Four fields and the password (the rest of the line), still with their backslashes: `\*` is not the wild card. */
+/** Returns the five fields with their backslashes, because `\*` is not a wildcard. An unescaped colon ends the password. */
 function splitPasswordLine(line: string): string[] | null {
-  const match = /^((?:\\.|[^:\\])*):((?:\\.|[^:\\])*):((?:\\.|[^:\\])*):((?:\\.|[^:\\])*):(.*)$/.exec(line);
+  const match = /^((?:\\.|[^:\\])*):((?:\\.|[^:\\])*):((?:\\.|[^:\\])*):((?:\\.|[^:\\])*):((?:\\.?|[^:\\])*)/.exec(
+    line,
+  );
   return match === null ? null : match.slice(1);
 }
 

@@ -37,7 +37,7 @@ export async function bringForkSegment(server: Configured, forks: readonly Fork[
   if (fork % BigInt(size) === 0n || existsSync(target)) return;
   if (!isWrittenToItsEnd(source, segment * BigInt(size), size)) return;
   const end = formatLsn((segment + 1n) * BigInt(size));
-  const options = { application_name: "pg_replica agent", query_timeout: 2000 };
+  const options = { application_name: "pg_replica agent", query_timeout: 2000, connectionTimeoutMillis: 5000 };
   const wanted = { name: basename(target), next: basename(path(to, segment + 1n)), size, end };
   let why = "";
   for (const host of expandHosts(dsn)) {

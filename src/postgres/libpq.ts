@@ -16,6 +16,8 @@ const defaultParameters = {
   keepalives_interval: "5",
   keepalives_count: "3",
   tcp_user_timeout: "30000",
+  // Any value keeps OpenSSL from prompting for the passphrase of an encrypted key.
+  sslpassword: "none",
 };
 
 /**

@@ -54,7 +54,7 @@ async function plainServers(cluster: DemoCluster, a: DemoNode, b: DemoNode): Pro
 
 /** What is put behind the connection string, and why it will not do. */
 const roles: ReadonlyArray<readonly [string, RegExp]> = [
-  ["user=nobody", /role "nobody" in --advertise-dsn can not log in: .*\nhint: The role must exist/],
+  ["user=nobody", /role "nobody" in --advertise-dsn cannot log in: .*\nhint: The role must exist/],
   [
     "user=weak",
     /role "weak" in --advertise-dsn lacks SUPERUSER and REPLICATION: .*\nhint: Run ALTER ROLE "weak" SUPERUSER/,
@@ -62,20 +62,17 @@ const roles: ReadonlyArray<readonly [string, RegExp]> = [
   ["dbname=nowhere", /--advertise-dsn: database "nowhere" does not exist\nhint: Name a database that exists/],
 ];
 
-/** The agent comes by the socket, whatever lets others in by the address. */
-async function expectAgentLetIn(cluster: DemoCluster, node: DemoNode): Promise<void> {
+/** The agent does not log in to its own server, so init must not demand that login. */
+async function expectNoLocalLoginNeeded(cluster: DemoCluster, node: DemoNode): Promise<void> {
   const hba = join(node.pgdata, "pg_hba.conf");
-  const text = readFileSync(hba, "utf8");
-  const isRefused = async () => {
-    const { text: said } = await pgReplica(cluster, "init", ...cluster.nodeArguments(node), "--dry-run");
-    return /own agent would not be let in: .* by the socket in .*\nhint: Write as the first line/.test(said) || said;
-  };
-  writeFileSync(hba, `local all all reject\n${text}`);
+  const original = readFileSync(hba, "utf8");
+  writeFileSync(hba, `local all all reject\n${original}`);
   run("pg_ctl", ["-D", node.pgdata, "reload"]);
-  await cluster.waitFor("init to see that the socket is closed", isRefused, 30_000);
-  writeFileSync(hba, text);
+  const { code, text } = await pgReplica(cluster, "init", ...cluster.nodeArguments(node), "--dry-run");
+  assert.equal(code, 0, text);
+  assert.doesNotMatch(text, /not checked/);
+  writeFileSync(hba, original);
   run("pg_ctl", ["-D", node.pgdata, "reload"]);
-  await cluster.waitFor("it to be open again", async () => (await isRefused()) !== true || "it is closed", 30_000);
 }
 
 const unchanged = (node: DemoNode) => listing(node.pgdata, (path) => !/\.conf$|^pg_replica|\.signal$/.test(path));
@@ -120,7 +117,7 @@ test("a running database and its standby are adopted in place, after everything 
     assert.match(bad.text, wanted);
   }
   assert.deepEqual(unchanged(a), before);
-  await expectAgentLetIn(cluster, a);
+  await expectNoLocalLoginNeeded(cluster, a);
 
   const adopted = await pgReplica(
     cluster,

@@ -7,8 +7,10 @@ import { type AddressInfo, createServer } from "node:net";
 import { dirname, join } from "node:path";
 import { after, afterEach, before, test } from "node:test";
 import { promisify } from "node:util";
+import { findClosedNodes, findFailedNodes } from "../../../src/cli/admission.js";
 import { freePort } from "../../../src/cli/free-ports.js";
 import { oneRow, withConnection } from "../../../src/postgres/connection.js";
+import { findPassword } from "../../../src/postgres/conninfo.js";
 import { useLibpqOf } from "../../../src/postgres/libpq.js";
 import { LoginError } from "../../../src/postgres/login-error.js";
 import { checkPeerLogin } from "../../../src/postgres/peer-login.js";
@@ -166,7 +168,8 @@ test("environment variables act as in psql", async () => {
 test("default files act as in psql", async (context) => {
   if (major < 15) return context.skip("older versions of libpq may ignore HOME");
   await agree(tcp("user=by_password"), /rejected/);
-  writeHomeFile(".pgpass", `127.0.0.1:${server.port}:*:by_password:${password}\n`);
+  writeHomeFile(".pgpass", `127.0.0.1:${server.port}:*:by_password:${password}:ignored\n`);
+  assert.equal(findPassword(tcp("user=by_password")), password);
   await agree(tcp("user=by_password"), /TLS/);
   await agree(tcp("user=by_cert"), /rejected/);
   writeHomeFile(".postgresql/postgresql.crt", readFileSync(path("client.crt")));
@@ -282,6 +285,8 @@ test("checkPeerLogin gives the cause and the fix of each failure", async () => {
   assert.match(await problemsOf("user=anyway dbname=absent"), /^rewind refused: .*FIX Name an existing database/);
   assert.match(await problemsOf("user=anyway sslmode=maybe"), /^replication refused: .*sslmode/);
   assert.match(await problemsOf("user=by_cert"), /^replication refused: .*client certificate.*FIX Try/);
+  const lockedKey = `user=by_cert sslmode=require sslcert=${path("client.crt")} sslkey=${path("locked.key")}`;
+  assert.match(await problemsOf(lockedKey), /^replication refused: .*could not load private key/);
   const wrong = await problemsOf("user=by_password password=hunter2");
   assert.match(wrong, /^replication refused: .*FIX Correct the password/);
   assert.doesNotMatch(wrong, /hunter2/);
@@ -301,4 +306,18 @@ test("the statements that checkPeerLogin suggests grant the missing privileges",
   assert.match(problems, /^replication refused: .*REPLICATION attribute.\nrewind refused: .*pg_read_binary_file/);
   await server.sql(`ALTER ROLE weak REPLICATION; ${problems.slice(problems.indexOf("GRANT"))}`);
   assert.equal(await problemsOf("user=weak"), "");
+});
+
+test("admission checks tell a missing pg_hba.conf entry from a wrong password and a closed port", async () => {
+  const nodes = [
+    { name: "open", dsn: tcp("user=tls_only") },
+    { name: "unlisted", dsn: tcp("user=clear_only") },
+    { name: "password", dsn: tcp("user=by_password password=wrong") },
+    { name: "down", dsn: tcp(`port=${closedPort}`) },
+    { name: "witness", dsn: "" },
+  ];
+  const lines = ['host replication "clear_only" 127.0.0.1/32 scram-sha-256'];
+  assert.deepEqual(await findClosedNodes(nodes), [{ name: "unlisted", lines }]);
+  const failed = (await findFailedNodes(nodes)).map(({ name, isWrongPassword }) => `${name} ${isWrongPassword}`);
+  assert.deepEqual(failed, ["password true", "down false"]);
 });

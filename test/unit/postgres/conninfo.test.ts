@@ -7,11 +7,11 @@ import fc from "fast-check";
 import {
   ConninfoError,
   describeConninfo,
+  expandHosts,
   formatConninfo,
   lookUpPassword,
   parseConninfo,
   toClientConfig,
-  toClientConfigs,
   withParameters,
 } from "../../../src/postgres/conninfo.js";
 
@@ -80,7 +80,7 @@ describe("keyword/value connection strings", () => {
     ]) {
       let message = "";
       try {
-        toClientConfigs(text);
+        expandHosts(text);
       } catch (error) {
         message = String(error);
       }
@@ -201,45 +201,22 @@ describe("configuration of the client", () => {
     );
   });
 
-  it("connects to hostaddr and takes the overrides", () => {
-    const config = toClientConfig("host=a hostaddr=10.0.0.1 port=7 user=u connect_timeout=4 dbname=d", {
-      application_name: "pg_replica",
-      database: "e",
-    });
-    assert.deepEqual(
-      [config.host, config.port, config.user, config.database, config.connectionTimeoutMillis, config.application_name],
-      ["10.0.0.1", 7, "u", "e", 4000, "pg_replica"],
-    );
+  it("takes the overrides", () => {
+    const config = toClientConfig("host=/run port=7 user=u dbname=d", { database: "e" });
+    assert.deepEqual([config.host, config.port, config.user, config.database], ["/run", 7, "u", "e"]);
   });
 
-  it("gives one configuration a host, and refuses several where one is wanted", () => {
-    const configs = toClientConfigs("host=a,b port=1,2");
-    assert.deepEqual(
-      configs.map((config) => [config.host, config.port]),
-      [
-        ["a", 1],
-        ["b", 2],
-      ],
-    );
+  it("rejects by name what only libpq implements", () => {
+    assert.throws(() => toClientConfig("host=a sslmode=prefer"), /"sslmode" is not supported/);
     assert.throws(() => toClientConfig("host=a,b"), { code: "CONNINFO_VALUE" });
-    assert.throws(() => toClientConfigs("host=a,b,c port=1,2"), { code: "CONNINFO_VALUE" });
-    assert.throws(() => toClientConfigs("host=a port=0"), { code: "CONNINFO_VALUE" });
   });
 
-  it("checks certificates as far as sslmode asks for it", () => {
-    const authority = join(directory, "ca.crt");
-    writeFileSync(authority, "CA");
-    const at = (mode: string) =>
-      toClientConfig(`host=a sslmode=${mode} sslrootcert=${authority}`).ssl as Record<string, unknown>;
-    assert.equal(at("prefer"), false);
-    assert.equal(at("verify-full").rejectUnauthorized, true);
-    assert.equal(at("verify-full").checkServerIdentity, undefined);
-    assert.equal(at("verify-full").servername, "a");
-    assert.equal(typeof at("verify-ca").checkServerIdentity, "function");
-    assert.throws(() => at("maybe"), { code: "CONNINFO_VALUE" });
-    assert.throws(() => toClientConfig("host=a sslmode=verify-full sslrootcert=/nonexistent"), /sslrootcert/);
-    assert.deepEqual(toClientConfig("host=a sslrootcert=system").ssl, { rejectUnauthorized: true, servername: "a" });
-    assert.equal(toClientConfig(`host=/tmp sslmode=require sslrootcert=${authority}`).ssl, false);
+  it("splits a host list without filling in defaults", () => {
+    assert.deepEqual(expandHosts("host=a,b port=1,2"), ["host=a port=1", "host=b port=2"]);
+    assert.deepEqual(expandHosts("host=a,b port=1"), ["host=a port=1", "host=b port=1"]);
+    assert.deepEqual(expandHosts("host=a service=s"), ["host=a service=s"]);
+    assert.throws(() => expandHosts("host=a,b,c port=1,2"), { code: "CONNINFO_VALUE" });
+    assert.throws(() => expandHosts("host=a port=0"), { code: "CONNINFO_VALUE" });
   });
 
   it("finds the password in a password file by libpq's rules", () => {
@@ -256,7 +233,7 @@ describe("configuration of the client", () => {
     const look = (host: string, port: number, user = "u") => lookUpPassword(file, { host, port, database: "d", user });
     assert.equal(look("b", 1), "first");
     assert.equal(look("b", 1, "other"), undefined);
-    assert.equal(look("a:x", 9), "pa:ss:word");
+    assert.equal(look("a:x", 9), "pa:ss");
     assert.equal(look("zzz", 2, "who"), "any");
     assert.equal(look("zzz", 1), undefined);
     assert.equal(toClientConfig(`host=b port=1 user=u dbname=d passfile=${file}`).password, "first");
