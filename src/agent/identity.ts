@@ -11,7 +11,7 @@ import { hostname } from "node:os";
 import * as v from "valibot";
 import { bracketed, formatToken, splitAddress } from "../control/index.js";
 import type { AgentConfig, Member, Token } from "../control/types.js";
-import { parseConninfo, withParameters } from "../postgres/conninfo.js";
+import { parseConninfo, secretsIn, withoutSecrets, withParameters } from "../postgres/conninfo.js";
 import { checkMeta, formatStateDir, openRaftStorage, readMeta, refuseCopy, writeMeta } from "../storage/index.js";
 import type { Meta, RaftStorage } from "../storage/types.js";
 import { guestRequest } from "../transport/index.js";
@@ -142,7 +142,7 @@ function dsnOf(config: AgentConfig): string {
   const host = config.peers.find(({ name }) => name === config.nodeId)?.host ?? hostname();
   const own = config.advertiseDsn === "" ? `host=${host} port=${config.server.port}` : config.advertiseDsn;
   // Kept in the log of every node, and told to who joins.
-  const dsn = holdsPassword(config) ? withParameters(own, { password: null, sslpassword: null }) : own;
+  const dsn = holdsPassword(config) ? withoutSecrets(own) : own;
   // Whatever the others do with this server, they do as that role; what this agent does, it does as the superuser.
   return config.replicationUser ? withParameters(dsn, { user: config.replicationUser }) : dsn;
 }
@@ -162,8 +162,7 @@ export function requireReadableDsn({ advertiseDsn }: Pick<AgentConfig, "advertis
 }
 
 export function holdsPassword({ advertiseDsn }: Pick<AgentConfig, "advertiseDsn">): boolean {
-  const parameters = parseConninfo(advertiseDsn);
-  return parameters.has("password") || parameters.has("sslpassword");
+  return secretsIn(advertiseDsn).length > 0;
 }
 
 export function serverMajor(versionNum: number): number {

@@ -4,7 +4,7 @@ import { accessSync, constants, existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import type { Readable } from "node:stream";
-import { ConninfoError, formatConninfo, parseConninfo } from "./conninfo.js";
+import { ConninfoError, databaseOf, formatConninfo, parseConninfo, secretsIn, withParameters } from "./conninfo.js";
 import { emptyDirectory } from "./prepare/entries.js";
 import { endAtOnce } from "./prepare/processes.js";
 
@@ -42,7 +42,7 @@ const shownLines = 12;
 interface ToolRun extends ToolOptions {
   readonly tool: string;
   readonly args: readonly string[];
-  readonly environment?: Readonly<Record<string, string>>;
+  readonly environment?: Readonly<Record<string, string | undefined>>;
   readonly cwd?: string;
   /** For its standard input. */
   readonly input?: string;
@@ -152,14 +152,21 @@ export function toolConnection(
   applicationName: string,
 ): { readonly dsn: string; readonly environment: Record<string, string> } {
   const parameters = parseConninfo(dsn);
-  if (parameters.has("sslpassword")) {
-    const message = '"sslpassword" cannot be handed to a tool unseen: use a key file without a passphrase';
+  const secret = secretsIn(dsn).find((keyword) => keyword !== "password");
+  if (secret !== undefined) {
+    const message = `"${secret}" would be visible on a command line: move it to a connection service file`;
     throw new ConninfoError("CONNINFO_UNSUPPORTED", message, null);
   }
   const password = parameters.get("password");
   parameters.delete("password");
   parameters.set("application_name", applicationName);
-  const defaults = { connect_timeout: "10", keepalives_idle: "10", keepalives_interval: "5", keepalives_count: "3" };
+  parameters.set("target_session_attrs", "any");
+  const defaults = {
+    connect_timeout: process.env.PGCONNECT_TIMEOUT || "10",
+    keepalives_idle: "10",
+    keepalives_interval: "5",
+    keepalives_count: "3",
+  };
   for (const [keyword, value] of Object.entries(defaults)) {
     if (!parameters.has(keyword)) parameters.set(keyword, value);
   }
@@ -229,9 +236,12 @@ export interface Rewind extends ToolOptions {
  * @returns whether anything had to be rewound; false means that pg_rewind found no divergence and changed nothing
  */
 export async function runRewind(options: Rewind): Promise<boolean> {
-  const { dsn, environment } = toolConnection(options.sourceDsn, "pg_replica rewind");
+  const sourceDsn = withParameters(options.sourceDsn, { dbname: databaseOf(options.sourceDsn) });
+  const { dsn, environment } = toolConnection(sourceDsn, "pg_replica rewind");
   const args = ["--no-ensure-shutdown", `--target-pgdata=${options.target}`, `--source-server=${dsn}`, "--progress"];
-  const run = { ...options, environment: options.isRelayed ? { ...environment, PGREQUIREAUTH: "" } : environment };
+  // Variables such as PGCHANNELBINDING and PGSERVICE apply to the relay's connection to the source, not to its socket.
+  const unset = Object.keys(process.env).flatMap((name) => (/^PG[A-Z]/.test(name) ? [[name, undefined]] : []));
+  const run = { ...options, environment: options.isRelayed ? Object.fromEntries(unset) : environment };
   const lines = await runTool({ ...run, tool: "pg_rewind", args });
   return !lines.some((line) => line.includes("no rewind required"));
 }
