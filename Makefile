@@ -46,7 +46,7 @@ install-agent:
 	install -m 644 $(BUNDLE) "$(DESTDIR)$(AGENT_DIR)/pg_replica.mjs"
 	$(BUILD_ID) > "$(DESTDIR)$(AGENT_DIR)/build-id"
 	chmod 644 "$(DESTDIR)$(AGENT_DIR)/build-id"
-	sed 's|@AGENT_DIR@|$(AGENT_DIR)|' extension/pg_replica.sh > "$(DESTDIR)$(BINDIR)/pg_replica"
+	sed 's|@AGENT_DIR@|$(AGENT_DIR)|; s|@BINDIR@|$(BINDIR)|' extension/pg_replica.sh > "$(DESTDIR)$(BINDIR)/pg_replica"
 	chmod 755 "$(DESTDIR)$(BINDIR)/pg_replica"
 
 standalone:

@@ -9,4 +9,6 @@ case $("$node" --version 2>/dev/null) in
   v[2-9][0-9].*) ;;
   *) echo "warning: \"$node\" is not Node.js 20 or newer: install that, or set PG_REPLICA_NODE_PATH to its path" >&2 ;;
 esac
+# pg_replica_libpq is installed beside this script.
+export PATH="$PATH:@BINDIR@"
 exec "$node" "@AGENT_DIR@/pg_replica.mjs" "$@"

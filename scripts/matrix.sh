@@ -101,7 +101,7 @@ copy_product() {
   mkdir -p "$into/node_modules"
   cp -R CHANGELOG.md Makefile package.json build dist docs extension test "$into/"
   # Objects of another compiler or server must not pass for those of this one.
-  find "$into/extension" \( -name '*.o' -o -name '*.so' -o -name '*.bc' \) -delete
+  find "$into/extension" \( -name '*.o' -o -name '*.so' -o -name '*.bc' -o -name pg_replica_libpq \) -delete
   install -m 755 "$(readlink -f "$(command -v node)")" "$root/usr/local/bin/node"
 }
 
@@ -118,7 +118,7 @@ build() {
 fence_tests() {
   # The C code, PostgreSQL's offline tools, and its logical slots.
   local major=$1 root=$2 all=build/test/integration
-  local where="$all/extension $all/prepare $all/cluster/logical-slots.test.js"
+  local where="$all/extension $all/prepare $all/postgres/libpq.test.js $all/cluster/logical-slots.test.js"
   if "$full"; then where=$all; fi
   inside "$root" env PG_CONFIG="/usr/lib/postgresql/$major/bin/pg_config" bash -c "cd /pg_replica &&
     find $where -name '*.test.js' | sort |

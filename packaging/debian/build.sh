@@ -30,7 +30,7 @@ Architecture: $architecture
 Maintainer: the pg_replica authors <pg_replica@localhost>
 Section: database
 Priority: optional
-Depends: postgresql-$major, nodejs (>= 20), libc6
+Depends: postgresql-$major, nodejs (>= 20), libc6, libpq5
 Suggests: haproxy
 Installed-Size: $(du -sk --exclude=DEBIAN "$root" | cut -f1)
 Description: consensus-driven failover for PostgreSQL $major

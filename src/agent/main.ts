@@ -1,6 +1,7 @@
 /** Entry of the agent process: started by the supervisor with fd 3 and fd 4, exits with 0 or 1 only. */
 import { setFlagsFromString } from "node:v8";
 import type { AgentConfig } from "../control/types.js";
+import { useLibpqOf } from "../postgres/libpq.js";
 import { Agent } from "./agent.js";
 import { AgentError, describeWithHint } from "./errors.js";
 import { SupervisorLink } from "./supervisor-link.js";
@@ -39,6 +40,7 @@ export async function runAgent(): Promise<void> {
         configDeadlineMs,
       ).unref();
     });
+    useLibpqOf(config.server.bindir);
     agent = new Agent(link, config, (code) => end(link, code, null));
     await agent.start();
   } catch (error) {

@@ -1,15 +1,22 @@
 /** Where PostgreSQL's programs are. */
 import { accessSync, constants, readdirSync, realpathSync } from "node:fs";
 import { delimiter, dirname, join } from "node:path";
+import { useLibpqOf } from "../postgres/libpq.js";
 import { CliError } from "./errors.js";
 
 const debianRoot = "/usr/lib/postgresql";
 
 /**
- * The directory given; else that of `postgres` in PATH; else Debian's newest.
+ * The directory given; else that of `postgres` in PATH; else Debian's newest. Later connections use its libpq.
  * @throws CliError
  */
 export function findBindir(given: string | undefined): string {
+  const bindir = searchBindir(given);
+  useLibpqOf(bindir);
+  return bindir;
+}
+
+function searchBindir(given: string | undefined): string {
   if (given !== undefined) {
     if (isBindir(given)) return given;
     throw new CliError("no-bindir", `there is no program "postgres" in ${given}`, "Check --bindir.");

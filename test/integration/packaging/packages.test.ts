@@ -47,7 +47,7 @@ test("the Debian package installs what make install does, works, and leaves noth
   const share = join(installed("--sharedir"), "pg_replica/pg_replica.mjs");
   const library = join(installed("--pkglibdir"), "pg_replica.so");
   const control = join(installed("--sharedir"), "extension/pg_replica.control");
-  for (const path of [share, library, control]) {
+  for (const path of [share, library, control, join(installed("--bindir"), "pg_replica_libpq")]) {
     assert(before.includes(path), `${path} in ${before.join(" ")}`);
     assert(readFileSync(join(root, path)).equals(readFileSync(path)), `${path} is what the tests run with`);
   }
