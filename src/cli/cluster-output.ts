@@ -90,7 +90,7 @@ function prettyCluster(view: NodeView, members: readonly MemberView[], options: 
   ];
   const title = `Cluster: ${view.clusterId ?? "(none yet)"} (${view.systemIdentifier ?? "?"})`;
   const paint = (row: number, text: string) => memberColor(members[row], colors)(text);
-  return [prettyTable(title, { columns, rows }, paint), ...footer(view, colors), ...readinessFooter(view, colors)].join(
+  return [prettyTable(title, { columns, rows }, paint), ...readinessFooter(view, colors), ...footer(view, colors)].join(
     "\n",
   );
 }

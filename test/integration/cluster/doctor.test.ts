@@ -105,7 +105,7 @@ const startFailures: ReadonlyArray<readonly [lines: string, problem: RegExp]> = 
 
 scenario("each mistake is found without a reload, and no value is disclosed", async () => {
   const authority = new Authority();
-  const [own, other] = [authority.issue("c"), authority.issue("d")];
+  const [own, other] = [authority.issue(), authority.issue()];
   authority.close();
   await createFile("c", "own.crt", own.cert);
   await createFile("c", "own.key", own.key);
