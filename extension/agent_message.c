@@ -12,7 +12,6 @@
 #include "postmaster/postmaster.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
-#include "utils/json.h"
 #include "utils/jsonb.h"
 #include "utils/numeric.h"
 
@@ -153,6 +152,8 @@ read_message(Jsonb *object, AgentMessage *message)
 		message->type = AGENT_EXPIRE;
 	else if (strcmp(type, "replay") == 0)
 		message->type = AGENT_REPLAY;
+	else if (strcmp(type, "status") == 0)
+		message->type = AGENT_STATUS;
 	else if (!token_field(object, &message->token))
 		return false;
 	else if (strcmp(type, "token") == 0)
@@ -194,39 +195,9 @@ agent_message_parse(const char *line, AgentMessage *message)
 /* ---- writing ---- */
 
 static void
-begin_field(StringInfo json, const char *name)
-{
-	if (json->len > 0 && json->data[json->len - 1] != '{')
-		appendStringInfoChar(json, ',');
-	escape_json(json, name);
-	appendStringInfoChar(json, ':');
-}
-
-static void
-append_text(StringInfo json, const char *name, const char *value)
-{
-	begin_field(json, name);
-	escape_json(json, value ? value : "");
-}
-
-static void
-append_number(StringInfo json, const char *name, int64 value)
-{
-	begin_field(json, name);
-	appendStringInfo(json, INT64_FORMAT, value);
-}
-
-static void
-append_flag(StringInfo json, const char *name, bool value)
-{
-	begin_field(json, name);
-	appendStringInfoString(json, value ? "true" : "false");
-}
-
-static void
 append_token(StringInfo json, PgReplicaToken token)
 {
-	begin_field(json, "token");
+	json_begin_field(json, "token");
 	appendStringInfo(json, "\"" UINT64_FORMAT "." UINT64_FORMAT "\"", token.term, token.index);
 }
 
@@ -239,7 +210,7 @@ append_peers(StringInfo json)
 	char	   *advice;
 	const char *separator = "";
 
-	begin_field(json, "peers");
+	json_begin_field(json, "peers");
 	appendStringInfoChar(json, '[');
 	/* It passed the check hook, so it parses. */
 	if (pg_replica_parse_peers(pg_replica_peers, &peers, &problem, &advice))
@@ -248,9 +219,9 @@ append_peers(StringInfo json)
 			PgReplicaPeer *peer = lfirst(cell);
 
 			appendStringInfo(json, "%s{", separator);
-			append_text(json, "name", peer->name);
-			append_text(json, "host", peer->host);
-			append_number(json, "port", peer->port);
+			json_append_text(json, "name", peer->name);
+			json_append_text(json, "host", peer->host);
+			json_append_number(json, "port", peer->port);
 			appendStringInfoChar(json, '}');
 			separator = ",";
 		}
@@ -265,12 +236,12 @@ append_tags(StringInfo json)
 	char	   *advice;
 
 	(void) pg_replica_parse_tags(pg_replica_tags, &tags, &problem, &advice);
-	begin_field(json, "tags");
+	json_begin_field(json, "tags");
 	appendStringInfoChar(json, '{');
-	append_flag(json, "nofailover", tags.nofailover);
-	append_number(json, "failoverPriority", tags.failover_priority);
-	append_flag(json, "nosync", tags.nosync);
-	append_flag(json, "noloadbalance", tags.noloadbalance);
+	json_append_flag(json, "nofailover", tags.nofailover);
+	json_append_number(json, "failoverPriority", tags.failover_priority);
+	json_append_flag(json, "nosync", tags.nosync);
+	json_append_flag(json, "noloadbalance", tags.noloadbalance);
 	appendStringInfoChar(json, '}');
 }
 
@@ -285,17 +256,25 @@ append_server(StringInfo json)
 	get_parent_directory(bindir);
 	snprintf(identifier, sizeof(identifier), UINT64_FORMAT, GetSystemIdentifier());
 
-	begin_field(json, "server");
+	json_begin_field(json, "server");
 	appendStringInfoChar(json, '{');
-	append_text(json, "pgdata", DataDir);
-	append_text(json, "bindir", bindir);
-	append_number(json, "port", PostPortNumber);
-	append_text(json, "socketDirectory", pg_replica_socket_directory(&problem));
-	append_number(json, "versionNum", PG_VERSION_NUM);
-	append_text(json, "systemIdentifier", identifier);
-	append_number(json, "postmasterPid", PostmasterPid);
-	append_flag(json, "dataChecksums", DataChecksumsEnabled());
-	append_text(json, "configFile", ConfigFileName);
+	json_append_text(json, "pgdata", DataDir);
+	json_append_text(json, "bindir", bindir);
+	json_append_number(json, "port", PostPortNumber);
+	json_append_text(json, "socketDirectory", pg_replica_socket_directory(&problem));
+	json_append_number(json, "versionNum", PG_VERSION_NUM);
+	json_append_text(json, "systemIdentifier", identifier);
+	json_append_number(json, "postmasterPid", PostmasterPid);
+	json_append_flag(json, "dataChecksums", DataChecksumsEnabled());
+	json_append_text(json, "configFile", ConfigFileName);
+	/* The SQL worker is registered last. */
+	if (pg_replica_worker_socket(WORKER_SQL) != NULL)
+	{
+		json_open(json, "workers", '{');
+		json_append_text(json, "control", pg_replica_worker_socket(WORKER_CONTROL));
+		json_append_text(json, "sql", pg_replica_worker_socket(WORKER_SQL));
+		appendStringInfoChar(json, '}');
+	}
 	appendStringInfoChar(json, '}');
 }
 
@@ -307,38 +286,38 @@ agent_message_config(const char *marker_key)
 
 	initStringInfo(&json);
 	appendStringInfoString(&json, "{\"type\":\"config\",\"config\":{");
-	append_text(&json, "nodeId", pg_replica_node_id);
+	json_append_text(&json, "nodeId", pg_replica_node_id);
 	append_peers(&json);
-	append_number(&json, "raftPort", pg_replica_raft_port);
-	append_text(&json, "listenAddresses", pg_replica_listen_addresses);
-	append_number(&json, "httpPort", pg_replica_http_port);
-	append_flag(&json, "bootstrap", pg_replica_bootstrap);
-	append_text(&json, "synchronous", pg_replica_synchronous_name());
-	append_number(&json, "failoverTimeoutMs", pg_replica_failover_timeout_ms);
-	append_text(&json, "advertiseDsn", pg_replica_advertise_dsn);
-	append_text(&json, "replicationUser", pg_replica_replication_user);
-	append_text(&json, "stateDir", pg_replica_state_directory());
+	json_append_number(&json, "raftPort", pg_replica_raft_port);
+	json_append_text(&json, "listenAddresses", pg_replica_listen_addresses);
+	json_append_number(&json, "httpPort", pg_replica_http_port);
+	json_append_flag(&json, "bootstrap", pg_replica_bootstrap);
+	json_append_text(&json, "synchronous", pg_replica_synchronous_name());
+	json_append_number(&json, "failoverTimeoutMs", pg_replica_failover_timeout_ms);
+	json_append_text(&json, "advertiseDsn", pg_replica_advertise_dsn);
+	json_append_text(&json, "replicationUser", pg_replica_replication_user);
+	json_append_text(&json, "stateDir", pg_replica_state_directory());
 	append_tags(&json);
-	append_text(&json, "secretFile", pg_replica_secret_file);
-	append_text(&json, "tlsCertFile", pg_replica_tls_cert_file);
-	append_text(&json, "tlsKeyFile", pg_replica_tls_key_file);
-	append_text(&json, "tlsCaFile", pg_replica_tls_ca_file);
-	append_text(&json, "httpTokenFile", pg_replica_http_token_file);
-	append_text(&json, "httpTlsCertFile", pg_replica_http_tls_cert_file);
-	append_text(&json, "httpTlsKeyFile", pg_replica_http_tls_key_file);
-	append_text(&json, "httpTlsCaFile", pg_replica_http_tls_ca_file);
-	append_flag(&json, "httpProtectReads", pg_replica_http_protect_reads);
-	append_text(&json, "logLevel", pg_replica_log_level_name());
-	append_number(&json, "maximumLagOnFailover",
-				  pg_replica_maximum_lag_kb < 0 ? -1 : (int64) pg_replica_maximum_lag_kb * 1024);
-	append_number(&json, "walSpaceReserve", (int64) pg_replica_wal_space_reserve_mb * 1024 * 1024);
-	append_number(&json, "connectionWaitMs", pg_replica_connection_wait_ms);
-	append_text(&json, "onRoleChange", pg_replica_on_role_change);
-	append_text(&json, "prePromote", pg_replica_pre_promote);
-	append_number(&json, "prePromoteTimeoutMs", pg_replica_pre_promote_timeout_ms);
-	append_number(&json, "unresponsiveTimeoutMs", pg_replica_unresponsive_timeout_ms);
+	json_append_text(&json, "secretFile", pg_replica_secret_file);
+	json_append_text(&json, "tlsCertFile", pg_replica_tls_cert_file);
+	json_append_text(&json, "tlsKeyFile", pg_replica_tls_key_file);
+	json_append_text(&json, "tlsCaFile", pg_replica_tls_ca_file);
+	json_append_text(&json, "httpTokenFile", pg_replica_http_token_file);
+	json_append_text(&json, "httpTlsCertFile", pg_replica_http_tls_cert_file);
+	json_append_text(&json, "httpTlsKeyFile", pg_replica_http_tls_key_file);
+	json_append_text(&json, "httpTlsCaFile", pg_replica_http_tls_ca_file);
+	json_append_flag(&json, "httpProtectReads", pg_replica_http_protect_reads);
+	json_append_text(&json, "logLevel", pg_replica_log_level_name());
+	json_append_number(&json, "maximumLagOnFailover",
+					   pg_replica_maximum_lag_kb < 0 ? -1 : (int64) pg_replica_maximum_lag_kb * 1024);
+	json_append_number(&json, "walSpaceReserve", (int64) pg_replica_wal_space_reserve_mb * 1024 * 1024);
+	json_append_number(&json, "connectionWaitMs", pg_replica_connection_wait_ms);
+	json_append_text(&json, "onRoleChange", pg_replica_on_role_change);
+	json_append_text(&json, "prePromote", pg_replica_pre_promote);
+	json_append_number(&json, "prePromoteTimeoutMs", pg_replica_pre_promote_timeout_ms);
+	json_append_number(&json, "unresponsiveTimeoutMs", pg_replica_unresponsive_timeout_ms);
 	append_server(&json);
-	append_text(&json, "markerKey", marker_key);
+	json_append_text(&json, "markerKey", marker_key);
 	appendStringInfoString(&json, "}}");
 	return json.data;
 }
@@ -356,12 +335,12 @@ agent_message_lease(int64 id, PgReplicaLease lease)
 
 	initStringInfo(&json);
 	appendStringInfoString(&json, "{\"type\":\"lease\"");
-	append_number(&json, "id", id);
+	json_append_number(&json, "id", id);
 	append_token(&json, lease.token);
-	begin_field(&json, "deadlineNs");
+	json_begin_field(&json, "deadlineNs");
 	appendStringInfo(&json, "\"" UINT64_FORMAT "\"", lease.deadline.boottime_ns);
-	append_flag(&json, "open", lease.open);
-	append_number(&json, "remainingMs", (int64) pg_replica_lease_remaining_ms(&lease));
+	json_append_flag(&json, "open", lease.open);
+	json_append_number(&json, "remainingMs", (int64) pg_replica_lease_remaining_ms(&lease));
 	appendStringInfoChar(&json, '}');
 	return json.data;
 }
@@ -371,6 +350,17 @@ agent_message_replay(int64 id, uint64 lsn, uint32 timeline, bool at_end)
 {
 	return psprintf("{\"type\":\"replay\",\"id\":" INT64_FORMAT ",\"lsn\":\"%X/%X\",\"timeline\":%u,\"atEnd\":%s}",
 					id, (uint32) (lsn >> 32), (uint32) lsn, timeline, at_end ? "true" : "false");
+}
+
+char *
+agent_message_status(int64 id)
+{
+	StringInfo	json = makeStringInfo();
+
+	appendStringInfo(json, "{\"type\":\"status\",\"id\":" INT64_FORMAT ",\"status\":", id);
+	pg_replica_append_status(json);
+	appendStringInfoChar(json, '}');
+	return json->data;
 }
 
 char *
@@ -387,8 +377,8 @@ agent_message_released(PgReplicaToken token, int backends, bool gone)
 	initStringInfo(&json);
 	appendStringInfoString(&json, "{\"type\":\"released\"");
 	append_token(&json, token);
-	append_number(&json, "backends", backends);
-	append_flag(&json, "gone", gone);
+	json_append_number(&json, "backends", backends);
+	json_append_flag(&json, "gone", gone);
 	appendStringInfoChar(&json, '}');
 	return json.data;
 }

@@ -378,6 +378,12 @@ pg_replica_acknowledge_generation(int generation)
 		pg_atomic_write_u32(&shared->startup_generation, (uint32) generation);
 }
 
+int
+pg_replica_acknowledged_generation(void)
+{
+	return (int) pg_atomic_read_u32(&shared->startup_generation);
+}
+
 void
 pg_replica_publish_promise(int required_standbys)
 {
@@ -476,5 +482,5 @@ Datum
 pg_replica_startup_generation(PG_FUNCTION_ARGS)
 {
 	pg_replica_require_shared_memory();
-	PG_RETURN_INT32((int32) pg_atomic_read_u32(&shared->startup_generation));
+	PG_RETURN_INT32(pg_replica_acknowledged_generation());
 }

@@ -25,43 +25,10 @@ PG_MODULE_MAGIC;
 
 extern PGDLLEXPORT void _PG_init(void);
 
-#define AUTO_CONF "postgresql.auto.conf"
-#define AUTO_CONF_NEW "postgresql.auto.conf.tmp"
 #define STANDBY_SIGNAL "standby.signal"
 #define RECOVERY_SIGNAL "recovery.signal"
 
 /* ---- which process ---- */
-
-/* The whole of a small file, palloc'd and zero-terminated; NULL with errno set. */
-static char *
-read_file(const char *path, size_t *length)
-{
-	StringInfoData text;
-	char		chunk[4096];
-	ssize_t		got;
-	int			fd = open(path, O_RDONLY | O_CLOEXEC);
-
-	if (fd < 0)
-		return NULL;
-	initStringInfo(&text);
-	while ((got = read(fd, chunk, sizeof(chunk))) != 0)
-	{
-		if (got < 0 && errno == EINTR)
-			continue;
-		if (got < 0)
-		{
-			int			saved_errno = errno;
-
-			close(fd);
-			errno = saved_errno;
-			return NULL;
-		}
-		appendBinaryStringInfo(&text, chunk, (int) got);
-	}
-	close(fd);
-	*length = text.len;
-	return text.data;
-}
 
 /* Does this argument, a cluster of short options, contain -C? *takes_next: its last option's value is the next one. */
 static bool
@@ -90,7 +57,7 @@ static bool
 only_shows_a_setting(void)
 {
 	size_t		length;
-	char	   *arguments = read_file("/proc/self/cmdline", &length);
+	char	   *arguments = pg_replica_read_file("/proc/self/cmdline", &length);
 	char	   *end;
 	bool		takes_next = false;
 
@@ -218,62 +185,6 @@ create_standby_signal(void)
 	fsync_fname(".", true);
 }
 
-/* Is `line` an assignment to the setting `name`? */
-static bool
-assigns(const char *line, size_t length, const char *name)
-{
-	size_t		name_length = strlen(name);
-	size_t		blanks = 0;
-
-	while (blanks < length && (line[blanks] == ' ' || line[blanks] == '\t'))
-		blanks++;
-	line += blanks;
-	length -= blanks;
-	return length > name_length && pg_strncasecmp(line, name, name_length) == 0 && strchr(" \t=", line[name_length]);
-}
-
-/* The new text of postgresql.auto.conf: no upstream; everything else stays. */
-static char *
-without_upstream(const char *text)
-{
-	StringInfoData result;
-
-	initStringInfo(&result);
-	while (*text != '\0')
-	{
-		const char *newline = strchr(text, '\n');
-		size_t		length = newline ? (size_t) (newline - text) : strlen(text);
-
-		if (!assigns(text, length, "primary_conninfo") && !assigns(text, length, "primary_slot_name"))
-		{
-			appendBinaryStringInfo(&result, text, (int) length);
-			appendStringInfoChar(&result, '\n');
-		}
-		text += newline ? length + 1 : length;
-	}
-	appendStringInfoString(&result, "primary_conninfo = ''\n");
-	return result.data;
-}
-
-static void
-write_auto_conf(const char *text)
-{
-	size_t		length = strlen(text);
-	int			fd = open(AUTO_CONF_NEW, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, pg_file_create_mode);
-
-	errno = 0;
-	if (fd < 0 || write(fd, text, length) != (ssize_t) length || pg_fsync(fd) != 0 || close(fd) != 0)
-	{
-		/* A short write without an error is a full disk. */
-		if (errno == 0)
-			errno = ENOSPC;
-		ereport(FATAL,
-				(errcode_for_file_access(),
-				 errmsg("pg_replica: could not write \"%s\": %m", AUTO_CONF_NEW)));
-	}
-	(void) durable_rename(AUTO_CONF_NEW, AUTO_CONF, FATAL);
-}
-
 /*
  * Start without an upstream: only the agent knows, once it has heard from a majority, whom this node may follow. The
  * file is rewritten and the value in memory cleared as if read from it, so that the agent's ALTER SYSTEM applies.
@@ -281,17 +192,7 @@ write_auto_conf(const char *text)
 static void
 clear_upstream(void)
 {
-	size_t		length;
-	char	   *text = read_file(AUTO_CONF, &length);
-	char	   *cleared;
-
-	if (text == NULL && errno != ENOENT)
-		ereport(FATAL,
-				(errcode_for_file_access(),
-				 errmsg("pg_replica: could not read \"%s\": %m", AUTO_CONF)));
-	cleared = without_upstream(text ? text : "");
-	if (text == NULL || strcmp(text, cleared) != 0)
-		write_auto_conf(cleared);
+	pg_replica_edit_auto_conf(list_make4("primary_conninfo", "''", "primary_slot_name", ""));
 	SetConfigOption("primary_conninfo", "", PGC_POSTMASTER, PGC_S_FILE);
 	/* Not when it is unset: the next reload would report it as removed from the file. */
 	if (GetConfigOption("primary_slot_name", false, false)[0] != '\0')
@@ -535,4 +436,5 @@ _PG_init(void)
 	pg_replica_install_arrivals();
 	pg_replica_install_walsenders();
 	pg_replica_register_supervisor();
+	pg_replica_register_workers();
 }

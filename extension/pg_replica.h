@@ -16,6 +16,10 @@
  * supervisor.c		the background worker's loop: lease, reloads, shutdown, postmaster death
  * agent_process.c	starting and reaping the agent process, the non-blocking pipe to it
  * agent_message.c	the JSON of that pipe (docs/supervisor-protocol.md)
+ * status.c			role, WAL positions and replication state, read from shared memory
+ * worker.c			the workers that serve the agent; their commands are in worker_control.c and worker_sql.c
+ * config_files.c	reading and editing configuration files
+ * json_writer.c	JSON output
  * log_throttle.c	one line in 10 s of those that a standby without an upstream repeats
  * socket_call.c	SQL function -> agent over its local socket
  *
@@ -54,8 +58,9 @@
 /* For the same reason a client's backend does not ask. */
 #define is_subscription_worker() (MyProcPort == NULL && IsLogicalWorker())
 
-/* PostgreSQL finds it by its name. All that follows is the library's own, and is reached without a table of addresses. */
+/* PostgreSQL finds these by name. All that follows is the library's own, and is reached without a table of addresses. */
 extern PGDLLEXPORT void pg_replica_supervisor_main(Datum arg);
+extern PGDLLEXPORT void pg_replica_worker_main(Datum arg);
 #pragma GCC visibility push(hidden)
 
 /* ---- settings (guc.c) ---- */
@@ -186,6 +191,7 @@ extern int	pg_replica_token_compare(PgReplicaToken a, PgReplicaToken b);
 
 /* For the startup process: it has read a configuration with this pg_replica.reload_generation. */
 extern void pg_replica_acknowledge_generation(int generation);
+extern int	pg_replica_acknowledged_generation(void);
 
 /*
  * pg_replica.required_standbys as the checkpointer has it, in the low 32 bits; the others count its changes. Only the
@@ -202,6 +208,7 @@ extern Oid	pg_replica_marker_role(void);
 extern Size pg_replica_sync_list_size(void);
 extern void pg_replica_sync_list_attach(void);
 extern void pg_replica_sync_list_acknowledge(int generation);
+extern int	pg_replica_sync_list_acknowledged(void);
 
 /* ---- the log (log_throttle.c) ---- */
 
@@ -301,6 +308,51 @@ extern void pg_replica_prepare_walsenders_to_stop(void);
 
 extern void pg_replica_register_supervisor(void);
 
+/* ---- server status (status.c) ---- */
+
+extern void pg_replica_append_status(StringInfo json);
+extern bool pg_replica_is_streaming(void);
+
+/* ---- the workers (worker.c, worker_control.c, worker_sql.c) ---- */
+
+typedef enum WorkerKind
+{
+	WORKER_CONTROL,
+	WORKER_SQL
+} WorkerKind;
+
+typedef struct WorkerCommand
+{
+	const char *name;			/* NULL ends a table */
+	int			min_arguments;
+	void		(*run) (List *arguments, StringInfo result);	/* appends one JSON value, or nothing for null */
+} WorkerCommand;
+
+extern const WorkerCommand pg_replica_control_commands[];
+extern const WorkerCommand pg_replica_sql_commands[];
+extern void pg_replica_control_clean_up(void);
+extern void pg_replica_sql_clean_up(void);
+extern void pg_replica_register_workers(void);
+
+/* The name of the worker's abstract socket, or NULL if the worker could not be registered. */
+extern const char *pg_replica_worker_socket(WorkerKind kind);
+
+/* ---- configuration files (config_files.c) ---- */
+
+extern char *pg_replica_read_file(const char *path, size_t *length);
+extern void pg_replica_edit_auto_conf(List *changes);
+extern void pg_replica_append_file_settings(StringInfo json);
+extern void pg_replica_append_loaded_settings(StringInfo json);
+
+/* ---- JSON output (json_writer.c) ---- */
+
+extern void json_begin_field(StringInfo json, const char *name);
+extern void json_open(StringInfo json, const char *name, char bracket);
+extern void json_append_text(StringInfo json, const char *name, const char *value);
+extern void json_append_number(StringInfo json, const char *name, int64 value);
+extern void json_append_flag(StringInfo json, const char *name, bool value);
+extern void json_append_lsn(StringInfo json, const char *name, XLogRecPtr lsn);
+
 /* ---- the agent process (agent_process.c) ---- */
 
 typedef struct AgentProcess
@@ -339,6 +391,7 @@ typedef enum AgentMessageType
 	AGENT_OPEN,
 	AGENT_EXPIRE,
 	AGENT_REPLAY,
+	AGENT_STATUS,
 	AGENT_HOLD,
 	AGENT_ADMIT,
 	AGENT_STOP
@@ -365,6 +418,7 @@ extern char *agent_message_config(const char *marker_key);
 extern char *agent_message_stamp(int64 id, uint64 stamp_ns);
 extern char *agent_message_lease(int64 id, PgReplicaLease lease);
 extern char *agent_message_replay(int64 id, uint64 lsn, uint32 timeline, bool at_end);
+extern char *agent_message_status(int64 id);
 extern char *agent_message_shutdown(void);
 extern char *agent_message_released(PgReplicaToken token, int backends, bool gone);
 

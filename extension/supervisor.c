@@ -285,6 +285,9 @@ obey(Supervisor *supervisor, const AgentMessage *message, const PgReplicaTimes *
 		case AGENT_REPLAY:
 			answer_replay(supervisor, message->id);
 			return;
+		case AGENT_STATUS:
+			agent_process_send(&supervisor->agent, agent_message_status(message->id));
+			return;
 		case AGENT_STOP:
 			stop_server(message->immediate);
 			return;

@@ -90,14 +90,12 @@ sends_wal(WalSnd *sender, pid_t *pid)
 	return *pid != 0 && (state == WALSNDSTATE_CATCHUP || state == WALSNDSTATE_STREAMING || state == WALSNDSTATE_STOPPING);
 }
 
-/* pg_replica.sync_list_generation(): the newest pg_replica.reload_generation that all of them have read. */
-Datum
-pg_replica_sync_list_generation(PG_FUNCTION_ARGS)
+/* The newest pg_replica.reload_generation that the checkpointer and all walsenders have read. */
+int
+pg_replica_sync_list_acknowledged(void)
 {
-	uint32		result;
+	uint32		result = pg_atomic_read_u32(&shared->checkpointer);
 
-	pg_replica_require_shared_memory();
-	result = pg_atomic_read_u32(&shared->checkpointer);
 	for (int i = 0; i < max_wal_senders; i++)
 	{
 		SenderAcknowledgement *sender = &shared->senders[i];
@@ -113,5 +111,12 @@ pg_replica_sync_list_generation(PG_FUNCTION_ARGS)
 		}
 		result = Min(result, generation);
 	}
-	PG_RETURN_INT32((int32) result);
+	return (int) result;
+}
+
+Datum
+pg_replica_sync_list_generation(PG_FUNCTION_ARGS)
+{
+	pg_replica_require_shared_memory();
+	PG_RETURN_INT32(pg_replica_sync_list_acknowledged());
 }

@@ -1,0 +1,191 @@
+/*
+ * worker_control.c
+ *		The commands of the control worker (src/postgres/access/worker-access.ts).
+ *
+ * None of them reads a catalog, starts a transaction or needs a transaction ID.
+ */
+#include "pg_replica.h"
+
+#include <signal.h>
+
+#include "access/xlog.h"
+#include "access/xlog_internal.h"
+#include "access/xloginsert.h"
+#if PG_VERSION_NUM >= 150000
+#include "access/xlogrecovery.h"
+#endif
+#include "catalog/pg_control.h"
+#include "common/controldata_utils.h"
+#include "miscadmin.h"
+#include "postmaster/bgwriter.h"
+#include "replication/walreceiver.h"
+#include "storage/fd.h"
+#include "storage/lwlock.h"
+#include "storage/proc.h"
+#include "utils/builtins.h"
+#include "utils/pg_lsn.h"
+
+#define PROMOTION_WAIT_MS 20
+
+static void
+report_status(List *arguments, StringInfo result)
+{
+	pg_replica_append_status(result);
+}
+
+/* configure [NAME QUOTED_VALUE]...: like ALTER SYSTEM, with which it shares the lock, but for several settings at once. */
+static void
+configure(List *arguments, StringInfo result)
+{
+	LWLockAcquire(AutoFileLock, LW_EXCLUSIVE);
+	pg_replica_edit_auto_conf(arguments);
+	LWLockRelease(AutoFileLock);
+}
+
+static void
+report_file_settings(List *arguments, StringInfo result)
+{
+	pg_replica_append_file_settings(result);
+}
+
+static void
+report_loaded_settings(List *arguments, StringInfo result)
+{
+	pg_replica_append_loaded_settings(result);
+}
+
+/* reload [LSN]: with LSN, only if the standby is not streaming and has received exactly that much. Returns whether it did. */
+static void
+reload(List *arguments, StringInfo result)
+{
+	bool		wanted = arguments == NIL ||
+		(!pg_replica_is_streaming() &&
+		 GetWalRcvFlushRecPtr(NULL, NULL) == DatumGetLSN(DirectFunctionCall1(pg_lsn_in, CStringGetDatum(linitial(arguments)))));
+
+	if (wanted && kill(PostmasterPid, SIGHUP) != 0)
+		ereport(ERROR,
+				(errmsg("could not send signal to postmaster: %m")));
+	appendStringInfoString(result, wanted ? "true" : "false");
+}
+
+/* Requests promotion, waits briefly for it, and returns the status. */
+static void
+promote(List *arguments, StringInfo result)
+{
+	if (RecoveryInProgress())
+		(void) DirectFunctionCall2(pg_promote, BoolGetDatum(false), Int32GetDatum(1));
+	for (int i = 0; i < PROMOTION_WAIT_MS && RecoveryInProgress(); i++)
+		pg_usleep(1000);
+	pg_replica_append_status(result);
+}
+
+static void
+resume_replay(List *arguments, StringInfo result)
+{
+	SetRecoveryPause(false);
+}
+
+/* Terminates the client sessions that are in a transaction, any of which can block replay. Returns their number. */
+static void
+terminate_readers(List *arguments, StringInfo result)
+{
+	int			count = 0;
+
+	for (uint32 i = 0; i < ProcGlobal->allProcCount && RecoveryInProgress(); i++)
+	{
+		volatile PGPROC *proc = &ProcGlobal->allProcs[i];
+#if PG_VERSION_NUM >= 170000
+		LocalTransactionId transaction = proc->vxid.lxid;
+#else
+		LocalTransactionId transaction = proc->lxid;
+#endif
+		pid_t		pid = proc->pid;
+
+		if (pid > 0 && proc->procgloballist == &ProcGlobal->freeProcs && OidIsValid(proc->databaseId) &&
+			LocalTransactionIdIsValid(transaction) && kill(pid, SIGTERM) == 0)
+			count++;
+	}
+	appendStringInfo(result, "%d", count);
+}
+
+static void
+require_lease(void)
+{
+	bool		open;
+
+	if (RecoveryInProgress() || !pg_replica_lease_valid(&open))
+		ereport(ERROR,
+				(errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION),
+				 errmsg("cannot write WAL because this node does not hold the primary lease")));
+}
+
+/* Writes and flushes a no-op record. It is marked unimportant, so it causes no checkpoint and no archive_timeout switch. */
+static void
+flush_record(List *arguments, StringInfo result)
+{
+	char		payload = 0;
+	XLogRecPtr	end;
+
+	require_lease();
+	XLogBeginInsert();
+	XLogRegisterData(&payload, sizeof(payload));
+	XLogSetRecordFlags(XLOG_MARK_UNIMPORTANT);
+	end = XLogInsert(RM_XLOG_ID, XLOG_NOOP);
+	XLogFlush(end);
+	json_append_lsn(result, NULL, end);
+}
+
+static void
+switch_wal(List *arguments, StringInfo result)
+{
+	require_lease();
+	(void) RequestXLogSwitch(false);
+}
+
+/* Does not wait. On a primary, the checkpoint is complete once the last redo position has reached the returned one. */
+static void
+request_checkpoint(List *arguments, StringInfo result)
+{
+	bool		in_recovery = RecoveryInProgress();
+
+	json_append_lsn(result, NULL, in_recovery ? InvalidXLogRecPtr : GetXLogInsertRecPtr());
+	RequestCheckpoint(CHECKPOINT_IMMEDIATE | (in_recovery ? 0 : CHECKPOINT_FORCE));
+}
+
+/* `isIdle` is the condition under which PostgreSQL skips a timed checkpoint. Returns null if pg_control was being written. */
+static void
+report_last_checkpoint(List *arguments, StringInfo result)
+{
+	bool		crc_ok;
+	ControlFileData *control = get_controlfile(DataDir, &crc_ok);
+
+	if (!crc_ok)
+		return;
+	appendStringInfoChar(result, '{');
+	json_append_lsn(result, "redoLsn", control->checkPointCopy.redo);
+	json_append_flag(result, "isIdle", GetLastImportantRecPtr() == control->checkPoint);
+	appendStringInfoChar(result, '}');
+}
+
+void
+pg_replica_control_clean_up(void)
+{
+	LWLockReleaseAll();
+	AtEOXact_Files(false);
+}
+
+const WorkerCommand pg_replica_control_commands[] = {
+	{"status", 0, report_status},
+	{"configure", 2, configure},
+	{"file-settings", 0, report_file_settings},
+	{"loaded-settings", 0, report_loaded_settings},
+	{"reload", 0, reload},
+	{"promote", 0, promote},
+	{"resume-replay", 0, resume_replay},
+	{"terminate-readers", 0, terminate_readers},
+	{"flush-record", 0, flush_record},
+	{"switch-wal", 0, switch_wal},
+	{"request-checkpoint", 0, request_checkpoint},
+	{"last-checkpoint", 0, report_last_checkpoint},
+	{NULL}
+};

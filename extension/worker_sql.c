@@ -1,0 +1,104 @@
+/*
+ * worker_sql.c
+ *		The commands of the SQL worker (src/postgres/access/worker-session.ts).
+ */
+#include "pg_replica.h"
+
+#include "access/htup_details.h"
+#include "catalog/pg_authid.h"
+#include "executor/spi.h"
+#include "funcapi.h"
+#include "miscadmin.h"
+#include "pgstat.h"
+#include "postmaster/bgworker.h"
+#include "replication/slot.h"
+#include "utils/acl.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/snapmgr.h"
+#include "utils/timeout.h"
+
+/*
+ * connect DATABASE [NAME VALUE]...
+ *
+ * The settings override those of the server, the database and the role. They are applied first, because connecting can already
+ * wait for a lock. Settings that this server does not have are skipped.
+ */
+static void
+connect_database(List *arguments, StringInfo result)
+{
+	for (int i = 1; i + 1 < list_length(arguments); i += 2)
+		if (pg_replica_find_setting(list_nth(arguments, i)) != NULL)
+			SetConfigOption(list_nth(arguments, i), list_nth(arguments, i + 1), PGC_SUSET, PGC_S_OVERRIDE);
+	BackgroundWorkerInitializeConnection(linitial(arguments), NULL, BGWORKER_BYPASS_ALLOWCONN);
+}
+
+static void
+append_rows(StringInfo result)
+{
+	appendStringInfoChar(result, '[');
+	for (uint64 i = 0; SPI_tuptable != NULL && i < SPI_tuptable->numvals; i++)
+	{
+		Datum		row = heap_copy_tuple_as_datum(SPI_tuptable->vals[i], BlessTupleDesc(SPI_tuptable->tupdesc));
+
+		appendStringInfo(result, "%s%s", i == 0 ? "" : ",", TextDatumGetCString(DirectFunctionCall1(row_to_json, row)));
+	}
+	appendStringInfoChar(result, ']');
+}
+
+/*
+ * query ROLE SQL
+ *
+ * Runs one transaction and returns its rows. If ROLE is missing or is not a superuser, the bootstrap superuser takes its place.
+ */
+static void
+run_query(List *arguments, StringInfo result)
+{
+	Oid			role;
+	int			code;
+
+	if (!OidIsValid(MyDatabaseId))
+		elog(FATAL, "pg_replica SQL worker is not connected to a database");
+	SetCurrentStatementStartTimestamp();
+	StartTransactionCommand();
+	pgstat_report_activity(STATE_RUNNING, lsecond(arguments));
+	role = get_role_oid(linitial(arguments), true);
+	SetSessionAuthorization(OidIsValid(role) && superuser_arg(role) ? role : BOOTSTRAP_SUPERUSERID, true);
+	SPI_connect();
+	PushActiveSnapshot(GetTransactionSnapshot());
+	code = SPI_execute(lsecond(arguments), false, 0);
+	if (code < 0)
+		elog(ERROR, "SPI_execute failed: %s", SPI_result_code_string(code));
+	append_rows(result);
+	SPI_finish();
+	PopActiveSnapshot();
+	CommitTransactionCommand();
+	/* The fence asks for this if the lease ended during the commit, which must then not be acknowledged. */
+	if (ProcDiePending)
+		CHECK_FOR_INTERRUPTS();
+	pgstat_report_stat(false);
+	pgstat_report_activity(STATE_IDLE, NULL);
+}
+
+/* The part of PostgresMain's error recovery that applies here. */
+void
+pg_replica_sql_clean_up(void)
+{
+	disable_all_timeouts(false);
+	QueryCancelPending = false;
+	AbortCurrentTransaction();
+	if (MyReplicationSlot != NULL)
+		ReplicationSlotRelease();
+#if PG_VERSION_NUM >= 170000
+	ReplicationSlotCleanup(false);
+#else
+	ReplicationSlotCleanup();
+#endif
+	pgstat_report_activity(STATE_IDLE, NULL);
+}
+
+const WorkerCommand pg_replica_sql_commands[] = {
+	{"connect", 1, connect_database},
+	{"query", 2, run_query},
+	{NULL}
+};
