@@ -36,6 +36,7 @@ import { Courier } from "./courier.js";
 import { AgentError, CommandError, describeError } from "./errors.js";
 import { collectEveryMs, garbageCollector } from "./garbage.js";
 import { answerGuest, type GuestContext } from "./guests.js";
+import { HistoryNotes } from "./history-notes.js";
 import { HttpEndpoint } from "./http-endpoint.js";
 import { establishIdentity, founderId, type Identity, type KnownPeer, requireReadableDsn } from "./identity.js";
 import { untilInformed } from "./informed.js";
@@ -86,6 +87,7 @@ export class Agent {
   readonly #files: SecretFiles;
   readonly #http: HttpEndpoint;
   readonly #courier: Courier;
+  readonly #notes: HistoryNotes;
   #config: AgentConfig;
   #parts: Parts | null = null;
   #transport: Transport | null = null;
@@ -111,6 +113,7 @@ export class Agent {
     this.#config = config;
     this.#exit = exit;
     this.#log = new Logger((level, message) => link.log(level, message), config.logLevel);
+    this.#notes = new HistoryNotes(this.#log);
     this.#changed = new ChangedSettings(config, this.#log);
     this.#files = new SecretFiles({
       config: () => this.#config,
@@ -370,6 +373,8 @@ export class Agent {
       pgdata: config.server.pgdata,
       log: (level, message) => this.#log[level](message),
       askReplay: () => this.#link.replay(),
+      workers: config.server.workers && { ...config.server.workers, status: () => this.#link.status() },
+      onLineDisabled: (line) => this.#notes.lineDisabled(config.nodeId, line),
     });
   }
 
@@ -569,6 +574,7 @@ export class Agent {
       look(slotsEveryMs, () => parts.slots.regularRound());
     }
     every(scheduleEveryMs, () => parts.scheduler.look());
+    every(scheduleEveryMs, () => void this.#notes.flush(parts.submit));
     every(rivalsEveryMs, () => parts.rivals.look());
     every(socketEveryMs, () => void this.#socket?.restore());
     every(collectEveryMs, this.#collectGarbage);

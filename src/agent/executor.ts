@@ -7,7 +7,7 @@ import { CurrentClock, compareLsn, decideNode, formatToken, isUrgent, tokensEqua
 import { isTurnToRestart } from "../control/restart-turn.js";
 import type { CommandBody, Lsn, Member, Outcome, Token } from "../control/types.js";
 import { ServerError } from "../postgres/errors.js";
-import { memberName } from "../postgres/slots.js";
+import { isSlotOf } from "../postgres/slots.js";
 import type { LocalServer, ServerObservation } from "../postgres/types.js";
 import type { LogIndex } from "../raft/types.js";
 import { isFullDisk } from "../storage/index.js";
@@ -523,8 +523,9 @@ export class Executor {
   }
 
   async #handOver(token: Token): Promise<void> {
-    const members = this.#options.state().members.map(({ id }) => memberName(id));
-    const others = this.#watch.last?.standbys.filter(({ applicationName }) => !members.includes(applicationName)) ?? [];
+    const { members } = this.#options.state();
+    const others =
+      this.#watch.last?.standbys.filter(({ slotName }) => !members.some(({ id }) => isSlotOf(id, slotName))) ?? [];
     if (!(await prepareHandover(this.#options, token))) return;
     const shutdownLsn = await this.#departure.handOver(others.map(({ pid }) => pid));
     if (shutdownLsn === null) return;

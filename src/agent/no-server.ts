@@ -30,7 +30,6 @@ export const noServer: LocalServer = {
   checkpoint: refuse,
   endSessions: async () => {},
   countCommits: refuse,
-  terminateClients: refuse,
   countClients: refuse,
   inspect: refuse,
   close: async () => undefined,

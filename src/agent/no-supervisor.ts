@@ -15,6 +15,7 @@ export const noSupervisor: Link = {
   open: refuse,
   expire: refuse,
   replay: refuse,
+  status: refuse,
   holdArrivals: () => undefined,
   admitArrivals: () => undefined,
   stopServer: () => undefined,

@@ -167,7 +167,14 @@ export class Pledger {
     recorded.catch(() => undefined);
     const waitMs = waitLsn === null ? 0 : 5000;
     try {
-      return await this.#options.server.pledge({ recorded, waitLsn, waitMs, deadlineMs: 5000, keepsDelay });
+      return await this.#options.server.pledge({
+        recorded,
+        waitLsn,
+        waitMs,
+        deadlineMs: 5000,
+        keepsDelay,
+        expectedMarker: watch.expectedMarker,
+      });
     } finally {
       await recorded;
     }

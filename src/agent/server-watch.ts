@@ -142,7 +142,7 @@ export class ServerWatch {
    */
   async look(isRoutine = false): Promise<ServerObservation> {
     const look = this.#looks;
-    const seen = this.#withMarker(await this.#options.server.observe(isRoutine));
+    const seen = this.#withMarker(await this.#options.server.observe(isRoutine, this.expectedMarker));
     if (this.#isGone || look !== this.#looks) return seen;
     this.#followsQuietly = followsQuietly(this.#last, seen);
     this.#last = seen;
@@ -172,11 +172,16 @@ export class ServerWatch {
     if (isStreaming(seen) && token !== null) this.#streamedFrom = { token, startedAt: seen.postmasterStartTime };
   }
 
+  /** The marker that this server's data must carry on `timeline`; undefined if the Raft log does not tell. */
+  readonly expectedMarker = (timeline: number | null, lastRead: Token | null): Token | null | undefined => {
+    const own = newerToken(newerToken(this.#record.pointedAt, this.#record.promotedUnder), lastRead);
+    return markerOf(this.#options.state(), own, timeline);
+  };
+
   /** What can not be read in a server that lets nobody in follows from where it stands, or that says nothing. */
   #withMarker(seen: ServerObservation): ServerObservation {
     if (seen.reachable || seen.inRecovery !== true) return seen;
-    const own = newerToken(this.#record.pointedAt, this.#record.promotedUnder);
-    const markerToken = markerOf(this.#options.state(), own, seen.timeline);
+    const markerToken = this.expectedMarker(seen.timeline, null);
     return markerToken === undefined ? { ...seen, inRecovery: null, replayLsn: null } : { ...seen, markerToken };
   }
 }

@@ -6,6 +6,7 @@ import { Socket } from "node:net";
 import * as v from "valibot";
 import { formatToken, parseToken } from "../control/token.js";
 import type { AgentConfig, Token } from "../control/types.js";
+import type { SharedStatus } from "../postgres/access/worker-access.js";
 import type { ReplayEnd } from "../postgres/startup-process.js";
 import { AgentError } from "./errors.js";
 
@@ -79,6 +80,7 @@ export const configSchema = v.object({
     postmasterPid: v.number(),
     dataChecksums: v.boolean(),
     configFile: v.string(),
+    workers: v.exactOptional(v.object({ control: v.string(), sql: v.string() })),
   }),
   markerKey: v.string(),
 });
@@ -112,6 +114,7 @@ function isOfRenewal(message: Partial<StampMessage | LeaseMessage>): message is 
 }
 
 const messageSchema = v.variant("type", [
+  v.object({ type: v.literal("status"), id: v.number(), status: v.unknown() }),
   v.object({ type: v.literal("config"), config: configSchema }),
   v.object({ type: v.literal("shutdown"), mode: v.optional(v.string()) }),
   v.object({ type: v.literal("released"), token: v.string(), backends: v.number(), gone: v.boolean() }),
@@ -127,13 +130,23 @@ const messageSchema = v.variant("type", [
 /** What the agent asks of whoever runs it. */
 export type Link = Pick<
   SupervisorLink,
-  "log" | "stamp" | "token" | "renew" | "open" | "expire" | "replay" | "holdArrivals" | "admitArrivals" | "stopServer"
+  | "log"
+  | "stamp"
+  | "token"
+  | "renew"
+  | "open"
+  | "expire"
+  | "replay"
+  | "status"
+  | "holdArrivals"
+  | "admitArrivals"
+  | "stopServer"
 >;
 
 type Waiter = { readonly resolve: (value: never) => void; readonly reject: (error: Error) => void };
 
-/** Longest line that either side may send. */
-const maxLineBytes = 64 * 1024;
+/** The supervisor's output buffer. A status grows with the number of walsenders. */
+const maxLineBytes = 1024 * 1024;
 /** A worker that does not answer for this long is frozen or gone; the lease then runs out by itself. */
 const requestTimeoutMs = 2000;
 
@@ -188,6 +201,11 @@ export class SupervisorLink {
   /** Where recovery stands, also of a server that lets nobody in. */
   replay(): Promise<ReplayEnd> {
     return this.#request<ReplayEnd>((id) => ({ type: "replay", id }));
+  }
+
+  /** Reads the server's state from shared memory. The 0.1.0 library does not understand this request. */
+  status(): Promise<SharedStatus> {
+    return this.#request<SharedStatus>((id) => ({ type: "status", id }));
   }
 
   /** New connections wait until the word is opened, for `pg_replica.connection_wait` from now at most. */
@@ -260,6 +278,9 @@ export class SupervisorLink {
         return;
       case "released":
         this.events.onReleased(message);
+        return;
+      case "status":
+        this.#answer(message.id, message.status);
         return;
       case "replay":
         this.#answer(message.id, message);

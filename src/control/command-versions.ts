@@ -44,6 +44,7 @@ export const commandVersions: CommandVersions = {
   durabilityMode: 1,
   beginSetChange: 1,
   settleSetChange: 1,
+  notice: 2,
 };
 
 export function versionNeeded(command: CommandBody, versions: CommandVersions = commandVersions): number {

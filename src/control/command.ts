@@ -146,6 +146,7 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
   cancelHandover: kind("cancelHandover", { from: token, text: c.text }),
   schedule: kind("schedule", { from: token, target: c.nullable(nodeId), dueMs: c.millis, due: c.text }),
   unschedule: kind("unschedule", {}),
+  notice: kind("notice", { text: c.text }),
   startScheduled: kind("startScheduled", { from: token, missed: c.boolean }),
   pause: kind("pause", { paused: c.boolean }),
   maintenance: kind("maintenance", { id: nodeId, on: c.boolean }),

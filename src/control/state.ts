@@ -99,6 +99,10 @@ export function applyCommand(state: ControlState, command: Command, place: Place
       return cancelHandover(state, command, place);
     case "schedule":
       return scheduleSwitchover(state, command, place);
+    case "notice":
+      // A proposal whose outcome is unknown is sent again.
+      if (state.history.some(({ text }) => text === command.text)) return accept(state);
+      return accept(note(state, command, place, null, command.by, command.text));
     case "unschedule":
       return cancelSchedule(state, command, place);
     case "startScheduled":

@@ -292,6 +292,8 @@ export type CommandBody =
       readonly due: string;
     }
   | { readonly type: "unschedule" }
+  /** Adds a line to the history and changes nothing else. */
+  | { readonly type: "notice"; readonly text: string }
   /** The time has come; `missed`: long ago. */
   | { readonly type: "startScheduled"; readonly from: Token; readonly missed: boolean }
   | { readonly type: "pause"; readonly paused: boolean }
@@ -577,6 +579,8 @@ export interface AgentConfig {
     readonly postmasterPid: number;
     readonly dataChecksums: boolean;
     readonly configFile: string;
+    /** The socket names of the background workers; absent if the server has none. */
+    readonly workers?: { readonly control: string; readonly sql: string };
   };
   /** Opens the marker session past the fence; never logged. */
   readonly markerKey: string;

@@ -1,45 +1,37 @@
 /**
- * restore_command on a standby is in force only while its primary lacks the WAL that it needs. The startup process asks the
- * archive each time that streaming ends, and does nothing else until the command has ended: with an archive that is slow, or
- * that hangs since it was on the host that has died, no standby could be promoted.
+ * A standby's restore_command is in force only while its primary lacks WAL that it needs. The startup process runs the command
+ * whenever streaming ends, and does nothing else until it exits. An archive that is slow, or that was on the failed host, would
+ * therefore block promotion.
  */
 import { dirname } from "node:path";
+import type { FileSetting, SettingChanges } from "./access/types.js";
 import { writeIncludedSettings } from "./configuration.js";
 import { quoteSetting } from "./configuration-file.js";
-import { alterSystem } from "./configure.js";
+import { type ServerContext, valueInAutoConf, valueInFiles } from "./configure.js";
 import { messageOf } from "./errors.js";
-import type { Row, Statements } from "./session.js";
 
-export interface ArchiveRow extends Row {
-  restore_command_set: boolean;
-  restore_command_in_auto: string | null;
-  config_file: string;
+/** PostgreSQL 13 reads restore_command only at server start, where the extension clears it. */
+export const firstWithReloadableArchive = 140_000;
+
+export function isArchiveConfigured(files: readonly FileSetting[]): boolean {
+  return Boolean(valueInFiles(files, "restore_command"));
 }
 
-const lastOf = (where: string) =>
-  `(SELECT f.setting FROM pg_file_settings f WHERE f.name = 'restore_command' ${where} ORDER BY f.seqno DESC LIMIT 1)`;
-
-/** For a SELECT. `restore_command_set`: it is in force after the next reload. */
-export const archiveColumns = `
-  coalesce(${lastOf("")}, '') <> '' AS restore_command_set,
-  nullif(${lastOf("AND f.sourcefile LIKE '%/postgresql.auto.conf'")}, '') AS restore_command_in_auto,
-  current_setting('config_file') AS config_file`;
-
-export type Log = (level: "warning", message: string) => void;
-
-/** From the next reload on. What ALTER SYSTEM had set is kept where it comes into force again when ours is taken out. */
-export async function leaveArchive(statements: Statements, row: ArchiveRow, log: Log): Promise<void> {
-  const { restore_command_in_auto: command, config_file: configFile } = row;
-  if (command !== null) keepCommand(command, dirname(configFile), log);
-  if (row.restore_command_set) await alterSystem(statements, "restore_command", "");
-}
-
-/** Where only root may write there, the log keeps it: without a pledge there would be no primary. */
-function keepCommand(command: string, directory: string, log: Log): void {
+/**
+ * Returns the changes that turn the archive off. They would overwrite a command that was set with ALTER SYSTEM, so that one is
+ * first moved to pg_replica.conf, or logged if the file is not writable.
+ */
+export function leaveArchive(
+  files: readonly FileSetting[],
+  configFile: string,
+  log: ServerContext["log"],
+): SettingChanges {
+  const command = valueInAutoConf(files, "restore_command") ?? "";
   try {
-    writeIncludedSettings({ restore_command: command }, directory);
+    if (command !== "") writeIncludedSettings({ restore_command: command }, dirname(configFile));
   } catch (error) {
     const setting = `restore_command = ${quoteSetting(command)}`;
-    log("warning", `pg_replica.conf can not be written (${messageOf(error)}): put this into it yourself: ${setting}`);
+    log("warning", `could not write pg_replica.conf (${messageOf(error)}); add this line to it: ${setting}`);
   }
+  return isArchiveConfigured(files) ? { restore_command: "" } : {};
 }

@@ -3,7 +3,7 @@
  * made it: with another version of it, look-ups miss rows (https://wiki.postgresql.org/wiki/Locale_data_changes).
  */
 import type { CollationVersions } from "../control/types.js";
-import type { Row, Statements } from "./session.js";
+import type { Row, Statements } from "./access/types.js";
 
 interface ProviderRow extends Row {
   /** As in pg_collation.collprovider. */

@@ -110,7 +110,7 @@ export function checkServerSettings(settings: Readonly<Record<string, string>>):
 
 /** Whether shared_preload_libraries has this extension's. */
 export function namesLibrary(libraries: string): boolean {
-  return splitList(libraries).some((library) => /^(?:.*\/)?pg_replica$/.test(library));
+  return splitList(libraries).some((library) => /^(?:.*\/)?pg_replica(?:\.so)?$/.test(library));
 }
 
 function splitList(text: string): string[] {
@@ -207,13 +207,7 @@ function dropManagedBlock(text: string): string {
 
 /** Empties what points a standby at a primary; the agent sets it for the right token. */
 export function clearPrimaryConninfo(pgdata: string): void {
-  writePrimaryConninfo(pgdata, "", "");
-}
-
-/** For a server that nobody is connected to: ALTER SYSTEM writes the same file. */
-export function writePrimaryConninfo(pgdata: string, conninfo: string, slotName: string): void {
-  const settings = { primary_conninfo: conninfo, primary_slot_name: slotName };
-  changeSettingsFile(join(pgdata, "postgresql.auto.conf"), settings);
+  changeSettingsFile(join(pgdata, "postgresql.auto.conf"), { primary_conninfo: "", primary_slot_name: "" });
 }
 
 /** In postgresql.auto.conf, as it is written between its quotes; "": it is empty, or not there. */

@@ -37,3 +37,10 @@ export class ServerError extends Error {
 export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
+
+/** cannot_connect_now: the server is starting up or shutting down. */
+export const rejectingState = "57P03";
+
+export function hasSqlState(error: unknown, sqlState: string): boolean {
+  return error instanceof ServerError && error.sqlState === sqlState;
+}

@@ -9,8 +9,8 @@
  * serve its subscriber from catalogs that are not there any more, should that server become primary again.
  */
 import type { ForeignSlot } from "../control/types.js";
-import { alterSystem, reload, resetSystem } from "./configure.js";
-import type { Row, Session, Statements } from "./session.js";
+import type { Row, Statements } from "./access/types.js";
+import type { ServerContext } from "./configure.js";
 import { memberSlotName, slotPrefix } from "./slots.js";
 import type { LogicalSlotWish, SlotsFound } from "./types.js";
 
@@ -53,15 +53,14 @@ FROM (SELECT) AS one LEFT JOIN (SELECT to_jsonb(p) AS r FROM pg_replication_slot
 const firstWithFailoverSlots = 170000;
 
 export async function keepLogicalSlots(
-  session: Session,
+  { access, configurator, log }: ServerContext,
   wish: LogicalSlotWish,
-  log: (level: "info", message: string) => void,
 ): Promise<SlotsFound> {
-  return session.run(async (statements) => {
-    const [look] = await statements.prepared<Look>("logical slots", lookSql);
+  return access.sql.run(async (statements) => {
+    const [look] = await statements.query<Look>(lookSql);
     if (look === undefined) return { hasFailoverSlots: false, foreign: [] };
     const changes = look.version < firstWithFailoverSlots ? {} : wantedSettings(look, wish);
-    await apply(statements, changes);
+    if (Object.keys(changes).length > 0) await configurator.apply(changes);
     if (look.in_recovery && wish.following) await dropLeftOver(statements, look, log);
     return { hasFailoverSlots: look.has_failover_slots, foreign: look.foreign_slots };
   });
@@ -79,14 +78,6 @@ function wantedSettings(look: Look, wish: LogicalSlotWish): Record<string, strin
     if (!look.syncing) changes.sync_replication_slots = "on";
   }
   return changes;
-}
-
-async function apply(statements: Statements, changes: Readonly<Record<string, string | null>>): Promise<void> {
-  for (const [name, value] of Object.entries(changes)) {
-    if (value === null) await resetSystem(statements, name);
-    else await alterSystem(statements, name, value);
-  }
-  if (Object.keys(changes).length > 0) await reload(statements);
 }
 
 /** With one of the same name here, PostgreSQL 17 refuses to bring the primary's. */

@@ -1,8 +1,8 @@
 /** The marker of a promotion: a comment (see the extension's SQL) and a logical message, by which standbys and clones know whose WAL they hold. */
 import { formatToken } from "../control/token.js";
-import type { Lsn, Token } from "../control/types.js";
+import type { Token } from "../control/types.js";
+import type { Session, Statements } from "./access/types.js";
 import { ServerError } from "./errors.js";
-import type { Session, Statements } from "./session.js";
 
 export interface Marker {
   readonly token: Token;
@@ -43,14 +43,15 @@ function createExtension(statements: Statements): Promise<unknown> {
   return statements.query("CREATE EXTENSION IF NOT EXISTS pg_replica", [], markerDeadlineMs);
 }
 
-/** A transaction of the agent's own, on disk when this resolves. @returns a position behind it. */
-export async function writeRecord(session: Session): Promise<Lsn> {
-  const [row] = await session.run(async (statements) => {
-    await statements.query("SELECT pg_logical_emit_message(true, 'pg_replica.proof', '')", [], markerDeadlineMs);
-    return statements.query<{ lsn: string }>("SELECT pg_current_wal_flush_lsn()::text AS lsn");
-  });
-  if (row === undefined) throw new ServerError("SERVER_STATE", "the server did not tell its flush position");
-  return row.lsn;
+const readSql = `
+SELECT d.description FROM pg_description d
+WHERE d.objoid = to_regprocedure('pg_replica._mark(text)') AND d.classoid = 'pg_proc'::regclass AND d.objsubid = 0`;
+
+/** The token of the last marker that this server has written or replayed; null if there is none. */
+export async function readMarker(statements: Statements): Promise<Token | null> {
+  const [row] = await statements.query<{ description: string }>(readSql);
+  const [, term, index] = /^token (\d+)\.(\d+) after /.exec(row?.description ?? "") ?? [];
+  return term === undefined ? null : { term: Number(term), index: Number(index) };
 }
 
 async function mark(statements: Statements, marker: Marker): Promise<void> {

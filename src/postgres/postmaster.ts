@@ -92,6 +92,11 @@ export function isStopping(pgdata: string): boolean {
   return readPidFile(pgdata)?.split("\n")[7]?.trim() === "stopping";
 }
 
+/** The server is running and has finished starting. */
+export function isReady(pgdata: string): boolean {
+  return readPidFile(pgdata)?.split("\n")[7]?.trim() === "ready" && isServerRunning(pgdata);
+}
+
 /** Tells one run of the server from the next, which in a container has the same pid. "": none runs. */
 export function serverRunOf(pgdata: string): string {
   // miscadmin.h, LOCK_FILE_LINE_PID and LOCK_FILE_LINE_START_TIME

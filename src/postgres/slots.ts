@@ -7,9 +7,9 @@
  * PostgreSQL does not notice. The slots of the promotion before become the new ones and keep what they hold.
  */
 import type { Lsn, Member, Token } from "../control/types.js";
+import type { Row, Session, Statements } from "./access/types.js";
 import { Deadline, sleep } from "./deadline.js";
 import { messageOf, ServerError } from "./errors.js";
-import type { Row, Session, Statements } from "./session.js";
 
 type NodeId = Member["id"];
 
@@ -43,8 +43,9 @@ export function memberSlotName(id: NodeId, token: Token): string {
   return `${memberName(id)}_${token.term}_${token.index}`;
 }
 
-/** For a regular expression of PostgreSQL: what follows the member's name in the name of its slot. */
-export const slotSuffixPattern = "_\\d+_\\d+$";
+export function isSlotOf(id: NodeId, slotName: string): boolean {
+  return slotName === memberName(id) || slotName.startsWith(`${memberName(id)}_`);
+}
 
 interface SlotRow extends Row {
   slot_name: string;
@@ -73,8 +74,7 @@ export async function maintainSlots(session: Session, wish: MemberSlots, log: Lo
   return session.run(async (statements) => {
     const keeper = new Keeper(statements, log);
     let present = await keeper.present();
-    const isOf = (id: NodeId) => (slot: SlotRow) =>
-      slot.slot_name === memberName(id) || slot.slot_name.startsWith(`${memberName(id)}_`);
+    const isOf = (id: NodeId) => (slot: SlotRow) => isSlotOf(id, slot.slot_name);
     const wanted = new Set(members.map(({ id }) => memberSlotName(id, token)));
     let hasLetGo = false;
     // First what makes room: a server has only so many slots.
@@ -168,8 +168,7 @@ class Keeper {
 
   /** The one that holds the most WAL first. */
   present(): Promise<SlotRow[]> {
-    return this.#statements.prepared<SlotRow>(
-      "slots",
+    return this.#statements.query<SlotRow>(
       `SELECT s.slot_name, s.active, s.wal_status IS NOT DISTINCT FROM 'lost' OR s.restart_lsn IS NULL AS useless,
           NOT s.active AND coalesce(pg_wal_lsn_diff(CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn()
             ELSE pg_current_wal_lsn() END, s.restart_lsn) > pg_size_bytes(current_setting('max_wal_size')), false) AS hoards,
@@ -278,7 +277,7 @@ SELECT pg_replication_slot_advance(s.slot_name, g.upto) FROM pg_replication_slot
     FROM unnest($1::name[], $2::pg_lsn[]) AS w(name, lsn)) g ON g.name = s.slot_name
   WHERE NOT s.active AND (g.upto > s.restart_lsn OR g.upto = s.restart_lsn AND pg_is_in_recovery())`;
     const values = [known.map(({ name }) => name), known.map(({ lsn }) => lsn)];
-    await this.#unlessInUse(this.#statements.prepared("advance", sql, values), "advance");
+    await this.#unlessInUse(this.#statements.query(sql, values), "advance");
   }
 
   /** A member may connect to its slot between the look and the act; then the slot is in good hands, until next time. */

@@ -5,7 +5,6 @@
  */
 import { type Configured, readSetting } from "./configuration.js";
 import { readControlFile, recordedLimits, type StandbyLimits } from "./control-file.js";
-import type { Session } from "./session.js";
 
 export interface Limit {
   readonly name: keyof StandbyLimits;
@@ -29,16 +28,13 @@ export async function lowLimits(options: Configured, among?: readonly string[]):
   return low;
 }
 
-/** The same of a server that runs: it has come upon them in the WAL. */
-export async function lowerThanRecorded(session: Session, pgdata: string): Promise<string[]> {
+/** The same for a running standby that has replayed a change of these settings. */
+export function lowerThanRecorded(inForce: StandbyLimits, pgdata: string): string[] {
   const recorded = recordedLimits(pgdata);
   if (recorded === null) return [];
-  const rows = await session.query<{ name: string }>(
-    `SELECT r.name FROM json_each_text($1::json) AS r (name, least)
-      WHERE current_setting(r.name)::int < r.least::int ORDER BY r.name`,
-    [JSON.stringify(recorded)],
-  );
-  return rows.map(({ name }) => name);
+  return entries(recorded)
+    .flatMap(([name, least]) => (inForce[name] < least ? [name] : []))
+    .sort();
 }
 
 function entries(limits: StandbyLimits): Array<[keyof StandbyLimits, number]> {

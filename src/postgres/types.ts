@@ -4,6 +4,7 @@ import type { Fork } from "../control/lineage.js";
 import type { CollationVersions, ForeignSlot, Lsn, Member, SyncList, Token } from "../control/types.js";
 import type { WalPiece } from "./lost-commits.js";
 import type { Marker } from "./marker.js";
+import type { ExpectedMarker } from "./marker-reader.js";
 import type { PledgeOptions } from "./pledge.js";
 import type { MemberSlots, SlotCopies } from "./slots.js";
 
@@ -52,19 +53,14 @@ export interface ServerObservation {
   readonly pendingSettings: readonly string[];
   readonly collations: CollationVersions;
   readonly postmasterStartTime: string | null;
+  /** Null while the server is idle, because PostgreSQL then skips checkpoints. */
   readonly checkpointTimeoutMs: number | null;
   /** As this server's sessions see it; whether it is in force is another matter (`setSyncList`). */
   readonly synchronousStandbyNames: string | null;
   /** How many standbys this server's sessions demand for a commit before they acknowledge it. */
   readonly requiredStandbys: number | null;
   /** Whoever receives WAL from this server: standbys, subscribers, archivers. */
-  readonly standbys: ReadonlyArray<{
-    readonly pid: number;
-    readonly applicationName: string;
-    readonly state: string;
-    readonly replayLsn: Lsn | null;
-    readonly syncState: string;
-  }>;
+  readonly standbys: ReadonlyArray<{ readonly pid: number; readonly slotName: string }>;
 }
 
 export interface FollowTarget {
@@ -109,8 +105,11 @@ export interface SlotsFound {
 }
 
 export interface LocalServer {
-  /** @param isRoutine one statement instead of two: a marker that is replayed in the midst of it may be seen by the next look only */
-  observe(isRoutine?: boolean): Promise<ServerObservation>;
+  /**
+   * @param isRoutine no failover is under way, so there is time to refresh the details that are only displayed
+   * @param expectedMarker lets the observation succeed while the catalog that holds the marker is locked
+   */
+  observe(isRoutine?: boolean, expectedMarker?: ExpectedMarker): Promise<ServerObservation>;
   /**
    * Ends streaming for good and proves it: clears primary_conninfo and restore_command durably,
    * reload, SIGTERM to the receiver, waits for the startup process's own acknowledgement and for replay to be done.
@@ -154,7 +153,7 @@ export interface LocalServer {
   copySlots(copies: SlotCopies): Promise<boolean>;
   /** Does what PostgreSQL 17 asks for to keep logical slots in step. */
   keepLogicalSlots(wish: LogicalSlotWish): Promise<SlotsFound>;
-  /** A committing probe (synchronous_commit = local) on its own connection. Resolves when the commit is durable. */
+  /** Writes and flushes a WAL record, as a commit does. */
   probeCommit(markerKey: string): Promise<void>;
   /** Resolves when the postmaster has answered a new connection, in whatever state the server is. */
   probeConnection(): Promise<void>;
@@ -167,8 +166,6 @@ export interface LocalServer {
   endSessions(): Promise<void>;
   /** Committed transactions in a piece of this server's WAL. @throws when it can not be read in time */
   countCommits(piece: WalPiece, deadlineMs: number): Promise<number>;
-  /** Ends every other client backend that is in, or could start, a write transaction; returns how many. */
-  terminateClients(): Promise<number>;
   /** Runs one short read-only query as a superuser. Values are returned as `to_json` renders them. */
   inspect<T extends Record<string, unknown>>(text: string, values?: readonly unknown[]): Promise<T[]>;
   /** Without the sessions of this node's agent. */

@@ -28,7 +28,7 @@ export interface ProtocolRange {
 
 /** Of this program; the tests make builds that announce another one. */
 export const spokenProtocol: ProtocolRange = (globalThis as { PG_REPLICA_PROTOCOL?: ProtocolRange })
-  .PG_REPLICA_PROTOCOL ?? { oldest: 1, newest: 1 };
+  .PG_REPLICA_PROTOCOL ?? { oldest: 1, newest: 2 };
 
 /** Strangers say it and logs repeat it: nothing that begins a line of its own or speaks to a terminal. */
 const text = v.pipe(v.string(), v.maxLength(1024), v.regex(/^[^\p{C}\p{Zl}\p{Zp}]*$/u));

@@ -118,6 +118,7 @@ const command = v.variant("type", [
     due: text,
   }),
   v.strictObject({ ...said, type: v.literal("unschedule") }),
+  v.strictObject({ ...said, type: v.literal("notice"), text }),
   v.strictObject({ ...said, type: v.literal("startScheduled"), from: token, missed: v.boolean() }),
   v.strictObject({ ...said, type: v.literal("pause"), paused: v.boolean() }),
   v.strictObject({ ...said, type: v.literal("maintenance"), id: nodeId, on: v.boolean() }),

@@ -1,7 +1,8 @@
 /** Client sessions of the local server: counting and ending them. */
-import { type Deadline, sleep } from "./deadline.js";
-import { ServerError } from "./errors.js";
-import { applicationName, type Session } from "./session.js";
+import { type Deadline, sleep } from "../deadline.js";
+import { ServerError } from "../errors.js";
+import { applicationName } from "./session-settings.js";
+import type { Session } from "./types.js";
 
 const pollMs = 2;
 
@@ -16,15 +17,15 @@ export async function countClients(session: Session): Promise<number> {
 
 /**
  * @param spared process ids of sessions that stay: the agent's own
- * @param condition on a row `a` of pg_stat_activity
  * @returns how many sessions were ended
  */
-export async function endClients(session: Session, spared: readonly number[], condition = "true"): Promise<number> {
+export async function endReaders(session: Session, spared: readonly number[]): Promise<number> {
   // Chosen first, ended then: of conditions side by side PostgreSQL evaluates the cheapest first, which may be the end.
   const ended = await session.query<{ pid: number }>(
     `WITH chosen AS MATERIALIZED (
         SELECT a.pid FROM pg_stat_activity a
-        WHERE a.backend_type = 'client backend' AND a.pid <> ALL ($1::int[]) AND (${condition}))
+        WHERE a.backend_type = 'client backend' AND a.pid <> ALL ($1::int[])
+          AND (a.backend_xmin IS NOT NULL OR a.xact_start IS NOT NULL))
       SELECT c.pid FROM chosen c WHERE pg_terminate_backend(c.pid)`,
     [spared],
   );

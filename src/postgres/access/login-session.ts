@@ -3,11 +3,12 @@
  * wait longer than a deadline: a server that is stopped, frozen or stuck on its disk must not hang the agent with it.
  */
 import { Socket } from "node:net";
-import { userInfo } from "node:os";
 import pg from "pg";
-import { endlessSql, settingOptions, trustedSettings } from "./connection.js";
-import { formatConninfo, parseConninfo, toClientConfig } from "./conninfo.js";
-import { messageOf, ServerError } from "./errors.js";
+import { formatConninfo, parseConninfo, toClientConfig } from "../conninfo.js";
+import { messageOf, ServerError } from "../errors.js";
+import { Queue } from "./queue.js";
+import { applicationName, databaseOf, newerSessionSettings, roleOf, sessionSettings } from "./session-settings.js";
+import type { Row, Session, Statements } from "./types.js";
 
 export interface SessionOptions {
   /** For error messages, e.g. "commit probe". */
@@ -15,7 +16,7 @@ export interface SessionOptions {
   readonly socketDirectory: string;
   readonly port: number;
   /** User, password and database are taken from it; everything else is local. When it changes, so does the connection. */
-  readonly dsn: string;
+  readonly dsn: () => string;
   /** Opens this session past the fence (src of the key: `AgentConfig.markerKey`); empty: an ordinary session. */
   readonly markerKey: string;
   readonly connectDeadlineMs: number;
@@ -26,50 +27,18 @@ export interface SessionOptions {
   readonly onAbandoned?: (pid: number) => void;
 }
 
-export type Row = Record<string, unknown>;
+/** The startup packet overrides role and database settings. */
+const startupOptions = Object.entries(sessionSettings)
+  .map(([name, value]) => `-c ${name}=${value.replaceAll(" ", "\\ ")}`)
+  .join(" ");
 
-/** What a task on a session may do. `deadlineMs` is counted from the call. */
-export interface Statements {
-  query<T extends Row>(text: string, values?: readonly unknown[], deadlineMs?: number): Promise<T[]>;
-  /** Parsed and planned once a connection. Only where no change of an object can change the types of the result. */
-  prepared<T extends Row>(name: string, text: string, values?: readonly unknown[]): Promise<T[]>;
-}
-
-/** Of one statement; `name`: prepared under it. */
-interface Statement {
-  readonly text: string;
-  readonly values: readonly unknown[];
-  readonly name?: string;
-}
-
-export const applicationName = "pg_replica agent";
-
-/**
- * Nothing that an operator sets for roles, databases or clients may change what the agent's statements mean, and the
- * agent's statements (with keys and passwords among them) have no place in the server's log.
- */
-const sessionSettings: Readonly<Record<string, string>> = {
-  ...trustedSettings,
-  // One that is missing on a node keeps everybody out there: it could not be promoted, and nobody could take the setting back.
-  session_preload_libraries: "",
-  // Event triggers of the operator's, at a login or a CREATE EXTENSION, are not for these sessions.
-  session_replication_role: "replica",
-  default_transaction_read_only: "off",
-  client_min_messages: "warning",
-  // Times are compared as text: another zone, by a reload, must not look like another start of the server.
-  TimeZone: "UTC",
-  DateStyle: "ISO",
-  log_statement: "none",
-  log_duration: "off",
-  log_min_duration_statement: "-1",
-  log_min_duration_sample: "-1",
-  // Each stop of a server ends such sessions: dozens of lines of SQL where somebody looks for what has happened.
-  log_min_error_statement: "panic",
-  log_parameter_max_length_on_error: "0",
-  jit: "off",
-  // On disk here, whatever is configured; and never waiting for a standby, which may wait for what the agent does next.
-  synchronous_commit: "local",
-};
+/** A server refuses a startup packet that names a setting it does not have. */
+const newerSettingsSql = Object.entries(newerSessionSettings)
+  .map(
+    ([name, value]) =>
+      `CASE WHEN current_setting('${name}', true) IS NOT NULL THEN set_config('${name}', '${value}', false) END`,
+  )
+  .join(", ");
 
 interface Connected {
   readonly client: pg.Client;
@@ -80,10 +49,10 @@ interface Connected {
   lost: Error | null;
 }
 
-export class Session {
+export class LoginSession implements Session {
   readonly #options: SessionOptions;
   #connected: Connected | null = null;
-  #tail: Promise<unknown> = Promise.resolve();
+  readonly #queue = new Queue();
   #closed = false;
 
   constructor(options: SessionOptions) {
@@ -99,22 +68,14 @@ export class Session {
     return this.run((statements) => statements.query<T>(text, values, deadlineMs));
   }
 
-  /** Connects without asking anything, so that the next query finds an open connection. */
-  async warm(): Promise<void> {
-    await this.run(() => Promise.resolve());
-  }
-
   /** Runs a task alone on the connection. After an error that is not a statement's, the connection is given up. */
   run<T>(task: (statements: Statements) => Promise<T>): Promise<T> {
-    const result = this.#tail.then(() => this.#runTask(task));
-    // The next task runs whatever became of this one; its caller has the error.
-    this.#tail = result.catch(() => undefined);
-    return result;
+    return this.#queue.run(() => this.#runTask(task));
   }
 
   /** Ends the connection after what it has to do; the next task makes a new one. */
-  rest(): void {
-    this.#tail = this.#tail.then(() => this.#drop());
+  disconnect(): void {
+    void this.#queue.run(() => this.#drop());
   }
 
   /** Ends the connection; queued tasks fail. */
@@ -128,15 +89,13 @@ export class Session {
     const { queryDeadlineMs } = this.#options;
     return task({
       query: <R extends Row>(text: string, values: readonly unknown[] = [], deadlineMs?: number) =>
-        this.#query<R>(connected, { text, values }, deadlineMs ?? queryDeadlineMs),
-      prepared: <R extends Row>(name: string, text: string, values: readonly unknown[] = []) =>
-        this.#query<R>(connected, { name, text, values }, queryDeadlineMs),
+        this.#query<R>(connected, text, values, deadlineMs ?? queryDeadlineMs),
     });
   }
 
   async #connect(): Promise<Connected> {
     if (this.#closed) throw new ServerError("SERVER_UNREACHABLE", `${this.#where()}: the session is closed`);
-    const { dsn } = this.#options;
+    const dsn = this.#options.dsn();
     if (this.#connected?.lost === null && this.#connected.dsn === dsn) return this.#connected;
     this.#drop();
     const socket = new Socket();
@@ -155,7 +114,7 @@ export class Session {
       const key = this.#options.markerKey;
       // As a parameter: the text of statements is shown in pg_stat_activity.
       const keyed = key === "" ? "" : ", set_config('pg_replica.marker_key', $1, false)";
-      const text = `SELECT pg_backend_pid() AS pid, ${endlessSql}${keyed}`;
+      const text = `SELECT pg_backend_pid() AS pid, ${newerSettingsSql}${keyed}`;
       const setUp = client.query<{ pid: number }>(text, key === "" ? [] : [key]);
       const { rows } = await this.#within(deadlineMs, socket, () => "the session's set-up", setUp);
       const connected = Object.assign(state, { client, socket, pid: rows[0]?.pid ?? 0, dsn });
@@ -171,10 +130,14 @@ export class Session {
     }
   }
 
-  async #query<T extends Row>(connected: Connected, statement: Statement, deadlineMs: number): Promise<T[]> {
-    const { text, values } = statement;
+  async #query<T extends Row>(
+    connected: Connected,
+    text: string,
+    values: readonly unknown[],
+    deadlineMs: number,
+  ): Promise<T[]> {
     try {
-      const running = connected.client.query<T>({ ...statement, values: [...values] });
+      const running = connected.client.query<T>(text, [...values]);
       return (await this.#within(deadlineMs, connected.socket, () => firstWords(text), running)).rows;
     } catch (error) {
       const sqlState = sqlStateOf(error);
@@ -220,9 +183,9 @@ export class Session {
   }
 
   #clientConfig(): pg.ClientConfig {
-    const { socketDirectory, port, dsn } = this.#options;
+    const { socketDirectory, port } = this.#options;
+    const dsn = this.#options.dsn();
     const given = parseConninfo(dsn);
-    const user = given.get("user") || userInfo().username;
     const credentials = ["password", "passfile"].flatMap((name) => {
       const value = given.get(name);
       return value === undefined ? [] : [[name, value] as const];
@@ -230,14 +193,14 @@ export class Session {
     const local = new Map([
       ["host", socketDirectory],
       ["port", String(port)],
-      ["user", user],
-      ["dbname", given.get("dbname") || "postgres"],
+      ["user", roleOf(dsn)],
+      ["dbname", databaseOf(dsn)],
       ["application_name", applicationName],
       ...credentials,
     ]);
     return {
       ...toClientConfig(formatConninfo(local)),
-      options: settingOptions(sessionSettings),
+      options: startupOptions,
       ...(this.#options.replication ? { replication: "database" } : {}),
     };
   }

@@ -5,8 +5,8 @@
  * max_wal_senders and a new connection costs more than everything else that a look does, so it is asked only when the
  * timeline may have changed, and the connection is closed again.
  */
-import { ServerError } from "./errors.js";
-import type { Session } from "./session.js";
+import { ServerError } from "../errors.js";
+import type { LoginSession } from "./login-session.js";
 
 /** What a look tells about whether the timeline may have changed. */
 export interface TimelineHint {
@@ -30,10 +30,10 @@ export const newestTimelineSql = `coalesce((SELECT max(('x' || left(f, 8))::bit(
     FROM pg_ls_dir('pg_wal') f WHERE f ~ '^[0-9A-F]{8}[.]history$'), 1)`;
 
 export class ReplayTimeline {
-  readonly #open: () => Session;
+  readonly #open: () => LoginSession;
   #known: { readonly hint: TimelineHint; readonly timeline: number } | null = null;
 
-  constructor(open: () => Session) {
+  constructor(open: () => LoginSession) {
     this.#open = open;
   }
 
@@ -53,26 +53,15 @@ export class ReplayTimeline {
     if (known !== null) return known;
     const session = this.#open();
     try {
-      return await this.ask(session, hint);
+      this.#known = { hint, timeline: await readReplayTimeline(session) };
+      return this.#known.timeline;
     } finally {
       session.close();
     }
   }
-
-  /** By a walsender session that `open` gave. */
-  async ask(session: Session, hint: TimelineHint): Promise<number> {
-    const timeline = await readReplayTimeline(session);
-    this.#known = { hint, timeline };
-    return timeline;
-  }
-
-  /** A walsender session for a caller that wants to connect early and ask at an exact moment; the caller closes it. */
-  open(): Session {
-    return this.#open();
-  }
 }
 
-async function readReplayTimeline(session: Session): Promise<number> {
+async function readReplayTimeline(session: LoginSession): Promise<number> {
   const timeline = await session.run(async (statements) => {
     // A parameter-less query goes through the simple protocol, the only one that replication commands have.
     const [row] = await statements.query<{ timeline: number | string }>("IDENTIFY_SYSTEM");

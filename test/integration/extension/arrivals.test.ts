@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { after, afterEach, before, describe, it } from "node:test";
 import pg from "pg";
+import { applicationName } from "../../../src/postgres/access/session-settings.js";
 import { serversIn, titleOf } from "../../../src/postgres/prepare/processes.js";
-import { applicationName } from "../../../src/postgres/session.js";
 import { Server, until } from "./server.js";
 import { Attempt, reconfigure } from "./standby.js";
 

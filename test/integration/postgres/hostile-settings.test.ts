@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import pg from "pg";
+import { LoginSession } from "../../../src/postgres/access/login-session.js";
 import { withConnection } from "../../../src/postgres/connection.js";
 import { createLocalServer } from "../../../src/postgres/local-server.js";
-import { Session } from "../../../src/postgres/session.js";
 import { bindir, osUser, TestCluster, type TestServer, until } from "./servers.js";
 
 const question = `SELECT current_user::text AS name, current_setting('is_superuser') AS super,
@@ -49,12 +49,12 @@ async function timeouts(): Promise<string[]> {
   return rows.map(({ name }) => `${name} = '1 h'`);
 }
 
-function agentSession(): Session {
-  return new Session({
+function agentSession(): LoginSession {
+  return new LoginSession({
     purpose: "test",
     socketDirectory: server.directory,
     port: server.port,
-    dsn: server.dsn,
+    dsn: () => server.dsn,
     markerKey: "",
     connectDeadlineMs: 10_000,
     queryDeadlineMs: 10_000,

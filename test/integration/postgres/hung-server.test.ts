@@ -72,19 +72,3 @@ describe("a server that hangs", () => {
     await assert.rejects(local.probeCommit(""), { code: "SERVER_UNREACHABLE" });
   });
 });
-
-describe("sessions of others", () => {
-  const cluster = new TestCluster();
-  after(() => cluster.close());
-  it("are ended, the agent's own are not", async () => {
-    const primary = await cluster.primary();
-    const local = primary.local();
-    await local.probeCommit("");
-    const client = await primary.client();
-    await client.query("BEGIN");
-    assert.equal(await local.terminateClients(), 1);
-    await assert.rejects(client.query("SELECT 1"));
-    assert.equal(await local.terminateClients(), 0);
-    await local.probeCommit("");
-  });
-});

@@ -28,10 +28,12 @@ function receive(message: {
   type: string;
   boottimeNs?: string;
   remainingMs?: number;
-  config?: { markerKey: string };
+  config?: { markerKey: string; server: { postmasterPid: number } };
 }): void {
   if (message.type === "config" && message.config !== undefined) {
     markerKey = message.config.markerKey;
+    const { server } = message.config;
+    writeFileSync(`${folder}/server-${server.postmasterPid}.json`, JSON.stringify(server));
     send({ type: "token", token: "1.1" });
     send({ type: "stamp" });
     setInterval(() => send({ type: "stamp" }), 100);

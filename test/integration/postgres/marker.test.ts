@@ -61,22 +61,19 @@ describe("marker of a promotion", () => {
     assert.deepEqual((await local.observe()).markerToken, { term: 2, index: 7 });
   });
 
-  it("is known to a routine look by one statement, and a new one with the first look after it", async () => {
-    const wasRead = "SELECT count(*) > 0 FROM pg_stat_activity WHERE query LIKE 'SELECT t.term::text%'";
-    const tokenBy = async (isRoutine: boolean) => [
-      (await local.observe(isRoutine)).markerToken,
-      await server.value(wasRead),
-    ];
-    assert.deepEqual(await tokenBy(true), [{ term: 2, index: 7 }, "false"]);
-    assert.deepEqual(await tokenBy(false), [{ term: 2, index: 7 }, "true"]);
+  it("is observed as soon as it is written", async () => {
     await local.writeMarker({ ...marker, token: { term: 2, index: 8 }, markerKey: key });
-    assert.deepEqual(await tokenBy(true), [{ term: 2, index: 8 }, "true"]);
+    const seen = await local.observe(true, () => ({ term: 2, index: 7 }));
+    assert.deepEqual(seen.markerToken, { term: 2, index: 8 });
   });
 
   it("needs the key", async () => {
+    await local.close();
     const wrong = server.local({}, "0".repeat(key.length));
     const written = wrong.writeMarker({ ...marker, token: { term: 3, index: 1 }, markerKey: "0".repeat(key.length) });
     await assert.rejects(written, { code: "SERVER_STATEMENT", sqlState: "25006" });
+    await wrong.close();
+    local = server.local({}, key);
   });
 
   it("keeps the key out of statements that others can see", async () => {

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
+import { titleOf } from "../../../src/postgres/prepare/processes.js";
 import type { LocalServer } from "../../../src/postgres/types.js";
 import { withLibrary } from "./library.js";
 import { caughtUp, childPids, TestCluster, type TestServer, until } from "./servers.js";
@@ -30,7 +31,7 @@ async function assertStaysStill(primary: TestServer, standby: TestServer, lsn: s
   }
 }
 
-for (const kind of ["plain server", "server with the library"] as const) {
+for (const kind of ["plain server", "server with workers", "server with the library but no workers"] as const) {
   describe(`pledge on a ${kind}`, () => {
     const cluster = new TestCluster();
     let primary: TestServer;
@@ -44,6 +45,7 @@ for (const kind of ["plain server", "server with the library"] as const) {
       if (kind !== "plain server") await primary.sql("CREATE EXTENSION pg_replica");
       await primary.sql("SELECT pg_create_physical_replication_slot('pg_replica_2_1_1', true)");
       standby = await cluster.standby("standby", primary, settings);
+      if (kind !== "server with workers") standby.workers = undefined;
       local = standby.local();
     });
     after(() => cluster.close());
@@ -52,19 +54,6 @@ for (const kind of ["plain server", "server with the library"] as const) {
     const itOnce = (name: string, body: () => Promise<void>) => {
       if (kind !== "plain server") it(name, body);
     };
-
-    it("finds its session open, made by an earlier look", async () => {
-      const sessions = () =>
-        standby.value(
-          `SELECT string_agg(pid::text, ' ' ORDER BY pid) FROM pg_stat_activity
-           WHERE application_name = 'pg_replica agent' AND backend_type = 'client backend'`,
-        );
-      await local.observe();
-      await until("the look has left a second session", async () => /^\d+ \d+$/.test(await sessions()));
-      const before = await sessions();
-      await local.pledge(request);
-      assert.equal(await sessions(), before);
-    });
 
     const target = () => ({
       token: { term: 1, index: 1 },
@@ -214,7 +203,7 @@ for (const kind of ["plain server", "server with the library"] as const) {
         rmSync(obstacle, { recursive: true });
       }
       assert.equal(await standby.value("SHOW restore_command"), "");
-      assert.match(standby.logLines.join(""), /put this into it yourself: restore_command = 'false'/);
+      assert.match(standby.logLines.join(""), /add this line to it: restore_command = 'false'/);
     });
 
     it("fails with what is missing when the startup process does not answer", async () => {
@@ -237,30 +226,49 @@ for (const kind of ["plain server", "server with the library"] as const) {
       await local.pledge(request);
     });
 
-    itOnce("proves nothing while a session that was given up may still carry out an older order", async () => {
-      const impatient = standby.local({ queryMs: 2000 });
-      const since = await standby.value("SELECT clock_timestamp()::text");
-      await impatient.observe();
-      // The session of the looks is its first one.
-      const hung = Number(
-        await standby.value(
-          `SELECT pid FROM pg_stat_activity WHERE application_name = 'pg_replica agent'
+    if (kind === "server with workers")
+      it("cannot be overtaken by an earlier request that timed out", async () => {
+        await local.close();
+        local = standby.local({ queryMs: 1000 });
+        await local.pledge(request);
+        const worker = childPids(standby.postmasterPid).find((pid) => titleOf(pid).includes("control worker"));
+        assert.ok(worker);
+        process.kill(worker, "SIGSTOP");
+        try {
+          await assert.rejects(local.followUnasked(target()), { code: "SERVER_DEADLINE" });
+          await assert.rejects(local.pledge(request), { code: "SERVER_DEADLINE" });
+        } finally {
+          process.kill(worker, "SIGCONT");
+        }
+        const { lsn } = await local.pledge(request);
+        await standby.sql("SELECT pg_reload_conf()");
+        await assertStaysStill(primary, standby, lsn);
+      });
+    else
+      itOnce("proves nothing while a session that was given up may still carry out an older order", async () => {
+        const impatient = standby.local({ queryMs: 2000 });
+        const since = await standby.value("SELECT clock_timestamp()::text");
+        await impatient.observe();
+        // The session of the looks is its first one.
+        const hung = Number(
+          await standby.value(
+            `SELECT pid FROM pg_stat_activity WHERE application_name = 'pg_replica agent'
             AND backend_type = 'client backend' AND backend_start > '${since}' ORDER BY backend_start LIMIT 1`,
-        ),
-      );
-      process.kill(hung, "SIGSTOP");
-      try {
-        assert.match(String((await impatient.observe()).why), /the connection is given up/);
-        await assert.rejects(impatient.pledge({ ...request, deadlineMs: 100 }), (error: Error) => {
-          assert.match(error.message, new RegExp(`may still change the configuration \\(process ${hung}\\)`));
-          return true;
-        });
-      } finally {
-        process.kill(hung, "SIGCONT");
-      }
-      await impatient.pledge(request);
-      assert.equal(await standby.value(`SELECT count(*) FROM pg_stat_activity WHERE pid = ${hung}`), "0");
-    });
+          ),
+        );
+        process.kill(hung, "SIGSTOP");
+        try {
+          assert.match(String((await impatient.observe()).why), /the connection is given up/);
+          await assert.rejects(impatient.pledge({ ...request, deadlineMs: 100 }), (error: Error) => {
+            assert.match(error.message, new RegExp(`may still change the configuration \\(process ${hung}\\)`));
+            return true;
+          });
+        } finally {
+          process.kill(hung, "SIGCONT");
+        }
+        await impatient.pledge(request);
+        assert.equal(await standby.value(`SELECT count(*) FROM pg_stat_activity WHERE pid = ${hung}`), "0");
+      });
 
     it("is refused on a primary", async () => {
       await assert.rejects(primary.local().pledge(request), { code: "SERVER_STATE" });

@@ -87,7 +87,7 @@ describe("promotion after the death of the primary", () => {
       "the archive may have real ones of the numbers that were left out",
     );
     await until("the primary knows the standby", async () =>
-      (await nextLocal.observe()).standbys.some((s) => s.applicationName === "pg_replica_3" && s.state === "streaming"),
+      (await nextLocal.observe()).standbys.some((s) => s.slotName === "pg_replica_3_1_3"),
     );
     assert.equal((await thirdLocal.pledge(request)).timeline, 4);
   });

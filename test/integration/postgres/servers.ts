@@ -5,7 +5,8 @@ import { tmpdir, userInfo } from "node:os";
 import { join } from "node:path";
 import pg from "pg";
 import { freePort } from "../../../src/cli/free-ports.js";
-import { createLocalServer, type Deadlines } from "../../../src/postgres/local-server.js";
+import type { Deadlines } from "../../../src/postgres/access/types.js";
+import { createLocalServer } from "../../../src/postgres/local-server.js";
 import type { LocalServer } from "../../../src/postgres/types.js";
 import { signal } from "../../signal.js";
 
@@ -49,6 +50,8 @@ export class TestServer {
   readonly #clients: pg.Client[] = [];
   readonly #locals: LocalServer[] = [];
   readonly logLines: string[] = [];
+  /** If undefined, `local` logs in. A worker serves only one `local` at a time. */
+  workers: { control: string; sql: string } | undefined;
 
   constructor(
     readonly name: string,
@@ -85,6 +88,10 @@ export class TestServer {
       () => `${this.name} accepts connections; its log:\n${this.logLines.join("")}`,
       () => this.#accepts(),
     );
+    if (!settings.includes("shared_preload_libraries=pg_replica")) return;
+    const path = join(this.directory, `server-${this.postmasterPid}.json`);
+    await until("the agent has received its configuration", () => existsSync(path) && readFileSync(path).length > 0);
+    this.workers = JSON.parse(readFileSync(path, "utf8")).workers;
   }
 
   async #accepts(): Promise<boolean> {
@@ -130,6 +137,7 @@ export class TestServer {
       pgdata: this.pgdata,
       log: (level, message) => this.logLines.push(`agent ${level}: ${message}\n`),
       deadlines,
+      workers: this.workers,
       askReplay: () => Promise.reject(new Error("no agent, no supervisor")),
     });
     this.#locals.push(local);

@@ -112,7 +112,7 @@ describe("the list of synchronous standbys", () => {
       await frozen([pid], () =>
         assert.rejects(local.setSyncList({ members: [3], acks: 1 }, 500), {
           code: "SYNC_LIST_NOT_PROVEN",
-          message: new RegExp(`${who} ${pid}`),
+          message: new RegExp(who === "walsender" ? `walsender ${pid}` : who),
         }),
       );
       await local.setSyncList(both, deadlineMs);
@@ -155,7 +155,6 @@ it("a list that the server's command line overrides is not said to be in force",
     const key = await markerKeyOf(cluster);
     const local = server.local({}, key);
     await local.promote(deadlineMs);
-    // The processes say through the extension what they have read. Dropped while the library was off, it is made anew.
     await assert.rejects(local.setSyncList(both, 500), { code: "SYNC_LIST_NOT_PROVEN", message: /command line/ });
   } finally {
     await cluster.close();

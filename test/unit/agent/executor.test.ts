@@ -144,7 +144,6 @@ class Node {
       checkpoint: async () => "0/280",
       endSessions: async () => this.endSessions(),
       countCommits: unexpected,
-      terminateClients: unexpected,
       inspect: async () => [],
       countClients: unexpected,
       close: async () => undefined,
@@ -663,10 +662,9 @@ test("a primary ends its agent's sessions before it fences itself, and notices t
 
 test("a subscriber that does not receive any more holds up no switchover, and the members' standbys are left alone", async () => {
   const { node, token } = await primary();
-  const receiver = { state: "streaming", replayLsn: null, syncState: "async" };
   node.seen.standbys = [
-    { ...receiver, pid: 11, applicationName: "pg_replica_1" },
-    { ...receiver, pid: 12, applicationName: "debezium" },
+    { pid: 11, slotName: "pg_replica_1_1_4" },
+    { pid: 12, slotName: "debezium" },
   ];
   node.isHeldUp = true;
   node.hear(1, "0/280");

@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ReplayTimeline, type TimelineHint } from "../../../src/postgres/replay-timeline.js";
-import type { Session } from "../../../src/postgres/session.js";
+import type { LoginSession } from "../../../src/postgres/access/login-session.js";
+import { ReplayTimeline, type TimelineHint } from "../../../src/postgres/access/replay-timeline.js";
 
 /** A server that answers IDENTIFY_SYSTEM with what `timeline` is at the time, and counts how often it was asked. */
 function fakeServer(timeline: number) {
   const server = { timeline, asked: 0 };
-  const session: Pick<Session, "run" | "close"> = {
+  const session: Pick<LoginSession, "run" | "close"> = {
     run: (task) =>
       task({
         query: <T>() => {
@@ -17,7 +17,7 @@ function fakeServer(timeline: number) {
       }),
     close: () => undefined,
   };
-  return { server, replay: new ReplayTimeline(() => session as Session) };
+  return { server, replay: new ReplayTimeline(() => session as LoginSession) };
 }
 
 const streaming: TimelineHint = { startedAt: "now", newest: 2, more: "streams 2", received: 2, replayLsn: "0/1000" };

@@ -1,0 +1,133 @@
+/**
+ * How the agent reaches its own server. Normally it uses shared memory and two background workers (`worker-access.ts`). If the
+ * server has no workers, because it still runs the 0.1.0 library or max_worker_processes is too low, the agent logs in
+ * (`login-access.ts`).
+ */
+import type { Lsn } from "../../control/types.js";
+import type { StandbyLimits } from "../control-file.js";
+import type { Deadline } from "../deadline.js";
+
+export type Row = Record<string, unknown>;
+
+export interface Statements {
+  /** Runs one statement in its own transaction. `deadlineMs` is counted from the call. */
+  query<T extends Row>(text: string, values?: readonly unknown[], deadlineMs?: number): Promise<T[]>;
+}
+
+/** A superuser session that may write before the server is open. Any statement can fail with a lock timeout (55P03). */
+export interface Session extends Statements {
+  /** Runs a task without other callers' statements in between. */
+  run<T>(task: (statements: Statements) => Promise<T>): Promise<T>;
+}
+
+export interface WalSender {
+  readonly pid: number;
+  /** Empty if it uses no slot. */
+  readonly slotName: string;
+  /** True if its client is listed in synchronous_standby_names. */
+  readonly isSynchronous: boolean;
+  readonly flushLsn: Lsn | null;
+}
+
+/** Fields that do not apply to the server's role are absent. Times are in microseconds since the Unix epoch. */
+export interface ServerStatus {
+  readonly inRecovery: boolean;
+  readonly acceptsConnections: boolean;
+  readonly versionNum: number;
+  readonly startedAtUs: number;
+  readonly reloadedAtUs: number;
+  /** The timeline being replayed or written. */
+  readonly timeline: number;
+  readonly receiver?: { readonly pid: number; readonly status: string; readonly latestEndLsn?: Lsn | null };
+  readonly startupWaitEvent?: string;
+  readonly replayLsn?: Lsn | null;
+  readonly receiveLsn?: Lsn | null;
+  readonly replayPaused?: boolean;
+  /** The commit time of the last replayed transaction. */
+  readonly lastCommitAtUs?: number;
+  readonly writeLsn?: Lsn;
+  readonly flushLsn?: Lsn;
+  readonly senders: readonly WalSender[];
+  readonly limits: StandbyLimits;
+  readonly settings: {
+    /** May contain a password. */
+    readonly primaryConninfo: string;
+    readonly primarySlotName: string;
+    readonly synchronousStandbyNames: string;
+    readonly configFile: string;
+    readonly hasRestoreCommand: boolean;
+    readonly requiredStandbys: number;
+    readonly reloadGeneration: number;
+    readonly applyDelayMs: number;
+    readonly retryIntervalMs: number;
+    readonly checkpointTimeoutMs: number;
+  };
+}
+
+/** One line of a configuration file, as PostgreSQL parses it. */
+export interface FileSetting {
+  /** As spelled in the file; empty if the line could not be parsed. */
+  readonly name: string;
+  readonly value: string;
+  /** Empty if the error concerns no line, as when postgresql.conf is missing. */
+  readonly file: string;
+  readonly line: number;
+  /** Why this line makes PostgreSQL discard every reload; empty if it does not. */
+  readonly error: string;
+}
+
+/** Changes to postgresql.auto.conf, which become visible in this order or all at once. Null removes a setting. */
+export type SettingChanges = Readonly<Record<string, string | null>>;
+
+/** All methods throw `ServerError`. */
+export interface ServerAccess {
+  readonly sql: Session;
+  status(): Promise<ServerStatus>;
+  /** The last pg_replica.reload_generation that the startup process has read; null if the server cannot tell. */
+  startupGeneration(): Promise<number | null>;
+  /** The last one that the checkpointer and all walsenders have read. */
+  syncListGeneration(): Promise<number>;
+  /** Durable on return, and in force after the next reload. */
+  configure(changes: SettingChanges): Promise<void>;
+  /** In the order in which PostgreSQL reads them. */
+  fileSettings(): Promise<FileSetting[]>;
+  /** The values in force that came from a file. */
+  loadedSettings(): Promise<FileSetting[]>;
+  /**
+   * @param receivedLsn if given, reload only if the standby is not streaming and has received exactly this much
+   * @returns whether the server was signalled
+   */
+  reload(receivedLsn?: Lsn | null): Promise<boolean>;
+  /** Ensures that no request that timed out earlier can take effect after a later one. */
+  cancelAbandoned(deadline: Deadline): Promise<void>;
+  /** Requests promotion and waits briefly. @returns the new timeline, or null if the server is still in recovery */
+  promote(): Promise<number | null>;
+  resumeReplay(): Promise<void>;
+  /** Terminates the client sessions that are in a transaction. @returns their number */
+  terminateReaders(): Promise<number>;
+  /** Writes and flushes a WAL record without waiting for a standby. @returns a position at or after its end */
+  flushRecord(): Promise<Lsn>;
+  /** True if PostgreSQL skips checkpoints because nothing has happened since the last one. */
+  isIdle(): Promise<boolean>;
+  switchWal(): Promise<void>;
+  checkpoint(): Promise<void>;
+  /** Closes the agent's client connections, so that a shutdown does not wait for them. They reopen on demand. */
+  disconnect(): Promise<void>;
+  close(): void;
+}
+
+/** How long one answer may take before its connection is closed. */
+export interface Deadlines {
+  readonly connectMs: number;
+  readonly queryMs: number;
+  /** A health probe is then sent again. The health check decides how long is too long. */
+  readonly probeMs: number;
+  readonly checkpointMs: number;
+}
+
+export interface AccessOptions {
+  /** The current pg_replica.advertise_dsn, which names the role and the database. */
+  readonly dsn: () => string;
+  readonly markerKey: string;
+  readonly deadlines: Deadlines;
+}

@@ -1,0 +1,85 @@
+/** Server access through the extension. Apart from `sql`, nothing here depends on a login, a catalog or a transaction ID. */
+import { compareLsn } from "../../control/lsn.js";
+import type { Lsn } from "../../control/types.js";
+import { quoteSetting } from "../configuration-file.js";
+import { Deadline, sleep } from "../deadline.js";
+import { ServerError } from "../errors.js";
+import type { AccessOptions, ServerAccess, ServerStatus } from "./types.js";
+import { WorkerChannel } from "./worker-channel.js";
+import { WorkerSession } from "./worker-session.js";
+
+/** Written by extension/status.c. */
+export interface SharedStatus extends ServerStatus {
+  readonly startupGeneration: number;
+  readonly syncListGeneration: number;
+}
+
+export interface Workers {
+  /** The names of the workers' abstract sockets. */
+  readonly control: string;
+  readonly sql: string;
+  /** Asks the supervisor, which unlike the control worker keeps answering while storage is stalled. */
+  readonly status?: () => Promise<SharedStatus>;
+}
+
+type LastCheckpoint = { readonly redoLsn: Lsn; readonly isIdle: boolean } | null;
+
+const checkpointPollMs = 20;
+
+/** Node.js can connect to abstract sockets reliably from 20.8 on. */
+export function canUseWorkers(): boolean {
+  return !/^20\.[0-7]\./.test(process.versions.node);
+}
+
+export function createWorkerAccess(workers: Workers, options: AccessOptions): ServerAccess {
+  const { queryMs, probeMs, checkpointMs } = options.deadlines;
+  const channel = new WorkerChannel("control worker", workers.control);
+  const sql = new WorkerSession(workers.sql, options);
+  const ask = <T>(...words: string[]): Promise<T> => channel.request<T>(words, queryMs);
+  const status = workers.status ?? (() => ask<SharedStatus>("status"));
+  const lastCheckpoint = (): Promise<LastCheckpoint> => channel.request(["last-checkpoint"], probeMs);
+  return {
+    sql,
+    status,
+    startupGeneration: async () => (await status()).startupGeneration,
+    syncListGeneration: async () => (await status()).syncListGeneration,
+    configure: (changes) =>
+      ask(
+        "configure",
+        ...Object.entries(changes).flatMap(([name, value]) => [name, value === null ? "" : quoteSetting(value)]),
+      ),
+    fileSettings: () => ask("file-settings"),
+    loadedSettings: () => ask("loaded-settings"),
+    reload: (receivedLsn) => (receivedLsn === undefined ? ask("reload") : ask("reload", receivedLsn ?? "0/0")),
+    // The worker serves requests in order, so any answer shows that the earlier ones are over.
+    cancelAbandoned: async () => {
+      await ask("status");
+    },
+    promote: async () => {
+      const { inRecovery, timeline } = await ask<SharedStatus>("promote");
+      return inRecovery ? null : timeline;
+    },
+    resumeReplay: () => ask("resume-replay"),
+    terminateReaders: () => ask("terminate-readers"),
+    flushRecord: () => channel.request(["flush-record"], probeMs),
+    isIdle: async () => (await lastCheckpoint())?.isIdle ?? false,
+    switchWal: () => ask("switch-wal"),
+    // Polls, because the worker must stay free for health probes.
+    checkpoint: async () => {
+      const deadline = new Deadline(checkpointMs);
+      const startLsn = await ask<Lsn | null>("request-checkpoint");
+      while (startLsn !== null && compareLsn((await lastCheckpoint())?.redoLsn ?? "0/0", startLsn) < 0) {
+        if (deadline.passed) {
+          throw new ServerError("SERVER_DEADLINE", `the checkpoint did not complete within ${checkpointMs} ms`);
+        }
+        await sleep(checkpointPollMs);
+      }
+    },
+    // Workers are not client connections.
+    disconnect: () => Promise.resolve(),
+    close: () => {
+      channel.close();
+      sql.close();
+    },
+  };
+}

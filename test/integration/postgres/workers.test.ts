@@ -1,0 +1,187 @@
+// The agent's access through background workers: what it must not depend on, and that it agrees with SQL.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { after, before, test } from "node:test";
+import fc from "fast-check";
+import { createLoginAccess } from "../../../src/postgres/access/login-access.js";
+import type { ServerAccess } from "../../../src/postgres/access/types.js";
+import { createWorkerAccess } from "../../../src/postgres/access/worker-access.js";
+import { Configurator } from "../../../src/postgres/configure.js";
+import { titleOf } from "../../../src/postgres/prepare/processes.js";
+import type { DisabledLine } from "../../../src/postgres/rejected-lines.js";
+import { markerKeyOf, withLibrary } from "./library.js";
+import { caughtUp, TestCluster, type TestServer, until } from "./servers.js";
+
+const cluster = new TestCluster();
+const deadlines = { connectMs: 10_000, queryMs: 10_000, probeMs: 10_000, checkpointMs: 30_000 };
+const token = { term: 1, index: 1 };
+let server: TestServer;
+let key: string;
+
+before(async () => {
+  server = await cluster.primary(withLibrary("a", cluster));
+  key = await markerKeyOf(cluster);
+  const local = server.local(deadlines, key);
+  await local.promote(10_000);
+  await local.writeMarker({ token, parent: null, node: "a", markerKey: key });
+  await local.close();
+  writeFileSync(join(cluster.directory, "open"), "");
+  await until("the server is open", async () => (await server.value("SELECT open FROM pg_replica.lease()")) === "true");
+});
+after(() => cluster.close());
+
+function accessTo(t: { after(run: () => void): void }, target: TestServer, kind = "workers"): ServerAccess {
+  const options = { dsn: () => target.dsn, markerKey: key, deadlines };
+  assert.ok(target.workers);
+  const access =
+    kind === "workers"
+      ? createWorkerAccess(target.workers, options)
+      : createLoginAccess({ ...options, socketDirectory: target.directory, port: target.port, pgdata: target.pgdata });
+  t.after(() => access.close());
+  return access;
+}
+
+test("shared memory and SQL report the same status on a primary and on a standby", async (t) => {
+  const standby = await cluster.standby("standby", server, withLibrary("b", cluster));
+  await standby.sql(`ALTER SYSTEM SET primary_conninfo = '${server.dsn}'`);
+  await standby.sql("SELECT pg_reload_conf()");
+  await server.sql("CREATE TABLE t (i int)");
+  await caughtUp(server, standby);
+  const ignored = { reloadedAtUs: 0, startupGeneration: 0, syncListGeneration: 0 };
+  for (const target of [server, standby]) {
+    const [workers, login] = [accessTo(t, target), accessTo(t, target, "login")];
+    let difference = "";
+    await until(
+      () => `the two agree: ${difference}`,
+      async () => {
+        try {
+          assert.deepEqual({ ...(await workers.status()), ...ignored }, { ...(await login.status()), ...ignored });
+          return true;
+        } catch (error) {
+          difference = String(error);
+          return false;
+        }
+      },
+    );
+  }
+  await standby.stop();
+});
+
+test("parameters reach the SQL worker unchanged, whatever the database's settings", async (t) => {
+  const admin = await server.client();
+  await admin.query("CREATE ROLE low");
+  for (const setting of [
+    "standard_conforming_strings = off",
+    "backslash_quote = off",
+    "array_nulls = off",
+    "role = low",
+    "statement_timeout = 1",
+    "exit_on_error = on",
+    "search_path = ''",
+    "session_preload_libraries = missing",
+    "default_transaction_read_only = on",
+  ]) {
+    await admin.query(`ALTER DATABASE postgres SET ${setting}`);
+  }
+  t.after(() => admin.query("ALTER DATABASE postgres RESET ALL"));
+  const { sql } = accessTo(t, server);
+  await assert.rejects(sql.query("SELECT 1 / 0"), { sqlState: "22012" });
+  const text = fc.string({ unit: fc.constantFrom("'", "\\", '"', "$1", "$&", "\n", ",", "{", "NULL", "é", " ") });
+  await fc.assert(
+    fc.asyncProperty(text, fc.array(fc.option(text)), async (one, many) => {
+      const rows = await sql.query("SELECT $1::text AS one, $2::text[] AS many, '$1\\' AS fixed", [one, many]);
+      assert.deepEqual(rows, [{ one, many, fixed: "$1\\" }]);
+    }),
+    { seed: 1 },
+  );
+  assert.equal((await sql.query("SELECT txid_current() FROM pg_authid LIMIT 1")).length, 1);
+});
+
+test("a lock on every catalog blocks no observation or probe, and leaves nothing waiting", async () => {
+  const locker = await server.client();
+  const { rows } = await locker.query("SELECT relname FROM pg_class WHERE relkind = 'r' AND relname ~ '^pg_'");
+  await locker.query(`BEGIN; LOCK ${rows.map(({ relname }) => relname).join(", ")}`);
+  const local = server.local(deadlines, key);
+  try {
+    const { reachable, inRecovery, markerToken } = await local.observe(true, () => token);
+    assert.deepEqual([reachable, inRecovery, markerToken], [true, false, token]);
+    await local.probeCommit(key);
+    await local.checkpoint();
+    await local.setSyncList({ members: [], acks: 0 }, 10_000);
+    await assert.rejects(local.inspect("SELECT 1"), { sqlState: "55P03" });
+    const waiting = (await locker.query("SELECT pid FROM pg_locks WHERE NOT granted")).rows.map(({ pid }) =>
+      titleOf(pid),
+    );
+    assert.deepEqual(
+      waiting.filter((title) => !title.includes("logical replication launcher")),
+      [],
+    );
+    await locker.query("ROLLBACK");
+    assert.deepEqual(await local.inspect("SELECT 1 AS one"), [{ one: 1 }]);
+  } finally {
+    await locker.end();
+    await local.close();
+  }
+});
+
+test("the health probe uses no transaction ID and leaves the server idle", async (t) => {
+  const access = accessTo(t, server);
+  const nextXid = () => server.value("SELECT txid_snapshot_xmax(txid_current_snapshot())");
+  const xid = await nextXid();
+  await access.checkpoint();
+  const { flushLsn } = await access.status();
+  assert.notEqual(await access.flushRecord(), flushLsn);
+  assert.equal(await access.isIdle(), true);
+  assert.equal(await nextXid(), xid);
+  await server.sql("INSERT INTO t VALUES (1)");
+  assert.equal(await access.isIdle(), false);
+});
+
+test("a worker does not serve another operating system user", { skip: process.getuid?.() !== 0 }, () => {
+  const client = `require("net").connect("\\0${server.workers?.control}")
+    .on("data", () => { console.log("served"); process.exit(); }).on("error", () => {})
+    .on("close", () => console.log("refused")).write("\\0\\0\\0\\x07status\\0")`;
+  const runAs = (uid: number) => execFileSync(process.execPath, ["-e", client], { uid, cwd: "/" }).toString().trim();
+  assert.deepEqual([runAs(0), runAs(65534)], ["served", "refused"]);
+});
+
+for (const kind of ["workers", "login"]) {
+  test(`a reload through ${kind} disables exactly the rejected lines and keeps the values in force`, async (t) => {
+    const path = join(server.pgdata, "postgresql.conf");
+    const original = readFileSync(path, "latin1");
+    t.after(() => writeFileSync(path, original, "latin1"));
+    const disabled: DisabledLine[] = [];
+    const configurator = new Configurator(accessTo(t, server, kind), (line) => disabled.push(line));
+    appendFileSync(path, "archive_command = 'true'\nvacuum_cost_limit = 321\n");
+    await configurator.apply({ deadlock_timeout: "2s" });
+    await until("the settings are loaded", async () => (await server.value("SHOW deadlock_timeout")) === "2s");
+
+    const good = "# caf\xe9\r\nSORT_MEM = 5MB\nsome.placeholder = 1\ntemp_buffers = 'invalid but not fatal'\n";
+    const bad = ["archive_command = cp a b", "vacuum_cost_limt = 1", "include 'missing.conf'"];
+    const broken = `${original}${bad.join("\n")}\n${good}geqo =`;
+    writeFileSync(path, broken, "latin1");
+    await configurator.apply({ deadlock_timeout: "3s" });
+
+    await until("the reload takes effect", async () => (await server.value("SHOW deadlock_timeout")) === "3s");
+    assert.equal(await server.value("SELECT reset_val FROM pg_settings WHERE name = 'archive_command'"), "true");
+    assert.equal(await server.value("SHOW vacuum_cost_limit"), "321");
+    assert.deepEqual(disabled.map(({ line }) => broken.split("\n")[line - 1]).sort(), [...bad, "geqo ="].sort());
+    for (const { backup } of disabled) assert.equal(readFileSync(backup, "latin1"), broken);
+    const undone = readFileSync(path, "latin1").replace(/# disabled by pg_replica: |.*# kept by pg_replica\n/g, "");
+    assert.equal(undone, `${broken}\n`);
+  });
+}
+
+test("with too few worker slots the server starts, and the agent logs in", async () => {
+  const small = new TestCluster();
+  try {
+    const plain = await small.primary(["max_worker_processes=3"]);
+    const standby = await small.standby("standby", plain, [...withLibrary("b", small), "max_worker_processes=3"]);
+    const { reachable, usesLogin } = await standby.local().observe();
+    assert.deepEqual([reachable, usesLogin], [true, true]);
+  } finally {
+    await small.close();
+  }
+});
