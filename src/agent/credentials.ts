@@ -4,67 +4,43 @@ import { isAbsolute, join } from "node:path";
 import { createSecureContext } from "node:tls";
 import type { AgentConfig } from "../control/types.js";
 import type { HttpTls } from "../http/server.js";
-import { type PeerCredentials, parseSecrets } from "../transport/index.js";
+import type { PeerCredentials } from "../transport/index.js";
+import { parseSecretFile, parseTokenFile, SecretTextError } from "../transport/secret-text.js";
 import { AgentError, describeError } from "./errors.js";
 
-export type Credentials = PeerCredentials;
-
-const minSecretBytes = 16;
-/** The old one, the new one, and no more than a slip. */
-const maxSecrets = 4;
+export interface Credentials extends PeerCredentials {
+  /** Describes lines of the secret file that are usable but may be a mistake. */
+  readonly warnings?: readonly string[];
+}
 
 /** @throws AgentError naming the setting and the file. */
 export async function loadCredentials(config: AgentConfig): Promise<Credentials> {
-  return { secrets: await loadSecrets(config), tls: await loadTls(config) };
-}
-
-async function loadSecrets(config: AgentConfig): Promise<readonly Uint8Array[]> {
-  if (config.secretFile === "") return [];
-  const setting = "pg_replica.secret_file";
-  const secrets = parseSecrets(await readSecretText(config, setting, config.secretFile));
-  const path = inDataDirectory(config, config.secretFile);
-  const weak = secrets.findIndex((secret) => secret.length < minSecretBytes);
-  if (weak >= 0) {
-    throw new AgentError(
-      "weak-secret",
-      `the secret in line ${weak + 1} of ${path} (${setting}) is shorter than ${minSecretBytes} bytes`,
-      makeSecretHint,
-    );
-  }
-  if (secrets.length <= maxSecrets) return secrets;
-  throw new AgentError(
-    "too-many-secrets",
-    `${path} (${setting}) holds ${secrets.length} lines: one secret, or the new and the old one while it is replaced`,
-    "Remove the lines that no node uses any more.",
-  );
+  if (config.secretFile === "") return { secrets: [], tls: await loadTls(config) };
+  const parsed = await parsePrivate(config, "pg_replica.secret_file", config.secretFile, parseSecretFile);
+  return { ...parsed, tls: await loadTls(config) };
 }
 
 /**
- * What an HTTP request that changes the cluster must carry; null: such requests are not taken.
+ * Returns the token that authorizes HTTP requests, or null if none is configured.
  * @throws AgentError naming the setting and the file.
  */
 export async function loadHttpToken(config: AgentConfig): Promise<string | null> {
   if (config.httpTokenFile === "") return null;
-  const token = await readSecretText(config, "pg_replica.http_token_file", config.httpTokenFile);
-  // It has to fit into a header.
-  if (/^[\x21-\x7e]+$/.test(token)) return token;
-  throw new AgentError(
-    "bad-token",
-    `the token in ${inDataDirectory(config, config.httpTokenFile)} (pg_replica.http_token_file) holds blanks or characters beyond ASCII`,
-    makeSecretHint,
-  );
+  return parsePrivate(config, "pg_replica.http_token_file", config.httpTokenFile, parseTokenFile);
 }
 
-const makeSecretHint = "Make one with: openssl rand -hex 32";
-
-async function readSecretText(config: AgentConfig, setting: string, file: string): Promise<string> {
-  const secret = (await readPrivate(config, setting, file)).trim();
-  if (Buffer.byteLength(secret) >= minSecretBytes) return secret;
-  throw new AgentError(
-    "weak-secret",
-    `the secret in ${inDataDirectory(config, file)} (${setting}) is shorter than ${minSecretBytes} bytes`,
-    makeSecretHint,
-  );
+async function parsePrivate<T>(
+  config: AgentConfig,
+  setting: string,
+  file: string,
+  parse: (content: Buffer, file: string) => T,
+): Promise<T> {
+  const content = await readPrivate(config, setting, file);
+  try {
+    return parse(content, `${inDataDirectory(config, file)} (${setting})`);
+  } catch (error) {
+    throw error instanceof SecretTextError ? new AgentError(error.code, error.message, error.hint) : error;
+  }
 }
 
 async function loadTls(config: AgentConfig): Promise<Credentials["tls"]> {
@@ -79,7 +55,7 @@ async function loadTls(config: AgentConfig): Promise<Credentials["tls"]> {
   }
   const tls = {
     cert: await readText(config, "pg_replica.tls_cert_file", config.tlsCertFile),
-    key: await readPrivate(config, "pg_replica.tls_key_file", config.tlsKeyFile),
+    key: (await readPrivate(config, "pg_replica.tls_key_file", config.tlsKeyFile)).toString(),
     ca: await readText(config, "pg_replica.tls_ca_file", config.tlsCaFile),
   };
   requireUsable(tls, "pg_replica.tls_cert_file, tls_key_file and tls_ca_file");
@@ -87,7 +63,7 @@ async function loadTls(config: AgentConfig): Promise<Credentials["tls"]> {
 }
 
 /**
- * TLS of the HTTP endpoint; null: plain. With an authority, a client certificate that it signed counts as the token.
+ * Returns the TLS files of the HTTP endpoint, or null for plain HTTP. A client certificate from the CA replaces the token.
  * @throws AgentError naming the setting and the file.
  */
 export async function loadHttpTls(config: AgentConfig): Promise<HttpTls | null> {
@@ -102,7 +78,7 @@ export async function loadHttpTls(config: AgentConfig): Promise<HttpTls | null> 
   }
   const tls = {
     cert: await readText(config, "pg_replica.http_tls_cert_file", httpTlsCertFile),
-    key: await readPrivate(config, "pg_replica.http_tls_key_file", httpTlsKeyFile),
+    key: (await readPrivate(config, "pg_replica.http_tls_key_file", httpTlsKeyFile)).toString(),
     ...(httpTlsCaFile === "" ? {} : { ca: await readText(config, "pg_replica.http_tls_ca_file", httpTlsCaFile) }),
   };
   requireUsable(tls, "pg_replica.http_tls_cert_file and http_tls_key_file");
@@ -143,14 +119,14 @@ function unreadable(path: string, setting: string, cause: unknown): AgentError {
 }
 
 /** Like PostgreSQL's own key files: owned by the server's user (or root, then group-readable) and closed to the others. */
-async function readPrivate(config: AgentConfig, setting: string, file: string): Promise<string> {
+async function readPrivate(config: AgentConfig, setting: string, file: string): Promise<Buffer> {
   const path = inDataDirectory(config, file);
   const handle = await open(path).catch((error: unknown) => {
     throw unreadable(path, setting, error);
   });
   try {
     requirePrivate(await handle.stat(), path, setting);
-    return await handle.readFile("utf8").catch((error: unknown) => {
+    return await handle.readFile().catch((error: unknown) => {
       throw unreadable(path, setting, error);
     });
   } finally {

@@ -108,6 +108,7 @@ export class SecretFiles {
 
   #use(credentials: Credentials): void {
     this.#credentials = credentials;
+    for (const warning of credentials.warnings ?? []) this.#options.log.warning(warning);
     this.#certificateEndMs = credentials.tls === null ? null : certificateEndMs(credentials.tls.cert);
   }
 
