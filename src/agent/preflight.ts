@@ -83,7 +83,11 @@ export async function requireSafeSwitchover(context: CommandContext, target: Nod
 
   refuseIf(primary, blockerOf(findings.get(primary), "restart"));
   const alternative = " Alternatively, name another candidate.";
-  for (const candidate of candidates) {
+  // A candidate that has just died must not block a switchover to another one. The primary itself refuses to stop
+  // until some candidate has replayed its checkpoint.
+  const isDown = (member: Member) =>
+    findings.get(member)?.some((finding) => finding.check === "node" && finding !== tooOld);
+  for (const candidate of candidates.filter((member) => !isDown(member))) {
     const login = (member: Member) => blockerOf(findings.get(member), "replication", candidate.id);
     refuseIf(candidate, blockerOf(findings.get(candidate), "promotion"), alternative);
     refuseIf(primary, login(primary), alternative);

@@ -8,10 +8,11 @@ import { checkedSettings, checkServerSettings, lastConfigFile, readSetting } fro
 import { parseConninfo } from "../postgres/conninfo.js";
 import { ToolError } from "../postgres/tools.js";
 import { certificateEndMs, describeExpiry } from "../transport/credentials.js";
+import { parseSecretFile, parseTokenFile } from "../transport/secret-text.js";
 import { findAgent } from "./agent-client.js";
 import { findBindir } from "./bindir.js";
 import { freshFindings } from "./doctor.js";
-import { CliError, describeError, exitCodes } from "./errors.js";
+import { CliError, describeError, exitCodes, hintOf } from "./errors.js";
 import { isLoopback, nodeId, type Peer, parsePeers } from "./node-options.js";
 import { formatted, parseFormat, prettyTable, type Rows } from "./output.js";
 import type { Terminal } from "./terminal.js";
@@ -32,7 +33,8 @@ export interface FileFact {
   readonly ownedByServer: boolean;
   /** A file owned by root may be group-readable, like the server's own key. */
   readonly ownedByRoot?: boolean;
-  readonly bytes: number;
+  /** Why the contents are not a usable secret or token. */
+  readonly invalid?: { readonly message: string; readonly hint: string };
   /** Expiry time, if the file is a certificate. */
   readonly endMs?: number;
 }
@@ -190,13 +192,23 @@ function fileFact(setting: string, file: string, pgdata: string, owner: number):
   const path = isAbsolute(file) ? file : join(pgdata, file);
   try {
     const { mode, uid } = statSync(path);
-    const text = readFileSync(path, "utf8");
+    const content = readFileSync(path);
     const ownedByRoot = uid === 0;
     const owned = { ownedByServer: uid === owner || ownedByRoot, ownedByRoot };
-    const end = setting.endsWith("cert_file") ? { endMs: certificateEndMs(text) } : {};
-    return { setting, path, mode: mode & 0o777, ...owned, bytes: text.trim().length, ...end };
+    const end = setting.endsWith("cert_file") ? { endMs: certificateEndMs(content.toString()) } : {};
+    return { setting, path, mode: mode & 0o777, ...owned, ...validateSecret(setting, path, content), ...end };
   } catch {
-    return { setting, path, mode: null, ownedByServer: false, bytes: 0 };
+    return { setting, path, mode: null, ownedByServer: false };
+  }
+}
+
+function validateSecret(setting: string, path: string, content: Buffer): Pick<FileFact, "invalid"> {
+  try {
+    if (setting === "pg_replica.secret_file") parseSecretFile(content, path);
+    if (setting === "pg_replica.http_token_file") parseTokenFile(content, path);
+    return {};
+  } catch (error) {
+    return { invalid: { message: describeError(error), hint: hintOf(error) } };
   }
 }
 
@@ -345,10 +357,8 @@ function checkTls(settings: ConfigFacts["settings"]): Finding[] {
   return [];
 }
 
-const minSecretBytes = 16;
-
 function checkFile(file: FileFact, nowMs: number): Finding[] {
-  const { setting, path, mode, ownedByServer, ownedByRoot, bytes, endMs } = file;
+  const { setting, path, mode, ownedByServer, ownedByRoot, invalid, endMs } = file;
   const error = (problem: string, fix: string): Finding[] => [{ level: "error", setting, problem, fix }];
   if (mode === null) return error(`${path} is not there, or can not be read`, "Correct the path.");
   if (endMs !== undefined) return checkExpiry(setting, path, endMs, nowMs);
@@ -359,8 +369,7 @@ function checkFile(file: FileFact, nowMs: number): Finding[] {
   const allowed = ownedByRoot === true && !setting.endsWith("passfile") ? 0o640 : 0o600;
   if ((mode & 0o777 & ~allowed) !== 0)
     return error(`${path} has mode ${mode.toString(8)}: others can read it`, `chmod 600 ${path}`);
-  const short = /secret_file|token_file/.test(setting) && bytes < minSecretBytes;
-  return short ? error(`${path} holds fewer than ${minSecretBytes} bytes`, `openssl rand -hex 32 > ${path}`) : [];
+  return invalid === undefined ? [] : error(invalid.message, invalid.hint);
 }
 
 function checkExpiry(setting: string, path: string, endMs: number, nowMs: number): Finding[] {

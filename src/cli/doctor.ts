@@ -2,6 +2,7 @@
 import { type Diagnosis, diagnose } from "../control/diagnosis.js";
 import { type Finding, skipped } from "../control/findings.js";
 import { describeOutlook, failoverOutlook } from "../control/outlook.js";
+import type { MemberView } from "../control/types.js";
 import { parseFindings } from "../transport/schemas.js";
 import { type AgentClient, findAgent, readView, type TargetOptions } from "./agent-client.js";
 import { CliError, exitCodes } from "./errors.js";
@@ -22,12 +23,7 @@ export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise
   const format = parseFormat(flags.format ?? "pretty");
   const agent = await findAgent(flags);
   const cached = await readView(agent);
-  const members = await Promise.all(
-    cached.members.map(async (member) => ({
-      ...member,
-      findings: withCached(await freshFindings(agent, member.name), member.findings),
-    })),
-  );
+  const members = await Promise.all(cached.members.map((member) => recheck(agent, member)));
   const view = { ...cached, members };
   const outlook = failoverOutlook(view);
   const findings = diagnose(view);
@@ -64,10 +60,11 @@ export async function freshFindings(agent: AgentClient, node?: string): Promise<
   }
 }
 
-/** A node that could not be checked now is shown with its last results. */
-function withCached(fresh: readonly Finding[], cached: readonly Finding[] = []): readonly Finding[] {
-  const notRun = fresh.find(({ check, level }) => check === "node" && level === "unknown");
-  return notRun === undefined ? fresh : [...cached, notRun];
+/** Replaces a member's findings with fresh ones. A node that cannot be checked now keeps its last results. */
+export async function recheck(agent: AgentClient, member: MemberView): Promise<MemberView> {
+  const fresh = await freshFindings(agent, member.name);
+  const notRun = fresh.some(({ check }) => check === "node");
+  return { ...member, problem: null, findings: notRun ? [...(member.findings ?? []), ...fresh] : fresh };
 }
 
 function prettyFinding({ node, check, level, blocks, problem, fix }: Diagnosis, { colors }: Terminal): string {

@@ -6,7 +6,7 @@ import type { HistoryEntry, MemberView, NodeView } from "../control/types.js";
 import { describeClosedNodes, findClosedNodes, findFailedNodes } from "./admission.js";
 import { type AgentClient, findAgent, readView, type TargetOptions } from "./agent-client.js";
 import { tokenText } from "./cluster-output.js";
-import { freshFindings } from "./doctor.js";
+import { recheck } from "./doctor.js";
 import { slotsLeftBehind } from "./failover.js";
 import { formatBytes, formatted, parseFormat, printable } from "./output.js";
 import type { Terminal } from "./terminal.js";
@@ -32,10 +32,9 @@ export async function runExplain(
 async function explainLocally(agent: AgentClient): Promise<Finding[]> {
   const view = await readView(agent);
   const refusals = await admission(view);
-  const own = view.members.find(({ id }) => id === view.self.id);
-  if (!own?.findings?.some(({ check }) => check === "login")) return [...explain(view), ...refusals];
-  const findings = await freshFindings(agent);
-  const members = view.members.map((member) => (member === own ? { ...own, findings, problem: null } : member));
+  const refresh = async (member: MemberView): Promise<MemberView> =>
+    member.findings?.some(({ check }) => check === "login") ? recheck(agent, member) : member;
+  const members = await Promise.all(view.members.map(refresh));
   return [...explain({ ...view, members }), ...refusals];
 }
 

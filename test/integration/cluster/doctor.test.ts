@@ -125,6 +125,12 @@ scenario("each mistake is found without a reload, and no value is disclosed", as
     await chmod(pathOf("c", conf), 0o400);
     assert.match(await check("c"), /promotion.*not writable by the server's user/);
   });
+  await createFile("c", "comment", "# the secret goes into this file\n");
+  await withLines("c", conf, "pg_replica.secret_file = 'comment'", async () => {
+    assert.match(await check("c"), /holds no secret/);
+    const { out } = await command(running(), "config", "check", "-D", pathOf("c", "."), "--bindir", running().bindir);
+    assert.equal(out.match(/holds no secret/g)?.length, 1, out);
+  });
   await createFile("c", "stray", "", 0);
   assert.match(await check("c"), /^warning .*cannot be copied.*"stray"/);
   await rm(pathOf("c", "stray"));

@@ -414,6 +414,7 @@ test("a switchover is refused only for findings that affect it", async () => {
   assert.equal(await outcomeWith({ a: [noLoginToB] }, { target: "b" }), "not-ready");
   assert.equal(await outcomeWith({ a: [noLoginToB, noHook], b: [noHook], c: [typo] }, { target: "c" }), "handover");
   assert.equal(await outcomeWith({ a: [skipped("hba", "lock timeout")] }, {}, { dead: [3] }), "handover");
+  assert.equal(await outcomeWith({ a: [noLoginToB] }, {}, { dead: [2] }), "handover");
 });
 
 test("a switchover is refused if too few standbys could confirm the new primary's commits", async () => {

@@ -24,7 +24,6 @@ const secret: FileFact = {
   path: "/secrets/cluster",
   mode: 0o600,
   ownedByServer: true,
-  bytes: 64,
 };
 
 /** Without a limit of its own the agent sees to the volume, unless it is told not to. */
@@ -39,6 +38,8 @@ const check = (settings: Record<string, string> = {}, files: readonly FileFact[]
 
 test("a good configuration has nothing to complain of", () => {
   assert.deepEqual(check(), []);
+  const spellings = { shared_preload_libraries: '"$libdir/pg_replica.so"', "pg_replica.raft_port": "0x1CE8" };
+  assert.deepEqual(check(spellings), []);
   assert.deepEqual(check({ max_slot_wal_keep_size: "-1" }), []);
   assert.deepEqual(check({ recovery_min_apply_delay: "1", "pg_replica.tags": "nosync, nofailover" }), []);
 });
@@ -94,7 +95,7 @@ test("secret files that are missing, open, foreign or short", () => {
     [{ mode: 0o640 }, /mode 640/],
     [{ mode: 0o640, ownedByRoot: true, setting: "pg_replica.advertise_dsn passfile" }, /mode 640/],
     [{ ownedByServer: false }, /another user/],
-    [{ bytes: 8 }, /fewer than 16/],
+    [{ invalid: { message: "holds no secret", hint: "Generate one." } }, /no secret/],
   ];
   for (const [changes, problem] of files) {
     const found = check({}, [{ ...secret, ...changes }]);
@@ -103,7 +104,7 @@ test("secret files that are missing, open, foreign or short", () => {
   }
   // The agent takes it, and would not get at one that root has for itself.
   assert.deepEqual(check({}, [{ ...secret, mode: 0o640, ownedByRoot: true }]), []);
-  const certificate = { ...secret, setting: "pg_replica.tls_cert_file", mode: 0o644, bytes: 1 };
+  const certificate = { ...secret, setting: "pg_replica.tls_cert_file", mode: 0o644 };
   assert.deepEqual(check({}, [certificate]), []);
 });
 
@@ -120,7 +121,6 @@ test("a certificate is complained of from 30 days before its end on", () => {
       path: "/tls/a.crt",
       mode: 0o644,
       ownedByServer: true,
-      bytes: 900,
     };
     return check({}, [{ ...file, endMs }]).map(({ level, problem }) => `${level}: ${problem}`);
   };
