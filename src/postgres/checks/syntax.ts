@@ -2,7 +2,7 @@
  * Has PostgreSQL parse its own configuration files. Findings name files, lines and parameters but never repeat a value or
  * token, because it could be part of a password.
  */
-import { readFile } from "node:fs/promises";
+import { readFile, realpath } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { type Finding, restartBlocker, warning } from "../../control/findings.js";
 import type { LocalServer } from "../types.js";
@@ -62,11 +62,12 @@ export function invalidValue(name: string, locations: StartSettings["locations"]
 /** Such a line makes PostgreSQL discard every reload. A failover needs a reload, so the agent must be able to disable it. */
 async function rejectedLine(subject: string, problem: string, file: string): Promise<Finding> {
   const finding = restartBlocker("configuration", subject, problem, correctLine);
-  if ((await pathProblem(file, "writable")) === null) return finding;
+  // The agent writes a backup and replaces the file by renaming, so the directory's permissions decide.
+  if ((await pathProblem(dirname(await realpath(file)), "writable", "directory")) === null) return finding;
   return {
     ...finding,
     blocks: ["restart", "promotion", "replication"],
-    problem: `${problem}; the file is not writable by the server's user, so a failover cannot comment out the line`,
+    problem: `${problem}; the file's directory is not writable by the server's user, so a failover cannot comment out the line`,
   };
 }
 

@@ -28,7 +28,6 @@ async function withLines(node: string, file: string, lines: string, body: () => 
   try {
     await body();
   } finally {
-    await chmod(path, 0o600);
     await writeFile(path, before);
   }
 }
@@ -121,10 +120,12 @@ scenario("each mistake is found without a reload, and no value is disclosed", as
   await expect(conf, `${tls} 'own.key'`, /^$/);
   await expect("pg_hba.conf", "host all all 127.0.0.1/32 md5 hunter2", /^error \[restart\].*pg_hba.conf" line 1 /);
   await expect("pg_ident.conf", "map hunter2", /^warning .*pg_ident.conf" line/);
-  await withLines("c", conf, "work_men = 1", async () => {
-    await chmod(pathOf("c", conf), 0o400);
-    assert.match(await check("c"), /promotion.*not writable by the server's user/);
-  });
+  await mkdir(pathOf("c", "managed"));
+  await createFile("c", "managed/typo.conf", "work_men = 1\n");
+  await chmod(pathOf("c", "managed"), 0o555);
+  await expect(conf, "include_dir 'managed'", /promotion.*not writable by the server's user/).finally(() =>
+    chmod(pathOf("c", "managed"), 0o755),
+  );
   await createFile("c", "comment", "# the secret goes into this file\n");
   await withLines("c", conf, "pg_replica.secret_file = 'comment'", async () => {
     assert.match(await check("c"), /holds no secret/);
