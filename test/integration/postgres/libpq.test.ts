@@ -90,13 +90,18 @@ after(() => {
 const sessionSql = `SELECT concat_ws(' ', current_user, coalesce(version, 'clear'), current_setting('test.mark', true)) AS session
   FROM pg_stat_ssl WHERE pid = pg_backend_pid()`;
 
-async function psql(dsn: string, sql: string, input = ""): Promise<string> {
-  const running = promisify(execFile)(join(bindir, "psql"), ["-XAtqw", "-d", dsn, "-c", sql]);
+async function psql(dsn: string, commands: readonly string[], input = ""): Promise<string> {
+  const running = promisify(execFile)(join(bindir, "psql"), [
+    "-XAtqw",
+    "-d",
+    dsn,
+    ...commands.flatMap((sql) => ["-c", sql]),
+  ]);
   running.child.stdin?.on("error", () => undefined).end(input);
   return (await running).stdout.trim();
 }
 
-const psqlSession = (dsn: string) => psql(dsn, sessionSql).catch(() => "rejected");
+const psqlSession = (dsn: string) => psql(dsn, [sessionSql]).catch(() => "rejected");
 
 function ourSession(dsn: string): Promise<string> {
   return withConnection(dsn, {}, async (client) => (await oneRow(client, sessionSql)).session).catch((error) => {
@@ -169,7 +174,7 @@ test("default files act as in psql", async (context) => {
   if (major < 15) return context.skip("older versions of libpq may ignore HOME");
   await agree(tcp("user=by_password"), /rejected/);
   writeHomeFile(".pgpass", `127.0.0.1:${server.port}:*:by_password:${password}:ignored\n`);
-  assert.equal(findPassword(tcp("user=by_password")), password);
+  assert.equal(findPassword(tcp(`user=by_password passfile=${home}/.pgpass`)), password);
   await agree(tcp("user=by_password"), /TLS/);
   await agree(tcp("user=by_cert"), /rejected/);
   writeHomeFile(".postgresql/postgresql.crt", readFileSync(path("client.crt")));
@@ -198,7 +203,7 @@ test("the rewind relay uses TLS and forwards COPY", async () => {
   const relay = await RewindRelay.open(tcp("user=anyway"), server.pgdata);
   try {
     assert.match(await psqlSession(relay.dsn), /anyway TLS/);
-    const copy = "CREATE TEMP TABLE t (n int); COPY t FROM STDIN; SELECT sum(n) FROM t";
+    const copy = ["CREATE TEMP TABLE t (n int)", "COPY t FROM STDIN", "SELECT sum(n) FROM t"];
     assert.equal(await psql(relay.dsn, copy, "2\n".repeat(100_000)), "200000");
   } finally {
     relay.close();

@@ -198,6 +198,7 @@ exit 1`;
     assert.doesNotMatch(dsn, /secret/);
     assert.deepEqual(environment, { PGPASSWORD: "secret" });
     assert.throws(() => toolConnection("host=a sslpassword=x", "x"), { code: "CONNINFO_UNSUPPORTED" });
+    assert.throws(() => toolConnection("host=a scram_client_key=x", "x"), /"scram_client_key" would be visible/);
   });
 });
 
