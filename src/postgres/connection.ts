@@ -19,20 +19,15 @@ const loginDeadlineMs = 60_000;
 /**
  * Overrides settings with which a database owner could run code as our role, take away its privileges or lock it out,
  * and limits meant for applications: a checkpoint can take long, and a standby rejects serializable transactions.
+ * Also fixes how SQL is parsed and how values are printed. Any role may set all of these. pg_replica_libpq adds the
+ * timeouts that only some versions have.
  */
-export const trustedSettings: Readonly<Record<string, string>> = {
+const sessionSettings: Readonly<Record<string, string>> = {
   search_path: "pg_catalog",
   role: "none",
   local_preload_libraries: "",
-  statement_timeout: "0",
-  lock_timeout: "0",
   idle_in_transaction_session_timeout: "0",
   default_transaction_isolation: "read\\ committed",
-};
-
-/** Also fixes how SQL is parsed and how values are printed. Any role may set all of these. */
-const remoteSettings: Readonly<Record<string, string>> = {
-  ...trustedSettings,
   // Ends a lock wait even if this host can no longer send a cancel request.
   lock_timeout: "30s",
   default_transaction_read_only: "off",
@@ -52,13 +47,8 @@ const remoteSettings: Readonly<Record<string, string>> = {
   jit: "off",
 };
 
-/** Disables the timeouts added in PostgreSQL 14 and 17. Older servers reject a startup packet that names them. */
-export const endlessSql = ["idle_session_timeout", "transaction_timeout"]
-  .map((name) => `CASE WHEN current_setting('${name}', true) IS NOT NULL THEN set_config('${name}', '0', false) END`)
-  .join(", ");
-
 /** Formats settings for the startup packet, which overrides role and database settings. */
-export function settingOptions(settings: Readonly<Record<string, string>>): string {
+function settingOptions(settings: Readonly<Record<string, string>>): string {
   return Object.entries(settings)
     .map(([name, value]) => `-c ${name}=${value}`)
     .join(" ");
@@ -81,7 +71,7 @@ export async function openSession(dsn: string, options: ConnectionOptions, encod
     // The caller has chosen the node, which may be a standby or a primary that does not accept writes yet.
     target_session_attrs: "any",
   });
-  const settings = { ...remoteSettings, statement_timeout: String(options.query_timeout ?? 0) };
+  const settings = { ...sessionSettings, statement_timeout: String(options.query_timeout ?? 0) };
   return connectWithLibpq(conninfo, settingOptions(settings), options.connectionTimeoutMillis ?? loginDeadlineMs);
 }
 
