@@ -297,3 +297,18 @@ test("reference 4.2: a leader that is voted out has acknowledged itself until th
   assert.ok(vote?.type === "RequestVoteResponse" && vote.granted);
   assert.equal(vote.elapsedMs, 0);
 });
+
+test("no vote request is sent before the log that it describes is durable", () => {
+  const net = new Network([1, 2, 3]);
+  net.elect(1);
+  const node = net.node(2);
+  const base = { from: 1, to: 2, term: 1 };
+  const entries = [{ type: "noop", term: 1, index: 2 }] as const;
+  node.step({ ...base, type: "AppendEntries", prevIndex: 1, prevTerm: 1, entries, commit: 1 }, net.now);
+  node.step({ ...base, type: "TimeoutNow", lastIndex: 2, lastTerm: 1 }, net.now);
+  const ready = node.ready();
+  assert.deepEqual(ready.entries, entries);
+  assert.deepEqual(ready.messages, []);
+  const asked = ready.messagesAfterPersist.filter(({ type }) => type === "RequestVote").map(({ to }) => to);
+  assert.deepEqual(asked, [1, 3]);
+});

@@ -93,3 +93,18 @@ test("a single voter confirms its reads alone", () => {
   net.settle();
   assert.deepEqual(net.get(1).readStates, [{ token, index: 1 }]);
 });
+
+for (const [half, silent] of Object.entries({ incoming: [4, 5], outgoing: [2, 3] })) {
+  test(`a read in a joint configuration waits for a majority of the ${half} voters`, () => {
+    const joint = { voters: [1, 4, 5], votersOutgoing: [1, 2, 3], learners: [], learnersNext: [], autoLeave: false };
+    const net = new Network([1, 2, 3, 4, 5], joint);
+    net.elect(1);
+    net.partition([1], silent);
+    const token = net.node(1).readIndex(net.now);
+    net.settle();
+    assert.deepEqual(net.get(1).readStates, []);
+    net.heal();
+    net.run(200);
+    assert.deepEqual(net.get(1).readStates, [{ token, index: 1 }]);
+  });
+}
