@@ -27,6 +27,10 @@ export function pump(world: World, node: SimulatedNode): void {
     }
     finish(world, node, node.core, ready);
   }
+  const unblocked = node.core?.takeUnblocked() ?? null;
+  if (unblocked === null) return;
+  for (const message of unblocked.messages) world.sendRaft(message, node);
+  for (const read of unblocked.readStates) readReady(world, node, read);
 }
 
 function startWrite(world: World, node: SimulatedNode, write: DiskWrite): void {
@@ -37,6 +41,7 @@ function startWrite(world: World, node: SimulatedNode, write: DiskWrite): void {
   }
   node.disk.begin(write);
   node.jobSinceMs = node.now(world.nowMs);
+  node.applyBlockedSinceMs = null;
   const afterMs = diskDelay(world, node, world.knobs.writeMeanMs);
   world.queue.push(world.nowMs + afterMs, EventKind.written, node.id, node.life, write);
   world.effect(world.nowMs + afterMs);

@@ -273,6 +273,9 @@ export class RaftChecker implements DiskWatcher {
       if (message.success) this.#ackLeaves(node, message.term, message.matchIndex);
     } else if (message.type === "InstallSnapshotResponse") {
       this.#ackLeaves(node, message.term, message.matchIndex);
+    } else if (message.type === "HeartbeatResponse") {
+      const { term } = (this.#disks[node] as Disk).hardState;
+      if (term < message.term) fail("ack-before-sync", node, `confirms term ${message.term}, durable term ${term}`);
     }
   }
 

@@ -42,6 +42,8 @@ export class SimulatedNode implements Machine {
   job: DiskJob | null = null;
   /** Local time at which the disk operation in flight began. */
   jobSinceMs = 0;
+  /** The first tick at which the job kept this node, as leader, from applying a committed entry. */
+  applyBlockedSinceMs: number | null = null;
   /** Its disk is lost or was refused: it never runs again under this id. */
   halted = false;
   /** Its disk is an older image of itself in this life of the process. */

@@ -268,14 +268,16 @@ export class World implements Host {
     pump(this, node);
   }
 
-  /** A leader whose disk does not answer for an election timeout is none any more (R28). */
+  /** A leader steps down when its disk has kept it from applying a committed entry for an election timeout (R28). */
   #checkStall(node: SimulatedNode): void {
     if (node.core === null || node.job?.kind !== "ready") return;
     const { electionTimeoutMs } = this.knobs;
-    if (node.now(this.nowMs) - node.jobSinceMs < electionTimeoutMs) return;
-    this.marks.diskStalled++;
-    if (node.leads)
-      throw new Violation("stalled-leader", `node ${node.id} leads, its disk is silent since ${node.jobSinceMs}`);
+    const nowMs = node.now(this.nowMs);
+    if (nowMs - node.jobSinceMs >= electionTimeoutMs) this.marks.diskStalled++;
+    if (!node.leads || node.seen.applied === node.seen.commit || nowMs === node.jobSinceMs) return;
+    node.applyBlockedSinceMs ??= nowMs;
+    if (nowMs - node.applyBlockedSinceMs < electionTimeoutMs) return;
+    throw new Violation("stalled-leader", `node ${node.id} leads, its disk is silent since ${node.jobSinceMs}`);
   }
 
   #handleWorld(kind: number, payload: unknown): void {

@@ -269,7 +269,11 @@ export class RaftDriver<State = ControlState, Input = Command> {
   }
 
   #pump(): void {
-    if (this.#pumping || this.#stopped) return;
+    if (this.#stopped) return;
+    if (this.#pumping) {
+      this.#bypassStalledWrite();
+      return;
+    }
     this.#pumping = true;
     // Not in the caller's turn: whoever asks for a read must have its token before the answer can come.
     const drained = Promise.resolve().then(() => this.#drain());
@@ -284,6 +288,16 @@ export class RaftDriver<State = ControlState, Input = Command> {
         this.#fail(error);
       },
     );
+  }
+
+  #bypassStalledWrite(): void {
+    const { node, send, onReadState } = this.#options;
+    const unblocked = node.takeUnblocked();
+    if (unblocked === null) return;
+    this.#status = null;
+    for (const message of unblocked.messages) send(message);
+    // Deferred for the same reason as in #pump.
+    for (const readState of unblocked.readStates) queueMicrotask(() => onReadState(readState));
   }
 
   async #drain(): Promise<void> {

@@ -15,7 +15,7 @@ import { RaftOptionsError } from "./errors.js";
 import { forgetOverdueDepartures, proposeConfChange } from "./membership.js";
 import { checkOwnDisk, noteDurableTerm } from "./memory.js";
 import { onReadIndex, onReadIndexResponse, readIndex } from "./read-index.js";
-import { advance, hasReady, takeReady } from "./ready.js";
+import { advance, hasReady, takeReady, takeUnblocked } from "./ready.js";
 import {
   answerStaleLeader,
   appendEntry,
@@ -31,7 +31,7 @@ import { becomeFollower } from "./roles.js";
 import { onInstallSnapshot, onInstallSnapshotResponse, reportSnapshot } from "./snapshot.js";
 import { type MessageOf, NodeState } from "./state.js";
 import { statusOf } from "./status.js";
-import { abortOverdueTransfer, onTimeoutNow, transferLeadership } from "./transfer.js";
+import { abortOverdueTransfer, nudgeSuccessor, onTimeoutNow, transferLeadership } from "./transfer.js";
 import type {
   ConfChange,
   LogIndex,
@@ -45,6 +45,7 @@ import type {
   Ready,
   Snapshot,
   Status,
+  Unblocked,
 } from "./types.js";
 
 /** A peer's term may run ahead of ours by this much; beyond, it is poison that would use up the terms (R53). */
@@ -169,6 +170,10 @@ class Node implements RaftNode {
     return takeReady(this.#s);
   }
 
+  takeUnblocked(): Unblocked | null {
+    return takeUnblocked(this.#s);
+  }
+
   advance(ready: Ready): void {
     advance(this.#s, ready);
   }
@@ -192,14 +197,22 @@ function tickLeader(s: NodeState): void {
     becomeFollower(s, s.term, 0);
     return;
   }
-  // Nothing leaves while a Ready is not done with: a disk that stalls has silenced this leader already (R28).
-  if (s.inFlight !== null && s.now - s.inFlightSinceMs >= s.options.electionTimeoutMs) {
+  // A stalled leader hands over once the others commit without it. If they cannot, no other leader would do better (R28).
+  if (applyBlockedMs(s) >= s.options.electionTimeoutMs) {
+    nudgeSuccessor(s);
     becomeFollower(s, s.term, 0);
     return;
   }
   abortOverdueTransfer(s);
   forgetOverdueDepartures(s);
   if (s.now >= s.heartbeatDeadlineMs && !s.heartbeatQueued) broadcastHeartbeat(s);
+}
+
+/** How long the outstanding write has kept this leader from applying a committed entry. */
+function applyBlockedMs({ inFlight, log, now }: NodeState): Millis {
+  if (inFlight === null || log.applied === log.commit) return 0;
+  inFlight.blocksApplySinceMs ??= now;
+  return now - inFlight.blocksApplySinceMs;
 }
 
 function proposalRefusal(s: NodeState): ProposeResult | null {

@@ -3,7 +3,7 @@ import { countSelfVote } from "./election.js";
 import { invariant } from "./errors.js";
 import { advanceCommit, broadcastAppend } from "./replication.js";
 import type { NodeState } from "./state.js";
-import type { Entry, HardState, Ready } from "./types.js";
+import type { Entry, HardState, Message, Ready, Unblocked } from "./types.js";
 
 export function hasReady(s: NodeState): boolean {
   if (s.inFlight !== null) return false;
@@ -54,11 +54,34 @@ export function takeReady(s: NodeState): Ready {
     snapshot,
     appliedTo: Math.max(applied, log.commit),
     selfVoteTerm: s.selfVotePending ? s.term : 0,
+    changesVote: voteChanged,
+    blocksApplySinceMs: null,
   };
   return ready;
 }
 
-/** Messages leave with a Ready only: nothing is later for having waited for it, and many proposals make one append. */
+/**
+ * Heartbeats, their responses and a leader's appends claim nothing about the sender's disk except its term, so they may
+ * overtake a write that leaves the term alone. Fast writes are waited for, because that batches proposals.
+ */
+export function takeUnblocked(s: NodeState): Unblocked | null {
+  if (s.inFlight === null || s.inFlight.changesVote) return null;
+  if (s.now - s.inFlightSinceMs < s.options.heartbeatIntervalMs) return null;
+  sendDueAppends(s);
+  const messages = s.messages.filter((message) => !isVoteRequest(message));
+  const readStates = s.readStates.filter(({ index }) => index <= s.log.applied);
+  s.messages = s.messages.filter(isVoteRequest);
+  s.readStates = s.readStates.filter(({ index }) => index > s.log.applied);
+  s.heartbeatQueued = false;
+  return { messages, readStates };
+}
+
+/** A node that cannot record its own vote must not disturb the others by campaigning. */
+function isVoteRequest({ type }: Message): boolean {
+  return type === "PreVote" || type === "RequestVote";
+}
+
+/** Appends are built only when output is taken, so that many proposals share one message. */
 function sendDueAppends(s: NodeState): void {
   const due = s.appendsDue && s.role === "leader";
   s.appendsDue = false;

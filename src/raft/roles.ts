@@ -28,6 +28,7 @@ export function becomeFollower(s: NodeState, term: Term, leader: NodeId | 0): vo
 /** Asks whether an election could be won, and changes nothing that others could notice (R20, dissertation 9.6). */
 export function becomePreCandidate(s: NodeState): void {
   invariant(s.role !== "leader", "a leader does not campaign");
+  if (s.role !== "preCandidate") s.preVoteSinceMs = s.now;
   s.role = "preCandidate";
   // Without this, two followers of a dead leader refuse each other for ever (R21).
   s.leader = 0;
@@ -39,6 +40,7 @@ export function becomePreCandidate(s: NodeState): void {
 export function becomeCandidate(s: NodeState): void {
   invariant(s.role !== "leader", "a leader does not campaign");
   invariant(Number.isSafeInteger(s.term + 1), "the terms are used up");
+  const preVoteMs = s.role === "preCandidate" ? s.now - s.preVoteSinceMs : 0;
   s.role = "candidate";
   s.term += 1;
   s.vote = s.id;
@@ -46,6 +48,8 @@ export function becomeCandidate(s: NodeState): void {
   leaveVolatileState(s);
   s.selfVotePending = true;
   s.drawElectionTimer();
+  // The pre-vote took a round trip and so will the vote: a short timer must not expire before the answers can arrive.
+  s.electionDeadlineMs = Math.max(s.electionDeadlineMs, s.now + Math.min(2 * preVoteMs, s.options.electionTimeoutMs));
 }
 
 export function becomeLeader(s: NodeState): void {

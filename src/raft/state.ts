@@ -32,6 +32,10 @@ export interface InFlight {
   readonly appliedTo: LogIndex;
   /** The term in which this node's vote for itself becomes durable; 0 when it does not carry one (R4). */
   readonly selfVoteTerm: Term;
+  /** True if the write carries a new term or vote. */
+  readonly changesVote: boolean;
+  /** On a leader: the first tick at which this write kept a committed entry from being applied (R28). */
+  blocksApplySinceMs: Millis | null;
 }
 
 export interface PendingRead {
@@ -67,6 +71,8 @@ export class NodeState {
   stickinessWaived = false;
   /** Election timers still to be drawn short because the leader's connection ended. */
   shortTimersLeft = 0;
+  /** When this node last became a pre-candidate from another role. */
+  preVoteSinceMs: Millis = 0;
   readonly votes = new Map<NodeId, boolean>();
   selfVotePending = false;
   grantedElapsedMs: Millis = Number.MAX_SAFE_INTEGER;

@@ -39,7 +39,7 @@ export function abortTransferTo(s: NodeState, target: NodeId): void {
   broadcastAppend(s);
 }
 
-/** A leader that was removed hands over to a voter that holds everything, rather than let a timeout pass (R27). */
+/** A removed or stalled leader hands over to a voter that has the whole log, to save an election timeout (R27, R28). */
 export function nudgeSuccessor(s: NodeState): void {
   const { lastIndex, config } = s.log;
   const successor = s.peers.find((peer) => peer.match === lastIndex && isVoter(config, peer.id));
@@ -48,6 +48,8 @@ export function nudgeSuccessor(s: NodeState): void {
 
 function sendTimeoutNow(s: NodeState, peer: Progress): void {
   s.transferSent = true;
+  // Catching up may have taken a round trip, and the target's vote request takes another.
+  s.transferDeadlineMs = s.now + s.options.electionTimeoutMs;
   const { lastIndex, lastTerm } = s.log;
   s.send({ type: "TimeoutNow", from: s.id, to: peer.id, term: s.term, lastIndex, lastTerm });
 }

@@ -164,6 +164,9 @@ export interface Ready {
   readonly readStates: readonly ReadState[];
 }
 
+/** Output that does not depend on the outstanding Ready; see {@link RaftNode.takeUnblocked}. */
+export type Unblocked = Pick<Ready, "messages" | "readStates">;
+
 export type ProposeResult =
   | { readonly ok: true; readonly term: Term; readonly index: LogIndex }
   | {
@@ -242,6 +245,11 @@ export interface RaftNode {
   hasReady(): boolean;
   /** At most one outstanding. */
   ready(): Ready;
+  /**
+   * Takes the output that need not wait for a stalled write, so that reads and lease renewals continue (R28). Null unless
+   * a Ready has been outstanding for a heartbeat interval. The read states are already applied.
+   */
+  takeUnblocked(): Unblocked | null;
   /** Everything in `ready` is durable and its committed entries are applied. */
   advance(ready: Ready): void;
   /**

@@ -130,7 +130,7 @@ test("a storage failure ends the node and leaves nobody waiting", async () => {
   assert.equal(later.ok ? "accepted" : later.code, "lost", "nothing is promised afterwards");
 });
 
-test("R28: a leader whose storage write never ends steps down and sends nothing more, however much its peers answer", async () => {
+test("R28: a leader whose storage write never ends sends heartbeats until the others commit, then hands over", async () => {
   const made = await leaderOfThree();
   const { driver, storage, sent } = made;
   const persist = storage.persist.bind(storage);
@@ -147,9 +147,14 @@ test("R28: a leader whose storage write never ends steps down and sends nothing 
   const before = sent.length;
   await until(() => {
     driver.step({ type: "HeartbeatResponse", from: 2, to: 1, term: 2, round: 0 });
+    return sent.slice(before).some(({ type }) => type === "Heartbeat");
+  }, "a heartbeat overtakes the write");
+  const success = { type: "AppendEntriesResponse", to: 1, term: 2, success: true } as const;
+  await until(() => {
+    for (const from of [2, 3]) driver.step({ ...success, from, matchIndex: driver.status().lastIndex });
     return driver.status().role !== "leader";
   }, "it steps down by itself");
-  assert.equal(sent.length, before, "nothing that keeps the others quiet");
+  assert.ok(sent.some(({ type }) => type === "TimeoutNow"));
   assert.equal(proposal.value, null, "its entry may still be committed by another leader");
   const refused = await driver.propose(pause);
   assert.equal(refused.ok ? "accepted" : refused.code, "not-leader");

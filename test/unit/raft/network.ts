@@ -168,6 +168,9 @@ export class Network {
           this.process(machine.id);
           busy = true;
         }
+        const unblocked = machine.up ? machine.node.takeUnblocked() : null;
+        this.queue.push(...(unblocked?.messages ?? []));
+        machine.readStates.push(...(unblocked?.readStates ?? []));
       }
       const batch = this.queue.splice(0);
       for (const message of batch) this.deliver(message);

@@ -12,38 +12,59 @@ function stalled(): Network {
   return net;
 }
 
-test("R28: a leader whose disk stalls sends nothing, and the others elect another one", () => {
+/** Every node hangs in the write of the same entry, as on shared storage. Returns the function that ends a node's stall. */
+function stallAll(net: Network): (id: number) => void {
+  net.elect(1);
+  net.propose(1, "x");
+  const first = net.node(1).ready();
+  for (const message of first.messages) net.deliver(message);
+  const readies = [first, net.node(2).ready(), net.node(3).ready()];
+  return (id) => {
+    const ready = readies[id - 1]!;
+    net.queue.push(...ready.messagesAfterPersist);
+    net.node(id).advance(ready);
+  };
+}
+
+test("R28: a stalled leader hands over when the others commit without it", () => {
   const net = stalled();
   net.settle();
-  net.run(2 * heartbeatIntervalMs);
-  let sent = 0;
-  net.drop = (m) => {
-    if (m.from === 1) sent += 1;
-    return false;
-  };
-  net.run(4 * electionTimeoutMs);
-  assert.equal(sent, 0);
-  assert.equal(net.leaders().length, 1);
-  assert.notEqual(net.leaders()[0], 1);
+  net.run(electionTimeoutMs);
+  assert.deepEqual(net.leaders(), [1]);
+  net.run(heartbeatIntervalMs);
+  assert.deepEqual(net.leaders(), [2]);
+  assert.equal(net.status(1).leader, 2);
 });
 
-test("R28: it steps down by itself after an election timeout, although every peer still answers it", () => {
+test("R28: a stalled leader confirms no read beyond what it has applied", () => {
   const net = stalled();
-  const handedOutAt = net.now;
-  const answer = () => {
-    for (const from of [2, 3]) net.node(1).step({ type: "HeartbeatResponse", from, to: 1, term: 1, round: 0 }, net.now);
-  };
-  while (net.now < handedOutAt + electionTimeoutMs - 50) {
-    net.now += 50;
-    answer();
-    net.node(1).tick(net.now);
-    assert.equal(net.status(1).role, "leader");
+  net.run(2 * heartbeatIntervalMs);
+  net.node(1).readIndex(net.now);
+  net.settle();
+  assert.deepEqual(net.get(1).readStates, []);
+});
+
+test("R28: when all disks stall, the leader stays and confirms reads", () => {
+  const net = new Network([1, 2, 3]);
+  const resume = stallAll(net);
+  net.run(5 * electionTimeoutMs);
+  const token = net.node(1).readIndex(net.now);
+  net.settle();
+  assert.deepEqual(net.get(1).readStates, [{ token, index: 1 }]);
+  for (const id of [3, 2, 1]) {
+    resume(id);
+    net.run(heartbeatIntervalMs);
   }
-  net.now += 50;
-  answer();
-  net.node(1).tick(net.now);
-  assert.equal(net.status(1).role, "follower");
-  assert.equal(net.node(1).propose(new Uint8Array(1), net.now).ok, false);
+  assert.deepEqual([net.leaders(), net.status(1).term, net.data(1)], [[1], 1, ["x"]]);
+});
+
+test("R28: a follower answers no heartbeat while the write of its term is stalled", () => {
+  const node = new Network([1, 2, 3]).node(2);
+  const heartbeat = { type: "Heartbeat", from: 1, to: 2, term: 1, commit: 0, round: 1 } as const;
+  node.step(heartbeat, 0);
+  assert.deepEqual(node.ready().messages, []);
+  node.step(heartbeat, 2 * heartbeatIntervalMs);
+  assert.equal(node.takeUnblocked(), null);
 });
 
 test("R28: heartbeats do not pile up behind a stalled write", () => {
