@@ -1,4 +1,6 @@
 /** Where log lines go: PostgreSQL's log through the supervisor. Levels below the configured one are dropped here. */
+import { monotonicMs } from "./clock.js";
+
 export type LogLevel = "debug" | "info" | "warning" | "error";
 
 const order: Record<LogLevel, number> = { debug: 0, info: 1, warning: 2, error: 3 };
@@ -30,23 +32,40 @@ export class Logger {
   }
 }
 
-/** Warns with one line per cause, not one per attempt. */
+/** Longer than any retry interval of the agent. */
+const longestQuietMs = 15_000;
+const shortestQuietMs = 2000;
+const missedRetries = 4;
+
+/**
+ * Logs a recurring warning once per episode. An episode ends when the warning has not recurred for several of its usual
+ * intervals, so callers need not report the recovery.
+ */
 export class Problems {
   readonly #log: Pick<Logger, "warning">;
-  #last = "";
+  readonly #now: () => number;
+  /** By message. `intervalMs` is the longest gap between two reports; null after the first. */
+  readonly #episodes = new Map<string, { readonly atMs: number; readonly intervalMs: number | null }>();
 
-  constructor(log: Pick<Logger, "warning">) {
+  constructor(log: Pick<Logger, "warning">, now: () => number = monotonicMs) {
     this.#log = log;
+    this.#now = now;
   }
 
   tell(text: string): void {
-    if (text === this.#last) return;
-    this.#last = text;
-    this.#log.warning(text);
+    const nowMs = this.#now();
+    for (const [key, { atMs, intervalMs }] of this.#episodes) {
+      const quietMs = Math.max(shortestQuietMs, missedRetries * (intervalMs ?? longestQuietMs));
+      if (nowMs - atMs > Math.min(quietMs, longestQuietMs)) this.#episodes.delete(key);
+    }
+    const last = this.#episodes.get(text);
+    const intervalMs = last === undefined ? null : Math.max(last.intervalMs ?? 0, nowMs - last.atMs);
+    this.#episodes.set(text, { atMs: nowMs, intervalMs });
+    if (last === undefined) this.#log.warning(text);
   }
 
-  /** It has worked: the same cause is news again. */
+  /** Ends all episodes at once. Optional, for callers that know the operation has succeeded. */
   forget(): void {
-    this.#last = "";
+    this.#episodes.clear();
   }
 }

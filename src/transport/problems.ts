@@ -1,4 +1,4 @@
-/** Says each thing that is wrong with a peer once, until the peer is well again: a log that repeats itself hides news. */
+/** Logs each problem with a peer once, until the peer connects or the problem has not recurred for a minute. */
 const maxPeers = 1024;
 /** Lines about strangers in one minute: any number of addresses may call, and a log is a disk. */
 const maxStrangerLines = 60;
@@ -6,7 +6,8 @@ const minuteMs = 60_000;
 const maxCausesPerPeer = 16;
 
 export class Problems {
-  readonly #said = new Map<string, Set<string>>();
+  /** When each problem last occurred, by peer and message. */
+  readonly #said = new Map<string, Map<string, number>>();
   readonly #say: (text: string) => void;
   readonly #nowMs: () => number;
   #minuteAtMs = Number.NEGATIVE_INFINITY;
@@ -18,10 +19,12 @@ export class Problems {
   }
 
   report(peer: string, text: string): void {
-    const causes = this.#said.get(peer) ?? new Set<string>();
-    if (causes.has(text)) return;
-    if (causes.size >= maxCausesPerPeer) causes.clear();
-    causes.add(text);
+    const causes = this.#said.get(peer) ?? new Map<string, number>();
+    const nowMs = this.#nowMs();
+    const lastMs = causes.get(text);
+    if (lastMs === undefined && causes.size >= maxCausesPerPeer) causes.clear();
+    causes.set(text, nowMs);
+    if (lastMs !== undefined && nowMs - lastMs <= minuteMs) return;
     // Strangers come from any number of addresses; the oldest are forgotten.
     this.#said.delete(peer);
     this.#said.set(peer, causes);
