@@ -1,24 +1,24 @@
 /**
- * Whether this life of the agent has caught up with the log. What the disk says is committed may lie behind what is: a
- * restarted agent that took its state for the present one could take a primary's list of synchronous standbys away.
+ * Startup read barrier. The commit index on disk may be stale, and a restarted agent that acted on stale state could remove
+ * a primary's synchronous standbys.
  */
 import type { LogIndex, NodeId, ReadState, ReadToken } from "../raft/types.js";
 
 export interface FreshnessOptions {
-  /** 0: none is known. */
+  /** The Raft leader, or 0 if none is known. */
   readonly leader: () => NodeId;
-  /** Asks the leader how far the log is committed, confirmed by a round of a quorum. */
+  /** Requests the commit index, confirmed by a quorum. */
   readonly readIndex: () => ReadToken;
   readonly applied: () => LogIndex;
   readonly now: () => number;
-  /** A question that is not answered by then is asked again. */
+  /** Interval between requests. Earlier requests stay valid. */
   readonly patienceMs: () => number;
 }
 
 export class Freshness {
   readonly #options: FreshnessOptions;
-  #asked: { readonly token: ReadToken; readonly atMs: number } | null = null;
-  /** Everything up to here was committed when it was asked. */
+  #askedAtMs = Number.NEGATIVE_INFINITY;
+  /** Covers every entry that was committed before this process started. */
   #index: LogIndex | null = null;
 
   constructor(options: FreshnessOptions) {
@@ -29,19 +29,20 @@ export class Freshness {
     return this.#index !== null && this.#options.applied() >= this.#index;
   }
 
-  /** To be called now and then until it has caught up. */
+  /** Call regularly. Does nothing once a read has been confirmed. */
   ask(): void {
     const { leader, now, readIndex, patienceMs } = this.#options;
-    if (this.#index !== null || leader() === 0) return;
-    if (this.#asked !== null && now() - this.#asked.atMs < patienceMs()) return;
-    this.#asked = { token: readIndex(), atMs: now() };
+    if (this.#index !== null || leader() === 0 || now() - this.#askedAtMs < patienceMs()) return;
+    this.#askedAtMs = now();
+    readIndex();
   }
 
-  /** Any read state may be the answer. @returns true when it was, and everything up to its index is applied */
-  confirmed({ token, index }: ReadState): boolean {
-    const asked = this.#asked?.token;
-    if (this.#index !== null || asked === undefined) return false;
-    if (token.term !== asked.term || token.sequence !== asked.sequence) return false;
+  /**
+   * Any read state will do, however late: the Raft core confirms only reads that this process requested.
+   * @returns true if the agent caught up with this call
+   */
+  confirmed({ index }: ReadState): boolean {
+    if (this.#index !== null) return false;
     this.#index = index;
     return this.caughtUp;
   }

@@ -6,7 +6,7 @@
  *
  * A late or repeated answer is harmless: the deadline counts from the stamp, never from the answer.
  */
-import { LeaseHolder, tokensEqual } from "../control/index.js";
+import { LeaseHolder, leaseTimings, tokensEqual } from "../control/index.js";
 import type { CommandBody, ControlState, Token } from "../control/types.js";
 import { type ClockReadings, delay, fastestElapsedMs, monotonicMs, readClocks } from "./clock.js";
 import { describeError } from "./errors.js";
@@ -32,6 +32,7 @@ export class LeaseKeeper {
   readonly #holder = new LeaseHolder();
   #token: Token | null = null;
   #renewing = false;
+  #sentAtMs = Number.NEGATIVE_INFINITY;
   #confirmedAtMs: number | null = null;
   /** The word, and the clocks as they were before it was asked for: it has lost more since then than they say. */
   #word: LeaseWord | null = null;
@@ -95,6 +96,7 @@ export class LeaseKeeper {
   }
 
   #send(token: Token, stampNs: string): void {
+    this.#sentAtMs = this.#readClocks().monotonicMs;
     if (this.#holder.accepts(token) && !this.#options.sendRenewal(token, stampNs)) {
       this.#problems.tell("the lease is not renewed: no Raft leader is known");
     }
@@ -132,6 +134,17 @@ export class LeaseKeeper {
         this.#renewing = false;
       });
     return true;
+  }
+
+  /**
+   * Call on every tick. With less than half of the lease left, renews once per heartbeat interval. A change of Raft leader
+   * loses three round trips' worth of renewals, which on a slow network leaves no time to wait for the next regular one.
+   */
+  renewIfLow(): void {
+    const leaseMs = this.#options.leaseMs();
+    const remainingMs = this.remainingMs();
+    if (remainingMs === 0 || remainingMs >= leaseMs / 2) return;
+    if (this.#readClocks().monotonicMs - this.#sentAtMs >= leaseTimings(leaseMs).heartbeatIntervalMs) this.renew();
   }
 
   /** The leader confirmed a round that was started after the renewal was received. */

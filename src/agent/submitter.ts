@@ -6,6 +6,7 @@ import type { Transport } from "../transport/types.js";
 import { delay, monotonicMs, wallClockMs } from "./clock.js";
 import type { RaftDriver } from "./raft-driver.js";
 
+/** This and `patienceMs` are extended by the round trips that the step needs. */
 const timeoutMs = 5000;
 /** Nothing was proposed: a leader is being elected, or hands over. A release that is given up costs a whole lease. */
 const undecided: ReadonlySet<string> = new Set(["no-leader", "not-leader", "transferring"]);
@@ -22,14 +23,21 @@ export class Submitter {
     readonly selfName: string,
     readonly driver: RaftDriver,
     readonly transport: () => Transport | null,
+    readonly roundTripMs: () => number = () => 0,
   ) {}
+
+  /** A forwarded command takes one round trip to the leader and one to a quorum. */
+  get #timeoutMs(): number {
+    return timeoutMs + Math.round(2 * this.roundTripMs());
+  }
 
   /**
    * Resolves with the outcome of the command. Code "timeout": whether it was committed is not known; every command is
    * a compare-and-set, so submitting it again is safe.
    */
   async submit(body: CommandBody): Promise<Outcome> {
-    const until = monotonicMs() + patienceMs;
+    // An election takes a pre-vote, a vote and the first append.
+    const until = monotonicMs() + patienceMs + 3 * this.roundTripMs();
     for (;;) {
       const outcome = await this.#submitOnce(body);
       if (outcome.ok || !undecided.has(outcome.code) || monotonicMs() >= until) return outcome;
@@ -40,7 +48,7 @@ export class Submitter {
   #submitOnce(body: CommandBody): Promise<Outcome> {
     const command: Command = { ...body, atMs: wallClockMs(), by: this.selfName };
     const { role, leader } = this.driver.status();
-    if (role === "leader") return withTimeout(this.driver.propose(command));
+    if (role === "leader") return withTimeout(this.driver.propose(command), this.#timeoutMs);
     // An older leader would take it for garbage, and end the connection over it.
     const refusal = this.driver.refusalOf(command);
     if (refusal !== null) return Promise.resolve(refusal);
@@ -50,7 +58,8 @@ export class Submitter {
     }
     return new Promise((resolve) => {
       const requestId = this.#nextId++;
-      const timer = setTimeout(() => this.answered(requestId, unanswered), timeoutMs);
+      const limitMs = this.#timeoutMs;
+      const timer = setTimeout(() => this.answered(requestId, unanswered(limitMs)), limitMs);
       this.#waiting.set(requestId, { resolve, timer });
       transport.sendApp(leader, { kind: "propose", requestId, command });
     });
@@ -66,21 +75,21 @@ export class Submitter {
 
   /** A member asked this node, as the leader, to propose. */
   async forward(from: NodeId, requestId: number, command: Command): Promise<void> {
-    const outcome = await withTimeout(this.driver.propose(command));
+    const outcome = await withTimeout(this.driver.propose(command), this.#timeoutMs);
     this.transport()?.sendApp(from, { kind: "proposed", requestId, outcome });
   }
 }
 
-const unanswered: Outcome = {
+const unanswered = (limitMs: number): Outcome => ({
   ok: false,
   code: "timeout",
-  message: `the cluster did not commit the command within ${timeoutMs} ms; it may still be committed`,
-};
+  message: `the cluster did not commit the command within ${limitMs} ms; it may still be committed`,
+});
 
-function withTimeout(proposal: Promise<Outcome>): Promise<Outcome> {
+function withTimeout(proposal: Promise<Outcome>, limitMs: number): Promise<Outcome> {
   let timer: NodeJS.Timeout | undefined;
   const deadline = new Promise<Outcome>((resolve) => {
-    timer = setTimeout(() => resolve(unanswered), timeoutMs);
+    timer = setTimeout(() => resolve(unanswered(limitMs)), limitMs);
   });
   return Promise.race([proposal, deadline]).finally(() => clearTimeout(timer));
 }

@@ -3,15 +3,21 @@ import { connect as connectPlain, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
 import type { TlsFiles } from "./credentials.js";
 import { lookup } from "./lookup.js";
+import { defaultTuning } from "./tuning.js";
 
 /** `onOpen` runs once the connection (and TLS) stands. */
-export function dial(host: string, port: number, tls: TlsFiles | null, onOpen: () => void): Socket {
-  if (tls === null) return connectPlain({ host, port, lookup }, onOpen);
+export function dial(
+  host: string,
+  port: number,
+  tls: TlsFiles | null,
+  onOpen: () => void,
+  addressTimeoutMs = defaultTuning.addressTimeoutMs,
+): Socket {
+  const target = { host, port, lookup, autoSelectFamilyAttemptTimeout: addressTimeoutMs };
+  if (tls === null) return connectPlain(target, onOpen);
   return connectTls(
     {
-      host,
-      port,
-      lookup,
+      ...target,
       ...tls,
       minVersion: "TLSv1.3",
       rejectUnauthorized: true,

@@ -178,11 +178,12 @@ export class OutgoingLink {
       ...(protocol === undefined ? {} : { protocol }),
     });
     let opened = false;
-    const socket: Socket = dial(host, port, tls, () => {
+    const onOpen = () => {
       opened = true;
       this.#roundTrip = new RoundTrip();
       this.#request(dialer.hello);
-    });
+    };
+    const socket: Socket = dial(host, port, tls, onOpen, this.#tuning.addressTimeoutMs);
     const connection = new Connection(socket, this.#tuning.outboxBytes, {
       onFrame: (frame) => {
         if (this.#established) this.#onAnswer(frame);

@@ -13,11 +13,14 @@ import { Lobby, type Seat } from "./lobby.js";
 import { suggest } from "./lookup.js";
 import { OutgoingLink } from "./outgoing.js";
 import { Problems } from "./problems.js";
-import { defaultTuning, type Tuning } from "./tuning.js";
+import { defaultTuning, fitToRoundTrip, type Tuning } from "./tuning.js";
 import type { AppMessage, PeerIdentity, Transport, TransportOptions } from "./types.js";
 
 export function createTransport(options: TransportOptions, tuning: Partial<Tuning> = {}): Transport {
-  return new TcpTransport(options, { ...defaultTuning, ...tuning });
+  return new TcpTransport(
+    options,
+    fitToRoundTrip({ ...defaultTuning, ...tuning }, () => options.maxRoundTripMs?.() ?? 0),
+  );
 }
 
 /** Of the beats: a peer that talks is asked for an answer only then, since a firewall may have forgotten one link of the two. */

@@ -76,6 +76,8 @@ export interface TransportOptions {
   /** Default: what this program speaks. */
   readonly protocol?: ProtocolRange;
   readonly events: TransportEvents;
+  /** The longest round trip that must work; timeouts are raised to fit it. Default: 0. */
+  readonly maxRoundTripMs?: () => number;
   readonly reconnectMinMs: number;
   readonly reconnectMaxMs: number;
   /** Calls `run` again and again until it is stopped. Left out: by a timer, which wakes the process for it. */

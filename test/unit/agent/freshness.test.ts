@@ -30,7 +30,7 @@ test("an agent has caught up when it has applied what was committed when it aske
   assert.equal(at.asked, 1, "and does not ask any more");
 });
 
-test("a question that is not answered is asked again, and only the answer to it counts", () => {
+test("an unanswered request is repeated, and a late answer to the first one counts", () => {
   const { at, freshness } = agent();
   at.leader = 2;
   freshness.ask();
@@ -40,7 +40,7 @@ test("a question that is not answered is asked again, and only the answer to it 
   at.now = 100;
   freshness.ask();
   assert.equal(at.asked, 2);
-  assert.equal(freshness.confirmed(answer(1, 3)), false, "an earlier one");
-  assert.equal(freshness.confirmed({ token: { term: 2, sequence: 2 }, index: 3 }), false, "another term's");
-  assert.equal(freshness.confirmed(answer(2, 3)), true);
+  assert.equal(freshness.confirmed(answer(1, 3)), true);
+  freshness.confirmed(answer(2, 9));
+  assert.equal(freshness.caughtUp, true, "a later answer does not move the barrier");
 });
