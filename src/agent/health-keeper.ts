@@ -1,181 +1,210 @@
-/** Measures the local server's health and does what `decideHealth` says: renew no longer, give the lease up, hand over. */
+/** Probes the local server and carries out the verdict of `decideHealth`: keep the lease, give it up, or switch over. */
 import type { HeardGossip } from "../control/heard.js";
 import {
+  currentHolder,
   decideHealth,
   fillBytesPerSecond,
   type Health,
   type HealthInput,
   mustAskForCheckpoint,
+  reserveOf,
   successorsOf,
   type WalSample,
   type WalSpace,
 } from "../control/index.js";
-import type { CommandBody, ControlState, Lsn, Outcome } from "../control/types.js";
+import { whyNoReplacement } from "../control/replacement.js";
+import type { CommandBody, ControlState, Gossip, Lsn, Outcome } from "../control/types.js";
 import { ServerError } from "../postgres/errors.js";
 import type { LocalServer, ServerObservation } from "../postgres/types.js";
 import type { NodeId } from "../raft/types.js";
 import { monotonicMs } from "./clock.js";
 import { describeError } from "./errors.js";
 import type { LeaseKeeper } from "./lease-keeper.js";
-import type { Logger } from "./logger.js";
-import type { LoopClock } from "./loop-clock.js";
+import { Problems } from "./logger.js";
+import { singleFlight } from "./single-flight.js";
+import { StorageCheck, type StorageCheckOptions } from "./storage-check.js";
 
-export interface HealthKeeperOptions {
+export interface HealthKeeperOptions extends StorageCheckOptions {
   readonly selfId: NodeId;
-  readonly log: Logger;
-  readonly clock: Pick<LoopClock, "activeMs">;
   readonly server: Pick<LocalServer, "probeCommit" | "probeConnection" | "checkpoint">;
   readonly markerKey: string;
-  /** Whether the postmaster sleeps, as one does that waits for connections. */
+  /** True if the postmaster is in interruptible sleep, as when it waits for connections. */
   readonly postmasterSleeps: () => boolean;
   readonly walFreeBytes: () => Promise<number>;
-  /** Redo position of the last checkpoint; null: it could not be read just now. @throws when the file can not be read at all */
-  readonly lastCheckpoint: () => Lsn | null;
+  /** Reads pg_control. Resolves to null after a torn read, and rejects if the file is unreadable. */
+  readonly readControlFile: () => Promise<{ readonly redoLsn: Lsn; readonly walSegmentBytes: number } | null>;
   readonly lease: Pick<LeaseKeeper, "token" | "open" | "live" | "expire">;
   readonly state: () => ControlState;
+  readonly voters: () => readonly NodeId[];
   readonly gossip: HeardGossip;
   readonly observation: () => ServerObservation | null;
-  readonly leaseMs: () => number;
   readonly walReserveBytes: () => number;
+  readonly maximumLagOnFailover: () => number;
   readonly submit: (command: CommandBody) => Promise<Outcome>;
 }
 
-/** A handover that was given up, or that led to nothing, is not asked for again before this. */
+/** Minimum interval between two switchover requests. */
 const leaveAgainMs = 60_000;
 const walSamplesMs = 5000;
-/** Beyond the reserve: nothing fills as much within the few seconds until the next measurement. */
+/** With this much free space beyond the reserve, only every Nth regular measurement is made. */
 const plentyBytes = 8 * 1024 * 1024 * 1024;
-/** Of the regular measurements, while there is plenty. */
 const plentyMeasureEvery = 3;
-/** Of the probes. A new connection costs the server a process, so it is asked for seldom while the postmaster sleeps. */
+/** In probe intervals. A connection costs the server a process, so it is tried rarely while the postmaster looks idle. */
 const lookAtPostmasterEvery = 2;
 const connectEvery = 8;
 
 /**
- * SQLSTATE classes by which a server says that it can not do its work: it is stopping or crashing (57P), its disk is full
- * (53100), the system fails it (58, XX). Any other answer is an answer: refused by the fence or for want of a slot, it lives.
+ * SQLSTATEs that mean the server cannot work: shutdown or crash (57P), disk full (53100), system or internal error (58, XX).
+ * Any other error, such as a refusal by the fence, shows that the server responds.
  */
 const failures = /^(57P|53100|58|XX)/;
 
-/** A question that is asked again and again; what counts is for how long there has been no answer to it. */
-class Unanswered {
+/** A repeated request to the server. Tracks how long it has gone without success, and logs its failures. */
+class Probe {
+  readonly #name: string;
+  readonly #clock: HealthKeeperOptions["clock"];
+  readonly #problems: Problems;
   #sinceMs: number | null = null;
-  #asking = false;
+  #isPending = false;
+  /** True if the last attempt ended with an error from the server, as opposed to a timeout. */
+  isFailing = false;
 
-  /** @returns why there was no answer; null: there was one, or the last question is under way */
-  async ask(nowMs: number, question: () => Promise<void>): Promise<string | null> {
-    if (this.#asking) return null;
-    this.#asking = true;
-    this.#sinceMs ??= nowMs;
+  constructor(name: string, { clock, log }: HealthKeeperOptions) {
+    this.#name = name;
+    this.#clock = clock;
+    this.#problems = new Problems(log);
+  }
+
+  /** Does nothing while the previous request is pending. Never rejects. */
+  async run(request: () => Promise<void>): Promise<void> {
+    if (this.#isPending) return;
+    this.#isPending = true;
+    this.#sinceMs ??= this.#clock.activeMs;
     try {
-      await question();
-      this.#sinceMs = null;
-      return null;
+      await request();
+      this.reset();
     } catch (error) {
-      if (error instanceof ServerError && error.sqlState !== null && !failures.test(error.sqlState)) {
-        this.#sinceMs = null;
-        return null;
-      }
-      return describeError(error);
+      const sqlState = error instanceof ServerError ? error.sqlState : null;
+      this.isFailing = sqlState !== null;
+      if (sqlState !== null && !failures.test(sqlState)) this.reset();
+      else this.#problems.tell(`${this.#name} failed: ${describeError(error)}`);
     } finally {
-      this.#asking = false;
+      this.#isPending = false;
     }
   }
 
-  forget(): void {
+  reset(): void {
     this.#sinceMs = null;
+    this.isFailing = false;
+    this.#problems.forget();
   }
 
-  waitingMs(nowMs: number): number | null {
-    return this.#sinceMs === null ? null : nowMs - this.#sinceMs;
+  get waitingMs(): number | null {
+    return this.#sinceMs === null ? null : this.#clock.activeMs - this.#sinceMs;
   }
 }
 
 export class HealthKeeper {
   readonly #options: HealthKeeperOptions;
-  readonly #commit = new Unanswered();
-  readonly #connection = new Unanswered();
+  readonly #commit: Probe;
+  readonly #connection: Probe;
+  readonly #lateCheckpoint: Probe;
+  readonly #storage: StorageCheck;
   #probes = 0;
-  #lastProblem = "";
-  #said = "";
+  #loggedHealth = "";
   #expiring = false;
   #leftAtMs: number | null = null;
   #walSamples: WalSample[] = [];
-  #measuresLeftOut = 0;
-  /** The last checkpoint, and when it was first seen. */
+  #walSegmentBytes: number | null = null;
+  #skippedMeasures = 0;
+  /** The last checkpoint, and since when the next one has been due. */
   #checkpoint: { readonly redoLsn: Lsn; readonly sinceMs: number } | null = null;
   #unreadableSinceMs: number | null = null;
-  readonly #lateCheckpoint = new Unanswered();
 
   constructor(options: HealthKeeperOptions) {
     this.#options = options;
+    this.#commit = new Probe("the commit probe", options);
+    this.#connection = new Probe("the connection probe", options);
+    this.#lateCheckpoint = new Probe("the requested checkpoint", options);
+    this.#storage = new StorageCheck(options);
   }
 
-  /** Each D/5. Only what a primary must be able to do is asked. */
+  /** Call five times per lease. */
   probe(): void {
-    const { server, lease, clock, markerKey } = this.#options;
-    const nowMs = clock.activeMs;
+    const { server, lease, markerKey, gossip, state } = this.#options;
+    if (gossip.get(currentHolder(state()) ?? 0)?.gossip.unresponsive === true) this.#storage.run();
     if (lease.token === null) {
-      this.#commit.forget();
-      this.#connection.forget();
+      this.#commit.reset();
+      this.#connection.reset();
       this.#probes = 0;
+      this.#loggedHealth = "";
       return;
     }
-    // Without a lease the fence refuses it, and the log has an error each time. Asked then only as long as the last question found
-    // no answer: an answer ends the doubt.
-    if ((lease.open && lease.live) || this.#commit.waitingMs(nowMs) !== null) {
-      this.#note(
-        "the commit probe failed",
-        this.#commit.ask(nowMs, () => server.probeCommit(markerKey)),
-      );
+    // A fenced server is probed only to find out whether it has recovered.
+    if ((lease.open && lease.live) || this.#commit.waitingMs !== null) {
+      void this.#commit.run(() => server.probeCommit(markerKey));
     }
-    if (this.#mustConnect(nowMs)) {
-      this.#note(
-        "the connection probe failed",
-        this.#connection.ask(nowMs, () => server.probeConnection()),
-      );
-    }
+    if (this.#mustConnect()) void this.#connection.run(() => server.probeConnection());
   }
 
-  #mustConnect(nowMs: number): boolean {
+  #mustConnect(): boolean {
     const number = this.#probes++;
     if (number % connectEvery === 0) return true;
     if (number % lookAtPostmasterEvery !== 0) return false;
-    return this.#connection.waitingMs(nowMs) !== null || !this.#options.postmasterSleeps();
+    return this.#connection.waitingMs !== null || !this.#options.postmasterSleeps();
   }
 
-  /** To be called each second; with plenty of room only some of the measurements are made. */
+  /** Call every second. */
   regularMeasure(): void {
     const space = this.walSpace;
     const isPlenty =
       this.#unreadableSinceMs === null && space !== null && space.freeBytes - space.reserveBytes > plentyBytes;
-    if (isPlenty && ++this.#measuresLeftOut < plentyMeasureEvery) return;
-    this.#measuresLeftOut = 0;
+    if (isPlenty && ++this.#skippedMeasures < plentyMeasureEvery) return;
+    this.#skippedMeasures = 0;
     this.measure();
   }
 
-  /** The WAL volume of every node, and the checkpoints of a primary. */
+  /** Measures free WAL space and, on a primary, checkpoint progress. */
   measure(): void {
-    const { walFreeBytes, clock, observation, log } = this.#options;
-    const seen = observation();
-    walFreeBytes().then(
-      (freeBytes) => {
-        const sample = { atMs: clock.activeMs, freeBytes, writeLsn: seen?.writeLsn ?? null };
-        this.#walSamples = [...this.#walSamples.filter(({ atMs }) => sample.atMs - atMs <= walSamplesMs), sample];
-      },
-      (error: unknown) => log.debug(`looking at the WAL volume: ${describeError(error)}`),
-    );
-    if (seen?.inRecovery !== false) {
-      this.#checkpoint = null;
-      this.#unreadableSinceMs = null;
+    this.#measureWalVolume();
+    if (this.#options.observation()?.inRecovery === false) {
+      this.#measureCheckpoint();
       return;
     }
-    const redoLsn = this.#lastCheckpoint();
-    // Null: read while it was written; the next look has it.
-    if (redoLsn === null) return;
-    if (redoLsn !== this.#checkpoint?.redoLsn) this.#checkpoint = { redoLsn, sinceMs: clock.activeMs };
+    this.#checkpoint = null;
+    this.#unreadableSinceMs = null;
+  }
+
+  readonly #measureWalVolume = singleFlight(async () => {
+    const { walFreeBytes, readControlFile, clock, observation, log } = this.#options;
+    try {
+      const freeBytes = await walFreeBytes();
+      const sample = { atMs: clock.activeMs, freeBytes, writeLsn: observation()?.writeLsn ?? null };
+      this.#walSamples = [...this.#walSamples.filter(({ atMs }) => sample.atMs - atMs <= walSamplesMs), sample];
+      this.#walSegmentBytes ??= (await readControlFile())?.walSegmentBytes ?? null;
+    } catch (error) {
+      log.debug(`could not measure the WAL volume: ${describeError(error)}`);
+    }
+  });
+
+  readonly #measureCheckpoint = singleFlight(async () => {
+    const { readControlFile, clock, log } = this.#options;
+    try {
+      const control = await readControlFile();
+      this.#unreadableSinceMs = null;
+      if (control !== null) this.#noteCheckpoint(control.redoLsn);
+    } catch (error) {
+      if (this.#unreadableSinceMs === null) log.warning(describeError(error));
+      this.#unreadableSinceMs ??= clock.activeMs;
+    }
+  });
+
+  #noteCheckpoint(redoLsn: Lsn): void {
     const age = this.#checkpointAge();
-    if (age !== null && mustAskForCheckpoint(age)) this.#askForCheckpoint();
+    // An idle server skips checkpoints and reports no timeout. That time does not count toward the age.
+    if (age === null || redoLsn !== this.#checkpoint?.redoLsn) {
+      this.#checkpoint = { redoLsn, sinceMs: this.#options.clock.activeMs };
+    } else if (mustAskForCheckpoint(age)) this.#requestCheckpoint();
   }
 
   #checkpointAge(): HealthInput["checkpoint"] {
@@ -184,28 +213,14 @@ export class HealthKeeper {
     return { unchangedMs: this.#options.clock.activeMs - this.#checkpoint.sinceMs, timeoutMs };
   }
 
-  #askForCheckpoint(): void {
-    const { server, clock, log } = this.#options;
-    const asked = this.#lateCheckpoint.ask(clock.activeMs, async () => {
+  #requestCheckpoint(): void {
+    const { server, log } = this.#options;
+    void this.#lateCheckpoint.run(async () => {
       await server.checkpoint();
       log.warning(
-        "the server wrote no checkpoint for two checkpoint_timeout, and did when asked: was its clock set back?",
+        "forced a checkpoint after none completed for twice checkpoint_timeout; the system clock may have been set back",
       );
     });
-    this.#note("the checkpoint that was asked for failed", asked);
-  }
-
-  #lastCheckpoint(): Lsn | null {
-    const { lastCheckpoint, clock, log } = this.#options;
-    try {
-      const redoLsn = lastCheckpoint();
-      this.#unreadableSinceMs = null;
-      return redoLsn;
-    } catch (error) {
-      if (this.#unreadableSinceMs === null) log.warning(describeError(error));
-      this.#unreadableSinceMs ??= clock.activeMs;
-      return null;
-    }
   }
 
   get walSpace(): WalSpace | null {
@@ -213,41 +228,70 @@ export class HealthKeeper {
     if (last === undefined) return null;
     return {
       freeBytes: last.freeBytes,
-      reserveBytes: this.#options.walReserveBytes(),
+      reserveBytes: reserveOf(this.#options.walReserveBytes(), this.#walSegmentBytes ?? 0),
       fillBytesPerSecond: fillBytesPerSecond(this.#walSamples),
     };
   }
 
   health(): Health {
-    const { clock, leaseMs, state, selfId, gossip } = this.#options;
-    const nowMs = clock.activeMs;
+    const { clock, leaseMs, unresponsiveTimeoutMs, state, selfId, gossip, voters, maximumLagOnFailover } =
+      this.#options;
     return decideHealth({
       leaseMs: leaseMs(),
+      unresponsiveTimeoutMs: unresponsiveTimeoutMs(),
       paused: state().paused,
-      commitWaitingMs: this.#commit.waitingMs(nowMs),
-      connectionWaitingMs: this.#connection.waitingMs(nowMs),
+      commitWaitingMs: this.#commit.waitingMs,
+      isCommitFailing: this.#commit.isFailing,
+      connectionWaitingMs: this.#connection.waitingMs,
       checkpoint: this.#checkpointAge(),
-      unreadableMs: this.#unreadableSinceMs === null ? null : nowMs - this.#unreadableSinceMs,
+      unreadableMs: this.#unreadableSinceMs === null ? null : clock.activeMs - this.#unreadableSinceMs,
       wal: this.walSpace,
-      // Only asked for when something is wrong.
+      // Getters, because these are needed only when something is wrong.
       get successors() {
         return successorsOf(state(), selfId, gossip, monotonicMs());
+      },
+      get whyNoReplacement() {
+        return whyNoReplacement({
+          state: state(),
+          selfId,
+          voters: voters(),
+          gossip,
+          nowMs: monotonicMs(),
+          maximumLagOnFailover: maximumLagOnFailover(),
+        });
       },
     });
   }
 
-  /** Why the lease is not to be renewed, or null. */
+  /** Why the lease must not be renewed, or null. */
   unfit(): string | null {
     const health = this.health();
-    return health.kind === "hung" || health.kind === "doubtful" ? health.why : null;
+    return health.kind === "hung" ? health.why : null;
   }
 
-  /** Several times a lease, on the holder. */
+  /** Why this primary counts as unresponsive, whether or not it keeps its lease; otherwise null. */
+  unresponsive(): string | null {
+    if (this.#options.lease.token === null) return null;
+    const health = this.health();
+    return health.kind === "hung" || health.kind === "slow" ? health.why : null;
+  }
+
+  /** The gossip fields that decide whether an unresponsive primary is replaced. */
+  gossip(): Pick<Gossip, "unresponsive" | "storageVerified" | "paused"> {
+    const { state, observation } = this.#options;
+    return {
+      paused: state().paused,
+      ...(this.unresponsive() === null ? {} : { unresponsive: true }),
+      ...(observation()?.reachable === true ? { storageVerified: this.#storage.isVerified } : {}),
+    };
+  }
+
+  /** Call several times per lease. */
   act(): void {
     const { lease } = this.#options;
     if (lease.token === null) return;
     const health = this.health();
-    this.#say(health);
+    this.#logChange(health);
     if (health.kind === "hung" && lease.open) this.#giveUp();
     if (health.kind === "leave" && lease.open) this.#leave(health);
   }
@@ -258,8 +302,8 @@ export class HealthKeeper {
     this.#expiring = true;
     lease
       .expire()
-      // A supervisor that does not answer: the word runs out by itself, since it is renewed no more.
-      .catch((error: unknown) => log.warning(`giving up the lease: ${describeError(error)}`))
+      // The lease is no longer renewed, so it expires even if the supervisor does not answer.
+      .catch((error: unknown) => log.warning(`could not give up the lease: ${describeError(error)}`))
       .finally(() => {
         this.#expiring = false;
       });
@@ -273,38 +317,26 @@ export class HealthKeeper {
     this.#leftAtMs = clock.activeMs;
     submit({ type: "handover", from: lease.token, target, why }).then(
       (outcome) => {
-        if (!outcome.ok) log.warning(`the handover was not accepted: ${outcome.message}`);
+        if (!outcome.ok) log.warning(`the switchover was not accepted: ${outcome.message}`);
       },
-      (error: unknown) => log.warning(`the handover could not be proposed: ${describeError(error)}`),
+      (error: unknown) => log.warning(`could not propose a switchover: ${describeError(error)}`),
     );
   }
 
-  /** One line per cause, not one per look: the numbers in it change. A mere doubt is the lease keeper's to tell. */
-  #say(health: Health): void {
-    if (health.kind === "doubtful") return;
-    const text = health.kind === "fit" ? "" : sentence(health);
+  /** Logs once per cause. Numbers are ignored in the comparison because they change with every measurement. */
+  #logChange(health: Health): void {
+    const text = health.kind === "fit" ? "" : `this server ${verdicts[health.kind]}: ${health.why}`;
     const key = text.replace(/\d+/g, "");
-    if (key === this.#said) return;
-    this.#said = key;
-    if (text === "") this.#options.log.info("the local server is fit again");
+    if (key === this.#loggedHealth) return;
+    this.#loggedHealth = key;
+    if (text === "") this.#options.log.info("the local server is healthy again");
     else this.#options.log.warning(text);
   }
-
-  #note(what: string, asked: Promise<string | null>): void {
-    asked.then((problem) => {
-      if (problem !== null && problem !== this.#lastProblem) this.#options.log.warning(`${what}: ${problem}`);
-      this.#lastProblem = problem ?? this.#lastProblem;
-    });
-  }
 }
 
-function sentence(health: Extract<Health, { kind: "warning" | "hung" | "leave" }>): string {
-  switch (health.kind) {
-    case "warning":
-      return `this server needs attention: ${health.why}`;
-    case "hung":
-      return `this server gives up its lease: ${health.why}`;
-    case "leave":
-      return `this server hands over: ${health.why}`;
-  }
-}
+const verdicts = {
+  warning: "needs attention",
+  slow: "is unresponsive but keeps its lease",
+  hung: "gives up its lease",
+  leave: "hands over",
+};

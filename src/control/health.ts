@@ -1,7 +1,6 @@
 /**
- * Whether the local server is fit to stay primary. What is seen of it is measured elsewhere; here is what follows from it
- * (docs/protocol.md section 5b). Ages are counted while the agent itself was running: a frozen agent has no right to call
- * its server hung.
+ * Decides whether the local server may stay primary. All durations count only time in which the agent itself was running,
+ * so that a frozen agent does not blame its server.
  */
 import type { Millis, NodeId } from "../raft/types.js";
 import { lsnDifference } from "./lsn.js";
@@ -11,112 +10,124 @@ import type { ControlState, Gossip, Lsn } from "./types.js";
 
 export interface WalSpace {
   readonly freeBytes: number;
-  /** What must stay free: `pg_replica.wal_space_reserve`; 0: not looked at. */
+  /** Space that must stay free (`pg_replica.wal_space_reserve`); 0 disables the check. */
   readonly reserveBytes: number;
-  /** How fast WAL eats what is free; 0 when it recycles its files. */
+  /** The rate at which WAL consumes free space; 0 while segments are recycled. */
   readonly fillBytesPerSecond: number;
 }
 
 export interface HealthInput {
   readonly leaseMs: Millis;
+  readonly unresponsiveTimeoutMs: Millis;
   readonly paused: boolean;
-  /** Since when a commit probe waits for its answer, or the probes after it fail; null: the last one was answered. */
+  /** How long commit probes have gone without success; null if the last one succeeded. */
   readonly commitWaitingMs: Millis | null;
-  /** The same of a new connection. */
+  /** True if the server answered the last commit probe with an error such as an I/O failure. */
+  readonly isCommitFailing: boolean;
+  /** How long connection probes have gone without success; null if the last one succeeded. */
   readonly connectionWaitingMs: Millis | null;
-  /** For how long no checkpoint was completed, and how long one may take by the configuration; null: not known. */
+  /** Time without a completed checkpoint, and `checkpoint_timeout`; null if unknown or if none is due. */
   readonly checkpoint: { readonly unchangedMs: Millis; readonly timeoutMs: Millis } | null;
-  /** For how long the data directory could not be read; null: it can. */
+  /** How long reading the data directory has failed; null if it is readable. */
   readonly unreadableMs: Millis | null;
   readonly wal: WalSpace | null;
-  /** Who could take over now. */
+  /** Possible switchover targets. */
   readonly successors: readonly Successor[];
+  /** Why a failover could not succeed now; null if it could. */
+  readonly whyNoReplacement: string | null;
 }
 
 export interface Successor {
   readonly id: NodeId;
   readonly name: string;
-  /** Free beyond its own reserve; null: it does not say. */
+  /** Free WAL space beyond the node's reserve; null if unknown. */
   readonly walRoomBytes: number | null;
   readonly replayLsn: Lsn | null;
 }
 
 export type Health =
   | { readonly kind: "fit" }
-  /** Fit, but an operator should know. */
+  /** The server works but needs an operator's attention. */
   | { readonly kind: "warning"; readonly why: string }
-  /** The lease is not renewed while this lasts. */
-  | { readonly kind: "doubtful"; readonly why: string }
-  /** The lease is given up: the word is expired, whatever is left of it. Somebody else can take over. */
+  /** The server is unresponsive but keeps its lease: the timeout has not passed, or no node could take over. */
+  | { readonly kind: "slow"; readonly why: string }
+  /** The server is unresponsive and gives up its lease to a healthier node. */
   | { readonly kind: "hung"; readonly why: string }
-  /** It works, but not for long: it hands over in good order. */
+  /** The server is about to fail and requests a switchover. */
   | { readonly kind: "leave"; readonly why: string; readonly target: NodeId };
 
-/**
- * From when on a probe without an answer stops the renewals. A stall that ends before the lease does costs nothing.
- */
-export function doubtAfterMs(leaseMs: Millis): Millis {
-  return leaseMs / 4;
-}
+/** Applies while the server runs a library that lacks `pg_replica.unresponsive_timeout`. */
+export const defaultUnresponsiveTimeoutMs: Millis = 15_000;
 
-/** With the time between two probes (D/4 and D/2 at most), a hang costs the lease within D of its beginning. */
-const hungCommitAfter = 3 / 4;
-const hungConnectionAfter = 1 / 2;
-
-/** A completed checkpoint is at most about two of its intervals old: the next one is spread over its own. */
+/** A spread checkpoint completes up to two intervals after the previous one. */
 const overdueAfterIntervals = 3;
 
 /**
- * Whether to ask for one. PostgreSQL counts the intervals by the wall clock: where that was set back by hours it begins none for as
- * long, and works all the same. A checkpointer that stands still does not answer this either.
+ * Whether to force a checkpoint before declaring it overdue. PostgreSQL schedules checkpoints by the wall clock, so a healthy
+ * server starts none for a while after the clock was set back.
  */
 export function mustAskForCheckpoint({ unchangedMs, timeoutMs }: NonNullable<HealthInput["checkpoint"]>): boolean {
   return unchangedMs > timeoutMs * (overdueAfterIntervals - 1);
 }
 
-/** Four segments beyond its own reserve: a successor with less would soon hand over itself. */
+/** A successor with less room than four segments would soon have to switch over itself. */
 const leastRoomBytes = 64 * 1024 * 1024;
 
-/** A handover takes seconds, in which WAL goes on. */
+/** WAL keeps growing during a switchover; allow for this many seconds of it. */
 const horizonSeconds = 10;
 
+interface Symptom {
+  readonly why: string;
+  /** True once the symptom has lasted long enough to justify a failover. */
+  readonly isOverdue: boolean;
+}
+
 export function decideHealth(input: HealthInput): Health {
-  return (
-    unanswered("no commit was completed", input, input.commitWaitingMs, hungCommitAfter) ??
-    unanswered("no new connection was answered", input, input.connectionWaitingMs, hungConnectionAfter) ??
-    unreadable(input) ??
-    overdueCheckpoint(input) ??
-    fullVolume(input) ?? { kind: "fit" }
-  );
+  const symptoms = symptomsOf(input);
+  const overdue = symptoms.find(({ isOverdue }) => isOverdue);
+  if (overdue !== undefined) {
+    const obstacle = input.whyNoReplacement;
+    return obstacle === null
+      ? { kind: "hung", why: overdue.why }
+      : { kind: "slow", why: `${overdue.why}, and ${obstacle}` };
+  }
+  if (symptoms[0] !== undefined) return { kind: "slow", why: symptoms[0].why };
+  return fullVolume(input) ?? { kind: "fit" };
 }
 
-function unanswered(what: string, input: HealthInput, waitingMs: Millis | null, hungAfter: number): Health | null {
-  const { leaseMs } = input;
-  if (waitingMs === null || waitingMs <= doubtAfterMs(leaseMs)) return null;
-  const why = `${what} within ${Math.round(doubtAfterMs(leaseMs))} ms`;
-  // With nobody to take over, ending the sessions of a server that may only be slow would help nobody.
-  return waitingMs > leaseMs * hungAfter && canBeReplaced(input) ? { kind: "hung", why } : { kind: "doubtful", why };
+function symptomsOf(input: HealthInput): readonly Symptom[] {
+  const { leaseMs, unresponsiveTimeoutMs: timeoutMs } = input;
+  // Reported well before the timeout, so that the standbys have time to check their own storage.
+  const slowMs = Math.min(leaseMs / 4, timeoutMs / 2);
+  const unanswered = (what: string, waitingMs: Millis | null, limitMs: Millis): Symptom | null => {
+    if (waitingMs === null || waitingMs <= slowMs) return null;
+    const isOverdue = waitingMs > limitMs;
+    return { why: `${what} within ${Math.round(isOverdue ? limitMs : slowMs)} ms`, isOverdue };
+  };
+  // A server that returns errors is broken, not slow.
+  const commitLimitMs = input.isCommitFailing ? Math.min(timeoutMs, (leaseMs * 3) / 4) : timeoutMs;
+  return [
+    unanswered("no commit was completed", input.commitWaitingMs, commitLimitMs),
+    unanswered("no new connection was answered", input.connectionWaitingMs, timeoutMs),
+    unreadable(input),
+    overdueCheckpoint(input),
+  ].filter((symptom) => symptom !== null);
 }
 
-function canBeReplaced({ paused, successors }: HealthInput): boolean {
-  return !paused && successors.length > 0;
+/** After a volume is lost or changes owner, sessions keep using their open files, but new sessions fail. */
+function unreadable({ unreadableMs, leaseMs }: HealthInput): Symptom | null {
+  if (unreadableMs === null || unreadableMs <= leaseMs / 4) return null;
+  return { why: "its data directory is no longer readable", isOverdue: true };
 }
 
-/** A lost volume, or another owner: sessions go on with the files that they have open, and new ones are refused. */
-function unreadable(input: HealthInput): Health | null {
-  const { unreadableMs, leaseMs } = input;
-  if (unreadableMs === null || unreadableMs <= doubtAfterMs(leaseMs)) return null;
-  const why = "its data directory can not be read any more";
-  return canBeReplaced(input) ? { kind: "hung", why } : { kind: "warning", why };
-}
-
-/** WAL piles up, a crash would need ever longer to recover, and a stop in good order would wait for ever. */
-function overdueCheckpoint(input: HealthInput): Health | null {
-  const { checkpoint } = input;
+/** Without checkpoints, WAL accumulates, crash recovery gets longer and a clean shutdown never completes. */
+function overdueCheckpoint({ checkpoint, unresponsiveTimeoutMs }: HealthInput): Symptom | null {
   if (checkpoint === null || checkpoint.unchangedMs <= checkpoint.timeoutMs * overdueAfterIntervals) return null;
   const seconds = Math.round((checkpoint.timeoutMs * overdueAfterIntervals) / 1000);
   const why = `no checkpoint was completed within ${seconds} s, ${overdueAfterIntervals} times checkpoint_timeout`;
-  return canBeReplaced(input) ? { kind: "hung", why } : { kind: "warning", why };
+  // The forced checkpoint is entitled to the timeout like any other request.
+  const forcedAgoMs = checkpoint.unchangedMs - checkpoint.timeoutMs * (overdueAfterIntervals - 1);
+  return { why, isOverdue: forcedAgoMs > unresponsiveTimeoutMs };
 }
 
 /** A full WAL volume is a PANIC: every session is lost, and what was not replicated with it. */
@@ -131,24 +142,24 @@ function fullVolume(input: HealthInput): Health | null {
 }
 
 /**
- * Whether WAL that is kept for members that are away has to go. Well before a handover: that costs an outage, and leaves the same
- * WAL on the next primary.
+ * Whether to release WAL retained for absent members. This happens well before a switchover, which would cost an outage
+ * and leave the same WAL on the next primary.
  */
 export function mustLetGo({ freeBytes, reserveBytes, fillBytesPerSecond }: WalSpace): boolean {
   return reserveBytes > 0 && walRoomBytes({ freeBytes: freeBytes / 2, reserveBytes, fillBytesPerSecond }) < 0;
 }
 
-/** PostgreSQL makes a WAL file whole: with less than that free, the next one is a PANIC. */
+/** The reserve is at least one segment, because PostgreSQL allocates whole segments. */
 export function reserveOf(configuredBytes: number, segmentBytes: number): number {
   return configuredBytes === 0 ? 0 : Math.max(configuredBytes, segmentBytes);
 }
 
-/** What is free beyond what must stay free; less than 0: this server should not be primary. */
+/** Free space beyond the reserve. If negative, this server should not be primary. */
 export function walRoomBytes({ freeBytes, reserveBytes, fillBytesPerSecond }: WalSpace): number {
   return freeBytes - Math.max(reserveBytes, fillBytesPerSecond * horizonSeconds);
 }
 
-/** The one with the most room, if that is enough not to hand over again at once. */
+/** The successor with the most free WAL space, if any has enough. */
 function roomiest(successors: readonly Successor[]): Successor | null {
   const roomy = successors.filter(({ walRoomBytes: room }) => room !== null && room >= leastRoomBytes);
   return roomy.reduce<Successor | null>(
@@ -167,7 +178,7 @@ export interface WalSample {
   readonly writeLsn: Lsn | null;
 }
 
-/** Neither what others put on the volume counts, nor WAL that is written into recycled files. */
+/** Excludes other files on the volume and WAL written into recycled segments. */
 export function fillBytesPerSecond(samples: readonly WalSample[]): number {
   const first = samples[0];
   const last = samples[samples.length - 1];

@@ -21,7 +21,7 @@ export interface LeaseTimings {
   /** W: how long a grantor waits on its own clock until a lease of D has ended on the holder's. */
   readonly waitOutMs: Millis;
   readonly suspectAfterMs: Millis;
-  /** The longest time between two probes of the primary's server, on which the limits of `health.ts` rest. */
+  /** The longest time between two probes of the primary's server. */
   readonly probeEveryMs: Millis;
   readonly gossipEveryMs: Millis;
 }

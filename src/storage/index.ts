@@ -14,3 +14,4 @@ export { keepSpare } from "./spare.js";
 export { bootId, isLocked, lockStateDir, type StateDirLock } from "./state-dir-lock.js";
 export { readSuperseded, writeSuperseded } from "./superseded.js";
 export type { Meta, RaftStorage } from "./types.js";
+export { probeWrite } from "./write-probe.js";

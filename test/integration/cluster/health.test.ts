@@ -8,7 +8,7 @@ import { freeze, freezeBackends } from "./freeze.js";
 import type { Load } from "./load.js";
 import { useCluster, watchLog } from "./scenario.js";
 
-const { underLoad } = useCluster();
+const { underLoad } = useCluster({ settings: { "pg_replica.unresponsive_timeout": "1500" } });
 
 /** It is fenced and replaced while it is frozen, and rejoins when it goes on. */
 async function expectReplaced(

@@ -9,6 +9,7 @@ import { LogLines, settle } from "./fakes.js";
 
 const megabyte = 1024 * 1024;
 const leaseMs = 1000;
+const timeoutMs = 5000;
 
 /** Node 1 is the open primary, node 2 streams from it. The clock is the test's. */
 class Holder {
@@ -53,10 +54,18 @@ class Holder {
     markerKey: "key",
     postmasterSleeps: () => this.postmasterSleeps,
     walFreeBytes: async () => this.freeBytes,
-    lastCheckpoint: () => this.lastCheckpoint(),
+    readControlFile: async () => {
+      const redoLsn = this.lastCheckpoint();
+      return redoLsn === null ? null : { redoLsn, walSegmentBytes: 16 * megabyte };
+    },
+    probeStorage: async () => undefined,
+    unresponsiveTimeoutMs: () => timeoutMs,
+    maximumLagOnFailover: () => -1,
+    voters: () => [1, 2],
     lease: this.lease,
     state: () => this.cluster.state,
     gossip: new Map([
+      [1, { receivedAtMs: Number.POSITIVE_INFINITY, gossip: gossip(1, { role: "primary" }) }],
       [
         2,
         {
@@ -93,18 +102,20 @@ class Holder {
 const later = (code: string, sqlState: string | null) =>
   new ServerError(code as "SERVER_DEADLINE", "it did not work", { sqlState });
 
-test("a primary whose data directory can not be read gives up its lease", () => {
+test("a primary whose data directory can not be read gives up its lease", async () => {
   const node = new Holder();
   const problem = new Error("cannot read global/pg_control: EACCES");
   node.lastCheckpoint = () => {
     throw problem;
   };
   node.keeper.measure();
+  await settle();
   node.after(leaseMs);
   assert.equal(node.lease.expired, 1);
   assert.deepEqual(node.log.lines.filter((line) => line.includes(problem.message)).length, 1);
   node.lastCheckpoint = () => "0/200";
   node.keeper.measure();
+  await settle();
   assert.equal(node.keeper.unfit(), null);
 });
 
@@ -154,15 +165,15 @@ test("a new connection is asked for each second lease, and at once when the post
 });
 
 for (const kind of ["commits", "connections"] as const) {
-  test(`${kind} without an answer stop the renewals, then cost the lease once, until there is an answer`, async () => {
+  test(`${kind} that hang cost the lease after the timeout, until the server recovers`, async () => {
     const node = new Holder();
     node.probe();
     for (const { resolve } of node[kind === "commits" ? "connections" : "commits"].splice(0)) resolve();
     await settle();
     node.after(leaseMs / 4 + 1);
-    assert.match(node.keeper.unfit() ?? "", /within 250 ms/);
-    assert.equal(node.lease.expired, 0, "what is left of the lease still counts");
-    node.after(leaseMs / 2);
+    assert.match(node.keeper.unresponsive() ?? "", /within 250 ms/);
+    assert.deepEqual([node.keeper.unfit(), node.lease.expired], [null, 0]);
+    node.after(timeoutMs);
     assert.equal(node.lease.expired, 1);
     node.after(leaseMs);
     await settle();
@@ -173,7 +184,7 @@ for (const kind of ["commits", "connections"] as const) {
     assert.equal(node.keeper.unfit(), null);
     node.after(1);
     assert.ok(node.log.has("gives up its lease"));
-    assert.ok(node.log.has("is fit again"));
+    assert.ok(node.log.has("is healthy again"));
   });
 }
 
@@ -184,7 +195,7 @@ test("failing one after the other counts from the first; a probe goes on after t
   for (let turn = 0; turn < 4; turn += 1) {
     for (const { reject } of node.commits.splice(0)) reject(later("SERVER_DEADLINE", null));
     await settle();
-    node.after(leaseMs / 4);
+    node.after(timeoutMs / 4 + 1);
     node.keeper.probe();
   }
   await settle();
@@ -209,7 +220,7 @@ test("what the server itself refuses is an answer: the fence, want of slots; its
     node.connections[0]?.resolve();
     await settle();
     node.after(leaseMs / 4 + 1);
-    assert.equal(node.keeper.unfit() === null, isAnswer, state);
+    assert.equal(node.keeper.unresponsive() === null, isAnswer, state);
   }
 });
 
@@ -247,18 +258,22 @@ test("a WAL volume below its reserve is left once, by a handover to the standby 
 test("a checkpointer that stands still costs the lease; each checkpoint counts from when it is first seen", async () => {
   const node = new Holder();
   node.keeper.measure();
+  await settle();
   node.after(900_000);
   node.redoLsn = null;
   node.keeper.measure();
+  await settle();
   assert.equal(node.keeper.unfit(), null);
   node.redoLsn = "0/200";
   node.keeper.measure();
+  await settle();
   node.after(900_000);
   assert.equal(node.keeper.unfit(), null);
   node.after(1);
   assert.equal(node.lease.expired, 1);
   node.seen = { ...node.seen, inRecovery: true };
   node.keeper.measure();
+  await settle();
   assert.equal(node.keeper.unfit(), null, "a standby is asked for nothing of this");
 });
 
@@ -293,4 +308,30 @@ test("a volume with plenty of room is measured less often, until it has less", a
   await measured();
   await measured();
   assert.deepEqual([await measured(), await measured(), await measured()], [true, true, true]);
+});
+
+test("idle time does not count toward the checkpoint age", async () => {
+  const node = new Holder();
+  for (let hour = 0; hour < 2; hour += 1) {
+    node.seen = { ...node.seen, checkpointTimeoutMs: null };
+    node.after(3_600_000);
+    node.keeper.measure();
+    await settle();
+  }
+  node.seen = { ...node.seen, checkpointTimeoutMs: 300_000 };
+  node.after(1000);
+  node.keeper.measure();
+  await settle();
+  assert.deepEqual([node.lease.expired, node.checkpointsAsked], [0, 0]);
+});
+
+test("a probe failure is logged again after a recovery", async () => {
+  const node = new Holder();
+  for (const fails of [true, true, false, true]) {
+    node.probe();
+    if (fails) node.commits.pop()?.reject(later("SERVER_DEADLINE", null));
+    node.answer();
+    await settle();
+  }
+  assert.equal(node.log.lines.filter((line) => line.includes("the commit probe failed")).length, 2);
 });

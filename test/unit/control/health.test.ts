@@ -2,10 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
   decideHealth,
-  doubtAfterMs,
   fillBytesPerSecond,
   type HealthInput,
-  leaseTimings,
   mustLetGo,
   reserveOf,
   successorsOf,
@@ -19,6 +17,9 @@ const b = { id: 2, name: "b", walRoomBytes: 1000 * megabyte, replayLsn: "0/100" 
 const fit: HealthInput = {
   leaseMs,
   paused: false,
+  unresponsiveTimeoutMs: 15_000,
+  isCommitFailing: false,
+  whyNoReplacement: null,
   commitWaitingMs: null,
   connectionWaitingMs: null,
   checkpoint: { unchangedMs: 500_000, timeoutMs: 300_000 },
@@ -37,37 +38,38 @@ test("a server that answers is fit, and so is one of which nothing is known yet"
   assert.equal(kind({ checkpoint: null, wal: null, successors: [] }), "fit");
 });
 
-test("a commit or a connection that takes longer than D/4 stops the renewals; shorter stalls cost nothing", () => {
+test("an unanswered probe costs the lease only after the unresponsive timeout", () => {
   for (const waiting of ["commitWaitingMs", "connectionWaitingMs"] as const) {
-    assert.equal(kind({ [waiting]: leaseMs / 4 }), "fit");
-    assert.equal(kind({ [waiting]: leaseMs / 4 + 1 }), "doubtful");
+    assert.deepEqual(
+      [750, 751, 15_000, 15_001].map((ms) => kind({ [waiting]: ms })),
+      ["fit", "slow", "slow", "hung"],
+    );
+    assert.equal(kind({ [waiting]: 501, unresponsiveTimeoutMs: 500 }), "hung");
   }
-  assert.match(why({ commitWaitingMs: 800 }), /no commit was completed within 750 ms/);
-  assert.match(why({ connectionWaitingMs: 800 }), /no new connection was answered within 750 ms/);
+  assert.equal(
+    why({ commitWaitingMs: 800, connectionWaitingMs: 15_001 }),
+    "no new connection was answered within 15000 ms",
+  );
 });
 
-test("a hang costs the lease within D of its beginning, whenever the next probe was due", () => {
-  const { probeEveryMs } = leaseTimings(leaseMs);
-  const worst = { commitWaitingMs: leaseMs - probeEveryMs, connectionWaitingMs: leaseMs - 2 * probeEveryMs };
-  for (const [waiting, hungAtMs] of Object.entries(worst)) {
-    assert.equal(kind({ [waiting]: hungAtMs }), "doubtful");
-    assert.equal(kind({ [waiting]: hungAtMs + 1 }), "hung");
-  }
-  assert.ok(doubtAfterMs(leaseMs) < worst.connectionWaitingMs, "renewals have stopped before");
-});
-
-test("nothing is given up that nobody can take over, or while failover is paused", () => {
-  for (const nobody of [{ successors: [] }, { paused: true }]) {
-    assert.equal(kind({ commitWaitingMs: 100_000, ...nobody }), "doubtful");
-    assert.equal(kind({ connectionWaitingMs: 100_000, ...nobody }), "doubtful");
-    assert.equal(kind({ checkpoint: { unchangedMs: 1_000_000, timeoutMs: 300_000 }, ...nobody }), "warning");
-  }
-});
-
-test("who can not read its data any more gives way, if there is somebody to give way to", () => {
-  assert.equal(kind({ unreadableMs: 0 }), "fit", "once is an accident");
+test("errors do not wait for the unresponsive timeout", () => {
+  assert.equal(kind({ commitWaitingMs: leaseMs, isCommitFailing: true }), "hung");
+  assert.equal(kind({ unreadableMs: 0 }), "fit", "a single failed read is tolerated");
   assert.equal(kind({ unreadableMs: 1000 }), "hung");
-  assert.equal(kind({ unreadableMs: 1000, successors: [] }), "warning");
+});
+
+test("a primary that cannot be replaced keeps its lease and reports why", () => {
+  const checkpoint = { unchangedMs: 1_000_000, timeoutMs: 300_000 };
+  for (const symptom of [
+    { commitWaitingMs: 100_000 },
+    { connectionWaitingMs: 100_000 },
+    { unreadableMs: 1000 },
+    { checkpoint },
+  ]) {
+    const input = { ...symptom, whyNoReplacement: "automatic failover is paused" };
+    assert.equal(kind(input), "slow");
+    assert.match(why(input), /, and automatic failover is paused$/);
+  }
 });
 
 test("a checkpoint is overdue after three intervals: an ordinary one may be two intervals old", () => {
@@ -111,7 +113,7 @@ test("what is kept for members that are away goes at twice the room at which a p
 
 test("a hang goes before everything else: a hung server hands over nothing", () => {
   const wal = { freeBytes: 0, reserveBytes: 64 * megabyte, fillBytesPerSecond: 0 };
-  assert.equal(kind({ wal, commitWaitingMs: leaseMs }), "hung");
+  assert.equal(kind({ wal, commitWaitingMs: 15_001 }), "hung");
 });
 
 test("only WAL that needs new space counts as filling the volume", () => {

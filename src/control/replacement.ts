@@ -1,0 +1,71 @@
+/** Whether a failover could succeed if a live but unresponsive primary gave up its lease. */
+import type { Millis, NodeId } from "../raft/types.js";
+import { hasSet, neededPositions } from "./durability.js";
+import type { HeardGossip } from "./heard.js";
+import { lsnDifference } from "./lsn.js";
+import { isElectable, majorityOf } from "./membership.js";
+import { tokensEqual } from "./token.js";
+import type { ControlState, Gossip } from "./types.js";
+
+export interface ReplacementInput {
+  readonly state: ControlState;
+  readonly selfId: NodeId;
+  readonly voters: readonly NodeId[];
+  /** Includes this node's own gossip. */
+  readonly gossip: HeardGossip;
+  readonly nowMs: Millis;
+  /** In bytes; negative means no limit. */
+  readonly maximumLagOnFailover: number;
+}
+
+/** Returns the reason why no healthier node could take over, or null if one could. */
+export function whyNoReplacement(input: ReplacementInput): string | null {
+  const { state, selfId, voters, gossip, nowMs } = input;
+  const alive = [...gossip.values()].flatMap((heard) =>
+    nowMs - heard.receivedAtMs <= state.leaseMs ? [heard.gossip] : [],
+  );
+  if (isPaused(input, alive)) return "automatic failover is paused";
+
+  const isQuorumMode = hasSet(state.durability);
+  const electors = isQuorumMode ? state.durability.members : voters;
+  // Streaming is not required: a hung primary's WAL receivers time out.
+  const standbys = alive.filter(
+    ({ id, role, token }) =>
+      id !== selfId && electors.includes(id) && role === "standby" && tokensEqual(token, state.current),
+  );
+  const eligible = standbys.filter(({ id }) => isElectable(state.members.find((member) => member.id === id)));
+  if (eligible.length === 0) return "no standby is eligible for promotion";
+
+  const candidates = eligible.filter(canWrite);
+  if (candidates.length === 0) return "no standby has confirmed that its storage responds";
+  if (alive.filter((node) => voters.includes(node.id) && canWrite(node)).length < majorityOf(voters.length)) {
+    return "no majority of the nodes has responsive storage";
+  }
+  if (isQuorumMode) {
+    const isEnough = standbys.filter(canWrite).length >= neededPositions(state.durability);
+    return isEnough ? null : "too few synchronous standbys are available";
+  }
+  return candidates.some((node) => isWithinLag(input, node))
+    ? null
+    : "every standby exceeds pg_replica.maximum_lag_on_failover";
+}
+
+/** A node with a stalled disk cannot apply a pause or resume, so the node that has applied the most decides. */
+function isPaused({ state, selfId, gossip }: ReplacementInput, alive: readonly Gossip[]): boolean {
+  const ownApplied = gossip.get(selfId)?.gossip.applied ?? 0;
+  const ahead = alive.filter(({ applied, paused }) => applied > ownApplied && paused !== undefined);
+  return ahead.sort((a, b) => b.applied - a.applied)[0]?.paused ?? state.paused;
+}
+
+/** Nodes without a server and 0.1.0 agents do not check their storage, and are presumed healthy. */
+function canWrite({ storageVerified }: Gossip): boolean {
+  return storageVerified !== false;
+}
+
+function isWithinLag({ gossip, selfId, maximumLagOnFailover }: ReplacementInput, standby: Gossip): boolean {
+  const written = gossip.get(selfId)?.written?.lsn;
+  if (maximumLagOnFailover < 0 || written === undefined) return true;
+  return [standby.receiveLsn, standby.replayLsn].some(
+    (lsn) => lsn !== null && lsnDifference(written, lsn) <= maximumLagOnFailover,
+  );
+}
