@@ -127,6 +127,8 @@ run_agent(const SpawnPlan *plan)
 	sigemptyset(&none);
 	(void) sigprocmask(SIG_SETMASK, &none, NULL);
 	(void) setenv("NODE_OPTIONS", node_options, 0);
+	/* Each recurring check can leave one thread blocked on a stalled volume; the Raft log needs another. */
+	(void) setenv("UV_THREADPOOL_SIZE", "8", 0);
 	execv(plan->program, plan->argv);
 	_exit(1);
 }

@@ -208,6 +208,7 @@ extern void pg_replica_sync_list_acknowledge(int generation);
 #define REPEATING_LINES 2
 
 extern void pg_replica_install_log_throttle(void);
+extern void pg_replica_start_log_relay(void);
 extern bool pg_replica_log_is_due(int line, uint64 text, uint64 interval_ns);
 
 /* ---- the fence (fence.c) ---- */

@@ -703,6 +703,7 @@ pg_replica_supervisor_main(Datum arg)
 	pqsignal(SIGHUP, on_hup);
 	pqsignal(SIGCHLD, on_chld);
 	BackgroundWorkerUnblockSignals();
+	pg_replica_start_log_relay();
 
 	MemoryContextSwitchTo(TopMemoryContext);
 	agent_process_init(&supervisor->agent);

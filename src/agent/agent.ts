@@ -4,10 +4,18 @@
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { bracketed, formatToken, isStranded, leaseTimings, memberById, whyNotRenewed } from "../control/index.js";
+import {
+  bracketed,
+  formatToken,
+  isStranded,
+  leaseTimings,
+  maxRoundTripMs,
+  memberById,
+  whyNotRenewed,
+} from "../control/index.js";
 import type { AgentConfig, NodeView, Token } from "../control/types.js";
 import { createLocalServer } from "../postgres/local-server.js";
-import { isStopping, reloadServer, serverRunOf, stopServer } from "../postgres/postmaster.js";
+import { isStopping, pollStopping, reloadServer, serverRunOf, stopServer } from "../postgres/postmaster.js";
 import { forgetRejoinNote, readRejoinNote } from "../postgres/prepare/index.js";
 import type { LocalServer } from "../postgres/types.js";
 import type { NodeId } from "../raft/types.js";
@@ -449,6 +457,7 @@ export class Agent {
       otherAddress: (id) => (parts.standing.ledForMs > 0 ? null : this.#configuredAddress(parts, id)),
       hasSuperseded: (clusterId) => parts.driver.state.superseded.includes(clusterId),
       ...reconnectDelays(timings),
+      maxRoundTripMs: () => maxRoundTripMs(parts.leaseMs()),
       repeat: (everyMs, run) => this.#beats.every(everyMs, run),
       events: {
         onRaft: (message) => parts.driver.step(message),
@@ -489,6 +498,7 @@ export class Agent {
     if (parts === null) return;
     this.#renewalBegun = false;
     this.#renewals.tick(this.#loop.tickMs);
+    parts.lease.renewIfLow();
     // The rest waits a moment, for the stamp: what is sent then leaves together with the renewal, and wakes nobody twice.
     if (!this.#renewalBegun) this.#look(parts);
   }
@@ -539,6 +549,8 @@ export class Agent {
     });
     every(Math.max(50, timings.gossipEveryMs), () => {
       parts.health.act();
+      // Waiting for a stalled server is no reason to fail the liveness check.
+      if (parts.health.unresponsive() !== null) this.#loopAtMs = monotonicMs();
       parts.executor.regularKick();
       this.#tell(parts);
       if (parts.driver.state.phase.kind === "recruit") parts.executor.repeatReport();
@@ -561,13 +573,14 @@ export class Agent {
       look(measureEveryMs, () => parts.health.regularMeasure());
       const smartStop = new SmartStop({
         log: this.#log,
-        isStopping: () => !parts.executor.leaving && isStopping(this.#config.server.pgdata),
+        isStopping: () => !parts.executor.leaving && pollStopping(this.#config.server.pgdata),
         countClients: () => parts.server.countClients(),
         stopFast: () => this.#stopServer("fast"),
       });
       look(smartStopEveryMs, () => smartStop.look());
       look(slotsEveryMs, () => parts.slots.regularRound());
     }
+    every(measureEveryMs, () => parts.latency.check());
     every(scheduleEveryMs, () => parts.scheduler.look());
     every(rivalsEveryMs, () => parts.rivals.look());
     every(socketEveryMs, () => void this.#socket?.restore());
@@ -706,7 +719,7 @@ export class Agent {
       leader: driver.status().leader,
       ended: tenureEnd.token,
     });
-    this.#courier.sendGossip(parts, buildGossip(this.#viewSources(parts)), audience);
+    this.#courier.sendGossip(parts, { ...buildGossip(this.#viewSources(parts)), ...parts.health.gossip() }, audience);
   }
 
   /** Everything here waited for that long: probes, renewals, elections. */
@@ -742,7 +755,7 @@ export class Agent {
       leaderSeenAgoMs: parts.standing.leaderSeenAgoMs,
       loopAgeMs: monotonicMs() - this.#loopAtMs,
       loopLagMs: this.#loop.worstLagMs,
-      unfit: parts.lease.token === null ? null : parts.executor.unfit(),
+      unfit: parts.lease.token === null ? null : (parts.executor.unfit() ?? parts.health.unresponsive()),
       walSpace: parts.health.walSpace,
       certificateEndMs: this.#files.certificateEndMs,
       tenureEnd: parts.tenureEnd,

@@ -332,7 +332,9 @@ async function ask(
   const { secrets, tls } = options.credentials();
   const secret = secrets[0] ?? null;
   try {
-    const response = await guestRequest({ host, port, secret, tls, timeoutMs: askTimeoutMs, clusterId }, request);
+    // Connecting, authenticating and a forwarded commit take up to seven round trips of a quarter of the lease each.
+    const timeoutMs = Math.max(askTimeoutMs, 2 * options.config.failoverTimeoutMs);
+    const response = await guestRequest({ host, port, secret, tls, timeoutMs, clusterId }, request);
     if (response.ok) return response;
     return { ok: false, why: `${address}: ${response.message}`, final: finalCodes.has(response.code) };
   } catch (error) {

@@ -1,15 +1,15 @@
 /** What an agent consists of once it knows who it is, and which part asks which. */
 import { join } from "node:path";
-import { bracketed, isMissed, leaseTimings, mustLetGo, reserveOf } from "../control/index.js";
+import { bracketed, defaultUnresponsiveTimeoutMs, isMissed, leaseTimings, mustLetGo } from "../control/index.js";
 import type { AgentConfig, CommandBody, NodeView, Outcome, Token } from "../control/types.js";
-import { lastCheckpointRedo, walSegmentBytes } from "../postgres/control-file.js";
+import { pollControlFile } from "../postgres/control-file.js";
 import { endBackends, isAsleep, waitForShutdownCheckpoint } from "../postgres/postmaster.js";
 import { whyNoPrimary } from "../postgres/prepare/index.js";
 import type { LocalServer } from "../postgres/types.js";
 import { walVolumeFreeBytes } from "../postgres/wal-volume.js";
 import { createRaftNode } from "../raft/index.js";
 import type { Millis, NodeId } from "../raft/types.js";
-import { writeFileAtomically, writeNodeState } from "../storage/index.js";
+import { probeWrite, writeFileAtomically, writeNodeState } from "../storage/index.js";
 import { addressesOf } from "../transport/index.js";
 import type { Transport } from "../transport/types.js";
 import { Arrivals } from "./arrivals.js";
@@ -24,6 +24,7 @@ import { HealthKeeper } from "./health-keeper.js";
 import { Hearsay } from "./hearsay.js";
 import { Hooks } from "./hooks.js";
 import type { Identity } from "./identity.js";
+import { Latency } from "./latency.js";
 import { LeaderLoop } from "./leader-loop.js";
 import { LeaseKeeper } from "./lease-keeper.js";
 import type { Logger } from "./logger.js";
@@ -82,6 +83,7 @@ export class Parts {
   readonly driver: RaftDriver;
   readonly hearsay: Hearsay;
   readonly freshness: Freshness;
+  readonly latency: Latency;
   readonly submitter: Submitter;
   readonly lease: LeaseKeeper;
   readonly health: HealthKeeper;
@@ -106,7 +108,18 @@ export class Parts {
     this.driver = this.#makeDriver();
     this.hearsay = new Hearsay(this.selfId, this.leaseMs, monotonicMs);
     this.freshness = this.#makeFreshness();
-    this.submitter = new Submitter(this.selfId, around.config().nodeId, this.driver, around.transport);
+    this.latency = new Latency({
+      state: () => this.driver.state,
+      roundTripMs: (id) => around.transport()?.roundTripMs(id) ?? null,
+      log: around.log,
+    });
+    this.submitter = new Submitter(
+      this.selfId,
+      around.config().nodeId,
+      this.driver,
+      around.transport,
+      () => this.latency.longestMs,
+    );
     this.lease = this.#makeLease();
     this.health = this.#makeHealth();
     this.#hooks = this.#makeHooks();
@@ -195,7 +208,6 @@ export class Parts {
   #makeHealth(): HealthKeeper {
     const { log, clock, config } = this.#around;
     const { markerKey, server } = config();
-    let segmentBytes: number | null = null;
     return new HealthKeeper({
       selfId: this.selfId,
       log,
@@ -205,15 +217,20 @@ export class Parts {
       markerKey,
       postmasterSleeps: () => isAsleep(server.postmasterPid),
       walFreeBytes: () => walVolumeFreeBytes(server.pgdata),
-      lastCheckpoint: () => lastCheckpointRedo(server.pgdata),
+      readControlFile: () => pollControlFile(server.pgdata),
       state: () => this.driver.state,
       gossip: this.hearsay.gossip,
       observation: () => this.executor.observation,
       leaseMs: this.leaseMs,
-      walReserveBytes: () => {
-        segmentBytes ??= walSegmentBytes(server.pgdata);
-        return reserveOf(config().walSpaceReserve, segmentBytes ?? 0);
+      unresponsiveTimeoutMs: () => config().unresponsiveTimeoutMs ?? defaultUnresponsiveTimeoutMs,
+      maximumLagOnFailover: () => config().maximumLagOnFailover,
+      voters: () => this.driver.status().config.voters,
+      probeStorage: async () => {
+        await probeWrite(config().stateDir);
+        // A failover needs only the Raft log of the primary that it replaces.
+        if (this.lease.token === null) await probeWrite(join(server.pgdata, "pg_wal"));
       },
+      walReserveBytes: () => config().walSpaceReserve,
       submit: this.#submitAny,
     });
   }

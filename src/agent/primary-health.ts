@@ -24,7 +24,9 @@ export async function isPrimaryHealthy(options: PrimaryHealthOptions): Promise<b
 function healthOf(options: PrimaryHealthOptions): "healthy" | "lost" | "unknown" {
   const { phase, lastGranted } = options.driver.state;
   if (phase.kind !== "steady" || lastGranted === null) return "lost";
-  if (holdsLease(options, lastGranted.holder)) return "healthy";
+  // An unresponsive primary may keep its lease, but it cannot complete a switchover.
+  const isResponsive = options.hearsay.gossip.get(lastGranted.holder)?.gossip.unresponsive !== true;
+  if (isResponsive && holdsLease(options, lastGranted.holder)) return "healthy";
   return options.hearsay.isAlive(lastGranted.holder) ? "unknown" : "lost";
 }
 

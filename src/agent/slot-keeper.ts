@@ -10,6 +10,7 @@ import type { Millis, NodeId } from "../raft/types.js";
 import { describeError } from "./errors.js";
 import type { Executor } from "./executor.js";
 import { type Logger, Problems } from "./logger.js";
+import { singleFlight } from "./single-flight.js";
 
 export interface SlotKeeperOptions {
   readonly selfId: NodeId;
@@ -88,15 +89,15 @@ export class SlotKeeper {
     return this.#options.isAlive(id) && (said?.role === "primary" || said?.state === "streaming");
   }
 
-  #noteOldestWal(): void {
+  readonly #noteOldestWal = singleFlight(async () => {
     const { pgdata, log } = this.#options;
-    oldestWalLsn(pgdata()).then(
+    await oldestWalLsn(pgdata()).then(
       (lsn) => {
         this.#oldestLsn = lsn;
       },
       (error: unknown) => log.warning(`looking at pg_wal: ${describeError(error)}`),
     );
-  }
+  });
 
   /** A new primary's standbys can not stream before their slots are there: it does not wait for the next round. */
   maintainIfPromoted(): void {

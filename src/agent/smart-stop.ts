@@ -8,7 +8,7 @@ import type { Logger } from "./logger.js";
 export interface SmartStopOptions {
   readonly log: Logger;
   /** Whether somebody has asked the postmaster to stop. */
-  readonly isStopping: () => boolean;
+  readonly isStopping: () => boolean | Promise<boolean>;
   /** How many clients are connected, without this agent. */
   readonly countClients: () => Promise<number>;
   readonly stopFast: () => void;
@@ -24,10 +24,8 @@ export class SmartStop {
   }
 
   look(): void {
-    if (this.#isLooking || !this.#options.isStopping()) return;
+    if (this.#isLooking) return;
     const { log } = this.#options;
-    if (!this.#isNoticed) log.info("a shutdown was asked for: it waits until the last client has left");
-    this.#isNoticed = true;
     this.#isLooking = true;
     this.#endWhenAlone()
       // A fast shutdown is under way already, and ends these sessions too.
@@ -40,6 +38,10 @@ export class SmartStop {
   }
 
   async #endWhenAlone(): Promise<void> {
+    const { log, isStopping } = this.#options;
+    if (!(await isStopping())) return;
+    if (!this.#isNoticed) log.info("a shutdown was asked for: it waits until the last client has left");
+    this.#isNoticed = true;
     if ((await this.#options.countClients()) === 0) this.#options.stopFast();
   }
 }

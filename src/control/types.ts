@@ -392,6 +392,12 @@ export interface Gossip {
   readonly collations?: CollationVersions;
   /** Free on the WAL volume beyond this node's reserve; undefined or null: it does not say. */
   readonly walRoomBytes?: number | null;
+  /** Set by a primary whose server does not answer its probes. The other nodes then test their storage. */
+  readonly unresponsive?: boolean;
+  /** True if that test has just succeeded. Undefined without a running server, and from 0.1.0 agents. */
+  readonly storageVerified?: boolean;
+  /** Whether automatic failover is paused as of `applied`. Undefined from 0.1.0 agents. */
+  readonly paused?: boolean;
   /** How much of the rewind or copy is done; undefined: there is none, or it is not known. */
   readonly rejoinPercent?: number;
   /** To a member that has connected: how far it had come when the sender heard of it last. */

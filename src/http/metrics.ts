@@ -144,7 +144,7 @@ const ownMetrics: readonly Metric[] = [
   },
   {
     name: "unfit",
-    help: "1 while this node does not renew its lease because its server does not do its work.",
+    help: "1 while this node holds the lease and its server is unresponsive or stopping.",
     value: (view) => flag(view.self.unfit !== null),
   },
   {

@@ -1,5 +1,6 @@
 /** Reads global/pg_control of PostgreSQL 13 to 18 while the server is down. Source: src/include/catalog/pg_control.h. */
 import { readFileSync } from "node:fs";
+import { readFile } from "node:fs/promises";
 import { endianness } from "node:os";
 import { join } from "node:path";
 import { compareLsn, formatLsn } from "../control/lsn.js";
@@ -124,19 +125,20 @@ export function parseControlFile(bytes: Buffer, path: string): ControlFileDetail
   };
 }
 
-/** Where the last completed checkpoint of a running server begins; null: it was being written. */
-export function lastCheckpointRedo(pgdata: string): Lsn | null {
-  return readWhileRunning(pgdata)?.redoLsn ?? null;
+/** Reads a running server's file without blocking the event loop. Resolves to null if the read overlapped a write. */
+export async function pollControlFile(pgdata: string): Promise<ControlFileDetails | null> {
+  const path = join(pgdata, "global", "pg_control");
+  try {
+    return parseControlFile(await readFile(path), path);
+  } catch (error) {
+    if (error instanceof ControlFileError && error.code === "CONTROL_FILE_DAMAGED") return null;
+    throw error;
+  }
 }
 
 /** Of a running server that lets everybody in: whether it is a primary's. False while the file is being written, too. */
 export function isInProduction(pgdata: string): boolean {
   return readWhileRunning(pgdata)?.state === "in production";
-}
-
-/** Of a running server; null: it is being written. */
-export function walSegmentBytes(pgdata: string): number | null {
-  return readWhileRunning(pgdata)?.walSegmentBytes ?? null;
 }
 
 /** Of a running server; null: it is being written. */

@@ -9,6 +9,7 @@ import {
   realpathSync,
   writeFileSync,
 } from "node:fs";
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { formatLsn, parseLsn } from "../control/lsn.js";
 import type { Lsn } from "../control/types.js";
@@ -88,8 +89,17 @@ function isLogCollector(pid: number): boolean {
 
 /** Somebody has asked for its end, in whatever way. */
 export function isStopping(pgdata: string): boolean {
+  return showsStopping(readPidFile(pgdata));
+}
+
+/** Like `isStopping`, without blocking the event loop. Rejects if postmaster.pid cannot be read. */
+export async function pollStopping(pgdata: string): Promise<boolean> {
+  return showsStopping(await readFile(join(pgdata, "postmaster.pid"), "utf8"));
+}
+
+function showsStopping(pidFile: string | null): boolean {
   // miscadmin.h, LOCK_FILE_LINE_PM_STATUS
-  return readPidFile(pgdata)?.split("\n")[7]?.trim() === "stopping";
+  return pidFile?.split("\n")[7]?.trim() === "stopping";
 }
 
 /** Tells one run of the server from the next, which in a container has the same pid. "": none runs. */

@@ -209,6 +209,9 @@ const gossip: Schema<Gossip> = v.object({
   waitingFor: v.exactOptional(text),
   collations: v.exactOptional(v.record(text, text)),
   walRoomBytes: v.exactOptional(v.nullable(v.pipe(v.number(), v.finite()))),
+  unresponsive: v.exactOptional(v.boolean()),
+  storageVerified: v.exactOptional(v.boolean()),
+  paused: v.exactOptional(v.boolean()),
   rejoinPercent: v.exactOptional(integer),
   youReached: v.exactOptional(v.object({ token, timeline: integer, lsn })),
 });
