@@ -40,6 +40,9 @@ be_slow(void)
 
 	while (nanos > 0 && nanosleep(&left, &left) != 0 && errno == EINTR)
 		;
+	/* A negative delay is a stall, which lasts until the value changes. */
+	while (delay_ns != NULL && *delay_ns < 0)
+		usleep(10000);
 }
 
 int

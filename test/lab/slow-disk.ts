@@ -31,10 +31,16 @@ export class SlowDisk {
     };
   }
 
+  /** Blocks every flush until the returned function is called. */
+  stall(): () => void {
+    return this.slow(Number.POSITIVE_INFINITY);
+  }
+
   /** In place: the servers have the file mapped. */
   #write(): void {
     const fd = openSync(this.#file, "r+");
-    const nanos = BigInt(Math.round(Math.max(0, ...this.#delaysMs) * 1e6));
+    const delayMs = Math.max(0, ...this.#delaysMs);
+    const nanos = Number.isFinite(delayMs) ? BigInt(Math.round(delayMs * 1e6)) : -1n;
     writeSync(fd, new Uint8Array(new BigInt64Array([nanos]).buffer), 0, 8, 0);
     closeSync(fd);
   }

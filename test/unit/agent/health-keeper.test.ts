@@ -112,7 +112,10 @@ test("a primary whose data directory can not be read gives up its lease", async 
   await settle();
   node.after(leaseMs);
   assert.equal(node.lease.expired, 1);
-  assert.deepEqual(node.log.lines.filter((line) => line.includes(problem.message)).length, 1);
+  assert.deepEqual(
+    node.log.lines.filter((line) => line.startsWith("warning") && line.includes(problem.message)).length,
+    1,
+  );
   node.lastCheckpoint = () => "0/200";
   node.keeper.measure();
   await settle();

@@ -240,3 +240,18 @@ test("a supervisor that fails once does not end the renewals", async () => {
   await settle();
   assert.equal(sent.length, 1);
 });
+
+test("with less than half of the lease left, it is renewed once per heartbeat interval", async () => {
+  const { lease, sent, clocks } = keeper();
+  await lease.hold(token);
+  lease.confirmed(token, sent.pop()?.stampNs ?? "");
+  await settle();
+  const counts: number[] = [];
+  for (const share of [0.49, 0.51, 0.53, 0.57, 1.1]) {
+    clocks.monotonicMs = share * leaseMs;
+    lease.renewIfLow();
+    await settle();
+    counts.push(sent.length);
+  }
+  assert.deepEqual(counts, [0, 1, 1, 2, 2]);
+});

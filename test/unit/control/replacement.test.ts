@@ -1,0 +1,50 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Heard, hear } from "../../../src/control/heard.js";
+import { whyNoReplacement } from "../../../src/control/replacement.js";
+import type { Gossip } from "../../../src/control/types.js";
+import { gossip, quorumCluster, steadyCluster } from "./fixtures.js";
+
+/** Node 1 is the primary. Null stands for a dead node. */
+function obstacle(nodes: ReadonlyArray<Partial<Gossip> | null>, cluster = steadyCluster()): string {
+  const heard = new Map<number, Heard>();
+  nodes.forEach((change, index) => {
+    const role = index === 0 ? ({ role: "primary", writeLsn: "0/200" } as const) : {};
+    const said = gossip(index + 1, { token: cluster.first, ...role, ...change });
+    heard.set(said.id, hear(said, said.id, heard, change === null ? -60_000 : 0));
+  });
+  const { state } = cluster;
+  return (
+    whyNoReplacement({ state, selfId: 1, voters: [1, 2, 3], gossip: heard, nowMs: 0, maximumLagOnFailover: 16 }) ?? ""
+  );
+}
+
+const stalled = { storageVerified: false };
+const healthy = { storageVerified: true };
+
+test("healthy standbys can take over, even if they run 0.1.0 or have stopped streaming", () => {
+  for (const standby of [healthy, {}, { state: "in recovery" }] as const) {
+    assert.equal(obstacle([stalled, standby, standby]), "");
+    assert.equal(obstacle([stalled, standby, standby], quorumCluster()), "");
+  }
+});
+
+test("dead, stalled or lagging standbys cannot take over", () => {
+  assert.match(obstacle([healthy, null, { role: "stopped" }]), /no standby is eligible/);
+  assert.match(obstacle([stalled, stalled, stalled]), /no standby has confirmed/);
+  assert.match(obstacle([{ writeLsn: "0/300" }, healthy, healthy]), /maximum_lag_on_failover/);
+});
+
+test("a failover needs a majority that can write its Raft log, and enough synchronous standbys", () => {
+  assert.match(obstacle([stalled, healthy, null]), /no majority/);
+  assert.equal(obstacle([healthy, healthy, null]), "");
+  assert.match(obstacle([healthy, healthy, null], quorumCluster()), /too few synchronous/);
+});
+
+test("a pause or resume counts before the stalled primary has applied it", () => {
+  assert.match(obstacle([stalled, { applied: 2, paused: true }, { paused: false }]), /paused/);
+  const paused = steadyCluster();
+  paused.apply({ type: "pause", paused: true });
+  assert.match(obstacle([stalled, { applied: 0, paused: false }, {}], paused), /paused/);
+  assert.equal(obstacle([stalled, { applied: 2, paused: false }, {}], paused), "");
+});
