@@ -120,6 +120,7 @@ run_agent(const SpawnPlan *plan)
 	for (int signal_number = 1; signal_number < NSIG; signal_number++)
 		(void) sigaction(signal_number, &action, NULL);
 	(void) setsid();
+	pg_replica_bypass_log_relay();
 	if (dup2(plan->null_fd, 0) < 0 || dup2(2, 1) < 0 || dup2(plan->socket_fd, 3) < 0 ||
 		dup2(plan->postmaster_fd, 4) < 0)
 		_exit(1);

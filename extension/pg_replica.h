@@ -216,6 +216,8 @@ extern int	pg_replica_sync_list_acknowledged(void);
 
 extern void pg_replica_install_log_throttle(void);
 extern void pg_replica_start_log_relay(void);
+extern void pg_replica_bypass_log_relay(void);
+extern void pg_replica_reap_log_relay(void);
 extern bool pg_replica_log_is_due(int line, uint64 text, uint64 interval_ns);
 
 /* ---- the fence (fence.c) ---- */

@@ -618,6 +618,7 @@ handle_signals(Supervisor *supervisor)
 	if (got_chld)
 	{
 		got_chld = false;
+		pg_replica_reap_log_relay();
 		reap_agent(supervisor);
 	}
 	if (got_hup)
@@ -705,8 +706,8 @@ pg_replica_supervisor_main(Datum arg)
 	pqsignal(SIGTERM, on_term);
 	pqsignal(SIGHUP, on_hup);
 	pqsignal(SIGCHLD, on_chld);
-	BackgroundWorkerUnblockSignals();
 	pg_replica_start_log_relay();
+	BackgroundWorkerUnblockSignals();
 
 	MemoryContextSwitchTo(TopMemoryContext);
 	agent_process_init(&supervisor->agent);
