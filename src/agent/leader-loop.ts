@@ -32,6 +32,7 @@ export interface LeaderLoopOptions {
   readonly gossip: HeardGossip;
   readonly answerRenewal: (to: NodeId, token: Token, stampNs: string, refusal: string | null) => void;
   readonly maximumLagOnFailover: () => number;
+  readonly roundTripMs?: () => number;
 }
 
 /** An action that was refused, or a transfer that was begun: the same one is not tried again before `againAtMs`. */
@@ -297,6 +298,7 @@ export class LeaderLoop {
       handoverSinceMs: this.#handoverSinceMs,
       openAttempts: this.#openAttempts,
       maximumLagOnFailover: this.#options.maximumLagOnFailover(),
+      roundTripMs: this.#options.roundTripMs?.() ?? 0,
       unsyncedSinceMs: this.#unsynced.sinceMs,
     };
   }

@@ -325,6 +325,7 @@ export class Parts {
       driver: this.driver,
       log,
       gossip: this.hearsay.gossip,
+      roundTripMs: () => this.latency.longestMs,
       answerRenewal: (to, token, stampNs, refusal) => courier.answerRenewal(to, token, stampNs, refusal),
       maximumLagOnFailover: () => config().maximumLagOnFailover,
     });

@@ -45,6 +45,8 @@ export interface LeaderInput {
   readonly openAttempts: number;
   /** Bytes; -1: no limit. Counts in asynchronous mode only. */
   readonly maximumLagOnFailover: number;
+  /** The longest round trip to a connected peer; 0 if omitted. */
+  readonly roundTripMs?: Millis;
   /** `trackUnsynced`: since when each data node was not heard of as streaming from the current primary. */
   readonly unsyncedSinceMs: ReadonlyMap<NodeId, Millis>;
 }

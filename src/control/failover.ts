@@ -372,7 +372,7 @@ function mayRenewYet(input: LeaderInput): boolean {
   const nextRenewalMs = 3 * Math.floor(leaseMs / 10);
   const holder = currentHolder(input.state);
   const electedMs = input.now - input.raft.electedAtMs;
-  if (holder === null || electedMs >= nextRenewalMs) return false;
+  if (holder === null || electedMs >= nextRenewalMs + (input.roundTripMs ?? 0)) return false;
   if (!heardWithin(input, holder, nextRenewalMs)) return electedMs < 2 * gossipEveryMs;
   return input.gossip.get(holder)?.gossip.role === "primary";
 }

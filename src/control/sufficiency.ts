@@ -95,7 +95,8 @@ export function stragglers(input: LeaderInput, electorate: readonly Member[]): s
   });
   const sinceMs = input.firstReportMs ?? (heard.length > 0 ? input.phaseSinceMs : null);
   if (silent.length === 0 || sinceMs === null) return null;
-  if (input.now - sinceMs >= graceMs(input.state.leaseMs)) return null;
+  // The first report may be the leader's own, which is a round trip ahead of the others.
+  if (input.now - sinceMs >= graceMs(input.state.leaseMs) + (input.roundTripMs ?? 0)) return null;
   return `waiting a moment for ${silent.map(({ name }) => name).join(", ")}`;
 }
 
