@@ -2,6 +2,7 @@
 import { setFlagsFromString } from "node:v8";
 import type { AgentConfig } from "../control/types.js";
 import { Agent } from "./agent.js";
+import { keepStdioBlocking } from "./blocking-stdio.js";
 import { AgentError, describeWithHint } from "./errors.js";
 import { SupervisorLink } from "./supervisor-link.js";
 
@@ -10,6 +11,7 @@ const configDeadlineMs = 10_000;
 export async function runAgent(): Promise<void> {
   // What runs a few times a second for months is optimized again and again in vain: it has no loop that would gain by it.
   setFlagsFromString("--no-opt");
+  keepStdioBlocking();
   let agent: Agent | null = null;
   let firstConfig: ((config: AgentConfig) => void) | null = null;
   const link = new SupervisorLink({

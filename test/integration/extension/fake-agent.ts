@@ -44,6 +44,8 @@ const files = readdirSync("/proc/self/fd").flatMap((fd) => {
   }
 });
 record({ type: "started", pid: process.pid, argv: process.argv.slice(3), cwd: process.cwd(), files });
+// As the real agent does: Node.js would otherwise make the server's log pipe non-blocking.
+(process.stderr as { _handle?: { setBlocking: (blocking: boolean) => void } })._handle?.setBlocking(true);
 const supervisor = new net.Socket({ fd: 3 });
 const postmaster = new net.Socket({ fd: 4, readable: true, writable: false });
 let ended = 0;
