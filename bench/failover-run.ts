@@ -184,7 +184,12 @@ export async function makeCluster(
 ): Promise<DemoCluster> {
   const names = Array.from({ length: nodes }, (_, index) => String.fromCharCode("a".charCodeAt(0) + index));
   const common = { directory, bindir, names, failoverTimeoutMs, ...more };
-  const settings = { ...serverSettings, "pg_replica.synchronous": quorum ? "quorum" : "async" };
+  const settings = {
+    ...serverSettings,
+    "pg_replica.synchronous": quorum ? "quorum" : "async",
+    // Otherwise the hung-server rounds would measure little but the default timeout.
+    "pg_replica.unresponsive_timeout": String(failoverTimeoutMs),
+  };
   if (bundle === null) return createDemoCluster({ ...common, settings });
   const copy = `${directory}.mjs`;
   await copyFile(bundle, copy);

@@ -46,3 +46,10 @@ test("a primary is stranded when its standbys do not stream for a lease, not whi
   assert.equal(await isPrimaryStranded(() => ++looks < 3, 60_000), false);
   assert.equal(await isPrimaryStranded(() => true, 50), true);
 });
+
+test("an unresponsive primary is not healthy, although it keeps its lease", async () => {
+  const { options } = cluster(true, 50);
+  const said = gossip(2, { lease: { token, remainingMs: 50 }, unresponsive: true });
+  const hearsay = { ...options.hearsay, gossip: new Map([[2, { receivedAtMs: 0, gossip: said }]]) };
+  assert.equal(await isPrimaryHealthy({ ...options, hearsay }), false);
+});
