@@ -291,7 +291,8 @@ export class HealthKeeper {
     const { lease } = this.#options;
     if (lease.token === null) return;
     const health = this.health();
-    this.#logChange(health);
+    // A fenced primary sees its standbys leave during the failover, which does not mean that it keeps its lease.
+    if (health.kind !== "slow" || lease.live) this.#logChange(health);
     if (health.kind === "hung" && lease.open) this.#giveUp();
     if (health.kind === "leave" && lease.open) this.#leave(health);
   }

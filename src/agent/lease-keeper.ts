@@ -160,7 +160,7 @@ export class LeaseKeeper {
         if (BigInt(word.deadlineNs) <= BigInt(stampNs) + BigInt(leaseMs) * 1_000_000n)
           this.#holder.lastsOnlyFrom(stampNs);
         if (this.#holder.accepts(token)) this.#note(word, askedAt);
-        this.#problems.forget();
+        if (word.remainingMs >= leaseMs / 2) this.#problems.forget();
       })
       .catch((error: unknown) =>
         this.#problems.tell(`the confirmed lease did not reach the server: ${describeError(error)}`),

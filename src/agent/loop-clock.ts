@@ -12,7 +12,8 @@ export class LoopClock {
   /** How often `tick()` is called when nothing is late. */
   tickMs = 50;
   #activeMs = 0;
-  #lastMs: number;
+  /** Null before the first tick: time spent joining the cluster is not event loop lag. */
+  #lastMs: number | null = null;
   #worst: { readonly lagMs: number; readonly atMs: number } = { lagMs: 0, atMs: 0 };
 
   constructor(
@@ -20,13 +21,12 @@ export class LoopClock {
     now: () => number = monotonicMs,
   ) {
     this.#now = now;
-    this.#lastMs = now();
   }
 
   /** `withinMs`: how long after the one before it was to come, where that is not the usual time. */
   tick(withinMs: number = this.tickMs): void {
     const nowMs = this.#now();
-    const passedMs = nowMs - this.#lastMs;
+    const passedMs = this.#lastMs === null ? withinMs : nowMs - this.#lastMs;
     this.#lastMs = nowMs;
     // However long the loop stood still before this turn.
     this.#activeMs += Math.min(passedMs, withinMs + this.tickMs);

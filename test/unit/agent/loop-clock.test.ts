@@ -36,6 +36,9 @@ test("time in which the process stood still does not count, and is told", () => 
 test("a lag is forgotten after a while", () => {
   const { loop, tick } = clock();
   tick(1000);
+  assert.equal(loop.worstLagMs, 0, "startup time is not lag");
+  tick(1000);
+  assert.equal(loop.worstLagMs, 950);
   for (let turn = 0; turn < 210; turn += 1) tick(50);
   assert.equal(loop.worstLagMs, 0);
 });
