@@ -6,7 +6,7 @@
  *
  * A late or repeated answer is harmless: the deadline counts from the stamp, never from the answer.
  */
-import { LeaseHolder, tokensEqual } from "../control/index.js";
+import { LeaseHolder, leaseTimings, tokensEqual } from "../control/index.js";
 import type { CommandBody, ControlState, Token } from "../control/types.js";
 import { type ClockReadings, delay, fastestElapsedMs, monotonicMs, readClocks } from "./clock.js";
 import { describeError } from "./errors.js";
@@ -32,6 +32,7 @@ export class LeaseKeeper {
   readonly #holder = new LeaseHolder();
   #token: Token | null = null;
   #renewing = false;
+  #sentAtMs = Number.NEGATIVE_INFINITY;
   #confirmedAtMs: number | null = null;
   /** The word, and the clocks as they were before it was asked for: it has lost more since then than they say. */
   #word: LeaseWord | null = null;
@@ -95,6 +96,7 @@ export class LeaseKeeper {
   }
 
   #send(token: Token, stampNs: string): void {
+    this.#sentAtMs = this.#readClocks().monotonicMs;
     if (this.#holder.accepts(token) && !this.#options.sendRenewal(token, stampNs)) {
       this.#problems.tell("the lease is not renewed: no Raft leader is known");
     }
@@ -134,6 +136,17 @@ export class LeaseKeeper {
     return true;
   }
 
+  /**
+   * Call on every tick. With less than half of the lease left, renews once per heartbeat interval. A change of Raft leader
+   * loses three round trips' worth of renewals, which on a slow network leaves no time to wait for the next regular one.
+   */
+  renewIfLow(): void {
+    const leaseMs = this.#options.leaseMs();
+    const remainingMs = this.remainingMs();
+    if (remainingMs === 0 || remainingMs >= leaseMs / 2) return;
+    if (this.#readClocks().monotonicMs - this.#sentAtMs >= leaseTimings(leaseMs).heartbeatIntervalMs) this.renew();
+  }
+
   /** The leader confirmed a round that was started after the renewal was received. */
   confirmed(token: Token, stampNs: string): void {
     if (!this.#holder.accepts(token)) return;
@@ -147,7 +160,7 @@ export class LeaseKeeper {
         if (BigInt(word.deadlineNs) <= BigInt(stampNs) + BigInt(leaseMs) * 1_000_000n)
           this.#holder.lastsOnlyFrom(stampNs);
         if (this.#holder.accepts(token)) this.#note(word, askedAt);
-        this.#problems.forget();
+        if (word.remainingMs >= leaseMs / 2) this.#problems.forget();
       })
       .catch((error: unknown) =>
         this.#problems.tell(`the confirmed lease did not reach the server: ${describeError(error)}`),
