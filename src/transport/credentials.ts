@@ -13,16 +13,12 @@ export interface TlsFiles {
 export interface PeerCredentials {
   /** The first is what this node proves itself with; all of them are accepted. None: peers are not authenticated. */
   readonly secrets: readonly Uint8Array[];
+  /**
+   * Comment lines of the secret file, which release 0.1.0 uses as secrets. To allow a rolling upgrade, they are accepted
+   * only while an outgoing link, authenticated by a real secret, shows that a member still runs that release.
+   */
+  readonly legacySecrets?: readonly Uint8Array[];
   readonly tls: TlsFiles | null;
-}
-
-/** One secret a line: while it is replaced, the old and the new one count. Blank lines do not. */
-export function parseSecrets(text: string): Buffer[] {
-  return text
-    .split("\n")
-    .map((line) => line.trim())
-    .filter((line) => line !== "")
-    .map((line) => Buffer.from(line, "utf8"));
 }
 
 /** When a certificate ends: of several in one PEM text the first, which is the node's own. @throws when it is none */

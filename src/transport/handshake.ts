@@ -57,6 +57,8 @@ const challengeSchema = v.object({
   ...identityEntries,
   nonce,
   secretRequired: v.boolean(),
+  /** Absent in release 0.1.0. See `PeerCredentials.legacySecrets`. */
+  skipsComments: v.exactOptional(v.boolean()),
 });
 const proofSchema = v.object({ t: v.literal("proof"), proof: text });
 const outcomeSchema = v.variant("t", [
@@ -188,6 +190,8 @@ export class Dialer {
   peer: PeerIdentity | null = null;
   /** The newest version that the peer speaks; 0: it has not said. */
   peerVersion = 0;
+  /** True if the peer uses comment lines of its secret file as secrets. */
+  peerUsesLegacySecrets = false;
   readonly #options: DialerOptions;
   readonly #nonce = newNonce();
   readonly #protocol: ProtocolRange;
@@ -230,6 +234,7 @@ export class Dialer {
       protocols: [saidOf(this.#protocol), said],
     };
     this.peer = acceptor;
+    this.peerUsesLegacySecrets = challenge.skipsComments !== true;
     this.peerVersion = range.newest;
     this.#transcript = transcript;
     return { t: "proof", proof: makeProof(secret, "dialer", transcript) };
@@ -257,6 +262,8 @@ export interface AcceptorOptions {
   readonly self: PeerIdentity;
   /** Any of them will do; none: nothing has to be proved. */
   readonly secrets: readonly Uint8Array[];
+  /** Returns the additional secrets that are accepted from this member. */
+  readonly legacySecretsOf?: (id: number) => readonly Uint8Array[];
   /** @throws PeerRefusal */
   readonly check: (peer: PeerIdentity, to: number) => void;
   readonly protocol?: ProtocolRange;
@@ -292,7 +299,14 @@ export class Acceptor {
     const acceptor = identityOf(self);
     const secretRequired = secrets.length > 0;
     const preamble = preambleOf(this.#protocol);
-    const challenge = { t: "challenge", ...preamble, ...acceptor, nonce: this.#nonce, secretRequired };
+    const challenge = {
+      t: "challenge",
+      ...preamble,
+      ...acceptor,
+      nonce: this.#nonce,
+      secretRequired,
+      skipsComments: true,
+    };
     const mismatch = protocolMismatch(this.#protocol, range);
     // The dialer then sees by itself what is wrong.
     if (mismatch !== null) throw new HandshakeError(mismatch, challenge);
@@ -317,7 +331,8 @@ export class Acceptor {
     const hello = parse(helloSchema, frame, "a hello");
     const dialer = identityOf(hello);
     const { to, nonce, knock } = hello;
-    const known = secrets.find((secret) => sameProof(knock, makeKnock(secret, said, { dialer, to, nonce })));
+    const accepted = [...secrets, ...(this.#options.legacySecretsOf?.(dialer.id) ?? [])];
+    const known = accepted.find((secret) => sameProof(knock, makeKnock(secret, said, { dialer, to, nonce })));
     if (known === undefined) throw ignorant(dialer);
     return known;
   }

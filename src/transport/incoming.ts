@@ -19,6 +19,8 @@ const maxGuestFrameBytes = 1024 * 1024;
 export interface IncomingEvents {
   /** From where that member speaks at the moment; null: it does not. */
   placeOf(id: NodeId): string | null;
+  /** Returns the additional secrets that are currently accepted from this member. */
+  legacySecretsOf(id: NodeId): readonly Uint8Array[];
   /** @param version the newest of the peer protocol that the peer speaks */
   onMember(link: IncomingLink, peer: PeerIdentity, version: number): void;
   onEnd(link: IncomingLink): void;
@@ -60,6 +62,7 @@ export class IncomingLink {
     this.#acceptor = new Acceptor({
       self: options.self,
       secrets,
+      legacySecretsOf: (id) => events.legacySecretsOf(id),
       check: (peer, to) => this.#check(peer, to),
       ...(options.protocol === undefined ? {} : { protocol: options.protocol }),
     });
@@ -84,7 +87,12 @@ export class IncomingLink {
 
   /** Ends when it was made with a secret that is not accepted any more, or when the authorities are others. */
   credentialsChanged(isOtherCa: boolean): void {
-    if (isOtherCa || !isAccepted(this.#acceptor.secret, this.#options.credentials())) this.close();
+    if (isOtherCa || !this.#hasAcceptedSecret(this.peer?.id ?? 0)) this.close();
+  }
+
+  #hasAcceptedSecret(id: NodeId): boolean {
+    const { secrets, tls } = this.#options.credentials();
+    return isAccepted(this.#acceptor.secret, { secrets: [...secrets, ...this.#events.legacySecretsOf(id)], tls });
   }
 
   /** Other traffic goes over this node's own connection to the peer; a stranger has none. */
@@ -97,6 +105,7 @@ export class IncomingLink {
     const refuse = (why: string, isSuperseded = false): never => {
       throw new PeerRefusal(`(${describePeer(peer)}) ${why}`, isSuperseded);
     };
+    if (!this.#hasAcceptedSecret(peer.id)) refuse("uses a secret that was withdrawn during the handshake");
     if (peer.id === 0) {
       if (peer.clusterId !== "" && peer.clusterId !== self.clusterId) {
         refuse(`wants cluster "${peer.clusterId}", this node belongs to cluster "${self.clusterId}"`);

@@ -1,4 +1,4 @@
-export { certificateEndMs, describeExpiry, type PeerCredentials, parseSecrets, type TlsFiles } from "./credentials.js";
+export { certificateEndMs, describeExpiry, type PeerCredentials, type TlsFiles } from "./credentials.js";
 export { guestRequest } from "./guest-client.js";
 export { requireFreePort } from "./listener.js";
 export { addressesOf } from "./lookup.js";

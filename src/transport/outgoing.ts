@@ -54,6 +54,7 @@ export class OutgoingLink {
   #connection: Connection | null = null;
   #secret: Uint8Array | null = null;
   #established = false;
+  #peerUsesLegacySecrets = false;
   #failure: string | null = null;
   /** Dialing, and the peer's system has not answered yet; null: it has, or this is not dialing. */
   #unheard: Socket | null = null;
@@ -88,6 +89,11 @@ export class OutgoingLink {
   /** How the last attempt ended, or the connection that there was; null: it is there, or was not tried to its end yet. */
   get failure(): string | null {
     return this.#failure;
+  }
+
+  /** True while the link is up and the peer uses comment lines as secrets. */
+  get peerUsesLegacySecrets(): boolean {
+    return this.#established && this.#peerUsesLegacySecrets;
   }
 
   get isAwaitingAnswer(): boolean {
@@ -232,6 +238,7 @@ export class OutgoingLink {
     }
     if (this.#timer !== null) clearTimeout(this.#timer);
     this.#established = true;
+    this.#peerUsesLegacySecrets = dialer.peerUsesLegacySecrets;
     this.#failure = null;
     this.#delayMs = this.#options.reconnectMinMs;
     this.#unanswered = 0;

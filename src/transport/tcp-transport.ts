@@ -160,6 +160,8 @@ class TcpTransport implements Transport {
   #connect(id: NodeId, address: string): void {
     const link = new OutgoingLink(id, address, this.#options, this.#tuning, this.#problems, {
       onUp: (version) => {
+        // If the peer has been upgraded, a link opened in its name with a legacy secret must end.
+        this.#incoming.get(id)?.credentialsChanged(false);
         this.#present.add(id);
         this.#spoken.set(id, version);
         this.#options.events.onConnect?.(id);
@@ -177,10 +179,17 @@ class TcpTransport implements Transport {
     }
     const link = new IncomingLink(socket, seat, this.#options, this.#tuning, this.#problems, {
       placeOf: (id) => this.#incoming.get(id)?.remote ?? null,
+      legacySecretsOf: (id) => this.#legacySecretsOf(id),
       onMember: (member, peer, version) => this.#onMember(member, peer, version),
       onEnd: (ended) => this.#onIncomingEnd(ended),
     });
     this.#strangers.add(link);
+  }
+
+  /** Agents forward commands as guests (id 0). While any member accepts these secrets from guests, this node does too. */
+  #legacySecretsOf(id: NodeId): readonly Uint8Array[] {
+    const links = id === 0 ? [...this.#outgoing.values()] : [this.#outgoing.get(id)];
+    return links.some((link) => link?.peerUsesLegacySecrets) ? (this.#credentials.legacySecrets ?? []) : [];
   }
 
   #onMember(link: IncomingLink, peer: PeerIdentity, version: number): void {
