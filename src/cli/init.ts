@@ -7,7 +7,7 @@ import { lowLimits } from "../postgres/standby-limits.js";
 import { runSingleUserRecovery, runTool } from "../postgres/tools.js";
 import { findBindir } from "./bindir.js";
 import { describeSecret, makeSecret, withOwnSecret } from "./cluster-secret.js";
-import { readCredentials } from "./credentials.js";
+import { checkPasswordFile, readCredentials } from "./credentials.js";
 import { CliError } from "./errors.js";
 import { configOption, hbaLines, type NodeFlags, nodeSettings, requireReachable } from "./node-options.js";
 import type { Terminal } from "./terminal.js";
@@ -38,6 +38,7 @@ export async function runInit(given: NodeFlags, terminal: Terminal): Promise<voi
       "Name a file that holds it with --pwfile, or choose --auth cert or trust.",
     );
   }
+  await checkPasswordFile(flags.pwfile);
   if (flags.dryRun === true) {
     terminal.print(
       `would do: make a database cluster in ${flags.pgdata}, the first node (${flags.nodeId}) of a cluster`,

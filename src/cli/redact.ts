@@ -59,9 +59,11 @@ export function secretsNamedIn(texts: readonly string[], readFile: (path: string
   const secrets: string[] = [];
   for (const text of texts) {
     for (const [, path = ""] of text.matchAll(/^\s*[\w.]*(?:secret|token|key)\w*_file\s*=?\s*'([^']+)'/gim)) {
-      const value = readFile(path).trim();
+      // Dropping these characters recovers ASCII text from a UTF-16 file.
+      const value = readFile(path).replace(/[\0\uFFFD]/g, "");
+      const lines = value.split("\n").map((line) => line.trim().replace(/^literal:/, ""));
       // A key is many lines, of which each is a part of the secret; while a secret is replaced, its file holds two.
-      secrets.push(...value.split(/\r?\n/).filter((line) => !line.startsWith("-----")));
+      secrets.push(...lines.filter((line) => !line.startsWith("-----")));
     }
     for (const [, path = ""] of text.matchAll(/\bpassfile\s*=\s*'*([^\s']+)/gi)) {
       secrets.push(...passwordsOf(readFile(path)));
@@ -73,7 +75,7 @@ export function secretsNamedIn(texts: readonly string[], readFile: (path: string
 
 /** Of libpq's password file: host:port:database:user:password, where a backslash takes the meaning of ":" away. */
 export function passwordsOf(passfile: string): string[] {
-  return passfile.split("\n").flatMap((line) => {
+  return passfile.split(/\r?\n/).flatMap((line) => {
     const fields = /^(?:(?:[^:\\]|\\.)*:){4}(.*)$/.exec(line);
     const raw = fields?.[1] ?? "";
     return line.startsWith("#") || raw === "" ? [] : [raw, raw.replace(/\\(.)/g, "$1")];
