@@ -17,5 +17,6 @@ COPY --from=build /out/ /
 COPY packaging/container/entrypoint.sh /usr/local/bin/pg_replica-entrypoint
 USER postgres
 EXPOSE 5432 7400 8008
+# Requests a fast shutdown. Use "docker run --stop-timeout 3600": by default Docker kills the server after 10 s.
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["tini", "--", "/usr/local/bin/pg_replica-entrypoint"]

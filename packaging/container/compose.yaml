@@ -11,8 +11,8 @@ x-node: &node
   restart: unless-stopped
   # pg_hba.conf has the nodes' names, and Docker's DNS gives an address another name.
   extra_hosts: ["a:172.30.74.11", "b:172.30.74.12", "c:172.30.74.13"]
-  # The agent hands over before it ends.
-  stop_grace_period: 2m
+  # Docker kills the server after this time, even during its shutdown checkpoint.
+  stop_grace_period: 1h
   healthcheck:
     test:
       [

@@ -56,6 +56,7 @@ export interface Account {
 }
 
 const startDeadlineMs = 60_000;
+const fastStopMs = 30_000;
 const stopDeadlineMs = 40_000;
 const pollMs = 50;
 
@@ -142,11 +143,12 @@ export class DemoNode {
     await rm(this.pgdata, { recursive: true, force: true });
   }
 
-  /** In good order. */
+  /** Requests a fast shutdown. Demo data is disposable, so a shutdown that hangs becomes an immediate one. */
   async stopHost(): Promise<void> {
     const supervisor = this.#supervisor;
     if (supervisor === null) return;
     supervisor.kill("SIGTERM");
+    setTimeout(() => supervisor.kill("SIGQUIT"), fastStopMs).unref();
     await this.cluster.waitFor(
       `the supervisor of node ${this.name} to stop its server and end`,
       () => this.#supervisor === null,

@@ -1,6 +1,6 @@
 /**
- * `pg_replica supervise`: the least that a server needs around it (what systemd or a container's entrypoint do
- * elsewhere): prepare before each start, start again after each end, stop in good order. For the demo and tests.
+ * `pg_replica supervise`: a minimal service manager. It runs `prepare` before each start and restarts the server whenever
+ * it exits. SIGTERM and SIGINT request a fast shutdown, which may take any time; SIGQUIT requests an immediate one.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { openSync, writeSync } from "node:fs";
@@ -23,11 +23,11 @@ export interface SuperviseOptions {
 }
 
 const maxRestartDelayMs = 10_000;
-/** What took this long, be it the server's life or the wait before its start, is no busy loop. */
+/** A start that lasts this long, including `prepare`, resets the restart backoff. */
 const stableMs = 3000;
-const fastStopMs = 30_000;
+const slowStopMs = 30_000;
 
-/** @throws CliError when a server runs there: two that start it again would stand in each other's way */
+/** @throws CliError if a server is already running, because two supervisors would compete to restart it */
 export async function supervise(options: SuperviseOptions): Promise<number> {
   if (isServerRunning(options.pgdata)) {
     throw new CliError("running", `a server runs in ${options.pgdata} already`, "Stop it and its service first.");
@@ -45,7 +45,7 @@ class Supervisor {
   #childIsServer = false;
   #stopping = false;
   #wake: (() => void) | null = null;
-  #escalation: NodeJS.Timeout | null = null;
+  #slowStopTimer: NodeJS.Timeout | null = null;
 
   constructor(options: SuperviseOptions) {
     this.#options = options;
@@ -54,10 +54,11 @@ class Supervisor {
     this.#configOption = configFile === undefined ? [] : [configOption(configFile)];
   }
 
-  /** Until SIGTERM or SIGINT. @returns the exit code */
+  /** Runs until SIGTERM, SIGINT or SIGQUIT. @returns the exit code */
   async run(): Promise<number> {
     process.on("SIGTERM", () => this.#stop());
     process.on("SIGINT", () => this.#stop());
+    process.on("SIGQUIT", () => this.#stopImmediately());
     process.on("SIGHUP", () => this.#forward("SIGHUP"));
     let quickEnds = 0;
     while (!this.#stopping) {
@@ -110,8 +111,8 @@ class Supervisor {
       });
     });
     this.#child = null;
-    if (this.#escalation !== null) clearTimeout(this.#escalation);
-    this.#escalation = null;
+    if (this.#slowStopTimer !== null) clearInterval(this.#slowStopTimer);
+    this.#slowStopTimer = null;
     return code;
   }
 
@@ -119,13 +120,27 @@ class Supervisor {
     if (this.#stopping) return;
     this.#stopping = true;
     this.#wake?.();
-    // SIGINT is the server's fast stop; prepare records each of its steps, so it can end anywhere.
+    if (this.#child === null) return;
     this.#forward(this.#childIsServer ? "SIGINT" : "SIGTERM");
-    this.#escalation = setTimeout(() => {
-      this.#say(`not stopped within ${fastStopMs} ms: stopping at once`);
-      this.#forward(this.#childIsServer ? "SIGQUIT" : "SIGKILL");
-    }, fastStopMs);
-    if (this.#child === null) clearTimeout(this.#escalation);
+    this.#slowStopTimer = setInterval(() => this.#onSlowStop(), slowStopMs);
+  }
+
+  #onSlowStop(): void {
+    if (this.#childIsServer) {
+      // Interrupting the shutdown checkpoint would cause crash recovery and could leave WAL unsent or unarchived.
+      this.#say(
+        `waiting for the server to shut down; for an immediate shutdown, send SIGQUIT to process ${process.pid}`,
+      );
+      return;
+    }
+    // prepare records each step and resumes at the next start.
+    this.#say(`prepare did not exit within ${slowStopMs} ms; killing it`);
+    this.#forward("SIGKILL");
+  }
+
+  #stopImmediately(): void {
+    if (this.#childIsServer) this.#forward("SIGQUIT");
+    this.#stop();
   }
 
   #forward(signal: NodeJS.Signals): void {

@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { supervise } from "../../../src/cli/supervise.js";
+import { missingAfter } from "../../../src/cli/wait-until.js";
 
 test("a server is started again also when the log's volume is full", async () => {
   const directory = mkdtempSync(join(tmpdir(), "pgr-"));
@@ -20,4 +21,33 @@ test("a server is started again also when the log's volume is full", async () =>
     clearInterval(watch);
     rmSync(directory, { recursive: true, force: true });
   }
+});
+
+test("a slow fast shutdown becomes immediate only on SIGQUIT", async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), "pgr-"));
+  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  const logFile = join(directory, "log");
+  const server = `#!/bin/sh
+    trap 'echo got INT' INT; trap 'echo got HUP' HUP; trap 'echo got QUIT; exit' QUIT
+    echo started; while [ -e "$0" ]; do sleep 0.02; done`;
+  writeFileSync(join(directory, "postgres"), server, { mode: 0o755 });
+  const log = () => readFileSync(logFile, "utf8");
+  const logged = async (text: string) =>
+    assert.equal(await missingAfter(20_000, 10, () => log().includes(text) || log()), null);
+  const exited = supervise({ pgdata: directory, bindir: directory, restartDelayMs: 1, logFile, self: ["true"] });
+  await logged("started");
+
+  t.mock.timers.enable({ apis: ["setTimeout", "setInterval"] });
+  process.emit("SIGTERM");
+  t.mock.timers.tick(3_600_000);
+  t.mock.timers.reset();
+  await logged("got INT");
+  process.emit("SIGHUP");
+  await logged("got HUP");
+  assert.doesNotMatch(log(), /got QUIT/);
+  assert.match(log(), /waiting for the server to shut down/);
+
+  process.emit("SIGQUIT");
+  assert.equal(await exited, 0);
+  assert.match(log(), /got QUIT/);
 });
