@@ -26,6 +26,8 @@ export interface DemoHost {
   readonly environment?: Readonly<Record<string, string>>;
   /** The node's data directory; default: beside the others. */
   readonly pgdata?: string;
+  /** A separate PostgreSQL installation with its own pg_replica; default: the cluster's. */
+  readonly bindir?: string;
 }
 
 export interface DemoOptions {
@@ -130,7 +132,8 @@ export class DemoNode {
 
   startHost(): void {
     if (this.#supervisor !== null) throw new Error(`the host of node ${this.name} is on already`);
-    const args = ["supervise", "-D", this.pgdata, "--bindir", this.cluster.bindir, "--log", this.logFile];
+    const bindir = this.host.bindir ?? this.cluster.bindir;
+    const args = ["supervise", "-D", this.pgdata, "--bindir", bindir, "--log", this.logFile];
     const child = this.cluster.spawn(args, "ignore", this.host);
     this.#supervisor = child;
     child.on("exit", () => {
@@ -373,7 +376,8 @@ export class DemoCluster {
   spawn(args: readonly string[], output: "ignore" | "pipe" = "ignore", host: DemoHost | null = null): ChildProcess {
     if (this.#stopped) throw new Error("the cluster has been stopped");
     const enter = host?.enter?.(this.#account);
-    const [program = process.execPath, ...first] = [...(enter ?? []), ...this.#program, ...args];
+    const pgReplica = host?.bindir === undefined ? this.#program : installedProgram(host.bindir);
+    const [program = process.execPath, ...first] = [...(enter ?? []), ...pgReplica, ...args];
     const child = spawn(program, first, {
       cwd: this.directory,
       detached: true,
@@ -446,7 +450,7 @@ export class DemoCluster {
       ...this.#options.settings,
     };
     return [
-      ...["-D", node.pgdata, "--bindir", this.bindir, "--node-id", node.name],
+      ...["-D", node.pgdata, "--bindir", node.host.bindir ?? this.bindir, "--node-id", node.name],
       ...["--port", String(node.port), "--raft-port", String(node.raftPort), "--http-port", String(node.httpPort)],
       ...["--listen-addresses", node.address, "--peers", peers, "--advertise-dsn", this.#dsn(node)],
       ...["--failover-timeout-ms", String(this.#options.failoverTimeoutMs ?? 3000), "--secret-file", this.secretFile],
