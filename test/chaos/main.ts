@@ -18,6 +18,8 @@ import {
 } from "../integration/cluster/checks.js";
 import { Load } from "../integration/cluster/load.js";
 import { enterLab, isInLab, labProblem } from "../lab/enter.js";
+import { describeAccidents, planAccidents } from "./accident-plan.js";
+import { inflictAccidents } from "./accident-round.js";
 import { inflict } from "./faults.js";
 import { type ChaosOptions, readOptions, usage } from "./options.js";
 import { describePlan, needsLab, planRound } from "./plan.js";
@@ -33,20 +35,10 @@ async function runRound(stage: Stage, options: ChaosOptions, random: Random, tot
   const load = await Load.start(cluster);
   const workloads = await Workloads.start(cluster, String(totals.rounds + 1));
   try {
-    const plans = planRound(random, {
-      nodes: names(cluster),
-      primary: before.primary,
-      count: options.faults,
-      faults: options.only.filter((fault) => stage.lab !== null || !needsLab(fault)),
-      smallDisks: new Set(stage.lab?.disks.keys()),
-    });
-    for (const { fault } of plans) totals.addFault(fault);
-    console.error(`round ${totals.rounds + 1}: ${describePlan(plans)}`);
-    await inflict(stage, plans);
-    const overMs = performance.now();
+    const { overMs, modeChanged } = await disturb(stage, options, random, totals, load);
     await cluster.waitForHealthy(options.healMs);
     const recoveryMs = performance.now() - overMs;
-    if (plans.some(({ fault }) => fault === "modeChanges")) await stage.mode.restore();
+    if (modeChanged) await stage.mode.restore();
     await load.waitForClient(performance.now());
     await Promise.all([load.stop(), workloads.stop()]);
     await judge(load, workloads, stage.mode.lapses, totals);
@@ -65,7 +57,38 @@ async function runRound(stage: Stage, options: ChaosOptions, random: Random, tot
     );
   } finally {
     await Promise.all([load.stop(), workloads.stop()]);
+    await totals.fullCopies.collect(cluster.nodes, totals.rounds + 1);
   }
+}
+
+/** Plans and inflicts the faults of one round. Accidents and failures alternate if both are selected. */
+async function disturb(
+  stage: Stage,
+  options: ChaosOptions,
+  random: Random,
+  totals: Totals,
+  load: Load,
+): Promise<{ overMs: number; modeChanged: boolean }> {
+  const faults = options.only.filter((name) => stage.lab !== null || !needsLab(name));
+  const accidents = options.accidents.filter((name) => stage.lab !== null || !needsLab(name));
+  assert(faults.length + accidents.length > 0, "all selected faults need network namespaces");
+  if (accidents.length > 0 && (faults.length === 0 || totals.rounds % 2 === 0)) {
+    const plan = planAccidents(random, accidents, options.faults, totals.faults);
+    for (const name of [...plan.accidents, plan.crash]) totals.addFault(name);
+    console.error(`round ${totals.rounds + 1}: ${describeAccidents(plan)}`);
+    return { overMs: await inflictAccidents(stage, plan, load, options), modeChanged: false };
+  }
+  const plans = planRound(random, {
+    nodes: names(stage.cluster),
+    primary: (await standing(stage.cluster)).primary,
+    count: options.faults,
+    faults,
+    smallDisks: new Set(stage.lab?.disks.keys()),
+  });
+  for (const { fault } of plans) totals.addFault(fault);
+  console.error(`round ${totals.rounds + 1}: ${describePlan(plans)}`);
+  await inflict(stage, plans);
+  return { overMs: performance.now(), modeChanged: plans.some(({ fault }) => fault === "modeChanges") };
 }
 
 /** The outage is what a client outside saw, with the time in which it looked for the new primary. */
@@ -122,7 +145,7 @@ async function main(): Promise<number> {
   else {
     console.error(`round ${totals.rounds + 1} of seed ${options.seed} failed: ${failure}`);
     console.error(`the servers' folder is ${stage.directory}`);
-    await stage.keep();
+    await stage.keep().catch((error: unknown) => console.error(`could not save all files: ${describeError(error)}`));
   }
   report(options, totals, failure);
   return failure === null ? 0 : 1;
@@ -152,8 +175,12 @@ function report(
     console.log(
       `${result.rounds} rounds on ${result.nodes} nodes in ${mode} mode, ${result.promotions} promotions, ` +
         `${result.acknowledged} transactions acknowledged: ${result.lost} lost, ${result.overlaps} overlaps, ` +
-        `${result.anomalies} anomalies; longest time without an acknowledgement ${result.longestOutageMs} ms`,
+        `${result.anomalies} anomalies, ${result.fullCopies} full copies; ` +
+        `longest time without an acknowledgement ${result.longestOutageMs} ms`,
     );
+    for (const { round, node, cause } of result.fullCopyCauses) {
+      console.log(`full copy on node ${node} in round ${round}: ${cause}`);
+    }
   }
 }
 

@@ -1,4 +1,5 @@
 import { parseArgs } from "node:util";
+import { type AccidentName, accidentNames } from "./accident-plan.js";
 import type { ModeName } from "./mode.js";
 import { type FaultName, faultNames, needsLab } from "./plan.js";
 
@@ -7,10 +8,12 @@ export const usage = `usage: npm run chaos -- [options]
   --minutes N     run for about N minutes instead
   --seed S        decides the faults (default 1); when they hit what is up to the machine
   --nodes N       size of the cluster, 3 to 7 (default 3)
-  --faults N      faults a round, of different nodes (default 2)
-  --only LIST     of these faults only, with commas between: ${faultNames.join(", ")}
+  --faults N      faults per round, on different nodes, or accidents per round (default 2)
+  --only LIST     comma-separated faults or families (default: failures,accidents, which alternate by round)
+                  failures: ${faultNames.join(", ")}
+                  accidents, each overlapping with a crash of the primary: ${accidentNames.join(", ")}
   --mode MODE     quorum or async (default quorum)
-  --network NET   namespaces: each node on a host of its own, needed for ${faultNames.filter(needsLab).join(", ")};
+  --network NET   namespaces: each node on a host of its own, needed for ${[...faultNames, ...accidentNames].filter(needsLab).join(", ")};
                   loopback: without them (default: namespaces where this user can make them)
   --lease MS      pg_replica.failover_timeout_ms (default 2000)
   --resume MS     a round fails when nothing is acknowledged for so long after its last fault (default 60000)
@@ -25,6 +28,7 @@ export interface ChaosOptions {
   readonly names: readonly string[];
   readonly faults: number;
   readonly only: readonly FaultName[];
+  readonly accidents: readonly AccidentName[];
   readonly mode: ModeName;
   /** Null: whatever works here. */
   readonly network: "namespaces" | "loopback" | null;
@@ -45,7 +49,7 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
       seed: { type: "string", default: "1" },
       nodes: { type: "string", default: "3" },
       faults: { type: "string", default: "2" },
-      only: { type: "string", default: faultNames.join(",") },
+      only: { type: "string", default: "failures,accidents" },
       mode: { type: "string", default: "quorum" },
       network: { type: "string" },
       lease: { type: "string", default: "2000" },
@@ -58,13 +62,17 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
   });
   if (values.help) return null;
   const minutes = values.minutes === undefined ? null : whole("minutes", values.minutes, 1, 10_000);
+  const selected = values.only
+    .split(",")
+    .map((name) => oneOf("only", name, [...faultNames, ...accidentNames, "failures", "accidents"]));
   return {
     rounds: whole("rounds", values.rounds ?? (minutes === null ? "20" : "1000000"), 1, 1_000_000),
     minutes,
     seed: whole("seed", values.seed, 0, 4294967295),
     names: ["a", "b", "c", "d", "e", "f", "g"].slice(0, whole("nodes", values.nodes, 3, 7)),
     faults: whole("faults", values.faults, 1, 7),
-    only: values.only.split(",").map((name) => oneOf("only", name, faultNames)),
+    only: selected.flatMap((item) => faultNames.filter((name) => item === name || item === "failures")),
+    accidents: accidentNames.filter((name) => selected.includes(name) || selected.includes("accidents")),
     mode: oneOf("mode", values.mode, ["quorum", "async"] as const),
     network:
       values.network === undefined ? null : oneOf("network", values.network, ["namespaces", "loopback"] as const),

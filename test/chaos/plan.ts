@@ -1,5 +1,6 @@
 // Which faults a round has: decided by the seed alone. Pure.
 import type { Random } from "../../simulation/random.js";
+import type { AccidentName } from "./accident-plan.js";
 
 /** In the lab only. */
 const labFaults = [
@@ -56,8 +57,8 @@ export interface Round {
   readonly smallDisks: ReadonlySet<string>;
 }
 
-export function needsLab(fault: FaultName): boolean {
-  return (labFaults as readonly FaultName[]).includes(fault);
+export function needsLab(fault: FaultName | AccidentName): boolean {
+  return fault === "storageStall" || labFaults.some((name) => name === fault);
 }
 
 /** Faults of different nodes that overlap; the primary is among them more often than by chance. */

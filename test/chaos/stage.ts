@@ -45,7 +45,12 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
     names: options.names,
     ...(lab === null ? {} : { host: (name) => hostOf(lab, name) }),
     failoverTimeoutMs: options.leaseMs,
-    settings: { log_min_error_statement: "panic", "pg_replica.synchronous": options.mode },
+    settings: {
+      log_min_error_statement: "panic",
+      "pg_replica.synchronous": options.mode,
+      // Keeps it cheap to fill every slot of every server.
+      ...(options.accidents.includes("fullConnections") ? { max_connections: "60" } : {}),
+    },
   });
   return {
     cluster,

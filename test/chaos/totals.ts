@@ -1,4 +1,6 @@
 // What a run has seen, added up.
+import type { AccidentName } from "./accident-plan.js";
+import { FullCopies } from "./full-copies.js";
 import type { FaultName } from "./plan.js";
 
 /** Of a round. */
@@ -22,7 +24,8 @@ export class Totals {
   overlaps = 0;
   /** Rounds in which a client saw what can not be: half a transfer, a list in another order, something that is gone. */
   anomalies = 0;
-  readonly faults: Partial<Record<FaultName, number>> = {};
+  readonly faults: Partial<Record<FaultName | AccidentName, number>> = {};
+  readonly fullCopies = new FullCopies();
   readonly #times: Times[] = [];
 
   count(what: "lost" | "overlaps" | "anomalies", error: unknown): never {
@@ -30,7 +33,7 @@ export class Totals {
     throw error;
   }
 
-  addFault(fault: FaultName): void {
+  addFault(fault: FaultName | AccidentName): void {
     this.faults[fault] = (this.faults[fault] ?? 0) + 1;
   }
 
@@ -45,6 +48,8 @@ export class Totals {
     const recoveries = this.#times.map(({ recoveryMs }) => recoveryMs);
     return {
       ...{ rounds, lost, overlaps, anomalies, acknowledged, indeterminate, promotions, faults },
+      fullCopies: this.fullCopies.found.length,
+      fullCopyCauses: this.fullCopies.found,
       medianOutageMs: median(outages),
       longestOutageMs: longest(outages),
       medianResumeMs: median(resumes),

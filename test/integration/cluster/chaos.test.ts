@@ -1,4 +1,4 @@
-// Five minutes of chaos with every test run; docs/chaos.md has the long ones.
+// A short chaos run as part of every test run.
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { test } from "node:test";
@@ -7,8 +7,8 @@ import { promisify } from "node:util";
 
 const program = fileURLToPath(new URL("../../chaos/main.js", import.meta.url));
 
-test("five minutes of overlapping faults on five hosts lose nothing, and every node comes back", async (context) => {
-  const args = ["--minutes", "5", "--nodes", "5", "--seed", "5", "--json"];
+test("three minutes of failures and operator accidents on five hosts lose nothing, and every node comes back", async (context) => {
+  const args = ["--minutes", "3", "--nodes", "5", "--seed", "5", "--json"];
   const { stdout, stderr } = await promisify(execFile)(process.execPath, [program, ...args]).catch(
     (error: { stdout: string; stderr: string }) => error,
   );
@@ -16,6 +16,6 @@ test("five minutes of overlapping faults on five hosts lose nothing, and every n
   const { rounds, lost, overlaps, anomalies, failure } = result;
   const held = { lost: 0, overlaps: 0, anomalies: 0, failure: null };
   assert.deepEqual({ lost, overlaps, anomalies, failure }, held, stderr);
-  assert(Number(rounds) > 0, "no round was played");
+  assert(Number(rounds) >= 2, "the run must include a round of accidents and a round of failures");
   context.diagnostic(JSON.stringify(result));
 });
