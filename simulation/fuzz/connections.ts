@@ -73,7 +73,12 @@ export async function fuzzConnection(random: Random): Promise<FuzzOutcome> {
   handedOn = 0;
   const wire = new Wire();
   let ends = 0;
-  const events = { placeOf: () => null, onMember: () => undefined, onEnd: () => (ends += 1) };
+  const events = {
+    placeOf: () => null,
+    legacySecretsOf: () => [],
+    onMember: () => undefined,
+    onEnd: () => (ends += 1),
+  };
   const link = new IncomingLink(wire as unknown as Socket, seat, options, defaultTuning, problems, events);
   const outcome = await talk(wire, random);
   link.close();
