@@ -48,6 +48,8 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
     settings: {
       log_min_error_statement: "panic",
       "pg_replica.synchronous": options.mode,
+      // With the default, no freeze of a server would last long enough to cause a failover.
+      "pg_replica.unresponsive_timeout": `${options.leaseMs}ms`,
       // Keeps it cheap to fill every slot of every server.
       ...(options.accidents.includes("fullConnections") ? { max_connections: "60" } : {}),
     },
