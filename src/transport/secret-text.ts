@@ -117,7 +117,7 @@ function secretLines(content: Buffer, file: string): [Line, ...Line[]] {
     throw new SecretTextError(
       "weak-secret",
       `${file} holds no secret: it is empty or has only comments`,
-      `If a secret looks like a comment, write "${literalPrefix}" directly before it. ${generateHint}`,
+      `Lines must end with LF or CRLF. If a secret looks like a comment, write "${literalPrefix}" directly before it. ${generateHint}`,
     );
   }
   const weak = [first, ...rest].find((line) => Buffer.byteLength(secretOf(line)) < minSecretBytes);
