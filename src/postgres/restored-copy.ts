@@ -12,7 +12,7 @@ import { changeSettingsFile } from "./configuration-file.js";
 import { oneRow, withConnection } from "./connection.js";
 import { type ControlFileDetails, ControlFileError, readControlFile } from "./control-file.js";
 import { readFileIfThere } from "./durable-file.js";
-import { majorVersionOf } from "./prepare/prepare.js";
+import { majorVersionOf } from "./prepare/rejoin.js";
 import { readWalOf } from "./prepare/source.js";
 import { findMissingSegment, forkOf, startOfBackupLabel, type WalChain } from "./prepare/wal-chain.js";
 import { expandCommand, runTool, ToolError } from "./tools.js";

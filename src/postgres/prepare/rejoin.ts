@@ -1,0 +1,135 @@
+/** The state of one rejoin, and the steps that a rewind and a full copy share. */
+
+import { existsSync, mkdirSync, readFileSync, rmSync } from "node:fs";
+import { basename, join } from "node:path";
+import { clearPrimaryConninfo } from "../configuration.js";
+import { type ControlFileDetails, ControlFileError, readControlFile } from "../control-file.js";
+import { fsyncDirectory, replaceFileDurably } from "../durable-file.js";
+import type { Bytes, ToolOptions } from "../tools.js";
+import type { RejoinIntent } from "../types.js";
+import { emptyDirectory, moveIn, ownEntries } from "./entries.js";
+import { PrepareError } from "./errors.js";
+import type { ToolLock } from "./lock.js";
+import { stagingPlace } from "./mounts.js";
+import type { PrepareOptions } from "./prepare.js";
+import { findSource, type Source, seesInSpace } from "./source.js";
+import { placeSpaces } from "./spaces.js";
+import { clearState, type Layout, type Phase, type PhaseName, readLayout, writePhase } from "./state.js";
+
+export class Rejoin {
+  readonly staging: string;
+  readonly stagingNew: string;
+  readonly tool: ToolOptions;
+  phase: Phase;
+  why = "";
+
+  constructor(
+    readonly options: PrepareOptions,
+    readonly pgdata: string,
+    readonly stateDir: string,
+    lock: ToolLock,
+  ) {
+    const place = stagingPlace(pgdata);
+    this.staging = join(place, "staging");
+    this.stagingNew = join(place, "staging.new");
+    this.tool = { bindir: options.bindir, lockFd: lock.fd };
+    this.phase = { format: 1, phase: "recover", from: null, recovered: false };
+  }
+
+  /** Everything that the node had is there, in PGDATA or in staging. */
+  isIntact(): boolean {
+    return ["recover", "move-out", "ready"].includes(this.phase.phase);
+  }
+
+  placeSpaces(source: Source, layout: Layout): Promise<Layout["tablespaces"]> {
+    const { tablespaces } = source;
+    return placeSpaces(this.pgdata, layout, { tablespaces, sees: (entry) => seesInSpace(source, basename(entry)) });
+  }
+
+  moveIn(): void {
+    const from = this.phase.from === "staging.new" ? this.stagingNew : this.staging;
+    replaceFileDurably(join(this.pgdata, "standby.signal"), "");
+    rmSync(join(this.pgdata, "recovery.signal"), { force: true });
+    this.step("standby-signal");
+    const { kept } = this.phase;
+    // Slots do not survive a rejoin; the agent makes the members' slots again.
+    if (kept !== "given-up") emptyDirectory(join(from, "pg_replslot"));
+    rmSync(join(from, "postmaster.pid"), { force: true });
+    clearPrimaryConninfo(this.pgdata);
+    moveIn(from, this.pgdata, ownEntries, (name) => this.step(`move-in:${name}`));
+    rmSync(this.staging, { recursive: true, force: true });
+    rmSync(this.stagingNew, { recursive: true, force: true });
+    this.step("staging-removed");
+    clearState(this.stateDir, kept, (name) => this.step(name));
+    this.step("done");
+    this.info("the data directory is ready to start as a standby");
+  }
+
+  findSource(intent: RejoinIntent): Promise<Source> {
+    return findSource({
+      intent,
+      major: this.major(),
+      deadlineMs: this.isIntact() ? (this.options.giveUpAfterMs ?? 5000) : (this.options.sourceDeadlineMs ?? 60_000),
+      log: (message) => this.info(message),
+    });
+  }
+
+  major(): number {
+    return majorVersionOf(this.pgdata) || majorVersionOf(this.staging) || this.layout().major;
+  }
+
+  layout(): Layout {
+    const layout = readLayout(this.stateDir);
+    if (layout !== null) return layout;
+    const message = `${join(this.stateDir, "rejoin.layout")} is missing in phase "${this.phase.phase}": where the tablespaces and pg_wal belong is not known`;
+    throw new PrepareError("PREPARE_BAD_PHASE", message);
+  }
+
+  /** A file that cannot be read is a reason to rebuild, not to stop. */
+  readControl(directory: string): ControlFileDetails | string {
+    try {
+      return readControlFile(directory);
+    } catch (error) {
+      if (error instanceof ControlFileError) return error.message;
+      throw error;
+    }
+  }
+
+  makeDirectory(path: string): void {
+    mkdirSync(path, { recursive: true, mode: 0o700 });
+    fsyncDirectory(join(path, ".."));
+  }
+
+  enter(phase: PhaseName, from: Phase["from"] = null): void {
+    this.phase = { ...this.phase, phase, from };
+    writePhase(this.stateDir, this.phase);
+    this.step(`phase:${phase}`);
+  }
+
+  progress(step: "rewind" | "rebuild"): (progress: Bytes) => void {
+    let shown = -1;
+    return (progress) => {
+      this.options.onProgress?.(step, progress);
+      const percent = progress.totalBytes === 0 ? 0 : Math.floor((100 * progress.doneBytes) / progress.totalBytes);
+      if (percent < shown + 5 && percent !== 100) return;
+      if (percent === shown) return;
+      shown = percent;
+      const mebibytes = (bytes: number) => Math.round(bytes / 1_048_576);
+      this.info(`${step}: ${percent}% (${mebibytes(progress.doneBytes)} of ${mebibytes(progress.totalBytes)} MiB)`);
+    };
+  }
+
+  step(name: string): void {
+    this.options.onStep?.(name);
+  }
+
+  info(message: string): void {
+    this.options.log("info", message);
+  }
+}
+
+/** PostgreSQL's major version of a data directory, or null when it has no PG_VERSION. */
+export function majorVersionOf(pgdata: string): number | null {
+  const path = join(pgdata, "PG_VERSION");
+  return existsSync(path) ? Number(readFileSync(path, "utf8").trim()) : null;
+}
