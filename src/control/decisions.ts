@@ -202,6 +202,8 @@ export type NodeAction =
       readonly timeline: number;
       /** Only a promotion that may not have come about asks for the rewind: then no timeline above this one is known here. */
       readonly unpromotedOn?: number;
+      /** The newest timeline that is known to be in the history of both this node and the primary. */
+      readonly sharedTimeline?: number;
       readonly loss?: LossClaim | null;
       readonly text: string;
     }

@@ -31,6 +31,7 @@ export interface StandbyLimits {
 export interface ControlFileDetails extends ControlFile {
   /** Bytes in one WAL segment. */
   readonly walSegmentBytes: number;
+  readonly walPageBytes: number;
   readonly walLogHints: boolean;
   /** How far a standby must replay to be consistent; "0/0" on a primary. */
   readonly minRecoveryPoint: string;
@@ -119,9 +120,24 @@ export function parseControlFile(bytes: Buffer, path: string): ControlFileDetail
       max_prepared_transactions: int32(192),
       max_locks_per_transaction: int32(196),
     },
+    walPageBytes: int32(224),
     walSegmentBytes: int32(228),
     dataChecksums: int32(252) !== 0,
   };
+}
+
+/** Returns a copy of a valid control file with another checkpoint timeline or minimum recovery point. */
+export function changeControlFile(original: Buffer, change: { timeline?: number; minRecoveryPoint?: bigint }): Buffer {
+  // Never give a damaged file a valid checksum.
+  parseControlFile(original, "pg_control");
+  const little = endianness() === "LE";
+  const bytes = Buffer.from(original);
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  if (change.timeline !== undefined) view.setUint32(48, change.timeline, little);
+  if (change.minRecoveryPoint !== undefined) view.setBigUint64(136, change.minRecoveryPoint, little);
+  const crcAt = crcOffset[view.getUint32(8, little)] as number;
+  view.setUint32(crcAt, crc32c(bytes.subarray(0, crcAt)), little);
+  return bytes;
 }
 
 /** Where the last completed checkpoint of a running server begins; null: it was being written. */

@@ -211,5 +211,7 @@ export interface RejoinIntent {
    * stopped server can tell. Missing: they are not.
    */
   readonly unpromotedOn?: number;
+  /** The newest timeline that is known to be in the history of both this node and the source. */
+  readonly sharedTimeline?: number;
   readonly systemIdentifier: string;
 }
