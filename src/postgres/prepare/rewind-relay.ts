@@ -20,6 +20,8 @@ const sslRequest = 80877103;
 const gssRequest = 80877104;
 const protocol3 = 196608;
 
+type Rewrite = (sql: string) => string;
+
 export class RewindRelay {
   readonly #directory: string;
   readonly #server: Server;
@@ -34,8 +36,9 @@ export class RewindRelay {
   /**
    * @param sourceDsn a server to rewind against
    * @param pgdata of the node that is rewound: what a killed run for it has left is removed
+   * @param rewrite applied to the text of each simple query
    */
-  static async open(sourceDsn: string, pgdata: string): Promise<RewindRelay> {
+  static async open(sourceDsn: string, pgdata: string, rewrite: Rewrite = (sql) => sql): Promise<RewindRelay> {
     // Not in PGDATA, where a socket makes pg_rewind of another node fail. Short: it holds a socket.
     const prefix = `pgr-rewind-${createHash("sha256").update(pgdata).digest("hex").slice(0, 12)}-`;
     removeLeftovers(prefix);
@@ -44,7 +47,7 @@ export class RewindRelay {
     const relay = new RewindRelay(directory, server);
     server.on("connection", (client) => {
       relay.#keep(client);
-      relay.#serve(client, sourceDsn).catch((error: unknown) => {
+      relay.#serve(client, sourceDsn, rewrite).catch((error: unknown) => {
         relay.#problem ??= error instanceof Error ? error.message : String(error);
         client.end(errorResponse(relay.#problem));
       });
@@ -79,7 +82,7 @@ export class RewindRelay {
     socket.on("error", () => socket.destroy());
   }
 
-  async #serve(client: Socket, sourceDsn: string): Promise<void> {
+  async #serve(client: Socket, sourceDsn: string, rewrite: Rewrite): Promise<void> {
     const messages = new MessageReader(client);
     await messages.startup();
     const { stream, greeting } = await connectRaw(sourceDsn);
@@ -91,7 +94,7 @@ export class RewindRelay {
     for (;;) {
       const message = await messages.next();
       if (message === null) return;
-      if (!stream.write(withoutWal(message))) await new Promise((resolve) => stream.once("drain", resolve));
+      if (!stream.write(rewriteQuery(message, rewrite))) await new Promise((resolve) => stream.once("drain", resolve));
     }
   }
 }
@@ -142,13 +145,10 @@ async function connectRaw(sourceDsn: string): Promise<{ stream: Duplex; greeting
   }
 }
 
-/** pg_rewind's one simple query that lists the files; any other message stays what it is. */
-export function withoutWal(message: Buffer): Buffer {
+/** Changes the text of a simple query, and no other message. */
+export function rewriteQuery(message: Buffer, rewrite: Rewrite): Buffer {
   if (message[0] !== "Q".charCodeAt(0)) return message;
-  const text = message.subarray(5, -1).toString("latin1");
-  if (!/^\s*WITH RECURSIVE files \(/.test(text)) return message;
-  const inner = text.trim().replace(/;$/, "");
-  const query = `SELECT * FROM (${inner}) AS listed(path, size, isdir, link) WHERE path !~ '^pg_wal/[0-9A-F]{24}(\\.partial)?$'`;
+  const query = rewrite(message.subarray(5, -1).toString("latin1"));
   return frame("Q", Buffer.from(`${query}\0`, "latin1"));
 }
 
