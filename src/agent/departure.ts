@@ -95,6 +95,7 @@ export class Departure {
       ...(unfinished === null ? {} : { unfinished: formatToken(unfinished) }),
       timeline: action.timeline,
       ...(action.unpromotedOn === undefined ? {} : { unpromotedOn: action.unpromotedOn }),
+      ...(action.sharedTimeline === undefined ? {} : { sharedTimeline: action.sharedTimeline }),
       systemIdentifier: state.systemIdentifier,
     });
     this.#underWay = true;

@@ -6,7 +6,7 @@ import type { Millis } from "../raft/types.js";
 import type { NodeAction, NodeInput } from "./decisions.js";
 import { hasSet, sameSet, wantedList } from "./durability.js";
 import { leaseTimings, longestLeaseMs } from "./lease.js";
-import { type Branch, judgeLineage, overshot } from "./lineage.js";
+import { type Branch, judgeLineage, overshot, sharedTimeline } from "./lineage.js";
 import { claimLoss } from "./loss.js";
 import {
   currentHolder,
@@ -435,7 +435,9 @@ function joinPrimary(input: NodeInput, token: Token, primary: Member, timeline: 
     return { type: "follow", token, primary, loss, text };
   }
   const text = `${verdict.why}; ${verdict.kind === "rewind" ? "rewinding" : "rebuilding"} from ${primary.name}`;
-  const rejoin = { type: "rejoin", token, primary, method: verdict.kind, timeline, loss, text } as const;
+  const shared = sharedTimeline(state, token, branch);
+  const timelines = shared === null ? { timeline } : { timeline, sharedTimeline: shared };
+  const rejoin = { type: "rejoin", token, primary, method: verdict.kind, ...timelines, loss, text } as const;
   return mayNeedNoRewind(state, token, branch) ? { ...rejoin, unpromotedOn: branch.timeline } : rejoin;
 }
 

@@ -85,11 +85,22 @@ export function judgeLineage(state: ControlState, target: Token, branch: Branch)
   );
   const sameNumber = theirs.find((child) => child.timeline !== null && child.timeline === branch.timeline);
   if (sameNumber !== undefined) {
-    return rebuild(
-      `this node is on timeline ${branch.timeline} of another promotion than ${formatToken(sameNumber.token)}`,
-    );
+    const why = `this node is on timeline ${branch.timeline} of another promotion than ${formatToken(sameNumber.token)}`;
+    const common = sharedTimeline(state, target, branch);
+    return common !== null && common < (branch.timeline ?? 0) ? rewind(why) : rebuild(why);
   }
   return passed === undefined ? unlessStrayed : rewind(describePassed(passed, branch.replayLsn));
+}
+
+/**
+ * The timeline of the newest promotion in the history of both this node and `target`, or null if the log does not tell.
+ * A higher timeline number on both sides can stand for different WAL.
+ */
+export function sharedTimeline(state: ControlState, target: Token, branch: Branch): number | null {
+  const own = newestOf(branch);
+  if (own === null) return null;
+  const theirs = chainOf(state, target).promotions;
+  return chainOf(state, own).promotions.find((promotion) => theirs.includes(promotion))?.timeline ?? null;
 }
 
 /**

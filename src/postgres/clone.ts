@@ -50,6 +50,7 @@ export interface CloneOptions {
 const left: ReadonlySet<string> = new Set([
   "pg_replica",
   "pg_replica.conf",
+  "lost+found",
   "log",
   "pg_log",
   "current_logfiles",

@@ -38,7 +38,7 @@ export function isReadByBaseBackup(path: string): boolean {
 const maxTarNameBytes = 99;
 
 /** Returns why the tar format of a base backup cannot hold this path, or null if it can. */
-export function tarNameProblem(path: string): string | null {
+function tarNameProblem(path: string): string | null {
   // Each tablespace is sent as an archive of its own.
   const isTooLong = Buffer.byteLength(path.replace(/^pg_tblspc\/\d+\//, "")) > maxTarNameBytes;
   return isTooLong ? `has a path longer than ${maxTarNameBytes} bytes, the limit of a base backup` : null;

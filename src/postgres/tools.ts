@@ -278,6 +278,7 @@ function singleUser(options: SingleUser, database: string, settings: readonly st
     // Otherwise its log would go where nobody shows it.
     "logging_collector=off",
     "log_destination=stderr",
+    "log_min_messages=warning",
     ...settings,
   ]) {
     args.push("-c", setting);

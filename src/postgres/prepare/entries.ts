@@ -1,8 +1,19 @@
 /** PostgreSQL's own top-level entries of a data directory, and moving them as a whole. */
-import { existsSync, lstatSync, readdirSync, renameSync, rmSync, symlinkSync } from "node:fs";
-import { join } from "node:path";
+import {
+  existsSync,
+  lstatSync,
+  readdirSync,
+  readlinkSync,
+  realpathSync,
+  renameSync,
+  rmdirSync,
+  rmSync,
+  symlinkSync,
+} from "node:fs";
+import { dirname, isAbsolute, join } from "node:path";
 import { fsyncDirectory } from "../durable-file.js";
 import { isMountPoint } from "./mounts.js";
+import { isStray, removeData, scratchPrefix } from "./strays.js";
 
 /**
  * What a rejoin replaces. Everything else (configuration, keys, logs, `pg_replica/`) is the node's own and never moves.
@@ -71,17 +82,45 @@ function moveEntry(name: string, from: string, to: string, step: Step): void {
   } else if (isMountPoint(there) && (name === "pg_stat_tmp" || lstatSync(here).isSymbolicLink())) {
     rmSync(here, { recursive: true });
   } else {
-    renameSync(here, there);
+    moveInto(here, there);
   }
   step(name);
 }
 
-/** Deletes PostgreSQL's own entries, `PG_VERSION` first. Links are removed, not what they point to. */
+/** Renames `from` to `to`. If `to` is a directory that was kept for its stray files, moves the contents instead. */
+export function moveInto(from: string, to: string): void {
+  const isDirectory = (path: string) => lstatSync(path, { throwIfNoEntry: false })?.isDirectory() === true;
+  if (!isDirectory(from) || !isDirectory(to)) {
+    renameSync(from, to);
+    return;
+  }
+  for (const name of readdirSync(from)) {
+    const kept = lstatSync(join(to, name), { throwIfNoEntry: false });
+    if (kept !== undefined && isStray(name, kept)) rmSync(join(from, name), { recursive: true });
+    else moveInto(join(from, name), join(to, name));
+  }
+  fsyncDirectory(to);
+  rmdirSync(from);
+}
+
+/** A relative link would point elsewhere once it is moved to the staging directory. */
+export function makeLinksAbsolute(pgdata: string): void {
+  const links = join(pgdata, "pg_tblspc");
+  const tablespaces = (existsSync(links) ? readdirSync(links) : []).map((oid) => join(links, oid));
+  for (const path of [...ownEntries.map((name) => join(pgdata, name)), ...tablespaces]) {
+    if (!existsSync(path) || !lstatSync(path).isSymbolicLink() || isAbsolute(readlinkSync(path))) continue;
+    const temporary = join(pgdata, `${scratchPrefix}link`);
+    rmSync(temporary, { force: true });
+    symlinkSync(realpathSync(path), temporary);
+    renameSync(temporary, path);
+    fsyncDirectory(dirname(path));
+  }
+}
+
+/** Deletes PostgreSQL's own entries, `PG_VERSION` first. Stray files and the targets of links are kept. */
 export function deleteEntries(directory: string): void {
   for (const name of ownEntries) {
-    const path = join(directory, name);
-    if (isMountPoint(path)) emptyDirectory(path);
-    else rmSync(path, { recursive: true, force: true });
+    removeData(join(directory, name));
     if (name === "PG_VERSION" && isThere(directory)) fsyncDirectory(directory);
   }
 }

@@ -21,3 +21,7 @@ export class PrepareError extends Error {
     super(message, options);
   }
 }
+
+export function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message || error.name : String(error);
+}

@@ -1,16 +1,17 @@
 /**
- * `pg_replica prepare`: run before every start of the server. Does nothing unless the agent has asked for a rejoin or one
- * was interrupted; then brings the data directory back onto the primary's history, however often it is killed.
+ * `pg_replica prepare` runs before every start of the server. If the agent has requested a rejoin, it brings the data
+ * directory back onto the primary's history. It can be killed at any point and resumes from the recorded phase:
  *
- * The phases, and what a run that finds one does:
- *   recover   crash recovery in place: goes on
- *   move-out  PostgreSQL's own entries go to pg_replica/staging: goes on
- *   ready     all staged, untouched: goes on
- *   rewind    pg_rewind was at work: rebuilds (half a rewind is no database)
- *   rebuild   a full copy goes to pg_replica/staging.new: begins it again
- *   move-in   a complete directory moves back: goes on
- * As long as nothing is destroyed (up to `ready`), a rejoin for which no source is found is given up.
- * From move-out to move-in PGDATA has no PG_VERSION, so that no PostgreSQL starts in it.
+ *   recover   crash recovery runs in place
+ *   move-out  PostgreSQL's own entries move to pg_replica/staging
+ *   ready     the data is staged and unchanged
+ *   rewind    pg_rewind runs on the shadow directory; repeated if there is a journal, otherwise replaced by a full copy
+ *   apply     the finished rewind is carried over to the staged data
+ *   rebuild   the old data is being deleted or is gone; the full copy starts again
+ *   move-in   a complete data directory moves back
+ *
+ * Up to `ready`, a rejoin that cannot proceed is given up and the server starts with its old data. From `move-out` until
+ * the end of `move-in`, PGDATA has no PG_VERSION, so PostgreSQL refuses to start in it.
  */
 import { accessSync, constants, existsSync, readdirSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -32,14 +33,14 @@ import { serversIn } from "./processes.js";
 import { reclone } from "./reclone.js";
 import { recoverAndMoveOut } from "./recover.js";
 import { Rejoin } from "./rejoin.js";
-import { rewind } from "./rewind.js";
+import { applyRewind, rewind } from "./rewind.js";
 import { leaveNote, type PhaseName, readIntent, readPhase } from "./state.js";
 import { timelineOf } from "./wal-chain.js";
 
-/** What runs beside a rejoin. */
+/** The vote-only agent that runs during a rejoin. */
 export interface Assistant {
   tell(progress: Bytes): void;
-  /** Resolves when nothing of it is left. */
+  /** Resolves when the process has exited. */
   end(): Promise<void>;
 }
 
@@ -55,18 +56,18 @@ export interface PrepareOptions {
   readonly maxRateKb?: number;
   readonly log: (level: "info" | "warning", message: string) => void;
   readonly onProgress?: (step: "rewind" | "rebuild", progress: Bytes) => void;
-  /** Called when there is a rejoin to do; what it gives is ended before `prepare` is. */
+  /** Called if a rejoin is pending. The assistant is stopped before `prepare` returns. */
   readonly assist?: (stateDir: string) => Assistant;
   /** How long to wait for a usable source once the node's own data are gone, before this run ends. Default 60 000. */
   readonly sourceDeadlineMs?: number;
   /**
-   * The same while nothing is destroyed yet: then the rejoin is given up and the server may start as it is, so that its
+   * How long to wait for a source while the data is intact. The rejoin is then given up, so that the node's
    * position counts in an election. Default 5000.
    */
   readonly giveUpAfterMs?: number;
   /** How long to wait for processes of the stopped server to end. Default 10 000. */
   readonly serverDeadlineMs?: number;
-  /** How long the archive may take for what a primary has not archived; a third of it for each file. Default 30 000. */
+  /** Time limit for archiving a former primary's remaining WAL; each file gets a third of it. Default 30 000. */
   readonly archiveLimitMs?: number;
   /** Called after each durable step, by name; tests end the process here. */
   readonly onStep?: (name: string) => void;
@@ -130,7 +131,7 @@ function completeForks(pgdata: string, log: PrepareOptions["log"]): void {
       `completed ${names.join(", ")}: this server was just receiving it again on a new timeline when it ended`,
     );
   } catch (error) {
-    // PostgreSQL says what is wrong with it, and a rejoin copies it anew.
+    // PostgreSQL reports a damaged control file at startup, and a rejoin replaces it.
     if (!(error instanceof ControlFileError)) throw error;
   }
 }
@@ -147,7 +148,7 @@ function checkOwner(pgdata: string): void {
   }
 }
 
-/** It may be missing: the agent makes it. */
+/** A missing directory is fine, because the agent creates it. */
 function checkStateDirectory(stateDir: string): void {
   const place = `${stateDir} (pg_replica.state_dir)`;
   const found = statSync(stateDir, { throwIfNoEntry: false });
@@ -176,7 +177,7 @@ function checkDataDirectory(pgdata: string): void {
   throw new PrepareError("PREPARE_NOT_A_DATA_DIRECTORY", message);
 }
 
-/** Before anything is destroyed: half moved, no server would start there again. */
+/** A mount point cannot be renamed. Refuse before the data directory is half moved. */
 function refuseFixedEntries(pgdata: string): void {
   const name = fixedEntry(pgdata);
   if (name === null) return;
@@ -220,24 +221,17 @@ async function runPhases(rejoin: Rejoin): Promise<PrepareOutcome> {
   }
 }
 
-/** Waiting on would keep a position from an election that may need it. */
+/** Lets the server start with its old data, because an election may need its WAL position. */
 function giveUp(rejoin: Rejoin, why: string): PrepareOutcome {
   rejoin.options.log("warning", `the rejoin is given up for now: ${why}`);
-  if (readPhase(rejoin.stateDir) === null) {
-    leaveNote(rejoin.stateDir, "given-up");
-  } else {
-    rejoin.phase = { ...rejoin.phase, kept: "given-up" };
-    rejoin.enter("move-in", "staging");
-    rejoin.moveIn();
-  }
+  rejoin.keepData("given-up");
   rejoin.step("given-up");
   return { action: "given-up", why, sourceNode: null };
 }
 
 /**
- * A promotion makes a WAL file of its timeline before it writes anything. However the server ended, without one it has
- * written nothing of its own, and pg_rewind, which may take a standby's old checkpoint for a divergence, is not asked.
- * The history of a timeline that it has only heard of goes: it would have the server aim for that one.
+ * A promotion creates a segment of the new timeline before it writes any WAL. Without such a segment the node has no WAL
+ * of its own and needs no rewind. History files of later timelines are removed so that the server does not follow them.
  */
 function wasNeverPromoted(rejoin: Rejoin, { unpromotedOn }: RejoinIntent): boolean {
   if (unpromotedOn === undefined) return false;
@@ -258,14 +252,17 @@ async function converge(rejoin: Rejoin, intent: RejoinIntent, found: PhaseName |
     leaveNote(rejoin.stateDir, "unchanged");
     return { action: "unchanged", why: rejoin.why, sourceNode: null };
   }
-  if (found === "rewind") return reclone(rejoin, intent, "a rewind was interrupted");
+  if (found === "apply" && existsSync(rejoin.shadow.path)) {
+    applyRewind(rejoin);
+    return { action: "finished", why: "the rewind was complete", sourceNode: null };
+  }
   if (found === "rebuild") return reclone(rejoin, intent, "a rebuild was interrupted");
-  // Before the first change: is there a server to rejoin from at all?
-  const source = await rejoin.findSource(intent);
-  if (intent.method === "rebuild") return reclone(rejoin, intent, "asked for");
-  if (source.onlyRebuild !== null) return reclone(rejoin, intent, source.onlyRebuild);
-  if (found !== "ready") {
-    const problem = await recoverAndMoveOut(rejoin, source);
+  if (intent.method === "rebuild") return reclone(rejoin, intent, intent.why);
+  rejoin.removeScratch();
+  if (found === null || found === "recover" || found === "move-out") {
+    // Change nothing until there is a server to rejoin from.
+    await rejoin.findSource(intent);
+    const problem = await recoverAndMoveOut(rejoin, intent);
     if (problem !== null) return reclone(rejoin, intent, problem);
   }
   const result = await rewind(rejoin, intent);
@@ -288,9 +285,8 @@ async function waitForServerToEnd(rejoin: Rejoin): Promise<void> {
 }
 
 /**
- * No server is here. If the process id in postmaster.pid is taken all the same (a zombie that nobody reaped, a process
- * that got the number later, this container's first process), PostgreSQL would take it for a running server. Otherwise
- * the file stays: PostgreSQL finds left-over shared memory by it.
+ * If a zombie or an unrelated process has the ID in postmaster.pid, PostgreSQL takes it for a running server. In all other
+ * cases the file is kept, because PostgreSQL uses it to find leftover shared memory.
  */
 function removeMisleadingPidFile(rejoin: Rejoin): void {
   const path = join(rejoin.pgdata, "postmaster.pid");
@@ -303,7 +299,7 @@ function removeMisleadingPidFile(rejoin: Rejoin): void {
   removeFileDurably(path);
 }
 
-/** Asked for, or half done. */
+/** True if a rejoin was requested or interrupted. */
 function isRejoinPending(stateDir: string): boolean {
   return readPhase(stateDir) !== null || readIntent(stateDir) !== null;
 }

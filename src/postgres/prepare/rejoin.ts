@@ -7,18 +7,34 @@ import { type ControlFileDetails, ControlFileError, readControlFile } from "../c
 import { fsyncDirectory, replaceFileDurably } from "../durable-file.js";
 import type { Bytes, ToolOptions } from "../tools.js";
 import type { RejoinIntent } from "../types.js";
-import { emptyDirectory, moveIn, ownEntries } from "./entries.js";
+import { moveIn, ownEntries } from "./entries.js";
 import { PrepareError } from "./errors.js";
 import type { ToolLock } from "./lock.js";
 import { stagingPlace } from "./mounts.js";
 import type { PrepareOptions } from "./prepare.js";
-import { findSource, type Source, seesInSpace } from "./source.js";
-import { placeSpaces } from "./spaces.js";
-import { clearState, type Layout, type Phase, type PhaseName, readLayout, writePhase } from "./state.js";
+import { Shadow } from "./shadow.js";
+import { findSource, type Source, type SourceWish, seesInSpace } from "./source.js";
+import { placeSpaces, removeIncoming } from "./spaces.js";
+import {
+  clearState,
+  hasJournal,
+  type Kept,
+  type Layout,
+  notePostponed,
+  type Phase,
+  type PhaseName,
+  type Postponement,
+  readLayout,
+  readPhase,
+  wasPostponed,
+  writePhase,
+} from "./state.js";
+import { removeDataIn } from "./strays.js";
 
 export class Rejoin {
   readonly staging: string;
   readonly stagingNew: string;
+  readonly shadow: Shadow;
   readonly tool: ToolOptions;
   phase: Phase;
   why = "";
@@ -32,13 +48,46 @@ export class Rejoin {
     const place = stagingPlace(pgdata);
     this.staging = join(place, "staging");
     this.stagingNew = join(place, "staging.new");
+    this.shadow = new Shadow(pgdata, this.staging, () => this.layout().major);
     this.tool = { bindir: options.bindir, lockFd: lock.fd };
     this.phase = { format: 1, phase: "recover", from: null, recovered: false };
   }
 
-  /** Everything that the node had is there, in PGDATA or in staging. */
+  /** True if the node's data is unchanged, in PGDATA or in the staging directory. */
   isIntact(): boolean {
     return ["recover", "move-out", "ready"].includes(this.phase.phase);
+  }
+
+  /** True if the data is intact or a rewind of it can be repeated. */
+  isRecoverable(): boolean {
+    return this.isIntact() || (this.phase.phase === "rewind" && hasJournal(this.stateDir));
+  }
+
+  /** Gives up the rejoin, so that the agent requests it again. Returns if that has been tried for this reason already. */
+  postponeOnce({ token }: RejoinIntent, reason: Postponement, message: string): void {
+    if (wasPostponed(this.stateDir, token, reason)) return;
+    notePostponed(this.stateDir, token, reason);
+    throw new PrepareError("PREPARE_SOURCE_NOT_READY", message);
+  }
+
+  /** Ends the rejoin with the data that the node had. */
+  keepData(kept: Kept): void {
+    this.removeScratch();
+    if (readPhase(this.stateDir) === null) {
+      clearState(this.stateDir, kept, () => {});
+      return;
+    }
+    this.phase = { ...this.phase, kept };
+    this.enter("move-in", "staging");
+    this.moveIn();
+  }
+
+  /** Removes the shadow directory and any unfinished copy. */
+  removeScratch(): void {
+    this.shadow.remove();
+    rmSync(this.stagingNew, { recursive: true, force: true });
+    const layout = readLayout(this.stateDir);
+    if (layout !== null) removeIncoming(this.pgdata, layout);
   }
 
   placeSpaces(source: Source, layout: Layout): Promise<Layout["tablespaces"]> {
@@ -47,13 +96,15 @@ export class Rejoin {
   }
 
   moveIn(): void {
+    this.shadow.remove();
     const from = this.phase.from === "staging.new" ? this.stagingNew : this.staging;
     replaceFileDurably(join(this.pgdata, "standby.signal"), "");
     rmSync(join(this.pgdata, "recovery.signal"), { force: true });
     this.step("standby-signal");
     const { kept } = this.phase;
     // Slots do not survive a rejoin; the agent makes the members' slots again.
-    if (kept !== "given-up") emptyDirectory(join(from, "pg_replslot"));
+    const slots = join(from, "pg_replslot");
+    if (kept !== "given-up" && existsSync(slots)) removeDataIn(slots);
     rmSync(join(from, "postmaster.pid"), { force: true });
     clearPrimaryConninfo(this.pgdata);
     moveIn(from, this.pgdata, ownEntries, (name) => this.step(`move-in:${name}`));
@@ -65,9 +116,10 @@ export class Rejoin {
     this.info("the data directory is ready to start as a standby");
   }
 
-  findSource(intent: RejoinIntent): Promise<Source> {
+  findSource(intent: RejoinIntent, check?: SourceWish["check"]): Promise<Source> {
     return findSource({
       intent,
+      check,
       major: this.major(),
       deadlineMs: this.isIntact() ? (this.options.giveUpAfterMs ?? 5000) : (this.options.sourceDeadlineMs ?? 60_000),
       log: (message) => this.info(message),
@@ -85,7 +137,7 @@ export class Rejoin {
     throw new PrepareError("PREPARE_BAD_PHASE", message);
   }
 
-  /** A file that cannot be read is a reason to rebuild, not to stop. */
+  /** Returns the error message if the file is unreadable or damaged, which is a reason for a full copy. */
   readControl(directory: string): ControlFileDetails | string {
     try {
       return readControlFile(directory);

@@ -1,146 +1,202 @@
 /** Rewinds the staged data directory with pg_rewind. */
-
-import { readdirSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { parseLsn } from "../../control/lsn.js";
-import { leaveCopiedWalToItsSource } from "../archive-status.js";
-import { readControlFile } from "../control-file.js";
-import { readFileIfThere, removeFileDurably } from "../durable-file.js";
+import { setTimeout as sleep } from "node:timers/promises";
+import { formatLsn, parseLsn } from "../../control/lsn.js";
+import { errorCode, isFullDisk } from "../../storage/errors.js";
+import type { ControlFileDetails } from "../control-file.js";
+import { readFileIfThere } from "../durable-file.js";
+import { withoutUnreached } from "../timeline-history.js";
 import { missingSegment, runRewind, ToolError } from "../tools.js";
 import type { RejoinIntent } from "../types.js";
+import { findDivergence, type Lineage } from "./divergence.js";
 import { isThere } from "./entries.js";
+import { messageOf, PrepareError } from "./errors.js";
 import type { PrepareOutcome } from "./prepare.js";
 import type { Rejoin } from "./rejoin.js";
 import { RewindRelay } from "./rewind-relay.js";
-import { readSourceWal, type Source } from "./source.js";
-import { commonSegments, findMissingSegment, isInHistory, startOfBackupLabel, timelineOf } from "./wal-chain.js";
-import { fetchSegment, fetchWal } from "./wal-fetch.js";
+import { checkUnchangedWal, completeRewoundWal, fetchCommonWal, findGap } from "./rewind-wal.js";
+import { connected, readSourceWal, type Source } from "./source.js";
+import { findExtraFiles, replaceFileList } from "./source-files.js";
+import { readJournal, removeJournal, surveyLayout, writeJournal } from "./state.js";
+import { historyForks, isInHistory, timelineName } from "./wal-chain.js";
 
-/** The outcome, or why the directory has to be rebuilt. */
+const maxAttempts = 3;
+const retryMs = 500;
+
+interface Plan {
+  readonly source: Source;
+  readonly control: ControlFileDetails;
+  readonly target: Lineage;
+  readonly sharedTimeline: number;
+  readonly divergence: bigint;
+}
+
+/**
+ * @returns the outcome, or the reason why only a full copy can help
+ * @throws PrepareError `PREPARE_SOURCE_NOT_READY` after repeated failures that may still be temporary
+ */
 export async function rewind(rejoin: Rejoin, intent: RejoinIntent): Promise<PrepareOutcome | string> {
-  const source = await rejoin.findSource(intent);
-  if (source.onlyRebuild !== null) return source.onlyRebuild;
-  const problem = await refuseRewind(rejoin, source);
-  if (problem !== null) return problem;
-  const recovered = rejoin.phase.recovered;
-  // pg_rewind sees only the data; which WAL it needs is known afterwards.
+  let isPermanent = true;
+  for (let attempt = 1; ; attempt += 1) {
+    if (!rejoin.isRecoverable()) return "a rewind was interrupted and cannot be repeated";
+    const source = await rejoin.findSource(intent);
+    let result: boolean | string;
+    try {
+      const plan = await planRewind(rejoin, intent, source);
+      result = typeof plan === "string" ? plan : await rewindShadow(rejoin, plan);
+    } catch (error) {
+      if (error instanceof PrepareError || errorCode(error) === "TOOL_NOT_FOUND") throw error;
+      isPermanent &&= !mayBeTemporary(error);
+      const message = `the rewind failed: ${messageOf(error)}`;
+      if (attempt === maxAttempts && isPermanent) return message;
+      if (attempt === maxAttempts) throw new PrepareError("PREPARE_SOURCE_NOT_READY", message, { cause: error });
+      rejoin.options.log("warning", `retrying because ${message}`);
+      await sleep(retryMs);
+      continue;
+    }
+    if (typeof result === "string") return result;
+    if (result) {
+      rejoin.enter("apply");
+      applyRewind(rejoin);
+    } else rejoin.keepData("unchanged");
+    return { action: result ? "rewound" : "unchanged", why: rejoin.why, sourceNode: source.node };
+  }
+}
+
+/** Finishes a rewind whose shadow directory is complete. Needs no source. */
+export function applyRewind(rejoin: Rejoin): void {
+  rejoin.shadow.apply();
+  rejoin.step("applied");
+  rejoin.enter("move-in", "staging");
+  rejoin.moveIn();
+}
+
+/** True for a killed tool and for a connection or query that the source refused, canceled or lost. */
+function mayBeTemporary(error: unknown): boolean {
+  // A full copy frees the space of the old data and WAL, replaces missing files, and needs no file functions.
+  if (!(error instanceof ToolError))
+    return !isFullDisk(error) && !["ENOENT", "EIO", "42501"].includes(errorCode(error) ?? "");
+  const symptoms = /FATAL|connection|could not (connect|send|receive)|canceling|out of memory|unexpected state/;
+  return error.code === "TOOL_KILLED" || error.lastLines.some((line) => symptoms.test(line));
+}
+
+/** Checks everything that can be known before the data is changed. A string is the reason for a full copy. */
+async function planRewind(rejoin: Rejoin, intent: RejoinIntent, source: Source): Promise<Plan | string> {
+  const journal = rejoin.isIntact() ? null : readJournal(rejoin.stateDir);
+  if (journal === null && source.superseded !== null) {
+    // Only the agent can tell from the replicated log how this node's data relates to a newer primary.
+    rejoin.postponeOnce(intent, "superseded", source.superseded);
+    return source.superseded;
+  }
+  const control = rejoin.readControl(rejoin.staging);
+  if (typeof control === "string") return control;
+  if (control.isUnfinishedCopy) return "this node has not reached consistency since it was last copied or rewound";
+  if (!control.dataChecksums && !control.walLogHints) return "neither data checksums nor wal_log_hints are on";
+  const timeline = Math.max(control.timeline, control.minRecoveryPointTimeline);
+  if (intent.sharedTimeline === undefined && timeline >= source.timeline) {
+    return `this node is on timeline ${timeline} and the primary on ${source.timeline}, and their common history is unknown`;
+  }
+  const { sharedTimeline = timeline } = intent;
+  const wal = await readSourceWal(source);
+  const target = { timeline, history: targetHistory(rejoin, timeline, timeline <= sharedTimeline ? wal.history : "") };
+  const divergence = findDivergence(target, { timeline: source.timeline, history: wal.history }, sharedTimeline);
+  if (divergence === null) return `timeline ${timeline} has no known point of divergence from ${source.node}`;
+  // The blocks that the interrupted run wrote are all fetched again only if this one goes back at least as far.
+  const isSuccessor = isInHistory(wal.history, source.timeline, intent.timeline);
+  if (journal !== null && (!isSuccessor || divergence > parseLsn(journal.divergence))) {
+    return `a rewind was interrupted, and the history of ${source.node} does not continue that of ${intent.source.node}`;
+  }
+  const problem = findGap(source, wal, control, divergence) ?? (await checkTablespaces(rejoin, source));
+  return problem ?? { source, control, target, sharedTimeline, divergence };
+}
+
+/** A restored backup can lack its history file, which is then a prefix of the history of any descendant. */
+function targetHistory(rejoin: Rejoin, timeline: number, sourceHistory: string): string {
+  const own = readFileIfThere(join(rejoin.staging, "pg_wal", `${timelineName(timeline)}.history`));
+  if (own !== null) return withoutUnreached(own);
+  const lines = sourceHistory.split("\n");
+  const end = lines.findIndex((line) => historyForks(line)[0]?.timeline === timeline);
+  return lines.slice(0, Math.max(0, end)).join("\n");
+}
+
+/** pg_rewind creates a missing tablespace at the source's path, which on one machine is the source's own directory. */
+async function checkTablespaces(rejoin: Rejoin, source: Source): Promise<string | null> {
+  const layout = surveyLayout(rejoin.staging, rejoin.major());
+  const places = await rejoin.placeSpaces(source, layout);
+  const unusable = [...source.tablespaces].flatMap(([oid, theirs]) => {
+    const place = layout.tablespaces[oid] ?? theirs;
+    return places[oid] === place && existsSync(place) ? [] : [oid];
+  });
+  if (unusable.length === 0) return null;
+  return `the primary has tablespaces for which this node has no directory of its own (${unusable.join(", ")})`;
+}
+
+/** Returns whether anything was rewound, or the reason for a full copy. */
+async function rewindShadow(rejoin: Rejoin, plan: Plan): Promise<boolean | string> {
+  const { source, control, divergence } = plan;
+  const earlier = rejoin.isIntact() ? null : readJournal(rejoin.stateDir);
+  const sizes = rejoin.shadow.create(plan.target, plan.sharedTimeline, earlier?.sizes ?? {});
   const relay = await openRelay(rejoin, source);
   let changed: boolean;
   try {
+    // Without the relay, pg_rewind overwrites the WAL that a second run would have to read.
+    if (relay === null) removeJournal(rejoin.stateDir);
+    else writeJournal(rejoin.stateDir, { format: 1, divergence: formatLsn(divergence), sizes });
     rejoin.info(`rewinding to the history of ${source.node}, timeline ${source.timeline}`);
-    changed = await rewindWithOwnWal(rejoin, source, relay);
-  } catch (error) {
-    if (!(error instanceof ToolError) || error.code === "TOOL_NOT_FOUND") throw error;
-    return `the rewind failed: ${error.message}`;
+    changed = await runWithCommonWal(rejoin, plan, relay);
   } finally {
     relay?.close();
   }
   rejoin.step("rewound");
-  // Single-user recovery wrote a checkpoint that no other node has; if pg_rewind did not see it as a divergence (a
-  // standby that ended before the fork), the WAL of the primary does not fit behind it.
-  if (!changed && recovered) return "pg_rewind saw no divergence although crash recovery wrote WAL here";
-  const missing = await completeWal(rejoin, source, changed);
-  if (missing !== null) return missing;
-  if (!changed) rejoin.phase = { ...rejoin.phase, kept: "unchanged" };
-  rejoin.enter("move-in", "staging");
-  rejoin.moveIn();
-  return { action: changed ? "rewound" : "unchanged", why: rejoin.why, sourceNode: source.node };
+  if (changed) return (await completeRewoundWal(rejoin, source, divergence)) ?? true;
+  rejoin.enter("ready");
+  // The primary's WAL cannot follow the checkpoint that crash recovery wrote here.
+  if (rejoin.phase.recovered) return "pg_rewind saw no divergence although crash recovery wrote WAL here";
+  return (await checkUnchangedWal(rejoin, source, control)) ?? false;
 }
 
 /**
- * It reads the target's WAL from the last checkpoint before the fork. A checkpoint behind the fork, as that of a shutdown, has removed
- * what is in earlier segments: it ends before it changes anything, and is run again with them.
+ * pg_rewind reads the target's WAL back to the last checkpoint before the divergence. If a later checkpoint has removed
+ * some of it, pg_rewind fails before changing anything and is run again with the source's copies of those segments.
  */
-async function rewindWithOwnWal(rejoin: Rejoin, source: Source, relay: RewindRelay | null): Promise<boolean> {
+async function runWithCommonWal(
+  rejoin: Rejoin,
+  { source, control }: Plan,
+  relay: RewindRelay | null,
+): Promise<boolean> {
+  const wasIntact = rejoin.isIntact();
+  const target = rejoin.shadow.path;
   for (let count = 1; ; count *= 2) {
     rejoin.enter("rewind");
     try {
-      const onProgress = rejoin.progress("rewind");
       const from = { sourceDsn: relay?.dsn ?? source.dsn, isRelayed: relay !== null };
-      return await runRewind({ ...rejoin.tool, ...from, target: rejoin.staging, onProgress });
+      return await runRewind({ ...rejoin.tool, ...from, target, onProgress: rejoin.progress("rewind") });
     } catch (error) {
-      const missing = error instanceof ToolError ? missingSegment(error) : null;
-      if (missing === null || isThere(join(rejoin.staging, "pg_wal", missing))) throw error;
-      rejoin.enter("ready");
-      if (!(await fetchOwnWal(rejoin, source, missing, count))) throw error;
+      if (!(error instanceof ToolError) || mayHaveWritten(error)) throw error;
+      if (wasIntact) rejoin.enter("ready");
+      const missing = missingSegment(error);
+      if (missing === null || isThere(join(target, "pg_wal", missing))) throw error;
+      if (!(await fetchCommonWal(rejoin, source, { missing, count, segmentBytes: control.walSegmentBytes })))
+        throw error;
     }
   }
 }
 
-/** Up to `count` segments that this node has removed, the newest first. @returns whether `missing`, the newest, is here now */
-async function fetchOwnWal(rejoin: Rejoin, source: Source, missing: string, count: number): Promise<boolean> {
-  const directory = join(rejoin.staging, "pg_wal");
-  const { walSegmentBytes: segmentBytes } = readControlFile(rejoin.staging);
-  const { files, history } = await readSourceWal(source);
-  const chain = { timeline: source.timeline, history, segmentBytes, sourceFiles: files };
-  const names = commonSegments(chain, missing, count).filter((name) => !isThere(join(directory, name)));
-  for (const name of names) {
-    if ((await fetchSegment(source, directory, name, segmentBytes)) < segmentBytes) break;
-  }
-  if (!isThere(join(directory, missing))) return false;
-  rejoin.info(`fetched WAL from ${source.node}, which pg_rewind reads and this node had removed: up to ${missing}`);
-  return true;
+/** With --progress, pg_rewind announces how much it needs to copy before its first write. */
+function mayHaveWritten({ code, lastLines }: ToolError): boolean {
+  if (code === "TOOL_NOT_FOUND") return false;
+  const isComplete = code === "TOOL_FAILED" && lastLines.some((line) => /^pg_rewind: (error|fatal):/.test(line));
+  return !isComplete || lastLines.some((line) => line.includes("need to copy"));
 }
 
-/** Without it (no room or right in the temporary directory) pg_rewind copies all of the source's WAL: slower, no less right. */
+/** Returns null if the temporary directory is unusable. pg_rewind then connects directly and copies more. */
 async function openRelay(rejoin: Rejoin, source: Source): Promise<RewindRelay | null> {
+  const { readable } = await connected(source, (client) => findExtraFiles(client, false));
   try {
-    return await RewindRelay.open(source.dsn, rejoin.pgdata);
+    return await RewindRelay.open(source.dsn, rejoin.pgdata, replaceFileList(readable));
   } catch (error) {
-    const why = error instanceof Error ? error.message : String(error);
-    rejoin.options.log("warning", `pg_rewind will copy all WAL of ${source.node}: ${why}`);
+    rejoin.options.log("warning", `pg_rewind will copy all WAL of ${source.node}: ${messageOf(error)}`);
     return null;
   }
-}
-
-async function refuseRewind(rejoin: Rejoin, source: Source): Promise<string | null> {
-  const control = rejoin.readControl(rejoin.staging);
-  if (typeof control === "string") return control;
-  if (Math.max(control.timeline, control.minRecoveryPointTimeline) >= source.timeline) {
-    // Two promotions can take the same number; pg_rewind would compare nothing.
-    return `this node is on timeline ${control.timeline} as the primary is on ${source.timeline}`;
-  }
-  if (!control.dataChecksums && !control.walLogHints) return "neither data checksums nor wal_log_hints are on";
-  const layout = rejoin.layout();
-  const places = await rejoin.placeSpaces(source, layout);
-  // pg_rewind would make a link to the source's path, which on one machine is the source's own directory.
-  const unknown = [...source.tablespaces.keys()].filter((oid) => places[oid] !== layout.tablespaces[oid]);
-  return unknown.length === 0
-    ? null
-    : `the primary has tablespaces for which this node has no directory of its own (${unknown.join(", ")})`;
-}
-
-/** Null when all the WAL is there that the node will replay; what it needs to be consistent is brought here. */
-async function completeWal(rejoin: Rejoin, source: Source, changed: boolean): Promise<string | null> {
-  const control = rejoin.readControl(rejoin.staging);
-  if (typeof control === "string") return control;
-  const label = readFileIfThere(join(rejoin.staging, "backup_label"));
-  const start = label === null ? null : startOfBackupLabel(label);
-  if (changed && start === null) return "the rewind left no backup_label";
-  const directory = join(rejoin.staging, "pg_wal");
-  const wal = await readSourceWal(source);
-  const chain = {
-    startLsn: start ?? parseLsn(control.redoLsn),
-    endLsn: wal.currentLsn,
-    timeline: source.timeline,
-    history: wal.history,
-    segmentBytes: control.walSegmentBytes,
-    localFiles: new Set(readdirSync(directory)),
-    localEndLsn: changed ? null : parseLsn(control.checkpointLsn),
-    sourceFiles: wal.files,
-  };
-  const missing = findMissingSegment(chain);
-  if (missing !== null) return `the WAL segment ${missing} is neither here nor on ${source.node}`;
-  if (!changed) {
-    // It would have the server aim for a timeline that its data have nothing of.
-    for (const name of chain.localFiles) {
-      const timeline = timelineOf(name);
-      const isForeign = timeline > 0 && !isInHistory(wal.history, source.timeline, timeline);
-      if (isForeign) removeFileDurably(join(directory, name));
-    }
-    return null;
-  }
-  const lost = await fetchWal({ source, directory, chain, toLsn: parseLsn(control.minRecoveryPoint) });
-  leaveCopiedWalToItsSource(rejoin.staging);
-  return lost === null ? null : `the WAL segment ${lost} went from ${source.node} during the rewind`;
 }

@@ -8,7 +8,7 @@ import type { Token } from "../../control/types.js";
 import { oneRow, withConnection } from "../connection.js";
 import { ConninfoError, describeConninfo, expandHosts } from "../conninfo.js";
 import type { RejoinIntent } from "../types.js";
-import { PrepareError } from "./errors.js";
+import { messageOf, PrepareError } from "./errors.js";
 import { timelineName } from "./wal-chain.js";
 
 /** A primary of the right cluster, as it was when it was asked. */
@@ -19,8 +19,8 @@ export interface Source {
   readonly timeline: number;
   /** OID to directory, on the source. */
   readonly tablespaces: ReadonlyMap<string, string>;
-  /** Null: a rewind may be trusted. Otherwise why only a full copy may be taken from it. */
-  readonly onlyRebuild: string | null;
+  /** Null if this is the promotion that the intent names; otherwise what has changed since. */
+  readonly superseded: string | null;
 }
 
 export interface SourceWish {
@@ -28,6 +28,8 @@ export interface SourceWish {
   /** PostgreSQL's major version in PGDATA. */
   readonly major: number;
   readonly deadlineMs: number;
+  /** A further condition. Returns why the server does not meet it, or null. */
+  readonly check?: ((source: Source) => Promise<string | null>) | undefined;
   readonly log: (message: string) => void;
 }
 
@@ -35,6 +37,7 @@ export interface SourceWish {
 const queryTimeoutMs = 600_000;
 /** Of a list, or a megabyte of a file. The host may be gone without a word. */
 const answerTimeoutMs = 60_000;
+const lockTimeoutMs = 2000;
 const retryMs = 250;
 const askTimeoutMs = 5000;
 const inRecovery = "it is in recovery, not a primary";
@@ -56,10 +59,10 @@ export async function findSource(wish: SourceWish): Promise<Source> {
         else found.push(answer);
       }
       // The server that the intent names needs no comparison with others.
-      if (found.some((source) => source.onlyRebuild === null)) break;
+      if (found.some((source) => source.superseded === null)) break;
     }
     const best = found.sort(
-      (a, b) => Number(a.onlyRebuild !== null) - Number(b.onlyRebuild !== null) || b.timeline - a.timeline,
+      (a, b) => Number(a.superseded !== null) - Number(b.superseded !== null) || b.timeline - a.timeline,
     )[0];
     if (best !== undefined) return best;
     const message = `no server to rejoin from is ready:\n  ${reasons.join("\n  ")}`;
@@ -86,7 +89,7 @@ export async function whyNoPrimary(dsn: string): Promise<string | null> {
       if (!recovery) return null;
       why = inRecovery;
     } catch (error) {
-      why = error instanceof Error ? error.message || error.name : String(error);
+      why = messageOf(error);
     }
   }
   return why;
@@ -96,10 +99,11 @@ export async function whyNoPrimary(dsn: string): Promise<string | null> {
 async function examine(node: string, dsn: string, wish: SourceWish): Promise<Source | string> {
   const options = { application_name: "pg_replica prepare", query_timeout: queryTimeoutMs };
   try {
-    return await withConnection(dsn, options, (client) => examineConnected(client, node, dsn, wish));
+    const found = await withConnection(dsn, options, (client) => examineConnected(client, node, dsn, wish));
+    return typeof found === "string" ? found : ((await wish.check?.(found)) ?? found);
   } catch (error) {
     if (error instanceof ConninfoError) throw error;
-    return error instanceof Error ? error.message || error.name : String(error);
+    return messageOf(error);
   }
 }
 
@@ -110,6 +114,8 @@ async function examineConnected(
   wish: SourceWish,
 ): Promise<Source | string> {
   const { intent } = wish;
+  // Report a locked catalog instead of waiting for it with the local server down.
+  await client.query(`SET lock_timeout = ${lockTimeoutMs}`);
   const facts = await oneRow<{ recovery: boolean; system: string; version: string }>(
     client,
     `SELECT pg_is_in_recovery() AS recovery, system_identifier::text AS system,
@@ -138,7 +144,7 @@ async function examineConnected(
     dsn,
     timeline,
     tablespaces: new Map(spaces.rows.map((row) => [row.oid, row.location])),
-    onlyRebuild: distrust(node, timeline, intent),
+    superseded: distrust(node, timeline, intent),
   };
 }
 
@@ -247,6 +253,6 @@ export async function readSegmentOf(
 
 const segmentPieceBytes = 1 << 20;
 
-function connected<T>(source: Source, use: (client: pg.Client) => Promise<T>): Promise<T> {
+export function connected<T>(source: Source, use: (client: pg.Client) => Promise<T>): Promise<T> {
   return withConnection(source.dsn, { application_name: "pg_replica prepare", query_timeout: answerTimeoutMs }, use);
 }

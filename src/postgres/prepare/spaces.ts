@@ -3,16 +3,18 @@
  * lost+found in them, or hold what a killed copy has left. So each is copied into a directory inside of its own, which is
  * moved up when the copy is whole.
  */
-import { existsSync, mkdirSync, readdirSync, renameSync, rmdirSync, rmSync, statSync, symlinkSync } from "node:fs";
-import { join } from "node:path";
+import { existsSync, mkdirSync, readdirSync, realpathSync, rmdirSync, rmSync, statSync, symlinkSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { fsyncDirectory } from "../durable-file.js";
+import { moveInto } from "./entries.js";
 import type { Layout } from "./state.js";
+import { isPostgresName, removeData, scratchPrefix } from "./strays.js";
 
 type Spaces = Layout["tablespaces"];
 
 /** Named after this data directory: on one machine another node may be copied at the same time. */
-function incoming(pgdata: string, space: string): string {
-  return join(space, `.pg_replica-copy-${statSync(pgdata).ino}`);
+export function incoming(pgdata: string, space: string): string {
+  return join(space, `${scratchPrefix}copy-${statSync(pgdata).ino}`);
 }
 
 /** Where this node has its tablespaces: in no directory of another server, whose data would go. */
@@ -52,13 +54,19 @@ async function isShared(entry: string, sees: (entry: string) => Promise<boolean>
 /** Other major versions keep their data beside ours. */
 function dataIn(space: string, major: number): string[] {
   const names = existsSync(space) ? readdirSync(space) : [];
-  return names.filter((name) => name.startsWith(`PG_${major}_`));
+  return names.filter((name) => name.startsWith(`PG_${major}_`) && isPostgresName(name));
 }
 
-export function emptySpaces(pgdata: string, { major, tablespaces }: Layout): void {
+export function emptySpaces({ major, tablespaces }: Layout): void {
   for (const space of Object.values(tablespaces)) {
-    rmSync(incoming(pgdata, space), { recursive: true, force: true });
-    for (const name of dataIn(space, major)) rmSync(join(space, name), { recursive: true, force: true });
+    for (const name of dataIn(space, major)) removeData(join(space, name));
+  }
+}
+
+/** Removes what an unfinished copy has left on the WAL and tablespace volumes. */
+export function removeIncoming(pgdata: string, { walDirectory, tablespaces }: Layout): void {
+  for (const volume of [walDirectory, ...Object.values(tablespaces)]) {
+    if (volume !== null) rmSync(incoming(pgdata, volume), { recursive: true, force: true });
   }
 }
 
@@ -73,15 +81,13 @@ export function spaceMapping(
 
 /** The copy is whole: everything goes to its place, and the links of `copy` with it. */
 export function settleSpaces(pgdata: string, copy: string, oids: Iterable<string>, spaces: Spaces): void {
-  const links = join(copy, "pg_tblspc");
-  for (const oid of oids) {
-    const space = spaces[oid] as string;
-    const from = incoming(pgdata, space);
-    for (const name of readdirSync(from)) renameSync(join(from, name), join(space, name));
-    rmdirSync(from);
-    fsyncDirectory(space);
-    rmSync(join(links, oid));
-    symlinkSync(space, join(links, oid));
-  }
-  fsyncDirectory(links);
+  for (const oid of oids) settleVolume(pgdata, spaces[oid] as string, join(copy, "pg_tblspc", oid));
+}
+
+/** Moves the copied files up into `volume` and points the copy's `link` there. */
+export function settleVolume(pgdata: string, volume: string, link: string): void {
+  moveInto(incoming(pgdata, volume), realpathSync(volume));
+  rmSync(link);
+  symlinkSync(volume, link);
+  fsyncDirectory(dirname(link));
 }

@@ -1,13 +1,13 @@
 /** What `prepare` keeps on disk: the intent (written by the agent), its own phase, and the layout of links. */
 import { existsSync, lstatSync, readdirSync, readlinkSync, renameSync } from "node:fs";
-import { dirname, isAbsolute, join, resolve } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import * as v from "valibot";
 import { fsyncDirectory, readFileIfThere, removeFileDurably, replaceFileDurably } from "../durable-file.js";
 import type { RejoinIntent } from "../types.js";
 import { PrepareError } from "./errors.js";
 import { isMountPoint } from "./mounts.js";
 
-const phases = ["recover", "move-out", "ready", "rewind", "rebuild", "move-in"] as const;
+const phases = ["recover", "move-out", "ready", "rewind", "apply", "rebuild", "move-in"] as const;
 export type PhaseName = (typeof phases)[number];
 
 /**
@@ -54,6 +54,7 @@ const intentSchema = v.object({
   why: v.string(),
   unfinished: v.exactOptional(v.string()),
   timeline,
+  sharedTimeline: v.exactOptional(timeline),
   unpromotedOn: v.exactOptional(timeline),
   systemIdentifier: v.pipe(v.string(), v.regex(/^\d+$/)),
 });
@@ -75,6 +76,8 @@ const layoutSchema = v.object({
 const intentFile = "rejoin.json";
 const phaseFile = "rejoin.phase";
 const layoutFile = "rejoin.layout";
+const journalFile = "rejoin.rewind";
+const postponedFile = "rejoin.postponed";
 const noteFile = (ending: Ending) => `rejoin.${ending}`;
 /** Written by each agent for the one that votes while the server is down (src/agent/stand-in-config.ts). */
 export const standInFile = "rejoin.agent";
@@ -98,6 +101,48 @@ export function readLayout(stateDir: string): Layout | null {
 
 export function writeLayout(stateDir: string, layout: Layout): void {
   replaceFileDurably(join(stateDir, layoutFile), `${JSON.stringify(layout)}\n`);
+}
+
+const journalSchema = v.object({
+  format: v.literal(1),
+  divergence: v.string(),
+  sizes: v.record(v.string(), v.number()),
+});
+
+/** What is needed to repeat an interrupted rewind. Version 0.1.0 wrote none. */
+export type Journal = v.InferOutput<typeof journalSchema>;
+
+export function hasJournal(stateDir: string): boolean {
+  return existsSync(join(stateDir, journalFile));
+}
+
+export function readJournal(stateDir: string): Journal | null {
+  return readJson(join(stateDir, journalFile), journalSchema, "PREPARE_BAD_PHASE");
+}
+
+export function writeJournal(stateDir: string, journal: Journal): void {
+  replaceFileDurably(join(stateDir, journalFile), `${JSON.stringify(journal)}\n`);
+}
+
+export function removeJournal(stateDir: string): void {
+  removeFileDurably(join(stateDir, journalFile));
+}
+
+/** A reason for giving up that the next rejoin under the same token has to know about. */
+export type Postponement = "unclean" | "superseded" | "copy-failed";
+
+function readPostponed(stateDir: string, token: string): string[] {
+  const [under, ...reasons] = (readFileIfThere(join(stateDir, postponedFile)) ?? "").trim().split(" ");
+  return under === token ? reasons : [];
+}
+
+export function wasPostponed(stateDir: string, token: string, reason: Postponement): boolean {
+  return readPostponed(stateDir, token).includes(reason);
+}
+
+export function notePostponed(stateDir: string, token: string, reason: Postponement): void {
+  const words = new Set([token, ...readPostponed(stateDir, token), reason]);
+  replaceFileDurably(join(stateDir, postponedFile), `${[...words].join(" ")}\n`);
 }
 
 /** How a rejoin under `token` ended. */
@@ -137,6 +182,8 @@ export function leaveNote(stateDir: string, ending: Ending): void {
 /** The end of a rejoin. The phase goes last: until then every step is repeated, and harmless. */
 export function clearState(stateDir: string, kept: Kept | undefined, step: (name: string) => void): void {
   removeFileDurably(join(stateDir, layoutFile));
+  removeJournal(stateDir);
+  if (kept !== "given-up") removeFileDurably(join(stateDir, postponedFile));
   leaveNote(stateDir, kept ?? "complete");
   step("intent-removed");
   removeFileDurably(join(stateDir, phaseFile));
@@ -173,12 +220,6 @@ export function surveyLayout(pgdata: string, major: number): Layout {
     if (target !== null) tablespaces[oid] = target;
   }
   return { format: 1, major, walDirectory: wal, tablespaces };
-}
-
-/** A relative pg_wal link would point elsewhere from the staging directory. */
-export function hasRelativeWalLink(pgdata: string): boolean {
-  const path = join(pgdata, "pg_wal");
-  return lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() === true && !isAbsolute(readlinkSync(path));
 }
 
 function linkTarget(path: string): string | null {

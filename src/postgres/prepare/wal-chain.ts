@@ -76,7 +76,7 @@ export function segmentName(timeline: number, segment: bigint, segmentBytes: big
 }
 
 /** The number that `segmentName` was given. */
-function segmentOf(name: string, segmentBytes: bigint): bigint {
+export function segmentOf(name: string, segmentBytes: bigint): bigint {
   const perId = 0x1_0000_0000n / segmentBytes;
   return BigInt(`0x${name.slice(8, 16)}`) * perId + BigInt(`0x${name.slice(16, 24)}`);
 }
@@ -93,7 +93,8 @@ export function commonSegments(
   const size = BigInt(chain.segmentBytes);
   const last = segmentOf(missing, size);
   const fork = forkOf(chain.history, timelineOf(missing));
-  if (fork === null || last >= fork / size) return [];
+  const isCommon = fork === null ? timelineOf(missing) === chain.timeline : last < fork / size;
+  if (!isCommon) return [];
   const first = last - BigInt(count - 1);
   const range = { ...chain, startLsn: (first > 0n ? first : 0n) * size, endLsn: last * size };
   const found = [...chainSegments(range)]
@@ -136,4 +137,15 @@ export function historyForks(history: string): Array<{ readonly timeline: number
 export function startOfBackupLabel(text: string): bigint | null {
   const match = /^START WAL LOCATION: ([0-9A-Fa-f]+)\/([0-9A-Fa-f]+)/m.exec(text);
   return match === null ? null : (BigInt(`0x${match[1]}`) << 32n) | BigInt(`0x${match[2]}`);
+}
+
+export function isSegmentName(name: string): boolean {
+  return /^[0-9A-F]{24}$/.test(name);
+}
+
+/** An insert position directly after a page header is not the end of any record: the last one ended before the header. */
+export function endOfLastRecord(insertLsn: bigint, sizes: { walSegmentBytes: number; walPageBytes: number }): bigint {
+  const [longHeaderBytes, shortHeaderBytes] = [40n, 24n];
+  if (insertLsn % BigInt(sizes.walSegmentBytes) === longHeaderBytes) return insertLsn - longHeaderBytes;
+  return insertLsn % BigInt(sizes.walPageBytes) === shortHeaderBytes ? insertLsn - shortHeaderBytes : insertLsn;
 }

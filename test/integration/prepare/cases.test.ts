@@ -141,13 +141,13 @@ describe("prepare", () => {
     await startsAndStreams(b, a);
   });
 
-  it("rebuilds a node whose timeline has the same number as the primary's, but is another promotion's", async () => {
+  it("rebuilds a node whose timeline has the primary's number, if the intent names no shared timeline", async () => {
     await branchOff(a, b, "same number");
     assert.equal(readControlFile(a.pgdata).timeline, await b.value("SELECT timeline_id FROM pg_control_checkpoint()"));
     await a.ask(b);
     const result = await a.prepare();
     assert.equal(result.action, "rebuilt", result.text);
-    assert.match(result.text, /this node is on timeline \d+ as the primary is on/);
+    assert.match(result.text, /this node is on timeline \d+ and the primary on/);
     await startsAndStreams(a, b);
     await switchOver(b, a);
   });
@@ -165,16 +165,16 @@ describe("prepare", () => {
     await startsAndStreams(a, b);
   });
 
-  it("rebuilds when the rewind fails half-way", async () => {
+  it("repeats a rewind that fails half-way", async () => {
     await diverge(b, a, "half");
     await b.ask(a);
     const result = await b.prepare({ killInRewind: "tool" });
-    assert.equal(result.action, "rebuilt", result.text);
+    assert.equal(result.action, "rewound", result.text);
     assert.match(result.text, /the rewind failed: pg_rewind was ended by SIGKILL/);
     await startsAndStreams(b, a);
   });
 
-  it("waits for the next primary when its source dies during the rewind, and is rebuilt from that one", async () => {
+  it("waits for the next primary when its source dies during the rewind, and is rewound from that one", async () => {
     makeStandby(c, a);
     // Not to receive what only a is to have.
     c.stop();
@@ -189,7 +189,7 @@ describe("prepare", () => {
     assert.ok(a.refusesToStart(), "half a rewind is no database");
     await until("b's postmaster to be reaped", async () => !b.isRunning());
     await c.promote();
-    assert.equal((await a.prepare()).action, "rebuilt");
+    assert.equal((await a.prepare()).action, "rewound");
     await startsAndStreams(a, c);
     await b.ask(c);
     const { action, text } = await b.prepare();

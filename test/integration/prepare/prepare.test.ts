@@ -149,9 +149,11 @@ describe("prepare", () => {
     await startsAndStreams(b, a);
   });
 
-  it("uses another member when the named source is gone, and then takes a full copy", async () => {
+  it("lets the agent decide again when another member is primary, and copies it only if the request stays the same", async () => {
     await diverge(a, b, "candidate");
     const gone = { node: "c", dsn: "host=127.0.0.1 port=1 user=postgres dbname=postgres" };
+    await a.ask(b, { source: gone, candidates: [{ node: "b", dsn: b.dsn }] });
+    assert.match((await a.prepare()).text, /given up for now: the primary is b now/);
     await a.ask(b, { source: gone, candidates: [{ node: "b", dsn: b.dsn }] });
     const result = await a.prepare();
     assert.equal(result.action, "rebuilt", result.text);
@@ -200,7 +202,7 @@ describe("prepare", () => {
     await a.query("DROP TABLE pg_replica.token");
     assert.match((await b.prepare({ sourceDeadlineMs: 300 })).text, /its data carry no marker, not that of 3\.1/);
     await a.mark(4, 1);
-    await b.ask(a, { token: "3.1", source: gone, candidates: [{ node: "a", dsn: a.dsn }] });
+    await b.ask(a, { method: "rebuild", token: "3.1", source: gone, candidates: [{ node: "a", dsn: a.dsn }] });
     assert.equal((await b.prepare()).action, "rebuilt");
     await startsAndStreams(b, a);
     assert.deepEqual(await b.query("SELECT term::int, index::int FROM pg_replica.token"), [{ term: 4, index: 1 }]);
@@ -332,14 +334,18 @@ describe("a standby that is behind the fork", () => {
     await startsAndStreams(standby, primary);
   });
 
-  it("is rebuilt when it was killed: crash recovery would write WAL that pg_rewind takes for the primary's", async () => {
+  it("is restarted as a standby when it was killed: crash recovery would write WAL that pg_rewind takes for the primary's", async () => {
     const [primary, standby] = await roles();
     await standby.killPostmaster();
     await newTimeline(primary);
     await standby.ask(primary);
     const result = await standby.prepare();
-    assert.equal(result.action, "rebuilt", result.text);
+    assert.equal(result.action, "given-up", result.text);
     assert.match(result.text, /did not stop cleanly/);
+    standby.start();
+    standby.stop();
+    await standby.ask(primary);
+    assert.equal((await standby.prepare()).action, "unchanged");
     await startsAndStreams(standby, primary);
   });
 });
@@ -365,6 +371,16 @@ describe("a killed prepare", () => {
     }
     assert.ok(killed.size >= 15, [...killed].join(" "));
     assert.ok(refused >= 10, `${refused}`);
+    await startsAndStreams(a, b);
+  });
+
+  it("finishes a full copy that is killed after each of its steps", async () => {
+    a.stop();
+    await a.ask(b, { method: "rebuild" });
+    for (const killAt of ["copied", "phase:rebuild", "deleted", "phase:move-in"]) {
+      assert.equal((await a.prepare({ killAt })).status, null, killAt);
+    }
+    assert.equal((await a.prepare()).action, "finished");
     await startsAndStreams(a, b);
   });
 
@@ -399,8 +415,9 @@ const allSteps = [
   "move-out:pg_xact",
   "phase:ready",
   "phase:rewind",
-  "phase:rebuild",
-  "deleted",
+  "rewound",
+  "phase:apply",
+  "applied",
   "phase:move-in",
   "standby-signal",
   "move-in:base",

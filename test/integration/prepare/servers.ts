@@ -363,7 +363,15 @@ const content = `SELECT count(*) || ' ' || md5(string_agg(t, ',' ORDER BY t)) ||
 
 /** Starts the prepared node as a standby of `source` and compares rows written before and after. */
 export async function startsAndStreams(node: Server, source: Server): Promise<void> {
-  for (const leftOver of ["staging", "staging.new", "rejoin.json", "rejoin.phase", "rejoin.layout"]) {
+  for (const leftOver of [
+    "staging",
+    "staging.new",
+    "staging.rewind",
+    "rejoin.rewind",
+    "rejoin.json",
+    "rejoin.phase",
+    "rejoin.layout",
+  ]) {
     for (const directory of [node.stateDir, join(node.pgdata, "pg_replica")]) {
       if (existsSync(join(directory, leftOver))) throw new Error(`${leftOver} is left over in ${directory}`);
     }

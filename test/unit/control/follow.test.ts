@@ -492,12 +492,14 @@ test("divergence: the old primary with WAL that nobody else has is rewound", () 
   is(judge({ markerToken: first, replayLsn: "0/200" }, old), "follow");
 });
 
-test("divergence: the same timeline number under another token is rebuilt", () => {
+test("divergence: the same timeline number under another token is rewound from the shared timeline", () => {
   const { first, judge } = twoPrimaries();
-  assert.equal(rejoins(judge({ markerToken: first, replayLsn: "0/150", timeline: 3 })), "rebuild");
+  const action = judge({ markerToken: first, replayLsn: "0/150", timeline: 3 });
+  assert.equal(rejoins(action), "rewind");
+  assert.equal(action.type === "rejoin" && action.sharedTimeline, 2);
 });
 
-test("divergence: a promotion that never opened leaves no known fork: rewound, or rebuilt on the same number", () => {
+test("divergence: a promotion that never opened leaves no known fork: rewound, even on the same number", () => {
   const cluster = steadyCluster();
   cluster.begin();
   const lost = cluster.promote(2, cluster.first);
@@ -511,7 +513,7 @@ test("divergence: a promotion that never opened leaves no known fork: rewound, o
       }),
     );
   assert.equal(rejoins(judge(4)), "rewind");
-  assert.equal(rejoins(judge(3)), "rebuild");
+  assert.equal(rejoins(judge(3)), "rewind");
 });
 
 test("divergence: a node that was chosen and may not have been promoted says on which timeline it was then", () => {

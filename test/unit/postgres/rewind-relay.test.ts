@@ -2,7 +2,8 @@ import assert from "node:assert/strict";
 import { chownSync, existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { describe, it } from "node:test";
-import { RewindRelay, withoutWal } from "../../../src/postgres/prepare/rewind-relay.js";
+import { RewindRelay, rewriteQuery } from "../../../src/postgres/prepare/rewind-relay.js";
+import { replaceFileList } from "../../../src/postgres/prepare/source-files.js";
 
 function message(type: string, body: string): Buffer {
   const bytes = Buffer.from(body);
@@ -18,26 +19,13 @@ SELECT path || filename, size, isdir FROM files;
 `;
 
 describe("what pg_rewind asks", () => {
-  it("is given a list of files without WAL segments, and with everything else", () => {
-    const changed = withoutWal(message("Q", `${listing}\0`));
+  it("is replaced when it lists the files, and no file name is read as SQL", () => {
+    const changed = rewriteQuery(message("Q", `${listing}\0`), replaceFileList(["global/it's"]));
     assert.equal(changed.readInt32BE(1), changed.length - 1);
     const text = changed.subarray(5).toString();
-    assert.match(
-      text,
-      /^SELECT \* FROM \(WITH RECURSIVE files .* FROM files\) AS listed\(path, size, isdir, link\) WHERE path !~/s,
-    );
+    assert.match(text, /WITH RECURSIVE tree/);
+    assert.doesNotMatch(text, /it's/);
     assert.equal(text.at(-1), "\0");
-    const pattern = new RegExp(/!~ '(.*)'/.exec(text)?.[1] ?? "");
-    for (const segment of ["pg_wal/00000001000000000000000A", "pg_wal/00000001000000000000000A.partial"]) {
-      assert.match(segment, pattern);
-    }
-    for (const other of [
-      "pg_wal/00000002.history",
-      "pg_wal/archive_status/00000001000000000000000A.done",
-      "base/1/1259",
-    ]) {
-      assert.doesNotMatch(other, pattern);
-    }
   });
 
   it("passes unchanged when it is anything else", () => {
@@ -46,7 +34,7 @@ describe("what pg_rewind asks", () => {
       message("X", ""),
       message("P", `s\0${listing}\0\0\0`),
     ]) {
-      assert.deepEqual(withoutWal(other), other);
+      assert.deepEqual(rewriteQuery(other, replaceFileList([])), other);
     }
   });
 });

@@ -1,0 +1,62 @@
+/** Checks that a base backup of a server can succeed. */
+import { randomBytes } from "node:crypto";
+import type pg from "pg";
+import { errorCode } from "../../storage/errors.js";
+import { withConnection } from "../connection.js";
+import { messageOf } from "./errors.js";
+import { findExtraFiles } from "./source-files.js";
+
+const sqlOptions = { application_name: "pg_replica prepare", query_timeout: 5000 };
+const replicationOptions = { ...sqlOptions, replication: "true" };
+
+export interface CopyCheck {
+  /** False while this node may still be streaming: stopping it frees one of the two walsenders that a copy uses. */
+  readonly isStopped: boolean;
+  /** Also look for unreadable files. This reports a link to an unreadable file too, which a base backup would skip. */
+  readonly files: boolean;
+}
+
+/** A quick check of the replication login, free walsenders and a free slot. Returns the first obstacle, or null. */
+export async function whyNotCopyable(dsn: string, check: CopyCheck): Promise<string | null> {
+  try {
+    await withConnection(dsn, replicationOptions, (client) =>
+      check.isStopped ? withConnection(dsn, replicationOptions, trySlot) : trySlot(client),
+    );
+    const unreadable = check.files ? await withConnection(dsn, sqlOptions, findUnreadable) : [];
+    if (unreadable.length === 0) return null;
+    const names = unreadable.slice(0, 5).map((path) => JSON.stringify(path));
+    return `its server cannot read ${names.join(", ")} in its data directory`;
+  } catch (error) {
+    return messageOf(error);
+  }
+}
+
+async function trySlot(client: pg.Client): Promise<void> {
+  const name = `copy_check_${randomBytes(6).toString("hex")}`;
+  await client.query(`CREATE_REPLICATION_SLOT ${name} TEMPORARY PHYSICAL`);
+  await client.query(`DROP_REPLICATION_SLOT ${name}`);
+}
+
+async function findUnreadable(client: pg.Client): Promise<string[]> {
+  try {
+    await client.query(
+      "SELECT pg_ls_dir('.', true, false), pg_stat_file('.', true), pg_read_binary_file('PG_VERSION', 0, 0, true)",
+    );
+  } catch (error) {
+    // A role that may not call the file functions can still take a base backup.
+    if (errorCode(error) === "42501") return [];
+    throw error;
+  }
+  return (await findExtraFiles(client, true)).unreadable;
+}
+
+/** Takes a complete base backup and discards it. From PostgreSQL 15 on, the data does not leave the source. */
+export async function runTrialBackup(dsn: string, major: number, maxRateKb: number): Promise<void> {
+  const rate = maxRateKb > 0 ? [`MAX_RATE ${maxRateKb}`] : [];
+  const options =
+    major >= 15
+      ? `(${["TARGET 'blackhole'", "CHECKPOINT 'fast'", "WAIT false", "VERIFY_CHECKSUMS false", ...rate].join(", ")})`
+      : ["FAST", "NOWAIT", "NOVERIFY_CHECKSUMS", ...rate].join(" ");
+  const withoutTimeout = { ...replicationOptions, query_timeout: 0 };
+  await withConnection(dsn, withoutTimeout, (client) => client.query(`BASE_BACKUP ${options}`));
+}

@@ -1,0 +1,143 @@
+/** Provides the WAL that pg_rewind reads and the WAL that a rewound node replays. A returned string says what is missing. */
+import { readdirSync, readFileSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { formatLsn, parseLsn } from "../../control/lsn.js";
+import { errorCode, isFullDisk } from "../../storage/errors.js";
+import { leaveCopiedWalToItsSource } from "../archive-status.js";
+import { type ControlFileDetails, changeControlFile, readControlFile } from "../control-file.js";
+import { fsyncDirectory, readFileIfThere, removeFileDurably, replaceFileDurably } from "../durable-file.js";
+import { isThere } from "./entries.js";
+import type { Rejoin } from "./rejoin.js";
+import { connected, readSourceWal, type Source, type SourceWal } from "./source.js";
+import { removeJournal } from "./state.js";
+import {
+  chainSegments,
+  commonSegments,
+  endOfLastRecord,
+  findMissingSegment,
+  isInHistory,
+  isSegmentName,
+  segmentOf,
+  startOfBackupLabel,
+  timelineOf,
+  type WalChain,
+} from "./wal-chain.js";
+import { fetchSegment, fetchWal } from "./wal-fetch.js";
+
+function chainFrom(source: Source, wal: SourceWal, control: ControlFileDetails, startLsn: bigint): WalChain {
+  return {
+    startLsn,
+    endLsn: wal.currentLsn,
+    timeline: source.timeline,
+    history: wal.history,
+    segmentBytes: control.walSegmentBytes,
+    localFiles: new Set(),
+    localEndLsn: null,
+    sourceFiles: wal.files,
+  };
+}
+
+function describeGap(source: Source, chain: WalChain): string | null {
+  const missing = findMissingSegment(chain);
+  return missing === null ? null : `the WAL segment ${missing} is neither here nor on ${source.node}`;
+}
+
+/** Checks that the source has all its WAL from `startLsn` on. */
+export function findGap(source: Source, wal: SourceWal, control: ControlFileDetails, startLsn: bigint): string | null {
+  return describeGap(source, chainFrom(source, wal, control, startLsn));
+}
+
+/** Fetches `missing` and up to `count - 1` segments before it for pg_rewind. Returns whether `missing` has arrived. */
+export async function fetchCommonWal(
+  rejoin: Rejoin,
+  source: Source,
+  { missing, count, segmentBytes }: { missing: string; count: number; segmentBytes: number },
+): Promise<boolean> {
+  const directory = join(rejoin.shadow.path, "pg_wal");
+  const { files, history } = await readSourceWal(source);
+  const chain = { timeline: source.timeline, history, segmentBytes, sourceFiles: files };
+  const names = commonSegments(chain, missing, count).filter((name) => !isThere(join(directory, name)));
+  for (const name of names) {
+    if ((await fetchSegment(source, directory, name, segmentBytes)) < segmentBytes) break;
+  }
+  if (!isThere(join(directory, missing))) return false;
+  rejoin.info(`fetched WAL from ${source.node}, which pg_rewind reads and this node had removed: up to ${missing}`);
+  return true;
+}
+
+/** Checks that a node that needed no rewind can catch up, and removes timelines that it must not try to follow. */
+export async function checkUnchangedWal(
+  rejoin: Rejoin,
+  source: Source,
+  control: ControlFileDetails,
+): Promise<string | null> {
+  const directory = join(rejoin.staging, "pg_wal");
+  const wal = await readSourceWal(source);
+  const localFiles = new Set(readdirSync(directory));
+  const chain = chainFrom(source, wal, control, parseLsn(control.redoLsn));
+  const gap = describeGap(source, { ...chain, localFiles, localEndLsn: parseLsn(control.checkpointLsn) });
+  if (gap !== null) return gap;
+  for (const name of localFiles) {
+    const timeline = timelineOf(name);
+    if (timeline > 0 && !isInHistory(wal.history, source.timeline, timeline)) removeFileDurably(join(directory, name));
+  }
+  return null;
+}
+
+/** Puts all the WAL that the rewound node needs to become consistent into the shadow directory. */
+export async function completeRewoundWal(rejoin: Rejoin, source: Source, divergence: bigint): Promise<string | null> {
+  const { shadow } = rejoin;
+  const control = readControlFile(shadow.path);
+  const start = startOfBackupLabel(readFileIfThere(join(shadow.path, "backup_label")) ?? "");
+  if (start === null) return "the rewind left no backup_label";
+  const toLsn = await makeConsistencyReachable(rejoin, source, control);
+  const chain = chainFrom(source, await readSourceWal(source), control, start);
+  const directory = join(shadow.path, "pg_wal");
+  keepCommonSegments(rejoin, chain, divergence);
+  const gap = describeGap(source, { ...chain, localFiles: new Set(readdirSync(directory)) });
+  if (gap !== null) return gap;
+  const fetch = () => fetchWal({ source, directory, chain, toLsn });
+  const lost = await fetch().catch((error: unknown) => {
+    if (!isFullDisk(error)) throw error;
+    // The old WAL is kept only so that the rewind can be repeated.
+    removeJournal(rejoin.stateDir);
+    const old = join(rejoin.staging, "pg_wal");
+    for (const name of readdirSync(old).filter(isSegmentName)) rmSync(join(old, name));
+    return fetch();
+  });
+  leaveCopiedWalToItsSource(shadow.path);
+  return lost === null ? null : `${source.node} removed the WAL segment ${lost} during the rewind`;
+}
+
+/** Keeps the node's own segments from before the divergence, which the source may have removed, and no later ones. */
+function keepCommonSegments({ shadow, staging }: Rejoin, chain: WalChain, divergence: bigint): void {
+  const directory = join(shadow.path, "pg_wal");
+  const size = BigInt(chain.segmentBytes);
+  for (const name of readdirSync(directory).filter(isSegmentName)) {
+    if (segmentOf(name, size) >= divergence / size) rmSync(join(directory, name));
+  }
+  for (const {
+    segment,
+    names: [name],
+  } of chainSegments({ ...chain, endLsn: divergence })) {
+    if (name === undefined || segment === divergence / size) continue;
+    if (isThere(join(staging, "pg_wal", name)) && !isThere(join(directory, name))) shadow.addSegment(name);
+  }
+  fsyncDirectory(directory);
+}
+
+/**
+ * pg_rewind records the source's insert position as the minimum recovery point. An idle source may not write its WAL up
+ * to there for a long time, and the node would reject connections until then. Returns the minimum recovery point.
+ */
+async function makeConsistencyReachable(rejoin: Rejoin, source: Source, control: ControlFileDetails): Promise<bigint> {
+  const minRecoveryPoint = endOfLastRecord(parseLsn(control.minRecoveryPoint), control);
+  const path = join(rejoin.shadow.path, "global", "pg_control");
+  replaceFileDurably(path, changeControlFile(readFileSync(path), { minRecoveryPoint }));
+  const sql = "SELECT pg_switch_wal() WHERE pg_current_wal_flush_lsn() < $1";
+  await connected(source, (client) => client.query(sql, [formatLsn(minRecoveryPoint)])).catch((error: unknown) => {
+    // Without the privilege, the node receives the rest by streaming.
+    if (errorCode(error) !== "42501") throw error;
+  });
+  return minRecoveryPoint;
+}

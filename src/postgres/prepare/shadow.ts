@@ -1,0 +1,198 @@
+/**
+ * The directory that pg_rewind works on: hard links to the staged data files, without stray files and with private
+ * copies of pg_control and the timeline history.
+ *
+ * pg_rewind writes through the links, but what it creates and deletes reaches the staged directory only in `apply`.
+ * The original WAL and pg_control therefore survive an interrupted rewind, which can be repeated.
+ */
+import {
+  closeSync,
+  copyFileSync,
+  existsSync,
+  fsyncSync,
+  linkSync,
+  lstatSync,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  realpathSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  truncateSync,
+  writeFileSync,
+} from "node:fs";
+import { dirname, join } from "node:path";
+import { formatLsn } from "../../control/lsn.js";
+import { errorCode } from "../../storage/errors.js";
+import { changeControlFile } from "../control-file.js";
+import { fsyncDirectory } from "../durable-file.js";
+import { aliasOf, type Lineage } from "./divergence.js";
+import { isThere, ownEntries } from "./entries.js";
+import { isOrdinary, isPostgresName, isStray, removeData, scratchPrefix } from "./strays.js";
+import { historyForks, isSegmentName, timelineName, timelineOf } from "./wal-chain.js";
+
+/** Bytes, by path relative to the data directory. */
+export type FileSizes = Readonly<Record<string, number>>;
+
+const controlFile = "global/pg_control";
+const isTablespace = (path: string) => /^pg_tblspc\/\d+$/.test(path);
+const isLink = (path: string) => lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() === true;
+
+export class Shadow {
+  readonly path: string;
+  readonly #staging: string;
+  readonly #major: () => number;
+  readonly #mode: number;
+  /** Hard links cannot cross file systems, so pg_wal and each tablespace hold their own part under this name. */
+  readonly #partName: string;
+
+  constructor(pgdata: string, staging: string, major: () => number) {
+    const { ino, mode } = statSync(pgdata);
+    this.path = `${staging}.rewind`;
+    this.#staging = staging;
+    this.#major = major;
+    this.#mode = mode & 0o750;
+    this.#partName = `${scratchPrefix}rewind-${ino}`;
+  }
+
+  /**
+   * @param earlierSizes the result of this call before an interrupted rewind. Data appended since is cut off, because it
+   *   may be incomplete and pg_rewind would not fetch it again. Every other block that was written is fetched again.
+   * @returns the size of each data file
+   */
+  create(target: Lineage, sharedTimeline: number, earlierSizes: FileSizes): FileSizes {
+    this.remove();
+    const sizes: Record<string, number> = {};
+    const mirror = (directory: string) => {
+      this.#makeDirectory(directory);
+      for (const path of this.#entries(this.#staging, directory)) {
+        if (path === "pg_wal" || path === controlFile) continue;
+        const original = join(this.#staging, path);
+        const stat = lstatSync(original);
+        if (isDirectory(original)) mirror(path);
+        // pg_rewind fetches a whole file if it is missing here.
+        else if (isOrdinary(stat)) {
+          const size = Math.min(stat.size, earlierSizes[path] ?? stat.size);
+          if (size < stat.size) truncateSync(original, size);
+          sizes[path] = size;
+          linkOrCopy(original, join(this.path, path));
+        }
+      }
+    };
+    mirror(".");
+    this.#mirrorWal(target, sharedTimeline);
+    return sizes;
+  }
+
+  #mirrorWal(target: Lineage, sharedTimeline: number): void {
+    this.#makeDirectory("pg_wal");
+    const alias = (timeline: number) => aliasOf(timeline, sharedTimeline);
+    for (const name of readdirSync(join(this.#staging, "pg_wal")).filter(isSegmentName)) {
+      this.addSegment(name, timelineName(alias(timelineOf(name))) + name.slice(8));
+    }
+    const timeline = alias(target.timeline);
+    const lines = historyForks(target.history).map((fork) => `${alias(fork.timeline)}\t${formatLsn(fork.lsn)}\n`);
+    const options = { mode: this.#mode & 0o640 };
+    writeFileSync(join(this.path, "pg_wal", `${timelineName(timeline)}.history`), lines.join(""), options);
+    // Up to version 15, pg_rewind reads the timeline from the last checkpoint, which may precede the last promotion.
+    const control = readFileSync(join(this.#staging, controlFile));
+    writeFileSync(join(this.path, controlFile), changeControlFile(control, { timeline }), options);
+  }
+
+  /** Adds one of the node's own WAL segments. */
+  addSegment(name: string, as = name): void {
+    linkOrCopy(join(this.#staging, "pg_wal", name), join(this.path, "pg_wal", as));
+  }
+
+  /** Makes the staged directory equal to the shadow, apart from stray files. Can be repeated after a crash. */
+  apply(directory = "."): void {
+    const wanted = new Set(this.#entries(this.path, directory));
+    const present = new Set(this.#entries(this.#staging, directory));
+    for (const path of present) if (!wanted.has(path)) this.#drop(path);
+    for (const path of wanted) {
+      const [from, to] = [join(this.path, path), join(this.#staging, path)];
+      // A stray file has the same name.
+      if (!present.has(path) && isThere(to)) continue;
+      const stat = statSync(from, { bigint: true });
+      const old = statSync(to, { bigint: true, throwIfNoEntry: false });
+      if (old?.ino === stat.ino && old.dev === stat.dev) continue;
+      if (stat.isDirectory() && old?.isDirectory()) {
+        this.apply(path);
+        continue;
+      }
+      removeData(to);
+      // pg_rewind has created a tablespace in its final location.
+      if (isLink(from)) symlinkSync(readlinkSync(from), to);
+      else if (stat.isFile()) linkOrCopy(from, to);
+      else {
+        mkdirSync(to, { mode: this.#mode });
+        this.apply(path);
+      }
+    }
+    fsyncDirectory(join(this.#staging, directory));
+  }
+
+  #drop(path: string): void {
+    const staged = join(this.#staging, path);
+    if (isTablespace(path) && existsSync(staged)) {
+      for (const entry of this.#entries(this.#staging, path)) this.#drop(entry);
+      rmSync(join(staged, this.#partName), { recursive: true, force: true });
+    }
+    removeData(staged);
+  }
+
+  remove(): void {
+    const links = join(this.#staging, "pg_tblspc");
+    const tablespaces = (existsSync(links) ? readdirSync(links) : []).map((oid) => `pg_tblspc/${oid}`);
+    for (const volume of ["pg_wal", ...tablespaces.filter(isTablespace)]) {
+      rmSync(join(this.#staging, volume, this.#partName), { recursive: true, force: true });
+    }
+    rmSync(this.path, { recursive: true, force: true });
+  }
+
+  #makeDirectory(path: string): void {
+    const [staged, shadowed] = [join(this.#staging, path), join(this.path, path)];
+    const isVolume = (path === "pg_wal" || isTablespace(path)) && isLink(staged);
+    const directory = isVolume ? join(realpathSync(staged), this.#partName) : shadowed;
+    mkdirSync(directory, { mode: this.#mode });
+    if (isVolume) symlinkSync(directory, shadowed);
+    // pg_rewind syncs everything below these.
+    if (isVolume || path === ".") fsyncDirectory(dirname(directory));
+  }
+
+  /** The entries of `directory` that belong to the database, relative to `root`. */
+  #entries(root: string, directory: string): string[] {
+    const belongs = (name: string) => {
+      if (directory === ".") return ownEntries.includes(name);
+      if (isTablespace(directory)) return name.startsWith(`PG_${this.#major()}_`) && isPostgresName(name);
+      if (directory === "pg_wal") return isPostgresName(name) && !/^\d{1,16}$/.test(name);
+      return isPostgresName(name) || !isStray(name, lstatSync(join(root, directory, name)));
+    };
+    return readdirSync(join(root, directory))
+      .filter(belongs)
+      .map((name) => join(directory, name));
+  }
+}
+
+function isDirectory(path: string): boolean {
+  return statSync(path, { throwIfNoEntry: false })?.isDirectory() === true;
+}
+
+/** Copies only if the file is on another volume, belongs to another user, or the file system has no hard links. */
+function linkOrCopy(from: string, to: string): void {
+  try {
+    linkSync(from, to);
+  } catch (error) {
+    if (!["EXDEV", "EPERM", "ENOTSUP", "ENOSYS"].includes(errorCode(error) ?? "")) throw error;
+    copyFileSync(from, to);
+    const file = openSync(to, "r");
+    try {
+      fsyncSync(file);
+    } finally {
+      closeSync(file);
+    }
+  }
+}
