@@ -83,7 +83,7 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
 
 function describeOutcome({ action, sourceNode, why }: PrepareOutcome): string {
   return action === "given-up"
-    ? "given up: the server starts with the data that it has, and its agent asks again when there is a primary"
+    ? "given up: the server starts with its old data, and its agent requests the rejoin again if it is still needed"
     : `${action}${sourceNode === null ? "" : ` from ${sourceNode}`}: ${why}`;
 }
 

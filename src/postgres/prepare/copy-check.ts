@@ -3,6 +3,8 @@ import { randomBytes } from "node:crypto";
 import type pg from "pg";
 import { errorCode } from "../../storage/errors.js";
 import { withConnection } from "../connection.js";
+import { withParameters } from "../conninfo.js";
+import { runTool, type ToolOptions, toolConnection } from "../tools.js";
 import { messageOf } from "./errors.js";
 import { findExtraFiles } from "./source-files.js";
 
@@ -51,12 +53,20 @@ async function findUnreadable(client: pg.Client): Promise<string[]> {
 }
 
 /** Takes a complete base backup and discards it. From PostgreSQL 15 on, the data does not leave the source. */
-export async function runTrialBackup(dsn: string, major: number, maxRateKb: number): Promise<void> {
+export async function runTrialBackup(
+  tool: ToolOptions,
+  sourceDsn: string,
+  major: number,
+  maxRateKb: number,
+): Promise<void> {
   const rate = maxRateKb > 0 ? [`MAX_RATE ${maxRateKb}`] : [];
   const options =
     major >= 15
       ? `(${["TARGET 'blackhole'", "CHECKPOINT 'fast'", "WAIT false", "VERIFY_CHECKSUMS false", ...rate].join(", ")})`
       : ["FAST", "NOWAIT", "NOVERIFY_CHECKSUMS", ...rate].join(" ");
-  const withoutTimeout = { ...replicationOptions, query_timeout: 0 };
-  await withConnection(dsn, withoutTimeout, (client) => client.query(`BASE_BACKUP ${options}`));
+  // pg_basebackup cannot discard its output before version 15, and waits for the WAL archive when it does.
+  const conninfo = withParameters(sourceDsn, { replication: "true", dbname: "replication" });
+  const { dsn, environment } = toolConnection(conninfo, "pg_replica clone");
+  const args = ["--no-psqlrc", "--no-password", "--output=/dev/null", "-d", dsn, "-c", `BASE_BACKUP ${options}`];
+  await runTool({ ...tool, tool: "psql", args, environment });
 }

@@ -73,7 +73,7 @@ async function copy(rejoin: Rejoin, source: Source, layout: Layout): Promise<voi
     rejoin.info(
       `not enough space for two copies: taking a trial backup of ${source.node} before deleting the old data`,
     );
-    await runTrialBackup(source.dsn, layout.major, rejoin.options.maxRateKb ?? 0);
+    await runTrialBackup(rejoin.tool, source.dsn, layout.major, rejoin.options.maxRateKb ?? 0);
   }
   deleteOldData(rejoin, layout);
   await takeBackup(rejoin, source, layout);

@@ -87,6 +87,5 @@ export function replaceFileList(extraPaths: readonly string[]): (sql: string) =>
     SELECT path, size, isdir, CASE WHEN pg_tablespace_location(oid) <> path THEN pg_tablespace_location(oid) END
       FROM tree LEFT JOIN pg_tablespace ON path = 'pg_tblspc/' || oid
      WHERE size IS NOT NULL ORDER BY path COLLATE "C"`;
-  // The planner's estimate for a recursive query is high enough to trigger JIT compilation, which takes seconds.
-  return (sql) => (/^\s*WITH RECURSIVE files \(/.test(sql) ? `SET jit = off; ${replacement}` : sql);
+  return (sql) => (/^\s*WITH RECURSIVE files \(/.test(sql) ? replacement : sql);
 }

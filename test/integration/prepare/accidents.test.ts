@@ -116,11 +116,12 @@ it("keeps stray files and the node's data through a rewind, a refused copy and a
   await expectDataKept(/could not copy b.*Permission denied/s);
   await standby.ask(primary, { method: "rebuild" });
   await expectDataKept(/it cannot be copied: its server cannot read "/);
-  await assert.rejects(runTrialBackup(primary.dsn, majorOf(bindir), 0), /Permission denied/);
+  await assert.rejects(runTrialBackup({ bindir }, primary.dsn, majorOf(bindir), 0), /Permission denied/);
   await startsAndStreams(standby, primary);
 
   for (const path of onSource.filter((path) => !/(notes|pipe)$/.test(path))) rmSync(path, { recursive: true });
   assert.equal(await whyNotCopyable(primary.dsn, { isStopped: false, files: true }), null);
+  await runTrialBackup({ bindir }, primary.dsn, majorOf(bindir), 1_000_000);
   standby.stop();
   await standby.ask(primary, { method: "rebuild" });
   await expectRejoin("rebuilt");

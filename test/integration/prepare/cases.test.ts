@@ -1,6 +1,6 @@
 // What a rejoin meets besides a killed primary, with everything that can be outside of the data directory outside of it.
 import assert from "node:assert/strict";
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import { parseLsn } from "../../../src/control/lsn.js";
@@ -245,6 +245,13 @@ describe("prepare", () => {
     makeStandby(d, source);
     d.stop();
     await source.query("CREATE TABLE ballast AS SELECT repeat(md5(n::text), 30) AS t FROM generate_series(1, 90000) n");
+    await d.ask(source, { method: "rebuild" });
+    // Two copies do not fit, so a trial backup has to find the unreadable file.
+    const stray = join(source.pgdata, "nohup.out");
+    writeFileSync(stray, "", { mode: 0 });
+    assert.match((await d.prepare()).text, /trial backup.*keeps its data.*nohup\.out/s);
+    assert.ok(existsSync(join(d.pgdata, "PG_VERSION")));
+    rmSync(stray);
     await d.ask(source, { method: "rebuild" });
     const full = (result: Run) => {
       assert.equal(result.status, 1, result.text);

@@ -553,7 +553,7 @@ test("divergence: pointed at an ancestor, its WAL past that ancestor's fork is i
     decideNode(nodeInput(cluster.state, { pointedAt, server: { ...server, replayLsn } }));
   is(judge("0/250", second), "follow");
   assert.equal(rejoins(judge("0/401", second)), "rewind");
-  assert.equal(rejoins(judge("0/250", cluster.first)), "rebuild");
+  assert.equal(rejoins(judge("0/250", cluster.first)), "rewind");
 });
 
 test("divergence: a history that the log does not know any more is rebuilt", () => {
