@@ -668,6 +668,7 @@ export class Agent {
         isAlive: (id) => parts.hearsay.mayLive(id),
         selfId: parts.selfId,
         rejoining: () => parts.executor.rejoining,
+        whyNotCopyable: (source) => parts.executor.whyNotCopyable(source),
         restartServer: () => {
           this.#log.info("an operator asked for a restart of this server");
           parts.executor.restartServer();
@@ -742,6 +743,7 @@ export class Agent {
       removed: parts.standing.isRemoved,
       leaving: parts.executor.leaving,
       rejoining: parts.executor.rejoining,
+      rejoinGivenUp: parts.executor.wasRejoinGivenUp,
       rejoinPercent: this.#rejoinPercent,
       waitingFor: parts.leader.waitingFor,
       lease: { token: parts.lease.token, remainingMs: parts.lease.remainingMs(), open: parts.lease.open },

@@ -20,6 +20,8 @@ export interface CommandContext {
   readonly selfId: NodeId;
   /** The local server is down, to be rewound or copied, or about to be. */
   readonly rejoining: () => boolean;
+  /** Returns why this node could not take a base backup of `source`, or null. */
+  readonly whyNotCopyable: (source: Member) => Promise<string | null>;
   /** Stops the local server in good order; whoever supervises it starts it again. */
   readonly restartServer: () => void;
   /** Has the local server read its configuration again; false: it does not run. */

@@ -42,6 +42,8 @@ export interface ExecutorOptions
   readonly gossip: LeaderInput["gossip"];
   /** Why no primary answers there, or null. */
   readonly whyNoPrimary: (dsn: string) => Promise<string | null>;
+  /** Returns why a base backup of that server would fail, or null. */
+  readonly whyNotCopyable: (dsn: string) => Promise<string | null>;
   /** This node's server was shut down as the primary under `token`, and ended at `lsn`. Resolves as `TenureEnd.answered`. */
   readonly tellEnd: (token: Token, lsn: Lsn) => Promise<void>;
   /** Proposes through the leader, wherever it is. */
@@ -197,6 +199,15 @@ export class Executor {
   /** Stops the server; whoever supervises it starts it again. */
   restartServer(): void {
     if (!this.leaving && !this.serverGone) this.#departure.restart();
+  }
+
+  /** True if the rejoin before this start of the server ended without changing the data. */
+  get wasRejoinGivenUp(): boolean {
+    return this.#options.rejoinGivenUp !== "";
+  }
+
+  whyNotCopyable(source: Member): Promise<string | null> {
+    return this.#options.whyNotCopyable(source.dsn);
   }
 
   /** The next decision that leaves this standby as it is becomes a full copy of its primary. */
@@ -454,13 +465,17 @@ export class Executor {
 
   async #rejoin(action: ActionOf<"rejoin">): Promise<void> {
     const { rejoinGivenUp, log } = this.#options;
-    if (rejoinGivenUp === formatToken(action.token) && monotonicMs() - this.#startedAtMs < retryRejoinMs) {
+    const isRetry = rejoinGivenUp === formatToken(action.token) && !this.#rebuildAsked;
+    if (isRetry && monotonicMs() - this.#startedAtMs < retryRejoinMs) {
       log.debug(
         "the rejoin was given up a moment ago, since no server to rejoin from was found; waiting before the next",
       );
       return;
     }
-    if (!(await this.#canRejoinFrom(action.primary))) return;
+    if (!(await this.#canRejoinFrom(action.primary, this.#options.whyNoPrimary))) return;
+    // After a failed copy, keep serving readers until its cause is gone.
+    const hasCopyFailed = action.method === "rebuild" && isRetry;
+    if (hasCopyFailed && !(await this.#canRejoinFrom(action.primary, this.#options.whyNotCopyable))) return;
     const unfinished = this.#record.rejoinUnder(this.#watch.last?.markerToken ?? null);
     // First of all, while the WAL that is lost is still here. It may take long, and the next failover may need this position.
     await this.#unlessUrgent(this.#tellLoss(action.loss ?? null));
@@ -478,8 +493,8 @@ export class Executor {
   }
 
   /** A primary may be gone and no other one chosen, for want of a majority or by a pause: readers would be cut off for nothing. */
-  async #canRejoinFrom({ name, dsn }: Member): Promise<boolean> {
-    const why = await this.#unlessUrgent(this.#options.whyNoPrimary(dsn));
+  async #canRejoinFrom({ name, dsn }: Member, whyNot: (dsn: string) => Promise<string | null>): Promise<boolean> {
+    const why = await this.#unlessUrgent(whyNot(dsn));
     if (typeof why === "string") {
       this.#problems.tell(`this server goes on until ${name} can be rejoined from: ${why}`);
       this.#restsUntilMs = monotonicMs() + askAgainMs;

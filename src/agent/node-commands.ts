@@ -49,8 +49,18 @@ export async function reinitNode(context: CommandContext, args: Args): Promise<u
   if (!(await context.primaryHealthy())) {
     throw new CommandError("no-primary", "there is no healthy primary to copy from", "See pg_replica list.");
   }
+  await requireCopyable(context);
   context.rebuildServer();
   return `the server of ${member.name} stops, is copied from the primary again, and started by its service manager`;
+}
+
+async function requireCopyable(context: CommandContext): Promise<void> {
+  const state = context.state();
+  const primary = state.members.find(({ id }) => id === primaryId(state));
+  const why = primary === undefined ? "there is none" : await context.whyNotCopyable(primary);
+  if (why === null) return;
+  const hint = "Nothing was changed. Fix this on the primary and try again.";
+  throw new CommandError("not-copyable", `cannot copy the primary: ${why}`, hint);
 }
 
 function witness({ name }: Member): CommandError {

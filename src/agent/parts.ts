@@ -4,7 +4,7 @@ import { bracketed, isMissed, leaseTimings, mustLetGo, reserveOf } from "../cont
 import type { AgentConfig, CommandBody, NodeView, Outcome, Token } from "../control/types.js";
 import { lastCheckpointRedo, walSegmentBytes } from "../postgres/control-file.js";
 import { endBackends, isAsleep, waitForShutdownCheckpoint } from "../postgres/postmaster.js";
-import { whyNoPrimary } from "../postgres/prepare/index.js";
+import { whyNoPrimary, whyNotCopyable } from "../postgres/prepare/index.js";
 import type { LocalServer } from "../postgres/types.js";
 import { walVolumeFreeBytes } from "../postgres/wal-volume.js";
 import { createRaftNode } from "../raft/index.js";
@@ -262,6 +262,7 @@ export class Parts {
       ledForMs: () => this.standing.ledForMs,
       gossip: this.hearsay.gossip,
       whyNoPrimary,
+      whyNotCopyable: (dsn) => whyNotCopyable(dsn, { isStopped: false, files: true }),
       addressesOf,
       maintainSlots: () => this.slots.maintain(),
       heardTimeline: () => this.hearsay.newestTimeline,

@@ -43,6 +43,7 @@ export interface ViewSources {
   readonly removed: boolean;
   readonly leaving: boolean;
   readonly rejoining: boolean;
+  readonly rejoinGivenUp?: boolean;
   /** Null: not known. */
   readonly rejoinPercent: number | null;
   /** Leader only; empty: nothing. */
@@ -124,6 +125,7 @@ export function buildView(sources: ViewSources): NodeView {
       lagSeconds: observation?.lagSeconds ?? null,
       serverVersion: config.kind === "witness" ? null : versionText(config.server.versionNum),
       serverVersionNum: config.kind === "witness" ? null : config.server.versionNum,
+      ...(sources.rejoinGivenUp === true ? { rejoinGivenUp: true } : {}),
       postmasterStartTime: observation?.postmasterStartTime ?? null,
       pendingRestart: own.pendingRestart,
       replayPaused: observation?.replayPaused ?? false,

@@ -1,7 +1,7 @@
 /** `reload` and `reinit`: what is asked of single servers. */
 import type { MemberView, NodeView } from "../control/types.js";
 import { type AgentClient, readView } from "./agent-client.js";
-import { CliError, describeError } from "./errors.js";
+import { CliError, describeError, exitCodes } from "./errors.js";
 import { serverNamed, startTime, waitForRestart } from "./restart.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "./terminal.js";
 
@@ -40,6 +40,11 @@ export async function runReinit(
   terminal.print(String(await agent.call("reinit", { node })));
   if (!options.wait) return;
   await waitForRestart(agent, node, before, options.deadlineMs);
+  const { self } = (await agent.call("nodeView", { node })) as NodeView;
+  if (self.rejoinGivenUp === true) {
+    const message = `could not copy the primary: node "${node}" was restarted with its old data`;
+    throw new CliError("not-copyable", message, "See that node's log for the cause.", exitCodes.failed);
+  }
   terminal.print(`${node} was copied again, and streams`);
 }
 

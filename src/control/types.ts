@@ -435,6 +435,8 @@ export interface NodeView {
     readonly serverVersion: string | null;
     readonly serverVersionNum: number | null;
     readonly postmasterStartTime: string | null;
+    /** Present if a rewind or copy was given up just before this start of the server. */
+    readonly rejoinGivenUp?: boolean;
     readonly pendingRestart: boolean;
     readonly replayPaused: boolean;
     /** Holder only: the lease is live and open, ordinary clients may write. */

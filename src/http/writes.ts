@@ -221,6 +221,7 @@ const precondition: ReadonlySet<string> = new Set([
   "unknown-node",
   "not-electable",
   "is-primary",
+  "not-copyable",
   "other-primary",
   "no-primary",
   "no-candidate",

@@ -40,7 +40,7 @@ function isCopying(cluster: DemoCluster, name: string): boolean {
   return !existsSync(join(cluster.node(name).pgdata, "PG_VERSION"));
 }
 
-const stray = (cluster: DemoCluster, name: string) => join(cluster.node(name).pgdata, "global", "stray");
+const stray = (cluster: DemoCluster, name: string) => join(cluster.node(name).pgdata, "global", "999999");
 
 /** By the agent that runs beside the copy: the server's own is gone. */
 async function votesMeanwhile(cluster: DemoCluster, name: string): Promise<boolean> {

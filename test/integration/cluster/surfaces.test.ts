@@ -1,7 +1,7 @@
 // SQL, HTTP, command line and libpq's multi-host URL, on every node, before and after a failover.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { appendFile, chmod, readFile, stat, writeFile } from "node:fs/promises";
+import { appendFile, chmod, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
 import { ask, expectOnePromotion, names, type Standing, settle, standing } from "./checks.js";
@@ -99,8 +99,16 @@ scenario("a node is reloaded and copied anew, and a switchover comes at its time
 
   const refused = await pgReplica(cluster, standby, "reinit", before.primary, "--yes");
   assert.equal(refused.code, 2, refused.out);
-  const stray = join(pgdata, "global", "stray");
-  await writeFile(stray, "a file that no server has");
+  const unreadable = join(cluster.node(before.primary).pgdata, "nohup.out");
+  await writeFile(unreadable, "found in advance", { mode: 0 });
+  assert.match((await pgReplica(cluster, standby, "reinit", asked, "--yes")).err, /cannot copy .*"nohup.out"/);
+  // An empty file is found only by the copy itself.
+  await rm(unreadable);
+  await writeFile(unreadable, "", { mode: 0 });
+  assert.match((await pgReplica(cluster, standby, "reinit", asked, "--yes", "--wait")).err, /with its old data/);
+  await rm(unreadable);
+  const stray = join(pgdata, "global", "999999");
+  await writeFile(stray, "a relation that no server has");
   // Asked of another node than the one it is about.
   const copied = await pgReplica(cluster, standby, "reinit", asked, "--yes", "--wait");
   assert.equal(copied.code, 0, copied.err);

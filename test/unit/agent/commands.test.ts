@@ -77,6 +77,7 @@ function context(options: {
       rejoining: () => options.rejoining ?? false,
       restartServer: () => options.restarts?.push("a"),
       reloadServer: async () => options.isRunning ?? true,
+      whyNotCopyable: async () => null,
       rebuildServer: () => options.rebuilds?.push("a"),
       askMember: async (one, command) => `${one.name} was asked for ${command}`,
       submit: async (command) => {

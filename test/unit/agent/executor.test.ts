@@ -184,6 +184,7 @@ class Node {
       bootId: "",
       ledForMs: () => 0,
       gossip: this.gossip,
+      whyNotCopyable: async () => null,
       whyNoPrimary: async () => {
         this.timesAskedForPrimary += 1;
         return this.whyNoPrimary;
