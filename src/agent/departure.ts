@@ -39,6 +39,7 @@ export class Departure {
   readonly #options: DepartureOptions;
   #underWay: boolean;
   #rejoining: boolean;
+  #isRestart = false;
   #stopAskedAtMs = 0;
 
   constructor(options: DepartureOptions) {
@@ -75,6 +76,7 @@ export class Departure {
 
   /** An operator asked for it. What this node held is given back, as at every stop. */
   restart(): void {
+    this.#isRestart = true;
     this.#underWay = true;
     this.#stop("fast");
   }
@@ -149,6 +151,12 @@ export class Departure {
   /** A hanging archiver or a lost signal must not keep this node out of the cluster for ever. */
   insist(): void {
     if (monotonicMs() - this.#stopAskedAtMs < stopPatienceMs) return;
+    if (this.#isRestart) {
+      // Aborting a long shutdown checkpoint would cost a crash recovery and the contents of unlogged tables.
+      this.#options.log.warning("still waiting for the server to shut down for the requested restart");
+      this.#stop("fast");
+      return;
+    }
     this.#options.log.warning(`the server has not stopped within ${stopPatienceMs} ms; stopping it at once`);
     this.#stop("immediate");
   }
