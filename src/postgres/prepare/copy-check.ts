@@ -4,7 +4,7 @@ import type pg from "pg";
 import { errorCode } from "../../storage/errors.js";
 import { withConnection } from "../connection.js";
 import { withParameters } from "../conninfo.js";
-import { runTool, type ToolOptions, toolConnection } from "../tools.js";
+import { runTool, ToolError, type ToolOptions, toolConnection } from "../tools.js";
 import { messageOf } from "./errors.js";
 import { findExtraFiles } from "./source-files.js";
 
@@ -67,6 +67,19 @@ export async function runTrialBackup(
   // pg_basebackup cannot discard its output before version 15, and waits for the WAL archive when it does.
   const conninfo = withParameters(sourceDsn, { replication: "true", dbname: "replication" });
   const { dsn, environment } = toolConnection(conninfo, "pg_replica clone");
-  const args = ["--no-psqlrc", "--no-password", "--output=/dev/null", "-d", dsn, "-c", `BASE_BACKUP ${options}`];
-  await runTool({ ...tool, tool: "psql", args, environment });
+  // psql counts even a successful BASE_BACKUP as failed. The second command sets the exit status and shows that the
+  // connection has lasted; errors are recognized by their SQLSTATE, which does not depend on the server's language.
+  const commands = ["-c", `BASE_BACKUP ${options}`, "-c", "IDENTIFY_SYSTEM"];
+  const args = [
+    "--no-psqlrc",
+    "--no-password",
+    "--output=/dev/null",
+    "--set=VERBOSITY=verbose",
+    "-d",
+    dsn,
+    ...commands,
+  ];
+  const lines = await runTool({ ...tool, tool: "psql", args, environment });
+  const error = lines.find((line) => /: {2}(?!0[01])[0-9A-Z]{5}: /.test(line));
+  if (error !== undefined) throw new ToolError("TOOL_FAILED", "psql", `the trial backup failed: ${error}`, lines);
 }
