@@ -30,7 +30,7 @@ export async function reclone(rejoin: Rejoin, intent: RejoinIntent, reason: stri
     const why = await whyNotCopyable(dsn, check);
     return why === null ? null : `it cannot be copied: ${why}`;
   });
-  rejoin.options.log("warning", `full copy: ${reason}`);
+  rejoin.options.log("warning", `full copy: ${reason.replace(/\s*\n\s*/g, " ")}`);
   const layout = await planLayout(rejoin, source);
   try {
     await copy(rejoin, source, layout);

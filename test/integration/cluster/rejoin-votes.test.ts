@@ -35,9 +35,8 @@ function standbysOf(cluster: DemoCluster, { primary }: Standing): string[] {
   return names(cluster).filter((name) => name !== primary);
 }
 
-/** Its own data are gone, and the copy is not there. */
 function isCopying(cluster: DemoCluster, name: string): boolean {
-  return !existsSync(join(cluster.node(name).pgdata, "PG_VERSION"));
+  return existsSync(join(cluster.node(name).pgdata, "pg_replica", "staging.new"));
 }
 
 const stray = (cluster: DemoCluster, name: string) => join(cluster.node(name).pgdata, "global", "999999");
