@@ -150,7 +150,7 @@ it("rewinds after a lock on the source and a mistake in the node's own configura
     await expectDataKept(/lock timeout/);
   });
   await standby.ask(primary);
-  standby.configure("shared_preload_libraries = 'misspelled'\n");
+  standby.configure("work_mem = 'misspelled'\n");
   const { status, text } = await standby.prepare();
   assert.equal(status, 1, text);
   assert.match(text, /misspelled/);
