@@ -444,6 +444,8 @@ export interface NodeView {
     readonly serverVersion: string | null;
     readonly serverVersionNum: number | null;
     readonly postmasterStartTime: string | null;
+    /** Present if a rewind or copy was given up just before this start of the server. */
+    readonly rejoinGivenUp?: boolean;
     readonly pendingRestart: boolean;
     readonly replayPaused: boolean;
     /** True if this standby may hold rows that the cluster has lost. */
