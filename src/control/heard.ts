@@ -15,6 +15,8 @@ export interface Heard {
   readonly getsNothingSinceMs?: Millis | undefined;
   /** When it last told that it is being rewound or copied; on the hearer's own clock. */
   readonly rejoiningAtMs?: Millis | undefined;
+  /** When the member last reported a `promotionWait`, on the receiver's clock, and for which token. */
+  readonly lastPromotionWait?: { readonly token: Token; readonly atMs: Millis } | undefined;
 }
 
 export type HeardGossip = ReadonlyMap<NodeId, Heard>;
@@ -32,7 +34,9 @@ export function hear(gossip: Gossip, id: NodeId, all: HeardGossip, receivedAtMs:
   const getsNothing = before?.gossip.receiveLsn === gossip.receiveLsn && lacksWal(gossip, all);
   const getsNothingSinceMs = getsNothing ? (before?.getsNothingSinceMs ?? receivedAtMs) : undefined;
   const rejoiningAtMs = gossip.state === "rejoining" ? receivedAtMs : before?.rejoiningAtMs;
-  return { receivedAtMs, gossip, written, reached, getsNothingSinceMs, rejoiningAtMs };
+  const wait = gossip.promotionWait;
+  const lastPromotionWait = wait === undefined ? before?.lastPromotionWait : { token: wait.token, atMs: receivedAtMs };
+  return { receivedAtMs, gossip, written, reached, getsNothingSinceMs, rejoiningAtMs, lastPromotionWait };
 }
 
 function lacksWal({ role, token, receiveLsn }: Gossip, all: HeardGossip): boolean {

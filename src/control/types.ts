@@ -19,7 +19,7 @@ export interface Token {
 export interface Tags {
   /** Never promoted. */
   readonly nofailover: boolean;
-  /** Breaks exact ties of (token, LSN) only; higher wins. Default 100. */
+  /** Breaks exact ties of (token, LSN) only; higher wins. Default 100; 0 implies `nofailover`. */
   readonly failoverPriority: number;
   readonly nosync: boolean;
   readonly noloadbalance: boolean;
@@ -350,6 +350,13 @@ export interface Reached {
   readonly lsn: Lsn;
 }
 
+/** Why the holder of `token` cannot open yet, when promoting another node would not help. */
+export interface PromotionWait {
+  readonly token: Token;
+  /** The cause and, if an operator has to act, the remedy. */
+  readonly reason: string;
+}
+
 /** What each node says about itself, several times a lease, to every other (LSN gossip). */
 export interface Gossip {
   readonly id: NodeId;
@@ -388,6 +395,8 @@ export interface Gossip {
   readonly synchronous?: Durability["mode"];
   /** The Raft leader: what the cluster waits for at the moment, in words; empty: nothing. */
   readonly waitingFor?: string;
+  /** Sent by a lease holder that is running `pre_promote` or needs a repair. Version 0.1.0 ignores it. */
+  readonly promotionWait?: PromotionWait;
   /** Undefined: it does not say. */
   readonly collations?: CollationVersions;
   /** Free on the WAL volume beyond this node's reserve; undefined or null: it does not say. */

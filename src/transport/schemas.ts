@@ -207,6 +207,7 @@ const gossip: Schema<Gossip> = v.object({
   ),
   synchronous: v.exactOptional(v.picklist(["async", "quorum"])),
   waitingFor: v.exactOptional(text),
+  promotionWait: v.exactOptional(v.object({ token, reason: text })),
   collations: v.exactOptional(v.record(text, text)),
   walRoomBytes: v.exactOptional(v.nullable(v.pipe(v.number(), v.finite()))),
   rejoinPercent: v.exactOptional(integer),
