@@ -67,7 +67,12 @@ export function startScheduled(
   if (missed) return drop(`by the clock of ${by}, which decides, that was more than a minute ago`);
   if (!tokensEqual(from, state.current)) return drop("a failover had begun");
   const started = handover(cleared, { type: "handover", from, target: scheduled.target, atMs, by });
-  return started.outcome.ok ? started : drop(started.outcome.message);
+  if (started.outcome.ok) return started;
+  if (started.outcome.code !== "not-electable" || scheduled.target === null) return drop(started.outcome.message);
+  // History is replicated state, so this text must match what a 0.1.0 node derives from the same entry.
+  return drop(
+    `${nodeName(state, scheduled.target)} can not be promoted: it is no member, holds no data, is tagged nofailover, in maintenance or the primary`,
+  );
 }
 
 /**
