@@ -70,6 +70,8 @@ export class LeaderLoop {
   #openAttempts = 0;
   #handoverSinceMs: number | null = null;
   #waitingFor = "";
+  /** Causes of waiting that have been logged since the phase began or the last wait ended. */
+  readonly #loggedWaits = new Set<string>();
   #unsynced: Unsynced = noneUnsynced;
 
   constructor(options: LeaderLoopOptions) {
@@ -179,6 +181,9 @@ export class LeaderLoop {
       this.#phase = { key: "", sinceMs: 0 };
       this.#forgetReports(null);
       this.#openAttempts = 0;
+      // Only a leader maintains these timestamps, so those of an earlier term are stale.
+      this.#handoverSinceMs = null;
+      this.#unsynced = noneUnsynced;
       // What an earlier leadership proposed may never be decided: this one does not wait for it.
       this.#acting = 0;
       this.#pause = null;
@@ -198,6 +203,7 @@ export class LeaderLoop {
     const key = `${state.phase.kind} ${state.current === null ? "" : formatToken(state.current)}`;
     if (key === this.#phase.key) return;
     this.#phase = { key, sinceMs: monotonicMs() };
+    this.#loggedWaits.clear();
     if (state.phase.kind === "steady") this.#openAttempts = 0;
     if (state.phase.kind === "recruit") {
       if (state.phase.reason === "open-timeout") this.#openAttempts += 1;
@@ -243,8 +249,13 @@ export class LeaderLoop {
   }
 
   #waitFor(text: string): void {
-    if (text !== this.#waitingFor && text !== "") this.#options.log.info(text);
     this.#waitingFor = text;
+    if (text === "") this.#loggedWaits.clear();
+    // A countdown does not make a new cause.
+    const cause = text.replace(/\d+ ms/g, "");
+    if (text === "" || this.#loggedWaits.has(cause)) return;
+    this.#loggedWaits.add(cause);
+    this.#options.log.info(text);
   }
 
   /**

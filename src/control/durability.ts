@@ -4,7 +4,7 @@
  * primary's own flush, every acknowledged commit is on k + 1 of S, so that any N - k of S contain one of them.
  */
 import type { NodeId } from "../raft/types.js";
-import { currentHolder, isElectable, majorityOf, memberById, nodeName } from "./membership.js";
+import { currentHolder, isElectable, majorityOf, memberById, nodeName, whyNotElectable } from "./membership.js";
 import {
   type Applied,
   accept,
@@ -177,8 +177,8 @@ function unfitSet(state: ControlState, { members, acks }: CommandOf<"beginSetCha
   }
   const unfit = members.find((id) => id !== holder && !canSync(memberById(state, id)));
   if (unfit !== undefined) {
-    const message = `${nodeName(state, unfit)} can not be in the durability set: it is no member, holds no data, is in maintenance, or is tagged nosync or nofailover`;
-    return refusal("bad-set", message);
+    const cause = whyNotElectable(memberById(state, unfit)) ?? "is tagged nosync";
+    return refusal("bad-set", `${nodeName(state, unfit)} cannot be in the durability set: it ${cause}`);
   }
   const isFit = members.length === 1 ? acks === 0 : acks >= 1 && acks < members.length;
   return isFit ? null : refusal("bad-set", `${acks} acknowledgements do not fit a set of ${members.length}`);

@@ -8,7 +8,15 @@ import { hasSet } from "./durability.js";
 import { writtenUnder } from "./heard.js";
 import { estimateLoss, nothingLost } from "./loss.js";
 import { compareLsn, lsnDifference } from "./lsn.js";
-import { byPreference, isElectable, memberById, showToken } from "./membership.js";
+import {
+  byPreference,
+  describeUnelectable,
+  isElectable,
+  memberById,
+  showToken,
+  unopenedPromotions,
+  whyNotElectable,
+} from "./membership.js";
 import {
   type Candidate,
   comparePositions,
@@ -100,10 +108,9 @@ function chooseOfSet(input: LeaderInput, recruit: Recruit, found: readonly Candi
   }
   const level = electable.filter(({ report }) => comparePositions(report, first.report) === 0);
   if (level.length === 0) {
-    const { name, maintenance } = first.member;
-    const why =
-      maintenance === undefined ? "is tagged nofailover; remove the tag" : "is in maintenance; end the maintenance";
-    return notYet(`${name} has the best position but ${why} or allow data loss`);
+    const { member } = first;
+    const remedy = member.tags.nofailover ? "remove the tag" : "end the maintenance";
+    return notYet(`${member.name} has the best position but ${whyNotElectable(member)}; ${remedy} or allow data loss`);
   }
   const chosen = preferred(input, recruit, level);
   return { best: chosen, text: describeChoice(input, recruit, chosen, found.length, "") };
@@ -134,7 +141,9 @@ function isThere(input: LeaderInput, id: NodeId): boolean {
 
 function choose(input: LeaderInput, recruit: Recruit, found: readonly Candidate[]): Choice {
   const electable = found.filter(({ member }) => isElectable(member));
-  if (electable.length === 0) return notYet("every data node that reported is tagged nofailover or in maintenance");
+  if (electable.length === 0) {
+    return notYet(`no node that reported can be promoted: ${describeUnelectable(found.map(({ member }) => member))}`);
+  }
   const waiting = shutdownNotReplayed(input, recruit, electable);
   if (waiting !== null) return notYet(waiting);
   const complete = electable.filter(({ report }) => isComplete(recruit, report));
@@ -180,24 +189,19 @@ function shutdownNotReplayed(input: LeaderInput, recruit: Recruit, found: readon
 }
 
 function preferred(input: LeaderInput, recruit: Recruit, eligible: readonly Candidate[]): Candidate {
-  const unlucky = holderThatNeverOpened(input, recruit);
+  // Nodes with equal positions take turns: the one whose last failed promotion is oldest goes first.
+  const failed = unopenedPromotions(input.state).map(({ holder }) => holder);
   const ranked = [...eligible].sort((a, b) => {
     const byPosition = comparePositions(b.report, a.report);
     if (byPosition !== 0) return byPosition;
-    const byLuck = Number(a.member.id === unlucky) - Number(b.member.id === unlucky);
-    if (byLuck !== 0) return byLuck;
+    const byTurn = failed.lastIndexOf(a.member.id) - failed.lastIndexOf(b.member.id);
+    if (byTurn !== 0) return byTurn;
     return byPreference(a.member, b.member);
   });
   const first = ranked[0] as Candidate;
   const target = ranked.find(({ member }) => member.id === recruit.target);
   if (target === undefined) return first;
   return recruit.allowDataLoss || comparePositions(target.report, first.report) === 0 ? target : first;
-}
-
-/** Among equals, another node than the one that was just promoted in vain. */
-function holderThatNeverOpened(input: LeaderInput, recruit: Recruit): NodeId | null {
-  const last = input.state.promotions.find(({ token }) => tokensEqual(token, recruit.from));
-  return last !== undefined && last.hasOpened !== true ? last.holder : null;
 }
 
 /** Of what the old primary had written; undefined: there was none. */

@@ -1,15 +1,25 @@
 /**
- * The failover machine: what the Raft leader does next, as a table (docs/protocol.md shows it). Rows are tried from top
- * to bottom; the first whose condition holds is taken. Every proposal is a compare-and-set, so that doing the same twice
- * is harmless. Nothing is decided before the leader's own no-op is committed and applied.
+ * The failover state machine: a table of what the Raft leader does next. The first row whose condition holds is taken.
+ * Every proposal is a compare-and-set, so repeating one is harmless. Nothing is decided until the leader's own no-op entry
+ * is committed and applied.
  */
 import type { Millis, NodeId } from "../raft/types.js";
 import { membershipChange } from "./configuration.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
 import { describeSet, hasSet, neededPositions } from "./durability.js";
 import { elect, plannedLimitMs } from "./election.js";
+import type { Heard } from "./heard.js";
 import { leaseTimings, longestLeaseMs } from "./lease.js";
-import { currentHolder, isElectable, isReleased, memberById, nodeName, promotionOf } from "./membership.js";
+import {
+  currentHolder,
+  describeUnelectable,
+  isElectable,
+  isReleased,
+  memberById,
+  nodeName,
+  promotionOf,
+  unopenedPromotions,
+} from "./membership.js";
 import { electors, heardWithin, isActive, isRejoining, onlyVotes } from "./positions.js";
 import { setChange, whyCommitsWait } from "./set-change.js";
 import { tokensEqual } from "./token.js";
@@ -18,7 +28,7 @@ import type { FailoverReason, Member, Phase } from "./types.js";
 export interface FailoverRow {
   readonly name: string;
   readonly phases: ReadonlyArray<Phase["kind"]>;
-  /** The row in words, for the table in docs/protocol.md. */
+  /** The condition in words, for the manual. */
   readonly when: string;
   /** The action when the row's condition holds, else null. */
   readonly act: (input: LeaderInput) => LeaderAction | null;
@@ -43,7 +53,7 @@ export const failoverTable: readonly FailoverRow[] = [
   {
     name: "restarted while paused",
     phases: ["steady", "granted"],
-    when: "paused, the holder has released its lease, and its server is heard of as a standby again; one that had not opened yet, one D after the grant",
+    when: "paused, the holder has released its lease, and its server is heard of as a standby again; one that had not opened yet, after the retry delay",
     act: (input) =>
       input.state.paused && isReleased(input.state) && isHolderBack(input) && !isJustGranted(input)
         ? begin(
@@ -110,7 +120,7 @@ export const failoverTable: readonly FailoverRow[] = [
   {
     name: "released unopened",
     phases: ["granted"],
-    when: "the promoted node gave its lease back before it opened, one D after the grant",
+    when: "the promoted node gave its lease back before it opened, and the retry delay has passed",
     act: (input) =>
       isReleased(input.state) && !isJustGranted(input)
         ? automatic(
@@ -123,9 +133,9 @@ export const failoverTable: readonly FailoverRow[] = [
   {
     name: "not open in time",
     phases: ["promoted", "granted"],
-    when: "not open within max(4 D, 10 s), doubled for each attempt, and it does not wait for a copy of itself",
+    when: "not open within max(4 D, 10 s) of the grant or of its last reported wait, doubled for each attempt, and it does not wait for a copy of itself",
     act: (input) =>
-      input.now - input.phaseSinceMs > openTimeoutMs(input) && !isBeingCopied(input)
+      input.now - openTimeoutStartMs(input) > openTimeoutMs(input) && !hasDeclined(input) && !isBeingCopied(input)
         ? automatic(
             input,
             "open-timeout",
@@ -178,17 +188,15 @@ export const failoverTable: readonly FailoverRow[] = [
     name: "wait for the opening",
     phases: ["granted"],
     when: "otherwise",
-    act: (input) => wait(`waiting for ${holderName(input)} to open as the new primary${acknowledgers(input)}`),
+    act: (input) => wait(whyNotOpen(input)),
   },
   {
     name: "wait for the primary",
     phases: ["steady"],
-    when: "no renewal for 0.9 D, and too few of the set are alive to choose another primary",
+    when: "the primary does not accept writes, and no failover can begin or would help",
     act: (input) => {
-      const isSilent = input.now >= input.suspectAtMs && !mayRenewYet(input) && hasSet(input.state.durability);
-      return isSilent
-        ? wait(`${holderName(input)} does not renew its lease; waiting for it: ${whyNobodyElse(input)}`)
-        : null;
+      const why = whyPrimaryIsAwaited(input);
+      return why === null ? null : wait(why);
     },
   },
   {
@@ -210,7 +218,8 @@ export function decideLeader(input: LeaderInput): LeaderAction {
     const action = row.act(input);
     if (action !== null) return action;
   }
-  return wait("");
+  if (input.state.phase.kind !== "empty") return wait("");
+  return wait(`no node can become the first primary: ${describeUnelectable(input.state.members)}`);
 }
 
 function promoteBest(input: LeaderInput): LeaderAction | null {
@@ -229,7 +238,7 @@ function promoteBest(input: LeaderInput): LeaderAction | null {
   return input.mayGrant.ok ? { type: "propose", command, next: { type: "grant", token: current } } : propose(command);
 }
 
-/** The one thing that `pause` stops: a failover that nobody asked for. */
+/** Begins a failover unless automatic failover is paused. */
 function automatic(input: LeaderInput, reason: FailoverReason, text: string): LeaderAction | null {
   return input.state.paused ? null : begin(input, reason, text);
 }
@@ -239,17 +248,77 @@ function begin(input: LeaderInput, reason: FailoverReason, text: string, target:
   return propose({ type: "begin", from, reason, target, waitLsn: null, allowDataLoss: false, text });
 }
 
-/** Whoever gives each promotion back at once, as a hook that refuses does, is not chosen without end. */
-function isJustGranted({ state, now, phaseSinceMs }: LeaderInput): boolean {
-  return state.phase.kind === "granted" && now - phaseSinceMs < state.leaseMs;
+function isJustGranted(input: LeaderInput): boolean {
+  return input.state.phase.kind === "granted" && input.now - input.phaseSinceMs < retryDelayMs(input);
 }
 
-/** A restart for maintenance: nobody else is promoted, so it is no failover that `pause` should stop. */
+/** True if the holder released the current lease without opening. The retry delay then applies, not the open timeout. */
+function hasDeclined({ state }: LeaderInput): boolean {
+  return state.phase.kind === "granted" && isReleased(state);
+}
+
+const longestRetryDelayMs = 30_000;
+
+/**
+ * Minimum time from a grant to the next election if the holder releases its lease without opening, as it does when
+ * `pre_promote` fails. The delay is one lease until there has been one attempt per candidate, and then doubles.
+ */
+function retryDelayMs({ state }: LeaderInput): Millis {
+  const retries = unopenedPromotions(state).length - state.members.filter(isElectable).length;
+  return Math.max(state.leaseMs, Math.min(state.leaseMs * 2 ** retries, longestRetryDelayMs));
+}
+
+/**
+ * The open timeout restarts whenever the holder reports a wait that a replacement would face too. A holder that dies or
+ * fails in another way stops reporting the wait, and times out as usual.
+ */
+function openTimeoutStartMs(input: LeaderInput): Millis {
+  const last = heardFromHolder(input)?.lastPromotionWait;
+  if (last === undefined || !tokensEqual(last.token, input.state.current)) return input.phaseSinceMs;
+  return Math.max(input.phaseSinceMs, last.atMs);
+}
+
+function heardFromHolder({ state, gossip }: LeaderInput): Heard | undefined {
+  const holder = currentHolder(state);
+  return holder === null ? undefined : gossip.get(holder);
+}
+
+/** Describes the wait that the holder currently reports, if any. */
+function reportedWait(input: LeaderInput): string | null {
+  const { state } = input;
+  const reported = heardFromHolder(input)?.gossip.promotionWait;
+  if (reported === undefined || !tokensEqual(reported.token, state.current)) return null;
+  if (!heardWithin(input, currentHolder(state), longestLeaseMs(state))) return null;
+  return `${holderName(input)} holds the lease but cannot open as primary yet: ${reported.reason}`;
+}
+
+function whyNotOpen(input: LeaderInput): string {
+  const { state } = input;
+  const name = holderName(input);
+  if (!isReleased(state)) {
+    return reportedWait(input) ?? `waiting for ${name} to open as the new primary${acknowledgers(input)}`;
+  }
+  const next = state.paused
+    ? "automatic failover is paused"
+    : `promotion is retried at intervals of ${retryDelayMs(input) / 1000} s`;
+  const cause = state.history.findLast(({ kind }) => kind === "release")?.text ?? "";
+  return `${name} released its lease without opening; ${next}. ${cause}`;
+}
+
+function whyPrimaryIsAwaited(input: LeaderInput): string | null {
+  const name = holderName(input);
+  if (isReleased(input.state)) return `${name} has released its lease; waiting for it: automatic failover is paused`;
+  if (input.now < input.suspectAtMs || mayRenewYet(input)) return reportedWait(input);
+  if (isHandingOver(input)) return `waiting for ${name} to shut down for the switchover`;
+  return `${name} does not renew its lease; waiting for it: ${whyNobodyElse(input)}`;
+}
+
+/** True if the holder has restarted. Promoting the same node again is not a failover, so `pause` allows it. */
 function isHolderBack(input: LeaderInput): boolean {
   const holder = currentHolder(input.state);
   if (holder === null || !heardWithin(input, holder, input.state.leaseMs)) return false;
   const role = input.gossip.get(holder)?.gossip.role;
-  // Who was granted and is in recovery still says that it is being promoted.
+  // A holder that is still in recovery reports the role "promoting".
   return role === "standby" || role === "promoting";
 }
 
@@ -276,7 +345,7 @@ function transfer(input: LeaderInput): LeaderAction | null {
   const holder = currentHolder(input.state);
   if (holder === null || holder === input.selfId || input.state.handover !== null) return null;
   if (input.now >= input.suspectAtMs) return null;
-  // An election is work for every node: not while clients are on their way to the new primary.
+  // An election costs every node CPU time, so let clients reconnect to the new primary first.
   if (input.now - input.phaseSinceMs < input.state.leaseMs / 4) return null;
   if (!input.raft.voters.includes(holder) || input.raft.votersOutgoing.length > 0) return null;
   const progress = input.raft.progress.find(({ id }) => id === holder);
@@ -288,7 +357,7 @@ function transfer(input: LeaderInput): LeaderAction | null {
 /** Entries that the core's own transfer brings over in one append. */
 const transferSlack = 16;
 
-/** Somebody else can be promoted: beginning a failover that nobody can end would only stop the old primary for good. */
+/** True if another node can be promoted. A failover that cannot finish would only stop the old primary. */
 function hasAlternative(input: LeaderInput): boolean {
   const alive = aliveElectors(input);
   if (!alive.some(isElectable)) return false;
@@ -296,7 +365,7 @@ function hasAlternative(input: LeaderInput): boolean {
   return !hasSet(durability) || alive.length >= neededPositions(durability);
 }
 
-/** Those who can say where they stand. */
+/** Returns the electors, other than the holder, that can report a position. */
 function aliveElectors(input: LeaderInput): readonly Member[] {
   const holder = currentHolder(input.state);
   return electors(input).filter(({ id }) => id !== holder && isActive(input, id) && !onlyVotes(input, id));
@@ -325,7 +394,10 @@ function whyNobodyElse(input: LeaderInput): string {
   if (input.state.paused) return "automatic failover is paused";
   const needed = neededPositions(input.state.durability);
   const alive = aliveElectors(input);
-  return `${alive.length} other nodes of the durability set are alive, a new primary needs ${needed}`;
+  if (alive.length < needed) {
+    return `${alive.length} other nodes of the durability set are alive, a new primary needs ${needed}`;
+  }
+  return alive.length === 0 ? "no other data node is available" : describeUnelectable(alive);
 }
 
 function acknowledgers({ state }: LeaderInput): string {

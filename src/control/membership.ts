@@ -1,7 +1,7 @@
 /** Questions about members and promotions that several parts of the control plane ask. */
 import type { NodeId, Status } from "../raft/types.js";
 import { compareTokens, formatToken, tokensEqual } from "./token.js";
-import type { ControlState, Member, Promotion, Token } from "./types.js";
+import type { ControlState, Member, Promotion, Tags, Token } from "./types.js";
 
 export function memberById(state: ControlState, id: number): Member | undefined {
   return state.members.find((member) => member.id === id);
@@ -43,7 +43,34 @@ export function isElectable(member: Member | undefined): member is Member {
   return member !== undefined && member.kind === "data" && !member.tags.nofailover && member.maintenance === undefined;
 }
 
-/** Of members that have the same: who is promoted comes first. */
+/**
+ * Returns the tags that a node publishes: `failover_priority=0` implies `nofailover`. The rule cannot be part of `isElectable`,
+ * which runs when commands are applied and must give the same answer in every release.
+ */
+export function effectiveTags(tags: Tags): Tags {
+  return tags.failoverPriority === 0 ? { ...tags, nofailover: true } : tags;
+}
+
+/** Returns the cause that makes `isElectable` false, as a phrase to follow the node's name, or null. */
+export function whyNotElectable(member: Member | undefined): string | null {
+  if (member === undefined) return "is not a member of the cluster";
+  if (member.kind !== "data") return "is a witness";
+  if (member.tags.nofailover)
+    return `is tagged ${member.tags.failoverPriority === 0 ? "failover_priority=0" : "nofailover"}`;
+  return member.maintenance === undefined ? null : "is in maintenance";
+}
+
+/** Lists members that are not electable, each with its cause. */
+export function describeUnelectable(members: readonly Member[]): string {
+  return members.map((member) => `${member.name} ${whyNotElectable(member)}`).join(", ");
+}
+
+/** Returns the promotions since the last one that opened, oldest first. */
+export function unopenedPromotions({ promotions }: ControlState): readonly Promotion[] {
+  return promotions.slice(promotions.findLastIndex(({ hasOpened }) => hasOpened === true) + 1);
+}
+
+/** Orders members with equal positions, the preferred one first. */
 export function byPreference(a: Member, b: Member): number {
   return b.tags.failoverPriority - a.tags.failoverPriority || a.id - b.id;
 }

@@ -1,6 +1,6 @@
 /** How a command ends when it is applied: accepted with a line of history, or refused without any change. */
 import type { LogIndex, NodeId, Term } from "../raft/types.js";
-import { nodeName, showToken } from "./membership.js";
+import { memberById, showToken, whyNotElectable } from "./membership.js";
 import type { Command, ControlState, HistoryEntry, Loss, Outcome, Token } from "./types.js";
 
 const historyKept = 200;
@@ -90,11 +90,10 @@ export function refuseUnknown(state: ControlState, id: NodeId): Applied {
 }
 
 export function refuseTarget(state: ControlState, id: NodeId): Applied {
-  return refuse(
-    state,
-    "not-electable",
-    `${nodeName(state, id)} can not be promoted: it is no member, holds no data, is tagged nofailover, in maintenance or the primary`,
-  );
+  const member = memberById(state, id);
+  const name = member === undefined ? id : `"${member.name}"`;
+  const cause = whyNotElectable(member) ?? "is already the primary";
+  return refuse(state, "not-electable", `cannot promote node ${name}: it ${cause}`);
 }
 
 export function refuseLease(state: ControlState, leaseMs: number, minimumLeaseMs: number): Applied {

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { type TestContext, test } from "node:test";
 import { LeaderLoop } from "../../../src/agent/leader-loop.js";
 import type { RaftDriver } from "../../../src/agent/raft-driver.js";
 import type { Command, ControlState, Gossip, Outcome, Token } from "../../../src/control/types.js";
@@ -379,4 +379,54 @@ test("a node that does not lead proposes nothing for a release", () => {
   const { loop } = loopWith(driver);
   loop.releaseProposed({ type: "release", token, shutdownLsn: null, text: "t" });
   assert.deepEqual(driver.proposed, []);
+});
+
+/** Steps down, runs `meanwhile` as a follower, and is elected again three leases later. */
+function leadAgain(t: TestContext, driver: FakeDriver, loop: LeaderLoop, meanwhile = () => {}): void {
+  loop.evaluate();
+  driver.role = "follower";
+  loop.evaluate();
+  meanwhile();
+  const laterMs = performance.now() + 3 * leaseMs;
+  t.mock.method(performance, "now", () => laterMs);
+  Object.assign(driver, { role: "leader", term: driver.term + 2, electedAtMs: laterMs, state: driver.cluster.state });
+  loop.evaluate();
+}
+
+test("a switchover is not timed from one that was seen in an earlier term", (t) => {
+  const { driver, token: from } = steady();
+  const { cluster } = driver;
+  cluster.apply({ type: "handover", from, target: null });
+  driver.state = cluster.state;
+  leadAgain(t, driver, loopWith(driver).loop, () => {
+    cluster.apply({ type: "cancelHandover", from, text: "t" });
+    cluster.apply({ type: "handover", from, target: null });
+  });
+  assert.deepEqual(driver.proposed, []);
+});
+
+test("a standby's absence is not timed from an earlier term", (t) => {
+  const { driver } = steady();
+  const { cluster } = driver;
+  cluster.apply({ type: "durabilityMode", mode: "quorum" });
+  beginSet(cluster, [1, 2, 3], 1);
+  settleSet(cluster);
+  driver.state = cluster.state;
+  const { loop } = loopWith(driver);
+  leadAgain(t, driver, loop);
+  assert.equal(loop.waitingFor, "");
+});
+
+test("a wait with a countdown is logged once", (t) => {
+  const { driver, token } = steady();
+  driver.cluster.begin();
+  driver.cluster.promote(3, token);
+  driver.state = driver.cluster.state;
+  const { loop, log } = loopWith(driver);
+  const info = t.mock.method(log.logger, "info");
+  let nowMs = performance.now();
+  t.mock.method(performance, "now", () => nowMs);
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  for (let tick = 0; tick < 5; tick++, nowMs += 100) loop.evaluate();
+  assert.equal(info.mock.calls.filter((call) => /may run for another/.test(call.arguments[0])).length, 1);
 });
