@@ -13,7 +13,16 @@ import { markerOf } from "../../src/control/lineage.js";
 import { currentHolder } from "../../src/control/membership.js";
 import { answerPatienceMs, countUnanswered } from "../../src/control/tenure-end.js";
 import { compareTokens, newerToken, tokensEqual } from "../../src/control/token.js";
-import type { CommandBody, ControlState, Gossip, Lsn, Report, SyncList, Token } from "../../src/control/types.js";
+import type {
+  CommandBody,
+  ControlState,
+  Gossip,
+  Lsn,
+  PromotionWait,
+  Report,
+  SyncList,
+  Token,
+} from "../../src/control/types.js";
 import type { LogIndex, NodeId, ReadToken } from "../../src/raft/types.js";
 import type { Machine } from "../layer.js";
 import type { Cluster } from "./cluster.js";
@@ -83,6 +92,7 @@ export class NodeAgent {
   slot: Slot;
   token: Token | null = null;
   endOf: { readonly token: Token; readonly lsn: Lsn | null } | null = null;
+  promotionWait: (PromotionWait & { readonly sinceMs: number }) | null = null;
   leaving = false;
   rejoining = false;
   handingOver = false;
@@ -337,6 +347,7 @@ export class NodeAgent {
   forget(): void {
     this.token = null;
     this.holder.forget();
+    this.promotionWait = null;
   }
 
   renew(): void {
@@ -541,6 +552,7 @@ export class NodeAgent {
       pendingRestart: false,
       applied: this.machine.applied,
       lease: null,
+      ...(this.promotionWait !== null && this.isLeaseLive ? { promotionWait: this.promotionWait } : {}),
     };
   }
 }

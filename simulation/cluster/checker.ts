@@ -191,6 +191,9 @@ export class Checker {
   committed({ command, outcome, state }: Slot, before: ControlState): void {
     if (command === null || outcome?.ok !== true) return;
     if (!this.#cluster.faults.statesUnchecked) checkSets(state);
+    if (command.type === "begin" && command.reason === "open-timeout") {
+      this.#cluster.promotionWaits.checkOpenTimeout(before, command.atMs);
+    }
     if (command.type === "beginSetChange") this.#setChangeBegan(before, command.atMs);
     if (command.type === "promote") this.#promoteCommitted(command.token, command.node, command.lsn, before);
     const was = before.durability;

@@ -14,6 +14,7 @@ import { drawFileKnobs } from "./files.js";
 import { type ClusterKnobs, drawClusterKnobs } from "./knobs.js";
 import { type ClusterMark, clusterMarks } from "./marks.js";
 import { drawProfile, foreverMs } from "./profiles.js";
+import { drawPromotionWaitKnobs, PromotionWaits } from "./promotion-waits.js";
 import { connect, endSession, rejoinSource, releaseWaiters, type Session, setList, ship } from "./replication.js";
 import { type Rejoin, Server } from "./server.js";
 import { drawShutKnobs } from "./shut.js";
@@ -39,6 +40,7 @@ export class Cluster {
   readonly shutRandom: Random;
   readonly checker: Checker;
   readonly disks: Disks;
+  readonly promotionWaits: PromotionWaits;
   readonly states: States;
   readonly servers: Array<Server | undefined> = [undefined];
   readonly agents: Array<NodeAgent | undefined> = [undefined];
@@ -61,6 +63,7 @@ export class Cluster {
       ...drawClusterKnobs(host.stream(0), initialVoters, leaseMs),
       ...drawFileKnobs(host.seed),
       ...drawShutKnobs(host.seed),
+      ...drawPromotionWaitKnobs(host.seed, leaseMs),
       ...drawProfile(host.seed, initialVoters, leaseMs),
       ...drawDiskKnobs(host.seed, leaseMs),
       ...host.faults.clusterKnobs,
@@ -70,6 +73,7 @@ export class Cluster {
     this.marks = Object.assign(host.marks, clusterMarks()) as unknown as Cluster["marks"];
     this.checker = new Checker(this);
     this.disks = new Disks(this);
+    this.promotionWaits = new PromotionWaits(this);
     this.states = new States(this.faults, (slot, before) => this.#committed(slot, before));
     this.newest = this.states.at(0);
     this.maximumLag = this.knobs.maximumLag;

@@ -371,11 +371,12 @@ export class Executor {
     const { sync } = agent;
     const isInForce = list === null || (sync.list !== null && sameSet(sync.list, list));
     const mayVeto = cluster.chance(cluster.knobs.vetoChance);
-    if (this.#seen?.inRecovery !== false && isInForce && !mayVeto) {
+    const hookMs = this.#seen?.inRecovery === false ? 0 : cluster.promotionWaits.drawHookMs();
+    if (this.#seen?.inRecovery !== false && isInForce && !mayVeto && hookMs === 0) {
       this.#endRecovery(token, () => this.#awaitLive(token, () => this.#promoted(token, list)));
       return;
     }
-    this.#awaitLive(token, () => {
+    const afterHook = (): void => {
       if (this.#seen?.inRecovery === false) {
         this.#promoted(token, list);
         return;
@@ -392,7 +393,27 @@ export class Executor {
       const goOn = (): void => this.#endRecovery(token, () => this.#promoted(token, list));
       if (isInForce || cluster.faults.listAfterOpening || server.shutSinceMs !== null) goOn();
       else this.#putList(list, goOn);
-    });
+    };
+    this.#awaitLive(token, hookMs === 0 ? afterHook : () => this.#runSlowHook(token, hookMs, afterHook));
+  }
+
+  /** The hook is canceled if the lease is lost. */
+  #runSlowHook(token: Token, durationMs: number, then: () => void): void {
+    const agent = this.#agent;
+    const { host, marks } = agent.cluster;
+    const sinceMs = host.nowMs;
+    marks.slowHook++;
+    agent.promotionWait = { token, reason: "pre_promote is running", sinceMs };
+    const poll = (): void => {
+      if (agent.stillHolds(token) && host.nowMs < sinceMs + durationMs) {
+        this.step("pre_promote", agent.state.leaseMs / 5, poll);
+        return;
+      }
+      agent.promotionWait = null;
+      if (agent.stillHolds(token)) then();
+      else this.#done();
+    };
+    poll();
   }
 
   /** Needs no lease yet: nobody writes without one. */
@@ -496,6 +517,14 @@ export class Executor {
         this.#done();
         return;
       }
+      const { promotionWaits, marks, host } = agent.cluster;
+      if (promotionWaits.blocksMarker(server)) {
+        marks.markerBlocked++;
+        agent.promotionWait ??= { token, reason: "the marker is blocked", sinceMs: host.nowMs };
+        this.step("retry the marker", agent.state.leaseMs / 3, () => this.#failed());
+        return;
+      }
+      agent.promotionWait = null;
       const run = this.#run;
       server.writeMarker(token, (ok) => {
         if (run !== this.#run || !ok) return;

@@ -67,6 +67,10 @@ export interface ClusterFaults {
   readonly statesUnchecked: boolean;
   /** A restarted agent takes what its disk says is committed for the present state. */
   readonly trustsOldState: boolean;
+  /** A server with a blocked marker still accepts repair statements after its lease has expired. */
+  readonly repairsWithoutLease: boolean;
+  /** In quorum mode, a repair is acknowledged before the server opens. */
+  readonly acknowledgesRepairEarly: boolean;
 }
 
 export const soundCluster: ClusterFaults = {
@@ -99,4 +103,6 @@ export const soundCluster: ClusterFaults = {
   forkOfLastTimeline: false,
   statesUnchecked: false,
   trustsOldState: false,
+  repairsWithoutLease: false,
+  acknowledgesRepairEarly: false,
 };

@@ -2,6 +2,7 @@
 import type { Random } from "../random.js";
 import type { DiskKnobs } from "./disk-knobs.js";
 import type { FileKnobs } from "./files.js";
+import type { PromotionWaitKnobs } from "./promotion-waits.js";
 import type { ShutKnobs } from "./shut.js";
 
 const never = Number.POSITIVE_INFINITY;
@@ -33,7 +34,11 @@ const steps = [
   "renounce is durable",
 ] as const;
 
-export type ClusterKnobs = Readonly<ReturnType<typeof drawClusterKnobs>> & DiskKnobs & FileKnobs & ShutKnobs;
+export type ClusterKnobs = Readonly<ReturnType<typeof drawClusterKnobs>> &
+  DiskKnobs &
+  FileKnobs &
+  ShutKnobs &
+  PromotionWaitKnobs;
 
 export function drawClusterKnobs(random: Random, nodes: number, leaseMs: number) {
   const d = (low: number, high: number): number => leaseMs * random.between(low, high);

@@ -151,6 +151,7 @@ export class ClusterLayer implements Layer {
   heal(): void {
     const { cluster } = this;
     cluster.uniteData();
+    cluster.promotionWaits.heal();
     cluster.maximumLag = -1;
     for (const server of cluster.servers) {
       if (server === undefined) continue;

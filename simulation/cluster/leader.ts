@@ -154,6 +154,8 @@ export class Leader {
       this.#phase = { key: "", sinceMs: 0 };
       this.#forgetReports(null);
       this.#openAttempts = 0;
+      this.#handoverSinceMs = null;
+      this.#unsynced = noneUnsynced;
       this.#acting = 0;
       this.#pause = null;
     } else if (!leading && this.#leading) {

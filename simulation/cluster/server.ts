@@ -238,15 +238,17 @@ export class Server {
     }
     if (this.orphans) marks.orphansWrote++;
     const at = this.append();
-    this.flush(() => {
-      if (!this.waitsForStandbys) {
-        this.acknowledge(at);
-        return;
-      }
-      marks.writeWaitedForStandbys++;
-      this.waiters.push({ at });
-      this.cluster.releaseWaiters(this);
-    });
+    this.flush(() => this.acknowledgeWhenConfirmed(at));
+  }
+
+  acknowledgeWhenConfirmed(at: number): void {
+    if (!this.waitsForStandbys) {
+      this.acknowledge(at);
+      return;
+    }
+    this.cluster.marks.writeWaitedForStandbys++;
+    this.waiters.push({ at });
+    this.cluster.releaseWaiters(this);
   }
 
   acknowledge(at: number): void {

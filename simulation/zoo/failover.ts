@@ -164,6 +164,31 @@ export const failover: readonly Mutant[] = [
     "waitsForOpened",
   ),
   cluster("no-open-timeout", "protocol 2", "A promotion that does not open is waited for for ever.", "noOpenTimeout"),
+  {
+    name: "waiting-holder-replaced",
+    rule: "protocol 2",
+    text: "The open timeout keeps running while the holder waits for pre_promote or a repair.",
+    stack: "whole",
+    patches: [
+      {
+        file: "src/control/failover.js",
+        find: "return Math.max(input.phaseSinceMs, last.atMs);",
+        replace: "return input.phaseSinceMs;",
+      },
+    ],
+  },
+  cluster(
+    "repair-without-lease",
+    "protocol 4",
+    "A server accepts repair statements after its lease has expired.",
+    "repairsWithoutLease",
+  ),
+  cluster(
+    "repair-acknowledged-early",
+    "I32",
+    "In quorum mode, a repair is acknowledged before the server opens.",
+    "acknowledgesRepairEarly",
+  ),
   cluster("marker-unreadable", "protocol 3", "A standby can not read the marker in its own data.", "markerUnreadable"),
   cluster(
     "marker-not-in-copies",

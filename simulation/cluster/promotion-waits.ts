@@ -1,0 +1,114 @@
+/**
+ * Models the two long waits of a promoted node: a slow `pre_promote` hook, and a prepared transaction that blocks the marker
+ * on every node until an operator finishes it.
+ */
+import { hasSet } from "../../src/control/durability.js";
+import { longestLeaseMs } from "../../src/control/lease.js";
+import { currentHolder } from "../../src/control/membership.js";
+import { tokensEqual } from "../../src/control/token.js";
+import type { ControlState } from "../../src/control/types.js";
+import { Random } from "../random.js";
+import { Violation } from "../violation.js";
+import type { Cluster } from "./cluster.js";
+import type { Server } from "./server.js";
+import { type Branch, holds } from "./wal.js";
+
+/** A separate random stream, so that schedules without these waits do not depend on it. */
+const waitStream = 44;
+
+export type PromotionWaitKnobs = {
+  /** Probability that a promotion finds its marker blocked. */
+  readonly blockedMarkerChance: number;
+  /** Probability that `pre_promote` is slow. */
+  readonly slowHookChance: number;
+  /** Duration of a slow hook, and of the operator's reaction to a blocked marker. */
+  readonly promotionWaitMs: number;
+};
+
+export function drawPromotionWaitKnobs(seed: number, leaseMs: number): PromotionWaitKnobs {
+  const random = new Random(seed, waitStream);
+  if (!random.chance(0.06)) return { blockedMarkerChance: 0, slowHookChance: 0, promotionWaitMs: 0 };
+  return {
+    blockedMarkerChance: random.pick([0.4, 0.8]),
+    slowHookChance: random.pick([0, 0.3]),
+    promotionWaitMs: random.chance(0.3) ? 45_000 : leaseMs * random.between(0.1, 2),
+  };
+}
+
+export class PromotionWaits {
+  readonly #cluster: Cluster;
+  readonly #random: Random;
+  /** Null if nothing blocks the marker. Otherwise only a server whose WAL holds one of `repairs` can write it. */
+  #block: { readonly repairAtMs: number; readonly repairs: Array<{ branch: Branch; at: number }> } | null = null;
+  #healedAtMs = Number.POSITIVE_INFINITY;
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+    this.#random = new Random(cluster.host.seed, waitStream + 1);
+  }
+
+  heal(): void {
+    this.#healedAtMs = this.#cluster.host.nowMs;
+  }
+
+  /** Returns how long the next `pre_promote` hook runs; 0 if there is no slow hook. */
+  drawHookMs(): number {
+    const { slowHookChance, promotionWaitMs } = this.#cluster.knobs;
+    return this.#chance(slowHookChance) ? promotionWaitMs : 0;
+  }
+
+  /** Called for each attempt to write the marker. */
+  blocksMarker(server: Server): boolean {
+    const { host, knobs } = this.#cluster;
+    if (this.#block === null && !server.word.open && this.#chance(knobs.blockedMarkerChance)) {
+      this.#block = { repairAtMs: host.nowMs + knobs.promotionWaitMs, repairs: [] };
+    }
+    if (this.#block === null || !this.#isBlocked(server)) {
+      this.#block = null;
+      return false;
+    }
+    server.later(Math.max(0, this.#block.repairAtMs - host.nowMs), "repair", () => this.#repair(server));
+    return true;
+  }
+
+  /** On a healthy network, the leader must not time out a holder that has been reporting a wait. */
+  checkOpenTimeout(before: ControlState, decidedAtMs: number): void {
+    const agent = this.#cluster.agents[currentHolder(before) ?? 0];
+    const wait = agent?.promotionWait;
+    if (!wait || !agent.isLeaseLive || !tokensEqual(wait.token, before.current)) return;
+    if (decidedAtMs - Math.max(wait.sinceMs, this.#healedAtMs) < 2 * longestLeaseMs(before)) return;
+    throw new Violation("promotion-loop", `node ${agent.id} was replaced while it reported: ${wait.reason}`);
+  }
+
+  #chance(probability: number): boolean {
+    return !this.#cluster.host.calm && this.#cluster.isWarm && this.#random.chance(probability);
+  }
+
+  #isBlocked(server: Server): boolean {
+    return this.#block?.repairs.every(({ branch, at }) => !holds(server.branch, server.written, branch, at)) ?? false;
+  }
+
+  /** The operator runs COMMIT PREPARED on a server that reported the block, whatever has happened to it since. */
+  #repair(server: Server): void {
+    const { checker, faults, marks, servers } = this.#cluster;
+    if (server.phase !== "primary" || server.word.open || !this.#isBlocked(server)) return;
+    if (!server.isLive() && !faults.repairsWithoutLease) return;
+    const other = servers.find((one) => one !== server && one?.isLive());
+    if (other !== undefined) {
+      throw new Violation("two-writable", `node ${server.id} accepts a repair while node ${other.id} holds the lease`);
+    }
+    marks.markerRepaired++;
+    const at = server.append();
+    this.#block?.repairs.push({ branch: server.branch, at });
+    const answer = (): void => {
+      if (!server.isLive()) return;
+      const waits = hasSet(this.#cluster.truth.durability) && !faults.acknowledgesRepairEarly;
+      if (!waits) {
+        server.visible = Math.max(server.visible, at);
+        checker.acknowledged(server, at);
+      } else if (server.word.open) server.acknowledgeWhenConfirmed(at);
+      else server.later(100, "repair waits for the opening", answer);
+    };
+    server.flush(answer);
+  }
+}
