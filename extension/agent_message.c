@@ -145,6 +145,8 @@ read_message(Jsonb *object, AgentMessage *message)
 		message->type = AGENT_HOLD;
 	else if (strcmp(type, "admit") == 0)
 		message->type = AGENT_ADMIT;
+	else if (strcmp(type, "repair") == 0)
+		message->type = AGENT_REPAIR;
 	else if (!number_field(object, "id", &message->id))
 		return false;
 	else if (strcmp(type, "stamp") == 0)

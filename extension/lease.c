@@ -40,6 +40,7 @@ typedef struct PgReplicaShared
 	pg_atomic_uint64 version;	/* odd while token is being changed */
 	pg_atomic_uint64 term;
 	pg_atomic_uint64 index;
+	pg_atomic_uint32 allows_repair;	/* repair.c; cleared when the lease is opened, expired or replaced */
 	pg_atomic_uint32 startup_generation;
 	pg_atomic_uint32 marker_database;	/* marker_guard.c */
 	pg_atomic_uint32 marker_role;
@@ -98,6 +99,7 @@ create_shared_memory(void)
 		pg_atomic_init_u64(&shared->version, 0);
 		pg_atomic_init_u64(&shared->term, 0);
 		pg_atomic_init_u64(&shared->index, 0);
+		pg_atomic_init_u32(&shared->allows_repair, 0);
 		pg_atomic_init_u32(&shared->startup_generation, 0);
 		pg_atomic_init_u64(&shared->promise, (uint64) Max(pg_replica_required_standbys, 0));
 		pg_atomic_init_u32(&shared->marker_database, InvalidOid);
@@ -299,6 +301,7 @@ void
 pg_replica_lease_grant(PgReplicaToken token)
 {
 	pg_atomic_write_u64(&shared->word, 0);
+	pg_atomic_write_u32(&shared->allows_repair, 0);
 	pg_memory_barrier();
 	pg_atomic_fetch_add_u64(&shared->version, 1);
 	pg_atomic_write_u64(&shared->term, token.term);
@@ -332,12 +335,26 @@ void
 pg_replica_lease_open(void)
 {
 	pg_atomic_fetch_or_u64(&shared->word, WORD_OPEN);
+	pg_atomic_write_u32(&shared->allows_repair, 0);
+}
+
+void
+pg_replica_lease_allow_repair(void)
+{
+	pg_atomic_write_u32(&shared->allows_repair, 1);
+}
+
+bool
+pg_replica_lease_allows_repair(void)
+{
+	return pg_atomic_read_u32(&shared->allows_repair) != 0;
 }
 
 void
 pg_replica_lease_expire(void)
 {
 	pg_atomic_exchange_u64(&shared->word, 0);
+	pg_atomic_write_u32(&shared->allows_repair, 0);
 	pg_memory_barrier();
 }
 

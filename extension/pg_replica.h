@@ -10,6 +10,8 @@
  * fence_functions.c	of it: PostgreSQL's functions that write without a statement that says so
  * marker_guard.c	nobody but the agent touches the marker
  * sessions.c		what sessions of a fenced server are told, and the end of those that have written
+ * repair.c			statements that a superuser may run while the marker is blocked
+ * worker_wait.c	other extensions' background workers wait for the primary to open
  * arrivals.c		new connections wait for a server that is about to open
  * sync_wait.c		quorum mode: no acknowledgement that no standby stands behind
  * fault_points.c	where tests hold a process; in the fault-injection build only
@@ -173,6 +175,7 @@ extern PgReplicaTimes pg_replica_times(void);
 extern PgReplicaLease pg_replica_lease_read(void);
 extern bool pg_replica_lease_valid(bool *open);
 extern bool pg_replica_lease_open_for_statement(void);
+extern bool pg_replica_lease_allows_repair(void);
 extern bool pg_replica_marker_key_matches(const char *key);
 extern uint64 pg_replica_lease_remaining_ms(const PgReplicaLease *lease);
 
@@ -180,6 +183,7 @@ extern uint64 pg_replica_lease_remaining_ms(const PgReplicaLease *lease);
 extern void pg_replica_lease_grant(PgReplicaToken token);
 extern void pg_replica_lease_extend(const PgReplicaTimes *stamp, uint64 duration_ns);
 extern void pg_replica_lease_open(void);
+extern void pg_replica_lease_allow_repair(void);
 extern void pg_replica_lease_expire(void);
 extern const char *pg_replica_new_marker_key(void);
 extern int	pg_replica_token_compare(PgReplicaToken a, PgReplicaToken b);
@@ -240,6 +244,18 @@ extern bool pg_replica_fenced(void);
 
 /* The same for showing: works outside of a transaction, where a marker session counts like any other. */
 extern bool pg_replica_session_reads_only(void);
+
+/* True if the fence admitted the current statement as a repair. */
+extern bool pg_replica_is_repairing(void);
+
+/* ---- repairs while the marker is blocked (repair.c) ---- */
+
+extern bool pg_replica_permits_repair(const Node *statement);
+extern bool pg_replica_repair_await_open(void);
+
+/* ---- background workers (worker_wait.c) ---- */
+
+extern void pg_replica_worker_await_open(void);
 
 /* ---- the marker (marker_guard.c) ---- */
 
@@ -341,6 +357,7 @@ typedef enum AgentMessageType
 	AGENT_REPLAY,
 	AGENT_HOLD,
 	AGENT_ADMIT,
+	AGENT_REPAIR,
 	AGENT_STOP
 } AgentMessageType;
 

@@ -294,6 +294,9 @@ obey(Supervisor *supervisor, const AgentMessage *message, const PgReplicaTimes *
 		case AGENT_ADMIT:
 			pg_replica_admit_arrivals();
 			return;
+		case AGENT_REPAIR:
+			pg_replica_lease_allow_repair();
+			return;
 		case AGENT_TOKEN:
 			grant_token(supervisor, message);
 			break;
