@@ -6,7 +6,7 @@
 # The library that is shipped never has them.
 #
 # fence_functions comes last: its large table would spread what each statement reads over three pages of memory.
-SOURCES = pg_replica guc lease sync_list fence marker_guard sessions arrivals sync_wait member_names walsenders log_throttle supervisor agent_process agent_message socket_call fence_functions
+SOURCES = pg_replica guc lease sync_list fence marker_guard sessions repair worker_wait arrivals sync_wait member_names walsenders log_throttle supervisor agent_process agent_message socket_call fence_functions
 
 # Without the folder's name in the debug information the same sources give the same library wherever they are built.
 PG_CFLAGS = -Wall -Werror -fdebug-prefix-map="$(CURDIR)"=.

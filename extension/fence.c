@@ -13,12 +13,12 @@
  *	- autovacuum: it changes no row that a client can see and acknowledges nothing to anyone, and stopping it could let
  *	  transaction ids run out;
  *	- the agent's marker session (superuser with this supervisor's marker_key) before `open`, never past the deadline;
+ *	- a superuser who repairs what blocks the marker (repair.c), also never past the deadline;
  *	- a transaction that has written to temporary tables only: they end with the session, here or anywhere.
  * Parallel workers inherit XactReadOnly from their leader, are refused xids by PostgreSQL, and only the leader commits:
  * they are looked at when a function that writes without an id ran in them.
  * Other background workers (logical apply, extensions' own) are fenced like a client: what they commit must not be
- * confirmed to anyone either. A subscription's worker does not even begin: the first thing that it tells its publisher is
- * how far the workers before it have come.
+ * confirmed to anyone either. They do not start work until the node is open (worker_wait.c).
  */
 #include "pg_replica.h"
 
@@ -36,7 +36,6 @@
 #include "miscadmin.h"
 #include "nodes/parsenodes.h"
 #include "parser/parsetree.h"
-#include "pgstat.h"
 #include "postmaster/autovacuum.h"
 #include "replication/logicallauncher.h"
 #include "replication/logicalworker.h"
@@ -47,9 +46,6 @@
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
-#if PG_VERSION_NUM >= 140000
-#include "utils/wait_event.h"
-#endif
 
 #if PG_VERSION_NUM >= 170000
 #define is_autovacuum() (AmAutoVacuumWorkerProcess() || AmAutoVacuumLauncherProcess())
@@ -58,7 +54,6 @@
 #endif
 
 #define LEASE_ENDED "the lease ended during a commit"
-#define LEASE_POLL_MS 100
 
 typedef enum FenceState
 {
@@ -79,6 +74,7 @@ typedef struct TransactionFacts
 	bool		had_id;			/* when its commit was checked */
 	bool		must_be_acknowledged;	/* its commit was checked, so the answer is checked as well */
 	bool		is_marker;		/* of the marker session; looked up while catalogs can still be read */
+	bool		is_repair;		/* the current utility statement was admitted as a repair */
 	bool		became_read_only;	/* by the fence, not by its own wish */
 } TransactionFacts;
 
@@ -133,6 +129,12 @@ pg_replica_session_reads_only(void)
 	return (IsTransactionState() ? session_fence_state() : fence_state(false)) != FENCE_CLEAR;
 }
 
+bool
+pg_replica_is_repairing(void)
+{
+	return transaction.is_repair;
+}
+
 static const char *
 state_detail(FenceState state)
 {
@@ -148,6 +150,9 @@ refuse(FenceState state, const char *what)
 			(errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION),
 			 errmsg("cannot execute %s: pg_replica does not let this node write now", what),
 			 errdetail("%s", state_detail(state)),
+			 state == FENCE_NOT_OPEN && pg_replica_lease_allows_repair() ?
+			 errhint("The node needs a repair; see pg_replica explain. A superuser can run COMMIT PREPARED, ROLLBACK PREPARED, "
+					 "and VACUUM without FULL or ANALYZE.") :
 			 errhint("Connect to the current primary; SELECT pg_replica.status() names it.")));
 }
 
@@ -349,6 +354,7 @@ check_utility(const Node *statement)
 {
 	FenceState	state;
 
+	transaction.is_repair = false;
 	/* The next transaction inherits what this one was to be, not what the fence made of it. */
 	if (is_chained(statement) && transaction.became_read_only)
 		XactReadOnly = false;
@@ -364,6 +370,8 @@ check_utility(const Node *statement)
 		if (IsA(statement, NotifyStmt))
 			transaction.has_effect = true;
 	}
+	else if (state == FENCE_NOT_OPEN && pg_replica_permits_repair(statement))
+		transaction.is_repair = true;
 	else if (writes_though_read_only(statement))
 		refuse(state, CreateCommandName((Node *) statement));
 	else if (!IsA(statement, TransactionStmt))
@@ -374,10 +382,10 @@ check_utility(const Node *statement)
 
 /* It has ended with its work done, perhaps under another transaction's id, or under none. */
 static COLD_PATH void
-look_afterwards(void)
+look_afterwards(bool is_repair)
 {
 	FAULT_POINT("after_commit");
-	if (session_fence_state() != FENCE_CLEAR)
+	if ((is_repair ? fence_state(true) : session_fence_state()) != FENCE_CLEAR)
 		pg_replica_suppress_acknowledgement(LEASE_ENDED);
 	FAULT_POINT("before_answer");
 }
@@ -387,12 +395,15 @@ process_utility(UTILITY_PARAMETERS)
 {
 	/* The standard function may free the tree of a transaction statement. */
 	bool		look_again = needs_look_afterwards(statement->utilityStmt);
+	bool		is_repair;
 
 	check_utility(statement->utilityStmt);
+	/* VACUUM commits internally, which resets the transaction's facts. */
+	is_repair = transaction.is_repair;
 	FAULT_POINT("statement_checked");
 	(previous_process_utility ? previous_process_utility : standard_ProcessUtility) (UTILITY_ARGUMENTS);
 	if (look_again)
-		look_afterwards();
+		look_afterwards(is_repair);
 }
 
 /* ---- commit ---- */
@@ -405,7 +416,7 @@ static void
 end_leader_of_subscription(void)
 {
 #if PG_VERSION_NUM >= 160000
-	pid_t		leader = is_subscription_worker() ? GetLeaderApplyWorkerPid(MyProcPid) : InvalidPid;
+	pid_t		leader = GetLeaderApplyWorkerPid(MyProcPid);
 
 	if (leader != InvalidPid)
 		(void) kill(leader, SIGTERM);
@@ -422,7 +433,7 @@ end_leader_of_subscription(void)
 void
 pg_replica_suppress_acknowledgement(const char *reason)
 {
-	if (MyProcPort == NULL)
+	if (is_subscription_worker())
 	{
 		XactLastCommitEnd = PG_UINT64_MAX;
 		end_leader_of_subscription();
@@ -448,28 +459,6 @@ changed_only_temporary(void)
 		!transaction.beyond_temporary && !transaction.has_effect;
 }
 
-/*
- * A subscription's worker, in the transaction in which it reads what it is to do, before it connects. A worker whose
- * commit was not acknowledged has ended and will be started again; its successor would report that commit to the
- * publisher as safe at once, because it is in the subscription's origin. So it waits for a lease, quietly: the launcher
- * starts one that has failed anew many times a second.
- */
-static void
-wait_for_lease(void)
-{
-	static bool has_begun = false;
-
-	if (!is_subscription_worker() || has_begun)
-		return;
-	while (fence_state(false) != FENCE_CLEAR)
-	{
-		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, LEASE_POLL_MS, PG_WAIT_EXTENSION);
-		ResetLatch(MyLatch);
-		CHECK_FOR_INTERRUPTS();
-	}
-	has_begun = true;
-}
-
 /* A subscription's worker does it without a statement: under the prepared transaction's id, within one that has none. */
 static bool
 has_finished_prepared(void)
@@ -483,7 +472,6 @@ check_commit(const char *what)
 {
 	FenceState	state;
 
-	wait_for_lease();
 	transaction.must_be_acknowledged = false;
 	transaction.had_id = TransactionIdIsValid(GetTopTransactionIdIfAny());
 	if ((!transaction.had_id && !transaction.has_effect && !has_finished_prepared()) ||
@@ -565,6 +553,8 @@ transaction_callback(XactEvent event, void *arg)
 {
 	if (am_walsender)
 		pg_replica_check_member_name(event);
+	if (MyProcPort == NULL && event == XACT_EVENT_PRE_COMMIT)
+		pg_replica_worker_await_open();
 	pg_replica_sync_wait_event(event);
 	fence_event(event);
 }

@@ -535,6 +535,29 @@ check_alter_system(const AlterSystemStmt *statement)
 					 "pg_replica.synchronous = async on every node.")));
 }
 
+/*
+ * Finishes a prepared transaction while the marker is blocked (repair.c). PostgreSQL would wait for the standbys before it
+ * releases the transaction's locks and ID, but no standby streams until the marker is written. So the wait comes afterwards.
+ */
+static COLD_PATH void
+finish_prepared_as_repair(UTILITY_PARAMETERS)
+{
+	int			nest_level = NewGUCNestLevel();
+
+	(void) set_config_option("synchronous_commit", "local", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, ERROR, false);
+	(previous_process_utility ? previous_process_utility : standard_ProcessUtility) (UTILITY_ARGUMENTS);
+	AtEOXact_GUC(true, nest_level);
+	if (!pg_replica_quorum_mode() && standbys_asked_for() == 0)
+		return;
+	if (!pg_replica_repair_await_open())
+	{
+		pg_replica_suppress_acknowledgement("a repair was not confirmed by the standbys");
+		return;
+	}
+	begin();
+	finish_prepared(true);
+}
+
 static HOT_PATH void
 process_utility(UTILITY_PARAMETERS)
 {
@@ -550,6 +573,11 @@ process_utility(UTILITY_PARAMETERS)
 #endif
 		check_alter_system((const AlterSystemStmt *) statement->utilityStmt);
 		keep_library(((const AlterSystemStmt *) statement->utilityStmt)->setstmt);
+	}
+	if (finishes && pg_replica_is_repairing())
+	{
+		finish_prepared_as_repair(UTILITY_ARGUMENTS);
+		return;
 	}
 	/* An error from here on aborts the transaction, and the callback for that releases the cancel. */
 	if (finishes && concerns_this_session())

@@ -1,0 +1,82 @@
+/*
+ * worker_wait.c
+ *		Makes background workers wait until the primary is open.
+ *
+ * PostgreSQL starts BgWorkerStart_RecoveryFinished workers when recovery ends, and they assume that they can write. The fence
+ * opens later, so their first write would fail, and some of them are never restarted. Subscription workers have another
+ * reason to wait: they begin by confirming their predecessor's commits to the publisher, acknowledged or not.
+ *
+ * A worker waits at the end of the transaction in which it connects to its database. It has run none of its own SQL at that
+ * point and holds no relation lock that could block the promotion marker.
+ */
+#include "pg_replica.h"
+
+#include "miscadmin.h"
+#include "pgstat.h"
+#include "postmaster/bgworker.h"
+#include "replication/logicalworker.h"
+#include "storage/fd.h"
+#include "storage/latch.h"
+#include "utils/pidfile.h"
+#include "utils/snapmgr.h"
+
+#define OPEN_POLL_MS 100
+
+static bool
+expects_writable_server(const BackgroundWorker *worker)
+{
+	if (worker == NULL || worker->bgw_start_time != BgWorkerStart_RecoveryFinished)
+		return false;
+	if (strcmp(worker->bgw_library_name, "postgres") == 0)
+		return is_subscription_worker();
+	return strcmp(worker->bgw_library_name, "pg_replica") != 0;
+}
+
+/*
+ * Many workers block SIGTERM or only set a private flag in their handler, so CHECK_FOR_INTERRUPTS() would miss a shutdown.
+ * The postmaster also records the shutdown in its lock file.
+ */
+static bool
+server_is_stopping(void)
+{
+	FILE	   *file = AllocateFile("postmaster.pid", "r");
+	char		line[MAXPGPATH + 1];
+	int			number = 0;
+
+	if (file == NULL)
+		return false;
+	while (number < LOCK_FILE_LINE_PM_STATUS && fgets(line, sizeof(line), file) != NULL)
+		number++;
+	FreeFile(file);
+	return number == LOCK_FILE_LINE_PM_STATUS && strncmp(line, PM_STATUS_STOPPING, strlen(PM_STATUS_STOPPING)) == 0;
+}
+
+/* Called before each commit of a process without a client. Only the first call can wait. */
+void
+pg_replica_worker_await_open(void)
+{
+	static bool has_connected = false;
+	bool		open;
+
+	if (has_connected)
+		return;
+	has_connected = true;
+	if (!expects_writable_server(MyBgworkerEntry))
+		return;
+
+	/* An advertised xmin would keep VACUUM from ending a wraparound stop, and so keep the node from opening. */
+	InvalidateCatalogSnapshot();
+	while (!pg_replica_lease_valid(&open) || !open)
+	{
+		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, OPEN_POLL_MS, PG_WAIT_EXTENSION);
+		ResetLatch(MyLatch);
+		CHECK_FOR_INTERRUPTS();
+		if (server_is_stopping())
+			ereport(FATAL,
+					(errcode(ERRCODE_ADMIN_SHUTDOWN),
+					 errmsg("terminating background worker \"%s\" because the server is shutting down",
+							MyBgworkerEntry->bgw_type)));
+	}
+	/* The loop may have consumed a wakeup that was meant for the worker. */
+	SetLatch(MyLatch);
+}
