@@ -1,7 +1,7 @@
 /**
- * Operator's hooks: `pg_replica.pre_promote` may veto a promotion, `pg_replica.on_role_change` is told afterwards.
- * Commands run through the shell with NODE, ROLE and TOKEN in the environment and as arguments; a hook that hangs is
- * killed at its deadline, with everything that it started, and can not hold up or undo a failover, not even if it lives on.
+ * Runs the operator's hooks. `pg_replica.pre_promote` must succeed before a promotion; `pg_replica.on_role_change` is notified
+ * at every start and role change. Both run through the shell and get the role, node and token as arguments and in the
+ * environment. A hook that exceeds its timeout is killed with its process group.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { formatToken, tokensEqual } from "../control/index.js";
@@ -9,135 +9,162 @@ import type { Token } from "../control/types.js";
 import { describeError } from "./errors.js";
 import type { Logger } from "./logger.js";
 
-const prePromoteDeadlineMs = 2000;
-const roleChangeDeadlineMs = 30_000;
-/** A process that can be killed is gone by then. */
-const killPatienceMs = 500;
-const keptOutput = 1000;
-/** What the shell says of a command that is not there or may not be run. */
+const defaultPrePromoteTimeoutMs = 30_000;
+const defaultRoleChangeTimeoutMs = 30_000;
+/** How long to wait for a killed hook to exit. */
+const killWaitMs = 500;
+const maxOutputLength = 1000;
+/** The shell's exit codes for a command that is not executable or not found. */
 const notRunCodes: ReadonlySet<number> = new Set([126, 127]);
+/** Passed by a node that knows of no promotion yet. */
+const noToken: Token = { term: 0, index: 0 };
+
+type Role = "primary" | "fenced" | "standby";
 
 export interface HooksOptions {
   readonly nodeName: string;
   readonly log: Pick<Logger, "warning">;
   readonly onRoleChange: () => string;
   readonly prePromote: () => string;
-  readonly prePromoteDeadlineMs?: number;
-  readonly roleChangeDeadlineMs?: number;
+  readonly prePromoteTimeoutMs: () => number | undefined;
+  readonly roleChangeTimeoutMs?: number;
 }
 
-interface HookResult {
-  /** Null: it did not end by itself. */
-  readonly code: number | null;
-  readonly output: string;
-  readonly why: string;
+export type PrePromoteResult =
+  | { readonly kind: "approved" }
+  | { readonly kind: "refused"; readonly why: string }
+  | { readonly kind: "canceled" };
+
+/** Local knowledge only, so that a node without a majority reports its role too. */
+export interface ServerCondition {
+  /** Null unless the server is running and this agent holds a live lease. */
+  readonly lease: { readonly token: Token; readonly open: boolean } | null;
+  /** False if unknown. */
+  readonly inRecovery: boolean;
+  /** True while a lease that the previous agent process renewed could still be running. */
+  readonly mayResumeLease: boolean;
+  /** The newest promotion that this node has followed or performed. */
+  readonly lastToken: () => Token | null;
 }
 
 export class Hooks {
-  /** The change that is being told of: the next one waits for it, so that a script sees them in their order. */
-  #roleChange: Promise<void> = Promise.resolve();
-  /** Null: the last role that this agent has told of was another one. */
-  #primaryUnder: Token | null = null;
+  readonly #options: HooksOptions;
+  /** Calls of `on_role_change` run one at a time, in order. */
+  #queue: Promise<void> = Promise.resolve();
+  #announced: { readonly role: Role; readonly token: Token } | null = null;
+  #runningPrePromote: AbortController | null = null;
 
-  constructor(readonly options: HooksOptions) {}
+  constructor(options: HooksOptions) {
+    this.#options = options;
+  }
 
-  /** Whether somebody is asked before a promotion. */
+  /** True if `pre_promote` is configured. */
   get mayVeto(): boolean {
-    return this.options.prePromote() !== "";
+    return this.#options.prePromote() !== "";
   }
 
-  /** Null: promote. Otherwise why not. A hook that can not be run or hangs does not veto: it is logged. */
-  async prePromote(token: Token): Promise<string | null> {
-    const command = this.options.prePromote();
-    if (command === "") return null;
-    const deadlineMs = this.options.prePromoteDeadlineMs ?? prePromoteDeadlineMs;
-    const result = await this.#run(command, "promoting", token, deadlineMs);
-    if (result.code === 0) return null;
-    if (result.code === null || notRunCodes.has(result.code)) {
-      const why = result.code === null ? `did not end by itself (${result.why})` : `can not be run: ${result.output}`;
-      this.options.log.warning(`pg_replica.pre_promote ${why}; promoting without its word`);
-      return null;
-    }
-    return `pg_replica.pre_promote exited with ${result.code}${result.output === "" ? "" : `: ${result.output}`}`;
+  /** Only exit code 0 approves: the hook may be what fences the old primary. Never rejects. */
+  async prePromote(token: Token): Promise<PrePromoteResult> {
+    const command = this.#options.prePromote();
+    if (command === "") return { kind: "approved" };
+    const timeoutMs = this.#options.prePromoteTimeoutMs() ?? defaultPrePromoteTimeoutMs;
+    this.#runningPrePromote = new AbortController();
+    const { signal } = this.#runningPrePromote;
+    const failure = await this.#run(command, "promoting", token, timeoutMs, signal);
+    this.#runningPrePromote = null;
+    if (signal.aborted) return { kind: "canceled" };
+    return failure === null ? { kind: "approved" } : { kind: "refused", why: `pg_replica.pre_promote ${failure}` };
   }
 
-  /**
-   * Under which token the server takes writes now, if it does; a change is told. An old primary may be cut off, or down, for hours
-   * before it is a standby: its virtual address must not wait for that.
-   */
-  writesUnder(token: Token | null): void {
-    const before = this.#primaryUnder;
-    if (token !== null && !tokensEqual(token, before)) this.roleChanged("primary", token);
-    else if (token === null && before !== null) this.roleChanged("fenced", before);
+  /** Called on every tick. The role is derived from the server's condition, however the server got there. */
+  observe({ lease, inRecovery, mayResumeLease, lastToken }: ServerCondition): void {
+    // A fencing script that outlived the lease could hit the next primary.
+    if (lease === null) this.#runningPrePromote?.abort();
+    const last = this.#announced;
+    if (lease?.open) this.roleChanged("primary", lease.token);
+    else if (last?.role === "primary") this.roleChanged("fenced", last.token);
+    else if (inRecovery && last?.role !== "standby") this.roleChanged("standby", lastToken() ?? noToken);
+    else if (last === null && !mayResumeLease) this.roleChanged("fenced", lastToken() ?? noToken);
   }
 
-  /** Returns at once. */
-  roleChanged(role: "primary" | "fenced" | "standby", token: Token): void {
-    this.#primaryUnder = role === "primary" ? token : null;
-    const command = this.options.onRoleChange();
+  /** Queues a call of `on_role_change`, unless it would repeat the previous one. */
+  roleChanged(role: Role, token: Token): void {
+    if (this.#announced?.role === role && tokensEqual(this.#announced.token, token)) return;
+    this.#announced = { role, token };
+    const { onRoleChange, log, roleChangeTimeoutMs = defaultRoleChangeTimeoutMs } = this.#options;
+    const command = onRoleChange();
     if (command === "") return;
-    this.#roleChange = this.#roleChange.then(() => this.#tell(command, role, token));
-  }
-
-  async #tell(command: string, role: string, token: Token): Promise<void> {
-    const result = await this.#run(command, role, token, this.options.roleChangeDeadlineMs ?? roleChangeDeadlineMs);
-    if (result.code === 0) return;
-    const why = result.why === "" ? `exit code ${result.code}` : result.why;
-    this.options.log.warning(`pg_replica.on_role_change failed (${why}) ${result.output}`);
-  }
-
-  /** @returns why not, when the machine has no memory for another process, for example */
-  #start(command: string, args: readonly string[], environment: NodeJS.ProcessEnv): ChildProcess | string {
-    try {
-      return spawn("/bin/sh", ["-c", `${command} "$@"`, "pg_replica", ...args], {
-        stdio: ["ignore", "pipe", "pipe"],
-        // A process group of its own, to be ended as a whole.
-        detached: true,
-        env: { ...process.env, ...environment },
-      });
-    } catch (error) {
-      return describeError(error);
-    }
-  }
-
-  #run(command: string, role: string, token: Token, deadlineMs: number): Promise<HookResult> {
-    const name = this.options.nodeName;
-    return new Promise((resolve) => {
-      const child = this.#start(command, [role, name, formatToken(token)], {
-        PG_REPLICA_ROLE: role,
-        PG_REPLICA_NODE: name,
-        PG_REPLICA_TOKEN: formatToken(token),
-      });
-      if (typeof child === "string") return resolve({ code: null, output: "", why: child });
-      let output = "";
-      const collect = (chunk: Buffer) => {
-        if (output.length < keptOutput) output += chunk.toString("utf8").slice(0, keptOutput);
-      };
-      // Without descriptors there are none, and the error comes later.
-      child.stdout?.on("data", collect);
-      child.stderr?.on("data", collect);
-      let timer = setTimeout(() => {
-        const problem = killGroup(child);
-        // What waits for a dead file server does not end by a signal.
-        timer = setTimeout(() => done(null, problem ?? "it does not end when it is killed"), killPatienceMs);
-      }, deadlineMs);
-      const done = (code: number | null, why: string) => {
-        clearTimeout(timer);
-        resolve({ code, output: output.trim().slice(0, keptOutput), why });
-      };
-      child.on("error", (error) => done(null, error.message));
-      child.on("exit", (code, signal) => done(code, signal === null ? "" : `ended by ${signal}`));
+    this.#queue = this.#queue.then(async () => {
+      const failure = await this.#run(command, role, token, roleChangeTimeoutMs);
+      if (failure !== null) log.warning(`pg_replica.on_role_change ${failure}`);
     });
+  }
+
+  /** Resolves with null on success, or with a description of the failure. */
+  async #run(
+    command: string,
+    role: string,
+    token: Token,
+    timeoutMs: number,
+    signal?: AbortSignal,
+  ): Promise<string | null> {
+    const { nodeName } = this.#options;
+    const tokenText = formatToken(token);
+    try {
+      const child = spawn("/bin/sh", ["-c", `${command} "$@"`, "pg_replica", role, nodeName, tokenText], {
+        stdio: ["ignore", "pipe", "pipe"],
+        // A separate process group, so that the hook's children can be killed with it.
+        detached: true,
+        env: { ...process.env, PG_REPLICA_ROLE: role, PG_REPLICA_NODE: nodeName, PG_REPLICA_TOKEN: tokenText },
+      });
+      return await awaitExit(child, timeoutMs, signal);
+    } catch (error) {
+      return `could not be run: ${describeError(error)}`;
+    }
   }
 }
 
-/** @returns why it could not be killed: what runs as another user by sudo takes no signals from here */
+function awaitExit(child: ChildProcess, timeoutMs: number, signal?: AbortSignal): Promise<string | null> {
+  return new Promise((resolve) => {
+    let output = "";
+    let killedBecause: string | null = null;
+    const collect = (chunk: Buffer) => {
+      if (output.length < maxOutputLength) output += chunk.toString("utf8").slice(0, maxOutputLength - output.length);
+    };
+    const finish = (failure: string | null) => {
+      clearTimeout(timer);
+      resolve(failure === null || output.trim() === "" ? failure : `${failure}: ${output.trim()}`);
+    };
+    const kill = (why: string) => {
+      killedBecause = why;
+      const problem = killGroup(child) ?? "did not exit when killed";
+      clearTimeout(timer);
+      // A process in uninterruptible sleep, for example on a dead file server, survives SIGKILL.
+      timer = setTimeout(() => finish(`${why} and ${problem}`), killWaitMs);
+    };
+    let timer = setTimeout(() => kill(`timed out after ${timeoutMs} ms`), timeoutMs);
+    signal?.addEventListener("abort", () => kill("was canceled"));
+    // The streams are missing if the agent is out of file descriptors; an "error" event follows.
+    child.stdout?.on("data", collect);
+    child.stderr?.on("data", collect);
+    child.on("error", (error) => finish(`could not be run: ${error.message}`));
+    child.on("exit", (code, signalName) => finish(killedBecause ?? describeExit(code, signalName)));
+  });
+}
+
+function describeExit(code: number | null, signalName: string | null): string | null {
+  if (code === 0) return null;
+  if (code === null) return `was terminated by ${signalName}`;
+  return notRunCodes.has(code) ? `could not be run (exit code ${code})` : `exited with ${code}`;
+}
+
+/** Returns why the group could not be killed, for example because it runs as another user through sudo. */
 function killGroup(child: ChildProcess): string | null {
   if (child.pid === undefined) return null;
   try {
     process.kill(-child.pid, "SIGKILL");
     return null;
   } catch (error) {
-    return `it can not be killed: ${describeError(error)}`;
+    return `could not be killed (${describeError(error)})`;
   }
 }

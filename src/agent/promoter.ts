@@ -1,15 +1,16 @@
 /**
- * From the grant of a token to the opening of the local server as primary (docs/protocol.md sections 3 and 3a). In quorum mode
- * each step after the marker is an action of its own.
+ * Takes the local server from the grant of a token to an open primary. In quorum mode each step after the marker is a
+ * separate action.
  */
 import type { NodeAction } from "../control/decisions.js";
 import { formatToken, promotionOf, tokensEqual } from "../control/index.js";
-import type { CommandBody, ControlState, Lsn, SyncList, Token } from "../control/types.js";
+import type { CommandBody, ControlState, Lsn, PromotionWait, SyncList, Token } from "../control/types.js";
 import { ServerError } from "../postgres/errors.js";
 import type { LocalServer } from "../postgres/types.js";
 import type { NodeId } from "../raft/types.js";
 import type { Arrivals } from "./arrivals.js";
-import { delay } from "./clock.js";
+import { whyMarkerIsBlocked } from "./blocked-marker.js";
+import { delay, monotonicMs } from "./clock.js";
 import { describeError } from "./errors.js";
 import type { Hooks } from "./hooks.js";
 import type { LeaseKeeper } from "./lease-keeper.js";
@@ -28,12 +29,14 @@ export interface PromoterOptions {
   readonly arrivals: Pick<Arrivals, "promoting">;
   readonly state: () => ControlState;
   readonly markerKey: string;
-  /** The newest that any member was on. */
+  /** The highest timeline that any member has reported. */
   readonly heardTimeline: () => number;
   /** Resolves when the members' slots are those of the token that is granted to this node. */
   readonly maintainSlots: () => Promise<void>;
   /** Expires the lease word: no backend of this server writes from here on. */
   readonly expireWord: () => Promise<void>;
+  /** Makes the fence admit the statements that can unblock the marker. */
+  readonly allowRepair: () => void;
 }
 
 interface PromoterParts {
@@ -43,14 +46,16 @@ interface PromoterParts {
   readonly submit: (command: CommandBody) => Promise<void>;
   /** Why this server is not fit to be primary, or null. */
   readonly unfit: () => string | null;
-  /** There is a next step to decide on. */
+  /** Asks the executor to decide the next step at once. */
   readonly goOn: () => void;
 }
 
-/** For the standbys of a restarted primary to be sent away; it takes some ten milliseconds for each. */
+/** Time allowed for disconnecting the standbys of a restarted primary, which takes tens of milliseconds each. */
 const dismissPatienceMs = 1000;
+/** Interval between attempts to write a blocked marker. Each failed attempt is an error in the server log. */
+const blockedRetryMs = 1000;
 
-/** Where the server has left its old timeline, and for which one. */
+/** The new timeline and its switch point. */
 interface Fork {
   readonly timeline: number;
   readonly forkLsn: Lsn;
@@ -60,6 +65,10 @@ export class Promoter {
   readonly #options: PromoterOptions;
   readonly #parts: PromoterParts;
   readonly #problems: Problems;
+  #wait: PromotionWait | null = null;
+  #blockedAtMs = Number.NEGATIVE_INFINITY;
+  /** The token for which `pre_promote` has succeeded. The hook is not repeated if a later step is retried. */
+  #approved: Token | null = null;
 
   constructor(options: PromoterOptions, parts: PromoterParts) {
     this.#options = options;
@@ -67,35 +76,43 @@ export class Promoter {
     this.#problems = new Problems(options.log);
   }
 
+  /** The wait to report to the leader, which suspends its open timeout meanwhile. */
+  get wait(): PromotionWait | null {
+    const wait = this.#wait;
+    return wait !== null && this.#stillHolds(wait.token) && this.#parts.unfit() === null ? wait : null;
+  }
+
+  /** Withdraws a reported wait when the promotion fails for another reason, so that the leader can replace this node. */
+  stepFailed(): void {
+    this.#wait = null;
+  }
+
   /**
-   * Durable, for a promotion here later. A timeline that came to nothing, as that of a server which somebody has promoted by hand, is
-   * not in the log, and has been archived all the same. A new primary tells the log of its own in a moment, while the disk is
-   * needed for other things.
+   * Records the highest known timeline so that a later promotion does not reuse its number. An abandoned timeline, such as
+   * that of a manual promotion, is not in the Raft log but may be in the archive. Skipped during a failover to spare the disk.
    */
   async noteTimeline(): Promise<void> {
     const newest = this.#options.heardTimeline();
     if (this.#options.state().phase.kind !== "steady" || newest <= this.#knownTimeline) return;
-    // On a full disk there is more to do than this.
+    // A full disk must not stop the executor here.
     await this.#parts.record
       .saveNewestTimeline(newest)
-      .catch((error: unknown) =>
-        this.#problems.tell(`that timeline ${newest} is taken could not be written down: ${describeError(error)}`),
-      );
+      .catch((error: unknown) => this.#problems.tell(`could not record timeline ${newest}: ${describeError(error)}`));
   }
 
   async promote({ token, parent, list }: Extract<NodeAction, { type: "promote" }>): Promise<void> {
-    const { lease, log, hooks, server } = this.#options;
+    const { lease, hooks } = this.#options;
     const { syncList, watch, goOn } = this.#parts;
-    // Unless this node may yet find a reason not to be promoted.
+    // End recovery while the lease is being acquired, unless a later step could still refuse the promotion.
     const isSure = !hooks.mayVeto && (list === null || syncList.isInForce(list));
     const early = isSure && watch.last?.inRecovery !== false ? this.#endRecovery(token, parent) : null;
-    // Its error comes out below.
+    // The error is rethrown where the promise is awaited.
     early?.catch(() => undefined);
     if (lease.token === null || !tokensEqual(lease.token, token)) await lease.hold(token);
     // An agent that was restarted beside its healthy primary only takes up the renewals again.
     if (lease.open && this.#options.state().phase.kind === "steady") return;
     if (!(await lease.awaitLive(token, this.#patienceMs))) {
-      log.warning(`waiting for the lease of ${formatToken(token)} before this server is opened`);
+      this.#problems.tell(`waiting for the lease of ${formatToken(token)} before this server is opened`);
       await early;
       return;
     }
@@ -103,15 +120,14 @@ export class Promoter {
     const fork = await (early ?? this.#endRecovery(token, parent));
     if (fork === null) return;
     if (list !== null) {
-      // The steps to the opening are actions of their own, on a server that is not as it was seen last.
+      // The remaining steps are separate actions, and the last observation predates the promotion.
       watch.doubt();
-      // The standbys, and so the clients, wait for the marker: it does not wait for another look.
+      // Standbys and clients are waiting for the marker, so write it without another observation.
       if (syncList.isInForce(list)) await this.#markAt(fork, token, parent);
       else goOn();
       return;
     }
-    if (!this.#stillHolds(token)) return;
-    await server.writeMarker(this.#marker(token, parent));
+    if (!(await this.#writeMarker(token, parent))) return;
     if (!(await this.open({ token, ...fork }))) this.#tellFork(token, fork);
   }
 
@@ -128,7 +144,8 @@ export class Promoter {
       return false;
     }
     log.info(`this server is the primary under token ${formatToken(token)}, timeline ${timeline}`);
-    hooks.writesUnder(token);
+    hooks.roleChanged("primary", token);
+    this.#problems.forget();
     this.#parts.watch.forget();
     await this.#parts.submit({ type: "opened", token, timeline, forkLsn });
     return true;
@@ -144,10 +161,9 @@ export class Promoter {
     await this.#markAt(fork, token, parent);
   }
 
-  /** By a commit that waits for nobody: nobody streams from here before the marker is in the log. */
+  /** The marker commits locally, because no standby streams from this server until `marked` is in the Raft log. */
   async #markAt(fork: Fork, token: Token, parent: Token | null): Promise<void> {
-    if (!this.#stillHolds(token)) return;
-    await this.#options.server.writeMarker(this.#marker(token, parent));
+    if (!(await this.#writeMarker(token, parent))) return;
     await this.#parts.submit({ type: "marked", token, ...fork });
   }
 
@@ -164,27 +180,54 @@ export class Promoter {
     return promotionOf(this.#options.state(), parent)?.timeline ?? null;
   }
 
-  #marker(token: Token, parent: Token | null): Parameters<LocalServer["writeMarker"]>[0] {
-    const { selfName: node, markerKey } = this.#options;
-    return { token, parent, node, markerKey };
+  /** Returns false if the lease was lost or the marker is blocked. */
+  async #writeMarker(token: Token, parent: Token | null): Promise<boolean> {
+    const { server, selfName: node, markerKey } = this.#options;
+    if (!this.#stillHolds(token)) return false;
+    return this.unlessBlocked(token, () => server.writeMarker({ token, parent, node, markerKey }).then(() => true));
   }
 
-  /**
-   * Under a live lease: the hook is asked, and the list of synchronous standbys set, for which commits wait from the first
-   * moment on.
-   */
+  /** Runs a write that the opening depends on. If it needs an operator's repair, reports the wait and returns false. */
+  async unlessBlocked(token: Token, write: () => Promise<boolean>): Promise<boolean> {
+    const { lease, allowRepair, selfName } = this.#options;
+    if (monotonicMs() - this.#blockedAtMs < blockedRetryMs) return false;
+    let reason: string | null = null;
+    try {
+      return await write();
+    } catch (error) {
+      reason = lease.open ? null : whyMarkerIsBlocked(error);
+      if (reason === null) throw error;
+      this.#blockedAtMs = monotonicMs();
+      this.#problems.tell(`cannot open node "${selfName}" as primary: ${reason}`);
+      this.#parts.watch.doubt();
+      allowRepair();
+      return false;
+    } finally {
+      this.#wait = reason === null ? null : { token, reason };
+    }
+  }
+
+  /** Returns true if there is no hook or it succeeds. Releases the lease if the hook fails. */
+  async #runPrePromote(token: Token): Promise<boolean> {
+    const { hooks, log } = this.#options;
+    if (!hooks.mayVeto || tokensEqual(this.#approved, token)) return true;
+    log.info("waiting for pg_replica.pre_promote before promoting this server");
+    this.#wait = { token, reason: "pg_replica.pre_promote is running" };
+    const result = await hooks.prePromote(token);
+    this.#wait = null;
+    if (result.kind === "approved") this.#approved = token;
+    else if (result.kind === "refused") await this.#giveBack(token, result.why);
+    else log.warning("pg_replica.pre_promote was canceled because this node lost its lease");
+    return result.kind === "approved";
+  }
+
+  /** Runs the hook and sets the synchronous standbys, so that the first commit already waits for them. Needs a live lease. */
   async #mayEndRecovery(token: Token, list: SyncList | null): Promise<boolean> {
     const { syncList, watch } = this.#parts;
     if (watch.last?.inRecovery === false) return true;
-    const veto = await this.#options.hooks.prePromote(token);
-    if (veto !== null) {
-      await this.#giveBack(token, veto);
-      return false;
-    }
-    // A hook takes its time, and the cluster does not wait for it.
-    if (!this.#stillHolds(token)) return false;
-    // A server that lets nobody in, or whose extension was dropped while the library was off, can prove nothing before it is
-    // promoted. It opens only with its list proven, either way.
+    if (!(await this.#runPrePromote(token)) || !this.#stillHolds(token)) return false;
+    // A server that rejects connections, or whose extension was dropped, cannot confirm the list until it is promoted. It
+    // still opens only after the list is confirmed.
     const canProve = watch.last?.rejecting !== true && watch.last?.markerToken != null;
     const isTold = list === null || syncList.isInForce(list) || !canProve;
     if (!isTold) await syncList.set(list, this.#patienceMs);

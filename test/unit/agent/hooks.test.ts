@@ -3,7 +3,7 @@ import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { Hooks } from "../../../src/agent/hooks.js";
+import { Hooks, type ServerCondition } from "../../../src/agent/hooks.js";
 
 const token = { term: 4, index: 81 };
 let directory = "";
@@ -23,8 +23,8 @@ function hooks(commands: { prePromote?: string; onRoleChange?: string }, deadlin
     log: { warning: (text) => void warnings.push(text) },
     prePromote: () => commands.prePromote ?? "",
     onRoleChange: () => commands.onRoleChange ?? "",
-    prePromoteDeadlineMs: deadlineMs,
-    roleChangeDeadlineMs: deadlineMs,
+    prePromoteTimeoutMs: () => deadlineMs,
+    roleChangeTimeoutMs: deadlineMs,
   });
   return { hooks: made, warnings };
 }
@@ -39,34 +39,53 @@ async function until(what: string, isSo: () => Promise<boolean> | boolean): Prom
 
 const textOf = (path: string) => readFile(path, "utf8").catch(() => "");
 
-test("pre_promote: success lets it pass, a failure vetoes with what it said", async () => {
-  assert.equal(await hooks({}).hooks.prePromote(token), null);
-  assert.equal(await hooks({ prePromote: "true" }).hooks.prePromote(token), null);
-  const veto = await hooks({ prePromote: "sh -c 'echo backup runs on $1 $2 $3; exit 3' x" }).hooks.prePromote(token);
-  assert.equal(veto, "pg_replica.pre_promote exited with 3: backup runs on promoting b 4.81");
+async function refusal(made: Hooks): Promise<string> {
+  const result = await made.prePromote(token);
+  assert(result.kind === "refused", result.kind);
+  return result.why;
+}
+
+const unknown: ServerCondition = { lease: null, inRecovery: false, mayResumeLease: true, lastToken: () => token };
+
+test("pre_promote approves with exit code 0, and a refusal includes its output", async () => {
+  assert.deepEqual(await hooks({}).hooks.prePromote(token), { kind: "approved" });
+  assert.deepEqual(await hooks({ prePromote: "true" }).hooks.prePromote(token), { kind: "approved" });
+  const why = await refusal(hooks({ prePromote: "sh -c 'echo backup runs on $1 $2 $3; exit 3' x" }).hooks);
+  assert.equal(why, "pg_replica.pre_promote exited with 3: backup runs on promoting b 4.81");
 });
 
-test("pre_promote that is not there is no veto: a typo must not cost the failover", async () => {
-  const { hooks: made, warnings } = hooks({ prePromote: "/no/such/program" });
-  assert.equal(await made.prePromote(token), null);
-  assert.match(warnings.join(), /can not be run.*promoting without its word/s);
+test("pre_promote refuses if it is missing, not executable or killed", async () => {
+  assert.match(await refusal(hooks({ prePromote: "/no/such/program" }).hooks), /could not be run \(exit code 127/);
+  assert.match(await refusal(hooks({ prePromote: directory }).hooks), /could not be run \(exit code 126/);
+  assert.match(await refusal(hooks({ prePromote: "kill -TERM $$; true" }).hooks), /terminated by SIGTERM/);
 });
 
-test("a hook for which the machine has no process costs a warning, and no failover", async () => {
+test("pre_promote is canceled only if the lease is lost", async () => {
+  for (const [prePromote, lease, kind] of [
+    ["sleep 600; true", null, "canceled"],
+    ["true", { token, open: false }, "approved"],
+  ] as const) {
+    const { hooks: made } = hooks({ prePromote });
+    const running = made.prePromote(token);
+    made.observe({ ...unknown, lease });
+    assert.deepEqual(await running, { kind });
+  }
+});
+
+test("a hook that cannot be spawned counts as failed", async () => {
   // More than an argument may have: it is refused at once, as without memory.
   const command = `true ${"x".repeat(200_000)}`;
   const { hooks: made, warnings } = hooks({ prePromote: command, onRoleChange: command });
-  assert.equal(await made.prePromote(token), null);
+  assert.match(await refusal(made), /could not be run.*E2BIG/);
   made.roleChanged("primary", token);
-  await until("both warnings", () => warnings.length === 2);
-  assert.match(warnings.join(), /pre_promote .*E2BIG.*on_role_change failed .*E2BIG/s);
+  await until("the warning", () => warnings.length === 1);
+  assert.match(warnings.join(), /on_role_change could not be run.*E2BIG/);
 });
 
-test("pre_promote that hangs is ended with all that it started", async () => {
+test("pre_promote that times out refuses, and its children are killed", async () => {
   const pidFile = join(directory, "pid");
-  const { hooks: made, warnings } = hooks({ prePromote: `sh -c 'sleep 600 & echo $! > ${pidFile}; wait'` }, hangMs);
-  assert.equal(await made.prePromote(token), null);
-  assert.match(warnings.join(), /did not end by itself \(ended by SIGKILL\)/);
+  const { hooks: made } = hooks({ prePromote: `sh -c 'sleep 600 & echo $! > ${pidFile}; wait'` }, hangMs);
+  assert.match(await refusal(made), /timed out after 3000 ms/);
   const pid = Number(await textOf(pidFile));
   assert(pid > 0);
   await until("the hook's own child to be gone", async () => {
@@ -85,8 +104,7 @@ test("a hook that can not be killed, as what runs by sudo, is left behind", asyn
   });
   const started = async () => (await textOf(pidFile)).split("\n").filter((line) => line !== "");
   try {
-    assert.equal(await made.prePromote(token), null);
-    assert.match(warnings.pop() ?? "", /did not end by itself \(it can not be killed: .*EPERM.*promoting without/);
+    assert.match(await refusal(made), /timed out after 100 ms and could not be killed.*EPERM/);
     made.roleChanged("primary", token);
     made.roleChanged("standby", token);
     await until("both changes to be logged", () => warnings.length === 2);
@@ -97,8 +115,8 @@ test("a hook that can not be killed, as what runs by sudo, is left behind", asyn
 });
 
 test("pre_promote that floods its output does not fill the agent", async () => {
-  const veto = await hooks({ prePromote: "sh -c 'yes | head -c 5000000; exit 1' x" }).hooks.prePromote(token);
-  assert(veto !== null && veto.length < 1200, `${veto?.length}`);
+  const why = await refusal(hooks({ prePromote: "sh -c 'yes | head -c 5000000; exit 1' x" }).hooks);
+  assert(why.length < 1200, `${why.length}`);
 });
 
 test("on_role_change is told role, node and token, and each change in its order", async () => {
@@ -120,16 +138,37 @@ test("on_role_change that hangs or fails is logged, and the next one is told all
   made.roleChanged("primary", token);
   made.roleChanged("standby", token);
   await until("both to be logged", () => warnings.length === 2);
-  assert.match(warnings[0] ?? "", /on_role_change failed \(ended by SIGKILL\)/);
-  assert.match(warnings[1] ?? "", /on_role_change failed \(exit code 2\)/);
+  assert.match(warnings[0] ?? "", /on_role_change timed out/);
+  assert.match(warnings[1] ?? "", /on_role_change exited with 2/);
   assert.equal(await textOf(file), "told\n");
 });
 
 test("on_role_change is told once when a primary takes no more writes, and once when it does again", async () => {
   const file = join(directory, "fenced");
   const { hooks: made } = hooks({ onRoleChange: `echo >> ${file}` });
-  for (const now of [null, token, token, null, null, token, null]) made.writesUnder(now);
+  for (const now of [null, token, token, null, null, token, null])
+    made.observe({ ...unknown, lease: now && { token: now, open: true } });
   made.roleChanged("standby", { term: 5, index: 90 });
   await until("the last to be told", async () => (await textOf(file)).includes("standby"));
   assert.equal(await textOf(file), `${"primary b 4.81\nfenced b 4.81\n".repeat(2)}standby b 5.90\n`);
 });
+
+const starts: ReadonlyArray<readonly [string, ReadonlyArray<Partial<ServerCondition>>, string]> = [
+  ["a standby", [{ inRecovery: true }, { inRecovery: true, mayResumeLease: false }], "standby"],
+  ["a healthy primary", [{ lease: { token, open: true } }], "primary"],
+  ["a primary without a majority", [{ mayResumeLease: false }, { mayResumeLease: false }], "fenced"],
+  ["a server in a long crash recovery", [{ mayResumeLease: false }, { inRecovery: true }], "fenced standby"],
+];
+for (const [index, [server, conditions, roles]] of starts.entries()) {
+  test(`an agent that starts beside ${server} announces: ${roles}`, async () => {
+    const file = join(directory, `start-${index}`);
+    const { hooks: made } = hooks({ onRoleChange: `echo >> ${file}` });
+    for (const condition of [{}, ...conditions]) made.observe({ ...unknown, ...condition });
+    made.roleChanged("standby", { term: 9, index: 99 });
+    await until("the last call", async () => (await textOf(file)).includes("9.99"));
+    assert.deepEqual(
+      (await textOf(file)).split("\n").slice(0, -2),
+      roles.split(" ").map((role) => `${role} b 4.81`),
+    );
+  });
+}
