@@ -706,7 +706,9 @@ export class Agent {
       leader: driver.status().leader,
       ended: tenureEnd.token,
     });
-    this.#courier.sendGossip(parts, buildGossip(this.#viewSources(parts)), audience);
+    const gossip = buildGossip(this.#viewSources(parts));
+    const { promotionWait } = parts.executor;
+    this.#courier.sendGossip(parts, promotionWait === null ? gossip : { ...gossip, promotionWait }, audience);
   }
 
   /** Everything here waited for that long: probes, renewals, elections. */

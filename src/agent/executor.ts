@@ -5,7 +5,7 @@
 import type { LeaderInput, LossClaim, NodeAction } from "../control/decisions.js";
 import { CurrentClock, compareLsn, decideNode, formatToken, isUrgent, tokensEqual } from "../control/index.js";
 import { isTurnToRestart } from "../control/restart-turn.js";
-import type { CommandBody, Lsn, Member, Outcome, Token } from "../control/types.js";
+import type { CommandBody, Lsn, Member, Outcome, PromotionWait, Token } from "../control/types.js";
 import { ServerError } from "../postgres/errors.js";
 import { memberName } from "../postgres/slots.js";
 import type { LocalServer, ServerObservation } from "../postgres/types.js";
@@ -130,6 +130,10 @@ export class Executor {
     return this.#action;
   }
 
+  get promotionWait(): PromotionWait | null {
+    return this.#action === "none" ? null : this.#promoter.wait;
+  }
+
   get serverGone(): boolean {
     return this.#watch.isGone;
   }
@@ -161,6 +165,7 @@ export class Executor {
       (error: unknown) => {
         this.#running = false;
         this.#watch.doubt();
+        this.#promoter.stepFailed();
         this.#problems.tell(`the local server could not be brought to the committed state: ${describeError(error)}`);
       },
     );
@@ -392,7 +397,8 @@ export class Executor {
       if (action.type === "pledge") this.#options.sendReport(action.token, this.#departure.report());
       return;
     }
-    if (action.type !== "none" && action.text !== "" && action.text !== this.#lastText) {
+    const isFailover = this.#options.state().phase.kind !== "steady";
+    if ((action.type !== "none" || isFailover) && action.text !== "" && action.text !== this.#lastText) {
       this.#options.log.info(action.text);
     }
     this.#lastText = action.text;
@@ -422,8 +428,7 @@ export class Executor {
       case "mark":
         return this.#promoter.mark(action.token, action.parent);
       case "proveSyncList":
-        if (await this.#syncList.prove(action.list, () => !this.#again && !this.#hasNewState)) this.#again = true;
-        return;
+        return this.#proveSyncList(action);
       case "open":
         await this.#promoter.open(action);
         return;
@@ -437,6 +442,11 @@ export class Executor {
       case "none":
         return this.#upstream.keep();
     }
+  }
+
+  async #proveSyncList({ token, list }: ActionOf<"proveSyncList">): Promise<void> {
+    const prove = () => this.#syncList.prove(list, () => !this.#again && !this.#hasNewState);
+    if (await this.#promoter.unlessBlocked(token, prove)) this.#again = true;
   }
 
   /** As a pledge ends it, with its proof: nothing more comes from the cluster. */

@@ -17,5 +17,6 @@ export const noSupervisor: Link = {
   replay: refuse,
   holdArrivals: () => undefined,
   admitArrivals: () => undefined,
+  allowRepair: () => undefined,
   stopServer: () => undefined,
 };

@@ -1,6 +1,6 @@
 /** What an agent consists of once it knows who it is, and which part asks which. */
 import { join } from "node:path";
-import { bracketed, isMissed, leaseTimings, mustLetGo, reserveOf } from "../control/index.js";
+import { bracketed, isMissed, leaseTimings, mustLetGo, newerToken, parseToken, reserveOf } from "../control/index.js";
 import type { AgentConfig, CommandBody, NodeView, Outcome, Token } from "../control/types.js";
 import { lastCheckpointRedo, walSegmentBytes } from "../postgres/control-file.js";
 import { endBackends, isAsleep, waitForShutdownCheckpoint } from "../postgres/postmaster.js";
@@ -135,10 +135,19 @@ export class Parts {
     return isMissed({ selfId, raft: driver.status().config, gossip, isAlive, sinceMs });
   }
 
-  /** Tells `pg_replica.on_role_change` when the server has ceased to take writes, or takes them again. */
+  /** Passes the server's current condition to the hooks. */
   noteRole(): void {
-    const { lease, executor } = this;
-    this.#hooks.writesUnder(lease.open && lease.live && !executor.serverGone ? lease.token : null);
+    const { lease, executor, hearsay } = this;
+    const { pointedAt, promotedUnder } = this.#past.nodeState;
+    const seen = executor.observation;
+    this.#hooks.observe({
+      lease:
+        lease.token !== null && lease.live && !executor.serverGone ? { token: lease.token, open: lease.open } : null,
+      inRecovery: seen?.inRecovery === true,
+      mayResumeLease: hearsay.isNew && !executor.serverGone,
+      lastToken: () =>
+        newerToken(newerToken(parseToken(pointedAt), parseToken(promotedUnder)), seen?.markerToken ?? null),
+    });
   }
 
   /** Of this node's own commands. */
@@ -225,6 +234,7 @@ export class Parts {
       log,
       onRoleChange: () => config().onRoleChange,
       prePromote: () => config().prePromote,
+      prePromoteTimeoutMs: () => config().prePromoteTimeoutMs,
     });
   }
 
@@ -277,6 +287,10 @@ export class Parts {
       saveNodeState: (state) => writeNodeState(stateDir, state),
       saveRejoinIntent: (intent) =>
         writeFileAtomically(join(stateDir, "rejoin.json"), `${JSON.stringify(intent, null, 2)}\n`, 0o600),
+      allowRepair: () => {
+        // The 0.1.0 library, which lacks this setting, would log the message as invalid.
+        if (config().prePromoteTimeoutMs !== undefined) link.allowRepair();
+      },
       expireWord: async () => {
         await link.expire();
       },

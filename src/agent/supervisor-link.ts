@@ -4,6 +4,7 @@
  */
 import { Socket } from "node:net";
 import * as v from "valibot";
+import { effectiveTags } from "../control/membership.js";
 import { formatToken, parseToken } from "../control/token.js";
 import type { AgentConfig, Token } from "../control/types.js";
 import type { ReplayEnd } from "../postgres/startup-process.js";
@@ -54,7 +55,10 @@ export const configSchema = v.object({
   prePromoteTimeoutMs: v.exactOptional(v.number()),
   unresponsiveTimeoutMs: v.exactOptional(v.number()),
   stateDir: v.string(),
-  tags: tagsSchema,
+  tags: v.pipe(
+    tagsSchema,
+    v.transform((tags) => effectiveTags(tags)),
+  ),
   secretFile: v.string(),
   tlsCertFile: v.string(),
   tlsKeyFile: v.string(),
@@ -127,7 +131,17 @@ const messageSchema = v.variant("type", [
 /** What the agent asks of whoever runs it. */
 export type Link = Pick<
   SupervisorLink,
-  "log" | "stamp" | "token" | "renew" | "open" | "expire" | "replay" | "holdArrivals" | "admitArrivals" | "stopServer"
+  | "log"
+  | "stamp"
+  | "token"
+  | "renew"
+  | "open"
+  | "expire"
+  | "replay"
+  | "holdArrivals"
+  | "admitArrivals"
+  | "allowRepair"
+  | "stopServer"
 >;
 
 type Waiter = { readonly resolve: (value: never) => void; readonly reject: (error: Error) => void };
@@ -193,6 +207,11 @@ export class SupervisorLink {
   /** New connections wait until the word is opened, for `pg_replica.connection_wait` from now at most. */
   holdArrivals(): void {
     this.#send({ type: "hold" });
+  }
+
+  /** Lets a superuser remove what blocks the marker, until the lease is opened, expired or replaced. */
+  allowRepair(): void {
+    this.#send({ type: "repair" });
   }
 
   admitArrivals(): void {

@@ -160,16 +160,15 @@ class Node {
       },
     });
     const mayVeto = () => this.veto !== null || this.whileHookRuns !== null;
-    const hooks: Pick<Hooks, "mayVeto" | "prePromote" | "roleChanged" | "writesUnder"> = {
+    const hooks: Pick<Hooks, "mayVeto" | "prePromote" | "roleChanged"> = {
       get mayVeto() {
         return mayVeto();
       },
       prePromote: async () => {
         this.whileHookRuns?.();
-        return this.veto;
+        return this.veto === null ? { kind: "approved" } : { kind: "refused", why: this.veto };
       },
       roleChanged: () => undefined,
-      writesUnder: () => undefined,
     };
     const options: ExecutorOptions = {
       selfId,
@@ -218,6 +217,7 @@ class Node {
         await this.supervisor.link.expire();
         this.events.push("expired");
       },
+      allowRepair: () => void this.events.push("repair allowed"),
       stopServer: (mode) => this.stops.push(mode),
       tell: () => this.toldAfterStops.push([...this.stops]),
       waitForShutdownCheckpoint: async () => {
@@ -472,7 +472,7 @@ test("a full disk that can not take the number of a timeline keeps a standby fro
   node.disk.catch(() => undefined);
   node.executor.kick();
   await until(() => node.events.includes("follow"), "it is pointed at its primary");
-  assert.ok(node.log.has("that timeline 8 is taken could not be written down: no space left on device"));
+  assert.ok(node.log.has("could not record timeline 8: no space left on device"));
 });
 
 test("a promotion that loses its lease before it is open tells its fork all the same", async () => {
@@ -562,6 +562,44 @@ test("two changes of the node's durable state at once both stay", async () => {
   assert.equal(node.saved.pledge, `${current.term}.${current.index}`);
   assert.equal(node.saved.promotedUnder, text);
 });
+
+for (const [sqlState, reason] of [
+  ["54000", /wraparound.*ROLLBACK PREPARED.*VACUUM/],
+  ["55P03", /lock on a system catalog.*ROLLBACK PREPARED/],
+] as const) {
+  test(`a marker that fails with ${sqlState} allows repairs and is retried until the server opens`, async () => {
+    const { node, token } = granted();
+    const { writeMarker } = node.server;
+    node.server.writeMarker = () => Promise.reject(new ServerError("SERVER_STATEMENT", "failed", { sqlState }));
+    await retryUntil(node, () => node.executor.promotionWait !== null);
+    assert.deepEqual(node.executor.promotionWait?.token, token);
+    assert.match(node.executor.promotionWait?.reason ?? "", reason);
+    assert.ok(node.events.includes("repair allowed"));
+    assert.equal(node.supervisor.writable, false);
+    node.server.writeMarker = writeMarker;
+    await retryUntil(node, () => node.supervisor.writable);
+    assert.equal(node.executor.promotionWait, null);
+  });
+}
+
+test("a blocked holder stops reporting its wait when its own server fails", async () => {
+  const { node } = granted();
+  let sqlState = "54000";
+  node.server.writeMarker = () => Promise.reject(new ServerError("SERVER_STATEMENT", "failed", { sqlState }));
+  await retryUntil(node, () => node.executor.promotionWait !== null);
+  sqlState = "53100";
+  await retryUntil(node, () => node.executor.promotionWait === null);
+  assert.equal(node.events.filter((event) => event === "repair allowed").length, 1);
+});
+
+async function retryUntil(node: Node, condition: () => boolean): Promise<void> {
+  await until(() => {
+    if (condition()) return true;
+    node.confirmAll();
+    node.executor.kick();
+    return false;
+  }, String(condition));
+}
 
 test("a failover that begins while the pre_promote hook runs leaves the server in recovery", async () => {
   const { node, token } = granted();
