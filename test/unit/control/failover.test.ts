@@ -70,7 +70,7 @@ test("silence of the holder begins a failover at 0.9 D, not before, and not whil
   assert.equal(begins(decideLeader(leaderInput(cluster.state, suspect))), "lease-expired");
   waits(decideLeader(leaderInput(cluster.state, { suspectAtMs: 100_001 })), /^$/);
   cluster.apply({ type: "pause", paused: true });
-  waits(decideLeader(leaderInput(cluster.state, suspect)), /^$/);
+  waits(decideLeader(leaderInput(cluster.state, suspect)), /failover is paused/);
 });
 
 test("a primary that is heard of may renew with a new leader before it is replaced, for 0.3 D", () => {
@@ -89,8 +89,8 @@ test("a primary that is heard of may renew with a new leader before it is replac
 });
 
 test("silence of the only data node begins nothing: nobody else could be promoted", () => {
-  waits(decideLeader(leaderInput(steadyCluster(["a"]).state, suspect)), /^$/);
-  waits(decideLeader(leaderInput(steadyCluster(["a", "w"]).state, { ...suspect, selfId: 2 })), /^$/);
+  waits(decideLeader(leaderInput(steadyCluster(["a"]).state, suspect)), /no other data node/);
+  waits(decideLeader(leaderInput(steadyCluster(["a", "w"]).state, { ...suspect, selfId: 2 })), /no other data node/);
 });
 
 test("a release begins a failover at once", () => {
@@ -126,7 +126,7 @@ test("a holder that hands over in time is not suspect while it is heard of, and 
   cluster.apply({ type: "handover", from: cluster.first, target: 2 });
   const heard = new Map([[1, { receivedAtMs: 99_900, gossip: gossip(1) }]]);
   const input = leaderInput(cluster.state, { ...suspect, selfId: 2, gossip: heard, handoverSinceMs: 98_000 });
-  waits(decideLeader(input), /^$/);
+  waits(decideLeader(input), /shut down for the switchover/);
   assert.equal(begins(decideLeader({ ...input, gossip: new Map() })), "lease-expired");
   assert.equal(begins(decideLeader({ ...input, handoverSinceMs: 89_000 })), "lease-expired");
 });
@@ -135,7 +135,7 @@ for (const without of ["rejoining", "stopped"] as const) {
   test(`a node whose server is ${without} can not take over, although it votes`, () => {
     const voting = new Map([2, 3].map((id) => [id, { receivedAtMs: 99_900, gossip: gossip(id, { state: without }) }]));
     const { state } = steadyCluster();
-    waits(decideLeader(leaderInput(state, { ...suspect, gossip: voting })), /^$/);
+    waits(decideLeader(leaderInput(state, { ...suspect, gossip: voting })), /no other data node/);
     voting.delete(3);
     assert.equal(begins(decideLeader(leaderInput(state, { ...suspect, gossip: voting }))), "lease-expired");
     // Two positions are needed there.
@@ -567,8 +567,8 @@ test("a primary that is restarted while paused becomes primary again, and nobody
   const heardOf = (role: "stopped" | "standby") => ({
     gossip: new Map([[1, { receivedAtMs: 100_000, gossip: gossip(1, { role }) }]]),
   });
-  waits(decideLeader(leaderInput(cluster.state)), /^$/);
-  waits(decideLeader(leaderInput(cluster.state, heardOf("stopped"))), /^$/);
+  waits(decideLeader(leaderInput(cluster.state)), /failover is paused/);
+  waits(decideLeader(leaderInput(cluster.state, heardOf("stopped"))), /failover is paused/);
   const command = proposed(decideLeader(leaderInput(cluster.state, heardOf("standby"))));
   assert.ok(command.type === "begin" && command.reason === "released" && command.target === 1);
   cluster.apply(command);
@@ -589,7 +589,7 @@ test("a node that is restarted while paused, before it has opened, is promoted a
     [2, { receivedAtMs: 100_000, gossip: gossip(2, { role: "promoting", state: "in recovery" }) }],
   ]);
   const at = (phaseSinceMs: number) => decideLeader(leaderInput(cluster.state, { phaseSinceMs, gossip: back }));
-  waits(at(99_001), /open as the new primary/);
+  waits(at(99_001), /without opening/);
   const command = proposed(at(99_000));
   assert.ok(command.type === "begin" && command.reason === "released" && command.target === 2);
 });
