@@ -40,6 +40,8 @@ export class PromotionWaits {
   readonly #random: Random;
   /** Null if nothing blocks the marker. Otherwise only a server whose WAL holds one of `repairs` can write it. */
   #block: { readonly repairAtMs: number; readonly repairs: Array<{ branch: Branch; at: number }> } | null = null;
+  /** The servers that the operator is connected to, each with the start of the server that the session belongs to. */
+  readonly #sessions = new Map<Server, number>();
   #healedAtMs = Number.POSITIVE_INFINITY;
 
   constructor(cluster: Cluster) {
@@ -67,7 +69,10 @@ export class PromotionWaits {
       this.#block = null;
       return false;
     }
-    server.later(Math.max(0, this.#block.repairAtMs - host.nowMs), "repair", () => this.#repair(server));
+    if (this.#sessions.get(server) !== server.life) {
+      this.#sessions.set(server, server.life);
+      this.#operate(server);
+    }
     return true;
   }
 
@@ -88,15 +93,28 @@ export class PromotionWaits {
     return this.#block?.repairs.every(({ branch, at }) => !holds(server.branch, server.written, branch, at)) ?? false;
   }
 
-  /** The operator runs COMMIT PREPARED on a server that reported the block, whatever has happened to it since. */
-  #repair(server: Server): void {
-    const { checker, faults, marks, servers } = this.#cluster;
-    if (server.phase !== "primary" || server.word.open || !this.#isBlocked(server)) return;
+  /** The operator keeps running VACUUM on a server that reported the block, and eventually COMMIT PREPARED. */
+  #operate(server: Server): void {
+    const { host, faults, servers } = this.#cluster;
+    if (server.phase !== "primary" || server.word.open) {
+      this.#sessions.delete(server);
+      return;
+    }
+    server.later(host.knobs.leaseMs / 4, "repair", () => this.#operate(server));
     if (!server.isLive() && !faults.repairsWithoutLease) return;
     const other = servers.find((one) => one !== server && one?.isLive());
     if (other !== undefined) {
       throw new Violation("two-writable", `node ${server.id} accepts a repair while node ${other.id} holds the lease`);
     }
+    if (this.#isBlocked(server) && host.nowMs >= (this.#block?.repairAtMs ?? 0)) this.#finishPrepared(server);
+    else {
+      server.append();
+      server.flush(() => {});
+    }
+  }
+
+  #finishPrepared(server: Server): void {
+    const { checker, faults, marks } = this.#cluster;
     marks.markerRepaired++;
     const at = server.append();
     this.#block?.repairs.push({ branch: server.branch, at });
