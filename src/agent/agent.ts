@@ -734,7 +734,9 @@ export class Agent {
       leader: driver.status().leader,
       ended: tenureEnd.token,
     });
-    this.#courier.sendGossip(parts, { ...buildGossip(this.#viewSources(parts)), ...parts.health.gossip() }, audience);
+    const gossip = { ...buildGossip(this.#viewSources(parts)), ...parts.health.gossip() };
+    const { promotionWait } = parts.executor;
+    this.#courier.sendGossip(parts, promotionWait === null ? gossip : { ...gossip, promotionWait }, audience);
   }
 
   /** Everything here waited for that long: probes, renewals, elections. */

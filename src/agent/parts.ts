@@ -1,6 +1,14 @@
 /** What an agent consists of once it knows who it is, and which part asks which. */
 import { join } from "node:path";
-import { bracketed, defaultUnresponsiveTimeoutMs, isMissed, leaseTimings, mustLetGo } from "../control/index.js";
+import {
+  bracketed,
+  defaultUnresponsiveTimeoutMs,
+  isMissed,
+  leaseTimings,
+  mustLetGo,
+  newerToken,
+  parseToken,
+} from "../control/index.js";
 import type { AgentConfig, CommandBody, NodeView, Outcome, Token } from "../control/types.js";
 import { pollControlFile } from "../postgres/control-file.js";
 import { endBackends, isAsleep, waitForShutdownCheckpoint } from "../postgres/postmaster.js";
@@ -162,10 +170,19 @@ export class Parts {
     return isMissed({ selfId, raft: driver.status().config, gossip, isAlive, sinceMs });
   }
 
-  /** Tells `pg_replica.on_role_change` when the server has ceased to take writes, or takes them again. */
+  /** Passes the server's current condition to the hooks. */
   noteRole(): void {
-    const { lease, executor } = this;
-    this.#hooks.writesUnder(lease.open && lease.live && !executor.serverGone ? lease.token : null);
+    const { lease, executor, hearsay } = this;
+    const { pointedAt, promotedUnder } = this.#past.nodeState;
+    const seen = executor.observation;
+    this.#hooks.observe({
+      lease:
+        lease.token !== null && lease.live && !executor.serverGone ? { token: lease.token, open: lease.open } : null,
+      inRecovery: seen?.inRecovery === true,
+      mayResumeLease: hearsay.isNew && !executor.serverGone,
+      lastToken: () =>
+        newerToken(newerToken(parseToken(pointedAt), parseToken(promotedUnder)), seen?.markerToken ?? null),
+    });
   }
 
   /** Of this node's own commands. */
@@ -256,6 +273,7 @@ export class Parts {
       log,
       onRoleChange: () => config().onRoleChange,
       prePromote: () => config().prePromote,
+      prePromoteTimeoutMs: () => config().prePromoteTimeoutMs,
     });
   }
 
@@ -309,6 +327,10 @@ export class Parts {
       saveNodeState: (state) => writeNodeState(stateDir, state),
       saveRejoinIntent: (intent) =>
         writeFileAtomically(join(stateDir, "rejoin.json"), `${JSON.stringify(intent, null, 2)}\n`, 0o600),
+      allowRepair: () => {
+        // The 0.1.0 library, which lacks this setting, would log the message as invalid.
+        if (config().prePromoteTimeoutMs !== undefined) link.allowRepair();
+      },
       expireWord: async () => {
         await link.expire();
       },

@@ -221,6 +221,7 @@ const gossip: Schema<Gossip> = v.object({
   ),
   synchronous: v.exactOptional(v.picklist(["async", "quorum"])),
   waitingFor: v.exactOptional(text),
+  promotionWait: v.exactOptional(v.object({ token, reason: text })),
   collations: v.exactOptional(v.record(text, text)),
   readiness: v.exactOptional(v.object({ findings, hbaRevision: integer })),
   walRoomBytes: v.exactOptional(v.nullable(v.pipe(v.number(), v.finite()))),
