@@ -2,9 +2,11 @@
  * One node of the Raft bench in its own process: the product's core, driver, log and transport, and a state machine that
  * only counts. Ends when its channel to the bench does.
  */
+
 import { readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { describeError } from "../src/agent/errors.js";
+import { systemClock } from "../src/agent/process/system-clock.js";
 import { RaftDriver } from "../src/agent/raft-driver.js";
 import { raftSettings, reconnectDelays, tickIntervalMs } from "../src/agent/raft-settings.js";
 import type { StateMachine } from "../src/agent/state-machine.js";
@@ -59,6 +61,7 @@ class BenchNode {
     const storage = await openFormatted(this.#config, this.#disk.disk);
     const openMs = performance.now() - processMs;
     const driver: Driver = new RaftDriver({
+      clock: systemClock,
       node: createRaftNode({ id, ...raftSettings(timings), random: Math.random, initial: storage.initial }),
       storage,
       machine: countingMachine,

@@ -16,6 +16,56 @@ const rules = {
   cli: { folders: ["raft", "control", "storage", "transport", "postgres", "http", "agent"], outside: true },
 };
 
+/** The agent's entry points and adapters. The rest of the agent runs in the simulator and must use its `Environment`. */
+const adapters = [
+  "src/agent/process/",
+  "src/agent/main.ts",
+  "src/agent/blocking-stdio.ts",
+  "src/agent/witness.ts",
+  "src/agent/stand-in.ts",
+  "src/agent/stand-in-config.ts",
+  "src/agent/supervisor-link.ts",
+  "src/agent/no-supervisor.ts",
+  "src/agent/no-server.ts",
+  "src/agent/garbage.ts",
+  "src/agent/credentials.ts",
+  "src/agent/secret-files.ts",
+  "src/agent/local-socket.ts",
+  "src/agent/http-endpoint.ts",
+  "src/agent/readiness-probes.ts",
+  "src/agent/add-command.ts",
+  "src/agent/space-commands.ts",
+];
+const isAdapter = (path) => adapters.some((adapter) => `src/${path}`.startsWith(adapter));
+
+/** The only values that the rest of the agent may import from layers that do I/O. */
+const pureImports = new Set([
+  ...["ServerError", "isFullDisk", "checkMeta", "spokenProtocol", "parseFindings", "replayedAll"],
+  ...["parseConninfo", "secretsIn", "withoutSecrets", "withParameters", "receiverConninfo"],
+  ...["isSlotOf", "memberName", "memberSlotName", "formatSyncList", "parseSyncList"],
+]);
+const ambientIo =
+  /\b(?:set(?:Timeout|Interval|Immediate)|Date\.now|new Date\(\)|Math\.random|AbortSignal\.timeout|(?:fetch|import)\(|(?:process|performance|crypto|console)\.\w+)/g;
+
+/** Returns what a file of the agent uses without going through its environment. */
+function bypasses(file, text) {
+  const code = text.replace(/^\s*(?:\/\/|\/?\*).*$/gm, "");
+  const found = code.match(ambientIo) ?? [];
+  for (const [, clause, target] of code.matchAll(/^(?:import|export) (?!type )([^;"]*) from "([^"]+)"/gm)) {
+    const path = relative(root, resolve(root, dirname(file), target)).replace(/\.js$/, ".ts");
+    if (target.startsWith(".") ? isAdapter(path) : target !== "valibot") found.push(target);
+    else if (!/^(agent|control|raft)\//.test(path)) {
+      found.push(
+        ...clause
+          .replace(/\btype \w+/g, "")
+          .match(/\w+/g)
+          .filter((name) => !pureImports.has(name)),
+      );
+    }
+  }
+  return found;
+}
+
 const root = fileURLToPath(new URL("../src", import.meta.url));
 const problems = [];
 for (const file of readdirSync(root, { recursive: true })) {
@@ -27,6 +77,9 @@ for (const file of readdirSync(root, { recursive: true })) {
     continue;
   }
   const text = readFileSync(join(root, file), "utf8");
+  for (const name of folder === "agent" && !isAdapter(file) ? bypasses(file, text) : []) {
+    problems.push(`src/${file}: uses "${name}"; only entry points and adapters may bypass the agent's Environment`);
+  }
   for (const [, target] of text.matchAll(/(?:\bfrom\s+|\bimport\s*\(\s*|^import\s+)"([^"]+)"/gm)) {
     if (!target.startsWith(".")) {
       if (!rule.outside) problems.push(`src/${file}: imports "${target}"; ${folder} imports nothing outside itself`);

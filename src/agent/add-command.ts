@@ -233,7 +233,7 @@ function checkJoined(clusterId: string | null, state: ControlState, node: string
 async function outcomeText(context: CommandContext, node: string, id: number | null): Promise<string> {
   const role = () => context.view().members.find((member) => member.id === id)?.raftRole;
   const votes = () => role() === "voter" || role() === "leader";
-  if (await waitUntil(votes, voterWaitMs, pollMs))
+  if (await waitUntil(context.clock, votes, voterWaitMs, pollMs))
     return `node ${node} joined as member ${id}, has caught up and votes`;
   return `node ${node} joined as member ${id}; it becomes a voter when it has caught up`;
 }

@@ -1,23 +1,13 @@
-/** What an agent still does when its server has ended: it gives the lease back, and votes until the next agent comes. */
-import { existsSync } from "node:fs";
-import { join } from "node:path";
+/** After the server has exited, the agent releases the lease and keeps voting until the next agent takes over. */
 import { currentHolder, leaseTimings } from "../control/index.js";
 import type { Token } from "../control/types.js";
-import { hasCrashed } from "../postgres/control-file.js";
-import { hasEndedWhole, waitForShutdownCheckpoint } from "../postgres/postmaster.js";
-import type { StateDirLock } from "../storage/index.js";
-import { monotonicMs } from "./clock.js";
-import type { Logger } from "./logger.js";
 import type { Parts } from "./parts.js";
 import { provenEnd } from "./proven-end.js";
 import { passLeadership, stayOn } from "./succession.js";
 
-export interface AfterlifeOptions {
+export interface ServerExitOptions {
   readonly parts: Parts;
-  readonly nodeName: string;
-  readonly pgdata: string;
-  readonly lock: StateDirLock | null;
-  readonly log: Logger;
+  readonly lock: { readonly wanted: boolean } | null;
   /** The server was told to stop, and did not crash by itself. */
   readonly wasStopping: () => boolean;
   /** Whether the supervisor has seen all backends end; null: it has not said so yet. */
@@ -34,36 +24,38 @@ const voteOnMs = 10_000;
 const outliveMs = 60_000;
 
 /** Resolves when this agent may end. */
-export async function outliveServer(options: AfterlifeOptions): Promise<void> {
-  const { parts, lock, pgdata, onOnlyVotes } = options;
-  const { executor, driver, lease, selfId } = parts;
-  const endedAtMs = monotonicMs();
+export async function outliveServer(options: ServerExitOptions): Promise<void> {
+  const { parts, lock, onOnlyVotes } = options;
+  const { clock, postmaster, executor, driver, lease, selfId } = parts;
+  const endedAtMs = clock.now();
   if (lease.token !== null) await giveBack(options, lease.token);
   // During a rejoin there is a vote to give, for as long as nobody stands in.
   await stayOn(
+    clock,
     lock,
     executor.rejoining
       ? { isDone: () => false, patienceMs: voteOnMs }
-      : { isDone: () => isReplaced(parts), patienceMs: endedAtMs + lingerMs - monotonicMs() },
+      : { isDone: () => isReplaced(parts), patienceMs: endedAtMs + lingerMs - clock.now() },
   );
   // What keeps one standby's server from starting may keep all of them, and would take the primary's majority along.
-  const crashed = hasCrashed(pgdata);
+  const crashed = postmaster.hasCrashed();
   // Who removes the directory wants its ports for another node.
-  const isNeeded = () => (crashed || parts.isMissed(endedAtMs)) && existsSync(join(pgdata, "PG_VERSION"));
+  const isNeeded = () => (crashed || parts.isMissed(endedAtMs)) && postmaster.hasDataDirectory();
   if (!executor.rejoining && isNeeded()) {
     onOnlyVotes();
-    await stayOn(lock, { isDone: () => !isNeeded(), patienceMs: crashed ? outliveMs : voteOnMs });
+    await stayOn(clock, lock, { isDone: () => !isNeeded(), patienceMs: crashed ? outliveMs : voteOnMs });
   }
   // The failover that is under way would stand still until the others have elected a leader.
-  await passLeadership(driver, {
+  await passLeadership(clock, driver, {
     selfId,
     primary: currentHolder(driver.state),
     patienceMs: leaseTimings(parts.leaseMs()).electionTimeoutMs,
   });
 }
 
-async function giveBack(options: AfterlifeOptions, token: Token): Promise<void> {
-  const { parts, log } = options;
+async function giveBack(options: ServerExitOptions, token: Token): Promise<void> {
+  const { parts } = options;
+  const { log } = parts;
   const proof = await nobodyWrites(options, parts.lease.remainingMs());
   // Forgotten before the release is sent: a confirmation that is still on its way moves nothing.
   parts.lease.forget();
@@ -71,7 +63,7 @@ async function giveBack(options: AfterlifeOptions, token: Token): Promise<void> 
     log.warning("not every backend of the dead server was seen to have ended: the lease has to run out");
     return;
   }
-  await parts.executor.renounce(token);
+  await parts.executor.record.renounce(token);
   await parts.tenureEnd.answered();
   const outcome = await parts.submit({ type: "release", token, ...proof });
   if (!outcome.ok) log.warning(`the lease was not given back: ${outcome.message}; the others wait it out`);
@@ -86,18 +78,19 @@ function isReplaced({ driver, selfId }: Parts): boolean {
 
 /** How it is certain that no backend of the dead server acknowledges anything any more; null: it is not. */
 async function nobodyWrites(
-  { nodeName, pgdata, wasStopping, backendsGone }: AfterlifeOptions,
+  { parts, wasStopping, backendsGone }: ServerExitOptions,
   leaseRemainingMs: number,
 ): Promise<{ readonly shutdownLsn: string | null; readonly text: string } | null> {
+  const { clock, postmaster, selfName: nodeName } = parts;
   if (wasStopping()) {
-    const shutdownLsn = await waitForShutdownCheckpoint(pgdata, 200).catch(() => null);
+    const shutdownLsn = await postmaster.waitForShutdownCheckpoint(200).catch(() => null);
     if (shutdownLsn !== null) {
       return { shutdownLsn, text: `${nodeName} was shut down in good order at ${shutdownLsn}.` };
     }
   }
   // Where a backend has crashed, the postmaster has ended the supervisor too, and nobody tells.
-  const haveEnded = () => backendsGone() ?? (hasEndedWhole(pgdata) || null);
-  if (!(await provenEnd(haveEnded, leaseRemainingMs))) return null;
+  const haveEnded = () => backendsGone() ?? (postmaster.hasEndedWhole() || null);
+  if (!(await provenEnd(clock, haveEnded, leaseRemainingMs))) return null;
   return {
     shutdownLsn: null,
     text: `The server of ${nodeName} died, and all of its backends were seen to have ended.`,

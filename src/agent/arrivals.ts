@@ -2,23 +2,18 @@
  * When new connections to the local server wait for its opening as primary (`pg_replica.connection_wait`, extension/arrivals.c).
  * A mistake here costs a client that time at most: the server ends a hold by itself, and with the opening.
  */
+
 import { expectedSuccessor } from "../control/handover.js";
-import type { HeardGossip } from "../control/heard.js";
 import { currentHolder, tokensEqual } from "../control/index.js";
-import type { ControlState, Gossip, Token } from "../control/types.js";
-import type { Millis, NodeId } from "../raft/types.js";
+import type { Gossip, Token } from "../control/types.js";
+import type { NodeId } from "../raft/types.js";
+import type { NodeContext } from "./context.js";
+import type { Hooks } from "./hooks.js";
 import type { Link } from "./supervisor-link.js";
 
-export interface ArrivalsOptions {
-  readonly selfId: NodeId;
+export interface ArrivalsOptions extends NodeContext {
   readonly link: Pick<Link, "holdArrivals" | "admitArrivals">;
-  readonly state: () => ControlState;
-  readonly gossip: HeardGossip;
-  readonly now: () => Millis;
-  /** Undefined: a server that was not restarted since the upgrade does not know of holds. */
-  readonly waitMs: () => Millis | undefined;
-  /** A `pre_promote` hook comes first, and takes its time. */
-  readonly mayVeto: () => boolean;
+  readonly hooks: Pick<Hooks, "mayVeto">;
 }
 
 export class Arrivals {
@@ -34,10 +29,10 @@ export class Arrivals {
   /** From the moment that the primary stops, nobody is kept from it by waiting here. */
   heard(from: NodeId, { state: said }: Gossip): void {
     if (said !== "stopping" && said !== "stopped") return;
-    const { selfId, gossip, now, mayVeto } = this.#options;
+    const { selfId, gossip, clock, hooks } = this.#options;
     const state = this.#options.state();
-    if (state.phase.kind !== "steady" || currentHolder(state) !== from || mayVeto()) return;
-    if (expectedSuccessor({ state, gossip, now: now() }) === selfId) this.#hold(state.current);
+    if (state.phase.kind !== "steady" || currentHolder(state) !== from || hooks.mayVeto) return;
+    if (expectedSuccessor({ state, gossip, now: clock.now() }) === selfId) this.#hold(state.current);
   }
 
   /** This server is about to leave recovery under `token`. */
@@ -57,7 +52,8 @@ export class Arrivals {
   }
 
   #hold(token: Token | null): void {
-    if (!this.#options.waitMs() || tokensEqual(token, this.#heldUnder)) return;
+    // An older library, which lacks the setting, cannot hold connections.
+    if (!this.#options.config().connectionWaitMs || tokensEqual(token, this.#heldUnder)) return;
     this.#heldUnder = token;
     this.#isHolding = true;
     this.#options.link.holdArrivals();

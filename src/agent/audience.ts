@@ -19,7 +19,7 @@ export interface AudienceInput {
   readonly ended: Token | null;
 }
 
-/** Of a lease, within which everybody has to be heard of: a little less than lies between two repetitions of a calm node. */
+/** Of a lease, within which everybody has to be heard of: a little less than lies between two repetitions of an idle node. */
 const quietShare = 0.7;
 
 /**

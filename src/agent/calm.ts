@@ -2,9 +2,9 @@
 import { leaseTimings } from "../control/lease.js";
 import type { ControlState } from "../control/types.js";
 import type { Role } from "../raft/types.js";
-import type { Calm } from "./raft-driver.js";
+import type { Idle } from "./raft-driver.js";
 
-export interface CalmInput {
+export interface IdleInput {
   readonly state: Pick<ControlState, "phase" | "handover">;
   readonly leaseMs: number;
   readonly role: Role;
@@ -17,12 +17,12 @@ export interface CalmInput {
 }
 
 /**
- * Null: a deadline may be near, and is looked for with each tick. The steady state has two calm nodes: who follows and holds
+ * Null: a deadline may be near, and is looked for with each tick. The steady state has two idle nodes: who follows and holds
  * nothing, and the leader that holds the lease and has lately been confirmed by a quorum, which therefore hears it. The rounds
  * of its renewals are heartbeats, five in a lease: others in between would tell nobody anything, and would only make the next
  * leader wait longer, who counts from the last one.
  */
-export function calmOf({ state, leaseMs, role, quietForMs, isBusy, lease }: CalmInput): Calm | null {
+export function idleOf({ state, leaseMs, role, quietForMs, isBusy, lease }: IdleInput): Idle | null {
   if (isBusy || state.phase.kind !== "steady" || state.handover !== null) return null;
   const { renewEveryMs, electionTimeoutMs, probeEveryMs } = leaseTimings(leaseMs);
   // A follower that lost its connection may wait for less than a renewal's time until it asks for votes.

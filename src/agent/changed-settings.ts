@@ -3,14 +3,14 @@
  * and the agent that is there at the reload may be starting, or end before it has proposed anything: each leaves the next one
  * what it has seen. A server that starts has changed nothing, whatever its files say.
  */
-import { readFile } from "node:fs/promises";
-import { join } from "node:path";
+
 import * as v from "valibot";
 import type { AgentConfig } from "../control/types.js";
-import { writeFileAtomically } from "../storage/index.js";
+import type { StateStore } from "./environment.js";
 import { describeError } from "./errors.js";
 import type { Logger } from "./logger.js";
 
+const file = "changed-settings";
 const names = ["failoverTimeoutMs", "synchronous"] as const;
 export type ClusterSetting = (typeof names)[number];
 type Values = Pick<AgentConfig, ClusterSetting>;
@@ -26,7 +26,7 @@ export class ChangedSettings {
   readonly #log: Logger;
   readonly #changed = new Set<ClusterSetting>();
   #seen: Values;
-  #place: { readonly path: string; readonly serverRun: string } | null = null;
+  #place: { readonly store: StateStore; readonly serverRun: string } | null = null;
   #saving: Promise<void> = Promise.resolve();
 
   constructor(first: Values, log: Logger) {
@@ -38,11 +38,10 @@ export class ChangedSettings {
    * Goes on where the agent before this one has stopped, if that was beside the same server.
    * @param serverRun tells this run of the server from every other one
    */
-  async resume(stateDir: string, serverRun: () => string): Promise<void> {
-    const path = join(stateDir, "changed-settings");
-    const kept = await this.#read(path);
+  async resume(store: StateStore, serverRun: () => string): Promise<void> {
+    const kept = await this.#read(store);
     try {
-      this.#place = { path, serverRun: serverRun() };
+      this.#place = { store, serverRun: serverRun() };
     } catch (error) {
       // Beside a server whose files can not be read this agent is needed all the more.
       this.#warnOfLoss(error);
@@ -77,12 +76,12 @@ export class ChangedSettings {
     return this.#saving;
   }
 
-  async #read(path: string): Promise<Kept | null> {
+  async #read(store: StateStore): Promise<Kept | null> {
     try {
-      return v.parse(recordSchema, JSON.parse(await readFile(path, "utf8")));
+      const text = await store.readFile(file);
+      return text === null ? null : v.parse(recordSchema, JSON.parse(text));
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code === "ENOENT") return null;
-      this.#log.warning(`${path} can not be used, and is written anew: ${describeError(error)}`);
+      this.#log.warning(`replacing invalid state file "${file}": ${describeError(error)}`);
       return null;
     }
   }
@@ -90,11 +89,11 @@ export class ChangedSettings {
   /** Nobody waits for it: an agent that ends before has left the older values, in which the next one sees the same change. */
   #save(): void {
     if (this.#place === null) return;
-    const { path, serverRun } = this.#place;
+    const { store, serverRun } = this.#place;
     const { failoverTimeoutMs, synchronous } = this.#seen;
     const kept: Kept = { serverRun, seen: { failoverTimeoutMs, synchronous }, changed: [...this.#changed] };
     this.#saving = this.#saving
-      .then(() => writeFileAtomically(path, `${JSON.stringify(kept)}\n`, 0o600))
+      .then(() => store.writeFile(file, `${JSON.stringify(kept)}\n`))
       .catch((error: unknown) => this.#warnOfLoss(error));
   }
 

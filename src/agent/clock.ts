@@ -1,67 +1,59 @@
 /**
- * The agent's clocks. Whoever waits until a lease of somebody else has ended counts the slowest clock, whoever holds one
- * the fastest (docs/sessions.md): a clock that stops or jumps then costs time, never safety.
+ * Clocks and timers. A node that waits out another node's lease uses the slowest clock, and a lease holder uses the fastest,
+ * so a clock that stops or jumps costs time but never safety.
  */
-import { openSync, readSync } from "node:fs";
-import { uptime } from "node:os";
-
-/**
- * CLOCK_MONOTONIC in whole milliseconds. It may stand still while the machine is suspended, which is conservative for
- * everything measured with it (a grantor waits longer, a voter reports less elapsed time). The lease itself is never
- * measured with it alone: its stamps are read by the supervisor in C, from three clocks.
- */
-export function monotonicMs(): number {
-  return Math.floor(performance.now());
-}
-
-/** Wall clock, for people (history, logs) and for {@link fastestElapsedMs}: no other decision reads it. */
-export function wallClockMs(): number {
-  return Date.now();
-}
-
-const uptimeText = Buffer.alloc(64);
-let uptimeFile: number | null = null;
-
-/** As `uptime()`, which opens the same file anew each time, many times a second. */
-function bootMs(): number {
-  try {
-    uptimeFile ??= openSync("/proc/uptime", "r");
-    const length = readSync(uptimeFile, uptimeText, 0, uptimeText.length, 0);
-    const seconds = Number.parseFloat(uptimeText.toString("latin1", 0, length));
-    if (seconds > 0) return Math.floor(seconds * 1000);
-  } catch {
-    // No such file, or none to spare: it tells the same in another way.
-  }
-  return Math.floor(uptime() * 1000);
+export interface Clock {
+  /** Monotonic, in whole milliseconds. May stand still while the machine is suspended. */
+  readonly now: () => number;
+  /** Keeps running while the machine is suspended. Accurate to 10 ms. */
+  readonly bootMs: () => number;
+  readonly wallMs: () => number;
+  /** Calls `run` after `ms`; 0 means in the next turn of the event loop. Returns a function that stops the timer. */
+  readonly after: (ms: number, run: () => void) => () => void;
 }
 
 export interface ClockReadings {
   readonly monotonicMs: number;
-  /** CLOCK_BOOTTIME, to 10 ms: it goes on while the machine is suspended. */
   readonly bootMs: number;
   readonly wallMs: number;
 }
 
-export function readClocks(): ClockReadings {
-  return { monotonicMs: monotonicMs(), bootMs: bootMs(), wallMs: wallClockMs() };
+export function readClocks(clock: Clock): ClockReadings {
+  return { monotonicMs: clock.now(), bootMs: clock.bootMs(), wallMs: clock.wallMs() };
 }
 
-/** What the clock that went furthest says has passed; never less than 0. */
+/** The elapsed time according to the clock that advanced most; never negative. */
 export function fastestElapsedMs(since: ClockReadings, now: ClockReadings): number {
   return Math.max(0, now.monotonicMs - since.monotonicMs, now.bootMs - since.bootMs, now.wallMs - since.wallMs);
 }
 
-/** Resolves after `ms`; used between attempts that a deadline bounds. */
-export function delay(ms: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, ms));
+/** Resolves after `ms`, or as soon as `signal` is aborted. */
+export function sleep(clock: Clock, ms: number, signal?: AbortSignal): Promise<void> {
+  return new Promise((resolve) => {
+    if (signal?.aborted) return resolve();
+    const wake = () => {
+      stop();
+      signal?.removeEventListener("abort", wake);
+      resolve();
+    };
+    const stop = clock.after(ms, wake);
+    signal?.addEventListener("abort", wake);
+  });
 }
 
-/** Looks until `isMet`, for `patienceMs` at most. @returns whether it was */
-export async function waitUntil(isMet: () => boolean, patienceMs: number, pollMs = 20): Promise<boolean> {
-  const untilMs = monotonicMs() + patienceMs;
+/** Resolves with undefined if `work` takes longer than `ms`. The work itself continues. */
+export function withTimeout<T>(clock: Clock, ms: number, work: Promise<T>): Promise<T | undefined> {
+  return new Promise((resolve, reject) => {
+    void work.then(resolve, reject).finally(clock.after(ms, () => resolve(undefined)));
+  });
+}
+
+/** Polls `isMet`. Returns false on timeout. */
+export async function waitUntil(clock: Clock, isMet: () => boolean, timeoutMs: number, pollMs = 20): Promise<boolean> {
+  const untilMs = clock.now() + timeoutMs;
   while (!isMet()) {
-    if (monotonicMs() >= untilMs) return false;
-    await delay(pollMs);
+    if (clock.now() >= untilMs) return false;
+    await sleep(clock, pollMs);
   }
   return true;
 }

@@ -1,12 +1,15 @@
 /** What the commands of SQL, CLI and guests are given, and what they have in common. */
+
 import type { Finding } from "../control/findings.js";
 import { currentHolder, isElectable, majorityOf, nodeName } from "../control/index.js";
 import { candidateHint, whyNotPromoted } from "../control/progress.js";
 import type { CommandBody, ControlState, Member, NodeView, Outcome } from "../control/types.js";
 import type { NodeId } from "../raft/types.js";
+import type { Clock } from "./clock.js";
 import { CommandError } from "./errors.js";
 
 export interface CommandContext {
+  readonly clock: Clock;
   readonly view: () => NodeView;
   readonly state: () => ControlState;
   /** The holder of the current token is known to renew its lease. Takes up to a lease when it is alive and does not say so. */

@@ -4,8 +4,6 @@ import { formatToken } from "../control/index.js";
 import { healthyPrimary } from "../control/progress.js";
 import type { NodeView, Token } from "../control/types.js";
 import type { NodeId } from "../raft/types.js";
-import { addNode } from "./add-command.js";
-import { wallClockMs } from "./clock.js";
 import {
   type Args,
   accepted,
@@ -21,7 +19,6 @@ import { removeNode } from "./member-commands.js";
 import { nodeView, reinitNode, reloadNode, restartNode } from "./node-commands.js";
 import { checkNode, preflight, requireSafeSwitchover } from "./preflight.js";
 import { schedule, unschedule } from "./schedule-commands.js";
-import { checkSpace, lookAtSpace } from "./space-commands.js";
 
 /** Commands that change the cluster or probe arbitrary paths. Remote callers must be authenticated. */
 export const changingCommands: ReadonlySet<string> = new Set([
@@ -35,7 +32,7 @@ export async function handleCommand(context: CommandContext, command: string, ar
     case "status":
       return statusRow(context.view());
     case "members":
-      return memberRows(context.view());
+      return memberRows(context.view(), context.clock.wallMs());
     case "view":
       return context.view();
     case "history":
@@ -54,8 +51,6 @@ export async function handleCommand(context: CommandContext, command: string, ar
       return pause(context, false);
     case "maintenance":
       return setMaintenance(context, args);
-    case "add":
-      return addNode(context, args);
     case "remove":
       return removeNode(context, args);
     case "restart":
@@ -70,10 +65,6 @@ export async function handleCommand(context: CommandContext, command: string, ar
       return unschedule(context);
     case "nodeView":
       return nodeView(context, args);
-    case "checkSpace":
-      return checkSpace(context, args);
-    case "lookAtSpace":
-      return lookAtSpace(args);
     default:
       throw new CommandError("unknown-command", `unknown command "${command.slice(0, 60)}"`, "", "22023");
   }
@@ -104,7 +95,7 @@ function statusRow(view: NodeView): Record<string, unknown> {
   };
 }
 
-function memberRows(view: NodeView): Array<Record<string, unknown>> {
+function memberRows(view: NodeView, wallMs: number): Array<Record<string, unknown>> {
   return view.members.map((member) => ({
     node_id: member.name,
     host: member.host,
@@ -121,7 +112,7 @@ function memberRows(view: NodeView): Array<Record<string, unknown>> {
     problem: member.problem,
     version: member.version,
     maintenance_since: member.maintenance === undefined ? null : new Date(member.maintenance.sinceMs).toISOString(),
-    last_seen: member.lastSeenMs === null ? null : new Date(wallClockMs() - member.lastSeenMs).toISOString(),
+    last_seen: member.lastSeenMs === null ? null : new Date(wallMs - member.lastSeenMs).toISOString(),
   }));
 }
 

@@ -1,31 +1,39 @@
-/**
- * Brings what agents say beside Raft to where it belongs: renewals and reports to the leader, which may be this node
- * itself, and its answers back.
- */
+/** Routes non-Raft peer messages: gossip, lease renewals, position reports and forwarded proposals. */
+
 import type { Gossip, Report, Token } from "../control/types.js";
 import type { Millis, NodeId } from "../raft/types.js";
 import type { AppMessage, Transport } from "../transport/types.js";
+import type { Arrivals } from "./arrivals.js";
 import type { Audience } from "./audience.js";
+import type { NodeContext, Outbox } from "./context.js";
 import { describeError } from "./errors.js";
-import type { Logger } from "./logger.js";
-import type { Parts } from "./parts.js";
+import type { GossipTable } from "./hearsay.js";
+import type { LeaderLoop } from "./leader-loop.js";
+import type { LeaseKeeper } from "./lease-keeper.js";
+import type { RaftDriver } from "./raft-driver.js";
+import type { Submitter } from "./submitter.js";
+import type { TenureEnd } from "./tenure-end.js";
 
-export interface CourierOptions {
-  /** Null: this node has not found its cluster yet. */
-  readonly parts: () => Parts | null;
-  readonly transport: () => Transport | null;
-  readonly log: Logger;
-  readonly now: () => Millis;
+export interface RouterOptions extends NodeContext {
+  readonly transport: Pick<Transport, "connected" | "sendApp">;
+  readonly driver: RaftDriver;
+  readonly peerStatus: GossipTable;
+  readonly arrivals: Arrivals;
+  readonly leader: LeaderLoop;
+  readonly lease: LeaseKeeper;
+  readonly submitter: Submitter;
+  readonly tenureEnd: TenureEnd;
+  readonly renewalSent: () => void;
 }
 
 /**
  * Of the regular gossip: what says nothing new, or only to those whom it does not concern, is left out, but for every fourth: a
- * fifth of a lease after the last, four fifths on a calm node. If all told everybody all at once, a failover would cost each node of
+ * fifth of a lease after the last, four fifths on an idle node. If all told everybody all at once, a failover would cost each node of
  * nine the work of all.
  */
 const repeatEvery = 4;
 /**
- * The others count a lease down from what they were told, which is four fifths of it on a calm node. So its holder tells them again
+ * The others count a lease down from what they were told, which is four fifths of it on an idle node. So its holder tells them again
  * when this share of it has passed: they would show a healthy primary as one that takes no writes.
  */
 const leaseRetoldAfter = 1 / 3;
@@ -37,66 +45,59 @@ interface Told {
   readonly atMs: Millis;
 }
 
-export class Courier {
-  readonly #options: CourierOptions;
-  /** What each connected member was told last. */
+export class Router implements Outbox {
+  readonly #options: RouterOptions;
+  /** The last gossip sent to each connected member. */
   #told = new Map<NodeId, Told>();
 
-  constructor(options: CourierOptions) {
+  constructor(options: RouterOptions) {
     this.#options = options;
   }
 
-  receive(parts: Parts, from: NodeId, message: AppMessage): void {
+  receive(from: NodeId, message: AppMessage): void {
+    const { peerStatus, arrivals, leader, lease, submitter, log } = this.#options;
     switch (message.kind) {
       case "gossip":
-        parts.hearsay.note(from, message.gossip);
-        parts.arrivals.heard(from, message.gossip);
-        if (message.gossip.endOf) this.#heardEnd(parts, from, message.gossip);
+        peerStatus.note(from, message.gossip);
+        arrivals.heard(from, message.gossip);
+        if (message.gossip.endOf) this.#heardEnd(from, message.gossip);
         return;
       case "renew":
-        parts.leader.renewal(from, message.token, message.stampNs);
+        leader.renewal(from, message.token, message.stampNs);
         return;
       case "renewed":
-        parts.lease.confirmed(message.token, message.stampNs);
+        lease.confirmed(message.token, message.stampNs);
         return;
       case "renewRefused":
-        parts.lease.refused(message.token, message.why);
+        lease.refused(message.token, message.why);
         return;
       case "report":
-        parts.leader.report(from, message.token, message.report);
+        leader.report(from, message.token, message.report);
         return;
       case "propose":
-        parts.submitter
+        submitter
           .forward(from, message.requestId, message.command)
-          .catch((error: unknown) => this.#options.log.warning(`a forwarded command failed: ${describeError(error)}`));
-        if (message.command.type === "release") parts.leader.releaseProposed(message.command);
+          .catch((error: unknown) => log.warning(`a forwarded command failed: ${describeError(error)}`));
+        if (message.command.type === "release") leader.releaseProposed(message.command);
         return;
       case "proposed":
-        parts.submitter.answered(message.requestId, message.outcome);
+        submitter.answered(message.requestId, message.outcome);
         return;
     }
   }
 
-  /** False: no leader is known. */
   sendRenewal(token: Token, stampNs: string): boolean {
-    return this.#toLeader(({ leader, selfId }) => leader.renewal(selfId, token, stampNs), {
-      kind: "renew",
-      token,
-      stampNs,
-    });
+    const isSent = this.#sendToLeader({ kind: "renew", token, stampNs });
+    this.#options.renewalSent();
+    return isSent;
+  }
+
+  answerRenewal(to: NodeId, token: Token, stampNs: string, why: string | null): void {
+    this.#send(to, why === null ? { kind: "renewed", token, stampNs } : { kind: "renewRefused", token, why });
   }
 
   sendReport(token: Token, report: Report): void {
-    this.#toLeader(({ leader, selfId }) => leader.report(selfId, token, report), { kind: "report", token, report });
-  }
-
-  answerRenewal(to: NodeId, token: Token, stampNs: string, refusal: string | null): void {
-    const parts = this.#options.parts();
-    if (parts === null) return;
-    const answer: AppMessage =
-      refusal === null ? { kind: "renewed", token, stampNs } : { kind: "renewRefused", token, why: refusal };
-    if (to === parts.selfId) this.receive(parts, to, answer);
-    else this.#options.transport()?.sendApp(to, answer);
+    this.#sendToLeader({ kind: "report", token, report });
   }
 
   /** One agent may take another's place between two rounds of gossip, and has heard nothing. */
@@ -108,14 +109,14 @@ export class Courier {
    * To be called regularly. A member that has connected since the last call is told at once.
    * @param audience null: everybody hears news at once
    */
-  sendGossip(parts: Pick<Parts, "hearsay" | "selfId">, gossip: Gossip, audience: Audience | null = null): void {
-    parts.hearsay.note(parts.selfId, gossip);
-    const transport = this.#options.transport();
+  sendGossip(gossip: Gossip, audience: Audience | null = null): void {
+    const { peerStatus, selfId, transport, clock } = this.#options;
+    peerStatus.note(selfId, gossip);
     const news = newsOf(gossip);
-    const nowMs = this.#options.now();
+    const nowMs = clock.now();
     const silenceMs = (gossip.lease?.remainingMs ?? Number.POSITIVE_INFINITY) * leaseRetoldAfter;
     const told = new Map<NodeId, Told>();
-    for (const id of transport?.connected() ?? []) {
+    for (const id of transport.connected()) {
       const before = this.#told.get(id);
       const isConcerned = audience === null || audience.concerned.has(id);
       const isNews = before?.news !== news && isConcerned;
@@ -125,29 +126,31 @@ export class Courier {
         continue;
       }
       told.set(id, { news, leftOut: 0, atMs: nowMs });
-      const youReached = before === undefined ? parts.hearsay.gossip.get(id)?.reached : undefined;
+      const youReached = before === undefined ? peerStatus.gossip.get(id)?.reached : undefined;
       const message = youReached === undefined ? gossip : { ...gossip, youReached };
-      transport?.sendApp(id, { kind: "gossip", gossip: message });
+      transport.sendApp(id, { kind: "gossip", gossip: message });
     }
     this.#told = told;
   }
 
-  #heardEnd(parts: Parts, from: NodeId, gossip: Gossip): void {
-    if (gossip.role === "standby") parts.leader.positionHeard();
-    else parts.leader.evaluate();
-    parts.tenureEnd
+  #heardEnd(from: NodeId, gossip: Gossip): void {
+    const { leader, tenureEnd, log } = this.#options;
+    if (gossip.role === "standby") leader.positionHeard();
+    else leader.evaluate();
+    tenureEnd
       .heard(from, gossip)
-      .catch((error: unknown) => this.#options.log.warning(`looking for the end of replay: ${describeError(error)}`));
+      .catch((error: unknown) => log.warning(`could not wait for the end of replay: ${describeError(error)}`));
   }
 
-  #toLeader(here: (parts: Parts) => void, message: AppMessage): boolean {
-    const parts = this.#options.parts();
-    if (parts === null) return false;
-    const { role, leader } = parts.driver.status();
-    if (role === "leader") here(parts);
-    else if (leader !== 0) this.#options.transport()?.sendApp(leader, message);
-    else return false;
-    return true;
+  #sendToLeader(message: AppMessage): boolean {
+    const { leader } = this.#options.driver.status();
+    if (leader !== 0) this.#send(leader, message);
+    return leader !== 0;
+  }
+
+  #send(to: NodeId, message: AppMessage): void {
+    if (to === this.#options.selfId) this.receive(to, message);
+    else this.#options.transport.sendApp(to, message);
   }
 }
 

@@ -1,31 +1,21 @@
 /** Leaving: every way in which this agent has its own server stopped. From the first of them on nothing else is done. */
+
 import type { NodeAction } from "../control/decisions.js";
 import { formatToken } from "../control/index.js";
-import type { ControlState, Lsn, Report, Token } from "../control/types.js";
+import type { Lsn, Report, Token } from "../control/types.js";
 import type { RejoinIntent } from "../postgres/types.js";
-import type { NodeId } from "../raft/types.js";
-import { monotonicMs } from "./clock.js";
+import { sleep } from "./clock.js";
+import type { NodeContext } from "./context.js";
+import type { Postmaster, StateStore } from "./environment.js";
 import { describeError } from "./errors.js";
 import type { LeaseKeeper } from "./lease-keeper.js";
-import type { Logger } from "./logger.js";
+import type { Link } from "./supervisor-link.js";
 
-export interface DepartureOptions {
-  readonly selfId: NodeId;
-  /** The server is down already, for a rejoin that an earlier agent has asked for. */
-  readonly rejoining: boolean;
-  readonly log: Logger;
+export interface DepartureOptions extends NodeContext {
   readonly lease: Pick<LeaseKeeper, "forget">;
-  readonly state: () => ControlState;
-  readonly saveRejoinIntent: (intent: RejoinIntent) => Promise<void>;
-  /** Expires the lease word: no backend of this server writes from here on. */
-  readonly expireWord: () => Promise<void>;
-  readonly stopServer: (mode: "fast" | "immediate") => void;
-  /** Sends gossip now. */
-  readonly tell: () => void;
-  /** Resolves with the end of the shutdown checkpoint once pg_control says that the server is shut down. */
-  readonly waitForShutdownCheckpoint: (deadlineMs: number) => Promise<Lsn>;
-  /** Processes of the server. @returns how many of them were there still */
-  readonly endBackends: (pids: readonly number[]) => number;
+  readonly link: Pick<Link, "expire">;
+  readonly store: Pick<StateStore, "writeFile">;
+  readonly postmaster: Pick<Postmaster, "stop" | "waitForShutdownCheckpoint" | "endBackends">;
 }
 
 /** How long a server may take to stop before it is stopped at once. */
@@ -44,8 +34,8 @@ export class Departure {
 
   constructor(options: DepartureOptions) {
     this.#options = options;
-    this.#underWay = options.rejoining;
-    this.#rejoining = options.rejoining;
+    this.#rejoining = options.config().standsInFor === "rejoin";
+    this.#underWay = this.#rejoining;
   }
 
   /** From the moment that the server is told to stop, or fenced for a handover. */
@@ -67,7 +57,7 @@ export class Departure {
     this.#underWay = true;
     this.#options.lease.forget();
     try {
-      await this.#options.expireWord();
+      await this.#options.link.expire();
     } finally {
       // A supervisor that does not answer is no reason to stay: the word runs out by itself.
       this.#stop("immediate");
@@ -83,11 +73,11 @@ export class Departure {
 
   /** @param unfinished token of an earlier rejoin that is not complete */
   async rejoin(action: Extract<NodeAction, { type: "rejoin" }>, unfinished: Token | null): Promise<void> {
-    const { selfId, saveRejoinIntent } = this.#options;
+    const { selfId, store } = this.#options;
     const state = this.#options.state();
     const { primary } = action;
     const others = state.members.filter(({ kind, id }) => kind === "data" && id !== selfId && id !== primary.id);
-    await saveRejoinIntent({
+    const intent: RejoinIntent = {
       format: 1,
       token: formatToken(action.token),
       source: { node: primary.name, dsn: primary.dsn },
@@ -99,7 +89,8 @@ export class Departure {
       ...(action.unpromotedOn === undefined ? {} : { unpromotedOn: action.unpromotedOn }),
       ...(action.sharedTimeline === undefined ? {} : { sharedTimeline: action.sharedTimeline }),
       systemIdentifier: state.systemIdentifier,
-    });
+    };
+    await store.writeFile("rejoin.json", `${JSON.stringify(intent, null, 2)}\n`);
     this.#underWay = true;
     this.#rejoining = true;
     this.#stop("fast");
@@ -110,20 +101,20 @@ export class Departure {
    * @returns the end of the shutdown checkpoint; null: not shut down in time (then the server's end, or the lease's, counts).
    */
   async handOver(receivers: readonly number[]): Promise<Lsn | null> {
-    const { log, lease, expireWord, tell, waitForShutdownCheckpoint } = this.#options;
+    const { log, lease, link, announce, postmaster } = this.#options;
     this.#underWay = true;
     // Forgotten first: a confirmation that is still on its way moves nothing any more.
     lease.forget();
     try {
-      await expireWord();
+      await link.expire();
     } finally {
       this.#stop("fast");
       // The next primary lets clients wait from here on (`Arrivals`).
-      tell();
-      this.#endLate(receivers);
+      announce();
+      void this.#endLate(receivers);
     }
     try {
-      return await waitForShutdownCheckpoint(handoverPatienceMs);
+      return await postmaster.waitForShutdownCheckpoint(handoverPatienceMs);
     } catch (error) {
       // The word is expired and the token forgotten: nothing is acknowledged here any more, whatever the server does.
       log.warning(
@@ -135,22 +126,19 @@ export class Departure {
   }
 
   /** Before the shutdown checkpoint they cost an outage, and after it this node is missing until the last of them has gone. */
-  #endLate(receivers: readonly number[]): void {
-    const { endBackends, log } = this.#options;
-    const sinceMs = monotonicMs();
-    const timer = setInterval(() => {
-      if (monotonicMs() - sinceMs < receiverPatienceMs) return;
-      // One that is blocked in sending heeds the second signal only.
-      const left = endBackends(receivers);
-      if (left > 0) log.warning(`ending ${left} replication connections that have not received all WAL in time`);
-      else clearInterval(timer);
-    }, insistEveryMs);
-    timer.unref();
+  async #endLate(receivers: readonly number[]): Promise<void> {
+    const { clock, postmaster, log } = this.#options;
+    await sleep(clock, receiverPatienceMs);
+    // A walsender that is blocked in a send exits only on the second signal.
+    for (let left = postmaster.endBackends(receivers); left > 0; left = postmaster.endBackends(receivers)) {
+      log.warning(`ending ${left} replication connections that have not received all WAL in time`);
+      await sleep(clock, insistEveryMs);
+    }
   }
 
   /** A hanging archiver or a lost signal must not keep this node out of the cluster for ever. */
   insist(): void {
-    if (monotonicMs() - this.#stopAskedAtMs < stopPatienceMs) return;
+    if (this.#options.clock.now() - this.#stopAskedAtMs < stopPatienceMs) return;
     if (this.#isRestart) {
       // Aborting a long shutdown checkpoint would cost a crash recovery and the contents of unlogged tables.
       this.#options.log.warning("still waiting for the server to shut down for the requested restart");
@@ -162,7 +150,7 @@ export class Departure {
   }
 
   #stop(mode: "fast" | "immediate"): void {
-    this.#stopAskedAtMs = monotonicMs();
-    this.#options.stopServer(mode);
+    this.#stopAskedAtMs = this.#options.clock.now();
+    this.#options.postmaster.stop(mode);
   }
 }

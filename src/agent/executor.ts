@@ -2,57 +2,47 @@
  * Converges the local PostgreSQL server to the committed state: asks `decideNode` what to do and does it, one action at
  * a time, each idempotent, so that an agent that restarts in the middle just goes on.
  */
-import type { LeaderInput, LossClaim, NodeAction } from "../control/decisions.js";
+
+import type { LossClaim, NodeAction } from "../control/decisions.js";
 import { CurrentClock, compareLsn, decideNode, formatToken, isUrgent, tokensEqual } from "../control/index.js";
 import { isTurnToRestart } from "../control/restart-turn.js";
-import type { CommandBody, Lsn, Member, Outcome, PromotionWait, Token } from "../control/types.js";
+import type { CommandBody, Member, PromotionWait, Token } from "../control/types.js";
 import { ServerError } from "../postgres/errors.js";
 import { isSlotOf } from "../postgres/slots.js";
 import type { LocalServer, ServerObservation } from "../postgres/types.js";
 import type { LogIndex } from "../raft/types.js";
 import { isFullDisk } from "../storage/index.js";
-import { monotonicMs } from "./clock.js";
 import { Departure, type DepartureOptions } from "./departure.js";
+import type { Network } from "./environment.js";
 import { describeError } from "./errors.js";
+import type { Freshness } from "./freshness.js";
 import { prepareHandover } from "./handover.js";
+import type { HealthKeeper } from "./health-keeper.js";
 import { Problems } from "./logger.js";
 import { NodeRecord, type NodeRecordOptions } from "./node-record.js";
 import { Pledger, type PledgerOptions } from "./pledger.js";
 import { Promoter, type PromoterOptions } from "./promoter.js";
-import { ServerWatch, type ServerWatchOptions } from "./server-watch.js";
+import { ServerWatch } from "./server-watch.js";
+import type { Standing } from "./standing.js";
 import { SyncListKeeper } from "./sync-list-keeper.js";
+import type { TenureEnd } from "./tenure-end.js";
 import { Upstream, type UpstreamOptions } from "./upstream.js";
 
-export interface ExecutorOptions
-  extends DepartureOptions,
-    NodeRecordOptions,
-    PledgerOptions,
-    PromoterOptions,
-    ServerWatchOptions,
-    UpstreamOptions {
-  readonly server: LocalServer;
-  readonly lease: PromoterOptions["lease"];
-  /** Not 0 when the others say that this node is no member any more. */
-  readonly removedAt: () => LogIndex;
-  /** `NodeInput.caughtUp`. */
-  readonly caughtUp: () => boolean;
-  /** `NodeInput.promotedElsewhere`. */
-  readonly ledForMs: () => number;
-  /** What the members said last. */
-  readonly gossip: LeaderInput["gossip"];
-  /** Why no primary answers there, or null. */
-  readonly whyNoPrimary: (dsn: string) => Promise<string | null>;
-  /** Returns why a base backup of that server would fail, or null. */
-  readonly whyNotCopyable: (dsn: string) => Promise<string | null>;
-  /** This node's server was shut down as the primary under `token`, and ended at `lsn`. Resolves as `TenureEnd.answered`. */
-  readonly tellEnd: (token: Token, lsn: Lsn) => Promise<void>;
-  /** Proposes through the leader, wherever it is. */
-  readonly submit: (command: CommandBody) => Promise<Outcome>;
-  /** Token of the rejoin that `prepare` gave up before this start; "": none. */
-  readonly rejoinGivenUp: string;
-  /** Why the server is not fit to be primary by what was seen of its health, or null. */
-  readonly unhealthy: () => string | null;
-}
+export type ExecutorOptions = DepartureOptions &
+  NodeRecordOptions &
+  PledgerOptions &
+  PromoterOptions &
+  UpstreamOptions & {
+    readonly server: LocalServer;
+    readonly network: Pick<Network, "whyNoPrimary" | "whyNotCopyable">;
+    readonly driver: { status(): { readonly removedAt: LogIndex } };
+    readonly freshness: Pick<Freshness, "caughtUp">;
+    readonly standing: Pick<Standing, "ledForMs">;
+    readonly health: Pick<HealthKeeper, "unfit">;
+    readonly tenureEnd: Pick<TenureEnd, "ended" | "answered">;
+    /** The token of the rejoin that `prepare` abandoned before this start, or "". */
+    readonly rejoinGivenUp: string;
+  };
 
 /** How long the lost transactions may be counted: a rejoin waits for it. */
 const countMs = 10_000;
@@ -72,16 +62,17 @@ type ActionOf<K extends NodeAction["type"]> = Extract<NodeAction, { type: K }>;
 
 export class Executor {
   readonly #options: ExecutorOptions;
-  readonly #record: NodeRecord;
+  readonly record: NodeRecord;
   readonly #watch: ServerWatch;
   readonly #upstream: Upstream;
-  readonly #pledger: Pledger;
+  readonly pledger: Pledger;
   readonly #promoter: Promoter;
   readonly #departure: Departure;
   readonly #syncList: SyncListKeeper;
   readonly #problems: Problems;
   readonly #current = new CurrentClock();
-  readonly #startedAtMs = monotonicMs();
+  readonly #startedAtMs: number;
+  #steppedAtMs = 0;
   #action: NodeAction["type"] = "none";
   #lastText = "";
   #running = false;
@@ -97,39 +88,31 @@ export class Executor {
 
   constructor(options: ExecutorOptions) {
     this.#options = options;
-    this.#problems = new Problems(options.log);
+    this.#startedAtMs = options.clock.now();
+    this.#problems = new Problems(options.log, options.clock.now);
     this.#departure = new Departure(options);
     const record = new NodeRecord(options);
     const watch = new ServerWatch(options, record);
-    const syncList = new SyncListKeeper(options.server);
-    this.#record = record;
+    const syncList = new SyncListKeeper(options.server, options.clock);
+    this.record = record;
     this.#watch = watch;
     this.#syncList = syncList;
     this.#upstream = new Upstream(options, { record, watch });
-    this.#pledger = new Pledger(options, {
+    this.pledger = new Pledger(options, {
       record,
       watch,
       unlessPromoted: (work) => this.#unlessUrgent(work, "promote"),
     });
-    this.#promoter = new Promoter(options, {
-      record,
-      watch,
-      syncList,
-      submit: (command) => this.#submit(command),
-      unfit: () => this.unfit(),
-      goOn: () => {
-        this.#again = true;
-      },
-    });
+    this.#promoter = new Promoter(options, { record, watch, syncList, executor: this });
+  }
+
+  /** When the server was last observed or a step last completed. */
+  get progressAtMs(): number {
+    return Math.max(this.#steppedAtMs, this.#watch.observedAtMs);
   }
 
   get observation(): ServerObservation | null {
     return this.#watch.last;
-  }
-
-  /** The last promotions that this node followed and held. */
-  get lineage(): Pick<NodeRecord, "pointedAt" | "promotedUnder"> {
-    return this.#record;
   }
 
   /** What the last decision was. */
@@ -181,7 +164,7 @@ export class Executor {
   /** The regular look, which may be left out: whatever changes the committed state or the lease asks for one. */
   regularKick(): void {
     this.#watch.ageOut();
-    if (monotonicMs() < this.#restsUntilMs) return;
+    if (this.#options.clock.now() < this.#restsUntilMs) return;
     if (this.#isSettled() && ++this.#looksLeftOut < settledLookEvery) return;
     this.#looksLeftOut = 0;
     this.kick();
@@ -217,7 +200,7 @@ export class Executor {
   }
 
   whyNotCopyable(source: Member): Promise<string | null> {
-    return this.#options.whyNotCopyable(source.dsn);
+    return this.#options.network.whyNotCopyable(source.dsn);
   }
 
   /** The next decision that leaves this standby as it is becomes a full copy of its primary. */
@@ -229,30 +212,15 @@ export class Executor {
   /** The postmaster is gone: there is nothing to execute on any more. */
   serverDied(): void {
     this.#watch.serverDied();
-    this.#pledger.serverDied();
+    this.pledger.serverDied();
     this.kick();
-  }
-
-  /** Before the lease of `token` is given back: see `NodeRecord.renounce`. */
-  renounce(token: Token): Promise<void> {
-    return this.#record.renounce(token);
-  }
-
-  /** See `Pledger.repeatReport`. */
-  repeatReport(): void {
-    this.#pledger.repeatReport();
-  }
-
-  /** See `Pledger.settled`. */
-  settled(waitLsn: Lsn | null, isWanted: () => boolean): Promise<ServerObservation | null> {
-    return this.#pledger.settled(waitLsn, isWanted);
   }
 
   /** Why this server is not fit to stay primary, or null. */
   unfit(): string | null {
     if (this.serverGone) return "the local server is gone";
     if (this.leaving) return "the local server is being stopped";
-    return this.#options.unhealthy();
+    return this.#options.health.unfit();
   }
 
   #isSettled(): boolean {
@@ -269,7 +237,7 @@ export class Executor {
 
   #noteRest(action: NodeAction): void {
     const restMs = action.type === "none" ? (action.againInMs ?? 0) : 0;
-    this.#restsUntilMs = monotonicMs() + restMs;
+    this.#restsUntilMs = this.#options.clock.now() + restMs;
   }
 
   #tellUrgent(): void {
@@ -282,11 +250,11 @@ export class Executor {
     this.#hasNewState = false;
     if (this.serverGone) {
       if (this.#rebuildAsked && !this.leaving) await this.#rebuildAtNextStart();
-      this.#pledger.reportNoPosition(
+      this.pledger.reportNoPosition(
         this.rejoining ? this.#departure.report() : { kind: "unable", why: "the server is down" },
       );
       // An agent that has nothing to look at is no agent that hangs.
-      this.#options.onObserved();
+      this.#steppedAtMs = this.#options.clock.now();
       return;
     }
     if (this.#urgent() === null) await this.#lookUnlessUrgent();
@@ -298,7 +266,7 @@ export class Executor {
     this.#noteRest(action);
     if (this.#rebuildAsked && action.type !== "rejoin") this.#refuseRebuild();
     await this.#perform(action);
-    this.#options.onObserved();
+    this.#steppedAtMs = this.#options.clock.now();
   }
 
   /** Only a start helps, and after it no archive is read. */
@@ -314,7 +282,7 @@ export class Executor {
   #raiseSettings(): void {
     const { selfId, gossip, log } = this.#options;
     const waitedMs = this.#watch.lowerThanPrimaryForMs;
-    const input = { selfId, gossip, state: this.#options.state(), now: monotonicMs() };
+    const input = { selfId, gossip, state: this.#options.state(), now: this.#options.clock.now() };
     if (waitedMs === 0 || this.leaving || !isTurnToRestart(input, waitedMs)) return;
     const names = this.#watch.last?.lowerThanPrimary.join(", ");
     log.warning(
@@ -368,21 +336,21 @@ export class Executor {
   }
 
   #decide(): NodeAction {
-    const { lease, selfId, removedAt, caughtUp, ledForMs } = this.#options;
+    const { lease, selfId, driver, freshness, standing } = this.#options;
     const state = this.#options.state();
-    const record = this.#record;
+    const record = this.record;
     const seen = this.#watch.last;
     return decideNode({
       rebuildAsked: this.#rebuildAsked,
-      now: monotonicMs(),
+      now: this.#options.clock.now(),
       selfId,
       state,
-      removedAt: removedAt(),
-      caughtUp: caughtUp(),
+      removedAt: driver.status().removedAt,
+      caughtUp: freshness.caughtUp,
       pledge: record.pledge,
       pointedAt: record.pointedAt,
       promotedUnder: record.promotedUnder,
-      promotedElsewhere: record.isPromotedInThisBoot ? null : { ledForMs: ledForMs() },
+      promotedElsewhere: record.isPromotedInThisBoot ? null : { ledForMs: standing.ledForMs },
       server: {
         reachable: seen?.reachable ?? false,
         rejectingForMs: this.#watch.rejectingForMs,
@@ -401,16 +369,16 @@ export class Executor {
       },
       lease: { token: lease.token, live: lease.live, open: lease.open },
       sync: this.#syncList.known(state, seen),
-      pledgedFor: this.#pledger.pledgedFor,
-      reportedFor: this.#pledger.reportedFor,
-      currentForMs: this.#current.knownForMs(state, monotonicMs()),
+      pledgedFor: this.pledger.pledgedFor,
+      reportedFor: this.pledger.reportedFor,
+      currentForMs: this.#current.knownForMs(state, this.#options.clock.now()),
     });
   }
 
   async #perform(action: NodeAction): Promise<void> {
     if (this.leaving) {
       this.#departure.insist();
-      if (action.type === "pledge") this.#options.sendReport(action.token, this.#departure.report());
+      if (action.type === "pledge") this.#options.router.sendReport(action.token, this.#departure.report());
       return;
     }
     const isFailover = this.#options.state().phase.kind !== "steady";
@@ -424,7 +392,7 @@ export class Executor {
   async #act(action: NodeAction): Promise<void> {
     switch (action.type) {
       case "pledge":
-        return this.#pledger.answer(action);
+        return this.pledger.answer(action);
       case "promote":
         return this.#promoter.promote(action);
       case "follow":
@@ -449,7 +417,7 @@ export class Executor {
         await this.#promoter.open(action);
         return;
       case "settle":
-        return this.#submit({
+        return this.propose({
           type: "settleSetChange",
           token: action.token,
           version: action.version,
@@ -474,34 +442,34 @@ export class Executor {
 
   async #release({ token, text }: ActionOf<"release">): Promise<void> {
     this.#options.lease.forget();
-    await this.#options.expireWord();
-    await this.#submit({ type: "release", token, shutdownLsn: null, text });
+    await this.#options.link.expire();
+    await this.propose({ type: "release", token, shutdownLsn: null, text });
   }
 
   async #rejoin(action: ActionOf<"rejoin">): Promise<void> {
     const { rejoinGivenUp, log } = this.#options;
     const isRetry = rejoinGivenUp === formatToken(action.token) && !this.#rebuildAsked;
-    if (isRetry && monotonicMs() - this.#startedAtMs < retryRejoinMs) {
+    if (isRetry && this.#options.clock.now() - this.#startedAtMs < retryRejoinMs) {
       log.debug(
         "the rejoin was given up a moment ago, since no server to rejoin from was found; waiting before the next",
       );
       return;
     }
-    if (!(await this.#canRejoinFrom(action.primary, this.#options.whyNoPrimary))) return;
+    if (!(await this.#canRejoinFrom(action.primary, this.#options.network.whyNoPrimary))) return;
     // After a failed copy, keep serving readers until its cause is gone.
     const hasCopyFailed = action.method === "rebuild" && isRetry;
-    if (hasCopyFailed && !(await this.#canRejoinFrom(action.primary, this.#options.whyNotCopyable))) return;
-    const unfinished = this.#record.rejoinUnder(this.#watch.last?.markerToken ?? null);
+    if (hasCopyFailed && !(await this.#canRejoinFrom(action.primary, this.#options.network.whyNotCopyable))) return;
+    const unfinished = this.record.rejoinUnder(this.#watch.last?.markerToken ?? null);
     // First of all, while the WAL that is lost is still here. It may take long, and the next failover may need this position.
     await this.#unlessUrgent(this.#tellLoss(action.loss ?? null));
     if (!tokensEqual(this.#options.state().current, action.token)) return;
     // Durable first: until the new marker is here, this node's WAL counts for nothing that it had acknowledged before.
-    await this.#record.saveRejoin(action.token);
+    await this.record.saveRejoin(action.token);
     try {
       await this.#departure.rejoin(action, unfinished);
     } catch (error) {
       // Nothing was written, and nothing is destroyed: the next primary may have to be this node.
-      if (isFullDisk(error)) await this.#record.saveRejoin(unfinished ?? { term: 0, index: 0 });
+      if (isFullDisk(error)) await this.record.saveRejoin(unfinished ?? { term: 0, index: 0 });
       throw error;
     }
     this.#rebuildAsked = false;
@@ -512,7 +480,7 @@ export class Executor {
     const why = await this.#unlessUrgent(whyNot(dsn));
     if (typeof why === "string") {
       this.#problems.tell(`this server goes on until ${name} can be rejoined from: ${why}`);
-      this.#restsUntilMs = monotonicMs() + askAgainMs;
+      this.#restsUntilMs = this.#options.clock.now() + askAgainMs;
     }
     return why === null;
   }
@@ -529,7 +497,7 @@ export class Executor {
           log.warning(`the transactions that were lost could not be counted: ${describeError(error)}`);
           return null;
         });
-    await this.#submit({ type: "loss", token, lost, node: selfId, fromLsn, endLsn, transactions });
+    await this.propose({ type: "loss", token, lost, node: selfId, fromLsn, endLsn, transactions });
   }
 
   async #follow({ token, primary, loss }: ActionOf<"follow">): Promise<void> {
@@ -538,15 +506,15 @@ export class Executor {
         this.#problems.tell(`what was lost could not be told: ${describeError(error)}`),
       );
     }
-    const { pointedAt } = this.#record;
+    const { pointedAt } = this.record;
     if (tokensEqual(pointedAt, token)) return this.#upstream.pointAt(token, primary.dsn);
     const receivedLsn = this.#upstream.token === null ? undefined : this.#watch.last?.receiveLsn;
-    await this.#record.savePointedAt(token);
+    await this.record.savePointedAt(token);
     try {
       await this.#upstream.pointAt(token, primary.dsn, receivedLsn);
     } catch (error) {
       const isAsBefore = error instanceof ServerError && error.code === "NOT_POINTED";
-      if (isAsBefore && pointedAt !== null) await this.#record.savePointedAt(pointedAt);
+      if (isAsBefore && pointedAt !== null) await this.record.savePointedAt(pointedAt);
       throw error;
     }
     this.#options.hooks.roleChanged("standby", token);
@@ -559,12 +527,14 @@ export class Executor {
     if (!(await prepareHandover(this.#options, token))) return;
     const shutdownLsn = await this.#departure.handOver(others.map(({ pid }) => pid));
     if (shutdownLsn === null) return;
-    await this.#options.tellEnd(token, shutdownLsn);
+    this.#options.tenureEnd.ended(token, shutdownLsn);
+    await this.#options.tenureEnd.answered();
     const text = `${this.#options.selfName} shut down at ${shutdownLsn} for the switchover`;
-    await this.#submit({ type: "release", token, shutdownLsn, text });
+    await this.propose({ type: "release", token, shutdownLsn, text });
   }
 
-  async #submit(command: CommandBody): Promise<void> {
+  /** A refusal is only logged, because the next pass decides again. */
+  async propose(command: CommandBody): Promise<void> {
     const outcome = await this.#options.submit(command);
     if (!outcome.ok) this.#options.log.warning(`${command.type} was not accepted: ${outcome.message}`);
   }

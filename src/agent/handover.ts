@@ -3,30 +3,24 @@
  * is short, a candidate that has replayed it, and no sessions of its own. Whatever goes wrong up to there costs nothing.
  */
 
-import type { LeaderInput } from "../control/decisions.js";
 import { candidateLimitMs, notReadyFor } from "../control/handover.js";
 import { tokensEqual } from "../control/index.js";
-import type { CommandBody, ControlState, Token } from "../control/types.js";
+import type { ControlState, Token } from "../control/types.js";
 import type { LocalServer } from "../postgres/types.js";
-import { delay, monotonicMs } from "./clock.js";
-import type { Logger } from "./logger.js";
+import { type Clock, sleep } from "./clock.js";
+import type { NodeContext } from "./context.js";
 
-export interface HandoverOptions {
-  readonly selfName: string;
-  readonly log: Logger;
+export interface HandoverOptions extends NodeContext {
   readonly server: Pick<LocalServer, "checkpoint" | "endSessions">;
-  readonly state: () => ControlState;
-  readonly gossip: LeaderInput["gossip"];
-  readonly submit: (command: CommandBody) => Promise<unknown>;
 }
 
 const pollMs = 10;
 
 /** @returns whether to go on: false when the switchover was given up, by the leader, an operator or here. */
 export async function prepareHandover(options: HandoverOptions, token: Token): Promise<boolean> {
-  const { log, server, state, gossip, submit, selfName } = options;
-  const lsn = await whileAskedFor(server.checkpoint(), () => isAskedFor(state(), token));
-  const untilMs = monotonicMs() + candidateLimitMs(state().leaseMs);
+  const { clock, log, server, state, gossip, submit, selfName } = options;
+  const lsn = await whileAskedFor(clock, server.checkpoint(), () => isAskedFor(state(), token));
+  const untilMs = clock.now() + candidateLimitMs(state().leaseMs);
   let isAlone = false;
   for (;;) {
     if (lsn === null || !isAskedFor(state(), token)) {
@@ -34,7 +28,7 @@ export async function prepareHandover(options: HandoverOptions, token: Token): P
       log.info(`the switchover was given up before ${step}; it goes on as primary`);
       return false;
     }
-    const why = notReadyFor({ now: monotonicMs(), state: state(), gossip, lsn });
+    const why = notReadyFor({ now: clock.now(), state: state(), gossip, lsn });
     if (why === null && isAlone) return true;
     if (why === null) {
       await server.endSessions();
@@ -42,13 +36,13 @@ export async function prepareHandover(options: HandoverOptions, token: Token): P
       // That took a while, in which it may have been given up.
       continue;
     }
-    if (monotonicMs() >= untilMs) {
+    if (clock.now() >= untilMs) {
       const text = `The switchover was given up: ${why}. ${selfName} goes on as primary.`;
       log.warning(text);
       await submit({ type: "cancelHandover", from: token, text });
       return false;
     }
-    await delay(pollMs);
+    await sleep(clock, pollMs);
   }
 }
 
@@ -56,14 +50,14 @@ export async function prepareHandover(options: HandoverOptions, token: Token): P
  * A checkpoint may take minutes, and one that nobody waits for any more goes on by itself: the primary has other work.
  * @returns null when the switchover was given up first
  */
-async function whileAskedFor<T>(work: Promise<T>, isWanted: () => boolean): Promise<T | null> {
+async function whileAskedFor<T>(clock: Clock, work: Promise<T>, isWanted: () => boolean): Promise<T | null> {
   let isDone = false;
   const noted = work.finally(() => {
     isDone = true;
   });
   // Its error comes out below, unless nobody wants to know.
   noted.catch(() => undefined);
-  while (!isDone && isWanted()) await Promise.race([noted, delay(pollMs)]);
+  while (!isDone && isWanted()) await Promise.race([noted, sleep(clock, pollMs)]);
   return isDone ? noted : null;
 }
 

@@ -1,8 +1,8 @@
 /** Probes the local server and carries out the verdict of `decideHealth`: keep the lease, give it up, or switch over. */
-import type { HeardGossip } from "../control/heard.js";
 import {
   currentHolder,
   decideHealth,
+  defaultUnresponsiveTimeoutMs,
   fillBytesPerSecond,
   type Health,
   type HealthInput,
@@ -13,34 +13,26 @@ import {
   type WalSpace,
 } from "../control/index.js";
 import { whyNoReplacement } from "../control/replacement.js";
-import type { CommandBody, ControlState, Gossip, Lsn, Outcome } from "../control/types.js";
+import type { Gossip, Lsn } from "../control/types.js";
 import { ServerError } from "../postgres/errors.js";
 import type { LocalServer, ServerObservation } from "../postgres/types.js";
 import type { NodeId } from "../raft/types.js";
-import { monotonicMs } from "./clock.js";
+import type { NodeContext } from "./context.js";
+import type { Postmaster, StateStore } from "./environment.js";
 import { describeError } from "./errors.js";
 import type { LeaseKeeper } from "./lease-keeper.js";
 import { Problems } from "./logger.js";
 import { singleFlight } from "./single-flight.js";
-import { StorageCheck, type StorageCheckOptions } from "./storage-check.js";
+import { StorageCheck } from "./storage-check.js";
 
-export interface HealthKeeperOptions extends StorageCheckOptions {
-  readonly selfId: NodeId;
+export interface HealthKeeperOptions extends NodeContext {
+  readonly loop: { readonly activeMs: number };
   readonly server: Pick<LocalServer, "probeCommit" | "probeConnection" | "checkpoint">;
-  readonly markerKey: string;
-  /** True if the postmaster is in interruptible sleep, as when it waits for connections. */
-  readonly postmasterSleeps: () => boolean;
-  readonly walFreeBytes: () => Promise<number>;
-  /** Reads pg_control. Resolves to null after a torn read, and rejects if the file is unreadable. */
-  readonly readControlFile: () => Promise<{ readonly redoLsn: Lsn; readonly walSegmentBytes: number } | null>;
+  readonly postmaster: Pick<Postmaster, "isAsleep" | "walFreeBytes" | "readControlFile" | "probeWalWrite">;
+  readonly store: Pick<StateStore, "probeWrite">;
   readonly lease: Pick<LeaseKeeper, "token" | "open" | "live" | "expire">;
-  readonly state: () => ControlState;
-  readonly voters: () => readonly NodeId[];
-  readonly gossip: HeardGossip;
-  readonly observation: () => ServerObservation | null;
-  readonly walReserveBytes: () => number;
-  readonly maximumLagOnFailover: () => number;
-  readonly submit: (command: CommandBody) => Promise<Outcome>;
+  readonly driver: { status(): { readonly config: { readonly voters: readonly NodeId[] } } };
+  readonly executor: { readonly observation: ServerObservation | null };
 }
 
 /** Minimum interval between two switchover requests. */
@@ -62,17 +54,17 @@ const failures = /^(57P|53100|58|XX)/;
 /** A repeated request to the server. Tracks how long it has gone without success, and logs its failures. */
 class Probe {
   readonly #name: string;
-  readonly #clock: HealthKeeperOptions["clock"];
+  readonly #clock: HealthKeeperOptions["loop"];
   readonly #problems: Problems;
   #sinceMs: number | null = null;
   #isPending = false;
   /** True if the last attempt ended with an error from the server, as opposed to a timeout. */
   isFailing = false;
 
-  constructor(name: string, { clock, log }: HealthKeeperOptions) {
+  constructor(name: string, { loop, log }: HealthKeeperOptions) {
     this.#name = name;
-    this.#clock = clock;
-    this.#problems = new Problems(log);
+    this.#clock = loop;
+    this.#problems = new Problems(log, () => loop.activeMs);
   }
 
   /** Does nothing while the previous request is pending. Never rejects. */
@@ -126,12 +118,24 @@ export class HealthKeeper {
     this.#commit = new Probe("the commit probe", options);
     this.#connection = new Probe("the connection probe", options);
     this.#lateCheckpoint = new Probe("the requested checkpoint", options);
-    this.#storage = new StorageCheck(options);
+    this.#storage = new StorageCheck({
+      log: options.log,
+      clock: options.loop,
+      leaseMs: options.leaseMs,
+      unresponsiveTimeoutMs: this.#unresponsiveTimeoutMs,
+      probeStorage: async () => {
+        await options.store.probeWrite();
+        // A failover needs only the Raft log of the primary that it replaces.
+        if (options.lease.token === null) await options.postmaster.probeWalWrite();
+      },
+    });
   }
+
+  readonly #unresponsiveTimeoutMs = () => this.#options.config().unresponsiveTimeoutMs ?? defaultUnresponsiveTimeoutMs;
 
   /** Call five times per lease. */
   probe(): void {
-    const { server, lease, markerKey, gossip, state } = this.#options;
+    const { server, lease, config, gossip, state } = this.#options;
     if (gossip.get(currentHolder(state()) ?? 0)?.gossip.unresponsive === true) this.#storage.run();
     if (lease.token === null) {
       this.#commit.reset();
@@ -142,7 +146,7 @@ export class HealthKeeper {
     }
     // A fenced server is probed only to find out whether it has recovered.
     if ((lease.open && lease.live) || this.#commit.waitingMs !== null) {
-      void this.#commit.run(() => server.probeCommit(markerKey));
+      void this.#commit.run(() => server.probeCommit(config().markerKey));
     }
     if (this.#mustConnect()) void this.#connection.run(() => server.probeConnection());
   }
@@ -151,7 +155,7 @@ export class HealthKeeper {
     const number = this.#probes++;
     if (number % connectEvery === 0) return true;
     if (number % lookAtPostmasterEvery !== 0) return false;
-    return this.#connection.waitingMs !== null || !this.#options.postmasterSleeps();
+    return this.#connection.waitingMs !== null || !this.#options.postmaster.isAsleep();
   }
 
   /** Call every second. */
@@ -167,7 +171,7 @@ export class HealthKeeper {
   /** Measures free WAL space and, on a primary, checkpoint progress. */
   measure(): void {
     this.#measureWalVolume();
-    if (this.#options.observation()?.inRecovery === false) {
+    if (this.#options.executor.observation?.inRecovery === false) {
       this.#measureCheckpoint();
       return;
     }
@@ -176,26 +180,26 @@ export class HealthKeeper {
   }
 
   readonly #measureWalVolume = singleFlight(async () => {
-    const { walFreeBytes, readControlFile, clock, observation, log } = this.#options;
+    const { postmaster, loop, executor, log } = this.#options;
     try {
-      const freeBytes = await walFreeBytes();
-      const sample = { atMs: clock.activeMs, freeBytes, writeLsn: observation()?.writeLsn ?? null };
+      const freeBytes = await postmaster.walFreeBytes();
+      const sample = { atMs: loop.activeMs, freeBytes, writeLsn: executor.observation?.writeLsn ?? null };
       this.#walSamples = [...this.#walSamples.filter(({ atMs }) => sample.atMs - atMs <= walSamplesMs), sample];
-      this.#walSegmentBytes ??= (await readControlFile())?.walSegmentBytes ?? null;
+      this.#walSegmentBytes ??= (await postmaster.readControlFile())?.walSegmentBytes ?? null;
     } catch (error) {
       log.debug(`could not measure the WAL volume: ${describeError(error)}`);
     }
   });
 
   readonly #measureCheckpoint = singleFlight(async () => {
-    const { readControlFile, clock, log } = this.#options;
+    const { postmaster, loop, log } = this.#options;
     try {
-      const control = await readControlFile();
+      const control = await postmaster.readControlFile();
       this.#unreadableSinceMs = null;
       if (control !== null) this.#noteCheckpoint(control.redoLsn);
     } catch (error) {
       if (this.#unreadableSinceMs === null) log.warning(describeError(error));
-      this.#unreadableSinceMs ??= clock.activeMs;
+      this.#unreadableSinceMs ??= loop.activeMs;
     }
   });
 
@@ -203,14 +207,14 @@ export class HealthKeeper {
     const age = this.#checkpointAge();
     // An idle server skips checkpoints and reports no timeout. That time does not count toward the age.
     if (age === null || redoLsn !== this.#checkpoint?.redoLsn) {
-      this.#checkpoint = { redoLsn, sinceMs: this.#options.clock.activeMs };
+      this.#checkpoint = { redoLsn, sinceMs: this.#options.loop.activeMs };
     } else if (mustAskForCheckpoint(age)) this.#requestCheckpoint();
   }
 
   #checkpointAge(): HealthInput["checkpoint"] {
-    const timeoutMs = this.#options.observation()?.checkpointTimeoutMs ?? null;
+    const timeoutMs = this.#options.executor.observation?.checkpointTimeoutMs ?? null;
     if (this.#checkpoint === null || timeoutMs === null) return null;
-    return { unchangedMs: this.#options.clock.activeMs - this.#checkpoint.sinceMs, timeoutMs };
+    return { unchangedMs: this.#options.loop.activeMs - this.#checkpoint.sinceMs, timeoutMs };
   }
 
   #requestCheckpoint(): void {
@@ -228,36 +232,35 @@ export class HealthKeeper {
     if (last === undefined) return null;
     return {
       freeBytes: last.freeBytes,
-      reserveBytes: reserveOf(this.#options.walReserveBytes(), this.#walSegmentBytes ?? 0),
+      reserveBytes: reserveOf(this.#options.config().walSpaceReserve, this.#walSegmentBytes ?? 0),
       fillBytesPerSecond: fillBytesPerSecond(this.#walSamples),
     };
   }
 
   health(): Health {
-    const { clock, leaseMs, unresponsiveTimeoutMs, state, selfId, gossip, voters, maximumLagOnFailover } =
-      this.#options;
+    const { loop, leaseMs, clock, state, selfId, gossip, driver, config } = this.#options;
     return decideHealth({
       leaseMs: leaseMs(),
-      unresponsiveTimeoutMs: unresponsiveTimeoutMs(),
+      unresponsiveTimeoutMs: this.#unresponsiveTimeoutMs(),
       paused: state().paused,
       commitWaitingMs: this.#commit.waitingMs,
       isCommitFailing: this.#commit.isFailing,
       connectionWaitingMs: this.#connection.waitingMs,
       checkpoint: this.#checkpointAge(),
-      unreadableMs: this.#unreadableSinceMs === null ? null : clock.activeMs - this.#unreadableSinceMs,
+      unreadableMs: this.#unreadableSinceMs === null ? null : loop.activeMs - this.#unreadableSinceMs,
       wal: this.walSpace,
       // Getters, because these are needed only when something is wrong.
       get successors() {
-        return successorsOf(state(), selfId, gossip, monotonicMs());
+        return successorsOf(state(), selfId, gossip, clock.now());
       },
       get whyNoReplacement() {
         return whyNoReplacement({
           state: state(),
           selfId,
-          voters: voters(),
+          voters: driver.status().config.voters,
           gossip,
-          nowMs: monotonicMs(),
-          maximumLagOnFailover: maximumLagOnFailover(),
+          nowMs: clock.now(),
+          maximumLagOnFailover: config().maximumLagOnFailover,
         });
       },
     });
@@ -278,11 +281,11 @@ export class HealthKeeper {
 
   /** The gossip fields that decide whether an unresponsive primary is replaced. */
   gossip(): Pick<Gossip, "unresponsive" | "storageVerified" | "paused"> {
-    const { state, observation } = this.#options;
+    const { state, executor } = this.#options;
     return {
       paused: state().paused,
       ...(this.unresponsive() === null ? {} : { unresponsive: true }),
-      ...(observation()?.reachable === true ? { storageVerified: this.#storage.isVerified } : {}),
+      ...(executor.observation?.reachable === true ? { storageVerified: this.#storage.isVerified } : {}),
     };
   }
 
@@ -311,11 +314,11 @@ export class HealthKeeper {
   }
 
   #leave({ target, why }: Extract<Health, { kind: "leave" }>): void {
-    const { clock, lease, state, submit, log } = this.#options;
+    const { loop, lease, state, submit, log } = this.#options;
     const { phase, handover } = state();
     if (lease.token === null || phase.kind !== "steady" || handover !== null) return;
-    if (this.#leftAtMs !== null && clock.activeMs - this.#leftAtMs < leaveAgainMs) return;
-    this.#leftAtMs = clock.activeMs;
+    if (this.#leftAtMs !== null && loop.activeMs - this.#leftAtMs < leaveAgainMs) return;
+    this.#leftAtMs = loop.activeMs;
     submit({ type: "handover", from: lease.token, target, why }).then(
       (outcome) => {
         if (!outcome.ok) log.warning(`the switchover was not accepted: ${outcome.message}`);

@@ -3,7 +3,7 @@ import { furthest, type Heard, type HeardGossip, hear } from "../control/heard.j
 import type { Gossip, Lsn, Reached } from "../control/types.js";
 import type { NodeId } from "../raft/types.js";
 
-export class Hearsay {
+export class GossipTable {
   readonly #selfId: NodeId;
   readonly #leaseMs: () => number;
   readonly #now: () => number;

@@ -1,32 +1,22 @@
 /**
  * Runs the operator's hooks. `pg_replica.pre_promote` must succeed before a promotion; `pg_replica.on_role_change` is notified
- * at every start and role change. Both run through the shell and get the role, node and token as arguments and in the
- * environment. A hook that exceeds its timeout is killed with its process group.
+ * at every start and role change.
  */
-import { type ChildProcess, spawn } from "node:child_process";
-import { formatToken, tokensEqual } from "../control/index.js";
+
+import { tokensEqual } from "../control/index.js";
 import type { Token } from "../control/types.js";
-import { describeError } from "./errors.js";
-import type { Logger } from "./logger.js";
+import type { NodeContext } from "./context.js";
+import type { Environment } from "./environment.js";
 
 const defaultPrePromoteTimeoutMs = 30_000;
 const defaultRoleChangeTimeoutMs = 30_000;
-/** How long to wait for a killed hook to exit. */
-const killWaitMs = 500;
-const maxOutputLength = 1000;
-/** The shell's exit codes for a command that is not executable or not found. */
-const notRunCodes: ReadonlySet<number> = new Set([126, 127]);
 /** Passed by a node that knows of no promotion yet. */
 const noToken: Token = { term: 0, index: 0 };
 
 type Role = "primary" | "fenced" | "standby";
 
-export interface HooksOptions {
-  readonly nodeName: string;
-  readonly log: Pick<Logger, "warning">;
-  readonly onRoleChange: () => string;
-  readonly prePromote: () => string;
-  readonly prePromoteTimeoutMs: () => number | undefined;
+export interface HooksOptions extends NodeContext {
+  readonly runHook: Environment["runHook"];
   readonly roleChangeTimeoutMs?: number;
 }
 
@@ -60,17 +50,17 @@ export class Hooks {
 
   /** True if `pre_promote` is configured. */
   get mayVeto(): boolean {
-    return this.#options.prePromote() !== "";
+    return this.#options.config().prePromote !== "";
   }
 
   /** Only exit code 0 approves: the hook may be what fences the old primary. Never rejects. */
   async prePromote(token: Token): Promise<PrePromoteResult> {
-    const command = this.#options.prePromote();
+    const { config, runHook, selfName: nodeName } = this.#options;
+    const { prePromote: command, prePromoteTimeoutMs: timeoutMs = defaultPrePromoteTimeoutMs } = config();
     if (command === "") return { kind: "approved" };
-    const timeoutMs = this.#options.prePromoteTimeoutMs() ?? defaultPrePromoteTimeoutMs;
     this.#runningPrePromote = new AbortController();
     const { signal } = this.#runningPrePromote;
-    const failure = await this.#run(command, "promoting", token, timeoutMs, signal);
+    const failure = await runHook({ command, role: "promoting", nodeName, token, timeoutMs, signal });
     this.#runningPrePromote = null;
     if (signal.aborted) return { kind: "canceled" };
     return failure === null ? { kind: "approved" } : { kind: "refused", why: `pg_replica.pre_promote ${failure}` };
@@ -91,80 +81,18 @@ export class Hooks {
   roleChanged(role: Role, token: Token): void {
     if (this.#announced?.role === role && tokensEqual(this.#announced.token, token)) return;
     this.#announced = { role, token };
-    const { onRoleChange, log, roleChangeTimeoutMs = defaultRoleChangeTimeoutMs } = this.#options;
-    const command = onRoleChange();
+    const {
+      config,
+      runHook,
+      selfName: nodeName,
+      log,
+      roleChangeTimeoutMs = defaultRoleChangeTimeoutMs,
+    } = this.#options;
+    const command = config().onRoleChange;
     if (command === "") return;
     this.#queue = this.#queue.then(async () => {
-      const failure = await this.#run(command, role, token, roleChangeTimeoutMs);
+      const failure = await runHook({ command, role, nodeName, token, timeoutMs: roleChangeTimeoutMs });
       if (failure !== null) log.warning(`pg_replica.on_role_change ${failure}`);
     });
-  }
-
-  /** Resolves with null on success, or with a description of the failure. */
-  async #run(
-    command: string,
-    role: string,
-    token: Token,
-    timeoutMs: number,
-    signal?: AbortSignal,
-  ): Promise<string | null> {
-    const { nodeName } = this.#options;
-    const tokenText = formatToken(token);
-    try {
-      const child = spawn("/bin/sh", ["-c", `${command} "$@"`, "pg_replica", role, nodeName, tokenText], {
-        stdio: ["ignore", "pipe", "pipe"],
-        // A separate process group, so that the hook's children can be killed with it.
-        detached: true,
-        env: { ...process.env, PG_REPLICA_ROLE: role, PG_REPLICA_NODE: nodeName, PG_REPLICA_TOKEN: tokenText },
-      });
-      return await awaitExit(child, timeoutMs, signal);
-    } catch (error) {
-      return `could not be run: ${describeError(error)}`;
-    }
-  }
-}
-
-function awaitExit(child: ChildProcess, timeoutMs: number, signal?: AbortSignal): Promise<string | null> {
-  return new Promise((resolve) => {
-    let output = "";
-    let killedBecause: string | null = null;
-    const collect = (chunk: Buffer) => {
-      if (output.length < maxOutputLength) output += chunk.toString("utf8").slice(0, maxOutputLength - output.length);
-    };
-    const finish = (failure: string | null) => {
-      clearTimeout(timer);
-      resolve(failure === null || output.trim() === "" ? failure : `${failure}: ${output.trim()}`);
-    };
-    const kill = (why: string) => {
-      killedBecause = why;
-      const problem = killGroup(child) ?? "did not exit when killed";
-      clearTimeout(timer);
-      // A process in uninterruptible sleep, for example on a dead file server, survives SIGKILL.
-      timer = setTimeout(() => finish(`${why} and ${problem}`), killWaitMs);
-    };
-    let timer = setTimeout(() => kill(`timed out after ${timeoutMs} ms`), timeoutMs);
-    signal?.addEventListener("abort", () => kill("was canceled"));
-    // The streams are missing if the agent is out of file descriptors; an "error" event follows.
-    child.stdout?.on("data", collect);
-    child.stderr?.on("data", collect);
-    child.on("error", (error) => finish(`could not be run: ${error.message}`));
-    child.on("exit", (code, signalName) => finish(killedBecause ?? describeExit(code, signalName)));
-  });
-}
-
-function describeExit(code: number | null, signalName: string | null): string | null {
-  if (code === 0) return null;
-  if (code === null) return `was terminated by ${signalName}`;
-  return notRunCodes.has(code) ? `could not be run (exit code ${code})` : `exited with ${code}`;
-}
-
-/** Returns why the group could not be killed, for example because it runs as another user through sudo. */
-function killGroup(child: ChildProcess): string | null {
-  if (child.pid === undefined) return null;
-  try {
-    process.kill(-child.pid, "SIGKILL");
-    return null;
-  } catch (error) {
-    return `could not be killed (${describeError(error)})`;
   }
 }

@@ -6,18 +6,16 @@
  *   empty, bootstrap = on, data without a marker -> make a cluster of one; stay out when a peer knows a cluster
  *   empty otherwise            -> ask the peers until one knows a cluster with this system identifier: format, register
  */
-import { randomBytes, randomUUID } from "node:crypto";
-import { hostname } from "node:os";
+
 import * as v from "valibot";
-import { bracketed, formatToken, splitAddress } from "../control/index.js";
+import { bracketed, formatToken } from "../control/index.js";
 import type { AgentConfig, Member, Token } from "../control/types.js";
 import { parseConninfo, secretsIn, withoutSecrets, withParameters } from "../postgres/conninfo.js";
-import { checkMeta, formatStateDir, openRaftStorage, readMeta, refuseCopy, writeMeta } from "../storage/index.js";
+import { checkMeta } from "../storage/index.js";
 import type { Meta, RaftStorage } from "../storage/types.js";
-import { guestRequest } from "../transport/index.js";
 import type { GuestRequest } from "../transport/types.js";
-import { delay } from "./clock.js";
-import type { Credentials } from "./credentials.js";
+import { sleep } from "./clock.js";
+import type { Environment, Network } from "./environment.js";
 import { AgentError, describeError } from "./errors.js";
 import type { Invitation } from "./invitation.js";
 import type { Logger } from "./logger.js";
@@ -48,9 +46,10 @@ const retryMs = 1000;
 const askTimeoutMs = 2000;
 
 export interface IdentityOptions {
+  readonly env: Pick<Environment, "clock" | "store" | "randomUuid"> & {
+    readonly network: Pick<Network, "hostname" | "request">;
+  };
   readonly config: AgentConfig;
-  /** Asked for each attempt: they may be corrected while this node waits for its cluster. */
-  readonly credentials: () => Credentials;
   readonly log: Logger;
   /** Token of the marker in the local server's data; null: they have never belonged to a cluster. */
   readonly ownMarker: () => Promise<Token | null>;
@@ -60,9 +59,8 @@ export interface IdentityOptions {
 /** @throws StorageError, AgentError when the directory belongs to another node, cluster or server. */
 export async function establishIdentity(options: IdentityOptions): Promise<Identity> {
   const { config } = options;
-  const meta = await readMeta(config.stateDir);
+  const meta = await options.env.store.readMeta();
   if (meta !== null) {
-    await refuseCopy(config.stateDir);
     checkMeta(meta, {
       nodeName: config.nodeId,
       systemIdentifier: config.server.systemIdentifier,
@@ -86,10 +84,10 @@ export async function establishIdentity(options: IdentityOptions): Promise<Ident
     );
   }
   const info = await findCluster(options);
-  const fresh = newMeta(config, info.clusterId, 0);
+  const fresh = newMeta(options, info.clusterId, 0);
   // Before this directory is bound to a cluster that will not have it.
   checkCluster(config, fresh, info);
-  await formatStateDir(config.stateDir, fresh);
+  await options.env.store.format(fresh);
   return register(options, fresh, info);
 }
 
@@ -98,8 +96,9 @@ export async function establishIdentity(options: IdentityOptions): Promise<Ident
  * primary: who means that says so. Until then this agent does not ask again: in a moment without an answer it would make a
  * second cluster. Other pg_replica.peers start it anew.
  */
-async function stayOut({ config, log, invitation }: IdentityOptions, info: ClusterInfo): Promise<never> {
-  checkCluster(config, newMeta(config, info.clusterId, 0), info);
+async function stayOut(options: IdentityOptions, info: ClusterInfo): Promise<never> {
+  const { config, log, invitation } = options;
+  checkCluster(config, newMeta(options, info.clusterId, 0), info);
   invitation.problem = `pg_replica.bootstrap is on and the data of this server belong to no cluster, but its peers know cluster ${info.clusterId}: joining that one would overwrite them`;
   log.error(
     `${invitation.problem}. To make a new cluster of these data, set pg_replica.secret_file to a new secret and pg_replica.peers to its own nodes only. To join that cluster, run pg_replica join on an empty data directory`,
@@ -121,10 +120,10 @@ async function reopen(options: IdentityOptions, meta: Meta): Promise<Identity> {
 }
 
 /** This node as a member: what the others need to reach it. */
-export function describeSelf(config: AgentConfig, incarnation: string): Omit<Member, "id"> {
+export function describeSelf(config: AgentConfig, incarnation: string, hostname: string): Omit<Member, "id"> {
   const own = config.peers.find((peer) => peer.name === config.nodeId);
-  const dsn = dsnOf(config);
-  const host = own?.host ?? parseConninfo(dsn).get("host") ?? hostname();
+  const dsn = dsnOf(config, hostname);
+  const host = own?.host ?? parseConninfo(dsn).get("host") ?? hostname;
   const scheme = config.httpTlsCertFile === "" ? "" : "https://";
   return {
     name: config.nodeId,
@@ -137,9 +136,9 @@ export function describeSelf(config: AgentConfig, incarnation: string): Omit<Mem
   };
 }
 
-function dsnOf(config: AgentConfig): string {
+function dsnOf(config: AgentConfig, hostname: string): string {
   if (config.kind === "witness") return "";
-  const host = config.peers.find(({ name }) => name === config.nodeId)?.host ?? hostname();
+  const host = config.peers.find(({ name }) => name === config.nodeId)?.host ?? hostname;
   const own = config.advertiseDsn === "" ? `host=${host} port=${config.server.port}` : config.advertiseDsn;
   // Kept in the log of every node, and told to who joins.
   const dsn = holdsPassword(config) ? withoutSecrets(own) : own;
@@ -169,11 +168,11 @@ export function serverMajor(versionNum: number): number {
   return Math.floor(versionNum / 10_000);
 }
 
-function newMeta(config: AgentConfig, clusterId: string, raftId: number): Meta {
+function newMeta({ config, env }: IdentityOptions, clusterId: string, raftId: number): Meta {
   return {
     format: 1,
     nodeName: config.nodeId,
-    incarnation: randomBytes(8).toString("hex"),
+    incarnation: env.randomUuid().replaceAll("-", "").slice(-16),
     clusterId,
     systemIdentifier: config.server.systemIdentifier,
     raftId,
@@ -184,15 +183,14 @@ function newMeta(config: AgentConfig, clusterId: string, raftId: number): Meta {
 export const founderId = 1;
 
 async function bootstrap(options: IdentityOptions): Promise<Identity> {
-  const meta = newMeta(options.config, randomUUID(), founderId);
-  await formatStateDir(options.config.stateDir, meta);
+  const meta = newMeta(options, options.env.randomUuid(), founderId);
+  await options.env.store.format(meta);
   options.log.info(`made cluster ${meta.clusterId} with this node as its first member`);
   return withStorage(options, meta, []);
 }
 
 async function withStorage(options: IdentityOptions, meta: Meta, knownPeers: readonly KnownPeer[]): Promise<Identity> {
-  const { stateDir } = options.config;
-  const storage = await openRaftStorage(stateDir);
+  const storage = await options.env.store.openLog();
   const { snapshot, entries, hardState } = storage.initial;
   const empty = snapshot.index === 0 && entries.length === 0 && hardState.term === 0;
   if (meta.raftId !== founderId || !empty) return { meta, storage, knownPeers };
@@ -205,14 +203,14 @@ async function withStorage(options: IdentityOptions, meta: Meta, knownPeers: rea
     mustSync: true,
   });
   await storage.close();
-  return { meta, storage: await openRaftStorage(stateDir), knownPeers };
+  return { meta, storage: await options.env.store.openLog(), knownPeers };
 }
 
 async function register(options: IdentityOptions, meta: Meta, info: ClusterInfo): Promise<Identity> {
   const { config, log } = options;
   const request: GuestRequest = {
     kind: "register",
-    member: describeSelf(config, meta.incarnation),
+    member: describeSelf(config, meta.incarnation, options.env.network.hostname()),
     ...(config.kind === "witness"
       ? { systemIdentifier: null, serverMajor: null }
       : {
@@ -221,12 +219,12 @@ async function register(options: IdentityOptions, meta: Meta, info: ClusterInfo)
         }),
   };
   const addresses = [...info.members.map((member) => member.address), ...peerAddresses(options)];
-  for (let last = ""; ; await delay(retryMs)) {
+  for (let last = ""; ; await sleep(options.env.clock, retryMs)) {
     const answer = await askFirst(options, addresses, request, meta.clusterId);
     if (answer.ok) {
       const { id } = v.parse(registeredSchema, answer.result);
       const registered: Meta = { ...meta, raftId: id };
-      await writeMeta(config.stateDir, registered);
+      await options.env.store.writeMeta(registered);
       log.info(`registered with cluster ${meta.clusterId} as member ${id}`);
       return withStorage(options, registered, info.members);
     }
@@ -263,7 +261,7 @@ function checkCluster(config: AgentConfig, meta: Meta, info: ClusterInfo): void 
 
 /** Asks the peers until one of them knows a cluster. */
 async function findCluster(options: IdentityOptions): Promise<ClusterInfo> {
-  for (let last = ""; ; await delay(retryMs)) {
+  for (let last = ""; ; await sleep(options.env.clock, retryMs)) {
     const problems: string[] = [];
     const [first] = await askAll(options, problems);
     if (first !== undefined) return first;
@@ -327,13 +325,10 @@ async function ask(
   request: GuestRequest,
   clusterId: string,
 ): Promise<Answer> {
-  const { host, port } = splitAddress(address);
-  const { secrets, tls } = options.credentials();
-  const secret = secrets[0] ?? null;
   try {
     // Connecting, authenticating and a forwarded commit take up to seven round trips of a quarter of the lease each.
     const timeoutMs = Math.max(askTimeoutMs, 2 * options.config.failoverTimeoutMs);
-    const response = await guestRequest({ host, port, secret, tls, timeoutMs, clusterId }, request);
+    const response = await options.env.network.request(address, request, timeoutMs, clusterId);
     if (response.ok) return response;
     return { ok: false, why: `${address}: ${response.message}`, final: finalCodes.has(response.code) };
   } catch (error) {

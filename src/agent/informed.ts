@@ -1,12 +1,14 @@
 /** An agent that has just started knows too little to judge an operator's command. */
+
 import type { NodeId } from "../raft/types.js";
-import { waitUntil } from "./clock.js";
-import type { Hearsay } from "./hearsay.js";
+import { type Clock, waitUntil } from "./clock.js";
+import type { GossipTable } from "./hearsay.js";
 
 export interface InformedOptions {
+  readonly clock: Clock;
   readonly driver: { readonly state: { readonly members: ReadonlyArray<{ readonly id: NodeId }> } };
   readonly freshness: { readonly caughtUp: boolean };
-  readonly hearsay: Pick<Hearsay, "isNew" | "isAlive">;
+  readonly peerStatus: Pick<GossipTable, "isNew" | "isAlive">;
 }
 
 /** Who asks waits for 30 s in all, and `primary-health.ts` may take the rest. */
@@ -17,7 +19,7 @@ const patienceMs = 5000;
  * may end in the midst of the last failover, and a primary that works is one that it has not heard of: it would refuse a
  * switchover, and make a failover of a wish that a switchover would have met without a loss.
  */
-export async function untilInformed({ driver, freshness, hearsay }: InformedOptions): Promise<void> {
-  const isInformed = () => freshness.caughtUp && driver.state.members.every(({ id }) => hearsay.isAlive(id));
-  await waitUntil(() => !hearsay.isNew || isInformed(), patienceMs);
+export async function untilInformed({ clock, driver, freshness, peerStatus }: InformedOptions): Promise<void> {
+  const isInformed = () => freshness.caughtUp && driver.state.members.every(({ id }) => peerStatus.isAlive(id));
+  await waitUntil(clock, () => !peerStatus.isNew || isInformed(), patienceMs);
 }

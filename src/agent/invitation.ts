@@ -2,8 +2,9 @@
  * `join`: a node that belongs to no cluster yet is told where one is (by `pg_replica.add_node` elsewhere), and looks there
  * besides at its own pg_replica.peers. Kept in memory: once it has registered, the log tells it of all members.
  */
+
 import { splitAddress } from "../control/index.js";
-import { waitUntil } from "./clock.js";
+import { type Clock, waitUntil } from "./clock.js";
 import type { Args } from "./command-context.js";
 import { CommandError } from "./errors.js";
 
@@ -28,11 +29,11 @@ export class Invitation {
   }
 
   /** Resolves when this node has joined. `current` is what it is at the moment. @throws CommandError */
-  async answer(args: Args, current: () => Invited): Promise<Invited> {
+  async answer(clock: Clock, args: Args, current: () => Invited): Promise<Invited> {
     if (args.dry_run === true || current().clusterId !== null) return current();
     this.#addresses = addressesOf(args.addresses);
     const { problem } = this;
-    if (!(await waitUntil(() => current().clusterId !== null, joinWaitMs, pollMs))) {
+    if (!(await waitUntil(clock, () => current().clusterId !== null, joinWaitMs, pollMs))) {
       const why = this.problem === "" ? problem : this.problem;
       throw new CommandError(
         "not-joined",

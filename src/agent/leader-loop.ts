@@ -3,8 +3,8 @@
  * `decideLeader` what to propose next. One action at a time; every proposal is a compare-and-set, so that a repeated or
  * late one is refused when it is applied.
  */
+
 import type { LeaderAction, LeaderInput } from "../control/decisions.js";
-import type { HeardGossip } from "../control/heard.js";
 import {
   applyCommand,
   decideLeader,
@@ -20,19 +20,13 @@ import { isReleased } from "../control/membership.js";
 import { compareTokens, formatToken } from "../control/token.js";
 import type { Command, CommandBody, ControlState, Outcome, Report, Token } from "../control/types.js";
 import type { LogIndex, NodeId, ReadState, ReadToken, Status } from "../raft/types.js";
-import { monotonicMs, wallClockMs } from "./clock.js";
-import type { Logger } from "./logger.js";
+import type { NodeContext, Outbox } from "./context.js";
 import type { RaftDriver } from "./raft-driver.js";
 
-export interface LeaderLoopOptions {
-  readonly selfId: NodeId;
-  readonly selfName: string;
+export interface LeaderLoopOptions extends NodeContext {
   readonly driver: RaftDriver;
-  readonly log: Logger;
-  readonly gossip: HeardGossip;
-  readonly answerRenewal: (to: NodeId, token: Token, stampNs: string, refusal: string | null) => void;
-  readonly maximumLagOnFailover: () => number;
-  readonly roundTripMs?: () => number;
+  readonly latency: { readonly longestMs: number };
+  readonly router: Pick<Outbox, "answerRenewal">;
 }
 
 /** An action that was refused, or a transfer that was begun: the same one is not tried again before `againAtMs`. */
@@ -63,7 +57,7 @@ export class LeaderLoop {
   #pause: Pause | null = null;
   /** The last offer of the leadership, also in an earlier one. */
   #offer: Pause | null = null;
-  #timer: NodeJS.Timeout | null = null;
+  #stopTimer: (() => void) | null = null;
   #phase: PhaseMark = { key: "", sinceMs: 0 };
   #reports = new Map<NodeId, Report>();
   #reportsFor: Token | null = null;
@@ -109,12 +103,12 @@ export class LeaderLoop {
     this.#follow(this.#options.driver.status());
     const { state } = this.#options.driver;
     if (!this.#leading) {
-      this.#options.answerRenewal(from, token, stampNs, "this node is not the Raft leader");
+      this.#options.router.answerRenewal(from, token, stampNs, "this node is not the Raft leader");
       return;
     }
-    const answer = this.#grantor.request({ state, from, token, stampNs, now: monotonicMs() });
+    const answer = this.#grantor.request({ state, from, token, stampNs, now: this.#options.clock.now() });
     if (!answer.ok) {
-      this.#options.answerRenewal(from, token, stampNs, answer.why);
+      this.#options.router.answerRenewal(from, token, stampNs, answer.why);
       return;
     }
     // The round starts after the renewal was received: that is what makes its confirmation count.
@@ -125,7 +119,7 @@ export class LeaderLoop {
   roundConfirmed(readState: ReadState): void {
     if (!this.#leading) return;
     for (const { from, token, stampNs } of this.#grantor.roundConfirmed(readState.token, this.#options.driver.state)) {
-      this.#options.answerRenewal(from, token, stampNs, null);
+      this.#options.router.answerRenewal(from, token, stampNs, null);
     }
   }
 
@@ -136,7 +130,7 @@ export class LeaderLoop {
     // A follower applies `begin` only after this leader did, unless this leader is a new one that is still behind.
     if (this.#reportsFor === null || compareTokens(token, this.#reportsFor) > 0) this.#forgetReports(token);
     this.#reports.set(from, report);
-    this.#firstReportMs ??= monotonicMs();
+    this.#firstReportMs ??= this.#options.clock.now();
     this.evaluate();
   }
 
@@ -153,7 +147,7 @@ export class LeaderLoop {
     const place = { term: status.term, index: status.lastIndex };
     const { state, outcome } = applyCommand(driver.state, this.#stamped(command), place);
     if (!outcome.ok) return;
-    const action = decideLeader(this.#inputOf(state, status, monotonicMs()));
+    const action = decideLeader(this.#inputOf(state, status, this.#options.clock.now()));
     if (action.type !== "propose" || action.command.type !== "begin") return;
     this.#propose(action);
     this.#promoteAhead();
@@ -167,7 +161,7 @@ export class LeaderLoop {
     const proposedAt = (index: LogIndex) => driver.proposedAt(index);
     const state = stateAhead(driver.state, { ...status, proposedAt });
     if (state?.phase.kind !== "recruit") return;
-    const action = promoteAhead(this.#inputOf(state, status, monotonicMs()));
+    const action = promoteAhead(this.#inputOf(state, status, this.#options.clock.now()));
     if (action !== null) this.#propose(action);
   }
 
@@ -200,10 +194,10 @@ export class LeaderLoop {
 
   #notePhase(state: ControlState): void {
     if (state.handover === null) this.#handoverSinceMs = null;
-    else this.#handoverSinceMs ??= monotonicMs();
+    else this.#handoverSinceMs ??= this.#options.clock.now();
     const key = `${state.phase.kind} ${state.current === null ? "" : formatToken(state.current)}`;
     if (key === this.#phase.key) return;
-    this.#phase = { key, sinceMs: monotonicMs() };
+    this.#phase = { key, sinceMs: this.#options.clock.now() };
     this.#loggedWaits.clear();
     if (state.phase.kind === "steady") this.#openAttempts = 0;
     if (state.phase.kind === "recruit") {
@@ -222,7 +216,7 @@ export class LeaderLoop {
 
   #act(state: ControlState, status: Status): void {
     const { driver, log } = this.#options;
-    const now = monotonicMs();
+    const now = this.#options.clock.now();
     this.#unsynced = trackUnsynced(this.#unsynced, { state, gossip: this.#options.gossip, now });
     const input = this.#inputOf(state, status, now);
     this.#lookAgainIn(state.phase.kind === "promoted" ? input.mayGrant.againInMs : undefined);
@@ -308,16 +302,16 @@ export class LeaderLoop {
       firstReportMs: this.#firstReportMs,
       handoverSinceMs: this.#handoverSinceMs,
       openAttempts: this.#openAttempts,
-      maximumLagOnFailover: this.#options.maximumLagOnFailover(),
-      roundTripMs: this.#options.roundTripMs?.() ?? 0,
+      maximumLagOnFailover: this.#options.config().maximumLagOnFailover,
+      roundTripMs: this.#options.latency.longestMs,
       unsyncedSinceMs: this.#unsynced.sinceMs,
     };
   }
 
   /** The grant waits for a moment that is known exactly: each tick that it came later would be a part of the outage. */
   #lookAgainIn(ms: number | undefined): void {
-    if (this.#timer !== null) clearTimeout(this.#timer);
-    this.#timer = ms === undefined ? null : setTimeout(() => this.evaluate(), ms);
+    this.#stopTimer?.();
+    this.#stopTimer = ms === undefined ? null : this.#options.clock.after(ms, () => this.evaluate());
   }
 
   #run(key: string, what: string, proposal: Promise<Outcome>): void {
@@ -332,12 +326,12 @@ export class LeaderLoop {
         this.#options.log.info(`${what}: ${outcome.message}`);
         this.#pauseFor(key, outcome.code);
       }
-      setImmediate(() => this.evaluate());
+      this.#options.clock.after(0, () => this.evaluate());
     });
   }
 
   #isPaused(key: string): boolean {
-    return this.#pause !== null && this.#pause.key === key && monotonicMs() < this.#pause.againAtMs;
+    return this.#pause !== null && this.#pause.key === key && this.#options.clock.now() < this.#pause.againAtMs;
   }
 
   #pauseFor(key: string, code: string): void {
@@ -346,11 +340,11 @@ export class LeaderLoop {
     const before = this.#pause !== null && this.#pause.key === key ? this.#pause.waitMs : 0;
     // A transfer under way is over soon: what waits for it is not made to wait longer and longer.
     const waitMs = code === "transferring" ? shortest : Math.min(leaseMs, Math.max(shortest, before * 2));
-    this.#pause = { key, againAtMs: monotonicMs() + waitMs, waitMs };
+    this.#pause = { key, againAtMs: this.#options.clock.now() + waitMs, waitMs };
   }
 
   #stamped(command: CommandBody): Command {
-    return { ...command, atMs: wallClockMs(), by: this.#options.selfName };
+    return { ...command, atMs: this.#options.clock.wallMs(), by: this.#options.selfName };
   }
 }
 

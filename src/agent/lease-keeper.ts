@@ -6,22 +6,19 @@
  *
  * A late or repeated answer is harmless: the deadline counts from the stamp, never from the answer.
  */
+
 import { LeaseHolder, leaseTimings, tokensEqual } from "../control/index.js";
 import type { CommandBody, ControlState, Token } from "../control/types.js";
-import { type ClockReadings, delay, fastestElapsedMs, monotonicMs, readClocks } from "./clock.js";
+import { type ClockReadings, fastestElapsedMs, readClocks, withTimeout } from "./clock.js";
+import type { NodeContext, Outbox } from "./context.js";
 import { describeError } from "./errors.js";
-import { type Logger, Problems } from "./logger.js";
+import { Problems } from "./logger.js";
 import type { LeaseWord, Link } from "./supervisor-link.js";
 
-export interface LeaseKeeperOptions {
+export interface LeaseKeeperOptions extends NodeContext {
   readonly link: Pick<Link, "stamp" | "token" | "renew" | "open" | "expire">;
-  readonly log: Logger;
-  /** Sends a renewal to the Raft leader; false when none is known. */
-  readonly sendRenewal: (token: Token, stampNs: string) => boolean;
-  /** Whether the local server is fit to go on as primary; a reason when it is not. */
-  readonly unfit: () => string | null;
-  readonly leaseMs: () => number;
-  readonly clocks?: () => ClockReadings;
+  readonly router: Pick<Outbox, "sendRenewal">;
+  readonly executor: { unfit(): string | null };
 }
 
 /** How often somebody who waits for the lease looks at the clock; the word's own changes wake him at once. */
@@ -43,12 +40,8 @@ export class LeaseKeeper {
 
   constructor(options: LeaseKeeperOptions) {
     this.#options = options;
-    this.#problems = new Problems(options.log);
-    this.#askedAt = this.#readClocks();
-  }
-
-  #readClocks(): ClockReadings {
-    return (this.#options.clocks ?? readClocks)();
+    this.#problems = new Problems(options.log, options.clock.now);
+    this.#askedAt = readClocks(this.#options.clock);
   }
 
   get token(): Token | null {
@@ -62,7 +55,7 @@ export class LeaseKeeper {
    */
   remainingMs(): number {
     if (this.#word === null || this.#token === null) return 0;
-    return Math.max(0, this.#word.remainingMs - fastestElapsedMs(this.#askedAt, this.#readClocks()));
+    return Math.max(0, this.#word.remainingMs - fastestElapsedMs(this.#askedAt, readClocks(this.#options.clock)));
   }
 
   get live(): boolean {
@@ -78,7 +71,7 @@ export class LeaseKeeper {
   async hold(token: Token): Promise<void> {
     if (this.#token !== null && tokensEqual(this.#token, token)) return;
     this.forget();
-    const askedAt = this.#readClocks();
+    const askedAt = readClocks(this.#options.clock);
     const { link } = this.#options;
     // Both at once: every way there and back is a part of the outage.
     const [word, stampNs] = await Promise.all([link.token(token), link.stamp()]);
@@ -91,13 +84,13 @@ export class LeaseKeeper {
     this.#token = token;
     this.#holder.hold(token);
     this.#note(word, askedAt);
-    if (this.#options.unfit() === null) this.#send(token, stampNs);
+    if (this.#options.executor.unfit() === null) this.#send(token, stampNs);
     else this.renew();
   }
 
   #send(token: Token, stampNs: string): void {
-    this.#sentAtMs = this.#readClocks().monotonicMs;
-    if (this.#holder.accepts(token) && !this.#options.sendRenewal(token, stampNs)) {
+    this.#sentAtMs = this.#options.clock.now();
+    if (this.#holder.accepts(token) && !this.#options.router.sendRenewal(token, stampNs)) {
       this.#problems.tell("the lease is not renewed: no Raft leader is known");
     }
   }
@@ -113,14 +106,14 @@ export class LeaseKeeper {
 
   /** By this agent's own clock; infinite: never. */
   get confirmedAgoMs(): number {
-    return this.#confirmedAtMs === null ? Number.POSITIVE_INFINITY : monotonicMs() - this.#confirmedAtMs;
+    return this.#confirmedAtMs === null ? Number.POSITIVE_INFINITY : this.#options.clock.now() - this.#confirmedAtMs;
   }
 
   /** To be called every `renewEveryMs`. @returns whether a renewal was begun: a stamp was asked for */
   renew(): boolean {
     const token = this.#token;
     if (token === null || this.#renewing) return false;
-    const unfit = this.#options.unfit();
+    const unfit = this.#options.executor.unfit();
     if (unfit !== null) {
       this.#problems.tell(`not renewing the lease: ${unfit}`);
       return false;
@@ -144,14 +137,14 @@ export class LeaseKeeper {
     const leaseMs = this.#options.leaseMs();
     const remainingMs = this.remainingMs();
     if (remainingMs === 0 || remainingMs >= leaseMs / 2) return;
-    if (this.#readClocks().monotonicMs - this.#sentAtMs >= leaseTimings(leaseMs).heartbeatIntervalMs) this.renew();
+    if (this.#options.clock.now() - this.#sentAtMs >= leaseTimings(leaseMs).heartbeatIntervalMs) this.renew();
   }
 
   /** The leader confirmed a round that was started after the renewal was received. */
   confirmed(token: Token, stampNs: string): void {
     if (!this.#holder.accepts(token)) return;
-    this.#confirmedAtMs = monotonicMs();
-    const askedAt = this.#readClocks();
+    this.#confirmedAtMs = this.#options.clock.now();
+    const askedAt = readClocks(this.#options.clock);
     const leaseMs = this.#options.leaseMs();
     this.#holder.extends(stampNs, leaseMs);
     this.#options.link
@@ -178,7 +171,7 @@ export class LeaseKeeper {
 
   /** Opens the word for ordinary sessions. @throws when the supervisor refuses or is gone. */
   async openWord(token: Token): Promise<boolean> {
-    const askedAt = this.#readClocks();
+    const askedAt = readClocks(this.#options.clock);
     const word = await this.#options.link.open(token);
     if (this.#holder.accepts(token)) this.#note(word, askedAt);
     return word.open && tokensEqual(word.token, token);
@@ -186,7 +179,7 @@ export class LeaseKeeper {
 
   /** Takes the lease from the word but stays its holder: renewals bring it back as soon as they are sent again. */
   async expire(): Promise<void> {
-    const askedAt = this.#readClocks();
+    const askedAt = readClocks(this.#options.clock);
     const token = this.#token;
     const word = await this.#options.link.expire();
     if (token !== null && this.#holder.accepts(token)) this.#note(word, askedAt);
@@ -194,10 +187,10 @@ export class LeaseKeeper {
 
   /** Waits until the lease is live. Gives false when `deadlineMs` passes or the token is forgotten meanwhile. */
   async awaitLive(token: Token, deadlineMs: number): Promise<boolean> {
-    const until = monotonicMs() + deadlineMs;
-    while (this.#holder.accepts(token) && monotonicMs() < until) {
+    const until = this.#options.clock.now() + deadlineMs;
+    while (this.#holder.accepts(token) && this.#options.clock.now() < until) {
       if (this.live) return true;
-      await Promise.race([new Promise<void>((resolve) => this.#watchers.push(resolve)), delay(watchMs)]);
+      await withTimeout(this.#options.clock, watchMs, new Promise<void>((resolve) => this.#watchers.push(resolve)));
     }
     return this.#holder.accepts(token) && this.live;
   }

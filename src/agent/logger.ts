@@ -1,6 +1,3 @@
-/** Where log lines go: PostgreSQL's log through the supervisor. Levels below the configured one are dropped here. */
-import { monotonicMs } from "./clock.js";
-
 export type LogLevel = "debug" | "info" | "warning" | "error";
 
 const order: Record<LogLevel, number> = { debug: 0, info: 1, warning: 2, error: 3 };
@@ -47,7 +44,7 @@ export class Problems {
   /** By message. `intervalMs` is the longest gap between two reports; null after the first. */
   readonly #episodes = new Map<string, { readonly atMs: number; readonly intervalMs: number | null }>();
 
-  constructor(log: Pick<Logger, "warning">, now: () => number = monotonicMs) {
+  constructor(log: Pick<Logger, "warning">, now: () => number) {
     this.#log = log;
     this.#now = now;
   }

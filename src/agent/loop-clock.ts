@@ -1,9 +1,3 @@
-/**
- * A clock that goes on only while this process runs. An agent that was stopped, swapped out or short of CPU must not
- * count that time against its server: the answers that it did not read may be there.
- */
-import { monotonicMs } from "./clock.js";
-
 /** How long the worst lag is remembered. */
 const memoryMs = 10_000;
 
@@ -17,8 +11,8 @@ export class LoopClock {
   #worst: { readonly lagMs: number; readonly atMs: number } = { lagMs: 0, atMs: 0 };
 
   constructor(
-    readonly onLag: (lagMs: number) => void = () => undefined,
-    now: () => number = monotonicMs,
+    readonly onLag: (lagMs: number) => void,
+    now: () => number,
   ) {
     this.#now = now;
   }

@@ -1,10 +1,12 @@
 /** Entry of the agent process: started by the supervisor with fd 3 and fd 4, exits with 0 or 1 only. */
+
 import { setFlagsFromString } from "node:v8";
 import type { AgentConfig } from "../control/types.js";
 import { useLibpqOf } from "../postgres/libpq.js";
 import { Agent } from "./agent.js";
 import { keepStdioBlocking } from "./blocking-stdio.js";
 import { AgentError, describeWithHint } from "./errors.js";
+import { systemEnvironment } from "./process/system-environment.js";
 import { SupervisorLink } from "./supervisor-link.js";
 
 const configDeadlineMs = 10_000;
@@ -43,7 +45,10 @@ export async function runAgent(): Promise<void> {
       ).unref();
     });
     useLibpqOf(config.server.bindir);
-    agent = new Agent(link, config, (code) => end(link, code, null));
+    agent = new Agent(
+      config,
+      systemEnvironment(link, (code) => end(link, code, null)),
+    );
     await agent.start();
   } catch (error) {
     end(link, 1, `the agent can not start: ${describeWithHint(error)}`);

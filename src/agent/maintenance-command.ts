@@ -1,4 +1,5 @@
 /** Taking one node out for a while, as SQL, the command line and guests ask for it. */
+
 import { maintenanceRisks } from "../control/index.js";
 import type { ControlState, Member } from "../control/types.js";
 import { waitUntil } from "./clock.js";
@@ -15,7 +16,7 @@ export async function setMaintenance(context: CommandContext, args: Args): Promi
   if (on) refusePrimary(context.state(), member);
   accepted(context, await context.submit({ type: "maintenance", id, on }));
   if (!on) return `${name} is in service again`;
-  const isFree = await waitUntil(() => !isWaitedFor(context.state(), member), letGoMs);
+  const isFree = await waitUntil(context.clock, () => !isWaitedFor(context.state(), member), letGoMs);
   const effect = isFree ? `${name} is in maintenance and may be stopped.` : stillNeeded(name);
   return [effect, ...maintenanceRisks(context.view(), name)].join(" ");
 }

@@ -1,4 +1,5 @@
 /** Taking a node out of the cluster, as SQL, the command line and guests ask for it. */
+
 import { majorityOf, memberById, nodeName } from "../control/index.js";
 import type { ControlState, Member } from "../control/types.js";
 import { waitUntil } from "./clock.js";
@@ -12,7 +13,11 @@ const removalWaitMs = 10_000;
 export async function removeNode(context: CommandContext, args: Args): Promise<string> {
   const member = memberToRemove(context, args.node);
   accepted(context, await context.submit({ type: "removeMember", id: member.id }));
-  const isRemoved = await waitUntil(() => memberById(context.state(), member.id) === undefined, removalWaitMs);
+  const isRemoved = await waitUntil(
+    context.clock,
+    () => memberById(context.state(), member.id) === undefined,
+    removalWaitMs,
+  );
   if (isRemoved) return `node ${member.name} was removed`;
   return `node ${member.name} is removed as soon as the other standbys can acknowledge commits without it`;
 }

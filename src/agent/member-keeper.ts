@@ -1,25 +1,21 @@
 /** Keeps what the log says of this node, and of the cluster's mode, as this node's settings say. */
-import type { HeardGossip } from "../control/heard.js";
+
 import { modeDisagreement, wantedMode } from "../control/index.js";
-import type { AgentConfig, CommandBody, Outcome } from "../control/types.js";
+import type { AgentConfig, CommandBody } from "../control/types.js";
 import type { ChangedSettings } from "./changed-settings.js";
-import { monotonicMs } from "./clock.js";
+import type { NodeContext } from "./context.js";
+import type { Network } from "./environment.js";
 import { describeSelf, founderId, holdsPassword, type Identity, serverMajor } from "./identity.js";
 import type { LeaseKeeper } from "./lease-keeper.js";
-import type { Logger } from "./logger.js";
 import type { RaftDriver } from "./raft-driver.js";
 
-export interface MemberKeeperOptions {
+export interface MemberKeeperOptions extends NodeContext {
   readonly identity: Identity;
-  readonly config: () => AgentConfig;
+  readonly network: Pick<Network, "hostname">;
   readonly driver: Pick<RaftDriver, "state" | "status">;
-  /** Before, what the log says of a setting may be what it was long ago. */
-  readonly caughtUp: () => boolean;
+  readonly freshness: { readonly caughtUp: boolean };
   readonly changed: Pick<ChangedSettings, "has" | "takenOver">;
-  readonly gossip: HeardGossip;
   readonly lease: Pick<LeaseKeeper, "settlement">;
-  readonly submit: (command: CommandBody) => Promise<Outcome>;
-  readonly log: Logger;
 }
 
 export class MemberKeeper {
@@ -39,7 +35,7 @@ export class MemberKeeper {
     const { meta } = identity;
     const { state } = driver;
     const config = this.#options.config();
-    const wanted = describeSelf(config, meta.incarnation);
+    const wanted = describeSelf(config, meta.incarnation, this.#options.network.hostname());
     this.#warnOfPassword(config);
     if (state.clusterId === "") {
       if (meta.raftId !== founderId || driver.status().role !== "leader") return;
@@ -75,7 +71,7 @@ export class MemberKeeper {
 
   /** What is set on one node and counts for all. */
   keepSettings(): void {
-    if (!this.#options.caughtUp()) return;
+    if (!this.#options.freshness.caughtUp) return;
     this.#keepMode();
     this.#keepLease();
   }
@@ -109,7 +105,7 @@ export class MemberKeeper {
     const configured = this.#options.config().synchronous;
     if (driver.state.durability.mode === configured) changed.takenOver("synchronous");
     const isChanged = changed.has("synchronous");
-    const input = { state: driver.state, selfId, configured, isChanged, gossip, now: monotonicMs() };
+    const input = { state: driver.state, selfId, configured, isChanged, gossip, now: this.#options.clock.now() };
     const mode = wantedMode(input);
     if (mode !== null) this.#submit({ type: "durabilityMode", mode });
     const disagreement = mode === null ? modeDisagreement(input) : null;

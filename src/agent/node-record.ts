@@ -1,11 +1,13 @@
 /** What this node has pledged, followed and been, durable before it is acted on (docs/protocol.md section 7). */
+
 import { compareTokens, formatToken, newerToken, parseToken, tokensEqual } from "../control/index.js";
 import type { Token } from "../control/types.js";
 import type { NodeState } from "../storage/types.js";
+import type { StateStore } from "./environment.js";
 
 export interface NodeRecordOptions {
   readonly nodeState: NodeState;
-  readonly saveNodeState: (state: NodeState) => Promise<void>;
+  readonly store: Pick<StateStore, "writeNodeState">;
   /** Of this machine, as `NodeState.promotedIn` keeps it. */
   readonly bootId: string;
 }
@@ -95,7 +97,7 @@ export class NodeRecord {
   #save(change: Partial<NodeState>): Promise<void> {
     const saved = this.#saving.then(async () => {
       const next: NodeState = { ...this.#state, ...change };
-      await this.#options.saveNodeState(next);
+      await this.#options.store.writeNodeState(next);
       this.#state = next;
     });
     // The caller of each sees its error; the queue only keeps the order.

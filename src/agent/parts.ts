@@ -1,422 +1,513 @@
-/** What an agent consists of once it knows who it is, and which part asks which. */
-import { join } from "node:path";
+/** A running node: its components, and the two events that drive them, the Raft driver's tick and a newly applied state. */
+
+import type { HeardGossip } from "../control/heard.js";
 import {
   bracketed,
-  defaultUnresponsiveTimeoutMs,
+  formatToken,
   isMissed,
   leaseTimings,
-  mustLetGo,
+  maxRoundTripMs,
+  memberById,
   newerToken,
   parseToken,
+  whyNotRenewed,
 } from "../control/index.js";
-import type { AgentConfig, CommandBody, NodeView, Outcome, Token } from "../control/types.js";
-import { pollControlFile } from "../postgres/control-file.js";
-import { endBackends, isAsleep, waitForShutdownCheckpoint } from "../postgres/postmaster.js";
-import { whyNoPrimary, whyNotCopyable } from "../postgres/prepare/index.js";
+import type { AgentConfig, CommandBody, ControlState, NodeView, Outcome } from "../control/types.js";
 import type { LocalServer } from "../postgres/types.js";
-import { walVolumeFreeBytes } from "../postgres/wal-volume.js";
 import { createRaftNode } from "../raft/index.js";
 import type { Millis, NodeId } from "../raft/types.js";
-import { probeWrite, writeFileAtomically, writeNodeState } from "../storage/index.js";
-import { addressesOf } from "../transport/index.js";
+import type { NodeState } from "../storage/types.js";
 import type { Transport } from "../transport/types.js";
 import { Arrivals } from "./arrivals.js";
 import { askMember } from "./ask-member.js";
+import { audienceOf } from "./audience.js";
+import { idleOf } from "./calm.js";
 import type { ChangedSettings } from "./changed-settings.js";
-import { monotonicMs } from "./clock.js";
+import type { Clock } from "./clock.js";
 import { refusalOf } from "./command-gate.js";
-import type { Courier } from "./courier.js";
-import { Executor, type ExecutorOptions } from "./executor.js";
+import type { NodeContext } from "./context.js";
+import { Router } from "./courier.js";
+import type { AgentHandle, Environment, Network, Postmaster, StateStore } from "./environment.js";
+import { describeError } from "./errors.js";
+import { Executor } from "./executor.js";
 import { Freshness } from "./freshness.js";
+import { answerGuest, type GuestContext } from "./guests.js";
 import { HealthKeeper } from "./health-keeper.js";
-import { Hearsay } from "./hearsay.js";
+import { GossipTable } from "./hearsay.js";
+import type { HistoryNotes } from "./history-notes.js";
 import { Hooks } from "./hooks.js";
-import type { Identity } from "./identity.js";
+import type { Identity, KnownPeer } from "./identity.js";
 import { Latency } from "./latency.js";
 import { LeaderLoop } from "./leader-loop.js";
 import { LeaseKeeper } from "./lease-keeper.js";
 import type { Logger } from "./logger.js";
-import type { LoopClock } from "./loop-clock.js";
+import { Problems } from "./logger.js";
+import { LoopClock } from "./loop-clock.js";
 import { MemberKeeper } from "./member-keeper.js";
-import { type Calm, RaftDriver } from "./raft-driver.js";
-import { compactEvery, raftSettings, tickIntervalMs } from "./raft-settings.js";
-import { ReadinessMonitor, type ReadinessProbes } from "./readiness.js";
+import { acceptPeer } from "./peer-check.js";
+import { RaftDriver } from "./raft-driver.js";
+import { raftSettings, reconnectDelays, tickIntervalMs } from "./raft-settings.js";
+import { ReadinessMonitor } from "./readiness.js";
 import { readinessInputs } from "./readiness-inputs.js";
-import { type Claim, Rivals } from "./rivals.js";
+import { Recurring } from "./recurring.js";
+import { type Claim, SplitBrainDetector } from "./rivals.js";
 import { Scheduler } from "./schedule-commands.js";
 import { SlotKeeper } from "./slot-keeper.js";
+import { SmartStop } from "./smart-stop.js";
 import { Standing } from "./standing.js";
 import { controlMachine } from "./state-machine.js";
 import { Submitter } from "./submitter.js";
-import type { Link } from "./supervisor-link.js";
 import { TenureEnd } from "./tenure-end.js";
+import { buildGossip, buildView } from "./view.js";
 
-/** What this node has on disk of its earlier lives. */
-export interface Past extends Pick<ExecutorOptions, "nodeState" | "bootId" | "rejoinGivenUp"> {
-  readonly identity: Identity;
+export type PersistedState = Pick<Parts, "identity" | "nodeState" | "bootId" | "rejoinGivenUp">;
+
+/** The agent process that owns the components. */
+export interface Owner extends AgentHandle {
+  readonly changed: ChangedSettings;
+  readonly notes: HistoryNotes;
+  readonly rejoinPercent: number | null;
+  /** True once the server or the agent is shutting down. */
+  readonly isStopping: boolean;
+  readonly isEnding: boolean;
+  fail(problem: string): void;
+  /** Another cluster with the same data has replaced this one. */
+  superseded(why: string): void;
 }
 
-/** The agent around the parts. */
-export interface Surroundings {
-  readonly link: Link;
-  readonly log: Logger;
-  readonly clock: LoopClock;
-  readonly courier: Courier;
+/** Each component receives this object and calls the others directly, though never from its constructor. */
+export class Parts implements NodeContext {
+  readonly clock: Clock;
+  readonly network: Network;
+  readonly store: StateStore;
   readonly server: LocalServer;
-  /** Null on a node without a server. */
-  readonly probes: ReadinessProbes | null;
-  /** Rejects if a switchover to `target` would be refused. */
-  readonly preflight: (target: string | null) => Promise<unknown>;
-  /** As of the last reload. */
+  readonly postmaster: Postmaster;
+  readonly link: Environment["link"];
+  readonly runHook: Environment["runHook"];
+  readonly identity: Identity;
+  readonly nodeState: NodeState;
+  readonly bootId: string;
+  readonly rejoinGivenUp: string;
+  readonly selfId: NodeId;
+  readonly selfName: string;
+  readonly log: Logger;
   readonly config: () => AgentConfig;
   readonly changed: ChangedSettings;
-  readonly transport: () => Transport | null;
-  readonly view: () => NodeView;
-  readonly calm: () => Calm | null;
-  readonly onTick: (withinMs: number) => void;
-  readonly onApplied: () => void;
-  readonly onObserved: () => void;
-  /** The control plane of this node can not go on. */
-  readonly onFatal: (error: unknown) => void;
-  /** Another cluster of the same data goes on. */
-  readonly giveWay: (text: string) => void;
-  readonly sendRenewal: (token: Token, stampNs: string) => boolean;
-  readonly stopServer: (mode: "fast" | "immediate") => void;
-  /** Sends gossip now. */
-  readonly tell: () => void;
-}
-
-export class Parts {
-  readonly #past: Past;
-  readonly #around: Surroundings;
-  readonly #leaseMsAtStart: number;
-  readonly #hooks: Hooks;
-  readonly identity: Identity;
-  readonly selfId: NodeId;
-  readonly server: LocalServer;
+  readonly loop: LoopClock;
+  readonly periodic: Recurring;
   readonly driver: RaftDriver;
-  readonly hearsay: Hearsay;
+  readonly transport: Transport;
+  readonly peerStatus: GossipTable;
+  readonly gossip: HeardGossip;
   readonly freshness: Freshness;
   readonly latency: Latency;
   readonly submitter: Submitter;
+  readonly readiness: ReadinessMonitor;
+  readonly router: Router;
+  readonly standing: Standing;
+  readonly leader: LeaderLoop;
   readonly lease: LeaseKeeper;
-  readonly health: HealthKeeper;
+  readonly hooks: Hooks;
   readonly arrivals: Arrivals;
   readonly executor: Executor;
   readonly tenureEnd: TenureEnd;
-  readonly leader: LeaderLoop;
-  readonly members: MemberKeeper;
+  readonly health: HealthKeeper;
   readonly slots: SlotKeeper;
-  readonly standing: Standing;
-  readonly scheduler: Scheduler;
-  readonly rivals: Rivals;
-  readonly readiness: ReadinessMonitor;
+  readonly members: MemberKeeper;
+  readonly #agent: Owner;
+  readonly #renewals: Recurring;
+  readonly #startedAtMs: number;
+  #tickedAtMs: number;
+  #stalledAtMs = 0;
+  #peersKey = "";
+  #isStarted = false;
+  /** True if the current tick started a lease renewal and the supervisor has not yet returned its timestamp. */
+  #renewalBegun = false;
+  /** The lease duration from which the current intervals are derived. */
+  #timedForMs: number;
+  #stopLeaseJobs: Array<() => void> = [];
 
-  /** Each part may ask for any other one later, but not while it is made. */
-  constructor(past: Past, around: Surroundings) {
-    this.#past = past;
-    this.#around = around;
+  constructor(agent: Owner, env: Environment, past: PersistedState) {
+    const { log, config } = agent;
+    const { now } = env.clock;
+    const roundTripMs = (id: NodeId) => this.transport.roundTripMs(id);
+    this.clock = env.clock;
+    this.network = env.network;
+    this.store = env.store;
+    this.server = env.server;
+    this.postmaster = env.postmaster;
+    this.link = env.link;
+    this.runHook = env.runHook;
     this.identity = past.identity;
+    this.nodeState = past.nodeState;
+    this.bootId = past.bootId;
+    this.rejoinGivenUp = past.rejoinGivenUp;
     this.selfId = past.identity.meta.raftId;
-    this.server = around.server;
-    this.#leaseMsAtStart = around.config().failoverTimeoutMs;
-    this.driver = this.#makeDriver();
-    this.hearsay = new Hearsay(this.selfId, this.leaseMs, monotonicMs);
-    this.freshness = this.#makeFreshness();
-    this.latency = new Latency({
-      state: () => this.driver.state,
-      roundTripMs: (id) => around.transport()?.roundTripMs(id) ?? null,
-      log: around.log,
+    this.selfName = config().nodeId;
+    this.log = log;
+    this.config = config;
+    this.changed = agent.changed;
+    this.#agent = agent;
+    this.#startedAtMs = now();
+    this.#tickedAtMs = now();
+    this.#timedForMs = config().failoverTimeoutMs;
+    this.loop = new LoopClock((lagMs) => this.#noteLag(lagMs), now);
+    this.periodic = new Recurring(now);
+    this.#renewals = new Recurring(now);
+    this.driver = this.#createDriver(env.random);
+    this.transport = this.#createTransport();
+    this.peerStatus = new GossipTable(this.selfId, this.leaseMs, now);
+    this.gossip = this.peerStatus.gossip;
+    this.freshness = new Freshness({
+      leader: () => this.driver.status().leader,
+      readIndex: () => this.driver.readIndex(),
+      applied: () => this.driver.status().applied,
+      now,
+      patienceMs: () => this.leaseMs() / 10,
     });
-    this.submitter = new Submitter(
-      this.selfId,
-      around.config().nodeId,
-      this.driver,
-      around.transport,
-      () => this.latency.longestMs,
-    );
-    this.lease = this.#makeLease();
-    this.health = this.#makeHealth();
-    this.#hooks = this.#makeHooks();
-    this.arrivals = this.#makeArrivals();
-    this.executor = new Executor(this.#executorOptions());
-    this.tenureEnd = this.#makeTenureEnd();
-    this.leader = this.#makeLeader();
-    this.members = this.#makeMembers();
-    this.slots = this.#makeSlots();
-    this.standing = this.#makeStanding();
-    this.scheduler = new Scheduler({
-      driver: this.driver,
-      submit: this.#submitAny,
-      preflight: around.preflight,
-      log: around.log,
-    });
-    this.rivals = this.#makeRivals();
-    const inputs = readinessInputs(this, (id) => around.transport()?.roundTripMs(id) ?? null);
-    this.readiness = new ReadinessMonitor({ ...inputs, probes: around.probes, now: monotonicMs, log: around.log });
+    this.latency = new Latency({ state: this.state, roundTripMs, log });
+    this.submitter = new Submitter(env, this.selfName, this.driver, this.transport, () => this.latency.longestMs);
+    this.router = new Router(this);
+    this.standing = new Standing(this);
+    this.leader = new LeaderLoop(this);
+    this.lease = new LeaseKeeper(this);
+    this.hooks = new Hooks(this);
+    this.arrivals = new Arrivals(this);
+    this.executor = new Executor(this);
+    this.tenureEnd = new TenureEnd(this);
+    this.health = new HealthKeeper(this);
+    this.slots = new SlotKeeper(this);
+    this.members = new MemberKeeper(this);
+    this.readiness = new ReadinessMonitor({ ...readinessInputs(this, roundTripMs), probes: env.probes, now, log });
   }
 
-  /** Before a cluster is known, as long as this node would have it. */
-  readonly leaseMs = (): number => {
-    const { clusterId, leaseMs } = this.driver.state;
-    return clusterId === "" ? this.#leaseMsAtStart : leaseMs;
-  };
+  readonly state = (): ControlState => this.driver.state;
 
-  /** The others have no majority without this node, whose server has ended at `sinceMs`. */
-  isMissed(sinceMs: Millis): boolean {
-    const { selfId, driver, hearsay } = this;
-    const isAlive = (id: NodeId) => hearsay.isAlive(id);
-    const { gossip } = hearsay;
-    return isMissed({ selfId, raft: driver.status().config, gossip, isAlive, sinceMs });
-  }
+  /** The local setting applies until the cluster's is known. */
+  readonly leaseMs = (): number => (this.state().clusterId === "" ? this.#timedForMs : this.state().leaseMs);
 
-  /** Passes the server's current condition to the hooks. */
-  noteRole(): void {
-    const { lease, executor, hearsay } = this;
-    const { pointedAt, promotedUnder } = this.#past.nodeState;
-    const seen = executor.observation;
-    this.#hooks.observe({
-      lease:
-        lease.token !== null && lease.live && !executor.serverGone ? { token: lease.token, open: lease.open } : null,
-      inRecovery: seen?.inRecovery === true,
-      mayResumeLease: hearsay.isNew && !executor.serverGone,
-      lastToken: () =>
-        newerToken(newerToken(parseToken(pointedAt), parseToken(promotedUnder)), seen?.markerToken ?? null),
-    });
-  }
-
-  /** Of this node's own commands. */
   readonly submit = (command: CommandBody): Promise<Outcome> => {
     const outcome = this.submitter.submit(command);
     if (command.type === "release") this.leader.releaseProposed(command);
     return outcome;
   };
 
-  readonly #submitAny = (command: CommandBody): Promise<Outcome> => this.submitter.submit(command);
+  readonly announce = (): void => {
+    this.#sendGossip();
+    this.leader.evaluate();
+  };
 
-  #makeDriver(): RaftDriver {
-    const { config, onApplied, onFatal, onTick, calm, transport } = this.#around;
-    const timings = leaseTimings(config().failoverTimeoutMs);
-    return new RaftDriver({
-      node: createRaftNode({
-        id: this.selfId,
-        ...raftSettings(timings),
-        random: Math.random,
-        initial: this.identity.storage.initial,
+  start(): void {
+    if (this.config().standsInFor === "start") this.executor.serverDied();
+    this.#isStarted = true;
+    this.driver.start();
+    this.#scheduleLeaseJobs();
+    this.#scheduleFixedJobs();
+    this.#applied();
+  }
+
+  view(): NodeView {
+    return buildView(this.#viewSources());
+  }
+
+  /** The others have no majority without this node, whose server has ended at `sinceMs`. */
+  isMissed(sinceMs: Millis): boolean {
+    const { selfId, driver, peerStatus } = this;
+    const isAlive = (id: NodeId) => peerStatus.isAlive(id);
+    const { gossip } = peerStatus;
+    return isMissed({ selfId, raft: driver.status().config, gossip, isAlive, sinceMs });
+  }
+
+  /** Passes the server's current condition to the hooks. */
+  noteRole(): void {
+    const { lease, executor, peerStatus } = this;
+    const { pointedAt, promotedUnder } = this.nodeState;
+    const seen = executor.observation;
+    this.hooks.observe({
+      lease:
+        lease.token !== null && lease.live && !executor.serverGone ? { token: lease.token, open: lease.open } : null,
+      inRecovery: seen?.inRecovery === true,
+      mayResumeLease: peerStatus.isNew && !executor.serverGone,
+      lastToken: () =>
+        newerToken(newerToken(parseToken(pointedAt), parseToken(promotedUnder)), seen?.markerToken ?? null),
+    });
+  }
+
+  #tick(withinMs: number): void {
+    this.loop.tick(withinMs);
+    if (!this.#isStarted) return;
+    this.#renewalBegun = false;
+    this.#renewals.tick(this.loop.tickMs);
+    this.lease.renewIfLow();
+    // Periodic work waits for the renewal's timestamp, so that their messages leave together and wake each peer once.
+    if (!this.#renewalBegun) this.#runPeriodic();
+  }
+
+  renewalSent(): void {
+    // Deferred so that the renewal does not catch errors of the periodic work.
+    if (this.#renewalBegun) queueMicrotask(() => this.#runPeriodic());
+    this.#renewalBegun = false;
+  }
+
+  #runPeriodic(): void {
+    const sinceMs = this.clock.now() - this.#tickedAtMs;
+    this.#tickedAtMs += sinceMs;
+    this.standing.look();
+    this.noteRole();
+    if (this.#votesOnly && this.standing.isRemoved) this.#agent.terminate();
+    this.freshness.ask();
+    this.leader.evaluate();
+    this.periodic.tick(sinceMs);
+  }
+
+  #applied(): void {
+    // Peers can deliver entries while the agent is still opening its ports.
+    if (!this.#isStarted) return;
+    this.#retime();
+    this.connectPeers([]);
+    this.#followLease();
+    if (this.state().clusterId === "" && !this.#votesOnly) this.members.keepRecord();
+    this.arrivals.stateChanged();
+    this.slots.maintainIfPromoted();
+    this.leader.evaluate();
+    this.executor.stateChanged();
+  }
+
+  get #votesOnly(): boolean {
+    return this.config().standsInFor !== undefined;
+  }
+
+  #retime(): void {
+    if (this.leaseMs() === this.#timedForMs || this.#agent.isEnding) return;
+    this.#timedForMs = this.leaseMs();
+    const timings = leaseTimings(this.#timedForMs);
+    const { electionTimeoutMs, heartbeatIntervalMs } = timings;
+    this.driver.retime({ electionTimeoutMs, heartbeatIntervalMs }, tickIntervalMs(timings));
+    this.lease.renew();
+    this.#scheduleLeaseJobs();
+    this.log.info(`the lease is ${this.#timedForMs} ms`);
+  }
+
+  #scheduleLeaseJobs(): void {
+    const timings = leaseTimings(this.#timedForMs);
+    const probe = this.#withServer(() => this.health.probe());
+    this.loop.tickMs = tickIntervalMs(timings);
+    for (const stop of this.#stopLeaseJobs) stop();
+    this.#stopLeaseJobs = [
+      this.#renewals.every(timings.renewEveryMs, () => {
+        this.#renewalBegun = this.lease.renew();
       }),
-      storage: this.identity.storage,
+      this.periodic.every(Math.max(50, timings.gossipEveryMs), () => {
+        this.health.act();
+        // Waiting for a stalled server is no reason to fail the liveness check.
+        if (this.health.unresponsive() !== null) this.#stalledAtMs = this.clock.now();
+        this.executor.regularKick();
+        this.#sendGossip();
+        if (this.state().phase.kind === "recruit") this.executor.pledger.repeatReport();
+      }),
+      this.periodic.every(timings.renewEveryMs, probe),
+    ];
+  }
+
+  #scheduleFixedJobs(): void {
+    const { periodic, clock, driver, submit, log } = this;
+    const agent = this.#agent;
+    const preflight = (target: string | null) => agent.command("preflight", { target });
+    const switchovers = new Scheduler({ clock, driver, submit, preflight, log });
+    const splitBrain = new SplitBrainDetector({
+      state: this.state,
+      isLeader: () => driver.status().role === "leader",
+      peers: () => this.config().peers,
+      view: () => this.view(),
+      ask: async ({ name, host, port }) =>
+        (await askMember(this.network, { name, address: `${bracketed(host)}:${port}` }, "view", {})) as Claim,
+      giveWay: (why) => agent.superseded(why),
+    });
+    const smartStop = new SmartStop({
+      log,
+      isStopping: () => !this.executor.leaving && this.postmaster.isStopping(),
+      countClients: () => this.server.countClients(),
+      stopFast: () => this.postmaster.stop("fast"),
+    });
+    const onServer = (everyMs: number, job: () => void) => periodic.every(everyMs, this.#withServer(job));
+    onServer(1000, () => this.health.regularMeasure());
+    onServer(2000, () => smartStop.look());
+    onServer(3000, () => this.slots.regularRound());
+    periodic.every(500, () => switchovers.look());
+    periodic.every(500, () => void agent.notes.flush(submit));
+    periodic.every(1000, () => this.latency.check());
+    periodic.every(1000, () => this.readiness.tick());
+    // Runs several times while the first primary after force-quorum waits out the old lease.
+    periodic.every(1000, () => splitBrain.look());
+    periodic.every(2000, () => {
+      if (!this.#votesOnly) this.members.keepRecord();
+      if (agent.hasServer) this.members.keepSettings();
+    });
+  }
+
+  /** Skips `job` without a running server. Unreadable server files must not stop the agent, which a failover needs. */
+  #withServer(job: () => void): () => void {
+    const problems = new Problems(this.log, this.clock.now);
+    return () => {
+      try {
+        if (this.#agent.hasServer && !this.executor.serverGone) job();
+      } catch (error) {
+        problems.tell(`could not check the local server: ${describeError(error)}`);
+      }
+    };
+  }
+
+  #createDriver(random: () => number): RaftDriver {
+    const timings = leaseTimings(this.#timedForMs);
+    const { storage } = this.identity;
+    return new RaftDriver({
+      clock: this.clock,
+      node: createRaftNode({ id: this.selfId, ...raftSettings(timings), random, initial: storage.initial }),
+      storage,
       machine: controlMachine,
-      send: (message) => transport()?.sendRaft(message),
-      refusalOf: (command) => refusalOf(command, this.driver.state, this.selfId, transport()?.spoken()),
-      onApplied,
+      tickIntervalMs: tickIntervalMs(timings),
+      compactEvery: this.store.compactEvery,
+      send: (message) => this.transport.sendRaft(message),
+      refusalOf: (command) => refusalOf(command, this.state(), this.selfId, this.transport.spoken()),
+      onTick: (withinMs) => this.#tick(withinMs),
+      onApplied: () => this.#applied(),
       onReadState: (readState) => {
         this.leader.roundConfirmed(readState);
         if (this.freshness.confirmed(readState)) this.executor.kick();
       },
-      onFatal,
-      tickIntervalMs: tickIntervalMs(timings),
-      onTick,
-      calm,
-      compactEvery,
+      onFatal: (error) => this.#agent.fail(`the control plane of this node can not go on: ${describeError(error)}`),
+      idle: () =>
+        idleOf({
+          state: this.state(),
+          leaseMs: this.#timedForMs,
+          role: this.driver.status().role,
+          quietForMs: this.driver.quietForMs,
+          isBusy: this.#agent.isStopping || !this.freshness.caughtUp,
+          lease: {
+            holds: this.lease.token !== null,
+            begun: this.#renewalBegun,
+            confirmedAgoMs: this.lease.confirmedAgoMs,
+          },
+        }),
     });
   }
 
-  #makeFreshness(): Freshness {
-    return new Freshness({
-      leader: () => this.driver.status().leader,
-      readIndex: () => this.driver.readIndex(),
-      applied: () => this.driver.status().applied,
-      now: monotonicMs,
-      patienceMs: () => this.leaseMs() / 10,
-    });
-  }
-
-  #makeLease(): LeaseKeeper {
-    const { link, log, sendRenewal } = this.#around;
-    return new LeaseKeeper({ link, log, leaseMs: this.leaseMs, unfit: () => this.executor.unfit(), sendRenewal });
-  }
-
-  #makeHealth(): HealthKeeper {
-    const { log, clock, config } = this.#around;
-    const { markerKey, server } = config();
-    return new HealthKeeper({
-      selfId: this.selfId,
-      log,
-      clock,
-      server: this.server,
-      lease: this.lease,
-      markerKey,
-      postmasterSleeps: () => isAsleep(server.postmasterPid),
-      walFreeBytes: () => walVolumeFreeBytes(server.pgdata),
-      readControlFile: () => pollControlFile(server.pgdata),
-      state: () => this.driver.state,
-      gossip: this.hearsay.gossip,
-      observation: () => this.executor.observation,
-      leaseMs: this.leaseMs,
-      unresponsiveTimeoutMs: () => config().unresponsiveTimeoutMs ?? defaultUnresponsiveTimeoutMs,
-      maximumLagOnFailover: () => config().maximumLagOnFailover,
-      voters: () => this.driver.status().config.voters,
-      probeStorage: async () => {
-        await probeWrite(config().stateDir);
-        // A failover needs only the Raft log of the primary that it replaces.
-        if (this.lease.token === null) await probeWrite(join(server.pgdata, "pg_wal"));
+  #createTransport(): Transport {
+    const { clusterId, incarnation } = this.identity.meta;
+    return this.network.createTransport({
+      self: { clusterId, id: this.selfId, name: this.selfName, incarnation },
+      listenAddresses: this.config().listenAddresses,
+      port: this.config().raftPort,
+      accepts: (peer) => acceptPeer(this.state().members, peer),
+      otherAddress: (id) => (this.standing.ledForMs > 0 ? null : this.#configuredAddress(id)),
+      hasSuperseded: (other) => this.state().superseded.includes(other),
+      ...reconnectDelays(leaseTimings(this.leaseMs())),
+      maxRoundTripMs: () => maxRoundTripMs(this.leaseMs()),
+      repeat: (everyMs, run) => this.periodic.every(everyMs, run),
+      events: {
+        onRaft: (message) => this.driver.step(message),
+        onApp: (from, message) => this.router.receive(from, message),
+        onGuest: (request, peer) => answerGuest(this.#guestContext(), request, peer),
+        onConnect: (peer) => {
+          this.driver.reportReachable(peer);
+          this.router.connected(peer);
+        },
+        onDisconnect: (peer) => this.driver.reportUnreachable(peer),
+        onProblem: (text) => this.log.warning(text),
+        onSuperseded: (why) => this.#agent.superseded(why),
       },
-      walReserveBytes: () => config().walSpaceReserve,
-      submit: this.#submitAny,
     });
   }
 
-  #makeHooks(): Hooks {
-    const { log, config } = this.#around;
-    return new Hooks({
-      nodeName: config().nodeId,
-      log,
-      onRoleChange: () => config().onRoleChange,
-      prePromote: () => config().prePromote,
-      prePromoteTimeoutMs: () => config().prePromoteTimeoutMs,
-    });
-  }
-
-  #makeArrivals(): Arrivals {
-    const { link, config } = this.#around;
-    return new Arrivals({
-      selfId: this.selfId,
-      link,
-      state: () => this.driver.state,
-      gossip: this.hearsay.gossip,
-      now: monotonicMs,
-      waitMs: () => config().connectionWaitMs,
-      mayVeto: () => this.#hooks.mayVeto,
-    });
-  }
-
-  #executorOptions(): ExecutorOptions {
-    const { log, config, courier, link, onObserved, stopServer, tell } = this.#around;
-    const { nodeId, markerKey, stateDir, server } = config();
-    const { nodeState, bootId, rejoinGivenUp } = this.#past;
+  #guestContext(): GuestContext {
     return {
-      nodeState,
-      bootId,
-      rejoinGivenUp,
       selfId: this.selfId,
-      selfName: nodeId,
-      log,
-      server: this.server,
-      lease: this.lease,
-      hooks: this.#hooks,
-      arrivals: this.arrivals,
-      state: () => this.driver.state,
-      removedAt: () => this.driver.status().removedAt,
-      caughtUp: () => this.freshness.caughtUp,
-      ledForMs: () => this.standing.ledForMs,
-      gossip: this.hearsay.gossip,
-      whyNoPrimary,
-      whyNotCopyable: (dsn) => whyNotCopyable(dsn, { isStopped: false, files: true }),
-      addressesOf,
-      maintainSlots: () => this.slots.maintain(),
-      heardTimeline: () => this.hearsay.newestTimeline,
-      primaryOldestLsn: () => this.hearsay.oldestLsn(this.driver.state.lastGranted?.holder),
-      markerKey,
-      tellEnd: (token, lsn) => {
-        this.tenureEnd.ended(token, lsn);
-        return this.tenureEnd.answered();
-      },
+      state: this.state(),
+      isAuthenticated: this.network.isAuthenticated(),
+      isAlive: (id) => this.peerStatus.isAlive(id),
+      mayLive: (id) => this.peerStatus.mayLive(id),
       submit: this.submit,
-      sendReport: (token, report) => courier.sendReport(token, report),
-      rejoining: config().standsInFor === "rejoin",
-      saveNodeState: (state) => writeNodeState(stateDir, state),
-      saveRejoinIntent: (intent) =>
-        writeFileAtomically(join(stateDir, "rejoin.json"), `${JSON.stringify(intent, null, 2)}\n`, 0o600),
-      allowRepair: () => {
-        // The 0.1.0 library, which lacks this setting, would log the message as invalid.
-        if (config().prePromoteTimeoutMs !== undefined) link.allowRepair();
-      },
-      expireWord: async () => {
-        await link.expire();
-      },
-      stopServer,
-      tell,
-      waitForShutdownCheckpoint: (deadlineMs) => waitForShutdownCheckpoint(server.pgdata, deadlineMs),
-      endBackends: (pids) => endBackends(server.pgdata, pids),
-      onObserved,
-      unhealthy: () => this.health.unfit(),
+      command: (name, args) => this.#agent.command(name, args),
     };
   }
 
-  #makeTenureEnd(): TenureEnd {
-    return new TenureEnd({
+  /** Renews the lease while this node is its committed holder; stops the moment the state moved on. */
+  #followLease(): void {
+    const { token } = this.lease;
+    if (token === null || whyNotRenewed(this.state(), { from: this.selfId, token }) === null) return;
+    this.log.info(`this node no longer holds the lease of token ${formatToken(token)}`);
+    this.lease.forget();
+  }
+
+  connectPeers(known: readonly KnownPeer[]): void {
+    const { members } = this.state();
+    const peers = (members.length > 0 ? members : known)
+      .filter((peer) => peer.id !== this.selfId)
+      .map((peer) => ({ id: peer.id, address: peer.address }));
+    const key = JSON.stringify(peers);
+    if ((peers.length === 0 && members.length === 0) || key === this.#peersKey) return;
+    this.#peersKey = key;
+    this.transport.setPeers(peers);
+    // A new member can not stream before its slot is there.
+    void this.slots.maintain();
+    this.peerStatus.keepOnly(new Set(peers.map((peer) => peer.id)));
+  }
+
+  /** Several members may have moved at once: without a leader no log tells where they are. */
+  #configuredAddress(id: NodeId): string | null {
+    const name = memberById(this.state(), id)?.name;
+    const peer = this.config().peers.find((one) => one.name === name);
+    return peer === undefined ? null : `${bracketed(peer.host)}:${peer.port}`;
+  }
+
+  #noteLag(lagMs: number): void {
+    if (lagMs <= this.leaseMs() / 4) return;
+    this.log.warning(`the agent's event loop stood still for ${lagMs} ms: is this machine out of memory or CPU?`);
+  }
+
+  #sendGossip(): void {
+    const { promotionWait } = this.executor;
+    const gossip = buildGossip(this.#viewSources());
+    const audience = audienceOf({
+      state: this.state(),
       selfId: this.selfId,
-      state: () => this.driver.state,
-      executor: this.executor,
-      gossip: this.hearsay.gossip,
-      now: monotonicMs,
-      tell: this.#around.tell,
+      leader: this.driver.status().leader,
+      ended: this.tenureEnd.token,
     });
+    this.router.sendGossip(Object.assign(gossip, this.health.gossip(), promotionWait && { promotionWait }), audience);
   }
 
-  #makeLeader(): LeaderLoop {
-    const { config, courier, log } = this.#around;
-    return new LeaderLoop({
+  #viewSources(): Parameters<typeof buildView>[0] {
+    return {
+      config: this.config(),
       selfId: this.selfId,
-      selfName: config().nodeId,
-      driver: this.driver,
-      log,
-      gossip: this.hearsay.gossip,
-      roundTripMs: () => this.latency.longestMs,
-      answerRenewal: (to, token, stampNs, refusal) => courier.answerRenewal(to, token, stampNs, refusal),
-      maximumLagOnFailover: () => config().maximumLagOnFailover,
-    });
-  }
-
-  #makeMembers(): MemberKeeper {
-    const { config, changed, log } = this.#around;
-    const { identity, driver, hearsay, lease } = this;
-    const caughtUp = () => this.freshness.caughtUp;
-    return new MemberKeeper({
-      identity,
-      config,
-      changed,
-      driver,
-      caughtUp,
-      gossip: hearsay.gossip,
-      lease,
-      submit: this.#submitAny,
-      log,
-    });
-  }
-
-  #makeSlots(): SlotKeeper {
-    const { config, log } = this.#around;
-    return new SlotKeeper({
-      selfId: this.selfId,
-      pgdata: () => config().server.pgdata,
-      state: () => this.driver.state,
-      gossip: this.hearsay.gossip,
-      isAlive: (id) => this.hearsay.isAlive(id),
-      mustLetGo: () => this.health.walSpace !== null && mustLetGo(this.health.walSpace),
-      now: monotonicMs,
-      executor: this.executor,
-      server: this.server,
-      log,
-    });
-  }
-
-  #makeStanding(): Standing {
-    const { config, log } = this.#around;
-    const { selfId, driver, hearsay, leaseMs } = this;
-    return new Standing({ selfId, stateDir: config().stateDir, driver, hearsay, leaseMs, now: monotonicMs, log });
-  }
-
-  #makeRivals(): Rivals {
-    const { config, giveWay, view } = this.#around;
-    return new Rivals({
-      state: () => this.driver.state,
-      isLeader: () => this.driver.status().role === "leader",
-      peers: () => config().peers,
-      view,
-      ask: async ({ name, host, port }) =>
-        (await askMember(config(), { name, address: `${bracketed(host)}:${port}` }, "view", {})) as Claim,
-      giveWay,
-    });
+      raft: this.driver.status(),
+      state: this.state(),
+      gossip: this.peerStatus.gossip,
+      observation: this.executor.observation,
+      lineage: this.executor.record,
+      readiness: this.readiness.current,
+      oldestLsn: this.slots.oldestLsn,
+      slots: this.slots.found,
+      serverGone: this.executor.serverGone,
+      removed: this.standing.isRemoved,
+      leaving: this.executor.leaving,
+      rejoining: this.executor.rejoining,
+      rejoinGivenUp: this.executor.wasRejoinGivenUp,
+      rejoinPercent: this.#agent.rejoinPercent,
+      waitingFor: this.leader.waitingFor,
+      lease: { token: this.lease.token, remainingMs: this.lease.remainingMs(), open: this.lease.open },
+      leaderSeenAgoMs: this.standing.leaderSeenAgoMs,
+      loopAgeMs: this.clock.now() - Math.max(this.#stalledAtMs, this.executor.progressAtMs),
+      loopLagMs: this.loop.worstLagMs,
+      unfit: this.lease.token === null ? null : (this.executor.unfit() ?? this.health.unresponsive()),
+      walSpace: this.health.walSpace,
+      certificateEndMs: this.network.certificateEndMs(),
+      tenureEnd: this.tenureEnd,
+      connectionFailure: (id) => this.transport.failure(id),
+      startedAgoMs: this.clock.now() - this.#startedAtMs,
+      nowMs: this.clock.now(),
+      wallMs: this.clock.wallMs(),
+    };
   }
 }

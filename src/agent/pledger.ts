@@ -2,21 +2,22 @@
  * A standby's part in a failover up to the choice: it pledges to follow nothing older, ends its receiver, and tells how far it
  * has come (docs/protocol.md section 7).
  */
+
 import type { NodeAction } from "../control/decisions.js";
 import { lastFollowable, tokensEqual } from "../control/index.js";
 import { type Branch, strayed, strayedFrom } from "../control/lineage.js";
-import type { ControlState, Lsn, Report, Token } from "../control/types.js";
+import type { Lsn, Report, Token } from "../control/types.js";
 import { replayedAll } from "../postgres/observe.js";
 import type { LocalServer, PledgeResult, ServerObservation } from "../postgres/types.js";
-import { delay, monotonicMs } from "./clock.js";
+import { sleep } from "./clock.js";
+import type { NodeContext, Outbox } from "./context.js";
 import { describeError } from "./errors.js";
 import type { NodeRecord } from "./node-record.js";
 import type { ServerWatch } from "./server-watch.js";
 
-export interface PledgerOptions {
+export interface PledgerOptions extends NodeContext {
   readonly server: Pick<LocalServer, "pledge" | "followUnasked" | "leftTimelineAt">;
-  readonly state: () => ControlState;
-  readonly sendReport: (token: Token, report: Report) => void;
+  readonly router: Pick<Outbox, "sendReport">;
 }
 
 interface PledgerParts {
@@ -59,7 +60,9 @@ export class Pledger {
 
   /** `NodeInput.reportedFor`. */
   get reportedFor(): { readonly token: Token; readonly agoMs: number } | null {
-    return this.#reportedFor && { token: this.#reportedFor.token, agoMs: monotonicMs() - this.#reportedFor.atMs };
+    return (
+      this.#reportedFor && { token: this.#reportedFor.token, agoMs: this.#options.clock.now() - this.#reportedFor.atMs }
+    );
   }
 
   async answer(action: Pledge): Promise<void> {
@@ -70,7 +73,7 @@ export class Pledger {
 
   /** Sends the present report again (a new leader recruits from zero). */
   repeatReport(): void {
-    if (this.#report !== null) this.#options.sendReport(this.#report.token, this.#report.report);
+    if (this.#report !== null) this.#options.router.sendReport(this.#report.token, this.#report.report);
   }
 
   /** The report is true still, but nobody can be promoted here before the next start. */
@@ -81,7 +84,7 @@ export class Pledger {
   reportNoPosition(report: Exclude<Report, { kind: "position" }>): void {
     const state = this.#options.state();
     if (state.phase.kind !== "recruit" || state.current === null) return;
-    this.#options.sendReport(state.current, report);
+    this.#options.router.sendReport(state.current, report);
   }
 
   /**
@@ -109,7 +112,7 @@ export class Pledger {
       if (replayed === "never" || !isWanted()) return null;
       still = seen.replayLsn === last && seen.receiver?.status !== "streaming" ? still + 1 : 0;
       last = seen.replayLsn;
-      await delay(settlePollMs);
+      await sleep(this.#options.clock, settlePollMs);
     }
     return null;
   }
@@ -118,7 +121,7 @@ export class Pledger {
   async #reportAsItStands({ token, waitLsn }: Pledge): Promise<boolean> {
     const { record, unlessPromoted } = this.#parts;
     // The leader knows already how this node stands and may choose it at once: its disk is kept free for the promotion.
-    if (this.#hasSettled) await unlessPromoted(delay(choiceMs));
+    if (this.#hasSettled) await unlessPromoted(sleep(this.#options.clock, choiceMs));
     this.#hasSettled = false;
     if (!this.#isRecruiting(token)) return true;
     const recorded = record.savePledge(token);
@@ -129,7 +132,7 @@ export class Pledger {
     if (this.#isRecruiting(token)) await unlessPromoted(recorded);
     if (seen === null || seen.replayLsn === null || !this.#isRecruiting(token)) return false;
     const { replayLsn: lsn, timeline, markerToken, postmasterStartTime } = seen;
-    this.#reportedFor = { token, atMs: monotonicMs() };
+    this.#reportedFor = { token, atMs: this.#options.clock.now() };
     this.#reportPosition(
       token,
       { lsn, timeline: timeline ?? 0, markerToken, lastPrimaryLsn: null },
@@ -222,7 +225,7 @@ export class Pledger {
     const isRejoining = record.rejoinUnder(result.markerToken) !== null;
     const report: Report = isRejoining ? { kind: "rejoining" } : this.#unlessStrayed(position);
     this.#report = { token, report };
-    this.#options.sendReport(token, report);
+    this.#options.router.sendReport(token, report);
   }
 
   /** Where it has left the history that the others know can not be told. */

@@ -1,12 +1,12 @@
 /** Whether the cluster has a primary that works, as an operator's command wants to know it. */
-import { waitUntil } from "./clock.js";
-import type { Hearsay } from "./hearsay.js";
+import { type Clock, waitUntil } from "./clock.js";
+import type { GossipTable } from "./hearsay.js";
 import type { Parts } from "./parts.js";
 
-export interface PrimaryHealthOptions extends Pick<Parts, "selfId" | "leaseMs"> {
+export interface PrimaryHealthOptions extends Pick<Parts, "clock" | "selfId" | "leaseMs"> {
   readonly driver: { readonly state: Pick<Parts["driver"]["state"], "phase" | "lastGranted"> };
   readonly lease: Pick<Parts["lease"], "live">;
-  readonly hearsay: Pick<Hearsay, "gossip" | "isAlive">;
+  readonly peerStatus: Pick<GossipTable, "gossip" | "isAlive">;
 }
 
 /** Who asks waits for 30 s in all. */
@@ -17,7 +17,7 @@ const patienceMs = 10_000;
  * command replace a server that works: for a lease, a node that is alive may still say that it holds one.
  */
 export async function isPrimaryHealthy(options: PrimaryHealthOptions): Promise<boolean> {
-  await waitUntil(() => healthOf(options) !== "unknown", Math.min(options.leaseMs(), patienceMs));
+  await waitUntil(options.clock, () => healthOf(options) !== "unknown", Math.min(options.leaseMs(), patienceMs));
   return healthOf(options) === "healthy";
 }
 
@@ -25,17 +25,17 @@ function healthOf(options: PrimaryHealthOptions): "healthy" | "lost" | "unknown"
   const { phase, lastGranted } = options.driver.state;
   if (phase.kind !== "steady" || lastGranted === null) return "lost";
   // An unresponsive primary may keep its lease, but it cannot complete a switchover.
-  const isResponsive = options.hearsay.gossip.get(lastGranted.holder)?.gossip.unresponsive !== true;
+  const isResponsive = options.peerStatus.gossip.get(lastGranted.holder)?.gossip.unresponsive !== true;
   if (isResponsive && holdsLease(options, lastGranted.holder)) return "healthy";
-  return options.hearsay.isAlive(lastGranted.holder) ? "unknown" : "lost";
+  return options.peerStatus.isAlive(lastGranted.holder) ? "unknown" : "lost";
 }
 
 /** Right after an opening, and while standbys are restarted, they are about to stream: that is waited for as long. */
-export async function isPrimaryStranded(look: () => boolean, leaseMs: number): Promise<boolean> {
-  return !(await waitUntil(() => !look(), Math.min(leaseMs, patienceMs)));
+export async function isPrimaryStranded(clock: Clock, look: () => boolean, leaseMs: number): Promise<boolean> {
+  return !(await waitUntil(clock, () => !look(), Math.min(leaseMs, patienceMs)));
 }
 
-function holdsLease({ selfId, lease, hearsay }: PrimaryHealthOptions, holder: number): boolean {
+function holdsLease({ selfId, lease, peerStatus }: PrimaryHealthOptions, holder: number): boolean {
   if (holder === selfId) return lease.live;
-  return hearsay.isAlive(holder) && hearsay.gossip.get(holder)?.gossip.lease !== null;
+  return peerStatus.isAlive(holder) && peerStatus.gossip.get(holder)?.gossip.lease !== null;
 }

@@ -2,52 +2,42 @@
  * Takes the local server from the grant of a token to an open primary. In quorum mode each step after the marker is a
  * separate action.
  */
+
 import type { NodeAction } from "../control/decisions.js";
 import { formatToken, promotionOf, tokensEqual } from "../control/index.js";
-import type { CommandBody, ControlState, Lsn, PromotionWait, SyncList, Token } from "../control/types.js";
+import type { CommandBody, Lsn, PromotionWait, SyncList, Token } from "../control/types.js";
 import { ServerError } from "../postgres/errors.js";
 import type { LocalServer } from "../postgres/types.js";
-import type { NodeId } from "../raft/types.js";
 import type { Arrivals } from "./arrivals.js";
 import { whyMarkerIsBlocked } from "./blocked-marker.js";
-import { delay, monotonicMs } from "./clock.js";
+import { withTimeout } from "./clock.js";
+import type { NodeContext } from "./context.js";
 import { describeError } from "./errors.js";
+import type { GossipTable } from "./hearsay.js";
 import type { Hooks } from "./hooks.js";
 import type { LeaseKeeper } from "./lease-keeper.js";
-import { type Logger, Problems } from "./logger.js";
+import { Problems } from "./logger.js";
 import type { NodeRecord } from "./node-record.js";
 import type { ServerWatch } from "./server-watch.js";
+import type { SlotKeeper } from "./slot-keeper.js";
+import type { Link } from "./supervisor-link.js";
 import type { SyncListKeeper } from "./sync-list-keeper.js";
 
-export interface PromoterOptions {
-  readonly selfId: NodeId;
-  readonly selfName: string;
-  readonly log: Logger;
+export interface PromoterOptions extends NodeContext {
   readonly server: Pick<LocalServer, "promote" | "writeMarker">;
+  readonly link: Pick<Link, "expire" | "allowRepair">;
   readonly lease: LeaseKeeper;
   readonly hooks: Hooks;
   readonly arrivals: Pick<Arrivals, "promoting">;
-  readonly state: () => ControlState;
-  readonly markerKey: string;
-  /** The highest timeline that any member has reported. */
-  readonly heardTimeline: () => number;
-  /** Resolves when the members' slots are those of the token that is granted to this node. */
-  readonly maintainSlots: () => Promise<void>;
-  /** Expires the lease word: no backend of this server writes from here on. */
-  readonly expireWord: () => Promise<void>;
-  /** Makes the fence admit the statements that can unblock the marker. */
-  readonly allowRepair: () => void;
+  readonly peerStatus: Pick<GossipTable, "newestTimeline">;
+  readonly slots: Pick<SlotKeeper, "maintain">;
 }
 
 interface PromoterParts {
   readonly record: NodeRecord;
   readonly watch: ServerWatch;
   readonly syncList: SyncListKeeper;
-  readonly submit: (command: CommandBody) => Promise<void>;
-  /** Why this server is not fit to be primary, or null. */
-  readonly unfit: () => string | null;
-  /** Asks the executor to decide the next step at once. */
-  readonly goOn: () => void;
+  readonly executor: { unfit(): string | null; kick(): void; propose(command: CommandBody): Promise<void> };
 }
 
 /** Time allowed for disconnecting the standbys of a restarted primary, which takes tens of milliseconds each. */
@@ -73,13 +63,13 @@ export class Promoter {
   constructor(options: PromoterOptions, parts: PromoterParts) {
     this.#options = options;
     this.#parts = parts;
-    this.#problems = new Problems(options.log);
+    this.#problems = new Problems(options.log, options.clock.now);
   }
 
   /** The wait to report to the leader, which suspends its open timeout meanwhile. */
   get wait(): PromotionWait | null {
     const wait = this.#wait;
-    return wait !== null && this.#stillHolds(wait.token) && this.#parts.unfit() === null ? wait : null;
+    return wait !== null && this.#stillHolds(wait.token) && this.#parts.executor.unfit() === null ? wait : null;
   }
 
   /** Withdraws a reported wait when the promotion fails for another reason, so that the leader can replace this node. */
@@ -92,7 +82,7 @@ export class Promoter {
    * that of a manual promotion, is not in the Raft log but may be in the archive. Skipped during a failover to spare the disk.
    */
   async noteTimeline(): Promise<void> {
-    const newest = this.#options.heardTimeline();
+    const newest = this.#options.peerStatus.newestTimeline;
     if (this.#options.state().phase.kind !== "steady" || newest <= this.#knownTimeline) return;
     // A full disk must not stop the executor here.
     await this.#parts.record
@@ -102,7 +92,7 @@ export class Promoter {
 
   async promote({ token, parent, list }: Extract<NodeAction, { type: "promote" }>): Promise<void> {
     const { lease, hooks } = this.#options;
-    const { syncList, watch, goOn } = this.#parts;
+    const { syncList, watch, executor } = this.#parts;
     // End recovery while the lease is being acquired, unless a later step could still refuse the promotion.
     const isSure = !hooks.mayVeto && (list === null || syncList.isInForce(list));
     const early = isSure && watch.last?.inRecovery !== false ? this.#endRecovery(token, parent) : null;
@@ -124,7 +114,7 @@ export class Promoter {
       watch.doubt();
       // Standbys and clients are waiting for the marker, so write it without another observation.
       if (syncList.isInForce(list)) await this.#markAt(fork, token, parent);
-      else goOn();
+      else executor.kick();
       return;
     }
     if (!(await this.#writeMarker(token, parent))) return;
@@ -134,7 +124,7 @@ export class Promoter {
   /** @returns false when the lease was lost before. */
   async open({ token, timeline, forkLsn }: Fork & { readonly token: Token }): Promise<boolean> {
     const { lease, log, hooks } = this.#options;
-    const unfit = this.#parts.unfit();
+    const unfit = this.#parts.executor.unfit();
     if (unfit !== null) {
       this.#problems.tell(`not opening this server as primary: ${unfit}`);
       return false;
@@ -147,13 +137,13 @@ export class Promoter {
     hooks.roleChanged("primary", token);
     this.#problems.forget();
     this.#parts.watch.forget();
-    await this.#parts.submit({ type: "opened", token, timeline, forkLsn });
+    await this.#parts.executor.propose({ type: "opened", token, timeline, forkLsn });
     return true;
   }
 
   async setSyncList(list: SyncList): Promise<void> {
     await this.#parts.syncList.set(list, this.#patienceMs);
-    this.#parts.goOn();
+    this.#parts.executor.kick();
   }
 
   async mark(token: Token, parent: Token | null): Promise<void> {
@@ -164,7 +154,7 @@ export class Promoter {
   /** The marker commits locally, because no standby streams from this server until `marked` is in the Raft log. */
   async #markAt(fork: Fork, token: Token, parent: Token | null): Promise<void> {
     if (!(await this.#writeMarker(token, parent))) return;
-    await this.#parts.submit({ type: "marked", token, ...fork });
+    await this.#parts.executor.propose({ type: "marked", token, ...fork });
   }
 
   get #patienceMs(): number {
@@ -182,25 +172,27 @@ export class Promoter {
 
   /** Returns false if the lease was lost or the marker is blocked. */
   async #writeMarker(token: Token, parent: Token | null): Promise<boolean> {
-    const { server, selfName: node, markerKey } = this.#options;
+    const { server, selfName: node, config } = this.#options;
+    const { markerKey } = config();
     if (!this.#stillHolds(token)) return false;
     return this.unlessBlocked(token, () => server.writeMarker({ token, parent, node, markerKey }).then(() => true));
   }
 
   /** Runs a write that the opening depends on. If it needs an operator's repair, reports the wait and returns false. */
   async unlessBlocked(token: Token, write: () => Promise<boolean>): Promise<boolean> {
-    const { lease, allowRepair, selfName } = this.#options;
-    if (monotonicMs() - this.#blockedAtMs < blockedRetryMs) return false;
+    const { lease, link, config, selfName } = this.#options;
+    if (this.#options.clock.now() - this.#blockedAtMs < blockedRetryMs) return false;
     let reason: string | null = null;
     try {
       return await write();
     } catch (error) {
       reason = lease.open ? null : whyMarkerIsBlocked(error);
       if (reason === null) throw error;
-      this.#blockedAtMs = monotonicMs();
+      this.#blockedAtMs = this.#options.clock.now();
       this.#problems.tell(`cannot open node "${selfName}" as primary: ${reason}`);
       this.#parts.watch.doubt();
-      allowRepair();
+      // The 0.1.0 library, which lacks this setting, would log the message as invalid.
+      if (config().prePromoteTimeoutMs !== undefined) link.allowRepair();
       return false;
     } finally {
       this.#wait = reason === null ? null : { token, reason };
@@ -235,15 +227,15 @@ export class Promoter {
   }
 
   async #giveBack(token: Token, veto: string): Promise<void> {
-    const { lease, log, expireWord } = this.#options;
+    const { lease, log, link } = this.#options;
     log.warning(`not promoted: ${veto}`);
     lease.forget();
     // Durable: from here on this node only ever releases the token. Holding it again while the release may still be
     // committed would let another node be granted beside a live lease.
     await this.#parts.record.renounce(token);
-    await expireWord();
+    await link.expire();
     const text = `The pre_promote hook refused: ${veto}`;
-    await this.#parts.submit({ type: "release", token, shutdownLsn: null, text });
+    await this.#parts.executor.propose({ type: "release", token, shutdownLsn: null, text });
   }
 
   /**
@@ -251,7 +243,7 @@ export class Promoter {
    * here, in recovery or not. @returns null when the token was replaced meanwhile
    */
   async #endRecovery(token: Token, parent: Token | null): Promise<Fork | null> {
-    const { server, heardTimeline, arrivals } = this.#options;
+    const { server, peerStatus, arrivals } = this.#options;
     const isInRecovery = this.#parts.watch.last?.inRecovery !== false;
     if (isInRecovery) arrivals.promoting(token);
     if (isInRecovery && this.#wasPrimaryOf(parent)) await this.#dismissStandbys();
@@ -260,7 +252,7 @@ export class Promoter {
     if (!this.#isGranted(token)) return null;
     const parentTimeline = this.#timelineOf(parent);
     // A server that has its timeline already needs no other number.
-    const newestTimeline = isInRecovery ? Math.max(this.#knownTimeline, heardTimeline()) : 1;
+    const newestTimeline = isInRecovery ? Math.max(this.#knownTimeline, peerStatus.newestTimeline) : 1;
     for (;;) {
       try {
         return await server.promote(this.#patienceMs, parentTimeline, newestTimeline);
@@ -283,7 +275,7 @@ export class Promoter {
    * marker could not tell whose timeline that is, and would be copied. That costs time and no data, so the promotion does not wait long.
    */
   async #dismissStandbys(): Promise<void> {
-    await Promise.race([this.#options.maintainSlots(), delay(dismissPatienceMs)]);
+    await withTimeout(this.#options.clock, dismissPatienceMs, this.#options.slots.maintain());
   }
 
   /**
@@ -291,8 +283,8 @@ export class Promoter {
    * leader may be out of reach; refused when another failover has begun.
    */
   #tellFork(token: Token, fork: Fork): void {
-    this.#parts
-      .submit({ type: "marked", token, ...fork })
+    this.#parts.executor
+      .propose({ type: "marked", token, ...fork })
       .catch((error: unknown) =>
         this.#problems.tell(`the fork of ${formatToken(token)} could not be told: ${describeError(error)}`),
       );

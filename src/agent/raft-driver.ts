@@ -2,6 +2,7 @@
  * Drives the pure Raft core: takes its Ready, makes it durable, sends what may be sent, applies what is committed, and
  * tells those who wait for a proposal what became of it. The only place where the core meets disk, network and time.
  */
+
 import { ControlError } from "../control/index.js";
 import type { Refusal } from "../control/outcome.js";
 import type { Command, ControlState, Outcome } from "../control/types.js";
@@ -20,12 +21,12 @@ import type {
   Term,
 } from "../raft/types.js";
 import type { RaftStorage } from "../storage/types.js";
-import { monotonicMs } from "./clock.js";
+import { type Clock, sleep } from "./clock.js";
 import type { StateMachine } from "./state-machine.js";
 import { Ticker } from "./ticker.js";
 
 /** Between two ticks while heartbeats are all that is due. */
-export interface Calm {
+export interface Idle {
   /** Of a leader. */
   readonly leadingMs: Millis;
   /** Of a follower, from its leader's last word on: the minimum election timeout, before which no tick does anything. */
@@ -35,6 +36,7 @@ export interface Calm {
 }
 
 export interface DriverOptions<State, Input> {
+  readonly clock: Clock;
   readonly node: RaftNode;
   readonly storage: RaftStorage;
   readonly machine: StateMachine<State, Input>;
@@ -53,7 +55,7 @@ export interface DriverOptions<State, Input> {
    */
   readonly onTick?: (withinMs: Millis) => void;
   /** Asked after `onTick`; null or left out: anything may be due, and the next one comes after `tickIntervalMs`. */
-  readonly calm?: () => Calm | null;
+  readonly idle?: () => Idle | null;
   /** Applied entries between two snapshots. */
   readonly compactEvery: number;
 }
@@ -73,7 +75,7 @@ export class RaftDriver<State = ControlState, Input = Command> {
   #pumping = false;
   #stopped = false;
   #tickIntervalMs: Millis;
-  readonly #ticker = new Ticker(() => this.#tick());
+  readonly #ticker: Ticker;
   #tickedAtMs: Millis = 0;
   #withinMs: Millis = 0;
   #stirredAtMs: Millis = Number.NEGATIVE_INFINITY;
@@ -86,6 +88,7 @@ export class RaftDriver<State = ControlState, Input = Command> {
 
   constructor(options: DriverOptions<State, Input>) {
     this.#options = options;
+    this.#ticker = new Ticker(() => this.#tick(), options.clock);
     this.#tickIntervalMs = options.tickIntervalMs;
     const { machine, storage } = options;
     const { snapshot } = storage.initial;
@@ -98,6 +101,11 @@ export class RaftDriver<State = ControlState, Input = Command> {
     return this.#state;
   }
 
+  /** For invariant checks. All input must go through the driver. */
+  get core(): RaftNode {
+    return this.#options.node;
+  }
+
   status(): Status {
     this.#status ??= this.#options.node.status();
     return this.#status;
@@ -105,11 +113,11 @@ export class RaftDriver<State = ControlState, Input = Command> {
 
   /** Since anything but heartbeats and their answers came in, or was committed. */
   get quietForMs(): Millis {
-    return monotonicMs() - this.#stirredAtMs;
+    return this.#options.clock.now() - this.#stirredAtMs;
   }
 
   start(): void {
-    this.#options.node.tick(monotonicMs());
+    this.#options.node.tick(this.#options.clock.now());
     this.#status = null;
     this.#tickAgainIn(this.#tickIntervalMs);
     this.#pump();
@@ -122,13 +130,13 @@ export class RaftDriver<State = ControlState, Input = Command> {
 
   #tick(): void {
     const withinMs = this.#withinMs;
-    this.#tickedAtMs = monotonicMs();
+    this.#tickedAtMs = this.#options.clock.now();
     this.#options.onTick?.(withinMs);
-    const calm = this.#options.calm?.() ?? null;
+    const idle = this.#options.idle?.() ?? null;
     const isLeader = this.status().role === "leader";
-    this.#isTickOwed = isLeader && calm?.isRoundNear === true;
+    this.#isTickOwed = isLeader && idle?.isRoundNear === true;
     if (!this.#isTickOwed) this.#routine((now) => this.#options.node.tick(now));
-    if (!this.#stopped) this.#tickAgainIn(this.#pauseMs(calm, isLeader));
+    if (!this.#stopped) this.#tickAgainIn(this.#pauseMs(idle, isLeader));
   }
 
   #tickAgainIn(ms: Millis): void {
@@ -136,18 +144,18 @@ export class RaftDriver<State = ControlState, Input = Command> {
     this.#ticker.next(ms);
   }
 
-  #pauseMs(calm: Calm | null, isLeader: boolean): Millis {
-    if (calm === null) return this.#tickIntervalMs;
-    if (isLeader) return calm.leadingMs;
+  #pauseMs(idle: Idle | null, isLeader: boolean): Millis {
+    if (idle === null) return this.#tickIntervalMs;
+    if (isLeader) return idle.leadingMs;
     if (this.#ledAtMs === null) return this.#tickIntervalMs;
-    return Math.max(this.#tickIntervalMs, this.#ledAtMs + calm.followingMs - monotonicMs());
+    return Math.max(this.#tickIntervalMs, this.#ledAtMs + idle.followingMs - this.#options.clock.now());
   }
 
   async stop(): Promise<void> {
     this.#stopped = true;
     this.#ticker.stop();
     for (const index of [...this.#waiters.keys()]) this.#resolve(index, lost("this agent is stopping"));
-    while (this.#pumping) await new Promise((resolve) => setImmediate(resolve));
+    while (this.#pumping) await sleep(this.#options.clock, 0);
     await this.#options.storage.close();
   }
 
@@ -163,7 +171,7 @@ export class RaftDriver<State = ControlState, Input = Command> {
   #led({ from, term }: Message): void {
     const status = this.status();
     if (status.role !== "follower" || status.leader !== from || status.term !== term) return;
-    this.#ledAtMs = monotonicMs();
+    this.#ledAtMs = this.#options.clock.now();
     if (this.#withinMs > this.#tickIntervalMs && this.#ledAtMs - this.#tickedAtMs >= this.#tickIntervalMs) this.#tick();
   }
 
@@ -246,7 +254,7 @@ export class RaftDriver<State = ControlState, Input = Command> {
   }
 
   #stirred(): void {
-    this.#stirredAtMs = monotonicMs();
+    this.#stirredAtMs = this.#options.clock.now();
     if (this.#stopped || this.#withinMs <= this.#tickIntervalMs) return;
     this.#withinMs = Math.min(this.#withinMs, this.#stirredAtMs - this.#tickedAtMs + this.#tickIntervalMs);
     this.#ticker.within(this.#tickIntervalMs);
@@ -257,7 +265,7 @@ export class RaftDriver<State = ControlState, Input = Command> {
     if (this.#stopped) return;
     this.#status = null;
     try {
-      apply(monotonicMs());
+      apply(this.#options.clock.now());
     } catch (error) {
       this.#fail(error);
       return;

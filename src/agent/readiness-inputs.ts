@@ -1,10 +1,13 @@
 /** Derives the readiness monitor's inputs from what the agent already knows. No I/O. */
+
 import { type Finding, warning } from "../control/findings.js";
 import { maxRoundTripMs } from "../control/lease.js";
 import { isElectable, isReleased, memberById } from "../control/membership.js";
 import type { ControlState, ServerState } from "../control/types.js";
 import type { NodeId } from "../raft/types.js";
-import type { Parts } from "./parts.js";
+import type { Executor } from "./executor.js";
+import type { GossipTable } from "./hearsay.js";
+import type { RaftDriver } from "./raft-driver.js";
 import type { ReadinessOptions } from "./readiness.js";
 
 type RoundTrip = (id: NodeId) => number | null;
@@ -24,7 +27,12 @@ const loginFallback = warning(
 );
 
 export function readinessInputs(
-  { selfId, driver, hearsay, executor }: Pick<Parts, "selfId" | "driver" | "hearsay" | "executor">,
+  {
+    selfId,
+    driver,
+    peerStatus,
+    executor,
+  }: { selfId: NodeId; driver: RaftDriver; peerStatus: GossipTable; executor: Executor },
   roundTripMs: RoundTrip,
 ): Pick<ReadinessOptions, "observed" | "peers" | "transition" | "serverStopped"> {
   return {
@@ -35,8 +43,8 @@ export function readinessInputs(
     ],
     peers: () =>
       driver.state.members.flatMap((member) => {
-        const gossip = hearsay.gossip.get(member.id)?.gossip;
-        const isUp = member.kind === "data" && hearsay.isAlive(member.id) && acceptsLogins.has(gossip?.state);
+        const gossip = peerStatus.gossip.get(member.id)?.gossip;
+        const isUp = member.kind === "data" && peerStatus.isAlive(member.id) && acceptsLogins.has(gossip?.state);
         return isUp && member.id !== selfId ? [{ member, hbaRevision: gossip?.readiness?.hbaRevision ?? 0 }] : [];
       }),
     transition: () => {

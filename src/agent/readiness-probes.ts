@@ -7,7 +7,6 @@ import { findUncopyable } from "../postgres/copyable.js";
 import { checkPeerLogin } from "../postgres/peer-login.js";
 import type { LocalServer } from "../postgres/types.js";
 import { certificateEndMs, describeExpiry } from "../transport/index.js";
-import { wallClockMs } from "./clock.js";
 import { loadCredentials, loadHttpTls, loadHttpToken } from "./credentials.js";
 import { describeError, hintOf } from "./errors.js";
 import type { ReadinessProbes } from "./readiness.js";
@@ -104,9 +103,9 @@ async function checkCredentials(config: AgentConfig, setting: NextSetting): Prom
 
 function checkExpiry(certificate: string): Finding[] {
   const endMs = certificateEndMs(certificate);
-  const expiry = describeExpiry(endMs, wallClockMs());
+  const expiry = describeExpiry(endMs, Date.now());
   if (expiry === null) return [];
-  const report = endMs <= wallClockMs() ? restartBlocker : warning;
+  const report = endMs <= Date.now() ? restartBlocker : warning;
   return [
     report(
       "credentials",

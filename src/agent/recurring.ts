@@ -1,4 +1,4 @@
-/** What is done again and again, hung on one timer: each timer of its own would wake the process once more. */
+/** The deadline scheduler for all periodic work. It runs on the Raft driver's tick, so that no job needs its own timer. */
 interface Job {
   readonly everyMs: number;
   readonly run: () => void;
@@ -7,33 +7,31 @@ interface Job {
 
 export class Recurring {
   readonly #now: () => number;
-  #jobs: Job[] = [];
+  readonly #jobs = new Set<Job>();
 
   constructor(now: () => number) {
     this.#now = now;
   }
 
-  /** @returns what ends it */
+  /** Returns a function that removes the job. */
   every(everyMs: number, run: () => void): () => void {
     const job = { everyMs, run, dueMs: this.#now() + everyMs };
-    this.#jobs.push(job);
-    return () => {
-      this.#jobs = this.#jobs.filter((other) => other !== job);
-    };
+    this.#jobs.add(job);
+    return () => this.#jobs.delete(job);
   }
 
-  /** To be called each `tickMs`: with the tick that is nearest to its time each job has its turn. */
+  /** Runs each job on the tick that is nearest to its deadline. `tickMs` is the current interval between ticks. */
   tick(tickMs: number): void {
     const nowMs = this.#now();
     for (const job of this.#jobs) {
       if (nowMs < job.dueMs - tickMs / 2) continue;
-      // Not from when it was due: after a standstill once is enough.
+      // Runs that were missed during a pause are not made up.
       job.dueMs = Math.max(job.dueMs + job.everyMs, nowMs + job.everyMs - tickMs / 2);
       job.run();
     }
   }
 
   clear(): void {
-    this.#jobs = [];
+    this.#jobs.clear();
   }
 }

@@ -13,7 +13,7 @@ export type Claim = Pick<NodeView, "clusterId" | "systemIdentifier"> & {
 
 export type Peer = AgentConfig["peers"][number];
 
-export interface RivalsOptions {
+export interface SplitBrainOptions {
   readonly state: () => ControlState;
   readonly isLeader: () => boolean;
   readonly peers: () => readonly Peer[];
@@ -23,11 +23,11 @@ export interface RivalsOptions {
   readonly giveWay: (text: string) => void;
 }
 
-export class Rivals {
-  readonly #options: RivalsOptions;
+export class SplitBrainDetector {
+  readonly #options: SplitBrainOptions;
   readonly #asked = new Set<string>();
 
-  constructor(options: RivalsOptions) {
+  constructor(options: SplitBrainOptions) {
     this.#options = options;
   }
 

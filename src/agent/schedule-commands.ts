@@ -1,8 +1,9 @@
 /** Schedules a switchover, cancels it, and starts it when it is due. */
+
 import { dueSwitchover, nodeName } from "../control/index.js";
 import type { CommandBody, Outcome } from "../control/types.js";
 import type { NodeId } from "../raft/types.js";
-import { wallClockMs } from "./clock.js";
+import type { Clock } from "./clock.js";
 import { type Args, accepted, type CommandContext, primaryId, resolveTarget, targetName } from "./command-context.js";
 import { CommandError } from "./errors.js";
 import type { Logger } from "./logger.js";
@@ -22,7 +23,7 @@ export async function schedule(context: CommandContext, args: Args): Promise<str
   if (typeof args.from === "string" && args.from !== name) {
     throw new CommandError("other-primary", `${args.from} is not the primary: it is ${name}`, "");
   }
-  const dueMs = dueTime(args.at);
+  const dueMs = dueTime(args.at, context.clock.wallMs());
   const target = resolveTarget(state, args.target);
   if (target === holder) {
     throw new CommandError("is-primary", `${name} is the primary already`, "Name another node.", "22023");
@@ -33,9 +34,9 @@ export async function schedule(context: CommandContext, args: Args): Promise<str
   return `switchover from ${name} to ${targetName(state, target)} scheduled for ${due}`;
 }
 
-function dueTime(at: unknown): number {
+function dueTime(at: unknown, nowMs: number): number {
   const dueMs = parseTime(at);
-  if (dueMs > wallClockMs()) return dueMs;
+  if (dueMs > nowMs) return dueMs;
   throw new CommandError("past", `${String(at)} is over already`, "Name a time to come.", "22023");
 }
 
@@ -45,6 +46,7 @@ export async function unschedule(context: CommandContext): Promise<string> {
 }
 
 export interface SchedulerOptions {
+  readonly clock: Clock;
   readonly driver: Pick<RaftDriver, "state" | "status">;
   readonly submit: (command: CommandBody) => Promise<Outcome>;
   /** Rejects with code "not-ready" if the switchover fails its readiness checks. */
@@ -61,7 +63,7 @@ export class Scheduler {
     this.#options = options;
   }
 
-  look(wallMs: number = wallClockMs()): void {
+  look(wallMs: number = this.#options.clock.wallMs()): void {
     const { driver } = this.#options;
     if (this.#submitting || driver.status().role !== "leader") return;
     const command = dueSwitchover(driver.state, wallMs);

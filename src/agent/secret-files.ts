@@ -2,7 +2,6 @@
 import type { AgentConfig } from "../control/types.js";
 import type { HttpTls } from "../http/server.js";
 import { certificateEndMs, describeExpiry } from "../transport/index.js";
-import { wallClockMs } from "./clock.js";
 import { type Credentials, loadCredentials, loadHttpTls } from "./credentials.js";
 import { describeWithHint } from "./errors.js";
 import type { Logger } from "./logger.js";
@@ -47,7 +46,7 @@ export class SecretFiles {
   }
 
   /** To be called more often than once a day, which is how often it warns. */
-  warnOfExpiry(nowMs = wallClockMs()): void {
+  warnOfExpiry(nowMs = Date.now()): void {
     const endMs = this.#certificateEndMs;
     const text = endMs === null ? null : describeExpiry(endMs, nowMs);
     if (text === null || nowMs - this.#expiryToldAtMs < dayMs) return;

@@ -1,20 +1,16 @@
 /** How the local server was seen last, and for how long it has been so. */
+
 import { compareLsn, lsnDifference, tokensEqual } from "../control/index.js";
 import { markerOf } from "../control/lineage.js";
 import { newerToken } from "../control/token.js";
-import type { ControlState, Lsn, Token } from "../control/types.js";
+import type { Lsn, Token } from "../control/types.js";
 import type { LocalServer, ServerObservation } from "../postgres/types.js";
-import { monotonicMs } from "./clock.js";
-import { type Logger, Problems } from "./logger.js";
+import type { NodeContext } from "./context.js";
+import { Problems } from "./logger.js";
 import type { NodeRecord } from "./node-record.js";
 
-export interface ServerWatchOptions {
+export interface ServerWatchOptions extends NodeContext {
   readonly server: Pick<LocalServer, "observe">;
-  readonly log: Logger;
-  readonly state: () => ControlState;
-  /** The server is down already, for a rejoin that an earlier agent has asked for. */
-  readonly rejoining: boolean;
-  readonly onObserved: () => void;
 }
 
 /** A standby is looked at each time while more than this comes in between two looks: its position is asked for. */
@@ -25,13 +21,14 @@ export class ServerWatch {
   readonly #record: NodeRecord;
   readonly #problems: Problems;
   #last: ServerObservation | null = null;
+  observedAtMs: number;
   #isGone: boolean;
   /** Seen since the last time for a regular look. */
   #isSeen = false;
   #isDoubtful = false;
   /** Number of the newest look; the answer to an older one is dropped. */
   #looks = 0;
-  #replayed: { readonly lsn: Lsn | null; readonly sinceMs: number } = { lsn: null, sinceMs: monotonicMs() };
+  #replayed: { readonly lsn: Lsn | null; readonly sinceMs: number };
   #rejectingSinceMs: number | null = null;
   #receiverWaitsSinceMs: number | null = null;
   #heldByArchiveSinceMs: number | null = null;
@@ -43,8 +40,10 @@ export class ServerWatch {
   constructor(options: ServerWatchOptions, record: NodeRecord) {
     this.#options = options;
     this.#record = record;
-    this.#problems = new Problems(options.log);
-    this.#isGone = options.rejoining;
+    this.#problems = new Problems(options.log, options.clock.now);
+    this.#isGone = options.config().standsInFor === "rejoin";
+    this.#replayed = { lsn: null, sinceMs: options.clock.now() };
+    this.observedAtMs = options.clock.now();
   }
 
   get last(): ServerObservation | null {
@@ -66,26 +65,26 @@ export class ServerWatch {
   }
 
   get rejectingForMs(): number {
-    return sinceOr0(this.#rejectingSinceMs);
+    return this.#elapsedMs(this.#rejectingSinceMs);
   }
 
   get receiverWaitsForMs(): number {
-    return sinceOr0(this.#receiverWaitsSinceMs);
+    return this.#elapsedMs(this.#receiverWaitsSinceMs);
   }
 
   /** Replay waits for an archive that was taken from this standby, in a command that was under way then and does not end. */
   get heldByArchiveForMs(): number {
-    return sinceOr0(this.#heldByArchiveSinceMs);
+    return this.#elapsedMs(this.#heldByArchiveSinceMs);
   }
 
   /** `ServerObservation.lowerThanPrimary` names settings. */
   get lowerThanPrimaryForMs(): number {
-    return sinceOr0(this.#lowerThanPrimarySinceMs);
+    return this.#elapsedMs(this.#lowerThanPrimarySinceMs);
   }
 
   /** The position of replay. */
   get standsStillForMs(): number {
-    return monotonicMs() - this.#replayed.sinceMs;
+    return this.#options.clock.now() - this.#replayed.sinceMs;
   }
 
   get isStreaming(): boolean {
@@ -152,18 +151,23 @@ export class ServerWatch {
     this.#noteTimes(seen);
     if (seen.reachable) await this.#record.forgetRejoin(seen.markerToken);
     this.#noteReceiver(seen);
-    this.#options.onObserved();
+    this.observedAtMs = this.#options.clock.now();
     return seen;
   }
 
+  #elapsedMs(sinceMs: number | null): number {
+    return sinceMs === null ? 0 : this.#options.clock.now() - sinceMs;
+  }
+
   #noteTimes(seen: ServerObservation): void {
-    this.#rejectingSinceMs = seen.rejecting ? (this.#rejectingSinceMs ?? monotonicMs()) : null;
-    this.#receiverWaitsSinceMs = receiverWaits(seen) ? (this.#receiverWaitsSinceMs ?? monotonicMs()) : null;
+    const nowMs = this.#options.clock.now();
+    this.#rejectingSinceMs = seen.rejecting ? (this.#rejectingSinceMs ?? nowMs) : null;
+    this.#receiverWaitsSinceMs = receiverWaits(seen) ? (this.#receiverWaitsSinceMs ?? nowMs) : null;
     const isHeld = seen.waitsForArchive && !seen.readsArchive;
-    this.#heldByArchiveSinceMs = isHeld ? (this.#heldByArchiveSinceMs ?? monotonicMs()) : null;
+    this.#heldByArchiveSinceMs = isHeld ? (this.#heldByArchiveSinceMs ?? nowMs) : null;
     const isLower = seen.lowerThanPrimary.length > 0;
-    this.#lowerThanPrimarySinceMs = isLower ? (this.#lowerThanPrimarySinceMs ?? monotonicMs()) : null;
-    if (seen.replayLsn !== this.#replayed.lsn) this.#replayed = { lsn: seen.replayLsn, sinceMs: monotonicMs() };
+    this.#lowerThanPrimarySinceMs = isLower ? (this.#lowerThanPrimarySinceMs ?? nowMs) : null;
+    if (seen.replayLsn !== this.#replayed.lsn) this.#replayed = { lsn: seen.replayLsn, sinceMs: nowMs };
   }
 
   #noteReceiver(seen: ServerObservation): void {
@@ -184,10 +188,6 @@ export class ServerWatch {
     const markerToken = this.expectedMarker(seen.timeline, null);
     return markerToken === undefined ? { ...seen, inRecovery: null, replayLsn: null } : { ...seen, markerToken };
   }
-}
-
-function sinceOr0(sinceMs: number | null): number {
-  return sinceMs === null ? 0 : monotonicMs() - sinceMs;
 }
 
 function isStreaming(seen: ServerObservation | null): boolean {

@@ -1,30 +1,25 @@
 /** Keeps a slot for every other data node, so that this server still has the WAL that they need next; and logical slots. */
+
 import { hasSet } from "../control/durability.js";
-import { currentHolder, memberById, newerToken, promotionOf, tokensEqual } from "../control/index.js";
-import type { ControlState, Gossip, Lsn, Token } from "../control/types.js";
-import { readControlFile } from "../postgres/control-file.js";
+import { currentHolder, memberById, mustLetGo, newerToken, promotionOf, tokensEqual } from "../control/index.js";
+import type { Lsn, Token } from "../control/types.js";
 import type { SlotCopies } from "../postgres/slots.js";
-import type { LocalServer, SlotsFound } from "../postgres/types.js";
-import { oldestWalLsn } from "../postgres/wal-files.js";
+import type { LocalServer, ServerObservation, SlotsFound } from "../postgres/types.js";
 import type { Millis, NodeId } from "../raft/types.js";
+import type { NodeContext } from "./context.js";
+import type { Postmaster } from "./environment.js";
 import { describeError } from "./errors.js";
-import type { Executor } from "./executor.js";
-import { type Logger, Problems } from "./logger.js";
+import type { HealthKeeper } from "./health-keeper.js";
+import type { GossipTable } from "./hearsay.js";
+import { Problems } from "./logger.js";
 import { singleFlight } from "./single-flight.js";
 
-export interface SlotKeeperOptions {
-  readonly selfId: NodeId;
-  readonly pgdata: () => string;
-  readonly state: () => ControlState;
-  readonly gossip: ReadonlyMap<NodeId, { readonly gossip: Gossip }>;
-  /** Whether a node was heard of within a lease. */
-  readonly isAlive: (id: NodeId) => boolean;
-  /** Whether the WAL volume runs full. */
-  readonly mustLetGo: () => boolean;
-  readonly now: () => Millis;
-  readonly executor: Pick<Executor, "observation" | "leaving">;
+export interface SlotKeeperOptions extends NodeContext {
   readonly server: Pick<LocalServer, "maintainSlots" | "copySlots" | "keepLogicalSlots">;
-  readonly log: Logger;
+  readonly postmaster: Pick<Postmaster, "oldestWalLsn" | "redoLsn">;
+  readonly peerStatus: Pick<GossipTable, "isAlive">;
+  readonly health: Pick<HealthKeeper, "walSpace">;
+  readonly executor: { readonly observation: ServerObservation | null; readonly leaving: boolean };
 }
 
 /** Of the regular rounds of a standby that has nothing to do but to move its slots on: they keep some seconds of WAL more. */
@@ -43,13 +38,13 @@ export class SlotKeeper {
   /** All was well when the last round began, and it has succeeded. */
   #wasSettled = false;
   #roundsLeftOut = 0;
-  #putOff: NodeJS.Timeout | undefined;
+  #stopTimer: (() => void) | undefined;
   /** Of a promotion here that is under way, and does not need them. */
   #afterFork: SlotCopies | null = null;
 
   constructor(options: SlotKeeperOptions) {
     this.#options = options;
-    this.#problems = new Problems(options.log);
+    this.#problems = new Problems(options.log, options.clock.now);
   }
 
   /** Where the oldest WAL that this server still has begins; null: not known yet. */
@@ -73,25 +68,30 @@ export class SlotKeeper {
 
   /** A standby in a cluster where all stream, with room for WAL, and without failover slots to keep in step. */
   #isSettled(): boolean {
-    const { executor, selfId, state, gossip, mustLetGo } = this.#options;
+    const { executor, selfId, state, gossip } = this.#options;
     const { phase, members } = state();
     const holder = currentHolder(state());
     if (phase.kind !== "steady" || holder === null || executor.observation?.receiver?.status !== "streaming")
       return false;
     // A whole switchover may fall between two rounds.
     if (!tokensEqual(this.#token(), this.#lastToken)) return false;
-    if (mustLetGo() || gossip.get(holder)?.gossip.failoverSlots === true) return false;
+    if (this.#isVolumeFull() || gossip.get(holder)?.gossip.failoverSlots === true) return false;
     return members.every(({ id, kind }) => kind !== "data" || id === selfId || this.#isHere(id));
+  }
+
+  #isVolumeFull(): boolean {
+    const { walSpace } = this.#options.health;
+    return walSpace !== null && mustLetGo(walSpace);
   }
 
   #isHere(id: NodeId): boolean {
     const said = this.#options.gossip.get(id)?.gossip;
-    return this.#options.isAlive(id) && (said?.role === "primary" || said?.state === "streaming");
+    return this.#options.peerStatus.isAlive(id) && (said?.role === "primary" || said?.state === "streaming");
   }
 
   readonly #noteOldestWal = singleFlight(async () => {
-    const { pgdata, log } = this.#options;
-    await oldestWalLsn(pgdata()).then(
+    const { postmaster, log } = this.#options;
+    await postmaster.oldestWalLsn().then(
       (lsn) => {
         this.#oldestLsn = lsn;
       },
@@ -128,12 +128,13 @@ export class SlotKeeper {
    * later, since this is no promotion, or members may have been pointed here under the older token and must not be served.
    */
   #neededFirst(token: Token): SlotCopies | null {
-    const { executor, selfId, state, gossip, isAlive } = this.#options;
+    const { executor, selfId, state, gossip, peerStatus } = this.#options;
     const parent = executor.observation?.markerToken ?? null;
     if (parent === null || !this.#isChosen(token) || !tokensEqual(parent, this.#lastToken)) return null;
     const replaced = promotionOf(state(), parent)?.holder ?? selfId;
     if (replaced === selfId || executor.leaving) return null;
-    const comesAtOnce = (id: NodeId) => isAlive(id) && (id !== replaced || gossip.get(id)?.gossip.role === "standby");
+    const comesAtOnce = (id: NodeId) =>
+      peerStatus.isAlive(id) && (id !== replaced || gossip.get(id)?.gossip.role === "standby");
     return { parent, token, members: this.#others().filter(comesAtOnce) };
   }
 
@@ -151,34 +152,34 @@ export class SlotKeeper {
 
   /** Again and again until a round has begun: just after its opening the server has not been looked at. */
   #maintainIn(ms: Millis): void {
-    clearTimeout(this.#putOff);
-    this.#putOff = setTimeout(() => {
+    this.#stopTimer?.();
+    this.#stopTimer = this.#options.clock.after(ms, () => {
       this.#maintainIn(putOffMs);
       void this.maintain();
-    }, ms).unref();
+    });
   }
 
   /** Never rejects: what goes wrong is logged, and tried again in the next round. */
   async maintain(): Promise<void> {
-    const { executor, state, server, mustLetGo, gossip, isAlive } = this.#options;
+    const { executor, state, server, gossip, peerStatus } = this.#options;
     const token = this.#token();
     if (!executor.observation?.reachable || executor.leaving || token === null) return;
-    clearTimeout(this.#putOff);
+    this.#stopTimer?.();
     this.#afterFork = null;
     this.#lastToken = token;
     this.#wasSettled = false;
     const isSettled = this.#isSettled();
-    const isFull = mustLetGo();
+    const isFull = this.#isVolumeFull();
     const isStandby = executor.observation.inRecovery === true;
     const members = this.#others().map((id) => {
       const isAway = this.#isAway(id);
-      const said = isAlive(id) ? gossip.get(id)?.gossip : undefined;
+      const said = peerStatus.isAlive(id) ? gossip.get(id)?.gossip : undefined;
       // One whose receiver is only interrupted has its readers still.
       const isDown = isAway && (said === undefined || said.role === "stopped");
       // Not one in rejoin: its copy may be using the slot. What it said last may be a lease old.
       const noReceiverForMs = isAway && said?.state === "in recovery" ? 2 * state().leaseMs : undefined;
       // That of one that is gone stays unused, so that PostgreSQL can end it (idle_replication_slot_timeout).
-      const confirmedLsn = isAlive(id) ? this.#confirmedLsn(id, token) : null;
+      const confirmedLsn = peerStatus.isAlive(id) ? this.#confirmedLsn(id, token) : null;
       return { id, confirmedLsn, letGo: isAway && isFull, hasNoReaders: isDown || isStandby, noReceiverForMs };
     });
     await server
@@ -227,23 +228,23 @@ export class SlotKeeper {
    * one is back in a moment, and needs its WAL.
    */
   #isAway(id: NodeId): boolean {
-    const { state, now } = this.#options;
+    const { state, clock } = this.#options;
     if (this.#isHere(id)) {
       this.#goneSinceMs.delete(id);
       return false;
     }
     // Not since it was last here: between two looks there may be more than a lease.
-    const sinceMs = this.#goneSinceMs.get(id) ?? now();
+    const sinceMs = this.#goneSinceMs.get(id) ?? clock.now();
     this.#goneSinceMs.set(id, sinceMs);
-    return now() - sinceMs > state().leaseMs;
+    return clock.now() - sinceMs > state().leaseMs;
   }
 
   async #keepLogical(token: Token): Promise<void> {
-    const { executor, state, gossip, isAlive, server } = this.#options;
+    const { executor, state, gossip, peerStatus, server } = this.#options;
     const holder = currentHolder(state());
     const { observation } = executor;
     const streaming = [...gossip].flatMap(([id, { gossip: said }]) =>
-      said.state === "streaming" && tokensEqual(said.token, token) && isAlive(id) ? [id] : [],
+      said.state === "streaming" && tokensEqual(said.token, token) && peerStatus.isAlive(id) ? [id] : [],
     );
     this.#found = await server.keepLogicalSlots({
       token,
@@ -260,12 +261,12 @@ export class SlotKeeper {
    * same reason, should the primary lose.
    */
   #confirmedLsn(id: NodeId, token: Token): Lsn | null {
-    const { gossip, pgdata, log } = this.#options;
+    const { gossip, postmaster, log } = this.#options;
     const said = gossip.get(id)?.gossip;
     if (said === undefined || !tokensEqual(said.token, token)) return null;
     if (said.role !== "primary") return said.replayLsn;
     try {
-      return readControlFile(pgdata()).redoLsn;
+      return postmaster.redoLsn();
     } catch (error) {
       // The server writes it without a lock against readers; the slot is moved on at the next look.
       log.debug(`pg_control: ${describeError(error)}`);

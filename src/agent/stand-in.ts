@@ -3,13 +3,14 @@
  * failed, so that the cluster does not miss this node's vote. It is the node's own agent, with its identity and its log, and
  * without a server.
  */
+
 import { createInterface } from "node:readline";
 import type { AgentConfig } from "../control/types.js";
 import { readMeta } from "../storage/index.js";
 import { Agent } from "./agent.js";
-import { monotonicMs } from "./clock.js";
 import { AgentError, describeError } from "./errors.js";
 import { noSupervisor as link } from "./no-supervisor.js";
+import { systemEnvironment } from "./process/system-environment.js";
 import { readForStandIn } from "./stand-in-config.js";
 
 type Task = NonNullable<AgentConfig["standsInFor"]>;
@@ -27,9 +28,11 @@ export async function runStandIn(stateDir: string, task: Task, refused: number):
   for (const event of ["end", "close", "error"]) process.stdin.on(event, () => process.exit(0));
   const input = createInterface({ input: process.stdin });
   try {
-    const agent = new Agent(link, await memberConfig(stateDir, task), (code) => process.exit(code));
+    const agent = new Agent(await memberConfig(stateDir, task), systemEnvironment(link, process.exit));
     // One number a line: percent of what is rewound or copied.
-    input.on("line", (line) => agent.rejoinProgress(Math.trunc(Number(line))));
+    input.on("line", (line) => {
+      agent.rejoinPercent = Math.trunc(Number(line));
+    });
     process.on("SIGTERM", () => agent.terminate());
     process.on("SIGHUP", () => agent.filesMayHaveChanged());
     await agent.start();
@@ -42,9 +45,9 @@ export async function runStandIn(stateDir: string, task: Task, refused: number):
 
 /** A start that may succeed this time is worth more than a vote that nobody needs. */
 function endUnlessMissed(agent: Agent): void {
-  const sinceMs = monotonicMs();
+  const sinceMs = performance.now();
   setInterval(() => {
-    if (!agent.isMissed && monotonicMs() - sinceMs >= firstWordMs) agent.terminate();
+    if (!agent.isMissed && performance.now() - sinceMs >= firstWordMs) agent.terminate();
   }, lookEveryMs);
 }
 

@@ -1,17 +1,13 @@
 /** How this node stands with its cluster: whether a majority is reached, whether it is a member. Changes are logged once. */
+
 import { isFormerMember } from "../control/index.js";
-import type { Hearsay } from "./hearsay.js";
-import type { Logger } from "./logger.js";
+import type { NodeContext } from "./context.js";
+import type { GossipTable } from "./hearsay.js";
 import type { RaftDriver } from "./raft-driver.js";
 
-export interface StandingOptions {
-  readonly selfId: number;
-  readonly stateDir: string;
+export interface StandingOptions extends NodeContext {
   readonly driver: Pick<RaftDriver, "status" | "state">;
-  readonly hearsay: Pick<Hearsay, "isAlive">;
-  readonly leaseMs: () => number;
-  readonly now: () => number;
-  readonly log: Logger;
+  readonly peerStatus: Pick<GossipTable, "isAlive">;
 }
 
 export class Standing {
@@ -24,17 +20,17 @@ export class Standing {
 
   constructor(options: StandingOptions) {
     this.#options = options;
-    this.#sinceMs = options.now();
+    this.#sinceMs = options.clock.now();
   }
 
   /** Since a Raft leader was last known to this node. */
   get leaderSeenAgoMs(): number {
-    return this.#options.now() - this.#leaderSeenAtMs;
+    return this.#options.clock.now() - this.#leaderSeenAtMs;
   }
 
   /** For how long a leader has been known without a break; 0: none is. */
   get ledForMs(): number {
-    return this.#ledSinceMs === null ? 0 : this.#options.now() - this.#ledSinceMs;
+    return this.#ledSinceMs === null ? 0 : this.#options.clock.now() - this.#ledSinceMs;
   }
 
   get isRemoved(): boolean {
@@ -44,25 +40,25 @@ export class Standing {
 
   /** With each tick. */
   look(): void {
-    const { driver, log, stateDir, now } = this.#options;
+    const { driver, log, config, clock } = this.#options;
     const isLed = driver.status().leader !== 0;
-    if (isLed) this.#leaderSeenAtMs = now();
-    this.#ledSinceMs = isLed ? (this.#ledSinceMs ?? now()) : null;
+    if (isLed) this.#leaderSeenAtMs = clock.now();
+    this.#ledSinceMs = isLed ? (this.#ledSinceMs ?? clock.now()) : null;
     this.#noteMajority(isLed);
     if (this.#isRemovalSaid || !this.isRemoved) return;
     this.#isRemovalSaid = true;
     log.error(
-      `this node was removed from the cluster: it takes no part in elections and follows no primary any more. Stop its server; or stop it, remove its state directory ${stateDir} and start it, so that it joins again as a new member`,
+      `this node was removed from the cluster: it takes no part in elections and follows no primary any more. Stop its server; or stop it, remove its state directory ${config().stateDir} and start it, so that it joins again as a new member`,
     );
   }
 
   #noteMajority(isLed: boolean): void {
-    const { driver, hearsay, log, now, selfId } = this.#options;
+    const { driver, peerStatus, log, clock, selfId } = this.#options;
     const leaseMs = this.#options.leaseMs();
-    const isLost = !isLed && now() - Math.max(this.#leaderSeenAtMs, this.#sinceMs) > leaseMs;
+    const isLost = !isLed && clock.now() - Math.max(this.#leaderSeenAtMs, this.#sinceMs) > leaseMs;
     if (isLed && this.#isMajorityLost) log.info("a majority of the members is reached again");
     if (isLost && !this.#isMajorityLost && !this.isRemoved) {
-      const silent = driver.state.members.filter(({ id }) => id !== selfId && !hearsay.isAlive(id));
+      const silent = driver.state.members.filter(({ id }) => id !== selfId && !peerStatus.isAlive(id));
       log.warning(
         `no majority of the members was reached for ${leaseMs} ms (not heard of: ${silent.map(({ name }) => name).join(", ") || "none"}): nobody is promoted, and no primary takes writes, until it is`,
       );

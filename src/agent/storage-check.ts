@@ -22,7 +22,7 @@ export class StorageCheck {
 
   constructor(options: StorageCheckOptions) {
     this.#options = options;
-    this.#problems = new Problems(options.log);
+    this.#problems = new Problems(options.log, () => options.clock.activeMs);
   }
 
   readonly run = singleFlight(async () => {

@@ -1,7 +1,8 @@
 /** How an agent ends whose server is gone: it stays while it is of use, and names the next Raft leader if it leads. */
+
 import { successorOf } from "../control/index.js";
 import type { NodeId } from "../raft/types.js";
-import { waitUntil } from "./clock.js";
+import { type Clock, waitUntil } from "./clock.js";
 import type { RaftDriver } from "./raft-driver.js";
 
 const pollMs = 5;
@@ -11,14 +12,16 @@ const pollMs = 5;
  * more, or when `patienceMs` are over.
  */
 export async function stayOn(
+  clock: Clock,
   lock: { readonly wanted: boolean } | null,
   { isDone, patienceMs }: { isDone: () => boolean; patienceMs: number },
 ): Promise<void> {
-  await waitUntil(() => lock?.wanted !== false || isDone(), patienceMs);
+  await waitUntil(clock, () => lock?.wanted !== false || isDone(), patienceMs);
 }
 
 /** Resolves when another node leads, this one did not, or `patienceMs` are over. */
 export async function passLeadership(
+  clock: Clock,
   driver: Pick<RaftDriver, "status" | "transferLeadership">,
   { selfId, primary, patienceMs }: { selfId: NodeId; primary: NodeId | null; patienceMs: number },
 ): Promise<void> {
@@ -28,5 +31,5 @@ export async function passLeadership(
   const successor = successorOf(status.progress, others, primary);
   if (successor === null) return;
   driver.transferLeadership(successor);
-  await waitUntil(() => driver.status().role !== "leader", patienceMs, pollMs);
+  await waitUntil(clock, () => driver.status().role !== "leader", patienceMs, pollMs);
 }

@@ -1,10 +1,11 @@
 /** The list of synchronous standbys in this life of the agent: set, in force, and proven by a record. */
+
 import type { NodeInput } from "../control/decisions.js";
 import { hasSet, sameSet } from "../control/index.js";
 import type { ControlState, Lsn, SyncList } from "../control/types.js";
 import { formatSyncList, parseSyncList } from "../postgres/sync-list.js";
 import type { LocalServer, ServerObservation } from "../postgres/types.js";
-import { delay, monotonicMs } from "./clock.js";
+import { type Clock, sleep } from "./clock.js";
 
 /** How long a proof is looked for before the server as a whole is looked at again. */
 const proofSliceMs = 200;
@@ -13,6 +14,7 @@ const proofPollMs = 2;
 
 export class SyncListKeeper {
   readonly #server: Pick<LocalServer, "setSyncList" | "writeRecord" | "switchWal" | "isFlushedBy">;
+  readonly #clock: Clock;
   #list: SyncList | null = null;
   /** A record written under `#list`, and whether its members have it. */
   #proof: { readonly lsn: Lsn; readonly done: boolean } | null = null;
@@ -20,7 +22,8 @@ export class SyncListKeeper {
   /** A look at the server that showed another list. */
   #strange: ServerObservation | null = null;
 
-  constructor(server: Pick<LocalServer, "setSyncList" | "writeRecord" | "switchWal" | "isFlushedBy">) {
+  constructor(server: Pick<LocalServer, "setSyncList" | "writeRecord" | "switchWal" | "isFlushedBy">, clock: Clock) {
+    this.#clock = clock;
     this.#server = server;
   }
 
@@ -69,14 +72,14 @@ export class SyncListKeeper {
   async prove(list: SyncList, isWanted: () => boolean): Promise<boolean> {
     const lsn = this.#proof?.lsn ?? (await this.#server.writeRecord());
     this.#proof ??= { lsn, done: false };
-    const untilMs = monotonicMs() + proofSliceMs;
+    const untilMs = this.#clock.now() + proofSliceMs;
     while (!(await this.#server.isFlushedBy(list, lsn))) {
       if (!isWanted()) return false;
-      if (monotonicMs() > untilMs) {
+      if (this.#clock.now() > untilMs) {
         await this.#switchOnce();
         return false;
       }
-      await delay(proofPollMs);
+      await sleep(this.#clock, proofPollMs);
     }
     this.#proof = { lsn, done: true };
     return true;

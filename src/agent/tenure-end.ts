@@ -2,21 +2,16 @@
  * The end of a primary's server, told around as it happens: the primary's agent says that it has ended, each standby that
  * all which came from there is replayed. The leader then knows who has what without asking for it in a recruit.
  */
-import type { HeardGossip } from "../control/heard.js";
+
 import { currentHolder, tokensEqual } from "../control/index.js";
 import { answerPatienceMs, countUnanswered } from "../control/tenure-end.js";
-import type { ControlState, Gossip, Lsn, Token } from "../control/types.js";
-import type { Millis, NodeId } from "../raft/types.js";
-import type { Executor } from "./executor.js";
+import type { Gossip, Lsn, Token } from "../control/types.js";
+import type { NodeId } from "../raft/types.js";
+import type { NodeContext } from "./context.js";
+import type { Pledger } from "./pledger.js";
 
-export interface TenureEndOptions {
-  readonly selfId: NodeId;
-  readonly state: () => ControlState;
-  readonly executor: Pick<Executor, "settled">;
-  readonly gossip: HeardGossip;
-  readonly now: () => Millis;
-  /** Sends gossip now. */
-  readonly tell: () => void;
+export interface TenureEndOptions extends NodeContext {
+  readonly executor: { readonly pledger: Pick<Pledger, "settled"> };
 }
 
 export class TenureEnd {
@@ -36,7 +31,7 @@ export class TenureEnd {
   ended(token: Token, lsn: Lsn | null): void {
     this.token = token;
     this.lsn = lsn;
-    this.#options.tell();
+    this.#options.announce();
   }
 
   /**
@@ -45,15 +40,15 @@ export class TenureEnd {
    */
   async answered(): Promise<void> {
     let fewest = Number.POSITIVE_INFINITY;
-    let timer: NodeJS.Timeout | undefined;
+    let stopTimer: (() => void) | undefined;
     await new Promise<void>((resolve) => {
       this.#onHeard = () => {
         const unanswered = this.#countUnanswered();
         if (unanswered >= fewest) return;
         fewest = unanswered;
-        clearTimeout(timer);
+        stopTimer?.();
         if (unanswered === 0) resolve();
-        else timer = setTimeout(resolve, answerPatienceMs);
+        else stopTimer = this.#options.clock.after(answerPatienceMs, resolve);
       };
       this.#onHeard();
     });
@@ -61,23 +56,23 @@ export class TenureEnd {
   }
 
   #countUnanswered(): number {
-    const { state, gossip, now } = this.#options;
-    return countUnanswered(state(), this.token, gossip, now());
+    const { state, gossip, clock } = this.#options;
+    return countUnanswered(state(), this.token, gossip, clock.now());
   }
 
   /** The primary tells of its end: this node does as soon as it has replayed what came from there. */
   async heard(from: NodeId, { endOf = null, writeLsn }: Gossip): Promise<void> {
-    const { selfId, state, executor, tell } = this.#options;
+    const { selfId, state, executor, announce } = this.#options;
     this.#onHeard?.();
     if (endOf === null || from === selfId || currentHolder(state()) !== from) return;
     if (!tokensEqual(state().current, endOf) || tokensEqual(this.#awaited, endOf)) return;
     this.#awaited = endOf;
     const isCurrent = () => tokensEqual(state().lastGranted?.token ?? null, endOf);
-    if ((await executor.settled(writeLsn, isCurrent)) === null) {
+    if ((await executor.pledger.settled(writeLsn, isCurrent)) === null) {
       this.#awaited = null;
       return;
     }
     this.token = endOf;
-    tell();
+    announce();
   }
 }

@@ -3,47 +3,47 @@
  * all the same: the runtime asks the kernel for the earliest time that it was ever told of. So a tick is put off without
  * touching the timer, which then fires once and sleeps on.
  */
-import { monotonicMs } from "./clock.js";
+import type { Clock } from "./clock.js";
 
 export class Ticker {
   readonly #tick: () => void;
-  readonly #now: () => number;
-  #timer: NodeJS.Timeout | null = null;
+  readonly #clock: Clock;
+  #stopTimer: (() => void) | null = null;
   #firesAtMs = 0;
   #dueMs = 0;
 
-  constructor(tick: () => void, now: () => number = monotonicMs) {
+  constructor(tick: () => void, clock: Clock) {
     this.#tick = tick;
-    this.#now = now;
+    this.#clock = clock;
   }
 
   /** The next tick comes after this long, whatever was said before. */
   next(afterMs: number): void {
-    const nowMs = this.#now();
+    const nowMs = this.#clock.now();
     this.#dueMs = nowMs + afterMs;
-    if (this.#timer !== null && this.#firesAtMs <= this.#dueMs) return;
+    if (this.#stopTimer !== null && this.#firesAtMs <= this.#dueMs) return;
     this.#sleep(nowMs);
   }
 
   /** The next tick comes after this long at the latest. */
   within(ms: number): void {
-    if (this.#timer !== null && this.#now() + ms < this.#dueMs) this.next(ms);
+    if (this.#stopTimer !== null && this.#clock.now() + ms < this.#dueMs) this.next(ms);
   }
 
   stop(): void {
-    if (this.#timer !== null) clearTimeout(this.#timer);
-    this.#timer = null;
+    this.#stopTimer?.();
+    this.#stopTimer = null;
   }
 
   #sleep(nowMs: number): void {
     this.stop();
     this.#firesAtMs = this.#dueMs;
-    this.#timer = setTimeout(() => this.#fired(), this.#dueMs - nowMs);
+    this.#stopTimer = this.#clock.after(this.#dueMs - nowMs, () => this.#fired());
   }
 
   #fired(): void {
-    this.#timer = null;
-    const nowMs = this.#now();
+    this.#stopTimer = null;
+    const nowMs = this.#clock.now();
     // The timer's own clock may be a moment ahead.
     if (nowMs < this.#dueMs - 1) this.#sleep(nowMs);
     else this.#tick();

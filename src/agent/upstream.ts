@@ -1,27 +1,22 @@
 /** The primary that the local server is pointed at, and whether what it needs comes from there. */
-import { isIP } from "node:net";
+
 import { compareLsn, memberById, promotionOf, tokensEqual } from "../control/index.js";
 import { type Fork, forksTo } from "../control/lineage.js";
-import type { ControlState, Lsn, Token } from "../control/types.js";
+import type { Lsn, Token } from "../control/types.js";
 import { parseConninfo } from "../postgres/conninfo.js";
 import { receiverConninfo } from "../postgres/follow.js";
 import { memberName, memberSlotName } from "../postgres/slots.js";
 import type { LocalServer } from "../postgres/types.js";
-import type { NodeId } from "../raft/types.js";
-import { monotonicMs } from "./clock.js";
-import type { Logger } from "./logger.js";
+import type { NodeContext } from "./context.js";
+import type { Network } from "./environment.js";
+import type { GossipTable } from "./hearsay.js";
 import type { NodeRecord } from "./node-record.js";
 import type { ServerWatch } from "./server-watch.js";
 
-export interface UpstreamOptions {
-  readonly selfId: NodeId;
-  readonly log: Logger;
+export interface UpstreamOptions extends NodeContext {
   readonly server: Pick<LocalServer, "follow" | "followUnasked">;
-  readonly state: () => ControlState;
-  /** Where the primary's oldest WAL begins, as it last said; null when not known. */
-  readonly primaryOldestLsn: () => Lsn | null;
-  /** Of a host, as they were last while its name can not be resolved; null: not known. */
-  readonly addressesOf: (name: string) => Promise<readonly string[] | null>;
+  readonly network: Pick<Network, "addressesOf">;
+  readonly peerStatus: Pick<GossipTable, "oldestLsn">;
 }
 
 /** How long a standby may fail to stream before the primary's lack of WAL is taken for the cause. */
@@ -71,8 +66,11 @@ export class Upstream {
       this.#lacksWalSinceMs = null;
       return false;
     }
-    this.#lacksWalSinceMs ??= monotonicMs();
-    return monotonicMs() - this.#lacksWalSinceMs > patienceMs && this.#watch.standsStillForMs > this.#patienceMs();
+    this.#lacksWalSinceMs ??= this.#options.clock.now();
+    return (
+      this.#options.clock.now() - this.#lacksWalSinceMs > patienceMs &&
+      this.#watch.standsStillForMs > this.#patienceMs()
+    );
   }
 
   /** Without end while replay has WAL, and is held up by a reader, a pause, a delay or a single long record. */
@@ -136,8 +134,8 @@ export class Upstream {
   async #addressesOf(dsn: string): Promise<readonly string[] | null> {
     const parameters = parseConninfo(dsn);
     const host = parameters.get("host") ?? "";
-    const isName = !parameters.has("hostaddr") && isIP(host) === 0 && !/^$|[/,]/.test(host);
-    return isName ? this.#options.addressesOf(host) : [];
+    const isName = !parameters.has("hostaddr") && !/^$|[/,]/.test(host);
+    return isName ? this.#options.network.addressesOf(host) : [];
   }
 
   #forksTo(token: Token): readonly Fork[] {
@@ -170,7 +168,7 @@ export class Upstream {
 
   /** The primary has no more of the WAL that comes next here. */
   #isTooOld(): boolean {
-    const oldestLsn = this.#options.primaryOldestLsn();
+    const oldestLsn = this.#options.peerStatus.oldestLsn(this.#options.state().lastGranted?.holder);
     const replayLsn = this.#watch.last?.replayLsn;
     if (oldestLsn === null || !replayLsn) return false;
     return compareLsn(replayLsn, oldestLsn) < 0;

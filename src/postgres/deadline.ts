@@ -11,7 +11,3 @@ export class Deadline {
     return this.leftMs === 0;
   }
 }
-
-export function sleep(milliseconds: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, milliseconds));
-}

@@ -1,10 +1,11 @@
 /** Stops streaming, proves that it cannot resume, and reports the final replay position. */
+import { setTimeout as sleep } from "node:timers/promises";
 import { compareLsn } from "../control/lsn.js";
 import type { Lsn } from "../control/types.js";
 import type { ServerAccess, ServerStatus } from "./access/types.js";
 import { leaveArchive } from "./archive-setting.js";
 import { generationSetting, type ServerContext, valueInAutoConf } from "./configure.js";
-import { Deadline, sleep } from "./deadline.js";
+import { Deadline } from "./deadline.js";
 import { ServerError } from "./errors.js";
 import type { ExpectedMarker, MarkerReader } from "./marker-reader.js";
 import { parkedWaitEvent } from "./observe.js";

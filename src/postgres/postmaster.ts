@@ -1,4 +1,5 @@
 /** The local server as a process: stopping it, and knowing from its files when it has stopped. */
+
 import {
   closeSync,
   existsSync,
@@ -11,10 +12,11 @@ import {
 } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { formatLsn, parseLsn } from "../control/lsn.js";
 import type { Lsn } from "../control/types.js";
 import { ControlFileError, readControlFile } from "./control-file.js";
-import { Deadline, sleep } from "./deadline.js";
+import { Deadline } from "./deadline.js";
 import { messageOf, ServerError } from "./errors.js";
 import { serversIn, signalUnlessGone, titleOf } from "./prepare/processes.js";
 import { segmentName } from "./prepare/wal-chain.js";

@@ -1,8 +1,8 @@
 /** Pending restarts and collation versions. They need SQL but are only displayed, so an observation barely waits for them. */
+import { setTimeout as sleep } from "node:timers/promises";
 import type { CollationVersions } from "../control/types.js";
 import type { Session } from "./access/types.js";
 import { readCollationVersions } from "./collations.js";
-import { sleep } from "./deadline.js";
 
 /** The extension forces these, so another configured value leaves `pending_restart` true permanently. */
 const forcedSettings = [

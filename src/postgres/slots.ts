@@ -6,9 +6,10 @@
  * what it had then it may have lost in a rejoin, and its WAL may be another branch of the same timeline number, which
  * PostgreSQL does not notice. The slots of the promotion before become the new ones and keep what they hold.
  */
+import { setTimeout as sleep } from "node:timers/promises";
 import type { Lsn, Member, Token } from "../control/types.js";
 import type { Row, Session, Statements } from "./access/types.js";
-import { Deadline, sleep } from "./deadline.js";
+import { Deadline } from "./deadline.js";
 import { messageOf, ServerError } from "./errors.js";
 
 type NodeId = Member["id"];

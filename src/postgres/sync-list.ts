@@ -5,11 +5,12 @@
  * acknowledges while it reads the file; the second one says that it is through with what it does after the first.
  */
 
+import { setTimeout as sleep } from "node:timers/promises";
 import { compareLsn } from "../control/lsn.js";
 import type { Lsn, SyncList } from "../control/types.js";
 import type { ServerAccess, SettingChanges, WalSender } from "./access/types.js";
 import { generationSetting, type ServerContext } from "./configure.js";
-import { Deadline, sleep } from "./deadline.js";
+import { Deadline } from "./deadline.js";
 import { ServerError } from "./errors.js";
 import { isSlotOf, memberName } from "./slots.js";
 

@@ -1,5 +1,6 @@
 /** Client sessions of the local server: counting and ending them. */
-import { type Deadline, sleep } from "../deadline.js";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Deadline } from "../deadline.js";
 import { ServerError } from "../errors.js";
 import { applicationName } from "./session-settings.js";
 import type { Session } from "./types.js";

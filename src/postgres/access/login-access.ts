@@ -1,10 +1,12 @@
 /** Server access through ordinary logins, for a server that has no pg_replica workers. */
+
 import { existsSync } from "node:fs";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import pg from "pg";
 import type { Lsn } from "../../control/types.js";
 import { changeSettingsFile } from "../configuration-file.js";
-import { Deadline, sleep } from "../deadline.js";
+import { Deadline } from "../deadline.js";
 import { hasSqlState, rejectingState } from "../errors.js";
 import { withExtension } from "../marker.js";
 import { promoteServer, reloadServer } from "../postmaster.js";

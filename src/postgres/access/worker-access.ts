@@ -1,8 +1,9 @@
 /** Server access through the extension. Apart from `sql`, nothing here depends on a login, a catalog or a transaction ID. */
+import { setTimeout as sleep } from "node:timers/promises";
 import { compareLsn } from "../../control/lsn.js";
 import type { Lsn } from "../../control/types.js";
 import { quoteSetting } from "../configuration-file.js";
-import { Deadline, sleep } from "../deadline.js";
+import { Deadline } from "../deadline.js";
 import { ServerError } from "../errors.js";
 import type { AccessOptions, ServerAccess, ServerStatus } from "./types.js";
 import { WorkerChannel } from "./worker-channel.js";

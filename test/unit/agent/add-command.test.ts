@@ -4,6 +4,7 @@ import { addNode, type CandidateAccess } from "../../../src/agent/add-command.js
 import type { Args, CommandContext } from "../../../src/agent/command-context.js";
 import type { CommandError } from "../../../src/agent/errors.js";
 import { Invitation, type Invited } from "../../../src/agent/invitation.js";
+import { systemClock } from "../../../src/agent/process/system-clock.js";
 import { emptyControlState } from "../../../src/control/state.js";
 import type { ControlState, Member, MemberView } from "../../../src/control/types.js";
 import type { Candidate } from "../../../src/postgres/candidate.js";
@@ -60,6 +61,7 @@ function world(options: World) {
   const now: ControlState = { ...state, ...options.state };
   const views = options.members ?? [fakeMember(1, "a"), fakeMember(2, "b")];
   const context = {
+    clock: systemClock,
     state: () => now,
     view: () => ({
       ...primaryView({ quorum: options.quorum ?? true }),
@@ -211,17 +213,21 @@ test("without a leader nothing is begun", async () => {
 test("a node that is told to join answers when it has joined", async () => {
   const invitation = new Invitation();
   let now: Invited = { node: "d", clusterId: null, memberId: null };
-  assert.deepEqual(await invitation.answer({ dry_run: true }, () => now), now);
+  assert.deepEqual(await invitation.answer(systemClock, { dry_run: true }, () => now), now);
   assert.deepEqual(invitation.addresses, []);
   for (const addresses of [undefined, [], ["nowhere"], ["h:1", 5]]) {
     await assert.rejects(
-      invitation.answer({ addresses }, () => now),
+      invitation.answer(systemClock, { addresses }, () => now),
       /takes the addresses of the cluster's agents/,
     );
   }
-  const answer = invitation.answer({ addresses: ["10.0.0.1:7400"] }, () => now);
+  const answer = invitation.answer(systemClock, { addresses: ["10.0.0.1:7400"] }, () => now);
   assert.deepEqual(invitation.addresses, ["10.0.0.1:7400"]);
   now = { node: "d", clusterId: "c1", memberId: 4 };
   assert.deepEqual(await answer, now);
-  assert.deepEqual(await invitation.answer({ addresses: "ignored" }, () => now), now, "a member says what it is");
+  assert.deepEqual(
+    await invitation.answer(systemClock, { addresses: "ignored" }, () => now),
+    now,
+    "a member says what it is",
+  );
 });

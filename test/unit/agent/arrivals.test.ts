@@ -1,8 +1,10 @@
 /** When a node has new connections wait for its opening, and when it lets them in again. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Arrivals, type ArrivalsOptions } from "../../../src/agent/arrivals.js";
 import { gossip, steadyCluster } from "../control/fixtures.js";
+import { clockAt, configOf, nodeContext } from "./fakes.js";
 
 /** One of the standbys 2 and 3 of node 1. */
 function standby(selfId: number, more: Partial<ArrivalsOptions> = {}) {
@@ -13,13 +15,14 @@ function standby(selfId: number, more: Partial<ArrivalsOptions> = {}) {
     gossip: gossip(id, { token: cluster.first, replayLsn: "0/300" }),
   });
   const arrivals = new Arrivals({
+    ...nodeContext,
     selfId,
     link: { holdArrivals: () => said.push("hold"), admitArrivals: () => said.push("admit") },
     state: () => cluster.state,
     gossip: new Map([2, 3].map((id) => [id, follows(id)])),
-    now: () => 0,
-    waitMs: () => 1000,
-    mayVeto: () => false,
+    clock: clockAt(() => 0),
+    config: () => configOf({ connectionWaitMs: 1000 }),
+    hooks: { mayVeto: false },
     ...more,
   });
   const primarySays = (state: "running" | "stopping" | "stopped") => arrivals.heard(1, gossip(1, { state }));
@@ -67,14 +70,16 @@ test("the chosen one holds anew for its promotion, and not again when that is re
 });
 
 test("nobody waits while a pre_promote hook runs, which may connect itself", () => {
-  const { said, primarySays } = standby(2, { mayVeto: () => true });
+  const { said, primarySays } = standby(2, { hooks: { mayVeto: true } });
   primarySays("stopping");
   assert.deepEqual(said, []);
 });
 
 test("nothing is said to a server where it is switched off, or that does not know of holds", () => {
   for (const waitMs of [0, undefined]) {
-    const { cluster, arrivals, said, primarySays } = standby(2, { waitMs: () => waitMs });
+    const { cluster, arrivals, said, primarySays } = standby(2, {
+      config: () => configOf(waitMs === undefined ? {} : { connectionWaitMs: waitMs }),
+    });
     primarySays("stopping");
     arrivals.promoting(cluster.first);
     assert.deepEqual(said, []);

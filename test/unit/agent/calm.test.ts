@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type CalmInput, calmOf } from "../../../src/agent/calm.js";
+import { type IdleInput, idleOf } from "../../../src/agent/calm.js";
 
-const leader: CalmInput = {
+const leader: IdleInput = {
   state: { phase: { kind: "steady" }, handover: null },
   leaseMs: 3000,
   role: "leader",
@@ -10,19 +10,19 @@ const leader: CalmInput = {
   isBusy: false,
   lease: { holds: true, begun: true, confirmedAgoMs: 300 },
 };
-const follower: CalmInput = {
+const follower: IdleInput = {
   ...leader,
   role: "follower",
   lease: { holds: false, begun: false, confirmedAgoMs: Number.POSITIVE_INFINITY },
 };
 
 test("the leader that holds the lease sleeps from renewal to renewal, a follower until an election could begin", () => {
-  assert.deepEqual(calmOf(leader), { leadingMs: 600, followingMs: 1125, isRoundNear: true });
-  assert.deepEqual(calmOf(follower), { leadingMs: 600, followingMs: 1125, isRoundNear: false });
+  assert.deepEqual(idleOf(leader), { leadingMs: 600, followingMs: 1125, isRoundNear: true });
+  assert.deepEqual(idleOf(follower), { leadingMs: 600, followingMs: 1125, isRoundNear: false });
 });
 
 test("nobody sleeps while a deadline may be near", () => {
-  const cases: ReadonlyArray<readonly [string, CalmInput]> = [
+  const cases: ReadonlyArray<readonly [string, IdleInput]> = [
     ["a failover", { ...follower, state: { phase: { kind: "empty" }, handover: null } }],
     [
       "a switchover",
@@ -38,5 +38,5 @@ test("nobody sleeps while a deadline may be near", () => {
     ["a holder that does not lead", { ...leader, role: "follower" }],
     ["no quorum has answered lately", { ...leader, lease: { ...leader.lease, confirmedAgoMs: 751 } }],
   ];
-  for (const [what, input] of cases) assert.equal(calmOf(input), null, what);
+  for (const [what, input] of cases) assert.equal(idleOf(input), null, what);
 });

@@ -3,8 +3,9 @@ import { rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { ChangedSettings } from "../../../src/agent/changed-settings.js";
+import { systemStore } from "../../../src/agent/process/system-store.js";
 import { temporaryDir } from "../storage/helpers.js";
-import { LogLines } from "./fakes.js";
+import { configOf, LogLines } from "./fakes.js";
 
 const first = { failoverTimeoutMs: 3000, synchronous: "quorum" } as const;
 const longer = { ...first, failoverTimeoutMs: 5000 };
@@ -14,7 +15,7 @@ async function node(t: TestContext) {
   const log = new LogLines();
   const agent = async (values: ConstructorParameters<typeof ChangedSettings>[0], serverRun = "1 100") => {
     const changed = new ChangedSettings(values, log.logger);
-    await changed.resume(stateDir, () => serverRun);
+    await changed.resume(systemStore(configOf({ stateDir })), () => serverRun);
     await changed.saved;
     return changed;
   };
@@ -36,7 +37,7 @@ test("a reload before an agent has its state directory is a change", async (t) =
   const changed = new ChangedSettings(first, log.logger);
   assert.equal(changed.note(longer), true);
   assert.equal(changed.note(longer), false);
-  await changed.resume(stateDir, () => "1 100");
+  await changed.resume(systemStore(configOf({ stateDir })), () => "1 100");
   await changed.saved;
   assert.deepEqual(changes(changed), [true, false]);
 });
@@ -64,7 +65,7 @@ test("a server that starts with other values has changed nothing", async (t) => 
 
 test("a server whose files can not be read keeps no agent from starting", async (t) => {
   const { stateDir, log } = await node(t);
-  await new ChangedSettings(first, log.logger).resume(stateDir, () => {
+  await new ChangedSettings(first, log.logger).resume(systemStore(configOf({ stateDir })), () => {
     throw new Error("postmaster.pid can not be read");
   });
   assert.ok(log.has(/may go unnoticed: postmaster.pid can not be read/));
@@ -74,7 +75,7 @@ test("a file that can not be read or written is told of, and stops nothing", asy
   const { stateDir, agent, log } = await node(t);
   await writeFile(join(stateDir, "changed-settings"), "{");
   const changed = await agent(first);
-  assert.ok(log.has(/changed-settings can not be used, and is written anew/));
+  assert.ok(log.has(/replacing invalid state file "changed-settings"/));
   await rm(stateDir, { recursive: true });
   changed.note(longer);
   await changed.saved;

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import type { CommandContext } from "../../../src/agent/command-context.js";
 import { handleCommand } from "../../../src/agent/commands.js";
 import type { CommandError } from "../../../src/agent/errors.js";
+import { systemClock } from "../../../src/agent/process/system-clock.js";
 import { noDurability } from "../../../src/control/durability.js";
 import { type Finding, restartBlocker, skipped } from "../../../src/control/findings.js";
 import type { CommandBody, ControlState, Member, NodeView, Outcome, Phase } from "../../../src/control/types.js";
@@ -68,6 +69,7 @@ function context(options: {
   return {
     submitted,
     context: {
+      clock: systemClock,
       view: () => assert.fail("the view is not needed here") as unknown as NodeView,
       state: () => options.state ?? state(),
       primaryHealthy: async () => options.healthy ?? true,

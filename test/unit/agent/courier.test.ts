@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Courier } from "../../../src/agent/courier.js";
-import { Hearsay } from "../../../src/agent/hearsay.js";
+import { Router, type RouterOptions } from "../../../src/agent/courier.js";
+import { GossipTable } from "../../../src/agent/hearsay.js";
 import type { Gossip } from "../../../src/control/types.js";
 import type { Transport } from "../../../src/transport/types.js";
 import { gossip } from "../control/fixtures.js";
-import { LogLines } from "./fakes.js";
+import { clockAt, nodeContext } from "./fakes.js";
 
 function talker() {
   const sent: number[] = [];
@@ -19,23 +19,23 @@ function talker() {
     },
   };
   const clock = { nowMs: 0 };
-  const courier = new Courier({
-    now: () => clock.nowMs,
-    parts: () => null,
-    // Nothing else of it is used for gossip.
-    transport: () => transport as Transport,
-    log: new LogLines().logger,
-  });
-  const hearsay = new Hearsay(
+  const peerStatus = new GossipTable(
     1,
     () => 1000,
     () => 0,
   );
+  // Sending gossip needs no other component.
+  const router = new Router({
+    ...nodeContext,
+    clock: clockAt(() => clock.nowMs),
+    transport,
+    peerStatus,
+  } as RouterOptions);
   const say = (change: Partial<Gossip> = {}, concerned: ReadonlySet<number> | null = null, othersAfterMs = 0) => {
-    courier.sendGossip({ hearsay, selfId: 1 }, gossip(1, change), concerned && { concerned, othersAfterMs });
+    router.sendGossip(gossip(1, change), concerned && { concerned, othersAfterMs });
     return sent.splice(0);
   };
-  return { say, connected, courier, hearsay, reminded, clock };
+  return { say, connected, router, peerStatus, reminded, clock };
 }
 
 test("news are told at once, the same again only now and then", () => {
@@ -52,7 +52,7 @@ test("news are told at once, the same again only now and then", () => {
   assert.deepEqual(say({ replayLsn: "0/300" }), [2, 3], "the lease is gone");
 });
 
-test("a calm primary tells of its lease again long before the others have counted it down", () => {
+test("an idle primary tells of its lease again long before the others have counted it down", () => {
   const { say, clock } = talker();
   // A lease of 2 s: it has a round with each renewal, before that is confirmed.
   const round = (lease: Gossip["lease"]) => {
@@ -65,23 +65,23 @@ test("a calm primary tells of its lease again long before the others have counte
 });
 
 test("a member that has connected is told at once, also one that was away", () => {
-  const { say, connected, hearsay } = talker();
+  const { say, connected, peerStatus } = talker();
   say();
   connected.delete(3);
   assert.deepEqual(say(), []);
   connected.add(3).add(4);
   assert.deepEqual(say(), [3, 4]);
-  assert.ok(hearsay.gossip.has(1), "this node hears itself");
+  assert.ok(peerStatus.gossip.has(1), "this node hears itself");
 });
 
 test("a member that has connected is told how far it had come", () => {
-  const { say, connected, hearsay, reminded } = talker();
+  const { say, connected, peerStatus, reminded } = talker();
   const token = { term: 1, index: 1 };
-  hearsay.note(3, gossip(3, { token, replayLsn: "0/300" }));
+  peerStatus.note(3, gossip(3, { token, replayLsn: "0/300" }));
   connected.delete(3);
   say();
   connected.add(3);
-  hearsay.note(3, gossip(3, { token, replayLsn: "0/100" }));
+  peerStatus.note(3, gossip(3, { token, replayLsn: "0/100" }));
   say();
   assert.deepEqual(reminded.get(3), { token, timeline: 2, lsn: "0/300" });
   say({ replayLsn: "0/400" });
@@ -89,11 +89,11 @@ test("a member that has connected is told how far it had come", () => {
 });
 
 test("a member whose agent was replaced between two rounds is told at once, and how far it had come", () => {
-  const { say, courier, hearsay, reminded } = talker();
+  const { say, router, peerStatus, reminded } = talker();
   const token = { term: 1, index: 1 };
   say();
-  hearsay.note(3, gossip(3, { token, replayLsn: "0/300" }));
-  courier.connected(3);
+  peerStatus.note(3, gossip(3, { token, replayLsn: "0/300" }));
+  router.connected(3);
   assert.deepEqual(say(), [3]);
   assert.deepEqual(reminded.get(3), { token, timeline: 2, lsn: "0/300" });
 });

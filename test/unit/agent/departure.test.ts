@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Departure } from "../../../src/agent/departure.js";
 import { steadyCluster } from "../control/fixtures.js";
-import { LogLines } from "./fakes.js";
+import { FakeSupervisor, LogLines, nodeContext } from "./fakes.js";
 
 test("a slow shutdown is aborted in a switchover, but not in a restart", async (t) => {
   let nowMs = 0;
@@ -10,17 +10,18 @@ test("a slow shutdown is aborted in a switchover, but not in a restart", async (
   async function stopsAfter(begin: (departure: Departure) => unknown): Promise<string[]> {
     const stops: string[] = [];
     const departure = new Departure({
+      ...nodeContext,
       selfId: 1,
-      rejoining: false,
       log: new LogLines().logger,
       lease: { forget: () => {} },
       state: () => steadyCluster().state,
-      saveRejoinIntent: async () => {},
-      expireWord: async () => {},
-      stopServer: (mode) => stops.push(mode),
-      tell: () => {},
-      waitForShutdownCheckpoint: async () => "0/0",
-      endBackends: () => 0,
+      store: { writeFile: async () => {} },
+      link: new FakeSupervisor().link,
+      postmaster: {
+        stop: (mode) => stops.push(mode),
+        waitForShutdownCheckpoint: async () => "0/0",
+        endBackends: () => 0,
+      },
     });
     await begin(departure);
     nowMs += 61_000;

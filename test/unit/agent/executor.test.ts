@@ -14,7 +14,7 @@ import type { LocalServer, RejoinIntent, ServerObservation } from "../../../src/
 import { emptyNodeState } from "../../../src/storage/node-state.js";
 import type { NodeState } from "../../../src/storage/types.js";
 import { beginSet, type Cluster, gossip, newCluster, quorumCluster, steadyCluster } from "../control/fixtures.js";
-import { bodyOfType, FakeSupervisor, LogLines, settle, until } from "./fakes.js";
+import { bodyOfType, configOf, FakeSupervisor, LogLines, live, nodeContext, settle, until } from "./fakes.js";
 
 /** Long, so that nothing runs out by itself. */
 const leaseMs = 60_000;
@@ -149,13 +149,16 @@ class Node {
       close: async () => undefined,
     };
     this.lease = new LeaseKeeper({
+      ...nodeContext,
       link: this.supervisor.link,
       log: this.log.logger,
       leaseMs: () => leaseMs,
-      unfit: () => this.executor.unfit(),
-      sendRenewal: (token, stampNs) => {
-        this.renewals.push({ token, stampNs });
-        return true;
+      executor: { unfit: () => this.executor.unfit() },
+      router: {
+        sendRenewal: (token, stampNs) => {
+          this.renewals.push({ token, stampNs });
+          return true;
+        },
       },
     });
     const mayVeto = () => this.veto !== null || this.whileHookRuns !== null;
@@ -170,6 +173,7 @@ class Node {
       roleChanged: () => undefined,
     };
     const options: ExecutorOptions = {
+      ...nodeContext,
       selfId,
       selfName: "n",
       log: this.log.logger,
@@ -178,58 +182,61 @@ class Node {
       hooks: hooks as Hooks,
       arrivals: { promoting: (token) => this.holds.push(token) },
       state: () => this.state,
-      removedAt: () => 0,
-      caughtUp: () => true,
+      driver: { status: () => ({ removedAt: 0 }) },
+      freshness: { caughtUp: true },
       bootId: "",
-      ledForMs: () => 0,
+      standing: { ledForMs: 0 },
       gossip: this.gossip,
-      whyNotCopyable: async () => null,
-      whyNoPrimary: async () => {
-        this.timesAskedForPrimary += 1;
-        return this.whyNoPrimary;
+      network: {
+        whyNotCopyable: async () => null,
+        whyNoPrimary: async () => {
+          this.timesAskedForPrimary += 1;
+          return this.whyNoPrimary;
+        },
+        addressesOf: async () => this.addresses,
       },
-      addressesOf: async () => this.addresses,
-      maintainSlots: () => this.maintainSlots(),
-      heardTimeline: () => this.heardTimeline,
-      primaryOldestLsn: () => this.oldestLsn,
-      markerKey: "key",
-      unhealthy: () => this.unhealthy,
-      tellEnd: async (_token, lsn) => void this.ends.push(lsn),
+      slots: { maintain: () => this.maintainSlots() },
+      peerStatus: live(() => ({ newestTimeline: this.heardTimeline, oldestLsn: () => this.oldestLsn })),
+      health: { unfit: () => this.unhealthy },
+      tenureEnd: { ended: (_token, lsn) => this.ends.push(String(lsn)), answered: async () => undefined },
       submit: async (command) => {
         this.events.push(command.type);
         this.submitted.push(command);
         return this.outcome;
       },
-      sendReport: (_token, report) => this.reports.push(report),
+      router: { sendReport: (_token, report) => this.reports.push(report) },
       nodeState: this.saved,
       rejoinGivenUp: this.rejoinGivenUp,
-      rejoining,
-      saveNodeState: async (state) => {
-        await settle();
-        await this.disk;
-        this.saved = state;
-        this.events.push(`saved ${state.pledge} ${state.pointedAt} ${state.promotedUnder}`);
+      config: () => configOf({ prePromoteTimeoutMs: 1000, ...(rejoining ? { standsInFor: "rejoin" } : {}) }),
+      store: {
+        writeNodeState: async (state) => {
+          await settle();
+          await this.disk;
+          this.saved = state;
+          this.events.push(`saved ${state.pledge} ${state.pointedAt} ${state.promotedUnder}`);
+        },
+        writeFile: async (_name, text) => {
+          this.intents.push(JSON.parse(text));
+        },
       },
-      saveRejoinIntent: async (intent) => {
-        this.intents.push(intent);
+      link: {
+        allowRepair: () => void this.events.push("repair allowed"),
+        expire: () => this.supervisor.link.expire().finally(() => this.events.push("expired")),
       },
-      expireWord: async () => {
-        await this.supervisor.link.expire();
-        this.events.push("expired");
+
+      announce: () => this.toldAfterStops.push([...this.stops]),
+      postmaster: {
+        stop: (mode) => this.stops.push(mode),
+        waitForShutdownCheckpoint: async () => {
+          await until(() => !this.isHeldUp, "everybody has all WAL");
+          return "0/300";
+        },
+        endBackends: (pids) => {
+          this.ended.push(...pids);
+          this.isHeldUp = false;
+          return 0;
+        },
       },
-      allowRepair: () => void this.events.push("repair allowed"),
-      stopServer: (mode) => this.stops.push(mode),
-      tell: () => this.toldAfterStops.push([...this.stops]),
-      waitForShutdownCheckpoint: async () => {
-        await until(() => !this.isHeldUp, "everybody has all WAL");
-        return "0/300";
-      },
-      endBackends: (pids) => {
-        this.ended.push(...pids);
-        this.isHeldUp = false;
-        return 0;
-      },
-      onObserved: () => undefined,
     };
     this.executor = new Executor(options);
   }
@@ -333,7 +340,7 @@ test("where a standby has settled is what it tells, also when an older look ends
     new Promise((resolve) => {
       answer = () => resolve({ ...node.seen, replayLsn: "0/300" });
     });
-  const settled = node.executor.settled(null, () => true);
+  const settled = node.executor.pledger.settled(null, () => true);
   node.server.observe = look;
   node.executor.kick();
   await settle();
@@ -356,7 +363,7 @@ test("no look whose position may decide a failover is a routine one", async () =
   node.executor.kick();
   await settle();
   assert.deepEqual(routine.splice(0), [true]);
-  await node.executor.settled("0/100", () => true);
+  await node.executor.pledger.settled("0/100", () => true);
   assert.deepEqual(routine.splice(0), [false]);
   node.apply(() => cluster.apply({ type: "handover", from: cluster.first, target: null }));
   node.executor.kick();
@@ -531,7 +538,7 @@ test("a node whose release may still be committed never takes the token up again
 test("a server that dies between grant and promotion renounces the token for its next life", async () => {
   const { node, token, text } = granted();
   node.executor.serverDied();
-  await node.executor.renounce(token);
+  await node.executor.record.renounce(token);
   assert.equal(node.saved.promotedUnder, text);
   const next = new Node(node.cluster, 2, node.saved);
   next.executor.kick();
@@ -556,7 +563,7 @@ test("two changes of the node's durable state at once both stay", async () => {
   node.apply((cluster) => cluster.begin());
   node.executor.kick();
   await settle();
-  await node.executor.renounce(token);
+  await node.executor.record.renounce(token);
   await until(() => node.reports.length > 0, "it has pledged");
   const current = node.state.current as Token;
   assert.equal(node.saved.pledge, `${current.term}.${current.index}`);
@@ -940,9 +947,9 @@ test("nor does such a server tell that it has replayed all of its primary", asyn
   const node = new Node(cluster, 2, { pointedAt: `${first.term}.${first.index}` }, { markerToken: first });
   const all = { replayLsn: "0/200", receiveLsn: "0/200" };
   script(node, { ...all, timeline: 2 });
-  assert.equal((await node.executor.settled(null, () => true))?.replayLsn, "0/200");
+  assert.equal((await node.executor.pledger.settled(null, () => true))?.replayLsn, "0/200");
   script(node, { ...all, timeline: 3 });
-  assert.equal(await node.executor.settled(null, () => true), null);
+  assert.equal(await node.executor.pledger.settled(null, () => true), null);
 });
 
 test("a server that left recovery after it was seen in it is looked at again, and stopped", async () => {
@@ -972,7 +979,7 @@ test("the agent of a dead server does not repeat the position that it reported b
   await until(() => node.reports.length > 0, "it reports");
   node.executor.serverDied();
   await settle();
-  node.executor.repeatReport();
+  node.executor.pledger.repeatReport();
   assert.deepEqual(
     node.reports.map(({ kind }) => kind),
     ["position", "unable"],

@@ -1,11 +1,15 @@
 /** Small stand-ins at the edges that the agent's parts are given: a supervisor, a server, a Raft node of one voter. */
+
+import type { Clock } from "../../../src/agent/clock.js";
+import type { NodeContext } from "../../../src/agent/context.js";
 import { Logger } from "../../../src/agent/logger.js";
+import { systemClock } from "../../../src/agent/process/system-clock.js";
 import { type DriverOptions, RaftDriver } from "../../../src/agent/raft-driver.js";
 import { compactEvery } from "../../../src/agent/raft-settings.js";
 import { controlMachine } from "../../../src/agent/state-machine.js";
 import type { LeaseWord, SupervisorLink } from "../../../src/agent/supervisor-link.js";
 import { tokensEqual, ZERO_TOKEN } from "../../../src/control/token.js";
-import type { Command, CommandBody, ControlState, Outcome, Token } from "../../../src/control/types.js";
+import type { AgentConfig, Command, CommandBody, ControlState, Outcome, Token } from "../../../src/control/types.js";
 import { createRaftNode } from "../../../src/raft/index.js";
 import type { Configuration, Message, NodeId, PersistentState } from "../../../src/raft/types.js";
 import { createMemoryStorage, type MemoryStorage } from "../storage/memory-storage.js";
@@ -148,7 +152,7 @@ export interface TestDriver {
 export function testDriver(
   id: NodeId,
   config: Configuration,
-  more: Pick<DriverOptions<ControlState, Command>, "refusalOf" | "onTick" | "calm"> = {},
+  more: Pick<DriverOptions<ControlState, Command>, "refusalOf" | "onTick" | "idle"> = {},
 ): TestDriver {
   const storage = createMemoryStorage(initialState(config));
   const sent: Message[] = [];
@@ -169,6 +173,7 @@ export function testDriver(
     fatal,
     applied: 0,
     driver: new RaftDriver({
+      clock: systemClock,
       node,
       storage,
       machine: controlMachine,
@@ -194,3 +199,45 @@ export function bodyOfType<K extends CommandBody["type"]>(
 ): Extract<CommandBody, { type: K }> | undefined {
   return bodies.find((body) => body.type === type) as Extract<CommandBody, { type: K }> | undefined;
 }
+
+export function configOf(settings: Partial<AgentConfig> = {}): AgentConfig {
+  return {
+    markerKey: "key",
+    stateDir: "/state",
+    maximumLagOnFailover: -1,
+    prePromote: "",
+    onRoleChange: "",
+    ...settings,
+  } as AgentConfig;
+}
+
+/** A clock that the test sets. Its timers are real, but do not keep the process alive. */
+export function clockAt(now: () => number): Clock {
+  return {
+    ...systemClock,
+    now,
+    after(ms, run) {
+      const timer = setTimeout(run, ms).unref();
+      return () => clearTimeout(timer);
+    },
+  };
+}
+
+/** An object whose properties are recomputed on every access. */
+export function live<T extends object>(current: () => T): T {
+  return new Proxy({} as T, { get: (_target, key) => Reflect.get(current(), key) });
+}
+
+/** Defaults for what a test does not care about. */
+export const nodeContext: NodeContext = {
+  selfId: 1,
+  selfName: "a",
+  log: new Logger(() => undefined),
+  clock: systemClock,
+  gossip: new Map(),
+  config: configOf,
+  state: () => controlMachine.empty,
+  leaseMs: () => 1000,
+  submit: async () => accepted,
+  announce: () => undefined,
+};

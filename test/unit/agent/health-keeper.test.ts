@@ -5,7 +5,7 @@ import type { CommandBody, Outcome, Token } from "../../../src/control/types.js"
 import { ServerError } from "../../../src/postgres/errors.js";
 import type { ServerObservation } from "../../../src/postgres/types.js";
 import { gossip, steadyCluster } from "../control/fixtures.js";
-import { LogLines, settle } from "./fakes.js";
+import { configOf, LogLines, live, nodeContext, settle } from "./fakes.js";
 
 const megabyte = 1024 * 1024;
 const leaseMs = 1000;
@@ -38,9 +38,10 @@ class Holder {
   checkpointerHangs = true;
   seen: Partial<ServerObservation> = { inRecovery: false, writeLsn: "0/100", checkpointTimeoutMs: 300_000 };
   readonly keeper = new HealthKeeper({
+    ...nodeContext,
     selfId: 1,
     log: this.log.logger,
-    clock: this.clock,
+    loop: this.clock,
     server: {
       probeCommit: () => new Promise((resolve, reject) => this.commits.push({ resolve, reject })),
       probeConnection: () => new Promise((resolve, reject) => this.connections.push({ resolve, reject })),
@@ -51,17 +52,17 @@ class Holder {
         return this.redoLsn;
       },
     },
-    markerKey: "key",
-    postmasterSleeps: () => this.postmasterSleeps,
-    walFreeBytes: async () => this.freeBytes,
-    readControlFile: async () => {
-      const redoLsn = this.lastCheckpoint();
-      return redoLsn === null ? null : { redoLsn, walSegmentBytes: 16 * megabyte };
+    postmaster: {
+      isAsleep: () => this.postmasterSleeps,
+      walFreeBytes: async () => this.freeBytes,
+      readControlFile: async () => {
+        const redoLsn = this.lastCheckpoint();
+        return redoLsn === null ? null : { redoLsn, walSegmentBytes: 16 * megabyte };
+      },
+      probeWalWrite: async () => undefined,
     },
-    probeStorage: async () => undefined,
-    unresponsiveTimeoutMs: () => timeoutMs,
-    maximumLagOnFailover: () => -1,
-    voters: () => [1, 2],
+    store: { probeWrite: async () => undefined },
+    driver: { status: () => ({ config: { voters: [1, 2] } }) },
     lease: this.lease,
     state: () => this.cluster.state,
     gossip: new Map([
@@ -74,9 +75,9 @@ class Holder {
         },
       ],
     ]),
-    observation: () => this.seen as ServerObservation,
+    executor: live(() => ({ observation: this.seen as ServerObservation })),
     leaseMs: () => leaseMs,
-    walReserveBytes: () => 64 * megabyte,
+    config: () => configOf({ unresponsiveTimeoutMs: timeoutMs, walSpaceReserve: 64 * megabyte }),
     submit: async (command) => {
       this.submitted.push(command);
       return this.outcome;

@@ -1,10 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Hearsay } from "../../../src/agent/hearsay.js";
+import { GossipTable } from "../../../src/agent/hearsay.js";
 import { Logger } from "../../../src/agent/logger.js";
 import { acceptPeer } from "../../../src/agent/peer-check.js";
 import { Standing } from "../../../src/agent/standing.js";
 import { gossip, steadyCluster } from "../control/fixtures.js";
+import { clockAt, nodeContext } from "./fakes.js";
 
 function clock(nowMs = 10_000) {
   const time = { nowMs, now: () => time.nowMs };
@@ -13,37 +14,37 @@ function clock(nowMs = 10_000) {
 
 test("who was heard of within a lease is alive; nobody is called dead before this node has listened for one", () => {
   const time = clock();
-  const hearsay = new Hearsay(1, () => 1000, time.now);
-  hearsay.listening();
-  assert.deepEqual([hearsay.isAlive(2), hearsay.mayLive(2)], [false, true]);
-  hearsay.note(2, gossip(2, { oldestLsn: "0/5" }));
+  const peerStatus = new GossipTable(1, () => 1000, time.now);
+  peerStatus.listening();
+  assert.deepEqual([peerStatus.isAlive(2), peerStatus.mayLive(2)], [false, true]);
+  peerStatus.note(2, gossip(2, { oldestLsn: "0/5" }));
   time.nowMs += 1000;
-  assert.deepEqual([hearsay.isAlive(2), hearsay.mayLive(2), hearsay.mayLive(3)], [true, true, false]);
+  assert.deepEqual([peerStatus.isAlive(2), peerStatus.mayLive(2), peerStatus.mayLive(3)], [true, true, false]);
   time.nowMs += 1;
-  assert.deepEqual([hearsay.isAlive(2), hearsay.mayLive(2), hearsay.mayLive(1)], [false, false, true]);
-  assert.equal(hearsay.oldestLsn(2), "0/5");
+  assert.deepEqual([peerStatus.isAlive(2), peerStatus.mayLive(2), peerStatus.mayLive(1)], [false, false, true]);
+  assert.equal(peerStatus.oldestLsn(2), "0/5");
 });
 
 test("how far this node had come in an earlier life is known from the others", () => {
-  const hearsay = new Hearsay(1, () => 1000, clock().now);
+  const peerStatus = new GossipTable(1, () => 1000, clock().now);
   const token = { term: 1, index: 5 };
   const reached = (lsn: string) => ({ token, timeline: 2, lsn });
-  hearsay.note(2, gossip(2, { youReached: reached("0/500") }));
-  hearsay.note(3, gossip(3, { youReached: reached("0/400") }));
-  hearsay.note(1, gossip(1, { token, replayLsn: "0/100" }));
-  assert.deepEqual(hearsay.gossip.get(1)?.reached, reached("0/500"));
-  hearsay.note(1, gossip(1, { token, replayLsn: "0/600" }));
-  assert.deepEqual(hearsay.gossip.get(1)?.reached, reached("0/600"));
+  peerStatus.note(2, gossip(2, { youReached: reached("0/500") }));
+  peerStatus.note(3, gossip(3, { youReached: reached("0/400") }));
+  peerStatus.note(1, gossip(1, { token, replayLsn: "0/100" }));
+  assert.deepEqual(peerStatus.gossip.get(1)?.reached, reached("0/500"));
+  peerStatus.note(1, gossip(1, { token, replayLsn: "0/600" }));
+  assert.deepEqual(peerStatus.gossip.get(1)?.reached, reached("0/600"));
   const next = { token: { term: 2, index: 9 }, timeline: 3, lsn: "0/550" };
-  hearsay.note(1, gossip(1, { ...next, replayLsn: next.lsn }));
-  assert.deepEqual(hearsay.gossip.get(1)?.reached, next, "under a newer primary");
+  peerStatus.note(1, gossip(1, { ...next, replayLsn: next.lsn }));
+  assert.deepEqual(peerStatus.gossip.get(1)?.reached, next, "under a newer primary");
 });
 
 test("of members that are gone nothing is kept, of this node everything", () => {
-  const hearsay = new Hearsay(1, () => 1000, clock().now);
-  for (const id of [1, 2, 3]) hearsay.note(id, gossip(id));
-  hearsay.keepOnly(new Set([3]));
-  assert.deepEqual([...hearsay.gossip.keys()], [1, 3]);
+  const peerStatus = new GossipTable(1, () => 1000, clock().now);
+  for (const id of [1, 2, 3]) peerStatus.note(id, gossip(id));
+  peerStatus.keepOnly(new Set([3]));
+  assert.deepEqual([...peerStatus.gossip.keys()], [1, 3]);
 });
 
 test("a lost majority, its return and a removal are logged once each, with who is not heard of", () => {
@@ -52,13 +53,13 @@ test("a lost majority, its return and a removal are logged once each, with who i
   const status = { leader: 0, removedAt: 0 };
   const { state } = steadyCluster();
   const standing = new Standing({
+    ...nodeContext,
     selfId: 1,
-    stateDir: "/state",
     // The rest of the status is not looked at.
     driver: { state, status: () => status as never },
-    hearsay: { isAlive: (id) => id === 2 },
+    peerStatus: { isAlive: (id) => id === 2 },
     leaseMs: () => 1000,
-    now: time.now,
+    clock: clockAt(time.now),
     log: new Logger((level, message) => lines.push(`${level}: ${message}`), "info"),
   });
   const look = (leader: number, afterMs: number) => {

@@ -4,6 +4,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { Hooks, type ServerCondition } from "../../../src/agent/hooks.js";
+import { Logger } from "../../../src/agent/logger.js";
+import { runHook } from "../../../src/agent/process/run-hook.js";
+import { configOf, nodeContext } from "./fakes.js";
 
 const token = { term: 4, index: 81 };
 let directory = "";
@@ -19,11 +22,11 @@ const hangMs = 3000;
 function hooks(commands: { prePromote?: string; onRoleChange?: string }, deadlineMs = 60_000) {
   const warnings: string[] = [];
   const made = new Hooks({
-    nodeName: "b",
-    log: { warning: (text) => void warnings.push(text) },
-    prePromote: () => commands.prePromote ?? "",
-    onRoleChange: () => commands.onRoleChange ?? "",
-    prePromoteTimeoutMs: () => deadlineMs,
+    ...nodeContext,
+    selfName: "b",
+    log: new Logger((_level, text) => warnings.push(text), "warning"),
+    config: () => configOf({ ...commands, prePromoteTimeoutMs: deadlineMs }),
+    runHook,
     roleChangeTimeoutMs: deadlineMs,
   });
   return { hooks: made, warnings };

@@ -3,10 +3,15 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import type { IdentityOptions } from "../../../src/agent/identity.js";
 import { describeSelf, establishIdentity, founderId, requireReadableDsn } from "../../../src/agent/identity.js";
 import { Invitation } from "../../../src/agent/invitation.js";
+import { systemClock } from "../../../src/agent/process/system-clock.js";
+import { systemStore } from "../../../src/agent/process/system-store.js";
+import { splitAddress } from "../../../src/control/index.js";
 import type { AgentConfig, Token } from "../../../src/control/types.js";
 import { formatStateDir, readMeta, writeMeta } from "../../../src/storage/index.js";
+import { guestRequest } from "../../../src/transport/index.js";
 import { freePort, startNode } from "../transport/helpers.js";
 import { LogLines, until } from "./fakes.js";
 
@@ -34,7 +39,7 @@ function config(dir: string, peerPort: number, change: Partial<AgentConfig> = {}
 test("the others are told to come as the replication user, where there is one", () => {
   const dsn = "host=b user=postgres passfile=/p";
   const toldWith = (change: Partial<AgentConfig>) =>
-    describeSelf(config("/s", 7400, { advertiseDsn: dsn, ...change }), "i").dsn;
+    describeSelf(config("/s", 7400, { advertiseDsn: dsn, ...change }), "i", "b").dsn;
   assert.equal(toldWith({}), dsn);
   assert.equal(toldWith({ replicationUser: "" }), dsn);
   assert.equal(toldWith({ replicationUser: "re pl" }), "host=b user='re pl' passfile=/p");
@@ -47,7 +52,16 @@ test("a connection string that nobody could read is refused by name, without wha
   requireReadableDsn({ advertiseDsn: "" });
 });
 
-const credentials = () => ({ secrets: [], tls: null });
+const environment = (dir: string): IdentityOptions["env"] => ({
+  clock: systemClock,
+  store: systemStore(config(dir, 0)),
+  randomUuid: () => crypto.randomUUID(),
+  network: {
+    hostname: () => "b",
+    request: (address, request, timeoutMs, clusterId) =>
+      guestRequest({ ...splitAddress(address), secret: null, tls: null, timeoutMs, clusterId }, request),
+  },
+});
 const members = [{ id: 1, name: "a", address: "127.0.0.1:1" }];
 
 function clusterInfo(clusterId: string) {
@@ -65,7 +79,7 @@ test("a node that stopped between its registration and its first log entry asks 
   const found = await establishIdentity({
     invitation: new Invitation(),
     config: config(dir, peer.port),
-    credentials,
+    env: environment(dir),
     log,
     ownMarker,
   });
@@ -81,7 +95,7 @@ test("bootstrap makes a cluster of a server whose data belong to none", async (t
   const found = await establishIdentity({
     invitation: new Invitation(),
     config: settings,
-    credentials,
+    env: environment(dir),
     log,
     ownMarker: async () => null,
   });
@@ -98,7 +112,7 @@ test("bootstrap left on makes no second cluster of data that belong to one, thou
   const pending = establishIdentity({
     invitation: new Invitation(),
     config: settings,
-    credentials,
+    env: environment(dir),
     log: log.logger,
     ownMarker: async () => marker,
   });
@@ -130,7 +144,7 @@ test("bootstrap with data that belong to no cluster joins none that a peer knows
     establishIdentity({
       invitation: new Invitation(),
       config: config(dir, peer.port, { bootstrap: true, ...change }),
-      credentials,
+      env: environment(dir),
       log: log.logger,
       ownMarker: async () => null,
     });

@@ -1,20 +1,26 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Hearsay } from "../../../src/agent/hearsay.js";
+import { GossipTable } from "../../../src/agent/hearsay.js";
 import { untilInformed } from "../../../src/agent/informed.js";
+import { systemClock } from "../../../src/agent/process/system-clock.js";
 import { gossip } from "../control/fixtures.js";
 
 /** Node 1 of two, which has heard only itself. */
 function started() {
   const clock = { nowMs: 0 };
-  const hearsay = new Hearsay(
+  const peerStatus = new GossipTable(
     1,
     () => 1000,
     () => clock.nowMs,
   );
-  hearsay.listening();
-  hearsay.note(1, gossip(1));
-  const agent = { driver: { state: { members: [{ id: 1 }, { id: 2 }] } }, freshness: { caughtUp: false }, hearsay };
+  peerStatus.listening();
+  peerStatus.note(1, gossip(1));
+  const agent = {
+    clock: systemClock,
+    driver: { state: { members: [{ id: 1 }, { id: 2 }] } },
+    freshness: { caughtUp: false },
+    peerStatus,
+  };
   const waits = async () =>
     (await Promise.race([untilInformed(agent), Promise.resolve().then(() => "waits")])) === "waits";
   return { agent, clock, waits };
@@ -24,7 +30,7 @@ test("a command waits until a new agent has caught up with the log and has heard
   const { agent, waits } = started();
   agent.freshness.caughtUp = true;
   assert.equal(await waits(), true, "2 was not heard of");
-  agent.hearsay.note(2, gossip(2));
+  agent.peerStatus.note(2, gossip(2));
   assert.equal(await waits(), false);
   agent.freshness.caughtUp = false;
   assert.equal(await waits(), true, "its log may be behind");

@@ -5,7 +5,7 @@ import type { RaftDriver } from "../../../src/agent/raft-driver.js";
 import type { Command, ControlState, Gossip, Outcome, Token } from "../../../src/control/types.js";
 import type { NodeId, ReadState, Status } from "../../../src/raft/types.js";
 import { beginSet, type Cluster, gossip, newCluster, settleSet, steadyCluster } from "../control/fixtures.js";
-import { LogLines, settle, votersOf } from "./fakes.js";
+import { LogLines, nodeContext, settle, votersOf } from "./fakes.js";
 
 /** Long, so that no wait of the loop ends by itself during a test. */
 const leaseMs = 60_000;
@@ -93,13 +93,14 @@ function loopWith(driver: FakeDriver): { loop: LeaderLoop; answers: Answer[]; lo
   const heard: Heard = new Map();
   for (const { id } of driver.state.members) heard.set(id, { receivedAtMs: performance.now(), gossip: gossip(id) });
   const loop = new LeaderLoop({
+    ...nodeContext,
     selfId: 1,
     selfName: "a",
     driver: driver as unknown as RaftDriver,
     log: log.logger,
     gossip: heard,
-    answerRenewal: (to, _token, stampNs, refusal) => answers.push({ to, stampNs, refusal }),
-    maximumLagOnFailover: () => -1,
+    router: { answerRenewal: (to, _token, stampNs, refusal) => answers.push({ to, stampNs, refusal }) },
+    latency: { longestMs: 0 },
   });
   return { loop, answers, log, heard };
 }

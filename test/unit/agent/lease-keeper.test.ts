@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
 import { afterEach, test } from "node:test";
 import { LeaseKeeper } from "../../../src/agent/lease-keeper.js";
+import { systemClock } from "../../../src/agent/process/system-clock.js";
 import type { Token } from "../../../src/control/types.js";
 import { steadyCluster } from "../control/fixtures.js";
-import { FakeSupervisor, LogLines, settle } from "./fakes.js";
+import { FakeSupervisor, LogLines, nodeContext, settle } from "./fakes.js";
 
 const token: Token = { term: 2, index: 7 };
 const newer: Token = { term: 3, index: 1 };
@@ -21,14 +22,17 @@ function keeper(supervisor = new FakeSupervisor()) {
   const made = { unfit: null as string | null, leaderKnown: true, leaseMs };
   const clocks = { monotonicMs: 0, bootMs: 0, wallMs: 0 };
   const lease = new LeaseKeeper({
+    ...nodeContext,
     link: supervisor.link,
     log: log.logger,
     leaseMs: () => made.leaseMs,
-    unfit: () => made.unfit,
-    clocks: () => ({ ...clocks }),
-    sendRenewal: (of, stampNs) => {
-      if (made.leaderKnown) sent.push({ token: of, stampNs });
-      return made.leaderKnown;
+    executor: { unfit: () => made.unfit },
+    clock: { ...systemClock, now: () => clocks.monotonicMs, bootMs: () => clocks.bootMs, wallMs: () => clocks.wallMs },
+    router: {
+      sendRenewal: (of, stampNs) => {
+        if (made.leaderKnown) sent.push({ token: of, stampNs });
+        return made.leaderKnown;
+      },
     },
   });
   keepers.push(lease);

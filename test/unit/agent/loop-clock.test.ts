@@ -45,7 +45,10 @@ test("a lag is forgotten after a while", () => {
 
 test("a tick that was not to come sooner is not late", () => {
   const time = { nowMs: 0 };
-  const loop = new LoopClock(undefined, () => time.nowMs);
+  const loop = new LoopClock(
+    () => undefined,
+    () => time.nowMs,
+  );
   time.nowMs = 300;
   loop.tick(300);
   assert.equal(loop.worstLagMs, 0);

@@ -4,7 +4,7 @@ import { ChangedSettings } from "../../../src/agent/changed-settings.js";
 import { MemberKeeper } from "../../../src/agent/member-keeper.js";
 import type { AgentConfig, CommandBody, ControlState, Outcome } from "../../../src/control/types.js";
 import { quorumCluster, steadyCluster } from "../control/fixtures.js";
-import { LogLines, settle } from "./fakes.js";
+import { LogLines, live, nodeContext, settle } from "./fakes.js";
 
 function keeper({ state }: { readonly state: ControlState } = steadyCluster()) {
   const log = new LogLines();
@@ -16,8 +16,10 @@ function keeper({ state }: { readonly state: ControlState } = steadyCluster()) {
   let caughtUp = true;
   const changed = new ChangedSettings({ failoverTimeoutMs, synchronous }, log.logger);
   const members = new MemberKeeper({
+    ...nodeContext,
     changed,
-    caughtUp: () => caughtUp,
+    freshness: live(() => ({ caughtUp })),
+    network: { hostname: () => "a" },
     identity: { meta: { raftId: 1 }, knownPeers: [] } as never,
     config: () => ({ failoverTimeoutMs, synchronous }) as AgentConfig,
     driver: { state, status: () => ({ role: "leader" }) as never } as { state: ControlState } as never,

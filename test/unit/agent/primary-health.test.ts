@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isPrimaryHealthy, isPrimaryStranded, type PrimaryHealthOptions } from "../../../src/agent/primary-health.js";
+import { systemClock } from "../../../src/agent/process/system-clock.js";
 import type { Phase, Token } from "../../../src/control/types.js";
 import { gossip } from "../control/fixtures.js";
 
@@ -11,11 +12,12 @@ function cluster(alive: boolean, leaseMs: number) {
   const heard = new Map([[2, { receivedAtMs: 0, gossip: gossip(2, { lease: null }) }]]);
   const state = { phase: { kind: "steady" } as Phase, lastGranted: { token, holder: 2 } };
   const options: PrimaryHealthOptions = {
+    clock: systemClock,
     selfId: 1,
     leaseMs: () => leaseMs,
     driver: { state },
     lease: { live: false },
-    hearsay: { gossip: heard, isAlive: () => alive },
+    peerStatus: { gossip: heard, isAlive: () => alive },
   };
   const says = (remainingMs: number) =>
     heard.set(2, { receivedAtMs: 1, gossip: gossip(2, { lease: { token, remainingMs } }) });
@@ -43,13 +45,13 @@ test("a failover that begins meanwhile is not waited for", async () => {
 
 test("a primary is stranded when its standbys do not stream for a lease, not while they are about to", async () => {
   let looks = 0;
-  assert.equal(await isPrimaryStranded(() => ++looks < 3, 60_000), false);
-  assert.equal(await isPrimaryStranded(() => true, 50), true);
+  assert.equal(await isPrimaryStranded(systemClock, () => ++looks < 3, 60_000), false);
+  assert.equal(await isPrimaryStranded(systemClock, () => true, 50), true);
 });
 
 test("an unresponsive primary is not healthy, although it keeps its lease", async () => {
   const { options } = cluster(true, 50);
   const said = gossip(2, { lease: { token, remainingMs: 50 }, unresponsive: true });
-  const hearsay = { ...options.hearsay, gossip: new Map([[2, { receivedAtMs: 0, gossip: said }]]) };
-  assert.equal(await isPrimaryHealthy({ ...options, hearsay }), false);
+  const peerStatus = { ...options.peerStatus, gossip: new Map([[2, { receivedAtMs: 0, gossip: said }]]) };
+  assert.equal(await isPrimaryHealthy({ ...options, peerStatus }), false);
 });

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { systemClock } from "../../../src/agent/process/system-clock.js";
 import { provenEnd } from "../../../src/agent/proven-end.js";
 
 /** `told` gives its word at the third look after the clock was moved to `atMs`. */
@@ -10,11 +11,15 @@ async function ask(word: boolean | null, leaseRemainingMs: number, atMs: number)
   let looks = 0;
   performance.now = () => base + aheadMs;
   try {
-    return await provenEnd(() => {
-      looks += 1;
-      if (looks === 2) aheadMs = atMs;
-      return looks > 4 ? word : null;
-    }, leaseRemainingMs);
+    return await provenEnd(
+      systemClock,
+      () => {
+        looks += 1;
+        if (looks === 2) aheadMs = atMs;
+        return looks > 4 ? word : null;
+      },
+      leaseRemainingMs,
+    );
   } finally {
     performance.now = now;
   }

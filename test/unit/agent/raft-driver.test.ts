@@ -161,11 +161,11 @@ test("R28: a leader whose storage write never ends sends heartbeats until the ot
   release();
 });
 
-test("a calm follower ticks with its leader's heartbeats, and looks for another leader when they end", async () => {
+test("an idle follower ticks with its leader's heartbeats, and looks for another leader when they end", async () => {
   let ticks = 0;
   // Longer than the test may last: by itself it would tick only once no election can be ruled out any more.
-  const calm = { leadingMs: 60_000, followingMs: 200, isRoundNear: false };
-  const made = testDriver(1, votersOf(1, 2, 3), { calm: () => calm, onTick: () => ticks++ });
+  const idle = { leadingMs: 60_000, followingMs: 200, isRoundNear: false };
+  const made = testDriver(1, votersOf(1, 2, 3), { idle: () => idle, onTick: () => ticks++ });
   running.push(made);
   const { driver, sent } = made;
   driver.start();
@@ -178,16 +178,16 @@ test("a calm follower ticks with its leader's heartbeats, and looks for another 
   await until(() => sent.some(({ type }) => type === "PreVote"), "it asks for pre-votes");
 });
 
-test("a calm leader sends the heartbeats of the round that is near, and no others beside them", async () => {
+test("an idle leader sends the heartbeats of the round that is near, and no others beside them", async () => {
   let isCalm = false;
   let ticks = 0;
   // With each tick a heartbeat is due.
-  const calm = { leadingMs: 30, followingMs: 60_000, isRoundNear: true };
-  const { driver, sent } = await leaderOfThree({ calm: () => (isCalm ? calm : null), onTick: () => ticks++ });
+  const idle = { leadingMs: 30, followingMs: 60_000, isRoundNear: true };
+  const { driver, sent } = await leaderOfThree({ idle: () => (isCalm ? idle : null), onTick: () => ticks++ });
   await until(() => sent.some(({ type }) => type === "Heartbeat"), "it sends heartbeats");
   isCalm = true;
   const before = ticks;
-  await until(() => ticks > before, "the first calm tick");
+  await until(() => ticks > before, "the first idle tick");
   await settle();
   sent.length = 0;
   await until(() => ticks > before + 3, "it ticks on");
@@ -203,10 +203,10 @@ test("a calm leader sends the heartbeats of the round that is near, and no other
   );
 });
 
-test("what happens wakes a calm node", async () => {
+test("what happens wakes an idle node", async () => {
   let ticks = 0;
-  const calm = { leadingMs: 60_000, followingMs: 60_000, isRoundNear: false };
-  const { driver } = await leaderOfThree({ calm: () => calm, onTick: () => ticks++ });
+  const idle = { leadingMs: 60_000, followingMs: 60_000, isRoundNear: false };
+  const { driver } = await leaderOfThree({ idle: () => idle, onTick: () => ticks++ });
   const happenings: ReadonlyArray<readonly [string, () => void]> = [
     ["a command", () => void driver.propose(pause)],
     ["the end of a connection", () => driver.reportUnreachable(2)],

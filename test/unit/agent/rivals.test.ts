@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Claim, goesOnInstead, Rivals } from "../../../src/agent/rivals.js";
+import { type Claim, goesOnInstead, SplitBrainDetector } from "../../../src/agent/rivals.js";
 import { forceQuorum } from "../../../src/control/force-quorum.js";
 import { quorumCluster } from "../control/fixtures.js";
 import { settle } from "./fakes.js";
@@ -20,7 +20,7 @@ test("of two clusters that were made of one, both agree on which goes on", () =>
   }
 });
 
-test("its own cluster, the one that was given up, another database and a node without a cluster are no rivals", () => {
+test("its own cluster, the one that was given up, another database and a node without a cluster are no splitBrain", () => {
   const own = claim("x");
   const others = [claim("x", 3, true), claim("old", 3, true), { ...claim("w", 3), systemIdentifier: "8" }];
   for (const other of [...others, { ...claim("w", 3), clusterId: null }]) {
@@ -33,7 +33,7 @@ test("the leader of a cluster made by force-quorum asks those who were given up,
   let state = before;
   const asked: string[] = [];
   const said: string[] = [];
-  const rivals = new Rivals({
+  const splitBrain = new SplitBrainDetector({
     state: () => state,
     isLeader: () => true,
     peers: () => ["a", "b", "c"].map((name) => ({ name, host: name, port: 7400 })),
@@ -45,12 +45,12 @@ test("the leader of a cluster made by force-quorum asks those who were given up,
     },
     giveWay: (text) => said.push(text),
   });
-  rivals.look();
+  splitBrain.look();
   await settle();
   assert.deepEqual(asked, []);
   state = forceQuorum(before, { selfId: 2, incarnation: "new", clusterId: "new", index: 90, atMs: 1 });
-  rivals.look();
-  rivals.look();
+  splitBrain.look();
+  splitBrain.look();
   await settle();
   assert.deepEqual(asked, ["a", "c"], "each once at a time");
   assert.deepEqual(said, [

@@ -5,7 +5,7 @@ import type { Gossip, Token } from "../../../src/control/types.js";
 import type { MemberSlots, SlotCopies } from "../../../src/postgres/slots.js";
 import type { LogicalSlotWish, ServerObservation } from "../../../src/postgres/types.js";
 import { type Cluster, gossip, newCluster, quorumCluster, steadyCluster } from "../control/fixtures.js";
-import { LogLines, settle } from "./fakes.js";
+import { clockAt, LogLines, live, nodeContext, settle } from "./fakes.js";
 
 /** Node 2's keeper, over what its server and the others say. */
 class Keeper {
@@ -13,7 +13,7 @@ class Keeper {
   readonly copies: SlotCopies[] = [];
   canCopy = true;
   readonly logical: LogicalSlotWish[] = [];
-  readonly said = new Map<number, { readonly gossip: Gossip }>();
+  readonly said = new Map<number, { readonly gossip: Gossip; readonly receivedAtMs: number }>();
   readonly keeper: SlotKeeper;
   seen: Partial<ServerObservation>;
   /** Who has not been heard of for a lease. */
@@ -28,13 +28,16 @@ class Keeper {
     this.seen = { reachable: true, inRecovery: true, markerToken, receiver: null, ...more };
     const self = this;
     this.keeper = new SlotKeeper({
+      ...nodeContext,
       selfId: 2,
-      pgdata: () => "/nowhere",
+      postmaster: { oldestWalLsn: async () => null, redoLsn: () => assert.fail("pg_control is unreadable") },
       state: () => cluster.state,
       gossip: this.said,
-      isAlive: (id) => !this.gone.has(id),
-      mustLetGo: () => this.isFull,
-      now: () => this.nowMs,
+      peerStatus: { isAlive: (id) => !this.gone.has(id) },
+      health: live(() => ({
+        walSpace: this.isFull ? { freeBytes: 0, reserveBytes: 1024, fillBytesPerSecond: 0 } : null,
+      })),
+      clock: clockAt(() => this.nowMs),
       executor: {
         get observation() {
           return self.seen as ServerObservation;
@@ -62,7 +65,7 @@ class Keeper {
   }
 
   says(id: number, change: Partial<Gossip>): void {
-    this.said.set(id, { gossip: gossip(id, change) });
+    this.said.set(id, { receivedAtMs: 0, gossip: gossip(id, change) });
   }
 }
 

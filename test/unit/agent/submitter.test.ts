@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { systemClock } from "../../../src/agent/process/system-clock.js";
 import type { RaftDriver } from "../../../src/agent/raft-driver.js";
 import { Submitter } from "../../../src/agent/submitter.js";
 import type { Command, CommandBody, Outcome } from "../../../src/control/types.js";
-import type { AppMessage, Transport } from "../../../src/transport/types.js";
+import type { AppMessage } from "../../../src/transport/types.js";
 import { accepted, settle, until } from "./fakes.js";
 
 const release: CommandBody = { type: "release", token: { term: 2, index: 7 }, shutdownLsn: null, text: "t" };
@@ -22,7 +23,12 @@ function submitter(answers: Outcome[]) {
     },
   };
   const transport = { sendApp: (to: number, message: AppMessage) => sent.push({ to, message }) };
-  const made = new Submitter(1, "a", driver as unknown as RaftDriver, () => transport as unknown as Transport);
+  const made = new Submitter(
+    { clock: systemClock, random: Math.random },
+    "a",
+    driver as unknown as RaftDriver,
+    transport,
+  );
   return { made, status, sent, proposed };
 }
 

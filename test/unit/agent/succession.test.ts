@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { systemClock } from "../../../src/agent/process/system-clock.js";
 import { passLeadership, stayOn } from "../../../src/agent/succession.js";
 import { successorOf } from "../../../src/control/index.js";
 import type { Status } from "../../../src/raft/types.js";
@@ -32,16 +33,16 @@ test("leadership is passed once, and waited for", async () => {
     },
     transferLeadership: (to: number) => void asked.push(to),
   };
-  await passLeadership(driver, { selfId: 1, primary: 2, patienceMs: 60_000 });
+  await passLeadership(systemClock, driver, { selfId: 1, primary: 2, patienceMs: 60_000 });
   assert.deepEqual([role, asked], ["follower", [2]]);
-  await passLeadership(driver, { selfId: 1, primary: 2, patienceMs: 60_000 });
+  await passLeadership(systemClock, driver, { selfId: 1, primary: 2, patienceMs: 60_000 });
   assert.deepEqual(asked, [2], "who follows has nothing to pass");
 });
 
 test("the agent of a dead server stays until its work is done, or the next one waits for its place", async () => {
   const lock = { wanted: false };
   let looks = 0;
-  await stayOn(lock, { isDone: () => ++looks === 3, patienceMs: 60_000 });
+  await stayOn(systemClock, lock, { isDone: () => ++looks === 3, patienceMs: 60_000 });
   assert.equal(looks, 3);
   looks = 0;
   const isDone = () => {
@@ -49,6 +50,6 @@ test("the agent of a dead server stays until its work is done, or the next one w
     lock.wanted = looks === 2;
     return false;
   };
-  await stayOn(lock, { isDone, patienceMs: 60_000 });
+  await stayOn(systemClock, lock, { isDone, patienceMs: 60_000 });
   assert.equal(looks, 2);
 });

@@ -1,12 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
-import { Hearsay } from "../../../src/agent/hearsay.js";
+import { GossipTable } from "../../../src/agent/hearsay.js";
+import { systemClock } from "../../../src/agent/process/system-clock.js";
 import { TenureEnd } from "../../../src/agent/tenure-end.js";
 import { answerPatienceMs } from "../../../src/control/tenure-end.js";
 import type { ControlState, Lsn } from "../../../src/control/types.js";
 import type { ServerObservation } from "../../../src/postgres/types.js";
 import { gossip, steadyCluster } from "../control/fixtures.js";
+import { nodeContext } from "./fakes.js";
 
 /** Node 2 follows node 1, the primary. */
 function standby() {
@@ -15,17 +17,20 @@ function standby() {
   const answers: Array<ServerObservation | null> = [];
   let told = 0;
   const end = new TenureEnd({
+    ...nodeContext,
     selfId: 2,
     state: () => cluster.state,
     executor: {
-      settled: async (waitLsn) => {
-        asked.push(waitLsn);
-        return answers.shift() ?? null;
+      pledger: {
+        settled: async (waitLsn) => {
+          asked.push(waitLsn);
+          return answers.shift() ?? null;
+        },
       },
     },
     gossip: new Map(),
-    now: () => 0,
-    tell: () => {
+    clock: { ...systemClock, now: () => 0 },
+    announce: () => {
       told += 1;
     },
   });
@@ -73,28 +78,29 @@ function endedPrimary({ target, dead }: { target?: number | null; dead?: number 
   const { state, first } = steadyCluster();
   const handover = target === undefined ? null : ({ from: first, target } as ControlState["handover"]);
   let nowMs = 0;
-  const hearsay = new Hearsay(
+  const peerStatus = new GossipTable(
     1,
     () => state.leaseMs,
     () => nowMs,
   );
   const follows = (id: number) => gossip(id, { role: "standby", token: first, replayLsn: "0/300" });
-  if (dead !== undefined) hearsay.note(dead, follows(dead));
+  if (dead !== undefined) peerStatus.note(dead, follows(dead));
   nowMs += state.leaseMs + 1;
-  for (const id of [2, 3]) if (id !== dead) hearsay.note(id, follows(id));
+  for (const id of [2, 3]) if (id !== dead) peerStatus.note(id, follows(id));
   const end = new TenureEnd({
+    ...nodeContext,
     selfId: 1,
     state: () => ({ ...state, handover }),
-    executor: { settled: () => assert.fail("a primary has nothing to replay") },
-    gossip: hearsay.gossip,
-    now: () => nowMs,
-    tell: () => {},
+    executor: { pledger: { settled: () => assert.fail("a primary has nothing to replay") } },
+    gossip: peerStatus.gossip,
+    clock: { ...systemClock, now: () => nowMs },
+    announce: () => {},
   });
   end.ended(first, null);
   const answered = end.answered();
   const goesOnAfter = async (id: number, endOf = first) => {
     const said = { ...follows(id), endOf };
-    hearsay.note(id, said);
+    peerStatus.note(id, said);
     await end.heard(id, said);
     return Promise.race([answered.then(() => true), turn(false)]);
   };

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { mock, type TestContext, test } from "node:test";
 import { Ticker } from "../../../src/agent/ticker.js";
+import { clockAt } from "./fakes.js";
 
 function ticking(t: TestContext) {
   mock.timers.enable({ apis: ["setTimeout"] });
@@ -9,7 +10,7 @@ function ticking(t: TestContext) {
   const ticks: number[] = [];
   const ticker = new Ticker(
     () => ticks.push(time.nowMs),
-    () => time.nowMs,
+    clockAt(() => time.nowMs),
   );
   const pass = (ms: number) => {
     for (let passed = 0; passed < ms; passed++) {

@@ -1,0 +1,32 @@
+/** What every component of a running agent can use. Each component adds the collaborators that it calls. */
+import type { HeardGossip } from "../control/heard.js";
+import type { AgentConfig, CommandBody, ControlState, Outcome, Report, Token } from "../control/types.js";
+import type { NodeId } from "../raft/types.js";
+import type { Clock } from "./clock.js";
+import type { Logger } from "./logger.js";
+
+export interface NodeContext {
+  readonly selfId: NodeId;
+  readonly selfName: string;
+  readonly log: Logger;
+  readonly clock: Clock;
+  /** The latest gossip of each member, including this node. */
+  readonly gossip: HeardGossip;
+  /** The settings as of the last reload. */
+  readonly config: () => AgentConfig;
+  /** The replicated state as applied on this node. */
+  readonly state: () => ControlState;
+  readonly leaseMs: () => number;
+  /** Proposes a command through the Raft leader, wherever that is. */
+  readonly submit: (command: CommandBody) => Promise<Outcome>;
+  /** Sends this node's gossip without waiting for the next round. */
+  readonly announce: () => void;
+}
+
+/** The sending side of the message router. A message to this node itself is delivered at once. */
+export interface Outbox {
+  /** Returns false if no Raft leader is known. */
+  sendRenewal(token: Token, stampNs: string): boolean;
+  answerRenewal(to: NodeId, token: Token, stampNs: string, refusal: string | null): void;
+  sendReport(token: Token, report: Report): void;
+}

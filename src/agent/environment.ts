@@ -1,0 +1,131 @@
+/** Everything outside the agent's own memory. Production and the simulator each provide one implementation. */
+import type { AgentConfig, Lsn, NodeView, Token } from "../control/types.js";
+import type { RejoinNote } from "../postgres/prepare/index.js";
+import type { DisabledLine } from "../postgres/rejected-lines.js";
+import type { LocalServer } from "../postgres/types.js";
+import type { Meta, NodeState, RaftStorage } from "../storage/types.js";
+import type { GuestRequest, GuestResponse, Transport, TransportOptions } from "../transport/types.js";
+import type { Clock } from "./clock.js";
+import type { Args, CommandContext } from "./command-context.js";
+import type { Logger } from "./logger.js";
+import type { ReadinessProbes } from "./readiness.js";
+import type { Recurring } from "./recurring.js";
+import type { Link } from "./supervisor-link.js";
+
+export interface Environment {
+  readonly clock: Clock;
+  /** Uniform in [0, 1). */
+  readonly random: () => number;
+  readonly randomUuid: () => string;
+  readonly network: Network;
+  readonly store: StateStore;
+  readonly server: LocalServer;
+  readonly postmaster: Postmaster;
+  /** The supervisor, which owns the lease in shared memory. */
+  readonly link: Omit<Link, "replay" | "status">;
+  /** Resolves with null on success, or with a description of the failure. */
+  readonly runHook: (call: HookCall) => Promise<string | null>;
+  /** Null on a node without a server. */
+  readonly probes: ReadinessProbes | null;
+  readonly endpoints?: Endpoints;
+  /** Commands that access arbitrary paths or servers outside the cluster. */
+  readonly hostCommands?: ReadonlyMap<string, (context: CommandContext, args: Args) => Promise<unknown>>;
+  readonly exit: (code: 0 | 1) => void;
+}
+
+/** What an environment may ask of its agent. */
+export interface AgentHandle {
+  readonly log: Logger;
+  readonly hasServer: boolean;
+  /** As of the last reload. */
+  readonly config: () => AgentConfig;
+  view(): NodeView;
+  command(name: string, args: Args): Promise<unknown>;
+  lineDisabled(line: DisabledLine): void;
+  terminate(): void;
+}
+
+export interface Network {
+  hostname(): string;
+  createTransport(options: Omit<TransportOptions, "credentials">): Transport;
+  /** Sends one request to the agent at `host:port`. An empty `clusterId` accepts any cluster. */
+  request(address: string, request: GuestRequest, timeoutMs: number, clusterId: string): Promise<GuestResponse>;
+  /** Resolves a host name, falling back to its last addresses. Empty for an IP address; null if unknown. */
+  addressesOf(host: string): Promise<readonly string[] | null>;
+  /** Returns null if a primary answers at `dsn`. */
+  readonly whyNoPrimary: (dsn: string) => Promise<string | null>;
+  /** Returns why a base backup of that server would fail, or null. */
+  readonly whyNotCopyable: (dsn: string) => Promise<string | null>;
+  /** True if peers must present a secret or a certificate. */
+  isAuthenticated(): boolean;
+  certificateEndMs(): number | null;
+}
+
+/** The state directory. Writes are atomic, and durable when they resolve. */
+export interface StateStore {
+  /** The number of applied entries between two snapshots. */
+  readonly compactEvery: number;
+  /** `wanted` becomes true when another agent waits for the lock. @throws if the directory must not be used */
+  lock(waitMs: number): Promise<{ readonly wanted: boolean }>;
+  /** Makes every later `lock` fail with this reason. */
+  markSuperseded(why: string): Promise<void>;
+  readMeta(): Promise<Meta | null>;
+  format(meta: Meta): Promise<void>;
+  writeMeta(meta: Meta): Promise<void>;
+  openLog(): Promise<RaftStorage>;
+  readNodeState(): Promise<NodeState>;
+  writeNodeState(state: NodeState): Promise<void>;
+  readRejoinNote(): RejoinNote | null;
+  forgetRejoinNote(): void;
+  /** Resolves with null if the file does not exist. */
+  readFile(name: string): Promise<string | null>;
+  writeFile(name: string, text: string): Promise<void>;
+  saveVoteOnlyConfig(config: AgentConfig): Promise<void>;
+  probeWrite(): Promise<void>;
+  bootId(): Promise<string>;
+}
+
+/** The local server's processes and files. Unlike `LocalServer`, this works while the server is stopping or down. */
+export interface Postmaster {
+  stop(mode: "fast" | "immediate"): void;
+  /** Resolves with false if the server is not running. */
+  reload(): Promise<boolean>;
+  /** Differs for each start of the server. */
+  runId(): string;
+  isStopping(): Promise<boolean>;
+  isStoppingOrGone(): boolean;
+  /** True in interruptible sleep, as when the postmaster waits for connections. */
+  isAsleep(): boolean;
+  hasCrashed(): boolean;
+  /** True if the postmaster removed its pid file, which it does only after all of its children have exited. */
+  hasEndedWhole(): boolean;
+  hasDataDirectory(): boolean;
+  /** Resolves with the end of the shutdown checkpoint. */
+  waitForShutdownCheckpoint(timeoutMs: number): Promise<Lsn>;
+  /** Returns how many of the processes still existed. */
+  endBackends(pids: readonly number[]): number;
+  /** Resolves with null after a torn read, and rejects if pg_control is unreadable. */
+  readControlFile(): Promise<{ readonly redoLsn: Lsn; readonly walSegmentBytes: number } | null>;
+  /** @throws after a torn read of pg_control */
+  redoLsn(): Lsn;
+  walFreeBytes(): Promise<number>;
+  oldestWalLsn(): Promise<Lsn | null>;
+  probeWalWrite(): Promise<void>;
+}
+
+export interface HookCall {
+  readonly command: string;
+  readonly role: "promoting" | "primary" | "fenced" | "standby";
+  readonly nodeName: string;
+  readonly token: Token;
+  readonly timeoutMs: number;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** The local socket, the HTTP port and their credentials. */
+export interface Endpoints {
+  /** Called before the node joins a cluster. @throws if a port or a credential cannot be used */
+  prepare(): Promise<void>;
+  open(scheduler: Recurring): Promise<void>;
+  reloadCredentials(): void;
+}

@@ -1,0 +1,172 @@
+/** The production environment: real clocks, sockets, files and processes. */
+
+import { randomUUID } from "node:crypto";
+import { existsSync } from "node:fs";
+import { isIP } from "node:net";
+import { hostname } from "node:os";
+import { join } from "node:path";
+import { splitAddress } from "../../control/index.js";
+import { hasCrashed, pollControlFile, readControlFile } from "../../postgres/control-file.js";
+import { createLocalServer } from "../../postgres/local-server.js";
+import * as postmaster from "../../postgres/postmaster.js";
+import { whyNoPrimary, whyNotCopyable } from "../../postgres/prepare/index.js";
+import type { LocalServer } from "../../postgres/types.js";
+import { oldestWalLsn } from "../../postgres/wal-files.js";
+import { walVolumeFreeBytes } from "../../postgres/wal-volume.js";
+import { probeWrite } from "../../storage/index.js";
+import { addressesOf, createTransport, guestRequest, requireFreePort } from "../../transport/index.js";
+import type { Transport } from "../../transport/types.js";
+import { addNode } from "../add-command.js";
+import type { Args, CommandContext } from "../command-context.js";
+import { loadCredentials } from "../credentials.js";
+import type { AgentHandle, Endpoints, Environment, Network, Postmaster } from "../environment.js";
+import { describeError } from "../errors.js";
+import { collectEveryMs, garbageCollector } from "../garbage.js";
+import { HttpEndpoint } from "../http-endpoint.js";
+import { LocalSocket, localSocketPath } from "../local-socket.js";
+import { Problems } from "../logger.js";
+import { noServer } from "../no-server.js";
+import { createProbes } from "../readiness-probes.js";
+import { SecretFiles } from "../secret-files.js";
+import { checkSpace, lookAtSpace } from "../space-commands.js";
+import type { Link } from "../supervisor-link.js";
+import { runHook } from "./run-hook.js";
+import { systemClock } from "./system-clock.js";
+import { systemStore } from "./system-store.js";
+
+const restoreSocketEveryMs = 10_000;
+const checkExpiryEveryMs = 3_600_000;
+
+export function systemEnvironment(link: Link, exit: Environment["exit"]): (agent: AgentHandle) => Environment {
+  return (agent) => {
+    const server = agent.hasServer ? localServer(agent, link) : noServer;
+    return {
+      ...sockets(agent),
+      clock: systemClock,
+      random: Math.random,
+      randomUuid: randomUUID,
+      store: systemStore(agent.config()),
+      server,
+      postmaster: localPostmaster(agent, link),
+      link,
+      runHook,
+      probes: agent.hasServer ? createProbes(agent.config, server) : null,
+      hostCommands: new Map<string, (context: CommandContext, args: Args) => Promise<unknown>>([
+        ["add", addNode],
+        ["checkSpace", checkSpace],
+        ["lookAtSpace", (_context, args) => lookAtSpace(args)],
+      ]),
+      exit,
+    };
+  };
+}
+
+function localServer(agent: AgentHandle, link: Link): LocalServer {
+  const { server, markerKey } = agent.config();
+  return createLocalServer({
+    ...server,
+    markerKey,
+    // A reload may name another role, after which the old one can be dropped.
+    get dsn() {
+      return agent.config().advertiseDsn;
+    },
+    log: (level, message) => agent.log[level](message),
+    askReplay: () => link.replay(),
+    workers: server.workers && { ...server.workers, status: () => link.status() },
+    onLineDisabled: (line) => agent.lineDisabled(line),
+  });
+}
+
+function localPostmaster({ config, log }: AgentHandle, link: Link): Postmaster {
+  const { pgdata, postmasterPid } = config().server;
+  return {
+    stop(mode) {
+      link.stopServer(mode);
+      // Also signal directly, because the supervisor may be frozen or gone.
+      postmaster
+        .stopServer(pgdata, mode, postmasterPid)
+        .catch((error: unknown) => log.warning(`could not stop the server: ${describeError(error)}`));
+    },
+    reload: () => postmaster.reloadServer(pgdata, postmasterPid),
+    runId: () => postmaster.serverRunOf(pgdata),
+    isStopping: () => postmaster.pollStopping(pgdata),
+    isStoppingOrGone() {
+      try {
+        return !existsSync(join(pgdata, "postmaster.pid")) || postmaster.isStopping(pgdata);
+      } catch {
+        // The files are unreadable, so trust the supervisor's shutdown notice.
+        return true;
+      }
+    },
+    isAsleep: () => postmaster.isAsleep(postmasterPid),
+    hasCrashed: () => hasCrashed(pgdata),
+    hasEndedWhole: () => postmaster.hasEndedWhole(pgdata),
+    hasDataDirectory: () => existsSync(join(pgdata, "PG_VERSION")),
+    waitForShutdownCheckpoint: (timeoutMs) => postmaster.waitForShutdownCheckpoint(pgdata, timeoutMs),
+    endBackends: (pids) => postmaster.endBackends(pgdata, pids),
+    readControlFile: () => pollControlFile(pgdata),
+    redoLsn: () => readControlFile(pgdata).redoLsn,
+    walFreeBytes: () => walVolumeFreeBytes(pgdata),
+    oldestWalLsn: () => oldestWalLsn(pgdata),
+    probeWalWrite: () => probeWrite(join(pgdata, "pg_wal")),
+  };
+}
+
+/** The peer network and the endpoints share one set of credential files. */
+function sockets(agent: AgentHandle): { readonly network: Network; readonly endpoints: Endpoints } {
+  const { config, log } = agent;
+  const command = (name: string, args: Args) => agent.command(name, args);
+  let transport: Transport | null = null;
+  let socket: LocalSocket | null = null;
+  const files: SecretFiles = new SecretFiles({
+    config,
+    log,
+    onCredentials: () => transport?.credentialsChanged(),
+    onHttpTls: (tls) => http.renewTls(tls),
+    onOtherKind: () => agent.terminate(),
+  });
+  const http = new HttpEndpoint({ config, tls: () => files.httpTls, view: () => agent.view(), command, log });
+  const network: Network = {
+    hostname,
+    createTransport(options) {
+      transport = createTransport({ ...options, credentials: () => files.credentials });
+      return transport;
+    },
+    async request(address, request, timeoutMs, clusterId) {
+      const isMember = request.kind === "command";
+      const { secrets, tls } = isMember ? await loadCredentials(config()) : files.credentials;
+      const name = isMember ? config().nodeId : "guest";
+      return guestRequest(
+        { ...splitAddress(address), secret: secrets[0] ?? null, tls, timeoutMs, clusterId, name },
+        request,
+      );
+    },
+    addressesOf: async (host) => (isIP(host) === 0 ? addressesOf(host) : []),
+    whyNoPrimary,
+    whyNotCopyable: (dsn) => whyNotCopyable(dsn, { isStopped: false, files: true }),
+    isAuthenticated: () => files.credentials.secrets.length > 0 || files.credentials.tls !== null,
+    certificateEndMs: () => files.certificateEndMs,
+  };
+  const endpoints: Endpoints = {
+    async prepare() {
+      const { server, listenAddresses: addresses, raftPort, httpPort } = config();
+      const problems = new Problems(log, systemClock.now);
+      socket = new LocalSocket(localSocketPath(server.socketDirectory, server.port), command, (text) =>
+        problems.tell(text),
+      );
+      await socket.start();
+      await files.load();
+      // A member that cannot be reached would count against the majority.
+      await requireFreePort({ addresses, port: raftPort, setting: "pg_replica.raft_port" });
+      if (httpPort !== 0) await requireFreePort({ addresses, port: httpPort, setting: "pg_replica.http_port" });
+    },
+    async open(scheduler) {
+      await http.open();
+      scheduler.every(restoreSocketEveryMs, () => void socket?.restore());
+      scheduler.every(checkExpiryEveryMs, () => files.warnOfExpiry());
+      scheduler.every(collectEveryMs, garbageCollector());
+    },
+    reloadCredentials: () => files.readAgain(),
+  };
+  return { network, endpoints };
+}

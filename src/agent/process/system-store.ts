@@ -1,0 +1,62 @@
+/** The state directory on disk. */
+import { readFile } from "node:fs/promises";
+import { join } from "node:path";
+import type { AgentConfig } from "../../control/types.js";
+import { forgetRejoinNote, readRejoinNote } from "../../postgres/prepare/index.js";
+import * as storage from "../../storage/index.js";
+import type { StateStore } from "../environment.js";
+import { AgentError } from "../errors.js";
+import { compactEvery } from "../raft-settings.js";
+import { keepForStandIn } from "../stand-in-config.js";
+
+export function systemStore({ stateDir, server }: AgentConfig): StateStore {
+  return {
+    compactEvery,
+    async lock(waitMs) {
+      // A copied directory contains its original's lock file.
+      await storage.refuseCopy(stateDir);
+      const lock = await storage.lockStateDir(stateDir, waitMs);
+      await refuseSuperseded(stateDir, server.pgdata);
+      return lock;
+    },
+    markSuperseded: (why) => storage.writeSuperseded(stateDir, why),
+    readMeta: () => storage.refuseCopy(stateDir).then(() => storage.readMeta(stateDir)),
+    format: (meta) => storage.formatStateDir(stateDir, meta),
+    writeMeta: (meta) => storage.writeMeta(stateDir, meta),
+    async openLog() {
+      const log = await storage.openRaftStorage(stateDir);
+      // Reserves space for compaction, unless the volume is already full.
+      await storage.keepSpare(stateDir).catch(() => undefined);
+      return log;
+    },
+    readNodeState: () => storage.readNodeState(stateDir),
+    writeNodeState: (state) => storage.writeNodeState(stateDir, state),
+    readRejoinNote: () => readRejoinNote(stateDir),
+    forgetRejoinNote: () => forgetRejoinNote(stateDir),
+    readFile: (name) =>
+      readFile(join(stateDir, name), "utf8").catch((error: NodeJS.ErrnoException) =>
+        error.code === "ENOENT" ? null : Promise.reject(error),
+      ),
+    writeFile: (name, text) => storage.writeFileAtomically(join(stateDir, name), text, 0o600),
+    saveVoteOnlyConfig: keepForStandIn,
+    probeWrite: () => storage.probeWrite(stateDir),
+    bootId: storage.bootId,
+  };
+}
+
+async function refuseSuperseded(stateDir: string, pgdata: string): Promise<void> {
+  if (await storage.isHalfRefounded(stateDir)) {
+    throw new AgentError(
+      "half-refounded",
+      `force-quorum was interrupted before it was done with ${stateDir}`,
+      `Stop the server and run it again: pg_replica force-quorum -D ${pgdata}`,
+    );
+  }
+  const why = await storage.readSuperseded(stateDir);
+  if (why === null) return;
+  throw new AgentError(
+    "superseded",
+    `${why}. This node has no part in either`,
+    `Stop its server, and run pg_replica join on it (a standby is adopted in place) or on an emptied directory; or remove ${stateDir}, let pg_replica.peers name a node of that cluster, and start it.`,
+  );
+}
