@@ -489,7 +489,9 @@ names_this_library(char *value)
 		const char *name = (const char *) lfirst(cell);
 		const char *slash = strrchr(name, '/');
 
-		if (strcmp(slash == NULL ? name : slash + 1, "pg_replica") == 0)
+		if (slash != NULL)
+			name = slash + 1;
+		if (strcmp(name, "pg_replica") == 0 || strcmp(name, "pg_replica.so") == 0)
 			return true;
 	}
 	return false;
