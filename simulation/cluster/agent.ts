@@ -245,6 +245,8 @@ export class NodeAgent {
     if (this.isAttached && server.shutSinceMs !== null) return this.#observeShut();
     if (!this.isAttached || !server.reachable) return unreachable;
     const inRecovery = server.phase !== "primary";
+    const markerToken = this.findMarker();
+    if (markerToken === undefined) return unreachable;
     const { upstream } = server;
     if (upstream !== null) {
       this.lastPrimary = Math.max(this.lastPrimary ?? 0, upstream.upstream.written);
@@ -255,12 +257,21 @@ export class NodeAgent {
       inRecovery,
       timeline: server.timeline,
       replayLsn: toLsn(server.replayed),
-      markerToken: inRecovery && this.cluster.faults.markerUnreadable ? null : server.markerToken,
+      markerToken: inRecovery && this.cluster.faults.markerUnreadable ? null : markerToken,
       hasConninfo: inRecovery && server.conninfo !== 0,
       streaming: upstream !== null,
       replayDone: server.replayDone,
       rejoining: server.rejoin !== null,
     };
+  }
+
+  /** As src/postgres/marker-reader.ts. Undefined if the marker can be neither read nor inferred. */
+  findMarker(): Token | null | undefined {
+    const { server, file, state } = this;
+    const { knobs, shutRandom } = this.cluster;
+    const mayBeLocked = knobs.catalogLockChance > 0 && server.phase !== "primary";
+    if (!mayBeLocked || !shutRandom.chance(knobs.catalogLockChance)) return server.markerToken;
+    return markerOf(state, newerToken(file.pointedAt, file.promotedUnder), server.timeline);
   }
 
   /** As src/postgres/startup-process.ts and the executor's `#withMarker`. */

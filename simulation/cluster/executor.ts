@@ -329,7 +329,9 @@ export class Executor {
     const { faults } = cluster;
     const isRejoining = server.rejoin !== null;
     if (isRejoining) cluster.marks.reportedRejoining++;
-    let marker = faults.markerNotInCopies ? (server.streamedMarkerToken ?? oldestToken) : server.markerToken;
+    let marker = faults.markerNotInCopies
+      ? (server.streamedMarkerToken ?? oldestToken)
+      : (agent.findMarker() ?? server.markerToken);
     if (server.shutSinceMs !== null) marker = this.#seen?.markerToken ?? null;
     if (faults.lsnOnly) marker = oldestToken;
     else if (faults.markerUnreadable) marker = null;

@@ -613,7 +613,8 @@ export class Server {
   /** As src/agent/rejoin-note.ts and `pg_replica join`: it matters to a server that lets nobody in who could look. */
   #noteCopy(token: Token | null): void {
     const file = this.cluster.files[this.id];
-    if (this.cluster.knobs.shutChance > 0 && file !== undefined) file.pointedAt = token;
+    const { shutChance, catalogLockChance } = this.cluster.knobs;
+    if (shutChance + catalogLockChance > 0 && file !== undefined) file.pointedAt = token;
   }
 
   /** The rejoin is complete when the source's marker is here; the agent removes its mark. */

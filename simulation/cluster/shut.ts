@@ -10,11 +10,13 @@ const shutStream = 32;
 export type ShutKnobs = {
   /** How many of the starts end so. */
   readonly shutChance: number;
+  /** How many reads of the marker on a standby find its catalog locked. Never drawn; tests set it. */
+  readonly catalogLockChance: number;
 };
 
 export function drawShutKnobs(seed: number): ShutKnobs {
   const random = new Random(seed, shutStream);
-  return { shutChance: random.chance(0.12) ? random.pick([0.3, 1]) : 0 };
+  return { shutChance: random.chance(0.12) ? random.pick([0.3, 1]) : 0, catalogLockChance: 0 };
 }
 
 /** How many of the messages with WAL end it. */

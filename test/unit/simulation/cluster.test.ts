@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { sound } from "../../../simulation/faults.js";
 import type { ScheduleResult } from "../../../simulation/world.js";
 import { runSchedule } from "../../../simulation/world.js";
 
@@ -32,4 +33,11 @@ test("the same seed gives the same schedule", () => {
   const [a, b] = [run(7, 3), run(7, 3)];
   assert.equal(a.hash, b.hash);
   assert.equal(a.events, b.events);
+});
+
+test("markers that are inferred while a catalog is locked keep every guarantee", () => {
+  const faults = { ...sound, clusterKnobs: { catalogLockChance: 0.7 } };
+  for (let seed = 1; seed <= 30; seed++) {
+    assert.equal(runSchedule({ seed, nodes: 3, stack: "whole", faults }).violation, null, `seed ${seed}`);
+  }
 });
