@@ -6,7 +6,7 @@
 # The library that is shipped never has them.
 #
 # fence_functions comes last: its large table would spread what each statement reads over three pages of memory.
-SOURCES = pg_replica guc lease sync_list fence marker_guard sessions repair worker_wait arrivals sync_wait member_names walsenders log_throttle supervisor agent_process agent_message socket_call \
+SOURCES = pg_replica guc lease sync_list fence marker_guard sessions repair worker_wait arrivals sync_wait member_names walsenders log_throttle log_relay supervisor agent_process agent_message socket_call \
 	status worker worker_control worker_sql config_files json_writer fence_functions
 
 # Without the folder's name in the debug information the same sources give the same library wherever they are built.
@@ -18,7 +18,7 @@ PGXS := $(shell $(PG_CONFIG) --pgxs)
 
 # regress/installcheck.sh starts a server of its own and runs these through pg_regress.
 REGRESS_TESTS = extension settings lease
-EXTRA_CLEAN = results regression.diffs regression.out fault_injection
+EXTRA_CLEAN = results regression.diffs regression.out fault_injection pg_replica_libpq
 
 ifneq ($(FAULT_INJECTION),1)
 
@@ -27,10 +27,15 @@ OBJS = $(addsuffix .o,$(SOURCES))
 EXTENSION = pg_replica
 # Of every version, and from each to the next: docs/extension-versions.md
 DATA = $(wildcard sql/pg_replica--*.sql)
+# PGXS installs these into bindir. PROGRAM cannot be used, because it shares OBJS with MODULE_big.
+SCRIPTS_built = pg_replica_libpq
 
 include $(PGXS)
 
 $(OBJS): pg_replica.h fault_points.h Makefile
+
+pg_replica_libpq: libpq_bridge.c Makefile
+	$(CC) $(CFLAGS) -I$(includedir) $(CPPFLAGS) -DSERVER_VERSION_NUM=$(VERSION_NUM) -o $@ $< $(LDFLAGS) $(LDFLAGS_EX) $(libpq)
 
 else
 

@@ -1,15 +1,23 @@
 /** What an agent consists of once it knows who it is, and which part asks which. */
 import { join } from "node:path";
-import { bracketed, isMissed, leaseTimings, mustLetGo, newerToken, parseToken, reserveOf } from "../control/index.js";
+import {
+  bracketed,
+  defaultUnresponsiveTimeoutMs,
+  isMissed,
+  leaseTimings,
+  mustLetGo,
+  newerToken,
+  parseToken,
+} from "../control/index.js";
 import type { AgentConfig, CommandBody, NodeView, Outcome, Token } from "../control/types.js";
-import { lastCheckpointRedo, walSegmentBytes } from "../postgres/control-file.js";
+import { pollControlFile } from "../postgres/control-file.js";
 import { endBackends, isAsleep, waitForShutdownCheckpoint } from "../postgres/postmaster.js";
-import { whyNoPrimary } from "../postgres/prepare/index.js";
+import { whyNoPrimary, whyNotCopyable } from "../postgres/prepare/index.js";
 import type { LocalServer } from "../postgres/types.js";
 import { walVolumeFreeBytes } from "../postgres/wal-volume.js";
 import { createRaftNode } from "../raft/index.js";
 import type { Millis, NodeId } from "../raft/types.js";
-import { writeFileAtomically, writeNodeState } from "../storage/index.js";
+import { probeWrite, writeFileAtomically, writeNodeState } from "../storage/index.js";
 import { addressesOf } from "../transport/index.js";
 import type { Transport } from "../transport/types.js";
 import { Arrivals } from "./arrivals.js";
@@ -24,6 +32,7 @@ import { HealthKeeper } from "./health-keeper.js";
 import { Hearsay } from "./hearsay.js";
 import { Hooks } from "./hooks.js";
 import type { Identity } from "./identity.js";
+import { Latency } from "./latency.js";
 import { LeaderLoop } from "./leader-loop.js";
 import { LeaseKeeper } from "./lease-keeper.js";
 import type { Logger } from "./logger.js";
@@ -31,6 +40,8 @@ import type { LoopClock } from "./loop-clock.js";
 import { MemberKeeper } from "./member-keeper.js";
 import { type Calm, RaftDriver } from "./raft-driver.js";
 import { compactEvery, raftSettings, tickIntervalMs } from "./raft-settings.js";
+import { ReadinessMonitor, type ReadinessProbes } from "./readiness.js";
+import { readinessInputs } from "./readiness-inputs.js";
 import { type Claim, Rivals } from "./rivals.js";
 import { Scheduler } from "./schedule-commands.js";
 import { SlotKeeper } from "./slot-keeper.js";
@@ -52,6 +63,10 @@ export interface Surroundings {
   readonly clock: LoopClock;
   readonly courier: Courier;
   readonly server: LocalServer;
+  /** Null on a node without a server. */
+  readonly probes: ReadinessProbes | null;
+  /** Rejects if a switchover to `target` would be refused. */
+  readonly preflight: (target: string | null) => Promise<unknown>;
   /** As of the last reload. */
   readonly config: () => AgentConfig;
   readonly changed: ChangedSettings;
@@ -82,6 +97,7 @@ export class Parts {
   readonly driver: RaftDriver;
   readonly hearsay: Hearsay;
   readonly freshness: Freshness;
+  readonly latency: Latency;
   readonly submitter: Submitter;
   readonly lease: LeaseKeeper;
   readonly health: HealthKeeper;
@@ -94,6 +110,7 @@ export class Parts {
   readonly standing: Standing;
   readonly scheduler: Scheduler;
   readonly rivals: Rivals;
+  readonly readiness: ReadinessMonitor;
 
   /** Each part may ask for any other one later, but not while it is made. */
   constructor(past: Past, around: Surroundings) {
@@ -106,7 +123,18 @@ export class Parts {
     this.driver = this.#makeDriver();
     this.hearsay = new Hearsay(this.selfId, this.leaseMs, monotonicMs);
     this.freshness = this.#makeFreshness();
-    this.submitter = new Submitter(this.selfId, around.config().nodeId, this.driver, around.transport);
+    this.latency = new Latency({
+      state: () => this.driver.state,
+      roundTripMs: (id) => around.transport()?.roundTripMs(id) ?? null,
+      log: around.log,
+    });
+    this.submitter = new Submitter(
+      this.selfId,
+      around.config().nodeId,
+      this.driver,
+      around.transport,
+      () => this.latency.longestMs,
+    );
     this.lease = this.#makeLease();
     this.health = this.#makeHealth();
     this.#hooks = this.#makeHooks();
@@ -117,8 +145,15 @@ export class Parts {
     this.members = this.#makeMembers();
     this.slots = this.#makeSlots();
     this.standing = this.#makeStanding();
-    this.scheduler = new Scheduler({ driver: this.driver, submit: this.#submitAny, log: around.log });
+    this.scheduler = new Scheduler({
+      driver: this.driver,
+      submit: this.#submitAny,
+      preflight: around.preflight,
+      log: around.log,
+    });
     this.rivals = this.#makeRivals();
+    const inputs = readinessInputs(this, (id) => around.transport()?.roundTripMs(id) ?? null);
+    this.readiness = new ReadinessMonitor({ ...inputs, probes: around.probes, now: monotonicMs, log: around.log });
   }
 
   /** Before a cluster is known, as long as this node would have it. */
@@ -204,7 +239,6 @@ export class Parts {
   #makeHealth(): HealthKeeper {
     const { log, clock, config } = this.#around;
     const { markerKey, server } = config();
-    let segmentBytes: number | null = null;
     return new HealthKeeper({
       selfId: this.selfId,
       log,
@@ -214,15 +248,20 @@ export class Parts {
       markerKey,
       postmasterSleeps: () => isAsleep(server.postmasterPid),
       walFreeBytes: () => walVolumeFreeBytes(server.pgdata),
-      lastCheckpoint: () => lastCheckpointRedo(server.pgdata),
+      readControlFile: () => pollControlFile(server.pgdata),
       state: () => this.driver.state,
       gossip: this.hearsay.gossip,
       observation: () => this.executor.observation,
       leaseMs: this.leaseMs,
-      walReserveBytes: () => {
-        segmentBytes ??= walSegmentBytes(server.pgdata);
-        return reserveOf(config().walSpaceReserve, segmentBytes ?? 0);
+      unresponsiveTimeoutMs: () => config().unresponsiveTimeoutMs ?? defaultUnresponsiveTimeoutMs,
+      maximumLagOnFailover: () => config().maximumLagOnFailover,
+      voters: () => this.driver.status().config.voters,
+      probeStorage: async () => {
+        await probeWrite(config().stateDir);
+        // A failover needs only the Raft log of the primary that it replaces.
+        if (this.lease.token === null) await probeWrite(join(server.pgdata, "pg_wal"));
       },
+      walReserveBytes: () => config().walSpaceReserve,
       submit: this.#submitAny,
     });
   }
@@ -272,6 +311,7 @@ export class Parts {
       ledForMs: () => this.standing.ledForMs,
       gossip: this.hearsay.gossip,
       whyNoPrimary,
+      whyNotCopyable: (dsn) => whyNotCopyable(dsn, { isStopped: false, files: true }),
       addressesOf,
       maintainSlots: () => this.slots.maintain(),
       heardTimeline: () => this.hearsay.newestTimeline,
@@ -322,6 +362,7 @@ export class Parts {
       driver: this.driver,
       log,
       gossip: this.hearsay.gossip,
+      roundTripMs: () => this.latency.longestMs,
       answerRenewal: (to, token, stampNs, refusal) => courier.answerRenewal(to, token, stampNs, refusal),
       maximumLagOnFailover: () => config().maximumLagOnFailover,
     });

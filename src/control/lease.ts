@@ -21,7 +21,7 @@ export interface LeaseTimings {
   /** W: how long a grantor waits on its own clock until a lease of D has ended on the holder's. */
   readonly waitOutMs: Millis;
   readonly suspectAfterMs: Millis;
-  /** The longest time between two probes of the primary's server, on which the limits of `health.ts` rest. */
+  /** The longest time between two probes of the primary's server. */
   readonly probeEveryMs: Millis;
   readonly gossipEveryMs: Millis;
 }
@@ -37,6 +37,11 @@ export function leaseTimings(leaseMs: Millis): LeaseTimings {
     probeEveryMs: fraction(leaseMs, 4),
     gossipEveryMs: fraction(leaseMs, 20),
   };
+}
+
+/** The longest round trip between two agents that a lease of this length supports. */
+export function maxRoundTripMs(leaseMs: Millis): Millis {
+  return fraction(leaseMs, 4);
 }
 
 function fraction(leaseMs: Millis, part: number): Millis {
