@@ -140,7 +140,7 @@ it("HTTP, PostgreSQL and TLS clients and oversize frames are named and cut off",
     [Buffer.from([0x16, 0x03, 0x01, 0x02, 0x00, 0x01]), /looks like TLS/],
     [oversize, /another protocol/],
     [encodeFrame({ t: "hello", magic: "other" }), /does not speak the protocol of pg_replica/],
-    [encodeFrame({ t: "hello", magic: "pg_replica", protocol: 99 }), /version 99 .* this node version 1/],
+    [encodeFrame({ t: "hello", magic: "pg_replica", protocol: 99 }), /version 99 .* this node versions? 1/],
   ];
   for (const [bytes, pattern] of cases) {
     const { socket, closed } = await stranger(t, a.port);
