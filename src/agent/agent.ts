@@ -57,6 +57,7 @@ import { Parts, type Past, type Surroundings } from "./parts.js";
 import { acceptPeer } from "./peer-check.js";
 import { isPrimaryHealthy, isPrimaryStranded } from "./primary-health.js";
 import { reconnectDelays, tickIntervalMs } from "./raft-settings.js";
+import { createProbes } from "./readiness-probes.js";
 import { Recurring } from "./recurring.js";
 import { heedRejoinNote } from "./rejoin-note.js";
 import { SecretFiles } from "./secret-files.js";
@@ -72,6 +73,7 @@ const expiryLookEveryMs = 3_600_000;
 const measureEveryMs = 1000;
 const smartStopEveryMs = 2000;
 const scheduleEveryMs = 500;
+const readinessEveryMs = 1000;
 const socketEveryMs = 10_000;
 /** Several times before the first primary of a new cluster opens: it waits for the old one's lease. */
 const rivalsEveryMs = 1000;
@@ -238,6 +240,7 @@ export class Agent {
 
   filesMayHaveChanged(): void {
     this.#files.readAgain();
+    this.#parts?.readiness.reloaded();
   }
 
   /** `prepare` tells whoever stands in how far it is. */
@@ -421,12 +424,15 @@ export class Agent {
   }
 
   #surroundings(): Surroundings {
+    const server = this.#localServer();
     return {
       link: this.#link,
       log: this.#log,
       clock: this.#loop,
       courier: this.#courier,
-      server: this.#localServer(),
+      server,
+      probes: this.#hasServer ? createProbes(() => this.#config, server) : null,
+      preflight: (target) => this.#command("preflight", { target }),
       config: () => this.#config,
       changed: this.#changed,
       transport: () => this.#transport,
@@ -587,6 +593,7 @@ export class Agent {
     }
     every(measureEveryMs, () => parts.latency.check());
     every(scheduleEveryMs, () => parts.scheduler.look());
+    every(readinessEveryMs, () => parts.readiness.tick());
     every(scheduleEveryMs, () => void this.#notes.flush(parts.submit));
     every(rivalsEveryMs, () => parts.rivals.look());
     every(socketEveryMs, () => void this.#socket?.restore());
@@ -681,6 +688,7 @@ export class Agent {
         isAlive: (id) => parts.hearsay.mayLive(id),
         selfId: parts.selfId,
         rejoining: () => parts.executor.rejoining,
+        whyNotCopyable: (source) => parts.executor.whyNotCopyable(source),
         restartServer: () => {
           this.#log.info("an operator asked for a restart of this server");
           parts.executor.restartServer();
@@ -690,6 +698,7 @@ export class Agent {
           this.#log.info("an operator asked for a new copy of this server");
           parts.executor.rebuildServer();
         },
+        checkReadiness: (loginsTo) => parts.readiness.check(loginsTo),
         askMember: (member, name, memberArgs) => askMember(this.#config, member, name, memberArgs),
       },
       command,
@@ -725,7 +734,9 @@ export class Agent {
       leader: driver.status().leader,
       ended: tenureEnd.token,
     });
-    this.#courier.sendGossip(parts, { ...buildGossip(this.#viewSources(parts)), ...parts.health.gossip() }, audience);
+    const gossip = { ...buildGossip(this.#viewSources(parts)), ...parts.health.gossip() };
+    const { promotionWait } = parts.executor;
+    this.#courier.sendGossip(parts, promotionWait === null ? gossip : { ...gossip, promotionWait }, audience);
   }
 
   /** Everything here waited for that long: probes, renewals, elections. */
@@ -749,12 +760,15 @@ export class Agent {
       state: parts.driver.state,
       gossip: parts.hearsay.gossip,
       observation: parts.executor.observation,
+      lineage: parts.executor.lineage,
+      readiness: parts.readiness.current,
       oldestLsn: parts.slots.oldestLsn,
       slots: parts.slots.found,
       serverGone: parts.executor.serverGone,
       removed: parts.standing.isRemoved,
       leaving: parts.executor.leaving,
       rejoining: parts.executor.rejoining,
+      rejoinGivenUp: parts.executor.wasRejoinGivenUp,
       rejoinPercent: this.#rejoinPercent,
       waitingFor: parts.leader.waitingFor,
       lease: { token: parts.lease.token, remainingMs: parts.lease.remainingMs(), open: parts.lease.open },

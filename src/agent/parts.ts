@@ -1,10 +1,18 @@
 /** What an agent consists of once it knows who it is, and which part asks which. */
 import { join } from "node:path";
-import { bracketed, defaultUnresponsiveTimeoutMs, isMissed, leaseTimings, mustLetGo } from "../control/index.js";
+import {
+  bracketed,
+  defaultUnresponsiveTimeoutMs,
+  isMissed,
+  leaseTimings,
+  mustLetGo,
+  newerToken,
+  parseToken,
+} from "../control/index.js";
 import type { AgentConfig, CommandBody, NodeView, Outcome, Token } from "../control/types.js";
 import { pollControlFile } from "../postgres/control-file.js";
 import { endBackends, isAsleep, waitForShutdownCheckpoint } from "../postgres/postmaster.js";
-import { whyNoPrimary } from "../postgres/prepare/index.js";
+import { whyNoPrimary, whyNotCopyable } from "../postgres/prepare/index.js";
 import type { LocalServer } from "../postgres/types.js";
 import { walVolumeFreeBytes } from "../postgres/wal-volume.js";
 import { createRaftNode } from "../raft/index.js";
@@ -32,6 +40,8 @@ import type { LoopClock } from "./loop-clock.js";
 import { MemberKeeper } from "./member-keeper.js";
 import { type Calm, RaftDriver } from "./raft-driver.js";
 import { compactEvery, raftSettings, tickIntervalMs } from "./raft-settings.js";
+import { ReadinessMonitor, type ReadinessProbes } from "./readiness.js";
+import { readinessInputs } from "./readiness-inputs.js";
 import { type Claim, Rivals } from "./rivals.js";
 import { Scheduler } from "./schedule-commands.js";
 import { SlotKeeper } from "./slot-keeper.js";
@@ -53,6 +63,10 @@ export interface Surroundings {
   readonly clock: LoopClock;
   readonly courier: Courier;
   readonly server: LocalServer;
+  /** Null on a node without a server. */
+  readonly probes: ReadinessProbes | null;
+  /** Rejects if a switchover to `target` would be refused. */
+  readonly preflight: (target: string | null) => Promise<unknown>;
   /** As of the last reload. */
   readonly config: () => AgentConfig;
   readonly changed: ChangedSettings;
@@ -96,6 +110,7 @@ export class Parts {
   readonly standing: Standing;
   readonly scheduler: Scheduler;
   readonly rivals: Rivals;
+  readonly readiness: ReadinessMonitor;
 
   /** Each part may ask for any other one later, but not while it is made. */
   constructor(past: Past, around: Surroundings) {
@@ -130,8 +145,15 @@ export class Parts {
     this.members = this.#makeMembers();
     this.slots = this.#makeSlots();
     this.standing = this.#makeStanding();
-    this.scheduler = new Scheduler({ driver: this.driver, submit: this.#submitAny, log: around.log });
+    this.scheduler = new Scheduler({
+      driver: this.driver,
+      submit: this.#submitAny,
+      preflight: around.preflight,
+      log: around.log,
+    });
     this.rivals = this.#makeRivals();
+    const inputs = readinessInputs(this, (id) => around.transport()?.roundTripMs(id) ?? null);
+    this.readiness = new ReadinessMonitor({ ...inputs, probes: around.probes, now: monotonicMs, log: around.log });
   }
 
   /** Before a cluster is known, as long as this node would have it. */
@@ -148,10 +170,19 @@ export class Parts {
     return isMissed({ selfId, raft: driver.status().config, gossip, isAlive, sinceMs });
   }
 
-  /** Tells `pg_replica.on_role_change` when the server has ceased to take writes, or takes them again. */
+  /** Passes the server's current condition to the hooks. */
   noteRole(): void {
-    const { lease, executor } = this;
-    this.#hooks.writesUnder(lease.open && lease.live && !executor.serverGone ? lease.token : null);
+    const { lease, executor, hearsay } = this;
+    const { pointedAt, promotedUnder } = this.#past.nodeState;
+    const seen = executor.observation;
+    this.#hooks.observe({
+      lease:
+        lease.token !== null && lease.live && !executor.serverGone ? { token: lease.token, open: lease.open } : null,
+      inRecovery: seen?.inRecovery === true,
+      mayResumeLease: hearsay.isNew && !executor.serverGone,
+      lastToken: () =>
+        newerToken(newerToken(parseToken(pointedAt), parseToken(promotedUnder)), seen?.markerToken ?? null),
+    });
   }
 
   /** Of this node's own commands. */
@@ -242,6 +273,7 @@ export class Parts {
       log,
       onRoleChange: () => config().onRoleChange,
       prePromote: () => config().prePromote,
+      prePromoteTimeoutMs: () => config().prePromoteTimeoutMs,
     });
   }
 
@@ -279,6 +311,7 @@ export class Parts {
       ledForMs: () => this.standing.ledForMs,
       gossip: this.hearsay.gossip,
       whyNoPrimary,
+      whyNotCopyable: (dsn) => whyNotCopyable(dsn, { isStopped: false, files: true }),
       addressesOf,
       maintainSlots: () => this.slots.maintain(),
       heardTimeline: () => this.hearsay.newestTimeline,
@@ -294,6 +327,10 @@ export class Parts {
       saveNodeState: (state) => writeNodeState(stateDir, state),
       saveRejoinIntent: (intent) =>
         writeFileAtomically(join(stateDir, "rejoin.json"), `${JSON.stringify(intent, null, 2)}\n`, 0o600),
+      allowRepair: () => {
+        // The 0.1.0 library, which lacks this setting, would log the message as invalid.
+        if (config().prePromoteTimeoutMs !== undefined) link.allowRepair();
+      },
       expireWord: async () => {
         await link.expire();
       },

@@ -4,6 +4,7 @@
  */
 import { Socket } from "node:net";
 import * as v from "valibot";
+import { effectiveTags } from "../control/membership.js";
 import { formatToken, parseToken } from "../control/token.js";
 import type { AgentConfig, Token } from "../control/types.js";
 import type { SharedStatus } from "../postgres/access/worker-access.js";
@@ -55,7 +56,10 @@ export const configSchema = v.object({
   prePromoteTimeoutMs: v.exactOptional(v.number()),
   unresponsiveTimeoutMs: v.exactOptional(v.number()),
   stateDir: v.string(),
-  tags: tagsSchema,
+  tags: v.pipe(
+    tagsSchema,
+    v.transform((tags) => effectiveTags(tags)),
+  ),
   secretFile: v.string(),
   tlsCertFile: v.string(),
   tlsKeyFile: v.string(),
@@ -140,6 +144,7 @@ export type Link = Pick<
   | "status"
   | "holdArrivals"
   | "admitArrivals"
+  | "allowRepair"
   | "stopServer"
 >;
 
@@ -211,6 +216,11 @@ export class SupervisorLink {
   /** New connections wait until the word is opened, for `pg_replica.connection_wait` from now at most. */
   holdArrivals(): void {
     this.#send({ type: "hold" });
+  }
+
+  /** Lets a superuser remove what blocks the marker, until the lease is opened, expired or replaced. */
+  allowRepair(): void {
+    this.#send({ type: "repair" });
   }
 
   admitArrivals(): void {

@@ -221,9 +221,11 @@ const precondition: ReadonlySet<string> = new Set([
   "unknown-node",
   "not-electable",
   "is-primary",
+  "not-copyable",
   "other-primary",
   "no-primary",
   "no-candidate",
+  "not-ready",
 ]);
 const unavailable: ReadonlySet<string> = new Set([
   "starting",

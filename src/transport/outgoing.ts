@@ -55,6 +55,7 @@ export class OutgoingLink {
   #connection: Connection | null = null;
   #secret: Uint8Array | null = null;
   #established = false;
+  #peerUsesLegacySecrets = false;
   #failure: string | null = null;
   /** Dialing, and the peer's system has not answered yet; null: it has, or this is not dialing. */
   #unheard: Socket | null = null;
@@ -94,6 +95,11 @@ export class OutgoingLink {
 
   get roundTripMs(): number | null {
     return this.#established ? this.#roundTrip.estimateMs : null;
+  }
+
+  /** True while the link is up and the peer uses comment lines as secrets. */
+  get peerUsesLegacySecrets(): boolean {
+    return this.#established && this.#peerUsesLegacySecrets;
   }
 
   get isAwaitingAnswer(): boolean {
@@ -247,6 +253,7 @@ export class OutgoingLink {
     }
     if (this.#timer !== null) clearTimeout(this.#timer);
     this.#established = true;
+    this.#peerUsesLegacySecrets = dialer.peerUsesLegacySecrets;
     this.#failure = null;
     this.#delayMs = this.#options.reconnectMinMs;
     this.#unanswered = 0;

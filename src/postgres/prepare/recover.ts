@@ -1,0 +1,86 @@
+/** Brings a stopped server to the clean shutdown that pg_rewind requires, and stages its data. */
+import { existsSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { lastConfigFile } from "../configuration.js";
+import { markDurably, replaceFileDurably } from "../durable-file.js";
+import { runSingleUserRecovery, ToolError } from "../tools.js";
+import type { RejoinIntent } from "../types.js";
+import { isThere, makeLinksAbsolute, moveOut } from "./entries.js";
+import { PrepareError } from "./errors.js";
+import type { Rejoin } from "./rejoin.js";
+import { surveyLayout, writeLayout } from "./state.js";
+
+/** Returns null when the data is staged, or the reason why it cannot be rewound. */
+export async function recoverAndMoveOut(rejoin: Rejoin, intent: RejoinIntent): Promise<string | null> {
+  if (isThere(join(rejoin.pgdata, "PG_VERSION"))) {
+    rejoin.enter("recover");
+    const problem = await recover(rejoin, intent);
+    if (problem !== null) return problem;
+    makeLinksAbsolute(rejoin.pgdata);
+    writeLayout(rejoin.stateDir, surveyLayout(rejoin.pgdata, rejoin.major()));
+    rejoin.enter("move-out");
+  }
+  rejoin.makeDirectory(rejoin.staging);
+  moveOut(rejoin.pgdata, rejoin.staging, (name) => rejoin.step(`move-out:${name}`));
+  rejoin.enter("ready");
+  return null;
+}
+
+async function recover(rejoin: Rejoin, intent: RejoinIntent): Promise<string | null> {
+  const before = rejoin.readControl(rejoin.pgdata);
+  if (typeof before === "string") return before;
+  if (before.state === "shut down in recovery") return null;
+  if (before.state === "shut down" && !isThere(join(rejoin.pgdata, "postmaster.pid"))) return null;
+  if (before.state === "in archive recovery") {
+    // Single-user recovery would write a checkpoint at the end of the received WAL. If that is before the divergence,
+    // pg_rewind takes it for a common checkpoint. Starting and stopping the server as a standby writes no WAL.
+    rejoin.postponeOnce(intent, "unclean", "this standby did not stop cleanly and must be restarted before a rewind");
+    return "this standby did not stop cleanly twice in a row";
+  }
+  // This must be on disk before the server writes WAL.
+  rejoin.phase = { ...rejoin.phase, recovered: true };
+  rejoin.enter("recover");
+  rejoin.info(`crash recovery (the server was ${before.state})`);
+  // Single-user mode refuses to run as a standby.
+  rmSync(join(rejoin.pgdata, "standby.signal"), { force: true });
+  rmSync(join(rejoin.pgdata, "recovery.signal"), { force: true });
+  const failure = await runRecovery(rejoin).finally(() => markDurably(join(rejoin.pgdata, "standby.signal")));
+  const after = rejoin.readControl(rejoin.pgdata);
+  if (typeof after === "string") return after;
+  // Recovery is complete even if the session that follows it could not start.
+  if (after.state === "shut down") return null;
+  if (failure === null) return `after crash recovery the server is "${after.state}"`;
+  // A copy cannot help a server that was killed or that failed before reading its data, usually on its configuration.
+  const hasReadData = failure.lastLines.some((line) => /database system (was|shutdown was)|PANIC|WAL redo/.test(line));
+  if (!hasReadData || /was ended by SIG(KILL|TERM)/.test(failure.message)) throw failure;
+  return `crash recovery failed: ${failure.message}`;
+}
+
+/** Waits for processes of the old server to release the data directory. Returns any other failure. */
+async function runRecovery(rejoin: Rejoin): Promise<ToolError | null> {
+  const deadline = performance.now() + (rejoin.options.serverDeadlineMs ?? 10_000);
+  for (;;) {
+    try {
+      await runSingleUserRecovery({ ...rejoin.tool, pgdata: rejoin.pgdata, configFile: configFile(rejoin) });
+      return null;
+    } catch (error) {
+      if (!(error instanceof ToolError) || error.code === "TOOL_NOT_FOUND") throw error;
+      if (!/lock file|still in use|being used by/.test(error.message)) return error;
+      if (performance.now() > deadline) {
+        const message = `a PostgreSQL server still uses ${rejoin.pgdata}: ${error.message}`;
+        throw new PrepareError("PREPARE_SERVER_RUNNING", message, { cause: error });
+      }
+      await sleep(250);
+    }
+  }
+}
+
+/** The file that the server was last started with. If none is known, an empty one is enough for recovery. */
+function configFile(rejoin: Rejoin): string | undefined {
+  const named = rejoin.options.configFile ?? lastConfigFile(rejoin.pgdata);
+  if (named !== undefined || existsSync(join(rejoin.pgdata, "postgresql.conf"))) return named;
+  const empty = join(rejoin.stateDir, "recovery.conf.empty");
+  replaceFileDurably(empty, "");
+  return empty;
+}
