@@ -7,7 +7,7 @@
  */
 import { tokensEqual } from "../control/token.js";
 import type { Token } from "../control/types.js";
-import type { ServerStatus, Session } from "./access/types.js";
+import type { ServerStatus, Statements } from "./access/types.js";
 import { messageOf, ServerError } from "./errors.js";
 import { readMarker } from "./marker.js";
 
@@ -18,26 +18,31 @@ export type ExpectedMarker = (timeline: number, lastRead: Token | null) => Token
 const refreshEveryMs = 2000;
 
 export class MarkerReader {
-  readonly #session: Session;
+  readonly #session: Statements;
   readonly #warn: (message: string) => void;
+  readonly #now: () => number;
   #last: { readonly token: Token | null; readonly timeline: number } | null = null;
   #hasFailed = false;
   #refreshAtMs = 0;
 
-  constructor(session: Session, warn: (message: string) => void) {
+  constructor(session: Statements, warn: (message: string) => void, now = () => performance.now()) {
+    this.#now = now;
     this.#session = session;
     this.#warn = warn;
   }
 
   /** The result is at least as new as `status`. @throws ServerError if a standby's marker can be neither read nor inferred */
-  async find({ timeline, inRecovery }: ServerStatus, expectedMarker?: ExpectedMarker): Promise<Token | null> {
+  async find(
+    { timeline, inRecovery }: Pick<ServerStatus, "timeline" | "inRecovery">,
+    expectedMarker?: ExpectedMarker,
+  ): Promise<Token | null> {
     const last = this.#last;
     const expected = expectedMarker?.(timeline, last?.token ?? null);
     const isFinal = last?.timeline === timeline && last.token !== null && tokensEqual(last.token, expected ?? null);
     // Out of recovery only this agent changes the marker, so the last reading is still exact.
     const fallback = !inRecovery && last?.timeline === timeline ? last.token : expected;
     if (fallback !== undefined && (isFinal || this.#hasFailed)) {
-      if (performance.now() >= this.#refreshAtMs) this.#read(timeline).catch(() => undefined);
+      if (this.#now() >= this.#refreshAtMs) this.#read(timeline).catch(() => undefined);
       return fallback;
     }
     return this.#read(timeline).catch((cause: unknown) => {
@@ -64,7 +69,7 @@ export class MarkerReader {
       this.#hasFailed = true;
       throw error;
     } finally {
-      this.#refreshAtMs = performance.now() + refreshEveryMs;
+      this.#refreshAtMs = this.#now() + refreshEveryMs;
     }
   }
 }
