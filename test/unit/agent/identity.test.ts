@@ -26,6 +26,7 @@ function config(dir: string, peerPort: number, change: Partial<AgentConfig> = {}
     nodeId: "b",
     peers: [{ name: "a", host: "127.0.0.1", port: peerPort }],
     raftPort: 7400,
+    failoverTimeoutMs: 1000,
     httpPort: 0,
     bootstrap: false,
     advertiseDsn: "host=b",
