@@ -73,6 +73,8 @@ async function read(cluster: DemoCluster, node: DemoNode): Promise<Reading> {
   const postmaster = node.postmasterPid();
   if (agent === undefined || supervisor === undefined || postmaster === null)
     throw new Error(`node ${node.name} is not up`);
+  const others = processes.filter(({ title }) => title.includes("pg_replica control worker"));
+  const sessions = [...counts.sessions, ...others.map(({ pid }) => pid)];
   const of = (pids: readonly number[]) => pids.reduce((sum, pid) => sum + ownCpuMs(pid), 0);
   return {
     atMs: performance.now(),
@@ -80,13 +82,13 @@ async function read(cluster: DemoCluster, node: DemoNode): Promise<Reading> {
     cpuMs: {
       agent: of([agent]),
       supervisor: of([supervisor]),
-      sessions: of(counts.sessions),
+      sessions: of(sessions),
       connections: of([postmaster]) + childrenCpuMs(postmaster),
     },
     memory: {
       agent: memoryOf(agent),
       supervisor: memoryOf(supervisor),
-      sessions: counts.sessions.map(memoryOf).reduce(sumOfMemory, { rssBytes: 0, pssBytes: 0, privateDirtyBytes: 0 }),
+      sessions: sessions.map(memoryOf).reduce(sumOfMemory, { rssBytes: 0, pssBytes: 0, privateDirtyBytes: 0 }),
       connections: null,
     },
     sleeps: sleeps(agent),

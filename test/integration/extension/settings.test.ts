@@ -42,6 +42,8 @@ describe("settings", () => {
     ["rebuild_max_rate", "2GB"],
     ["wal_space_reserve", "-1"],
     ["connection_wait", "2min"],
+    ["pre_promote_timeout", "0"],
+    ["unresponsive_timeout", "10ms"],
     ["log_level", "loud"],
     ["no_such_setting", "1"],
   ] as const) {
@@ -110,6 +112,7 @@ describe("settings", () => {
         "on_role_change",
         "peers",
         "pre_promote",
+        "pre_promote_timeout",
         "raft_port",
         "rebuild_max_rate",
         "replication_user",
@@ -120,6 +123,7 @@ describe("settings", () => {
         "tls_ca_file",
         "tls_cert_file",
         "tls_key_file",
+        "unresponsive_timeout",
         "wal_space_reserve",
       ],
     );

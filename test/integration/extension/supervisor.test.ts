@@ -60,8 +60,11 @@ describe("supervisor: the conversation on fd 3", () => {
       connectionWaitMs: 1000,
       onRoleChange: "",
       prePromote: "",
+      prePromoteTimeoutMs: 30_000,
+      unresponsiveTimeoutMs: 15_000,
     });
-    const { bindir, versionNum, systemIdentifier, ...rest } = facts as Record<string, unknown>;
+    const { bindir, versionNum, systemIdentifier, workers, ...rest } = facts as Record<string, unknown>;
+    assert.deepEqual(Object.keys(workers as object), ["control", "sql"]);
     assert.ok(existsSync(join(bindir as string, "postgres")));
     assert.equal(String(versionNum), await server.value("SHOW server_version_num"));
     assert.equal(systemIdentifier, await server.value("SELECT system_identifier::text FROM pg_control_system()"));
