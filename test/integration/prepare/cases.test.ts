@@ -261,6 +261,7 @@ describe("prepare", () => {
     full(await d.prepare());
     // As if it had been killed: pg_basebackup has removed nothing.
     fillDisk(join(d.pgdata, "pg_replica", "staging.new", "half"));
+    own(join(d.pgdata, "pg_replica", "staging.new"));
     full(await d.prepare());
     disk.resize(400);
     assert.equal((await d.prepare()).action, "rebuilt");
