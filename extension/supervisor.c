@@ -297,6 +297,9 @@ obey(Supervisor *supervisor, const AgentMessage *message, const PgReplicaTimes *
 		case AGENT_ADMIT:
 			pg_replica_admit_arrivals();
 			return;
+		case AGENT_REPAIR:
+			pg_replica_lease_allow_repair();
+			return;
 		case AGENT_TOKEN:
 			grant_token(supervisor, message);
 			break;
@@ -618,6 +621,7 @@ handle_signals(Supervisor *supervisor)
 	if (got_chld)
 	{
 		got_chld = false;
+		pg_replica_reap_log_relay();
 		reap_agent(supervisor);
 	}
 	if (got_hup)
@@ -705,6 +709,7 @@ pg_replica_supervisor_main(Datum arg)
 	pqsignal(SIGTERM, on_term);
 	pqsignal(SIGHUP, on_hup);
 	pqsignal(SIGCHLD, on_chld);
+	pg_replica_start_log_relay();
 	BackgroundWorkerUnblockSignals();
 
 	MemoryContextSwitchTo(TopMemoryContext);

@@ -238,15 +238,17 @@ export class Server {
     }
     if (this.orphans) marks.orphansWrote++;
     const at = this.append();
-    this.flush(() => {
-      if (!this.waitsForStandbys) {
-        this.acknowledge(at);
-        return;
-      }
-      marks.writeWaitedForStandbys++;
-      this.waiters.push({ at });
-      this.cluster.releaseWaiters(this);
-    });
+    this.flush(() => this.acknowledgeWhenConfirmed(at));
+  }
+
+  acknowledgeWhenConfirmed(at: number): void {
+    if (!this.waitsForStandbys) {
+      this.acknowledge(at);
+      return;
+    }
+    this.cluster.marks.writeWaitedForStandbys++;
+    this.waiters.push({ at });
+    this.cluster.releaseWaiters(this);
   }
 
   acknowledge(at: number): void {
@@ -611,7 +613,8 @@ export class Server {
   /** As src/agent/rejoin-note.ts and `pg_replica join`: it matters to a server that lets nobody in who could look. */
   #noteCopy(token: Token | null): void {
     const file = this.cluster.files[this.id];
-    if (this.cluster.knobs.shutChance > 0 && file !== undefined) file.pointedAt = token;
+    const { shutChance, catalogLockChance } = this.cluster.knobs;
+    if (shutChance + catalogLockChance > 0 && file !== undefined) file.pointedAt = token;
   }
 
   /** The rejoin is complete when the source's marker is here; the agent removes its mark. */
