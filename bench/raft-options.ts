@@ -25,7 +25,7 @@ export const raftBenchUsage = `raft.sh [--json] [--nodes 3,5,7,9] [--rounds N] [
   --proposals  batched proposals through each group (default 1000000)
   --lease      pg_replica.failover_timeout_ms, from 500; the election timeout is a third of it (default 1000)
   --directory  where the logs go, so that it is this disk that is measured (default: the temporary directory)
-  --docs       write the table into docs/benchmarks.md
+  --docs       write the table into docs/contributing/benchmarking.md
   --quick      a few of everything: shows that it runs, measures nothing`;
 
 /** Null when only the usage was asked for. @throws Error naming the argument that is wrong. */

@@ -14,7 +14,7 @@ import { intoDocument, type Machine, markdown, type RaftResult } from "./raft-re
 import { note, unlessStopped } from "./run.js";
 import { percentile, round } from "./statistics.js";
 
-const page = fileURLToPath(new URL("../../docs/benchmarks.md", import.meta.url));
+const page = fileURLToPath(new URL("../../docs/contributing/benchmarking.md", import.meta.url));
 
 async function describeMachine(directory: string): Promise<Machine> {
   const appends = await bareAppends(directory, 200, 256);

@@ -1,4 +1,4 @@
-/** The sections of docs/performance.md about failovers. */
+/** The sections of docs/reference/performance.md about failovers. */
 import type { Cause, Floor, FailoverResult as Measured } from "./failover-result.js";
 import { bySize, byTimeout, type Flatness, type MeasuredSizes, type MeasuredSweep } from "./failover-sweep-result.js";
 import { type Comparison, comparedCauses, type ManagerRun } from "./patroni-result.js";
@@ -40,7 +40,7 @@ How long a client that knows all hosts can not write, with \`failover_timeout_ms
 manager, on the same machine in the same run. Who holds the lease when a host vanishes has to be waited for, so that
 the timeout is the floor there.
 
-![${title}](images/failover.svg)
+![${title}](../images/failover.svg)
 
 ${causeTable(kept)}`;
 }
@@ -98,9 +98,9 @@ export function sweepSection({ command, measuredOn, result }: Kept<MeasuredSweep
 The same client on clusters of other sizes and timeouts, medians of ${points[0]?.rounds ?? 0} rounds. All nodes share this one machine, so that part of what
 grows with their number is the machine.${flatnessText(flat)}
 
-![${sizes}](images/failover-nodes.svg)
+![${sizes}](../images/failover-nodes.svg)
 
-![${timeouts}](images/failover-timeouts.svg)
+![${timeouts}](../images/failover-timeouts.svg)
 
 ${table([head, ...cells])}
 
@@ -131,7 +131,7 @@ export function sizesSection({ command, measuredOn, result }: Kept<MeasuredSizes
 Here each server has ${share} of a processor, however many there are, so that more nodes do not mean less for each. Such hosts are slow: what
 counts is how the sizes compare. They take turns, ${points[0]?.rounds ?? 0} rounds each.${flatnessText(flat)}
 
-![${title}](images/failover-sizes.svg)
+![${title}](../images/failover-sizes.svg)
 
 ${table([["", "postmaster killed, median", "95 % interval", "bare", "by the bare limit"], ...cells])}
 
@@ -161,9 +161,9 @@ export function patroniSection({ command, measuredOn, result }: Kept<Comparison>
   return `## Beside Patroni
 
 The same client, faults and server settings on three nodes, ${rounds} rounds of each; ${patroni} with one etcd, on the same machine one after the
-other. What is set, and why, is in [benchmarks.md](benchmarks.md#beside-patroni).
+other. What is set, and why, is in [Benchmarking](../contributing/benchmarking.md#beside-patroni).
 
-![${title}](images/failover-patroni.svg)
+![${title}](../images/failover-patroni.svg)
 
 ${table([head, settings, ...cells])}
 

@@ -1,4 +1,4 @@
-/** The sections of docs/performance.md about runs that take hours. */
+/** The sections of docs/reference/performance.md about runs that take hours. */
 import { describeMachine, type Kept, table } from "./report-parts.js";
 import { type Finding, type Measure, measures, phases, type SaturatedResult, type SoakResult } from "./soak-result.js";
 

@@ -1,4 +1,4 @@
-/** docs/performance.md and its plots, out of results that were kept. */
+/** docs/reference/performance.md and its plots, out of results that were kept. */
 import type { MeasuredSizes, MeasuredSweep } from "./failover-sweep-result.js";
 import type { FootprintResult } from "./footprint-result.js";
 import { limits, partNames, parts } from "./footprint-result.js";
@@ -93,7 +93,7 @@ export function report(results: Results): Report {
 const intro = `# Performance
 
 What pg_replica costs a server that runs, and how long a failover takes, in figures that you can measure again: each section names its
-command. How the benches work is in [benchmarks.md](benchmarks.md).
+command. How the benches work is in [Benchmarking](../contributing/benchmarking.md).
 
 This page is written by \`bench/report.sh\` from the results in \`bench/results/\`.`;
 
@@ -133,7 +133,7 @@ function footprintSection({ command, measuredOn, result }: Kept<FootprintResult>
 Processor time of a node of ${result.nodes}, in percent of one core, watched for ${result.seconds} s: with nothing to do, and while pgbench keeps the
 primary as busy as it can.
 
-![Processor time of pg_replica on a node, % of one core](images/footprint.svg)
+![Processor time of pg_replica on a node, % of one core](../images/footprint.svg)
 
 ${table([["", ...all.map(({ state, role }) => `${role}, ${state}`)], ...cpu, ...rates.map(([name, of]) => [name, ...all.map(({ cost }) => of(cost).toFixed(1))])])}
 

@@ -1,4 +1,4 @@
-/** What the sections of docs/performance.md have in common. */
+/** What the sections of docs/reference/performance.md have in common. */
 import type { Machine } from "./machine.js";
 
 export interface Kept<T> {

@@ -1,4 +1,4 @@
-/** The sections of docs/performance.md about throughput. */
+/** The sections of docs/reference/performance.md about throughput. */
 import { isBiased, type Kind, type KindResult, kindNames, kinds } from "./overhead-result.js";
 import { dotPlot } from "./plot.js";
 import { type Kind as QuorumKind, kindNames as quorumKindNames, kinds as quorumKinds } from "./quorum-result.js";
@@ -22,7 +22,7 @@ export function overheadSection(
 pgbench on a primary that holds a valid lease, beside the same server without pg_replica, ${result.pairs} runs of ${result.seconds} s each in short turns;
 ${result.clients} clients, scale ${result.scale}, fsync ${result.fsync}. 1 means that it costs nothing. Each dot is a pair; how far they lie apart is the machine's own unrest.
 
-![Throughput with pg_replica, by that without it](images/overhead.svg)
+![Throughput with pg_replica, by that without it](../images/overhead.svg)
 
 ${throughputTable(measured(result, kinds, kindNames), result.floor)}
 
@@ -52,7 +52,7 @@ export function quorumSection({ command, measuredOn, result }: Kept<QuorumResult
 A cluster of three whose commits wait for one of two standbys, beside three servers without pg_replica that do the same by
 \`synchronous_standby_names = 'ANY 1 (...)'\`, ${result.pairs} runs of ${result.seconds} s each in short turns; ${result.clients} clients, scale ${result.scale}, fsync ${result.fsync}.
 
-![${title}](images/quorum.svg)
+![${title}](../images/quorum.svg)
 
 ${throughputTable(rows, result.floor)}
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Writes docs/performance.md and its plots from the results in bench/results/; with --measure it makes these first.
+# Writes docs/reference/performance.md and its plots from the results in bench/results/; with --measure it makes these first.
 #   bench/report.sh [--measure [NAME,...]] [--resume]      --help has the names
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/../scripts/lib.sh"

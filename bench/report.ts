@@ -1,4 +1,4 @@
-/** Writes docs/performance.md from the results that are kept, after measuring them anew if that is asked for. */
+/** Writes docs/reference/performance.md from the results that are kept, after measuring them anew if that is asked for. */
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -75,7 +75,7 @@ function main(): void {
     for (const name of names.filter((one) => (wanted.length === 0 ? !namedOnly.has(one) : wanted.includes(one))))
       measure(name, values.resume);
   const { page, plots } = report(read());
-  writeFileSync("docs/performance.md", page);
+  writeFileSync("docs/reference/performance.md", page);
   for (const [name, plot] of plots) writeFileSync(join("docs/images", name), plot);
 }
 

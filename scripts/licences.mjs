@@ -1,11 +1,11 @@
-// The packages that the bundle is made of, with their licences: writes docs/licences.md, or with --check says what is not
+// The packages that the bundle is made of, with their licences: writes docs/reference/licences.md, or with --check says what is not
 // true in it any more. A licence that is not on the list below is refused: somebody has to read it first.
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
 const root = new URL("..", import.meta.url);
 const allowed = new Set(["MIT", "ISC", "BSD-2-Clause", "BSD-3-Clause", "Apache-2.0", "0BSD", "PostgreSQL"]);
-const target = fileURLToPath(new URL("docs/licences.md", root));
+const target = fileURLToPath(new URL("docs/reference/licences.md", root));
 
 const lock = JSON.parse(readFileSync(new URL("package-lock.json", root), "utf8"));
 const rows = Object.entries(lock.packages)
@@ -44,7 +44,7 @@ const text = [
 
 if (process.argv.includes("--check")) {
   const current = existsSync(target) ? readFileSync(target, "utf8") : "";
-  if (current !== text) console.error("docs/licences.md is out of date: run node scripts/licences.mjs");
+  if (current !== text) console.error("docs/reference/licences.md is out of date: run node scripts/licences.mjs");
   process.exitCode = current === text && refused.length === 0 ? 0 : 1;
 } else {
   writeFileSync(target, text);

@@ -21,7 +21,7 @@ sed "s|/usr/lib/postgresql/15/bin|$bindir|g" packaging/systemd/pg_replica.servic
 cp -r packaging/systemd packaging/haproxy packaging/grafana packaging/hooks "$root/usr/share/doc/$name/examples/"
 cp LICENSE "$root/usr/share/doc/$name/copyright"
 gzip -9n < CHANGELOG.md > "$root/usr/share/doc/$name/changelog.gz"
-cp -r README.md docs "$root/usr/share/doc/$name/"
+cp -r README.md CONTRIBUTING.md SECURITY.md docs "$root/usr/share/doc/$name/"
 
 cat > "$root/DEBIAN/control" <<CONTROL
 Package: $name

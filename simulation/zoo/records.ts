@@ -19,7 +19,7 @@ export interface Record {
 }
 
 const path = fileURLToPath(new URL("../../../simulation/zoo/records.json", import.meta.url));
-const docsPath = fileURLToPath(new URL("../../../docs/simulator.md", import.meta.url));
+const docsPath = fileURLToPath(new URL("../../../docs/contributing/simulator.md", import.meta.url));
 const docsBegin = "<!-- zoo: written by `npm run zoo -- --docs` -->";
 const docsEnd = "<!-- end of zoo -->";
 
@@ -66,7 +66,7 @@ export function drawing(): string {
   return hash.digest("hex").slice(0, 16);
 }
 
-/** The table of docs/simulator.md. */
+/** The table of docs/contributing/simulator.md. */
 export function docsTable(records: ReadonlyMap<string, Record>, mutants: readonly Mutant[]): string {
   const rows = mutants.map(({ name, rule, text }) => {
     const record = records.get(name);
@@ -82,7 +82,7 @@ export function docsTable(records: ReadonlyMap<string, Record>, mutants: readonl
 export function withTable(docs: string, table: string): string {
   const begin = docs.indexOf(docsBegin);
   const end = docs.indexOf(docsEnd);
-  if (begin < 0 || end < begin) throw new Error(`docs/simulator.md lacks the lines "${docsBegin}" and "${docsEnd}"`);
+  if (begin < 0 || end < begin) throw new Error(`docs/contributing/simulator.md lacks the lines "${docsBegin}" and "${docsEnd}"`);
   return `${docs.slice(0, begin + docsBegin.length)}\n${table}\n${docs.slice(end)}`;
 }
 

@@ -1,4 +1,4 @@
-// The way of a new user, by README.md alone: its commands are read out of it and run as they stand there.
+// Runs the commands that the quick start shows.
 import assert from "node:assert/strict";
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -19,18 +19,18 @@ after(async () => {
 
 /** The lines of the first block of commands below the heading. */
 function readmeCommands(heading: string): string[] {
-  const text = readFileSync("README.md", "utf8");
+  const text = readFileSync("docs/quickstart.md", "utf8");
   const section = text.slice(text.indexOf(`${heading}\n`));
   const block = /^```sh\n(.*?)^```$/ms.exec(section)?.[1];
-  assert(block !== undefined, `README.md has no block of commands below "${heading}"`);
+  assert(block !== undefined, `docs/quickstart.md has no block of commands below "${heading}"`);
   return block.trim().split("\n");
 }
 
-/** Other tests may use the ports and the folder that the README names. */
+/** Other tests may use the ports and the folder that the quick start names. */
 async function elsewhere(commands: readonly string[]): Promise<string[]> {
   const text = commands.join("\n");
   const named = [...new Set(text.match(/\b(?:55|74|84)\d\d\b/g) ?? [])];
-  assert(named.length > 0, "the README names the ports of its nodes");
+  assert(named.length > 0, "the quick start names the ports of its nodes");
   const ports = await freePorts(named.length);
   return named
     .reduce((changed, port, index) => changed.replaceAll(port, String(ports[index])), text)
@@ -111,9 +111,9 @@ function states({ said }: Answer): string[] {
   });
 }
 
-test("the first node of three machines is made by the README's command", () => {
-  const command = readmeCommands("## Use it").find((line) => line.startsWith("pg_replica init "));
-  assert(command !== undefined, "the README makes a first node");
+test("the first node of three machines is made by the quick start's command", () => {
+  const command = readmeCommands("## Three machines").find((line) => line.startsWith("pg_replica init "));
+  assert(command !== undefined, "the quick start makes a first node");
   writeFileSync(join(directory, "password"), "secret\n");
   const here = `P=a=10.0.0.1:7400; ${command.replace("/data/pg", join(directory, "pg"))} --dry-run`;
   const env = { PATH: `${bindir}:${process.env.PATH ?? ""}`, HOME: directory };
@@ -121,8 +121,8 @@ test("the first node of three machines is made by the README's command", () => {
   assert.match(said, /would do: make a database cluster/);
 });
 
-test("the README's ten commands lead from nothing to a killed primary and back", async () => {
-  const commands = await elsewhere(readmeCommands("## By hand, in ten commands"));
+test("the quick start's ten commands lead from nothing to a killed primary and back", async () => {
+  const commands = await elsewhere(readmeCommands("## Three nodes on one machine"));
   assert(commands.length <= 10, `${commands.length} commands`);
   const [install = "", environment = "", init = "", joinB = "", joinC = "", list = "", ...rest] = commands;
   const [create = "", kill = "", insert = "", listAgain = ""] = rest;

@@ -1,4 +1,4 @@
-// docs/configuration.md says of every setting what the extension says of it. PG_REPLICA_WRITE_DOCS=1 writes it.
+// docs/reference/configuration.md says of every setting what the extension says of it. PG_REPLICA_WRITE_DOCS=1 writes it.
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { after, before, it } from "node:test";
@@ -6,7 +6,7 @@ import { fileURLToPath } from "node:url";
 import { writeBetween } from "../../../bench/document.js";
 import { Server } from "./server.js";
 
-const path = fileURLToPath(new URL("../../../../docs/configuration.md", import.meta.url));
+const path = fileURLToPath(new URL("../../../../docs/reference/configuration.md", import.meta.url));
 const begin = "<!-- settings: written by `npm run configuration-docs` -->";
 const end = "<!-- end of settings -->";
 
@@ -29,7 +29,7 @@ before(async () => {
 });
 after(() => server.destroy());
 
-it("docs/configuration.md has every setting as the extension describes it", async () => {
+it("docs/reference/configuration.md has every setting as the extension describes it", async () => {
   const json = await server.value(
     "SELECT json_agg(to_json(s) ORDER BY name) FROM (SELECT name, short_desc, extra_desc, vartype, unit, min_val, max_val, " +
       "enumvals, boot_val, context FROM pg_settings WHERE name LIKE 'pg\\_replica.%') s",
@@ -39,7 +39,7 @@ it("docs/configuration.md has every setting as the extension describes it", asyn
   const page = readFileSync(path, "utf8");
   const fresh = writeBetween(page, begin, end, table(settings));
   if (process.env.PG_REPLICA_WRITE_DOCS === "1") writeFileSync(path, fresh);
-  else assert.equal(page, fresh, "docs/configuration.md is stale: run npm run configuration-docs");
+  else assert.equal(page, fresh, "docs/reference/configuration.md is stale: run npm run configuration-docs");
 });
 
 function table(settings: readonly Setting[]): string {

@@ -1,4 +1,4 @@
-/** The table of docs/fence.md. */
+/** The table of docs/internals/fence.md. */
 import { readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { writeBetween } from "../../../bench/document.js";
@@ -11,7 +11,7 @@ export interface MeasuredRow {
   readonly harmless: string | undefined;
 }
 
-const path = fileURLToPath(new URL("../../../../docs/fence.md", import.meta.url));
+const path = fileURLToPath(new URL("../../../../docs/internals/fence.md", import.meta.url));
 const begin = "<!-- fence: written by `npm run fence-table` -->";
 const end = "<!-- end of fence -->";
 

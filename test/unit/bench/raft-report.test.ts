@@ -5,7 +5,7 @@ import { idealTimeouts } from "../../../bench/raft-measures.js";
 import { intoDocument } from "../../../bench/raft-report.js";
 import { percentile, summarize } from "../../../bench/statistics.js";
 
-const page = readFileSync(new URL("../../../../docs/benchmarks.md", import.meta.url), "utf8");
+const page = readFileSync(new URL("../../../../docs/contributing/benchmarking.md", import.meta.url), "utf8");
 
 test("the results take the place between the marks, again and again, and touch nothing else", () => {
   const once = intoDocument(page, "| first |");

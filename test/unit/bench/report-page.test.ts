@@ -195,13 +195,13 @@ describe("bench/report", () => {
     assert.match(barPlot("a < b", [{ label: "x", value: 0, text: "0" }]), /<title>a &lt; b<\/title>/);
   });
 
-  it("has written docs/performance.md from the results that are kept", () => {
+  it("has written docs/reference/performance.md from the results that are kept", () => {
     const found = resultNames.flatMap((name) => {
       const file = `bench/results/${name}.json`;
       return existsSync(file) ? [[name, JSON.parse(readFileSync(file, "utf8")) as unknown]] : [];
     });
     const { page, plots } = report(Object.fromEntries(found) as Results);
-    assert.equal(readFileSync("docs/performance.md", "utf8"), page, "run bench/report.sh");
+    assert.equal(readFileSync("docs/reference/performance.md", "utf8"), page, "run bench/report.sh");
     for (const [name, plot] of plots) assert.equal(readFileSync(`docs/images/${name}`, "utf8"), plot, name);
   });
 });

@@ -1,4 +1,4 @@
-/** docs/failover-rules.md says where each rule is enforced and what tests it: whatever it names is there. */
+/** docs/internals/failover-rules.md says where each rule is enforced and what tests it: whatever it names is there. */
 import assert from "node:assert/strict";
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -8,12 +8,12 @@ import { fileURLToPath } from "node:url";
 /** The sources, whether this runs from them or from the build folder. */
 function projectRoot(): string {
   let dir = dirname(fileURLToPath(import.meta.url));
-  while (!existsSync(join(dir, "docs", "failover-rules.md"))) dir = dirname(dir);
+  while (!existsSync(join(dir, "docs", "internals", "failover-rules.md"))) dir = dirname(dir);
   return dir;
 }
 
 const root = projectRoot();
-const page = readFileSync(join(root, "docs", "failover-rules.md"), "utf8");
+const page = readFileSync(join(root, "docs", "internals", "failover-rules.md"), "utf8");
 const rows = [...page.matchAll(/^\| F(\d+) \|(.*)\|(.*)\|(.*)\|$/gm)].map(([, rule, , enforced, tests]) => ({
   rule: Number(rule),
   enforced: (enforced as string).trim(),

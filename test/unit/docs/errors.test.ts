@@ -1,4 +1,4 @@
-// docs/errors.md has every code that the agent refuses with, and says what command line and HTTP make of it.
+// docs/reference/errors.md has every code that the agent refuses with, and says what command line and HTTP make of it.
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -21,7 +21,7 @@ function codesIn(folder: string): string[] {
 }
 
 const rows = [
-  ...readFileSync("docs/errors.md", "utf8").matchAll(/^\| (`[a-z-]+`[^|]*) \| ([\d, ]+) \| ([\d, ]+) \|/gm),
+  ...readFileSync("docs/reference/errors.md", "utf8").matchAll(/^\| (`[a-z-]+`[^|]*) \| ([\d, ]+) \| ([\d, ]+) \|/gm),
 ].flatMap(([, codes = "", exits = "", statuses = ""]) => {
   const [exit, status] = [exits.split(", "), statuses.split(", ")];
   return codes.split(", ").map((code, at) => ({

@@ -6,9 +6,8 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 
 const root = fileURLToPath(new URL("../../../..", import.meta.url));
-const pages = ["README.md", "CHANGELOG.md", ...readdirSync(join(root, "docs")).map((name) => `docs/${name}`)].filter(
-  (name) => name.endsWith(".md"),
-);
+const manual = readdirSync(join(root, "docs"), { recursive: true }).map((name) => `docs/${name}`);
+const pages = [...readdirSync(root), ...manual].filter((name) => name.endsWith(".md"));
 
 /** The page's text without what is shown as it is. */
 function prose(page: string): string {

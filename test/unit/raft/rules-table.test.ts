@@ -1,4 +1,4 @@
-/** docs/raft-rules.md says where each rule is enforced and what tests it: whatever it names is there. */
+/** docs/internals/raft-rules.md says where each rule is enforced and what tests it: whatever it names is there. */
 import assert from "node:assert/strict";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -8,12 +8,12 @@ import { fileURLToPath } from "node:url";
 /** The sources, whether this runs from them or from the build folder. */
 function projectRoot(): string {
   let dir = dirname(fileURLToPath(import.meta.url));
-  while (!existsSync(join(dir, "docs", "raft-rules.md"))) dir = dirname(dir);
+  while (!existsSync(join(dir, "docs", "internals", "raft-rules.md"))) dir = dirname(dir);
   return dir;
 }
 
 const root = projectRoot();
-const page = readFileSync(join(root, "docs", "raft-rules.md"), "utf8");
+const page = readFileSync(join(root, "docs", "internals", "raft-rules.md"), "utf8");
 
 interface Row {
   readonly rule: number;
