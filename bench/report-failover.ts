@@ -1,5 +1,5 @@
 /** The sections of docs/reference/performance.md about failovers. */
-import type { Cause, Floor, FailoverResult as Measured } from "./failover-result.js";
+import type { Cause, FailoverResult as Measured } from "./failover-result.js";
 import { bySize, byTimeout, type Flatness, type MeasuredSizes, type MeasuredSweep } from "./failover-sweep-result.js";
 import { type Comparison, comparedCauses, type ManagerRun } from "./patroni-result.js";
 import { barPlot } from "./plot.js";
@@ -11,8 +11,6 @@ export interface FailoverResult {
   readonly failoverTimeoutMs: number;
   /** Milliseconds of each round, by what happened. */
   readonly values: Readonly<Record<string, readonly number[]>>;
-  /** By what happened; null: it has none. */
-  readonly floors?: Readonly<Record<string, Floor | null>>;
   readonly load: readonly number[];
   /** As `Machine.stealPercent`. */
   readonly stealPercent?: number;
@@ -36,9 +34,8 @@ export function failoverSection(kept: Kept<FailoverResult>, plots: Map<string, s
   plots.set("failover.svg", barPlot(title, bars));
   return `## Failover
 
-How long a client that knows all hosts can not write, with \`failover_timeout_ms = ${result.failoverTimeoutMs}\`; bare is PostgreSQL without any
-manager, on the same machine in the same run. Who holds the lease when a host vanishes has to be waited for, so that
-the timeout is the floor there.
+The write outage seen by a multi-host client, with \`failover_timeout_ms = ${result.failoverTimeoutMs}\`; "bare" is PostgreSQL without a
+failover manager, measured in the same run. When a host is lost, the cluster must wait for its lease to expire.
 
 ![${title}](../images/failover.svg)
 
@@ -53,7 +50,6 @@ ${causeTable(kept)}`;
 
 function causeRows({ values }: FailoverResult) {
   return Object.entries(values).map(([cause, ofRounds]) => ({
-    cause,
     label: causeNames[cause] ?? cause,
     values: ofRounds,
     median: percentile(ofRounds, 50),
@@ -61,20 +57,15 @@ function causeRows({ values }: FailoverResult) {
 }
 
 function causeTable({ command, measuredOn, result }: Kept<FailoverResult>): string {
-  const cells = causeRows(result).map(({ cause, label, values, median }) => [
+  const cells = causeRows(result).map(({ label, values, median }) => [
     label,
     milliseconds(median),
     `${Math.min(...values).toFixed(0)} to ${Math.max(...values).toFixed(0)} ms`,
     `${values.length}`,
-    floorText(result.floors?.[cause] ?? null),
   ]);
-  return `${table([["", "median", "range", "rounds", "floor"], ...cells])}
+  return `${table([["", "median", "range", "rounds"], ...cells])}
 
 \`${command}\`, ${measuredOn}; load ${result.load[0] ?? "?"} at the end${stealClause(result.stealPercent)}.`;
-}
-
-function floorText(floor: Floor | null): string {
-  return floor === null ? "" : `${floor.limitMs.toFixed(0)} ms: ${floor.held ? "kept" : "**not kept**"}`;
 }
 
 export function sweepSection({ command, measuredOn, result }: Kept<MeasuredSweep>, plots: Map<string, string>): string {
@@ -88,15 +79,13 @@ export function sweepSection({ command, measuredOn, result }: Kept<MeasuredSweep
     timeoutOf(point),
     milliseconds(point.barePromoteMs),
     milliseconds(point.postmasterKilledMs),
-    floorText(point.floors.postmaster),
     milliseconds(point.hostKilledMs),
-    floorText(point.floors.host),
   ]);
-  const head = ["", "`failover_timeout_ms`", "bare", "postmaster killed", "floor", "host killed", "floor"];
+  const head = ["", "`failover_timeout_ms`", "bare", "postmaster killed", "host killed"];
   return `## Failover by size and timeout
 
-The same client on clusters of other sizes and timeouts, medians of ${points[0]?.rounds ?? 0} rounds. All nodes share this one machine, so that part of what
-grows with their number is the machine.${flatnessText(flat)}
+The same client on clusters of other sizes and timeouts, medians of ${points[0]?.rounds ?? 0} rounds. All nodes share one machine, so
+larger clusters also compete for CPU.${flatnessText(flat)}
 
 ![${sizes}](../images/failover-nodes.svg)
 
@@ -109,8 +98,7 @@ ${table([head, ...cells])}
 
 function flatnessText(flat: Flatness | null): string {
   if (flat === null) return "";
-  const verdict = flat.held ? "kept" : "**not kept**";
-  return ` From 3 to 9 nodes the medians of a killed postmaster differ by a factor of ${flat.ratio}; the limit of ${flat.limit} is ${verdict}.`;
+  return ` From 3 to 9 nodes the medians of a killed postmaster differ by a factor of ${flat.ratio}.`;
 }
 
 export function sizesSection({ command, measuredOn, result }: Kept<MeasuredSizes>, plots: Map<string, string>): string {
@@ -128,8 +116,8 @@ export function sizesSection({ command, measuredOn, result }: Kept<MeasuredSizes
   ]);
   return `## Failover by size, as on hosts of their own
 
-Here each server has ${share} of a processor, however many there are, so that more nodes do not mean less for each. Such hosts are slow: what
-counts is how the sizes compare. They take turns, ${points[0]?.rounds ?? 0} rounds each.${flatnessText(flat)}
+Here each server has ${share} of a processor, regardless of cluster size. This makes every failover
+slow, but allows a fair comparison. The sizes alternate, ${points[0]?.rounds ?? 0} rounds each.${flatnessText(flat)}
 
 ![${title}](../images/failover-sizes.svg)
 
@@ -161,7 +149,7 @@ export function patroniSection({ command, measuredOn, result }: Kept<Comparison>
   return `## Beside Patroni
 
 The same client, faults and server settings on three nodes, ${rounds} rounds of each; ${patroni} with one etcd, on the same machine one after the
-other. What is set, and why, is in [Benchmarking](../contributing/benchmarking.md#beside-patroni).
+other. The settings are explained in [Benchmarking](../contributing/benchmarking.md#beside-patroni).
 
 ![${title}](../images/failover-patroni.svg)
 

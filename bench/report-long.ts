@@ -44,12 +44,11 @@ function worst(findings: readonly Finding[]): string {
 }
 
 export function saturatedSection({ command, measuredOn, result }: Kept<SaturatedResult>): string {
-  const { minutes, failoverTimeoutMs, clients, failovers, leastLeaseMs, tps, held } = result;
+  const { minutes, failoverTimeoutMs, clients, failovers, leastLeaseMs, tps } = result;
   return `## On a saturated machine
 
-Nothing fails, but pgbench with ${clients} clients keeps the processors of a machine with all three nodes busy for ${minutes} minutes (${tps} transactions a second), with
-\`failover_timeout_ms = ${failoverTimeoutMs}\`. There were **${failovers} failovers**, and the lease never had less than ${leastLeaseMs} ms left; the limit, no failover and no
-lease that runs out, is ${held ? "kept" : "**not kept**"}.
+With no faults injected, pgbench with ${clients} clients keeps the processors of a machine with all three nodes busy for ${minutes} minutes (${tps} transactions a second), with
+\`failover_timeout_ms = ${failoverTimeoutMs}\`. There were **${failovers} failovers**, and the lease never had less than ${leastLeaseMs} ms left.
 
 \`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
 }

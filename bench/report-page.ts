@@ -1,7 +1,7 @@
 /** docs/reference/performance.md and its plots, out of results that were kept. */
 import type { MeasuredSizes, MeasuredSweep } from "./failover-sweep-result.js";
 import type { FootprintResult } from "./footprint-result.js";
-import { limits, partNames, parts } from "./footprint-result.js";
+import { partNames, parts } from "./footprint-result.js";
 import type { Comparison } from "./patroni-result.js";
 import { barPlot } from "./plot.js";
 import {
@@ -92,8 +92,7 @@ export function report(results: Results): Report {
 
 const intro = `# Performance
 
-What pg_replica costs a server that runs, and how long a failover takes, in figures that you can measure again: each section names its
-command. How the benches work is in [Benchmarking](../contributing/benchmarking.md).
+This page reports overhead and failover times, with the command for each measurement. The methods are described in [Benchmarking](../contributing/benchmarking.md).
 
 This page is written by \`bench/report.sh\` from the results in \`bench/results/\`.`;
 
@@ -138,29 +137,15 @@ primary as busy as it can.
 ${table([["", ...all.map(({ state, role }) => `${role}, ${state}`)], ...cpu, ...rates.map(([name, of]) => [name, ...all.map(({ cost }) => of(cost).toFixed(1))])])}
 
 What a wake-up costs depends on the machine: here a system call takes ${systemCallMicros} µs and a page fault ${pageFaultMicros} µs of processor time.
-The limit for the idle agent is
-${limits.agentCpuPercent} % of a core, and of its private memory ${megabytes(limits.agentPrivateDirtyBytes)}; here ${keptLimits(result)}.
 
-What is left of an idle primary's agent is mostly the renewal of the lease, five times in a lease: a timer, a stamp, the answers of
-the others, the lease word. Each wake-up finds the caches filled by other processes, so that code which takes microseconds in a loop takes
-a good part of a millisecond: on a busy machine the same agent costs more. Who wants it cheaper takes a longer
-\`failover_timeout_ms\`; all intervals follow it.
+Most idle CPU time goes to renewing the lease, and each wake-up costs more on a busy machine. To reduce CPU use, raise
+\`failover_timeout_ms\`. The heartbeat and renewal intervals are derived from it.
 
-Memory on the primary, under load; private dirty is what nobody shares and no file could give back:
+Memory on the primary, under load; private dirty is memory that is neither shared nor backed by a file:
 
 ${table([["", "RSS", "PSS", "private dirty"], ...memory])}
 
-A failover manager inside the server could do with a few MB. Here only the background worker is that small: the agent is a Node.js process,
-which is the price of a control plane whose crash costs no session.
+The agent uses more memory than a background worker would, but its crash does not end any session.
 
 \`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
-}
-
-function keptLimits({ idle, held }: FootprintResult): string {
-  if (held) return "both are kept";
-  const agents = [idle.primary.parts.agent, idle.standby.parts.agent];
-  const verdict = (isKept: boolean) => (isKept ? "kept" : "**not kept**");
-  const isCheap = agents.every(({ cpuPercent }) => cpuPercent < limits.agentCpuPercent);
-  const isSmall = agents.every(({ memory }) => (memory?.privateDirtyBytes ?? 0) < limits.agentPrivateDirtyBytes);
-  return `the first is ${verdict(isCheap)}, the second ${verdict(isSmall)}`;
 }

@@ -15,16 +15,20 @@ export function overheadSection(
 ): string {
   plots.set(
     "overhead.svg",
-    throughputPlot("Throughput with pg_replica, by that without it", measured(result, kinds, kindNames), result.floor),
+    throughputPlot(
+      "Throughput with pg_replica, relative to stock PostgreSQL",
+      measured(result, kinds, kindNames),
+      result.floor,
+    ),
   );
   return `## Throughput
 
 pgbench on a primary that holds a valid lease, beside the same server without pg_replica, ${result.pairs} runs of ${result.seconds} s each in short turns;
-${result.clients} clients, scale ${result.scale}, fsync ${result.fsync}. 1 means that it costs nothing. Each dot is a pair; how far they lie apart is the machine's own unrest.
+${result.clients} clients, scale ${result.scale}, fsync ${result.fsync}. A ratio of 1 means no overhead. Each dot is one pair of runs.
 
-![Throughput with pg_replica, by that without it](../images/overhead.svg)
+![Throughput with pg_replica, relative to stock PostgreSQL](../images/overhead.svg)
 
-${throughputTable(measured(result, kinds, kindNames), result.floor)}
+${throughputTable(measured(result, kinds, kindNames))}
 
 \`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
 }
@@ -39,12 +43,12 @@ export function quorumControlParagraph(kept: Kept<QuorumResult>): string {
 
 function controlParagraph({ command, measuredOn, result }: Kept<ThroughputConditions>, rows: readonly Row[]): string {
   const ratios = rows.map(([label, one]) => `${one.medianRatio.toFixed(3)} (${range(one.interval)}) for ${label}`);
-  return `With stock PostgreSQL on both sides, where 1 is the truth, the same bench says, in runs of ${result.seconds} s,
+  return `With stock PostgreSQL on both sides, the expected ratio is 1. This control measured, in runs of ${result.seconds} s,
 ${ratios.join(" and ")}: \`${command}\`, ${measuredOn}.`;
 }
 
 export function quorumSection({ command, measuredOn, result }: Kept<QuorumResult>, plots: Map<string, string>): string {
-  const title = "Throughput in quorum mode, by that of stock PostgreSQL with synchronous standbys";
+  const title = "Throughput in quorum mode, relative to stock PostgreSQL with synchronous standbys";
   const rows = measured(result, quorumKinds, quorumKindNames);
   plots.set("quorum.svg", throughputPlot(title, rows, result.floor));
   return `## Throughput in quorum mode
@@ -54,7 +58,7 @@ A cluster of three whose commits wait for one of two standbys, beside three serv
 
 ![${title}](../images/quorum.svg)
 
-${throughputTable(rows, result.floor)}
+${throughputTable(rows)}
 
 \`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
 }
@@ -62,7 +66,7 @@ ${throughputTable(rows, result.floor)}
 export function quorumFsyncParagraph({ command, measuredOn, result }: Kept<QuorumResult>): string {
   return `The same with fsync ${result.fsync}, as one runs quorum mode, in runs of ${result.seconds} s; here all servers share one disk:
 
-${throughputTable(measured(result, quorumKinds, quorumKindNames), result.floor)}
+${throughputTable(measured(result, quorumKinds, quorumKindNames))}
 
 \`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
 }
@@ -79,17 +83,16 @@ function throughputPlot(title: string, measured: readonly Row[], floor: number):
   return dotPlot(title, rows, floor);
 }
 
-function throughputTable(measured: readonly Row[], floor: number): string {
+function throughputTable(measured: readonly Row[]): string {
   const rows = measured.map(([label, one]) => [
     label,
     `${one.stockTps}`,
     `${one.managedTps}`,
-    `**${one.medianRatio.toFixed(3)}**`,
+    isBiased(one) ? "**not shown**: the sides differ in more than pg_replica" : `**${one.medianRatio.toFixed(3)}**`,
     range(one.interval),
     `${one.lowerQuartile.toFixed(3)} to ${one.upperQuartile.toFixed(3)}`,
     `${one.upkeepPercent.toFixed(2)} %`,
     `x ${one.cpuRatio.toFixed(3)} (${range(one.cpuInterval)})`,
-    verdict(one),
   ]);
   const head = [
     "",
@@ -98,16 +101,10 @@ function throughputTable(measured: readonly Row[], floor: number): string {
     "median of the pairs' ratios",
     "95 % interval",
     "quartiles",
-    "of the loss, the agents'",
-    "processor time a transaction",
-    `floor ${floor}`,
+    "loss due to agents",
+    "CPU time per transaction",
   ];
   return table([head, ...rows]);
-}
-
-function verdict(result: KindResult): string {
-  if (isBiased(result)) return "**not shown**: the sides differ in more than pg_replica";
-  return result.held ? "kept" : "**not kept**";
 }
 
 /** What was never measured is no row. */

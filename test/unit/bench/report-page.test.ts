@@ -83,7 +83,7 @@ describe("bench/report", () => {
   it("shows quorum mode beside stock PostgreSQL with synchronous standbys", () => {
     const insert = evaluate([{ stock: slice(1000), managed: slice(970), upkeepShare: 0 }], 0.98);
     const { page, plots } = report({ quorum: kept({ ...runs, floor: 0.98, insert }) });
-    assert.match(page, /\| single inserts -M prepared \| 1000 \| 970 \| \*\*0\.970\*\* \|.*\*\*not kept\*\*/);
+    assert.match(page, /\| single inserts -M prepared \| 1000 \| 970 \| \*\*0\.970\*\* \|/);
     assert.deepEqual([...plots.keys()], ["quorum.svg"]);
   });
 
@@ -101,8 +101,6 @@ describe("bench/report", () => {
     const { page, plots } = report({ failover: kept(failover) });
     assert.match(page, /\| postmaster killed \| 210 ms \| 200 to 300 ms \| 3 \|/);
     assert.match(plots.get("failover.svg") ?? "", />5 ms</);
-    const floors = { postmaster: { limitMs: 150, held: false }, other: null };
-    assert.match(report({ failover: kept({ ...failover, floors }) }).page, /\| 3 \| 150 ms: \*\*not kept\*\* \|\n/);
   });
 
   it("tells how much of the processors the host withheld, where a result has that", () => {
@@ -116,7 +114,7 @@ describe("bench/report", () => {
     assert.match(page, /steal time 0\.5 %/);
   });
 
-  it("shows failovers by size and by timeout, each beside its floor", () => {
+  it("shows failovers by size and by timeout", () => {
     const at = (nodes: number, failoverTimeoutMs: number, postmaster: number, host: number) =>
       evaluateFailover(
         { rounds: 1, causes: ["postmaster", "host"], nodes, failoverTimeoutMs, quorum: false },
@@ -129,11 +127,8 @@ describe("bench/report", () => {
     const points = [at(3, 3000, 200, 3200), at(9, 3000, 250, 3400), at(3, 500, 210, 700)];
     const sweep = { ...evaluateSweep(points), machine, loadBefore: [0.1] };
     const { page, plots } = report({ sweep: kept(sweep) });
-    assert.match(
-      page,
-      /\| 9 nodes \| 3000 ms \| 150 ms \| 250 ms \| 275 ms: kept \| 3400 ms \| 3300 ms: \*\*not kept\*\* \|/,
-    );
-    assert.match(page, /differ by a factor of 1\.25; the limit of 1\.2 is \*\*not kept\*\*/);
+    assert.match(page, /\| 9 nodes \| 3000 ms \| 150 ms \| 250 ms \| 3400 ms \|/);
+    assert.match(page, /differ by a factor of 1\.25/);
     assert.match(plots.get("failover-nodes.svg") ?? "", /9 nodes/);
     assert.match(plots.get("failover-timeouts.svg") ?? "", />500 ms<.*>3000 ms</s);
   });
@@ -152,7 +147,7 @@ describe("bench/report", () => {
       sizes: kept({ share: 0.2, points, flat: flatness(points), machine, loadBefore: [0.1] }),
     });
     assert.match(page, /\| 9 nodes \| 1100 ms \| 1100 to 1100 \| 400 ms \| 2\.75 x \|\n/);
-    assert.match(page, /differ by a factor of 1\.1; the limit of 1\.2 is kept/);
+    assert.match(page, /differ by a factor of 1\.1/);
     assert.match(plots.get("failover-sizes.svg") ?? "", /9 nodes/);
   });
 
@@ -182,7 +177,7 @@ describe("bench/report", () => {
     );
     const quiet = { minutes: 30, failoverTimeoutMs: 1000, clients: 4, failovers: 0, leastLeaseMs: 700, tps: 900 };
     const saturated = report({ saturated: kept({ ...quiet, held: true, machine, loadBefore: [0.1] }) }).page;
-    assert.match(saturated, /\*\*0 failovers\*\*, and the lease never had less than 700 ms left; .* is kept/s);
+    assert.match(saturated, /\*\*0 failovers\*\*, and the lease never had less than 700 ms left/);
   });
 
   it("draws around all values on round numbers, and escapes what it writes", () => {

@@ -1,0 +1,93 @@
+// Checks the reference pages and the manual's examples against the code.
+import assert from "node:assert/strict";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { test } from "node:test";
+import type { Command } from "commander";
+import { buildProgram } from "../../../src/cli/program.js";
+import { realTerminal } from "../../../src/cli/terminal.js";
+import { knownPaths } from "../../../src/http/app.js";
+import { renderMetrics } from "../../../src/http/metrics.js";
+import { writeMethods } from "../../../src/http/writes.js";
+import { primaryView, standbyView } from "../http/fake-view.js";
+
+const read = (path: string) => readFileSync(path, "utf8");
+const captures = (text: string, pattern: RegExp) => [...text.matchAll(pattern)].map(([, found = ""]) => found);
+const flagsIn = (text: string) => captures(text, /[` ](--[a-z-]+)/g);
+const sorted = (names: Iterable<string>) => [...new Set(names)].sort();
+
+function leaves(parent: Command, prefix = ""): Array<[string, string[]]> {
+  const visible = parent.createHelp().visibleCommands(parent);
+  return visible
+    .filter((command) => command.name() !== "help")
+    .flatMap((command): Array<[string, string[]]> => {
+      const name = prefix + command.name();
+      return command.commands.length > 0
+        ? leaves(command, `${name} `)
+        : [[name, command.options.map(({ long }) => long ?? "")]];
+    });
+}
+const commands = new Map(leaves(buildProgram(realTerminal())));
+
+test("the CLI reference lists exactly the commands and their options", () => {
+  const page = read("docs/reference/cli.md");
+  const common = flagsIn(page.slice(0, page.indexOf("## Commands")));
+  const rows = new Map([...page.matchAll(/^\| `([a-z -]*[a-z]).*$/gm)].map(([row, name = ""]) => [name, row]));
+  for (const [name, flags] of commands) {
+    assert.deepEqual(
+      sorted(flagsIn(rows.get(name) ?? "")),
+      sorted(flags.filter((flag) => !common.includes(flag))),
+      name,
+    );
+  }
+  assert.deepEqual(sorted(rows.keys()), sorted(commands.keys()));
+});
+
+test("examples use only options that their command accepts", () => {
+  const pages = readdirSync("docs", { recursive: true, encoding: "utf8" }).filter((name) => name.endsWith(".md"));
+  const text = pages
+    .map((name) => read(`docs/${name}`))
+    .join("\n")
+    .replaceAll("\\\n", "");
+  for (const [name, flags] of commands) {
+    for (const rest of captures(text, new RegExp(`pg_replica ${name}( [^\`\n]*)`, "g"))) {
+      for (const flag of flagsIn(rest.replaceAll(/'[^']*'/g, "")))
+        assert(flags.includes(flag), `${name} has no ${flag}`);
+    }
+  }
+});
+
+test("the SQL reference lists exactly the public objects, with their arguments and columns", () => {
+  const [version] = captures(read("extension/pg_replica.control"), /default_version = '(.*)'/g);
+  const script = read(`extension/sql/pg_replica--${version}.sql`);
+  const rows = new Map(
+    [...read("docs/reference/sql.md").matchAll(/^\| `(\w+).*$/gm)].map(([row, name = ""]) => [name, row]),
+  );
+  const internal = captures(script, /ON FUNCTION pg_replica\.(\w+)\(\) IS\s+'internal/g);
+  const objects = [
+    ...script.matchAll(/^CREATE (?:FUNCTION|VIEW) pg_replica\.([a-z]\w*)(.*?)\s(?:AS|LANGUAGE)\s/gms),
+  ].filter(([, name = ""]) => !internal.includes(name));
+  for (const [, name = "", signature = ""] of objects) {
+    for (const field of captures(signature, /[(,]\s*(?:OUT )?"?(\w+)/g))
+      assert.match(rows.get(name) ?? "", new RegExp(`\\b${field}[\`,)]`), name);
+  }
+  assert.deepEqual(sorted(rows.keys()), sorted(objects.map(([, name = ""]) => name)));
+});
+
+test("the HTTP reference lists exactly the routes", () => {
+  const writes = [...writeMethods].flatMap(([path, methods]) =>
+    methods.split(", ").map((method) => `${method} ${path}`),
+  );
+  const listed = captures(read("docs/reference/http.md"), /`((?:[A-Z]+ )?\/[\w/-]*)`/g);
+  assert.deepEqual(sorted(listed), sorted([...knownPaths, "/ui", "/events", ...writes]));
+});
+
+test("the metrics reference covers what a primary and a standby export", async () => {
+  const text = (await renderMetrics(primaryView())) + (await renderMetrics(standbyView()));
+  const page = read("docs/reference/metrics.md");
+  for (const name of captures(text, /^# TYPE pg_replica_(\w+)/gm)) assert(page.includes(`\`${name}\``), name);
+});
+
+test("the code tour names files that exist", () => {
+  for (const path of captures(read("docs/internals/code-tour.md"), /`((?:src|extension)\/[^`]+)`/g))
+    assert(existsSync(path), path);
+});
