@@ -4,10 +4,18 @@
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { bracketed, formatToken, isStranded, leaseTimings, memberById, whyNotRenewed } from "../control/index.js";
+import {
+  bracketed,
+  formatToken,
+  isStranded,
+  leaseTimings,
+  maxRoundTripMs,
+  memberById,
+  whyNotRenewed,
+} from "../control/index.js";
 import type { AgentConfig, NodeView, Token } from "../control/types.js";
 import { createLocalServer } from "../postgres/local-server.js";
-import { isStopping, reloadServer, serverRunOf, stopServer } from "../postgres/postmaster.js";
+import { isStopping, pollStopping, reloadServer, serverRunOf, stopServer } from "../postgres/postmaster.js";
 import { forgetRejoinNote, readRejoinNote } from "../postgres/prepare/index.js";
 import type { LocalServer } from "../postgres/types.js";
 import type { NodeId } from "../raft/types.js";
@@ -49,6 +57,7 @@ import { Parts, type Past, type Surroundings } from "./parts.js";
 import { acceptPeer } from "./peer-check.js";
 import { isPrimaryHealthy, isPrimaryStranded } from "./primary-health.js";
 import { reconnectDelays, tickIntervalMs } from "./raft-settings.js";
+import { createProbes } from "./readiness-probes.js";
 import { Recurring } from "./recurring.js";
 import { heedRejoinNote } from "./rejoin-note.js";
 import { SecretFiles } from "./secret-files.js";
@@ -64,6 +73,7 @@ const expiryLookEveryMs = 3_600_000;
 const measureEveryMs = 1000;
 const smartStopEveryMs = 2000;
 const scheduleEveryMs = 500;
+const readinessEveryMs = 1000;
 const socketEveryMs = 10_000;
 /** Several times before the first primary of a new cluster opens: it waits for the old one's lease. */
 const rivalsEveryMs = 1000;
@@ -230,6 +240,7 @@ export class Agent {
 
   filesMayHaveChanged(): void {
     this.#files.readAgain();
+    this.#parts?.readiness.reloaded();
   }
 
   /** `prepare` tells whoever stands in how far it is. */
@@ -413,12 +424,15 @@ export class Agent {
   }
 
   #surroundings(): Surroundings {
+    const server = this.#localServer();
     return {
       link: this.#link,
       log: this.#log,
       clock: this.#loop,
       courier: this.#courier,
-      server: this.#localServer(),
+      server,
+      probes: this.#hasServer ? createProbes(() => this.#config, server) : null,
+      preflight: (target) => this.#command("preflight", { target }),
       config: () => this.#config,
       changed: this.#changed,
       transport: () => this.#transport,
@@ -454,6 +468,7 @@ export class Agent {
       otherAddress: (id) => (parts.standing.ledForMs > 0 ? null : this.#configuredAddress(parts, id)),
       hasSuperseded: (clusterId) => parts.driver.state.superseded.includes(clusterId),
       ...reconnectDelays(timings),
+      maxRoundTripMs: () => maxRoundTripMs(parts.leaseMs()),
       repeat: (everyMs, run) => this.#beats.every(everyMs, run),
       events: {
         onRaft: (message) => parts.driver.step(message),
@@ -494,6 +509,7 @@ export class Agent {
     if (parts === null) return;
     this.#renewalBegun = false;
     this.#renewals.tick(this.#loop.tickMs);
+    parts.lease.renewIfLow();
     // The rest waits a moment, for the stamp: what is sent then leaves together with the renewal, and wakes nobody twice.
     if (!this.#renewalBegun) this.#look(parts);
   }
@@ -544,6 +560,8 @@ export class Agent {
     });
     every(Math.max(50, timings.gossipEveryMs), () => {
       parts.health.act();
+      // Waiting for a stalled server is no reason to fail the liveness check.
+      if (parts.health.unresponsive() !== null) this.#loopAtMs = monotonicMs();
       parts.executor.regularKick();
       this.#tell(parts);
       if (parts.driver.state.phase.kind === "recruit") parts.executor.repeatReport();
@@ -566,14 +584,16 @@ export class Agent {
       look(measureEveryMs, () => parts.health.regularMeasure());
       const smartStop = new SmartStop({
         log: this.#log,
-        isStopping: () => !parts.executor.leaving && isStopping(this.#config.server.pgdata),
+        isStopping: () => !parts.executor.leaving && pollStopping(this.#config.server.pgdata),
         countClients: () => parts.server.countClients(),
         stopFast: () => this.#stopServer("fast"),
       });
       look(smartStopEveryMs, () => smartStop.look());
       look(slotsEveryMs, () => parts.slots.regularRound());
     }
+    every(measureEveryMs, () => parts.latency.check());
     every(scheduleEveryMs, () => parts.scheduler.look());
+    every(readinessEveryMs, () => parts.readiness.tick());
     every(scheduleEveryMs, () => void this.#notes.flush(parts.submit));
     every(rivalsEveryMs, () => parts.rivals.look());
     every(socketEveryMs, () => void this.#socket?.restore());
@@ -668,6 +688,7 @@ export class Agent {
         isAlive: (id) => parts.hearsay.mayLive(id),
         selfId: parts.selfId,
         rejoining: () => parts.executor.rejoining,
+        whyNotCopyable: (source) => parts.executor.whyNotCopyable(source),
         restartServer: () => {
           this.#log.info("an operator asked for a restart of this server");
           parts.executor.restartServer();
@@ -677,6 +698,7 @@ export class Agent {
           this.#log.info("an operator asked for a new copy of this server");
           parts.executor.rebuildServer();
         },
+        checkReadiness: (loginsTo) => parts.readiness.check(loginsTo),
         askMember: (member, name, memberArgs) => askMember(this.#config, member, name, memberArgs),
       },
       command,
@@ -712,7 +734,7 @@ export class Agent {
       leader: driver.status().leader,
       ended: tenureEnd.token,
     });
-    this.#courier.sendGossip(parts, buildGossip(this.#viewSources(parts)), audience);
+    this.#courier.sendGossip(parts, { ...buildGossip(this.#viewSources(parts)), ...parts.health.gossip() }, audience);
   }
 
   /** Everything here waited for that long: probes, renewals, elections. */
@@ -736,19 +758,22 @@ export class Agent {
       state: parts.driver.state,
       gossip: parts.hearsay.gossip,
       observation: parts.executor.observation,
+      lineage: parts.executor.lineage,
+      readiness: parts.readiness.current,
       oldestLsn: parts.slots.oldestLsn,
       slots: parts.slots.found,
       serverGone: parts.executor.serverGone,
       removed: parts.standing.isRemoved,
       leaving: parts.executor.leaving,
       rejoining: parts.executor.rejoining,
+      rejoinGivenUp: parts.executor.wasRejoinGivenUp,
       rejoinPercent: this.#rejoinPercent,
       waitingFor: parts.leader.waitingFor,
       lease: { token: parts.lease.token, remainingMs: parts.lease.remainingMs(), open: parts.lease.open },
       leaderSeenAgoMs: parts.standing.leaderSeenAgoMs,
       loopAgeMs: monotonicMs() - this.#loopAtMs,
       loopLagMs: this.#loop.worstLagMs,
-      unfit: parts.lease.token === null ? null : parts.executor.unfit(),
+      unfit: parts.lease.token === null ? null : (parts.executor.unfit() ?? parts.health.unresponsive()),
       walSpace: parts.health.walSpace,
       certificateEndMs: this.#files.certificateEndMs,
       tenureEnd: parts.tenureEnd,

@@ -1,7 +1,9 @@
 /** Entry of the agent process: started by the supervisor with fd 3 and fd 4, exits with 0 or 1 only. */
 import { setFlagsFromString } from "node:v8";
 import type { AgentConfig } from "../control/types.js";
+import { useLibpqOf } from "../postgres/libpq.js";
 import { Agent } from "./agent.js";
+import { keepStdioBlocking } from "./blocking-stdio.js";
 import { AgentError, describeWithHint } from "./errors.js";
 import { SupervisorLink } from "./supervisor-link.js";
 
@@ -10,6 +12,7 @@ const configDeadlineMs = 10_000;
 export async function runAgent(): Promise<void> {
   // What runs a few times a second for months is optimized again and again in vain: it has no loop that would gain by it.
   setFlagsFromString("--no-opt");
+  keepStdioBlocking();
   let agent: Agent | null = null;
   let firstConfig: ((config: AgentConfig) => void) | null = null;
   const link = new SupervisorLink({
@@ -39,6 +42,7 @@ export async function runAgent(): Promise<void> {
         configDeadlineMs,
       ).unref();
     });
+    useLibpqOf(config.server.bindir);
     agent = new Agent(link, config, (code) => end(link, code, null));
     await agent.start();
   } catch (error) {

@@ -45,6 +45,8 @@ export interface LeaderInput {
   readonly openAttempts: number;
   /** Bytes; -1: no limit. Counts in asynchronous mode only. */
   readonly maximumLagOnFailover: number;
+  /** The longest round trip to a connected peer; 0 if omitted. */
+  readonly roundTripMs?: Millis;
   /** `trackUnsynced`: since when each data node was not heard of as streaming from the current primary. */
   readonly unsyncedSinceMs: ReadonlyMap<NodeId, Millis>;
 }
@@ -202,6 +204,8 @@ export type NodeAction =
       readonly timeline: number;
       /** Only a promotion that may not have come about asks for the rewind: then no timeline above this one is known here. */
       readonly unpromotedOn?: number;
+      /** The newest timeline that is known to be in the history of both this node and the primary. */
+      readonly sharedTimeline?: number;
       readonly loss?: LossClaim | null;
       readonly text: string;
     }

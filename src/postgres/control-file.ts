@@ -1,5 +1,6 @@
 /** Reads global/pg_control of PostgreSQL 13 to 18 while the server is down. Source: src/include/catalog/pg_control.h. */
 import { readFileSync } from "node:fs";
+import { readFile } from "node:fs/promises";
 import { endianness } from "node:os";
 import { join } from "node:path";
 import { compareLsn, formatLsn } from "../control/lsn.js";
@@ -31,6 +32,7 @@ export interface StandbyLimits {
 export interface ControlFileDetails extends ControlFile {
   /** Bytes in one WAL segment. */
   readonly walSegmentBytes: number;
+  readonly walPageBytes: number;
   readonly walLogHints: boolean;
   /** How far a standby must replay to be consistent; "0/0" on a primary. */
   readonly minRecoveryPoint: string;
@@ -119,24 +121,40 @@ export function parseControlFile(bytes: Buffer, path: string): ControlFileDetail
       max_prepared_transactions: int32(192),
       max_locks_per_transaction: int32(196),
     },
+    walPageBytes: int32(224),
     walSegmentBytes: int32(228),
     dataChecksums: int32(252) !== 0,
   };
 }
 
-/** Where the last completed checkpoint of a running server begins; null: it was being written. */
-export function lastCheckpointRedo(pgdata: string): Lsn | null {
-  return readWhileRunning(pgdata)?.redoLsn ?? null;
+/** Reads a running server's file without blocking the event loop. Resolves to null if the read overlapped a write. */
+export async function pollControlFile(pgdata: string): Promise<ControlFileDetails | null> {
+  const path = join(pgdata, "global", "pg_control");
+  try {
+    return parseControlFile(await readFile(path), path);
+  } catch (error) {
+    if (error instanceof ControlFileError && error.code === "CONTROL_FILE_DAMAGED") return null;
+    throw error;
+  }
+}
+
+/** Returns a copy of a valid control file with another checkpoint timeline or minimum recovery point. */
+export function changeControlFile(original: Buffer, change: { timeline?: number; minRecoveryPoint?: bigint }): Buffer {
+  // Never give a damaged file a valid checksum.
+  parseControlFile(original, "pg_control");
+  const little = endianness() === "LE";
+  const bytes = Buffer.from(original);
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  if (change.timeline !== undefined) view.setUint32(48, change.timeline, little);
+  if (change.minRecoveryPoint !== undefined) view.setBigUint64(136, change.minRecoveryPoint, little);
+  const crcAt = crcOffset[view.getUint32(8, little)] as number;
+  view.setUint32(crcAt, crc32c(bytes.subarray(0, crcAt)), little);
+  return bytes;
 }
 
 /** Of a running server that lets everybody in: whether it is a primary's. False while the file is being written, too. */
 export function isInProduction(pgdata: string): boolean {
   return readWhileRunning(pgdata)?.state === "in production";
-}
-
-/** Of a running server; null: it is being written. */
-export function walSegmentBytes(pgdata: string): number | null {
-  return readWhileRunning(pgdata)?.walSegmentBytes ?? null;
 }
 
 /** Of a running server; null: it is being written. */

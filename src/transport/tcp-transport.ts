@@ -13,11 +13,14 @@ import { Lobby, type Seat } from "./lobby.js";
 import { suggest } from "./lookup.js";
 import { OutgoingLink } from "./outgoing.js";
 import { Problems } from "./problems.js";
-import { defaultTuning, type Tuning } from "./tuning.js";
+import { defaultTuning, fitToRoundTrip, type Tuning } from "./tuning.js";
 import type { AppMessage, PeerIdentity, Transport, TransportOptions } from "./types.js";
 
 export function createTransport(options: TransportOptions, tuning: Partial<Tuning> = {}): Transport {
-  return new TcpTransport(options, { ...defaultTuning, ...tuning });
+  return new TcpTransport(
+    options,
+    fitToRoundTrip({ ...defaultTuning, ...tuning }, () => options.maxRoundTripMs?.() ?? 0),
+  );
 }
 
 /** Of the beats: a peer that talks is asked for an answer only then, since a firewall may have forgotten one link of the two. */
@@ -143,6 +146,10 @@ class TcpTransport implements Transport {
     return this.#outgoing.get(id)?.failure ?? null;
   }
 
+  roundTripMs(id: NodeId): number | null {
+    return this.#outgoing.get(id)?.roundTripMs ?? null;
+  }
+
   spoken(): ReadonlyMap<NodeId, number> {
     return this.#spoken;
   }
@@ -160,6 +167,8 @@ class TcpTransport implements Transport {
   #connect(id: NodeId, address: string): void {
     const link = new OutgoingLink(id, address, this.#options, this.#tuning, this.#problems, {
       onUp: (version) => {
+        // If the peer has been upgraded, a link opened in its name with a legacy secret must end.
+        this.#incoming.get(id)?.credentialsChanged(false);
         this.#present.add(id);
         this.#spoken.set(id, version);
         this.#options.events.onConnect?.(id);
@@ -177,10 +186,17 @@ class TcpTransport implements Transport {
     }
     const link = new IncomingLink(socket, seat, this.#options, this.#tuning, this.#problems, {
       placeOf: (id) => this.#incoming.get(id)?.remote ?? null,
+      legacySecretsOf: (id) => this.#legacySecretsOf(id),
       onMember: (member, peer, version) => this.#onMember(member, peer, version),
       onEnd: (ended) => this.#onIncomingEnd(ended),
     });
     this.#strangers.add(link);
+  }
+
+  /** Agents forward commands as guests (id 0). While any member accepts these secrets from guests, this node does too. */
+  #legacySecretsOf(id: NodeId): readonly Uint8Array[] {
+    const links = id === 0 ? [...this.#outgoing.values()] : [this.#outgoing.get(id)];
+    return links.some((link) => link?.peerUsesLegacySecrets) ? (this.#credentials.legacySecrets ?? []) : [];
   }
 
   #onMember(link: IncomingLink, peer: PeerIdentity, version: number): void {

@@ -76,6 +76,8 @@ export interface TransportOptions {
   /** Default: what this program speaks. */
   readonly protocol?: ProtocolRange;
   readonly events: TransportEvents;
+  /** The longest round trip that must work; timeouts are raised to fit it. Default: 0. */
+  readonly maxRoundTripMs?: () => number;
   readonly reconnectMinMs: number;
   readonly reconnectMaxMs: number;
   /** Calls `run` again and again until it is stopped. Left out: by a timer, which wakes the process for it. */
@@ -93,6 +95,8 @@ export interface Transport {
   connected(): readonly NodeId[];
   /** Why there is no connection to a member, in words; null: there is one, or nothing is known. */
   failure(id: NodeId): string | null;
+  /** The round-trip time to a member, measured by the handshake and by keepalive pings. Null while not connected. */
+  roundTripMs(id: NodeId): number | null;
   /** The newest version of the peer protocol that each member has said it speaks, since this node was started. */
   spoken(): ReadonlyMap<NodeId, number>;
   /** `credentials()` gives others now. Connections made with what is no longer accepted end, and are made again. */
