@@ -13,7 +13,16 @@ import { markerOf } from "../../src/control/lineage.js";
 import { currentHolder } from "../../src/control/membership.js";
 import { answerPatienceMs, countUnanswered } from "../../src/control/tenure-end.js";
 import { compareTokens, newerToken, tokensEqual } from "../../src/control/token.js";
-import type { CommandBody, ControlState, Gossip, Lsn, Report, SyncList, Token } from "../../src/control/types.js";
+import type {
+  CommandBody,
+  ControlState,
+  Gossip,
+  Lsn,
+  PromotionWait,
+  Report,
+  SyncList,
+  Token,
+} from "../../src/control/types.js";
 import type { LogIndex, NodeId, ReadToken } from "../../src/raft/types.js";
 import type { Machine } from "../layer.js";
 import type { Cluster } from "./cluster.js";
@@ -83,6 +92,7 @@ export class NodeAgent {
   slot: Slot;
   token: Token | null = null;
   endOf: { readonly token: Token; readonly lsn: Lsn | null } | null = null;
+  promotionWait: (PromotionWait & { readonly sinceMs: number }) | null = null;
   leaving = false;
   rejoining = false;
   handingOver = false;
@@ -235,6 +245,8 @@ export class NodeAgent {
     if (this.isAttached && server.shutSinceMs !== null) return this.#observeShut();
     if (!this.isAttached || !server.reachable) return unreachable;
     const inRecovery = server.phase !== "primary";
+    const markerToken = this.findMarker();
+    if (markerToken === undefined) return unreachable;
     const { upstream } = server;
     if (upstream !== null) {
       this.lastPrimary = Math.max(this.lastPrimary ?? 0, upstream.upstream.written);
@@ -245,12 +257,21 @@ export class NodeAgent {
       inRecovery,
       timeline: server.timeline,
       replayLsn: toLsn(server.replayed),
-      markerToken: inRecovery && this.cluster.faults.markerUnreadable ? null : server.markerToken,
+      markerToken: inRecovery && this.cluster.faults.markerUnreadable ? null : markerToken,
       hasConninfo: inRecovery && server.conninfo !== 0,
       streaming: upstream !== null,
       replayDone: server.replayDone,
       rejoining: server.rejoin !== null,
     };
+  }
+
+  /** As src/postgres/marker-reader.ts. Undefined if the marker can be neither read nor inferred. */
+  findMarker(): Token | null | undefined {
+    const { server, file, state } = this;
+    const { knobs, shutRandom } = this.cluster;
+    const mayBeLocked = knobs.catalogLockChance > 0 && server.phase !== "primary";
+    if (!mayBeLocked || !shutRandom.chance(knobs.catalogLockChance)) return server.markerToken;
+    return markerOf(state, newerToken(file.pointedAt, file.promotedUnder), server.timeline);
   }
 
   /** As src/postgres/startup-process.ts and the executor's `#withMarker`. */
@@ -337,6 +358,7 @@ export class NodeAgent {
   forget(): void {
     this.token = null;
     this.holder.forget();
+    this.promotionWait = null;
   }
 
   renew(): void {
@@ -541,6 +563,7 @@ export class NodeAgent {
       pendingRestart: false,
       applied: this.machine.applied,
       lease: null,
+      ...(this.promotionWait !== null && this.isLeaseLive ? { promotionWait: this.promotionWait } : {}),
     };
   }
 }

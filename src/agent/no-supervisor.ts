@@ -18,5 +18,6 @@ export const noSupervisor: Link = {
   status: refuse,
   holdArrivals: () => undefined,
   admitArrivals: () => undefined,
+  allowRepair: () => undefined,
   stopServer: () => undefined,
 };

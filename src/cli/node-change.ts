@@ -1,8 +1,8 @@
 /** `reload` and `reinit`: what is asked of single servers. */
 import type { MemberView, NodeView } from "../control/types.js";
 import { type AgentClient, readView } from "./agent-client.js";
-import { preflight } from "./preflight.js";
 import { CliError, describeError, exitCodes } from "./errors.js";
+import { preflight } from "./preflight.js";
 import { serverNamed, startTime, waitForRestart } from "./restart.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "./terminal.js";
 

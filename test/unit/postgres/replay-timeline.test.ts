@@ -13,7 +13,6 @@ function fakeServer(timeline: number) {
           server.asked++;
           return Promise.resolve([{ timeline: server.timeline }] as T[]);
         },
-        prepared: () => Promise.reject(new Error("a walsender prepares nothing")),
       }),
     close: () => undefined,
   };
