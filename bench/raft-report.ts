@@ -36,7 +36,7 @@ function lossRows(key: "killed" | "silent", name: string): Row[] {
   return [
     [`${name}: median`, (size) => both(size[key].medianMs, size[key].medianTimeouts)],
     [`${name}: p99`, (size) => both(size[key].p99Ms, size[key].p99Timeouts)],
-    [`${name}: median that the timers alone give`, (size) => `${size[key].idealMedianTimeouts.toFixed(2)} E`],
+    [`${name}: theoretical median`, (size) => `${size[key].idealMedianTimeouts.toFixed(2)} E`],
   ];
 }
 
@@ -47,18 +47,18 @@ const rows: readonly Row[] = [
   ["one client: median, p99", ({ single }) => latencyCell(single)],
   ["bare append + fdatasync: median, p99", ({ single }) => latencyCell(single.bare)],
   ["one client: median / bare", ({ single }) => `${single.ratio.toFixed(2)} x`],
-  ["bare, all nodes' at once, until most are durable", ({ single: { bareTogether: bare } }) => latencyCell(bare)],
+  ["bare, concurrent appends, until a majority is durable", ({ single: { bareTogether: bare } }) => latencyCell(bare)],
   ["one client: median / bare, all at once", ({ single }) => `${single.ratioTogether.toFixed(2)} x`],
   [`${batchOutstanding} outstanding: commits/s`, ({ batched }) => whole(batched.perSecond)],
   [`${batchOutstanding} outstanding: median, p99`, ({ batched }) => latencyCell(batched)],
-  ["one client: messages a commit", ({ perCommitSingle }) => String(perCommitSingle.messages)],
-  ["one client: bytes sent a commit", ({ perCommitSingle }) => whole(perCommitSingle.bytes)],
-  ["one client: fsyncs a commit", ({ perCommitSingle }) => String(perCommitSingle.syncs)],
-  ["one client: processor time a commit", ({ perCommitSingle }) => `${perCommitSingle.cpuMs} ms`],
-  [`${batchOutstanding} outstanding: messages a commit`, ({ perCommitBatched }) => String(perCommitBatched.messages)],
-  [`${batchOutstanding} outstanding: bytes sent a commit`, ({ perCommitBatched }) => whole(perCommitBatched.bytes)],
-  [`${batchOutstanding} outstanding: fsyncs a commit`, ({ perCommitBatched }) => String(perCommitBatched.syncs)],
-  [`${batchOutstanding} outstanding: processor time a commit`, ({ perCommitBatched: per }) => `${per.cpuMs} ms`],
+  ["one client: messages per commit", ({ perCommitSingle }) => String(perCommitSingle.messages)],
+  ["one client: bytes sent per commit", ({ perCommitSingle }) => whole(perCommitSingle.bytes)],
+  ["one client: fsyncs per commit", ({ perCommitSingle }) => String(perCommitSingle.syncs)],
+  ["one client: CPU time per commit", ({ perCommitSingle }) => `${perCommitSingle.cpuMs} ms`],
+  [`${batchOutstanding} outstanding: messages per commit`, ({ perCommitBatched }) => String(perCommitBatched.messages)],
+  [`${batchOutstanding} outstanding: bytes sent per commit`, ({ perCommitBatched }) => whole(perCommitBatched.bytes)],
+  [`${batchOutstanding} outstanding: fsyncs per commit`, ({ perCommitBatched }) => String(perCommitBatched.syncs)],
+  [`${batchOutstanding} outstanding: CPU time per commit`, ({ perCommitBatched: per }) => `${per.cpuMs} ms`],
   ["proposals for the size on disk", ({ log }) => String(log.proposals)],
   ["state directory: largest, at the end", ({ log }) => `${kilobytes(log.maxBytes)}, ${kilobytes(log.finalBytes)}`],
   [

@@ -20,7 +20,7 @@ const causeNames: Readonly<Record<string, string>> = {
   postmaster: "postmaster killed",
   host: "host killed",
   silent: "host silent",
-  hung: "server hung, its agent lives",
+  hung: "server hung, agent running",
   disk: "disk full, nodes on tmpfs",
   switchover: "switchover",
   barePromote: "bare: killed, pg_promote at once",
@@ -36,6 +36,7 @@ export function failoverSection(kept: Kept<FailoverResult>, plots: Map<string, s
 
 The write outage seen by a multi-host client, with \`failover_timeout_ms = ${result.failoverTimeoutMs}\`; "bare" is PostgreSQL without a
 failover manager, measured in the same run. When a host is lost, the cluster must wait for its lease to expire.
+The time for a hung server does not reflect the default \`unresponsive_timeout\` of 15 s.
 
 ![${title}](../images/failover.svg)
 
@@ -114,14 +115,14 @@ export function sizesSection({ command, measuredOn, result }: Kept<MeasuredSizes
     milliseconds(point.barePromoteMs),
     `${point.postmasterRatio} x`,
   ]);
-  return `## Failover by size, as on hosts of their own
+  return `## Failover by size, with equal CPU per node
 
 Here each server has ${share} of a processor, regardless of cluster size. This makes every failover
 slow, but allows a fair comparison. The sizes alternate, ${points[0]?.rounds ?? 0} rounds each.${flatnessText(flat)}
 
 ![${title}](../images/failover-sizes.svg)
 
-${table([["", "postmaster killed, median", "95 % interval", "bare", "by the bare limit"], ...cells])}
+${table([["", "postmaster killed, median", "95 % interval", "bare", "ratio to bare"], ...cells])}
 
 \`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
 }
@@ -146,10 +147,10 @@ export function patroniSection({ command, measuredOn, result }: Kept<Comparison>
     causeNames[cause] ?? cause,
     ...runs.map((run) => milliseconds(medianOf(run, cause))),
   ]);
-  return `## Beside Patroni
+  return `## Comparison with Patroni
 
 The same client, faults and server settings on three nodes, ${rounds} rounds of each; ${patroni} with one etcd, on the same machine one after the
-other. The settings are explained in [Benchmarking](../contributing/benchmarking.md#beside-patroni).
+other. The settings are explained in [Benchmarking](../contributing/benchmarking.md#comparison-with-patroni).
 
 ![${title}](../images/failover-patroni.svg)
 

@@ -26,10 +26,10 @@ export function soakSection({ command, measuredOn, result, remark = "" }: Kept<S
     return [names[measure], ...cells, ofMeasure.every(({ flat }) => flat) ? "flat" : "**grows**"];
   });
   const lost = interruptions === 0 ? "" : ` pgbench lost its server ${interruptions} times.`;
-  return `## Over hours
+  return `## Resource use over time
 
-Three nodes for ${minutes} minutes, idle for the first half and under ${rate} transactions a second for the other one. Each cell has the median of the second
-half of that time, and how much the value rose or fell within it; of the standbys the one that rose more.${lost}${remark === "" ? "" : ` ${remark}`}
+Three nodes for ${minutes} minutes, idle for the first half and under ${rate} transactions per second for the rest. Each cell shows the median
+and the change during the second half of a phase. The standby with the larger increase is shown.${lost}${remark === "" ? "" : ` ${remark}`}
 
 ${table([["", "primary, idle", "standby, idle", "primary, loaded", "standby, loaded", ""], ...rows])}
 

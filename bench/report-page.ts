@@ -96,12 +96,10 @@ This page reports overhead and failover times, with the command for each measure
 
 This page is written by \`bench/report.sh\` from the results in \`bench/results/\`.`;
 
-const again = `## Measuring it again
+const again = `## Repeating the measurements
 
-\`bench/report.sh --measure\` runs the benches, keeps the results and writes this page. It takes about two hours and wants
-a machine that does nothing else; with the name of a bench it runs only that one. The comparison with Patroni (\`patroni\`, a quarter of an hour), the
-sizes as on hosts of their own (\`sizes\`, as root) and the long runs (\`saturated\`, half an hour, and \`soak\`, two hours) are run only when they are named.
-\`bench/report.sh\` alone writes the page from the results that are there.`;
+\`bench/report.sh --measure\` runs the benchmarks and regenerates this page, which takes about two hours on an idle machine. Add a
+name to run only that benchmark. \`patroni\`, \`sizes\`, \`saturated\` and \`soak\` run only when named.`;
 
 function footprintSection({ command, measuredOn, result }: Kept<FootprintResult>, plots: Map<string, string>): string {
   const states = ["idle", "loaded"] as const;
@@ -111,15 +109,15 @@ function footprintSection({ command, measuredOn, result }: Kept<FootprintResult>
     const percent = parts.reduce((sum, part) => sum + cost.parts[part].cpuPercent, 0);
     return { label: `${role}, ${state}`, value: percent, text: `${percent.toFixed(1)} %` };
   });
-  plots.set("footprint.svg", barPlot("Processor time of pg_replica on a node, % of one core", bars));
+  plots.set("footprint.svg", barPlot("CPU time of pg_replica on a node, % of one core", bars));
   const cpu = parts.map((part) => [
     partNames[part],
     ...all.map(({ cost }) => `${cost.parts[part].cpuPercent.toFixed(2)} %`),
   ]);
   const rates: ReadonlyArray<readonly [string, (cost: (typeof all)[number]["cost"]) => number]> = [
-    ["wake-ups of the agent a second", ({ wakeupsPerSecond }) => wakeupsPerSecond],
-    ["transactions of the server a second", ({ transactionsPerSecond }) => transactionsPerSecond],
-    ["WAL records a second", ({ walRecordsPerSecond }) => walRecordsPerSecond],
+    ["wake-ups of the agent per second", ({ wakeupsPerSecond }) => wakeupsPerSecond],
+    ["transactions of the server per second", ({ transactionsPerSecond }) => transactionsPerSecond],
+    ["WAL records per second", ({ walRecordsPerSecond }) => walRecordsPerSecond],
   ];
   const memory = parts.flatMap((part) => {
     const seen = result.loaded.primary.parts[part].memory;
@@ -129,14 +127,13 @@ function footprintSection({ command, measuredOn, result }: Kept<FootprintResult>
   const { systemCallMicros, pageFaultMicros } = result.machine;
   return `## Footprint
 
-Processor time of a node of ${result.nodes}, in percent of one core, watched for ${result.seconds} s: with nothing to do, and while pgbench keeps the
-primary as busy as it can.
+CPU use per node in a ${result.nodes}-node cluster, as a percentage of one core, measured for ${result.seconds} s while idle and under full pgbench load.
 
-![Processor time of pg_replica on a node, % of one core](../images/footprint.svg)
+![CPU time of pg_replica on a node, % of one core](../images/footprint.svg)
 
 ${table([["", ...all.map(({ state, role }) => `${role}, ${state}`)], ...cpu, ...rates.map(([name, of]) => [name, ...all.map(({ cost }) => of(cost).toFixed(1))])])}
 
-What a wake-up costs depends on the machine: here a system call takes ${systemCallMicros} µs and a page fault ${pageFaultMicros} µs of processor time.
+What a wake-up costs depends on the machine: here a system call takes ${systemCallMicros} µs and a page fault ${pageFaultMicros} µs of CPU time.
 
 Most idle CPU time goes to renewing the lease, and each wake-up costs more on a busy machine. To reduce CPU use, raise
 \`failover_timeout_ms\`. The heartbeat and renewal intervals are derived from it.

@@ -23,7 +23,7 @@ export function overheadSection(
   );
   return `## Throughput
 
-pgbench on a primary that holds a valid lease, beside the same server without pg_replica, ${result.pairs} runs of ${result.seconds} s each in short turns;
+pgbench on a primary that holds a valid lease, compared with the same server without pg_replica, ${result.pairs} runs of ${result.seconds} s, interleaved;
 ${result.clients} clients, scale ${result.scale}, fsync ${result.fsync}. A ratio of 1 means no overhead. Each dot is one pair of runs.
 
 ![Throughput with pg_replica, relative to stock PostgreSQL](../images/overhead.svg)
@@ -53,8 +53,8 @@ export function quorumSection({ command, measuredOn, result }: Kept<QuorumResult
   plots.set("quorum.svg", throughputPlot(title, rows, result.floor));
   return `## Throughput in quorum mode
 
-A cluster of three whose commits wait for one of two standbys, beside three servers without pg_replica that do the same by
-\`synchronous_standby_names = 'ANY 1 (...)'\`, ${result.pairs} runs of ${result.seconds} s each in short turns; ${result.clients} clients, scale ${result.scale}, fsync ${result.fsync}.
+A cluster of three whose commits wait for one of two standbys, compared with three servers without pg_replica that do the same by
+\`synchronous_standby_names = 'ANY 1 (...)'\`, ${result.pairs} runs of ${result.seconds} s, interleaved; ${result.clients} clients, scale ${result.scale}, fsync ${result.fsync}.
 
 ![${title}](../images/quorum.svg)
 
@@ -64,7 +64,7 @@ ${throughputTable(rows)}
 }
 
 export function quorumFsyncParagraph({ command, measuredOn, result }: Kept<QuorumResult>): string {
-  return `The same with fsync ${result.fsync}, as one runs quorum mode, in runs of ${result.seconds} s; here all servers share one disk:
+  return `The same with fsync ${result.fsync}, in runs of ${result.seconds} s; here all servers share one disk:
 
 ${throughputTable(measured(result, quorumKinds, quorumKindNames))}
 

@@ -30,11 +30,10 @@ for (const { name, version, licence } of refused)
   console.error(`${name} ${version}: the licence "${licence}" was not judged`);
 
 const text = [
-  "# Licences of what the bundle holds",
+  "# Licences",
   "",
-  "Made by `node scripts/licences.mjs` from package-lock.json; the tests check that it is true. pg_replica itself is under the",
-  "PostgreSQL Licence. A machine-readable list (CycloneDX) is made by `scripts/sbom.sh`. What `make standalone` makes holds a copy of",
-  "Node.js too: its LICENSE file goes with it.",
+  "pg_replica is under the PostgreSQL Licence and bundles the packages below. `scripts/sbom.sh` lists them in CycloneDX format.",
+  "The standalone executable also contains Node.js, so distribute it with the Node.js LICENSE file.",
   "",
   "| package | version | licence |",
   "|---|---|---|",

@@ -68,14 +68,8 @@ export function drawing(): string {
 
 /** The table of docs/contributing/simulator.md. */
 export function docsTable(records: ReadonlyMap<string, Record>, mutants: readonly Mutant[]): string {
-  const rows = mutants.map(({ name, rule, text }) => {
-    const record = records.get(name);
-    if (record === undefined) return `| \`${name}\` | ${rule} | ${text} | *not yet* | | | |`;
-    const { killedBy, median, max, hunts } = record;
-    return `| \`${name}\` | ${rule} | ${text} | ${killedBy} | ${median} | ${max} | ${hunts} |`;
-  });
-  const head = "| mutant | rule | what is wrong | killed by | median | max | hunts |";
-  return [head, "|---|---|---|---|---|---|---|", ...rows].join("\n");
+  const rows = mutants.map(({ name, rule }) => `| \`${name}\` | ${rule} | ${records.get(name)?.killedBy ?? "*not yet*"} |`);
+  return ["| Mutant | Rule | Detected by |", "|---|---|---|", ...rows].join("\n");
 }
 
 /** The documentation with the table put in between its markers. */

@@ -161,7 +161,7 @@ const rows: readonly StatementClass[] = [
   },
 ];
 
-const temporary = "temporary tables end with their session, and nobody else reads them";
+const temporary = "private to the session";
 
 const temporaryObjects: readonly StatementClass[] = [
   {
@@ -283,7 +283,7 @@ const definitions: readonly StatementClass[] = [
     block: false,
     effect: workMem,
     expected: "done done done - - -",
-    harmless: "local, and the way out when a wrong setting keeps the agent down; a hot standby allows it",
+    harmless: "local; needed to correct a setting that stops the agent",
   },
   {
     name: "`LOCK TABLE` that takes a transaction id",
@@ -315,7 +315,7 @@ const maintenance: readonly StatementClass[] = [
     name: "`CHECKPOINT`",
     statement: "CHECKPOINT",
     expected: read,
-    harmless: "writes out what is there; a hot standby allows it",
+    harmless: "also allowed on a hot standby",
   },
 ];
 
@@ -369,7 +369,7 @@ const functions: readonly StatementClass[] = [
     statement: "SELECT count(f_@(a)) FROM t_@",
     blocker: "LOCK TABLE gate_@ IN ACCESS EXCLUSIVE MODE",
     expected: "done 25006 25006 done - -",
-    harmless: "the statement was answered under the lease; its `COMMIT` tells nothing more",
+    harmless: "the statement was acknowledged under the lease",
   },
   { name: "`pg_switch_wal()`", statement: "SELECT pg_switch_wal()", expected: write },
   { name: "`pg_create_restore_point()`", statement: "SELECT pg_create_restore_point('@')", expected: write },
@@ -394,7 +394,7 @@ const slots: readonly StatementClass[] = [
     statement: "SELECT pg_drop_replication_slot('s_@')",
     effect: "SELECT count(*) = 0 FROM pg_replication_slots WHERE slot_name = 's_@'",
     expected: read,
-    harmless: "local, and the way out when slots fill the disk; a hot standby allows it",
+    harmless: "local; needed when slots fill the disk",
   },
   {
     name: "`CREATE_REPLICATION_SLOT` by a replication connection",
@@ -403,7 +403,7 @@ const slots: readonly StatementClass[] = [
     block: false,
     effect: "SELECT count(*) = 1 FROM pg_replication_slots WHERE slot_name = 's_@'",
     expected: "done done - - - -",
-    harmless: "local, and needed to copy a node from here; it tells nobody of a commit",
+    harmless: "local; needed to clone a node",
   },
   {
     name: "SQL over a replication connection",
@@ -419,7 +419,7 @@ const others: readonly StatementClass[] = [
     name: "`SELECT`",
     statement: "SELECT a FROM t_@",
     expected: read,
-    harmless: "reads; what it reads may be outdated",
+    harmless: "read-only; may be stale",
   },
   {
     name: "`SELECT`, parallel",
@@ -435,7 +435,7 @@ const others: readonly StatementClass[] = [
     expected: read,
     harmless: "locks of this server; writes nothing",
   },
-  { name: "`LISTEN`", statement: "LISTEN channel_@", expected: read, harmless: "hears what was sent under a lease" },
+  { name: "`LISTEN`", statement: "LISTEN channel_@", expected: read, harmless: "only receives notifications" },
   { name: "the agent's marker session", session: "marker", statement: insert, effect: two, expected: write },
 ];
 
@@ -461,5 +461,5 @@ export const preparedSubscription = {
 export const autovacuum = {
   name: "autovacuum",
   expected: "done done - - - -",
-  harmless: "changes no row that anybody sees, and tells nobody; without it transaction ids could run out",
+  harmless: "changes no visible row; prevents wraparound",
 };

@@ -91,3 +91,10 @@ test("the code tour names files that exist", () => {
   for (const path of captures(read("docs/internals/code-tour.md"), /`((?:src|extension)\/[^`]+)`/g))
     assert(existsSync(path), path);
 });
+
+test("the architecture page shows the import rules that the linter enforces", () => {
+  const rules = [...read("scripts/layers.mjs").matchAll(/(\w+): \{ folders: \[(.*?)\]/g)];
+  const rows = [...read("docs/internals/architecture.md").matchAll(/^\| `(\w+)` \|.*\|(.*)\|$/gm)];
+  const layer = ([, name, imports = ""]: RegExpMatchArray) => [name, captures(imports, /(\w+)/g)];
+  assert.deepEqual(rows.map(layer), rules.map(layer));
+});
