@@ -68,7 +68,9 @@ export function drawing(): string {
 
 /** The table of docs/contributing/simulator.md. */
 export function docsTable(records: ReadonlyMap<string, Record>, mutants: readonly Mutant[]): string {
-  const rows = mutants.map(({ name, rule }) => `| \`${name}\` | ${rule} | ${records.get(name)?.killedBy ?? "*not yet*"} |`);
+  const rows = mutants.map(
+    ({ name, rule }) => `| \`${name}\` | ${rule} | ${records.get(name)?.killedBy ?? "*not yet*"} |`,
+  );
   return ["| Mutant | Rule | Detected by |", "|---|---|---|", ...rows].join("\n");
 }
 
@@ -76,7 +78,8 @@ export function docsTable(records: ReadonlyMap<string, Record>, mutants: readonl
 export function withTable(docs: string, table: string): string {
   const begin = docs.indexOf(docsBegin);
   const end = docs.indexOf(docsEnd);
-  if (begin < 0 || end < begin) throw new Error(`docs/contributing/simulator.md lacks the lines "${docsBegin}" and "${docsEnd}"`);
+  if (begin < 0 || end < begin)
+    throw new Error(`docs/contributing/simulator.md lacks the lines "${docsBegin}" and "${docsEnd}"`);
   return `${docs.slice(0, begin + docsBegin.length)}\n${table}\n${docs.slice(end)}`;
 }
 
