@@ -100,7 +100,7 @@ export function evaluate(conditions: Conditions, summaries: Summaries): Failover
       postmaster: floor("postmaster", bare, (base) => 1.5 * base + 50),
       host: floor("host", bare, afterLease),
       silent: floor("silent", bare, afterLease),
-      // How soon these are noticed depends on where the probes stand: docs/protocol.md, section 5b.
+      // How soon these are noticed depends on where the probes stand: docs/internals/protocol.md, section 5b.
       hung: null,
       disk: null,
       switchover: floor("switchover", bareGap, (base) => 1.5 * base),

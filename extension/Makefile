@@ -26,7 +26,7 @@ ifneq ($(FAULT_INJECTION),1)
 MODULE_big = pg_replica
 OBJS = $(addsuffix .o,$(SOURCES))
 EXTENSION = pg_replica
-# Of every version, and from each to the next: docs/extension-versions.md
+# Of every version, and from each to the next: docs/contributing/releasing.md
 DATA = $(wildcard sql/pg_replica--*.sql)
 # PGXS installs these into bindir. PROGRAM cannot be used, because it shares OBJS with MODULE_big.
 SCRIPTS_built = pg_replica_libpq

@@ -1,6 +1,6 @@
 /*
  * agent_message.c
- *		The JSON lines between the supervisor and the agent (docs/supervisor-protocol.md).
+ *		The JSON lines between the supervisor and the agent (docs/internals/supervisor-protocol.md).
  *
  * The supervisor runs outside of any transaction and must survive whatever the agent sends: everything that may throw
  * runs under PG_TRY here, and a line that is not understood is just that.

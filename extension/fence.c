@@ -5,7 +5,7 @@
  * Each backend reads the clock itself, so the fence holds with the supervisor and the agent killed, frozen or swapped
  * out. It is checked where a statement starts (what a hot standby refuses is refused), where a transaction that has
  * written commits, and again between the commit and its acknowledgement: a commit that crosses the deadline there is
- * never acknowledged, the connection closes instead, as it does when the server dies. docs/fence.md has the argument
+ * never acknowledged, the connection closes instead, as it does when the server dies. docs/internals/fence.md has the argument
  * and what was seen for each class of statements.
  *
  * Who is not fenced, and why:

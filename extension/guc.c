@@ -371,7 +371,7 @@ check_rebuild_max_rate(int *value, void **extra, GucSource source)
 	return false;
 }
 
-/* Processes prove with this that they have read a configuration (docs/supervisor-protocol.md). */
+/* Processes prove with this that they have read a configuration (docs/internals/supervisor-protocol.md). */
 static void
 assign_reload_generation(int value, void *extra)
 {
@@ -422,7 +422,7 @@ define_identity(void)
 				  &pg_replica_advertise_dsn, "", PGC_SIGHUP, GUC_SUPERUSER_ONLY, NULL);
 	define_string("pg_replica.replication_user",
 				  "Role by which the other nodes stream from this server, copy it and rewind against it.",
-				  "It needs REPLICATION and a few grants, no superuser: see docs/security.md. The user of "
+				  "It needs REPLICATION and a few grants, no superuser: see docs/setup/security.md. The user of "
 				  "pg_replica.advertise_dsn then logs in on this machine only. Empty: that user does both. The same on "
 				  "all nodes.",
 				  &pg_replica_replication_user, "", PGC_SIGHUP, 0, NULL);

@@ -17,7 +17,7 @@
  * fault_points.c	where tests hold a process; in the fault-injection build only
  * supervisor.c		the background worker's loop: lease, reloads, shutdown, postmaster death
  * agent_process.c	starting and reaping the agent process, the non-blocking pipe to it
- * agent_message.c	the JSON of that pipe (docs/supervisor-protocol.md)
+ * agent_message.c	the JSON of that pipe (docs/internals/supervisor-protocol.md)
  * status.c			role, WAL positions and replication state, read from shared memory
  * worker.c			the workers that serve the agent; their commands are in worker_control.c and worker_sql.c
  * config_files.c	reading and editing configuration files

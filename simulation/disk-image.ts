@@ -117,7 +117,7 @@ export const damages: readonly Damage[] = ["bit flip", "misdirected sector", "lo
 export function damagedLog({ bytes, provenBytes, lengths }: LogImage, damage: Damage, random: Random): Buffer | null {
   if (damage !== "cut") return damaged(bytes, provenBytes, damage, random);
   const at = random.integer(0, provenBytes - 1);
-  // A cut in front of the first batch of a new allocation is not decidable (docs/storage.md section 7).
+  // A cut in front of the first batch of a new allocation is not decidable (docs/internals/storage.md section 7).
   const isNoticed =
     at < (lengths[0] as RecordedLength).end || lengths.some(({ end, allocated }) => end <= at && at < allocated);
   return isNoticed ? Buffer.from(bytes.subarray(0, at)) : null;

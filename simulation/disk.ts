@@ -1,6 +1,6 @@
 /**
  * One node's faulty disk. While the node runs it is objects: what is synced, and the one batch that is on its way, as the
- * product writes it (docs/storage.md). At a crash it becomes bytes (disk-image.ts), and at the next start the product's
+ * product writes it (docs/internals/storage.md). At a crash it becomes bytes (disk-image.ts), and at the next start the product's
  * own recovery reads them back: it must find what was synced, or that and the batch under way, and nothing else.
  */
 import type { Entry, HardState, PersistentState, Snapshot } from "../src/raft/types.js";

@@ -87,7 +87,7 @@ export interface Knobs {
   readonly maxUncommittedBytes: number;
 }
 
-/** The bound of clock rates (docs/protocol.md section 4). */
+/** The bound of clock rates (docs/internals/protocol.md section 4). */
 const rho = 0.01;
 const never = Number.POSITIVE_INFINITY;
 

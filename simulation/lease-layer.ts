@@ -1,5 +1,5 @@
 /**
- * The primary lease on top of Raft: holder's word, renewals, grants (docs/protocol.md section 4), and clients that write
+ * The primary lease on top of Raft: holder's word, renewals, grants (docs/internals/protocol.md section 4), and clients that write
  * and read a register. The grantor is the product's own; who is granted is decided more simply than in its failover
  * machine, and the lease moves far more often.
  */

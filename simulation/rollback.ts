@@ -1,5 +1,5 @@
 /**
- * Disks that come back older than they were, under the same id and incarnation (R51, docs/raft-rules.md says what is
+ * Disks that come back older than they were, under the same id and incarnation (R51, docs/internals/raft-rules.md says what is
  * covered). Injected where the product promises to notice: a leader lives that had counted on what is forgotten, and all
  * are reachable. For some election timeouts no other fault begins; by their end the node must have stopped.
  */

@@ -23,7 +23,7 @@ const usage = `usage: npm run zoo -- [options]
   --workers N     threads (default: all cores)
   --refresh       write the kills to simulation/zoo/records.json, where the tests begin; after a change of what is drawn:
                   --stale --refresh --docs
-  --docs          write the table of docs/simulator.md from simulation/zoo/records.json
+  --docs          write the table of docs/contributing/simulator.md from simulation/zoo/records.json
   --list          print the names and end
   --replay        run one schedule of the one mutant of --only, with --seed and --nodes, and report how it fails
   --shrink        make that schedule small; without --seed the recorded one

@@ -1,6 +1,6 @@
 /**
  * Nodes whose state directory is gone, or refused: their agents never run again, while their servers may go on without
- * them. What is on the lost disks, and what an operator does about it (docs/operations.md, "Replacing a node"): the same
+ * them. What is on the lost disks, and what an operator does about it (docs/operating/nodes.md, "Replacing a node"): the same
  * name with a new disk, with the old data when they are good, else as an empty node that copies the primary.
  */
 import { hasSet, neededPositions } from "../../src/control/durability.js";

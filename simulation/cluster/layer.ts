@@ -1,6 +1,6 @@
 /**
  * The whole stack on top of Raft: the product's control machine and its decisions on modelled agents and PostgreSQL
- * servers, with clients that are told what was written (docs/protocol.md is what this layer puts to the test).
+ * servers, with clients that are told what was written (docs/internals/protocol.md is what this layer puts to the test).
  */
 import { encodeCommand } from "../../src/control/command.js";
 import { memberById } from "../../src/control/membership.js";

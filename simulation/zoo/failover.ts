@@ -1,5 +1,5 @@
 /**
- * Bugs of the failover protocol (docs/protocol.md): each rule of it removed once. What the product decides is changed in
+ * Bugs of the failover protocol (docs/internals/protocol.md): each rule of it removed once. What the product decides is changed in
  * its own code; what agent and server do is played by the simulator's cluster layer, and broken there.
  */
 import { type ClusterFaults, soundCluster } from "../cluster/faults.js";

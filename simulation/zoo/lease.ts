@@ -1,4 +1,4 @@
-/** Bugs of the primary lease (R55 to R58, docs/protocol.md section 4): the leader's side, the holder's, the voters'. */
+/** Bugs of the primary lease (R55 to R58, docs/internals/protocol.md section 4): the leader's side, the holder's, the voters'. */
 import { type LeaseFaults, soundLease } from "../lease-agent.js";
 import { alsoRaft, control, type Mutant, raft } from "./mutant.js";
 

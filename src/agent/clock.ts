@@ -1,6 +1,6 @@
 /**
  * The agent's clocks. Whoever waits until a lease of somebody else has ended counts the slowest clock, whoever holds one
- * the fastest (docs/sessions.md): a clock that stops or jumps then costs time, never safety.
+ * the fastest (docs/internals/fence.md): a clock that stops or jumps then costs time, never safety.
  */
 import { openSync, readSync } from "node:fs";
 import { uptime } from "node:os";

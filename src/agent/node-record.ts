@@ -1,4 +1,4 @@
-/** What this node has pledged, followed and been, durable before it is acted on (docs/protocol.md section 7). */
+/** What this node has pledged, followed and been, durable before it is acted on (docs/internals/protocol.md section 7). */
 import { compareTokens, formatToken, newerToken, parseToken, tokensEqual } from "../control/index.js";
 import type { Token } from "../control/types.js";
 import type { NodeState } from "../storage/types.js";

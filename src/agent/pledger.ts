@@ -1,6 +1,6 @@
 /**
  * A standby's part in a failover up to the choice: it pledges to follow nothing older, ends its receiver, and tells how far it
- * has come (docs/protocol.md section 7).
+ * has come (docs/internals/protocol.md section 7).
  */
 import type { NodeAction } from "../control/decisions.js";
 import { lastFollowable, tokensEqual } from "../control/index.js";
@@ -159,7 +159,7 @@ export class Pledger {
     this.#reportPosition(token, this.#beforeStraying(result), before.postmasterStartTime);
   }
 
-  /** Durable before anything is ended: an agent that restarts here follows nothing older (docs/protocol.md section 7). */
+  /** Durable before anything is ended: an agent that restarts here follows nothing older (docs/internals/protocol.md section 7). */
   async #recordedPledge({ token, waitLsn, keepsDelay }: Pledge): Promise<PledgeResult> {
     const { record, watch } = this.#parts;
     const recorded = record.savePledge(token, watch.last?.markerToken);

@@ -1,6 +1,6 @@
 /**
  * The agent's side of fd 3 (JSON lines to and from the supervisor) and fd 4 (the postmaster-death pipe).
- * The messages are described in docs/supervisor-protocol.md.
+ * The messages are described in docs/internals/supervisor-protocol.md.
  */
 import { Socket } from "node:net";
 import * as v from "valibot";

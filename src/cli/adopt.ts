@@ -201,7 +201,7 @@ async function refuseNode(flags: NodeFlags): Promise<void> {
   throw new CliError(
     "is-node",
     `${flags.pgdata} is node ${meta.nodeName} of cluster ${meta.clusterId} already`,
-    'See pg_replica list. To make a new cluster of these data, see "Recovery to a point in time" in docs/operations.md.',
+    'See pg_replica list. To make a new cluster of these data, see "Point-in-time recovery" in docs/operating/backups.md.',
   );
 }
 

@@ -1,5 +1,5 @@
 /**
- * The primary lease (docs/protocol.md has the argument). The holder counts D from a stamp taken *before* it asked; the
+ * The primary lease (docs/internals/protocol.md has the argument). The holder counts D from a stamp taken *before* it asked; the
  * Raft leader lets W = D (1 + rho) / (1 - rho) of its own clock pass before anybody else is granted.
  *
  *   holder   stamp ──── asks ───────────────── may write ─────────────── stamp + D: stops by itself

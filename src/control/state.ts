@@ -37,7 +37,7 @@ import type { Command, ControlState, Member, Promotion, Token } from "./types.js
 export type { Applied } from "./outcome.js";
 
 const promotionsKept = 64;
-/** Shortest lease that may be committed (docs/DECISIONS.md D6). */
+/** Shortest lease that may be committed (docs/internals/decisions.md D6). */
 const minimumLeaseMs = 500;
 
 export function emptyControlState(): ControlState {

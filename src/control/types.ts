@@ -77,7 +77,7 @@ export interface Loss {
   readonly exact: boolean;
 }
 
-/** Where the failover machine stands (docs/protocol.md has the table). */
+/** Where the failover machine stands (docs/internals/protocol.md has the table). */
 export type Phase =
   | { readonly kind: "empty" }
   | { readonly kind: "steady" }

@@ -32,7 +32,7 @@ export class RestoredCopyError extends Error {
 export interface CloneCommand {
   /** For /bin/sh. */
   readonly text: string;
-  /** The primary, and who this node is to be: documented names, see docs/install.md. */
+  /** The primary, and who this node is to be: documented names, see docs/setup/install.md. */
   readonly source: { readonly node: string; readonly dsn: string };
   readonly node: string;
   readonly clusterId: string;

@@ -1,5 +1,5 @@
 /**
- * Durable Raft state in the files `raft-log` and `snapshot` (docs/storage.md).
+ * Durable Raft state in the files `raft-log` and `snapshot` (docs/internals/storage.md).
  *
  * Each open reads the log, then writes it again as a new file (temporary file, sync, rename): what the page cache of a
  * killed process or a failed sync left behind is on the medium before anything trusts it (rule 46), a torn tail is

@@ -1,4 +1,4 @@
-/** The file `meta`: whose state directory this is (docs/DECISIONS.md D3, D4). */
+/** The file `meta`: whose state directory this is (docs/internals/decisions.md D3, D4). */
 import { stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import * as v from "valibot";

@@ -6,7 +6,7 @@ import { randomBytes } from "node:crypto";
 import { join } from "node:path";
 import { type Disk, realDisk } from "./disk.js";
 
-/** More than a log takes whose entries are compacted (docs/storage.md, section 6). */
+/** More than a log takes whose entries are compacted (docs/internals/storage.md, section 6). */
 const spareBytes = 1024 * 1024;
 
 /** @returns whether there was one. What is wrong with the directory is told by whatever is written next. */

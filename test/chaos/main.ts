@@ -4,7 +4,7 @@
  * After each round every node must stream again without help, all must hold the same rows, every acknowledged row must be
  * there (quorum mode; in asynchronous mode the end of a replaced primary's rows may be gone), no two primaries may have
  * acknowledged at once, and what clients saw must fit together. The first failure ends the run; the servers' folder
- * stays, and the message says the round. docs/chaos.md has the faults and the checks.
+ * stays, and the message says the round. docs/contributing/testing.md has the faults and the checks.
  */
 import assert from "node:assert/strict";
 import { Random } from "../../simulation/random.js";

@@ -171,7 +171,7 @@ export class Workloads {
     return token;
   };
 
-  /** A server that still shows what it has after its lease is not believed: protocol.md, section 8. */
+  /** A server that still shows what it has after its lease is not believed: docs/concepts/guarantees.md. */
   readonly #read: Perform = async (client, _id, server) => {
     const { rows } = await client.query<{ key: number; items: string[]; token: string; writable: boolean }>(
       `SELECT key, items, ${tokenQuery}, NOT (pg_replica.lease()).fenced AS writable FROM lists_${this.#suffix}`,

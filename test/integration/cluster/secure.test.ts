@@ -151,7 +151,7 @@ async function shake(
 const guest: PeerIdentity = { clusterId: "", id: 0, name: "guest", incarnation: "" };
 const wrong = Buffer.from("not the secret of this cluster");
 
-/** What is tried, and what has to come of it. docs/security.md lists them. */
+/** What is tried, and what has to come of it. docs/setup/security.md lists them. */
 const attacks: ReadonlyArray<readonly [string, (attempt: Attempt) => Promise<void>]> = [
   [
     "HTTP on the peer port",
@@ -317,7 +317,7 @@ const attacks: ReadonlyArray<readonly [string, (attempt: Attempt) => Promise<voi
       await assert.rejects(ask(cluster, node.name, "SET ROLE attacker; SELECT * FROM pg_replica.status()"), {
         code: "42501",
       });
-      // What docs/security.md gives to an administrator of the cluster, and no more.
+      // What docs/setup/security.md gives to an administrator of the cluster, and no more.
       const paused = await ask(cluster, node.name, "SET ROLE keeper; SELECT pg_replica.resume()").catch(String);
       assert.doesNotMatch(String(paused), /permission/);
       await assert.rejects(ask(cluster, node.name, "SET ROLE keeper; SELECT pg_replica._call('pause', '{}')"), {

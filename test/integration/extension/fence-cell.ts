@@ -1,4 +1,4 @@
-/** One cell of the table of docs/fence.md: a class of statements, with its lease ending at one moment. */
+/** One cell of the table of docs/internals/fence.md: a class of statements, with its lease ending at one moment. */
 import assert from "node:assert/strict";
 import pg from "pg";
 import { backendPid, type FaultPoint, type FaultPoints } from "./fault-points.js";

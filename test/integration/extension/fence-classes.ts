@@ -1,4 +1,4 @@
-/** The classes of statements of docs/fence.md, and what is expected of each. Run by fence-table.test.ts. */
+/** The classes of statements of docs/internals/fence.md, and what is expected of each. Run by fence-table.test.ts. */
 
 /** A statement's fate. "-": there is no such moment in this class. */
 export type Outcome = "done" | "25006" | "closed" | "-";

@@ -1,6 +1,6 @@
 /**
  * What can write when: every class of statements with its lease ending at every moment, on a real server whose processes
- * are held there. What is measured is the table of docs/fence.md.
+ * are held there. What is measured is the table of docs/internals/fence.md.
  */
 import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
@@ -79,7 +79,7 @@ describe("what can write when", () => {
     await row(autovacuum, (key) => own.measure(key));
   });
 
-  it("is what docs/fence.md says", () => {
+  it("is what docs/internals/fence.md says", () => {
     if (process.env.PG_REPLICA_WRITE_DOCS !== undefined) writePage(measured);
     const absent = [...classes, preparedSubscription]
       .filter(({ since }) => (since ?? 0) > serverMajor())

@@ -1,4 +1,4 @@
-/** The rows of docs/fence.md that no client runs: a subscription's worker and autovacuum. */
+/** The rows of docs/internals/fence.md that no client runs: a subscription's worker and autovacuum. */
 import assert from "node:assert/strict";
 import type pg from "pg";
 import type { FaultPoint, FaultPoints } from "./fault-points.js";

@@ -63,7 +63,7 @@ describe("the checkers see known bugs", () => {
   }
 });
 
-describe("the table of docs/simulator.md", () => {
+describe("the table of docs/contributing/simulator.md", () => {
   test("is the one of the recorded hunts", () => {
     const docs = readDocs();
     assert.equal(docs, withTable(docs, docsTable(readRecords(), mutants)), "run `npm run zoo -- --hunts 0 --docs`");
