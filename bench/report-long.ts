@@ -1,4 +1,4 @@
-/** The sections of docs/performance.md about runs that take hours. */
+/** The sections of docs/reference/performance.md about runs that take hours. */
 import { describeMachine, type Kept, table } from "./report-parts.js";
 import { type Finding, type Measure, measures, phases, type SaturatedResult, type SoakResult } from "./soak-result.js";
 
@@ -26,10 +26,10 @@ export function soakSection({ command, measuredOn, result, remark = "" }: Kept<S
     return [names[measure], ...cells, ofMeasure.every(({ flat }) => flat) ? "flat" : "**grows**"];
   });
   const lost = interruptions === 0 ? "" : ` pgbench lost its server ${interruptions} times.`;
-  return `## Over hours
+  return `## Resource use over time
 
-Three nodes for ${minutes} minutes, idle for the first half and under ${rate} transactions a second for the other one. Each cell has the median of the second
-half of that time, and how much the value rose or fell within it; of the standbys the one that rose more.${lost}${remark === "" ? "" : ` ${remark}`}
+Three nodes for ${minutes} minutes, idle for the first half and under ${rate} transactions per second for the rest. Each cell shows the median
+and the change during the second half of a phase. The standby with the larger increase is shown.${lost}${remark === "" ? "" : ` ${remark}`}
 
 ${table([["", "primary, idle", "standby, idle", "primary, loaded", "standby, loaded", ""], ...rows])}
 
@@ -44,12 +44,11 @@ function worst(findings: readonly Finding[]): string {
 }
 
 export function saturatedSection({ command, measuredOn, result }: Kept<SaturatedResult>): string {
-  const { minutes, failoverTimeoutMs, clients, failovers, leastLeaseMs, tps, held } = result;
+  const { minutes, failoverTimeoutMs, clients, failovers, leastLeaseMs, tps } = result;
   return `## On a saturated machine
 
-Nothing fails, but pgbench with ${clients} clients keeps the processors of a machine with all three nodes busy for ${minutes} minutes (${tps} transactions a second), with
-\`failover_timeout_ms = ${failoverTimeoutMs}\`. There were **${failovers} failovers**, and the lease never had less than ${leastLeaseMs} ms left; the limit, no failover and no
-lease that runs out, is ${held ? "kept" : "**not kept**"}.
+With no faults injected, pgbench with ${clients} clients keeps the processors of a machine with all three nodes busy for ${minutes} minutes (${tps} transactions a second), with
+\`failover_timeout_ms = ${failoverTimeoutMs}\`. There were **${failovers} failovers**, and the lease never had less than ${leastLeaseMs} ms left.
 
 \`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
 }
