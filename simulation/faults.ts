@@ -2,6 +2,7 @@
  * How a mutant breaks what the simulator itself plays of the product. Bugs of the product's own code need no switch:
  * the zoo changes that code (simulation/zoo/).
  */
+import type { AgentKnobs } from "./agent/knobs.js";
 import type { ClusterFaults } from "./cluster/faults.js";
 import type { ClusterKnobs } from "./cluster/knobs.js";
 import { type LeaseFaults, soundLease } from "./lease-agent.js";
@@ -19,7 +20,7 @@ export interface Faults {
   /** For the cluster layer; absent: sound. */
   readonly cluster?: ClusterFaults;
   /** Knobs of the cluster layer that are not drawn but given: a schedule about one thing. */
-  readonly clusterKnobs?: Partial<ClusterKnobs>;
+  readonly clusterKnobs?: Partial<ClusterKnobs & AgentKnobs>;
 }
 
 export const soundDisk: DiskFaults = { ignoreSyncError: false, keepLostIdentity: false };

@@ -5,6 +5,7 @@
  * Two scopes: the *agent* is the process that runs the Raft core. The *machine* is what goes on without it (shared
  * memory, PostgreSQL); it dies only with the host.
  */
+import type { RaftDriver } from "../src/agent/raft-driver.js";
 import type { ConfChange, Entry, NodeId, ProposeResult, ReadToken, Status } from "../src/raft/types.js";
 import type { Faults } from "./faults.js";
 import type { FaultKind } from "./injector.js";
@@ -95,7 +96,23 @@ export interface Host {
   pause(node: Machine, forMs: number): void;
 }
 
+/** Implemented by a layer whose agents drive their own Raft cores. Otherwise the world drives them. */
+export interface AgentRunner {
+  /** How long one election attempt takes with the current lease and network. */
+  readonly electionTimeoutMs: number;
+  /** False while nothing on the machine would start an agent. */
+  mayLaunch(node: Machine): boolean;
+  launch(node: Machine): void;
+  driverOf(
+    node: Machine,
+  ): Pick<RaftDriver, "step" | "reportUnreachable" | "campaign" | "transferLeadership"> | undefined;
+  arrivalMs(from: NodeId, to: NodeId, routedMs: number): number;
+  /** Called after each event of the node, once all promise continuations have run. */
+  inspect(node: Machine): void;
+}
+
 export interface Layer {
+  readonly runner?: AgentRunner;
   readonly name: string;
   /** What was drawn for this schedule beside the world's knobs; for the report of a failure. */
   readonly knobs: Readonly<Record<string, unknown>>;

@@ -46,10 +46,16 @@ export function addNode(world: World, initial: PersistentState | null, id: NodeI
 
 export function start(world: World, node: SimulatedNode): void {
   const { knobs } = world;
-  if (node.halted) return;
+  const { runner } = world.layer;
+  if (node.halted || node.running || runner?.mayLaunch(node) === false) return;
   if (node.life > 0) {
     if (!readDisk(world, node)) return;
     world.marks.restart++;
+  }
+  if (runner !== undefined) {
+    node.isLaunched = true;
+    runner.launch(node);
+    return;
   }
   // What is tried is the proof by heartbeats, not whether one of them comes through in the agent's shorter grace.
   const restartGrace = node.rolledBack === null ? knobs.restartGrace : calmElectionTimeouts;
@@ -81,7 +87,8 @@ export function start(world: World, node: SimulatedNode): void {
  * @param cache what becomes of the disk's cache, where that is not the same.
  */
 export function crash(world: World, node: SimulatedNode, scope: Scope | null = null, cache = scope): void {
-  if (node.core === null) return;
+  if (!node.running) return;
+  world.layer.runner?.inspect(node);
   // It may have committed and told others within the very event that ends it.
   world.observe(node);
   world.marks.crash++;

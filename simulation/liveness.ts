@@ -42,7 +42,7 @@ export class Liveness {
     const fromMs = Math.max(world.nowMs, world.latestEffectMs);
     const { electionTimeoutMs, clockRateBound } = world.knobs;
     // Local timeouts run slower on a slow clock.
-    const timeoutMs = electionTimeoutMs * (1 + 2 * clockRateBound);
+    const timeoutMs = (world.layer.runner?.electionTimeoutMs ?? electionTimeoutMs) * (1 + 2 * clockRateBound);
     const backlogMs = this.#backlogMs();
     this.#leaderByMs = fromMs + backlogMs + electionTimeoutsToElect * timeoutMs;
     this.#livelyByMs =

@@ -141,16 +141,16 @@ function runWorker(order: WorkOrder, totals: Totals, marks: Marks): Promise<Sche
 }
 
 /** All that helps to understand a failure: its end, and the smallest schedule that fails alike. */
-function explain(seed: number, nodes: number, stack: Stack): void {
+async function explain(seed: number, nodes: number, stack: Stack): Promise<void> {
   const failed = failing(seed, nodes, stack);
-  console.error(failureReport(failed));
-  console.error(shrinkReport(failed)?.text ?? "it did not fail when run again: not deterministic");
+  console.error(await failureReport(failed));
+  console.error((await shrinkReport(failed))?.text ?? "it did not fail when run again: not deterministic");
 }
 
 /** @returns the exit status. */
-function runOne({ seed, nodes, stack, edit, shrink }: ReturnType<typeof fromCommandLine>): number {
+async function runOne({ seed, nodes, stack, edit, shrink }: ReturnType<typeof fromCommandLine>): Promise<number> {
   const failed = failing(seed, nodes[0] as number, stack);
-  const report = shrink ? shrinkReport(failed)?.text : failureReport(failed, edit);
+  const report = shrink ? (await shrinkReport(failed))?.text : await failureReport(failed, edit);
   console.log(report ?? `seed ${seed} with ${failed.nodes} nodes breaks no invariant`);
   return report === undefined || report.endsWith("breaks no invariant") ? 0 : 1;
 }
@@ -158,7 +158,7 @@ function runOne({ seed, nodes, stack, edit, shrink }: ReturnType<typeof fromComm
 async function main(): Promise<void> {
   const options = fromCommandLine();
   if (options.replay || options.shrink) {
-    process.exitCode = runOne(options);
+    process.exitCode = await runOne(options);
     return;
   }
   const totals: Totals = { schedules: 0, simulatedMs: 0, events: 0, violations: 0 };
@@ -190,7 +190,7 @@ async function main(): Promise<void> {
   clearInterval(progress);
   const seconds = (performance.now() - startedMs) / 1000;
   const failed = failures.find((failure) => failure !== null) ?? null;
-  if (failed !== null) explain(failed.seed, failed.nodes, failed.stack);
+  if (failed !== null) await explain(failed.seed, failed.nodes, failed.stack);
   const unseenMarks = marks.unseen();
   const summary = {
     schedules: totals.schedules,

@@ -11,6 +11,7 @@ const mostReadiesAtOnce = 10_000;
 
 /** Takes out what the core wants done, until it waits for the disk or wants nothing. */
 export function pump(world: World, node: SimulatedNode): void {
+  if (world.layer.runner !== undefined) return;
   for (let taken = 0; node.core !== null && node.job === null && node.core.hasReady(); taken++) {
     if (taken > mostReadiesAtOnce) throw new Violation("never-idle", `node ${node.id} always has something to do`);
     const ready = node.core.ready();
@@ -33,7 +34,7 @@ export function pump(world: World, node: SimulatedNode): void {
   for (const read of unblocked.readStates) readReady(world, node, read);
 }
 
-function startWrite(world: World, node: SimulatedNode, write: DiskWrite): void {
+export function startWrite(world: World, node: SimulatedNode, write: DiskWrite): void {
   if (crashHere(world, node)) {
     world.marks.crashBeforeWrite++;
     crash(world, node);
@@ -99,6 +100,7 @@ function jobDone(world: World, node: SimulatedNode): void {
   }
   node.job = null;
   if (job.kind === "ready") finish(world, node, core, job.ready);
+  if (job.kind === "agent") job.done();
   pump(world, node);
 }
 

@@ -7,7 +7,7 @@ import { type Shrunk, shrink } from "./shrink.js";
 import { type Edit, formatEdit, unedited } from "./shrink-edit.js";
 import type { Stack } from "./stacks.js";
 import { Trace } from "./trace.js";
-import { runSchedule, type ScheduleOptions, type ScheduleResult } from "./world.js";
+import { type ScheduleOptions, type ScheduleResult, simulate } from "./world.js";
 
 /** A schedule that fails, of the product as it is or of a mutant. */
 export interface Failing {
@@ -15,18 +15,18 @@ export interface Failing {
   readonly nodes: number;
   /** What runs it again, but for the number of nodes and what is changed. */
   readonly command: string;
-  run(nodes: number, edited: Pick<ScheduleOptions, "set" | "injector" | "trace">): ScheduleResult;
+  run(nodes: number, edited: Pick<ScheduleOptions, "set" | "injector" | "trace">): Promise<ScheduleResult>;
 }
 
 export function failing(seed: number, nodes: number, stack: Stack = "raft"): Failing {
   const command = `npm run sim -- --stack ${stack} --seed ${seed} --replay`;
-  return { seed, nodes, command, run: (size, edited) => runSchedule({ seed, nodes: size, stack, ...edited }) };
+  return { seed, nodes, command, run: (size, edited) => simulate({ seed, nodes: size, stack, ...edited }) };
 }
 
-export function failureReport(failed: Failing, edit: Edit = unedited): string {
+export async function failureReport(failed: Failing, edit: Edit = unedited): Promise<string> {
   const { seed, nodes } = failed;
   const trace = new Trace();
-  const result = failed.run(nodes, { trace, set: edit.set, injector: new Injector(edit.kept) });
+  const result = await failed.run(nodes, { trace, set: edit.set, injector: new Injector(edit.kept) });
   const { violation } = result;
   if (violation === null) return `seed ${seed} with ${nodes} nodes breaks no invariant`;
   return [
@@ -43,10 +43,12 @@ export function failureReport(failed: Failing, edit: Edit = unedited): string {
 }
 
 /** Makes the schedule small and says what is left of it; null when it does not fail. */
-export function shrinkReport(failed: Failing): { readonly text: string; readonly shrunk: Shrunk } | null {
-  const run = (nodes: number, set: Partial<Knobs>, injector: Injector): ScheduleResult =>
+export async function shrinkReport(
+  failed: Failing,
+): Promise<{ readonly text: string; readonly shrunk: Shrunk } | null> {
+  const run = (nodes: number, set: Partial<Knobs>, injector: Injector): Promise<ScheduleResult> =>
     failed.run(nodes, { set, injector });
-  const shrunk = shrink(failed.nodes, run);
+  const shrunk = await shrink(failed.nodes, run);
   if (shrunk === null) return null;
   const { injected, injectedBefore, events, eventsBefore, code, runs, nodes, edit } = shrunk;
   const text = [

@@ -8,7 +8,10 @@
  * @returns a sublist that fails, given that the whole list does, and from which no single item can be left out when
  *   the tries sufficed.
  */
-export function ddmin<Item>(items: readonly Item[], fails: (some: readonly Item[]) => boolean | null): readonly Item[] {
+export async function ddmin<Item>(
+  items: readonly Item[],
+  fails: (some: readonly Item[]) => Promise<boolean | null>,
+): Promise<readonly Item[]> {
   let kept = items;
   let parts = 2;
   while (kept.length > 0) {
@@ -16,7 +19,7 @@ export function ddmin<Item>(items: readonly Item[], fails: (some: readonly Item[
     let shrunk = false;
     for (let start = 0; start < kept.length; ) {
       const rest = [...kept.slice(0, start), ...kept.slice(start + size)];
-      const answer = fails(rest);
+      const answer = await fails(rest);
       if (answer === null) return kept;
       // What followed the part that is gone has moved to its place: the next try begins there.
       if (answer) {

@@ -9,7 +9,7 @@ import { type Edit, unedited } from "./shrink-edit.js";
 import type { ScheduleResult } from "./world.js";
 
 /** Runs one schedule; a mutant's are shrunk in the same way. */
-export type RunEdited = (nodes: number, set: Partial<Knobs>, injector: Injector) => ScheduleResult;
+export type RunEdited = (nodes: number, set: Partial<Knobs>, injector: Injector) => Promise<ScheduleResult>;
 
 export interface Shrunk {
   readonly nodes: number;
@@ -46,7 +46,7 @@ const calmer: ReadonlyArray<Partial<Knobs>> = [
 const mostRuns = 500;
 
 /** @returns null when the schedule does not fail. */
-export function shrink(nodes: number, run: RunEdited, runs = mostRuns): Shrunk | null {
+export async function shrink(nodes: number, run: RunEdited, runs = mostRuns): Promise<Shrunk | null> {
   return new Shrinking(run, runs).shrink(nodes);
 }
 
@@ -61,14 +61,14 @@ class Shrinking {
     this.#most = most;
   }
 
-  shrink(nodes: number): Shrunk | null {
-    const first = this.#first(nodes);
+  async shrink(nodes: number): Promise<Shrunk | null> {
+    const first = await this.#first(nodes);
     if (first === null) return null;
-    let best = this.#fewerNodes(first);
-    best = this.#shorter(best);
-    best = this.#withoutKinds(best);
-    best = this.#calmer(best);
-    best = this.#fewest(best);
+    let best = await this.#fewerNodes(first);
+    best = await this.#shorter(best);
+    best = await this.#withoutKinds(best);
+    best = await this.#calmer(best);
+    best = await this.#fewest(best);
     return {
       ...best,
       injectedBefore: first.injected.length,
@@ -78,9 +78,9 @@ class Shrinking {
     };
   }
 
-  #first(nodes: number): Failure | null {
+  async #first(nodes: number): Promise<Failure | null> {
     const injector = new Injector(null, true);
-    const result = this.#run(nodes, {}, injector);
+    const result = await this.#run(nodes, {}, injector);
     this.#runs = 1;
     if (result.violation === null) return null;
     this.#code = result.violation.code;
@@ -88,59 +88,59 @@ class Shrinking {
   }
 
   /** The failure of a changed schedule; null when it breaks nothing, or something else; undefined: no more tries. */
-  #try(nodes: number, edit: Edit): Failure | null | undefined {
+  async #try(nodes: number, edit: Edit): Promise<Failure | null | undefined> {
     if (this.#runs >= this.#most) return undefined;
     this.#runs++;
     const injector = new Injector(edit.kept, true);
-    const { violation, events } = this.#run(nodes, edit.set, injector);
+    const { violation, events } = await this.#run(nodes, edit.set, injector);
     if (violation?.code !== this.#code) return null;
     return { nodes, edit, injected: injector.injected ?? [], events };
   }
 
   /** Another number of nodes is another schedule altogether; a small one that fails alike is worth more than any. */
-  #fewerNodes(best: Failure): Failure {
+  async #fewerNodes(best: Failure): Promise<Failure> {
     for (let nodes = 1; nodes < best.nodes; nodes++) {
-      const failure = this.#try(nodes, best.edit);
+      const failure = await this.#try(nodes, best.edit);
       if (failure) return failure;
     }
     return best;
   }
 
   /** Ends the faults earlier: what is missing after them is then missing sooner. */
-  #shorter(best: Failure): Failure {
+  async #shorter(best: Failure): Promise<Failure> {
     const lastMs = best.injected.at(-1)?.atMs ?? 0;
     for (const part of [0.05, 0.1, 0.25, 0.5, 0.75]) {
       const faultsMs = Math.ceil(lastMs * part);
-      const failure = this.#try(best.nodes, { ...best.edit, set: { ...best.edit.set, faultsMs } });
+      const failure = await this.#try(best.nodes, { ...best.edit, set: { ...best.edit.set, faultsMs } });
       if (failure && failure.injected.length < best.injected.length) return failure;
     }
     return best;
   }
 
-  #withoutKinds(start: Failure): Failure {
+  async #withoutKinds(start: Failure): Promise<Failure> {
     let best = start;
     const counts = new Map<FaultKind, number>();
     for (const { kind } of start.injected) counts.set(kind, (counts.get(kind) ?? 0) + 1);
     for (const [kind] of [...counts].sort((a, b) => b[1] - a[1])) {
       const rest = best.injected.filter((one) => one.kind !== kind);
-      best = this.#try(best.nodes, { ...best.edit, kept: keptOf(rest) }) || best;
+      best = (await this.#try(best.nodes, { ...best.edit, kept: keptOf(rest) })) || best;
     }
     return best;
   }
 
-  #calmer(start: Failure): Failure {
+  async #calmer(start: Failure): Promise<Failure> {
     let best = start;
     for (const values of calmer) {
-      const failure = this.#try(best.nodes, { ...best.edit, set: { ...best.edit.set, ...values } });
+      const failure = await this.#try(best.nodes, { ...best.edit, set: { ...best.edit.set, ...values } });
       if (failure && failure.injected.length <= best.injected.length) best = failure;
     }
     return best;
   }
 
-  #fewest(start: Failure): Failure {
+  async #fewest(start: Failure): Promise<Failure> {
     let best = start;
-    ddmin(start.injected, (some) => {
-      const failure = this.#try(best.nodes, { ...best.edit, kept: keptOf(some) });
+    await ddmin(start.injected, async (some) => {
+      const failure = await this.#try(best.nodes, { ...best.edit, kept: keptOf(some) });
       if (failure === undefined) return null;
       if (failure !== null) best = failure;
       return failure !== null;

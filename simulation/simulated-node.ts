@@ -6,7 +6,10 @@ import type { Machine } from "./layer.js";
 import type { Random } from "./random.js";
 
 /** What the single disk operation in flight is for. */
-export type DiskJob = { readonly kind: "ready"; readonly ready: Ready } | { readonly kind: "compaction" };
+export type DiskJob =
+  | { readonly kind: "ready"; readonly ready: Ready }
+  | { readonly kind: "compaction" }
+  | { readonly kind: "agent"; readonly done: () => void };
 
 export interface PendingRead {
   /** Everything acknowledged when the read was asked for: it must not miss any of it. */
@@ -35,6 +38,8 @@ export class SimulatedNode implements Machine {
   /** The same of the whole machine. */
   machineLife = 0;
   core: RaftNode | null = null;
+  /** True while a real agent runs, which has no core until it has joined its cluster. */
+  isLaunched = false;
   /** As of the last look at the core (`World.observe`). */
   readonly seen = new Glimpse();
   applied = 0;
@@ -84,7 +89,7 @@ export class SimulatedNode implements Machine {
   }
 
   get running(): boolean {
-    return this.core !== null;
+    return this.core !== null || this.isLaunched;
   }
 
   get leads(): boolean {
@@ -114,6 +119,7 @@ export class SimulatedNode implements Machine {
   /** The process is gone with everything it had in memory. */
   die(): void {
     this.life++;
+    this.isLaunched = false;
     this.core = null;
     this.job = null;
     this.rolledBack = null;

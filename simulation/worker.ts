@@ -3,7 +3,7 @@ import { parentPort, workerData } from "node:worker_threads";
 import { Marks } from "./marks.js";
 import { Random } from "./random.js";
 import type { Stack } from "./stacks.js";
-import { runSchedule } from "./world.js";
+import { simulate } from "./world.js";
 
 export interface Schedule {
   readonly seed: number;
@@ -42,7 +42,7 @@ export function clusterSize(seed: number, sizes: readonly number[]): number {
   return new Random(seed, 9).pick(weighted);
 }
 
-function work(order: WorkOrder): void {
+async function work(order: WorkOrder): Promise<void> {
   const stop = new Int32Array(order.stop);
   let progress = { schedules: 0, simulatedMs: 0, events: 0, marks: new Marks() };
   const report = (failed: Progress["failed"]): void => {
@@ -50,8 +50,8 @@ function work(order: WorkOrder): void {
     progress = { schedules: 0, simulatedMs: 0, events: 0, marks: new Marks() };
   };
   /** @returns false when it failed. */
-  const run = ({ seed, nodes, stack }: Schedule): boolean => {
-    const result = runSchedule({ seed, nodes, stack });
+  const run = async ({ seed, nodes, stack }: Schedule): Promise<boolean> => {
+    const result = await simulate({ seed, nodes, stack });
     progress.schedules++;
     progress.simulatedMs += result.simulatedMs;
     progress.events += result.events;
@@ -60,13 +60,13 @@ function work(order: WorkOrder): void {
     report(result.violation === null ? null : { seed, nodes, stack });
     return result.violation === null;
   };
-  for (const schedule of order.recorded) if (!run(schedule)) return;
+  for (const schedule of order.recorded) if (!(await run(schedule))) return;
   for (let i = order.worker; i < order.schedules; i += order.workers) {
     if (Atomics.load(stop, 0) !== 0 || (order.untilMs !== null && Date.now() >= order.untilMs)) break;
     const seed = (order.firstSeed + i) >>> 0;
-    if (!run({ seed, nodes: clusterSize(seed, order.nodes), stack: order.stack })) return;
+    if (!(await run({ seed, nodes: clusterSize(seed, order.nodes), stack: order.stack }))) return;
   }
   report(null);
 }
 
-if (parentPort !== null) work(workerData as WorkOrder);
+if (parentPort !== null) await work(workerData as WorkOrder);

@@ -25,7 +25,7 @@ import { EventQueue } from "./event-queue.js";
 import { type Faults, sound } from "./faults.js";
 import { type FaultKind, Injector } from "./injector.js";
 import { drawKnobs, type Knobs } from "./knobs.js";
-import type { Host, Layer, Scope } from "./layer.js";
+import type { AgentRunner, Host, Layer, Scope } from "./layer.js";
 import { addNode, crash, pause, peerLost, scheduleTick, start } from "./lifecycle.js";
 import { Liveness } from "./liveness.js";
 import { Marks } from "./marks.js";
@@ -81,6 +81,12 @@ export function runSchedule(options: ScheduleOptions): ScheduleResult {
   return new World(options).run();
 }
 
+/** Runs a schedule of any stack. Only one may run at a time in a thread. */
+export async function simulate(options: ScheduleOptions): Promise<ScheduleResult> {
+  const world = new World(options);
+  return world.layer.runner === undefined ? world.run() : world.runAgents(world.layer.runner);
+}
+
 export class World implements Host {
   readonly seed: number;
   readonly knobs: Knobs;
@@ -113,6 +119,7 @@ export class World implements Host {
   #events = 0;
   #hash = 0;
   #over = false;
+  #violation: Violation | null = null;
 
   constructor({ seed, nodes, stack, faults, trace, set, injector }: ScheduleOptions) {
     this.seed = seed;
@@ -133,8 +140,8 @@ export class World implements Host {
   }
 
   run(): ScheduleResult {
-    let violation: Violation | null = null;
     try {
+      if (this.layer.runner !== undefined) throw new Error("real agents need simulate(), which drains their promises");
       this.#begin();
       while (!this.#over && this.queue.next()) {
         this.#handle();
@@ -142,8 +149,46 @@ export class World implements Host {
         this.layer.check();
       }
     } catch (error) {
-      violation = error instanceof Violation ? error : threw(error);
+      this.fail(error);
     }
+    return this.#result();
+  }
+
+  /**
+   * Handles one event per immediate. Between two immediates Node drains all microtasks and reports unhandled rejections,
+   * which would end a real agent. They are queued in batches to avoid a turn of the event loop per event.
+   */
+  async runAgents(runner: AgentRunner): Promise<ScheduleResult> {
+    const step = () => {
+      if (this.#over) return;
+      try {
+        const last = this.nodes[this.queue.node];
+        if (last !== undefined) runner.inspect(last);
+        this.layer.check();
+        if (this.queue.next()) this.#handle();
+        else this.#over = true;
+      } catch (error) {
+        this.fail(error);
+      }
+    };
+    process.on("unhandledRejection", this.fail);
+    this.#begin();
+    while (!this.#over) {
+      for (let i = 0; i < 256; i++) setImmediate(step);
+      await new Promise((resolve) => setImmediate(resolve));
+    }
+    process.off("unhandledRejection", this.fail);
+    return this.#result();
+  }
+
+  /** Ends the schedule. The first violation counts. */
+  readonly fail = (error: unknown): void => {
+    this.#violation ??= error instanceof Violation ? error : threw(error);
+    this.#over = true;
+  };
+
+  #result(): ScheduleResult {
+    const violation = this.#violation;
     return {
       seed: this.seed,
       knobs: this.knobs,
@@ -210,18 +255,24 @@ export class World implements Host {
       this.layer.message(node, life, payload);
     } else if (kind === EventKind.machine) {
       if (node.machineLife === life) this.layer.event(node, payload);
-    } else if (node.core !== null) this.#handleAgent(node, node.core, kind, life, payload);
+    } else if (node.running) this.#handleAgent(node, kind, life, payload);
   }
 
   /** @param life the process that an event is meant for; the sender, for a message of the layer. */
-  #handleAgent(node: SimulatedNode, core: RaftNode, kind: number, life: number, payload: unknown): void {
+  #handleAgent(node: SimulatedNode, kind: number, life: number, payload: unknown): void {
     if (kind !== EventKind.deliver && kind !== EventKind.deliverLayer && node.life !== life) return;
     if (node.pausedUntilMs > this.nowMs) {
       // Everything that happens to a paused process happens when it wakes up, in the same order.
       this.queue.push(node.pausedUntilMs, kind, node.id, life, payload);
       return;
     }
+    const { core } = node;
+    if (core === null) {
+      if (kind === EventKind.layer) this.layer.event(node, payload);
+      return;
+    }
     if (endIfUnproven(this, node)) return;
+    const driver = this.layer.runner?.driverOf(node);
     switch (kind) {
       case EventKind.tick:
         core.tick(node.now(this.nowMs));
@@ -232,7 +283,8 @@ export class World implements Host {
         if (node.core !== null) this.layer.tick(node);
         break;
       case EventKind.deliver:
-        this.#deliver(node, core, payload as Message);
+        if (driver !== undefined) driver.step(payload as Message);
+        else this.#deliver(node, core, payload as Message);
         break;
       case EventKind.deliverLayer:
         this.layer.message(node, life, payload);
@@ -244,7 +296,7 @@ export class World implements Host {
         synced(this, node);
         break;
       case EventKind.peerLost:
-        core.reportUnreachable(payload as NodeId);
+        (driver ?? core).reportUnreachable(payload as NodeId);
         pump(this, node);
         break;
       case EventKind.layer:
@@ -357,6 +409,7 @@ export class World implements Host {
     const { network } = this;
     network.route(from, to, this.nowMs, this.nowMs < this.calmUntilMs);
     if (network.arrivalMs < 0) return;
+    network.arrivalMs = this.layer.runner?.arrivalMs(from, to, network.arrivalMs) ?? network.arrivalMs;
     this.queue.push(network.arrivalMs, kind, to, life, payload);
     if (!this.healed) this.effect(network.arrivalMs);
     if (network.duplicateArrivalMs < 0) return;
@@ -435,14 +488,23 @@ export class World implements Host {
 
   transferLeadership(node: SimulatedNode, to: NodeId): void {
     this.marks.transferAsked++;
+    if (this.#viaDriver(node, "transfer", (driver) => driver?.transferLeadership(to))) return;
     node.core?.transferLeadership(to, node.now(this.nowMs));
     this.#touched.push(node);
   }
 
   campaign(node: SimulatedNode): void {
     this.marks.campaignAsked++;
+    if (this.#viaDriver(node, "campaign", (driver) => driver?.campaign())) return;
     node.core?.campaign(node.now(this.nowMs));
     this.#touched.push(node);
+  }
+
+  /** Runs `act` as an event of the node's real agent. Returns false if the world drives the core itself. */
+  #viaDriver(node: SimulatedNode, name: string, act: (driver: ReturnType<AgentRunner["driverOf"]>) => void): boolean {
+    const { runner } = this.layer;
+    if (runner !== undefined) this.schedule(1, node.id, { name, run: () => act(runner.driverOf(node)) });
+    return runner !== undefined;
   }
 
   reportUnreachable(node: SimulatedNode, peer: NodeId): void {

@@ -95,7 +95,8 @@ async function staleOf(mutants: readonly Mutant[]): Promise<readonly Mutant[]> {
   const stale: Mutant[] = [];
   for (const mutant of mutants) {
     const record = records.get(mutant.name);
-    const kills = record !== undefined && (await breed(mutant)).run(record.seed, record.nodes).violation !== null;
+    const kills =
+      record !== undefined && (await (await breed(mutant)).run(record.seed, record.nodes)).violation !== null;
     if (!kills) stale.push(mutant);
   }
   return stale;
@@ -173,7 +174,7 @@ async function runOne({ hunted, seed, nodes, keep, set, shrink }: Options): Prom
     command: `npm run zoo -- --only ${name} --seed ${at.seed} --replay`,
     run: (size, edited) => prey.run(at.seed, size, edited),
   };
-  const report = shrink ? shrinkReport(failed)?.text : failureReport(failed, parseEdit(keep, set));
+  const report = shrink ? (await shrinkReport(failed))?.text : await failureReport(failed, parseEdit(keep, set));
   console.log(report ?? `${name} survives seed ${at.seed} with ${at.nodes} nodes`);
   return 0;
 }

@@ -4,8 +4,7 @@ import { applyCommand, emptyControlState } from "../../src/control/state.js";
 import type { CommandBody, ControlState, Member } from "../../src/control/types.js";
 import type { NodeId } from "../../src/raft/types.js";
 import type { Machine } from "../layer.js";
-import type { NodeAgent } from "./agent.js";
-import type { Cluster } from "./cluster.js";
+import type { Cluster, ClusterAgent } from "./cluster.js";
 import type { Server } from "./server.js";
 
 type ActorName =
@@ -218,10 +217,10 @@ export class Clients {
 
   /** Asks until some other node leads. */
   #replace(primary: Machine, attempts: number): void {
-    const { random, host, agents } = this.#cluster;
+    const { random, host, processes } = this.#cluster;
     const { leaseMs } = host.knobs;
     const run = (): void => {
-      const leader = agents.find(
+      const leader = processes.find(
         (one) => one?.machine.leads === true && one.machine !== primary && one.machine.pausedUntilMs <= host.nowMs,
       );
       const current = leader?.state.current ?? null;
@@ -316,9 +315,9 @@ export class Clients {
     return this.#cluster.servers[this.#cluster.random.integer(1, this.#cluster.servers.length - 1)] ?? null;
   }
 
-  #someAgent(): NodeAgent | null {
-    const { agents, random, host } = this.#cluster;
-    const agent = agents[random.integer(1, agents.length - 1)];
+  #someAgent(): ClusterAgent | null {
+    const { processes, random, host } = this.#cluster;
+    const agent = processes[random.integer(1, processes.length - 1)];
     if (agent === undefined || !agent.machine.running || agent.machine.pausedUntilMs > host.nowMs) return null;
     return agent;
   }
@@ -337,7 +336,7 @@ export class Clients {
     } else this.#failover(agent);
   }
 
-  #failover(agent: NodeAgent): void {
+  #failover(agent: ClusterAgent): void {
     const { random } = this.#cluster;
     const { state } = agent;
     const { current, phase } = state;
@@ -356,7 +355,7 @@ export class Clients {
     }
   }
 
-  #tag(agent: NodeAgent): void {
+  #tag(agent: ClusterAgent): void {
     const { random } = this.#cluster;
     const data = agent.state.members.filter(({ kind }) => kind === "data");
     if (data.length === 0) return;
@@ -388,7 +387,7 @@ export class Clients {
   }
 
   /** After the faults an operator puts right what operators did. */
-  repair(agent: NodeAgent): void {
+  repair(agent: ClusterAgent): void {
     const { state } = agent;
     this.#acceptLoss(agent);
     for (const member of state.members) {
@@ -398,7 +397,7 @@ export class Clients {
   }
 
   /** Who removed or lost nodes of the set while there was no primary has to say that what only they had may be lost. */
-  #acceptLoss(agent: NodeAgent): void {
+  #acceptLoss(agent: ClusterAgent): void {
     const { phase, current, members, durability } = agent.state;
     const { disks } = this.#cluster;
     if (current === null) return;

@@ -1,7 +1,7 @@
 /** One simulated cluster: its servers, agents and networks, and what the parts ask of each other. */
 import type { NodeAction, NodeInput } from "../../src/control/decisions.js";
 import { currentHolder, promotionOf } from "../../src/control/membership.js";
-import type { ControlState } from "../../src/control/types.js";
+import type { CommandBody, ControlState, PromotionWait } from "../../src/control/types.js";
 import type { NodeId } from "../../src/raft/types.js";
 import type { Host, Machine } from "../layer.js";
 import type { Random } from "../random.js";
@@ -27,6 +27,18 @@ export interface Job {
   readonly run: () => void;
 }
 
+/** What clients and checks see of an agent, whether it is modelled or real. */
+export interface ClusterAgent {
+  readonly id: NodeId;
+  readonly machine: Machine;
+  readonly state: ControlState;
+  readonly lastAction: string;
+  readonly leader: { readonly waitingFor: string };
+  readonly isLeaseLive: boolean;
+  readonly promotionWait: (PromotionWait & { readonly sinceMs: number }) | null;
+  submit(command: CommandBody): void;
+}
+
 export const firstPosition = 16;
 
 export class Cluster {
@@ -44,6 +56,7 @@ export class Cluster {
   readonly states: States;
   readonly servers: Array<Server | undefined> = [undefined];
   readonly agents: Array<NodeAgent | undefined> = [undefined];
+  readonly processes: ReadonlyArray<ClusterAgent | undefined> = this.agents;
   readonly files: Array<NodeFile | undefined> = [undefined];
   readonly root = new Branch(null, firstPosition, 1, 0);
   /** The newest state that anybody has applied: what is committed, as far as it can be known. */
@@ -115,7 +128,7 @@ export class Cluster {
   // ---- processes
 
   addServer(id: NodeId, absent: boolean, isFirst: boolean): Server {
-    const server = new Server(this, id, this.root, isFirst ? firstPosition : 0, absent);
+    const server = this.newServer(id, this.root, isFirst ? firstPosition : 0, absent);
     this.servers[id] = server;
     const inherits = !isFirst && this.disks.inherit(server);
     if (!isFirst && !absent && !inherits) {
@@ -123,6 +136,10 @@ export class Cluster {
     }
     this.files[id] = { pledge: null, pointedAt: null, promotedUnder: null };
     return server;
+  }
+
+  protected newServer(id: NodeId, branch: Branch, end: number, absent: boolean): Server {
+    return new Server(this, id, branch, end, absent);
   }
 
   startAgent(machine: Machine, slot: Slot): void {

@@ -9,9 +9,9 @@ import type { Member, SyncSet } from "../../src/control/types.js";
 import type { NodeId } from "../../src/raft/types.js";
 import type { Halt } from "../layer.js";
 import type { Random } from "../random.js";
-import type { NodeAgent, NodeFile } from "./agent.js";
+import type { NodeFile } from "./agent.js";
 import { newMember } from "./clients.js";
-import type { Cluster } from "./cluster.js";
+import type { Cluster, ClusterAgent } from "./cluster.js";
 import type { Server, ServerData } from "./server.js";
 
 interface Replacement {
@@ -163,10 +163,10 @@ export class Disks {
     return this.#cluster.truth.members.some((member) => member.name === name && member.incarnation === incarnation);
   }
 
-  #anyAgent(): NodeAgent | null {
-    const { agents, host } = this.#cluster;
-    const running = agents.filter(
-      (agent): agent is NodeAgent => agent?.machine.running === true && agent.machine.pausedUntilMs <= host.nowMs,
+  #anyAgent(): ClusterAgent | null {
+    const { processes, host } = this.#cluster;
+    const running = processes.filter(
+      (agent): agent is ClusterAgent => agent?.machine.running === true && agent.machine.pausedUntilMs <= host.nowMs,
     );
     return running.length === 0 ? null : this.#random.pick(running);
   }

@@ -79,6 +79,14 @@ export class WalFiles {
     if (left !== undefined && left.lsn >= position) this.#aim = newest;
   }
 
+  /** `prepare` removes the history files of timelines that the server never reached. */
+  forgetAfter(branch: Branch): void {
+    for (const timeline of this.#histories.keys()) if (timeline > branch.timeline) this.#histories.delete(timeline);
+    this.#aim = branch.timeline;
+    this.#branch = branch;
+    this.#missing = 0;
+  }
+
   /** That the server can find: it looks for one number after the other. */
   get newest(): number {
     let newest = this.#aim;

@@ -17,22 +17,22 @@ import type { AppMessage } from "./messages.js";
 const livelyWithinMs = 120_000;
 
 export class ClusterLayer implements Layer {
-  readonly name = "cluster";
+  readonly name: string = "cluster";
   readonly ownsMembership = true;
   readonly knobs: Readonly<Record<string, unknown>>;
   readonly livelyWithinMs = livelyWithinMs;
   readonly faultsMs: number;
   readonly cluster: Cluster;
   readonly #host: Host;
-  readonly #clients: Clients;
+  protected readonly clients: Clients;
   #firstVoters = 0;
 
-  constructor(host: Host) {
+  constructor(host: Host, cluster = new Cluster(host)) {
     this.#host = host;
-    this.cluster = new Cluster(host);
+    this.cluster = cluster;
     this.knobs = this.cluster.knobs;
     this.faultsMs = this.cluster.knobs.faultsMs;
-    this.#clients = new Clients(this.cluster);
+    this.clients = new Clients(this.cluster);
   }
 
   begin(voters: readonly NodeId[]): Uint8Array {
@@ -43,7 +43,7 @@ export class ClusterLayer implements Layer {
   begun(): void {
     const first = this.#host.nodes[1];
     if (this.#host.knobs.warmStart && first !== undefined) this.#host.campaign(first);
-    this.#clients.begin();
+    this.clients.begin();
   }
 
   // ---- processes
@@ -90,11 +90,11 @@ export class ClusterLayer implements Layer {
   applied(node: Machine, entry: Entry): void {
     const agent = this.#agent(node);
     agent.slot = this.cluster.states.apply(entry, agent.slot);
-    this.#addMachines();
+    this.addMachines();
   }
 
   /** A member that the log has taken in gets its machine. */
-  #addMachines(): void {
+  protected addMachines(): void {
     const { nextNodeId } = this.cluster.truth;
     if (this.#host.nodes.length >= nextNodeId) return;
     this.#host.schedule(0, 0, { name: "new machine", run: () => this.#addMachine(nextNodeId) } satisfies Job);
@@ -163,11 +163,11 @@ export class ClusterLayer implements Layer {
   serve(leader: Machine): void {
     const agent = this.cluster.agents[leader.id];
     if (agent === undefined) return;
-    this.#clients.repair(agent);
+    this.clients.repair(agent);
     // Mostly changes nothing, but is a command that is acknowledged like any other.
     this.#host.propose(leader, encodeCommand({ type: "pause", paused: false, atMs: 0, by: "" }));
     this.#host.readIndex(leader);
-    this.#clients.read();
+    this.clients.read();
   }
 
   lively(): string | null {

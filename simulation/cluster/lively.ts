@@ -39,7 +39,7 @@ function standbyProblem(cluster: Cluster, primary: Server, id: NodeId): string |
   if (server.phase === "promoting" && cluster.knobs.promoteHangMs >= foreverMs) return null;
   if (server.rejoin !== null) return `node ${id} is still in its rejoin (${server.rejoin.phase})`;
   if (server.upstream?.upstream !== primary) {
-    const action = cluster.agents[id]?.lastAction ?? "no agent";
+    const action = cluster.processes[id]?.lastAction ?? "no agent";
     return `node ${id} does not stream from the primary ${primary.id} (${server.phase}, ${action})`;
   }
   if (server.upstream.name !== id) return `node ${id} streams as node ${server.upstream.name}: nobody counts on it`;
@@ -56,6 +56,6 @@ function promiseProblem({ truth: { durability } }: Cluster): string | null {
 }
 
 function waiting(cluster: Cluster): string {
-  const leader = cluster.agents.find((agent) => agent?.machine.leads === true);
+  const leader = cluster.processes.find((agent) => agent?.machine.leads === true);
   return leader === undefined ? "no leader" : leader.leader.waitingFor;
 }

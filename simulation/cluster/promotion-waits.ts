@@ -78,7 +78,7 @@ export class PromotionWaits {
 
   /** On a healthy network, the leader must not time out a holder that has been reporting a wait. */
   checkOpenTimeout(before: ControlState, decidedAtMs: number): void {
-    const agent = this.#cluster.agents[currentHolder(before) ?? 0];
+    const agent = this.#cluster.processes[currentHolder(before) ?? 0];
     const wait = agent?.promotionWait;
     if (!wait || !agent.isLeaseLive || !tokensEqual(wait.token, before.current)) return;
     if (decidedAtMs - Math.max(wait.sinceMs, this.#healedAtMs) < 2 * longestLeaseMs(before)) return;

@@ -182,7 +182,7 @@ export async function reproduce(regression: Regression): Promise<Reproduced | nu
   const { codes, seed: first, limit } = regression;
   const prey = await breed(mutantOf(regression));
   for (let seed = first; seed < first + limit; seed++) {
-    const flawed = runFlawed(prey, regression, seed);
+    const flawed = await runFlawed(prey, regression, seed);
     if (flawed.violation === null || !codes.includes(flawed.violation.code)) continue;
     const clean = runSound(regression, seed);
     if (clean.violation === null) return { seed, flawed, sound: clean };
@@ -196,7 +196,7 @@ function mutantOf({ name, mutant: wanted }: Regression): (typeof mutants)[number
   return mutant;
 }
 
-function runFlawed(prey: Prey, { nodes, knobs }: Regression, seed: number): ScheduleResult {
+async function runFlawed(prey: Prey, { nodes, knobs }: Regression, seed: number): Promise<ScheduleResult> {
   return prey.run(seed, nodes, knobs === undefined ? {} : { clusterKnobs: knobs });
 }
 

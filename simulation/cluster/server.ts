@@ -478,7 +478,7 @@ export class Server {
     }
     if (this.rejoin !== null && this.rejoin.phase !== "catching") {
       this.phase = "preparing";
-      this.later(cluster.delay(cluster.knobs.recoveryMeanMs), "prepare", () => this.#prepare());
+      this.later(cluster.delay(cluster.knobs.recoveryMeanMs), "prepare", () => this.prepare());
       return;
     }
     this.life++;
@@ -559,7 +559,7 @@ export class Server {
 
   // ---- rejoin, before a start
 
-  #prepare(): void {
+  protected prepare(): void {
     const { cluster } = this;
     const { rejoin } = this;
     if (rejoin === null) return;
@@ -574,7 +574,7 @@ export class Server {
         this.start();
         return;
       }
-      this.later(cluster.knobs.reconnectMs * 2, "prepare again", () => this.#prepare());
+      this.later(cluster.knobs.reconnectMs * 2, "prepare again", () => this.prepare());
       return;
     }
     if (rejoin.phase === "due") {
@@ -590,7 +590,7 @@ export class Server {
     const { life } = source;
     this.later(1 + cluster.delay(cluster.knobs.copyMeanMs), "copy", () => {
       if (source.life !== life || source.phase !== "primary" || !cluster.dataLinked(source.id, this.id)) {
-        this.#prepare();
+        this.prepare();
         return;
       }
       this.branch = source.branch;

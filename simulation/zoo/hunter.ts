@@ -27,7 +27,7 @@ async function follow(order: Order): Promise<void> {
     prey = await breed(mutant);
     bred.set(order.name, prey);
   }
-  const kill = hunt(prey, order.seed, order.limit);
+  const kill = await hunt(prey, order.seed, order.limit);
   const seconds = (performance.now() - startedMs) / 1000;
   parentPort?.postMessage({ order, kill, seconds } satisfies Outcome);
 }

@@ -1,4 +1,5 @@
 /** The bug zoo: a checker that never saw a bug proves nothing. */
+import { agent } from "./agent.js";
 import { elections } from "./elections.js";
 import { failover } from "./failover.js";
 import { lease } from "./lease.js";
@@ -22,4 +23,5 @@ export const mutants: readonly Mutant[] = [
   ...reads,
   ...lease,
   ...failover,
+  ...agent,
 ];

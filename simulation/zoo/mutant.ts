@@ -12,6 +12,8 @@ export interface Mutant {
   readonly text: string;
   /** What runs on top of Raft; left out: the lease alone. */
   readonly stack?: Stack;
+  /** Makes the fault that exposes the bug frequent. The unmodified product must survive the same schedule. */
+  readonly knobs?: Faults["clusterKnobs"];
   /** The bug, as a change of the product's built code. */
   readonly patches: readonly Patch[];
   /** What the simulator plays of the agent is broken here, as far as the product's own code has no part in it. */

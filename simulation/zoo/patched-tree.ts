@@ -5,7 +5,7 @@
  *
  * A change whose text is not found exactly once is an error: when the code moves, its mutants have to move with it.
  */
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join, posix } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
@@ -24,7 +24,7 @@ export class PatchError extends Error {
 
 /** The compiled tree that this file is a part of. */
 const buildDirectory = fileURLToPath(new URL("../../", import.meta.url));
-const importPattern = /\b(?:from|import)\s*"([^"]+)"/g;
+const importPattern = /\b(?:from|import)\s*"(\.[^"]+\.js)"/g;
 
 /**
  * Imports `entry` (below the build directory) from a copy in which every patch was made.
@@ -36,7 +36,19 @@ export async function importPatched<Module>(entry: string, patches: readonly Pat
   const directory = mkdtempSync(join(tmpdir(), "pg_replica-zoo-"));
   try {
     writeFileSync(join(directory, "package.json"), '{"type":"module"}');
-    for (const [file, text] of sources) {
+    symlinkSync(join(buildDirectory, "../node_modules"), join(directory, "node_modules"));
+    // Modules that do not depend on a patched one are shared with the original, which has already compiled them.
+    const copied = new Set([entry, ...patches.map(({ file }) => file)]);
+    for (const file of copied) {
+      for (const other of sources.keys()) if (builtModule(other).imports.includes(file)) copied.add(other);
+    }
+    for (const file of copied) {
+      const text = (sources.get(file) ?? "").replace(importPattern, (clause, target: string) => {
+        const imported = posix.join(posix.dirname(file), target);
+        return copied.has(imported)
+          ? clause
+          : clause.replace(target, () => pathToFileURL(join(buildDirectory, imported)).href);
+      });
       const path = join(directory, file);
       mkdirSync(dirname(path), { recursive: true });
       writeFileSync(path, text);
@@ -53,11 +65,9 @@ export function patchedSources(entry: string, patches: readonly Patch[]): Map<st
   const sources = new Map<string, string>();
   const read = (file: string): void => {
     if (sources.has(file)) return;
-    const text = readFileSync(join(buildDirectory, file), "utf8");
+    const { text, imports } = builtModule(file);
     sources.set(file, text);
-    for (const [, target = ""] of text.matchAll(importPattern)) {
-      if (target.startsWith(".")) read(posix.join(posix.dirname(file), target));
-    }
+    for (const imported of imports) read(imported);
   };
   read(entry);
   for (const patch of patches) {
@@ -82,4 +92,19 @@ export function applyPatch(text: string, { file, find, replace }: Patch): string
 
 function escapeForRegExp(text: string): string {
   return text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
+}
+
+const builtModules = new Map<string, { readonly text: string; readonly imports: readonly string[] }>();
+
+function builtModule(file: string) {
+  let found = builtModules.get(file);
+  if (found === undefined) {
+    const text = readFileSync(join(buildDirectory, file), "utf8");
+    found = {
+      text,
+      imports: [...text.matchAll(importPattern)].map(([, target = ""]) => posix.join(posix.dirname(file), target)),
+    };
+    builtModules.set(file, found);
+  }
+  return found;
 }

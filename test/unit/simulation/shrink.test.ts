@@ -11,12 +11,12 @@ import { breed, hunt, type Prey } from "../../../simulation/zoo/hunt.js";
 import { mutants } from "../../../simulation/zoo/index.js";
 
 describe("ddmin", () => {
-  test("finds exactly the items that a failure needs, and leaves no other one in", () => {
+  test("finds exactly the items that a failure needs, and leaves no other one in", async () => {
     const lists = fc.uniqueArray(fc.integer({ min: 0, max: 60 }), { maxLength: 40 });
-    fc.assert(
-      fc.property(lists, fc.infiniteStream(fc.boolean()), (items, coin) => {
+    await fc.assert(
+      fc.asyncProperty(lists, fc.infiniteStream(fc.boolean()), async (items, coin) => {
         const needed = new Set(items.filter(() => coin.next().value === true).slice(0, 4));
-        const kept = ddmin(items, (some) => [...needed].every((item) => some.includes(item)));
+        const kept = await ddmin(items, async (some) => [...needed].every((item) => some.includes(item)));
         assert.deepEqual(
           kept,
           items.filter((item) => needed.has(item)),
@@ -25,9 +25,9 @@ describe("ddmin", () => {
     );
   });
 
-  test("gives what it has when there are no more tries", () => {
+  test("gives what it has when there are no more tries", async () => {
     let tries = 3;
-    const kept = ddmin([1, 2, 3, 4, 5, 6, 7, 8], (some) => (tries-- > 0 ? some.includes(8) : null));
+    const kept = await ddmin([1, 2, 3, 4, 5, 6, 7, 8], async (some) => (tries-- > 0 ? some.includes(8) : null));
     assert.deepEqual(kept, [7, 8]);
   });
 });
@@ -71,11 +71,11 @@ async function failingMutant(name: string): Promise<{ prey: Prey; failed: Failin
   assert.ok(mutant !== undefined);
   const prey = await breed(mutant);
   for (let from = 1; ; from++) {
-    const kill = hunt(prey, from, 500);
+    const kill = await hunt(prey, from, 500);
     assert.ok(kill !== null);
     from = kill.seed;
     const injector = new Injector(null, true);
-    prey.run(kill.seed, kill.nodes, { injector });
+    await prey.run(kill.seed, kill.nodes, { injector });
     if ((injector.injected?.length ?? 0) < 30) continue;
     const run: Failing["run"] = (nodes, edited) => prey.run(kill.seed, nodes, edited);
     return { prey, failed: { seed: kill.seed, nodes: kill.nodes, command: "again", run } };
@@ -86,7 +86,7 @@ describe("a failing schedule", () => {
   for (const name of ["commit-old-term", "window-wedges", "lease-without-hold"]) {
     test(`of ${name} shrinks to a third of its faults and operations, and fails alike when run again`, async () => {
       const { prey, failed } = await failingMutant(name);
-      const report = shrinkReport(failed);
+      const report = await shrinkReport(failed);
       assert.ok(report !== null);
       const { shrunk, text } = report;
       assert.ok(
@@ -96,7 +96,7 @@ describe("a failing schedule", () => {
       const words = (text.split("\n").at(-1) ?? "").split(" ");
       const word = (option: string): string | undefined => words[words.indexOf(option) + 1];
       const edit = parseEdit(word("--keep"), words.includes("--set") ? word("--set") : undefined);
-      const again = prey.run(failed.seed, Number(word("--nodes")), {
+      const again = await prey.run(failed.seed, Number(word("--nodes")), {
         set: edit.set,
         injector: new Injector(edit.kept),
       });
@@ -107,7 +107,7 @@ describe("a failing schedule", () => {
 
   test("shrinks to the same each time", async () => {
     const { failed } = await failingMutant("vote-twice");
-    assert.equal(shrinkReport(failed)?.text, shrinkReport(failed)?.text);
+    assert.equal((await shrinkReport(failed))?.text, (await shrinkReport(failed))?.text);
   });
 
   test("that does not fail is not shrunk", () => {

@@ -5,10 +5,10 @@ import { fileURLToPath } from "node:url";
 import { failing, failureReport } from "../../../simulation/report.js";
 import { runSchedule } from "../../../simulation/world.js";
 
-function runSeeds(nodes: number, from: number, count: number): void {
+async function runSeeds(nodes: number, from: number, count: number): Promise<void> {
   for (let seed = from; seed < from + count; seed++) {
     const { violation } = runSchedule({ seed, nodes });
-    if (violation !== null) assert.fail(failureReport(failing(seed, nodes)));
+    if (violation !== null) assert.fail(await failureReport(failing(seed, nodes)));
   }
 }
 

@@ -51,9 +51,9 @@ describe("the checkers see known bugs", () => {
     test(`${mutant.name}: ${mutant.text}`, async (context) => {
       assert.ok(record !== undefined, `no schedule is known that kills it: ${refresh}`);
       const prey = await breed(mutant);
-      if (prey.run(record.seed, record.nodes).violation !== null) return;
+      if ((await prey.run(record.seed, record.nodes)).violation !== null) return;
       context.diagnostic(`seed ${record.seed} does not kill it any more: ${refresh}`);
-      const kill = hunt(prey, record.seed + 1, depthOf(record));
+      const kill = await hunt(prey, record.seed + 1, depthOf(record));
       assert.notEqual(
         kill,
         null,

@@ -1,0 +1,247 @@
+/** Runs the real agent in a simulated process, and connects it to its peers, its hooks and the operator. */
+import { Agent } from "../../src/agent/agent.js";
+import { sleep, withTimeout } from "../../src/agent/clock.js";
+import type { Args } from "../../src/agent/command-context.js";
+import type { AgentHandle, Environment, HookCall, Network } from "../../src/agent/environment.js";
+import { CommandError } from "../../src/agent/errors.js";
+import { noServer } from "../../src/agent/no-server.js";
+import { emptyControlState, formatToken, nodeName } from "../../src/control/index.js";
+import type { AgentConfig, CommandBody, ControlState } from "../../src/control/types.js";
+import type { LocalServer } from "../../src/postgres/types.js";
+import { spokenProtocol } from "../../src/transport/handshake.js";
+import type { GuestResponse, Transport, TransportEvents } from "../../src/transport/types.js";
+import type { ClusterAgent } from "../cluster/cluster.js";
+import { crash } from "../lifecycle.js";
+import { stopRolledBack } from "../rollback.js";
+import { modelPostmaster, modelStore, modelSupervisor } from "./environment.js";
+import { hostOf } from "./host.js";
+import { modelServer } from "./local-server.js";
+import { Process } from "./process.js";
+
+/** A real agent keeps running this long after it decides to exit. */
+const exitDelayMs = 20;
+
+export class AgentProcess extends Process implements ClusterAgent {
+  readonly id = this.machine.id;
+  readonly #votesOnly = this.host.phase === "preparing";
+  readonly #processes = this.host.cluster.processes as ReadonlyArray<AgentProcess | undefined>;
+  readonly agent = new Agent(this.#config(), (agent) => this.#environment(agent));
+  /** Null until the transport is listening. */
+  events: TransportEvents | null = null;
+  promotionWait: ClusterAgent["promotionWait"] = null;
+  readonly #signaled = new Set<string>();
+  #approved = "";
+  #lastError = "";
+
+  get state(): ControlState {
+    return this.agent.parts?.state() ?? emptyControlState();
+  }
+
+  get lastAction(): string {
+    return this.agent.parts?.executor.action ?? "starting";
+  }
+
+  get leader(): ClusterAgent["leader"] {
+    return this.agent.parts?.leader ?? { waitingFor: "" };
+  }
+
+  get isLeaseLive(): boolean {
+    return this.agent.parts?.lease.live ?? false;
+  }
+
+  /** Delivers what the supervisor or `prepare` would tell this process about the server. */
+  relayServerEvents(): void {
+    const { host, agent } = this;
+    if (!agent.hasServer) {
+      if (this.#votesOnly && host.phase !== "preparing") this.#once("prepared", () => agent.terminate());
+    } else if (!this.hasPostmaster) {
+      const { backendsGone } = host;
+      this.#once("postmaster exit", () => {
+        agent.supervisorGone();
+        agent.postmasterGone();
+      });
+      if (backendsGone !== null) this.#once("backends exit", () => agent.backendsEnded(backendsGone));
+    } else if (host.phase === "stopping") this.#once("shutdown", () => agent.serverStopping());
+  }
+
+  #once(name: string, run: () => void): void {
+    if (!this.#signaled.has(name)) this.later(0.1, name, run);
+    this.#signaled.add(name);
+  }
+
+  /** Carries out the operator's wish as a real operator would: with a command or a reload. */
+  submit(command: CommandBody): void {
+    const name = (id: number | null) => (id === null ? null : nodeName(this.state, id));
+    const { type } = command;
+    if (type === "handover") this.#command("failover", { target: name(command.target), planned: true });
+    else if (type === "begin" && !command.allowDataLoss) this.#propose(command);
+    else if (type === "begin" || type === "amendRecruit")
+      this.#command("failover", { target: name(command.target), allow_data_loss: command.allowDataLoss });
+    else if (type === "pause") this.#command(command.paused ? "pause" : "resume", {});
+    else if (type === "removeMember") this.#command("remove", { node: name(command.id) });
+    else if (type === "settings") this.reload({ failoverTimeoutMs: command.leaseMs });
+    else if (type === "durabilityMode") for (const one of this.#processes) one?.reload({ synchronous: command.mode });
+    else {
+      if (type === "updateMember") this.#processes[command.member.id]?.reload({ tags: command.member.tags });
+      this.#propose(command);
+    }
+  }
+
+  #propose(command: CommandBody): void {
+    this.later(0, command.type, () => void this.agent.parts?.submit(command));
+  }
+
+  #command(name: string, args: Args): void {
+    this.later(0, `${name} ${JSON.stringify(args)}`, () =>
+      this.agent.command(name, args).catch((error: unknown) => error instanceof CommandError || this.world.fail(error)),
+    );
+  }
+
+  reload(settings: Partial<AgentConfig>): void {
+    this.host.config = { ...this.host.config, ...settings };
+    this.later(0, "reload", () => this.agent.configChanged(this.#config()));
+  }
+
+  #config(): AgentConfig {
+    return this.#votesOnly
+      ? { ...this.host.config, standsInFor: "rejoin", onRoleChange: "", prePromote: "" }
+      : this.host.config;
+  }
+
+  #environment(agent: AgentHandle): Environment {
+    const { world, machine } = this;
+    const link = modelSupervisor(this, (level, message) => {
+      if (level === "error") this.#lastError = message;
+      world.note(`node ${this.id} ${level}: ${message}`);
+    });
+    return {
+      clock: this.clock,
+      random: () => machine.random.uniform(),
+      randomUuid: () => String(machine.random.next()),
+      network: this.#network(),
+      store: modelStore(this),
+      server: agent.hasServer ? this.#checked(modelServer(this, (line) => agent.lineDisabled(line))) : noServer,
+      postmaster: modelPostmaster(this, link),
+      link,
+      runHook: (call) => this.#runHook(call),
+      probes: null,
+      exit: (code) => {
+        const isRolledBack = code === 1 && machine.rolledBack !== null;
+        this.require(code === 0 || isRolledBack, "agent-failed", `exits: ${this.#lastError}`);
+        if (isRolledBack) this.later(0, "exit", () => stopRolledBack(world, machine));
+        else this.later(exitDelayMs, "exit", () => crash(world, machine, "agent"));
+      },
+    };
+  }
+
+  /** Checks what must have happened before the agent promotes or repoints its server. */
+  #checked(server: LocalServer): LocalServer {
+    const { host } = this;
+    return {
+      ...server,
+      promote: (...args) => {
+        const { current } = this.state;
+        if (host.phase === "recovery" && this.hasPostmaster && current !== null) {
+          const token = formatToken(current);
+          this.require(
+            host.nodeState.promotedUnder === token,
+            "not-durable",
+            "starts a promotion that it has not recorded",
+          );
+          this.require(
+            host.config.prePromote === "" || this.#approved === token,
+            "not-approved",
+            "is promoted without pre_promote",
+          );
+        }
+        return server.promote(...args);
+      },
+      follow: (target) => {
+        this.require(
+          host.nodeState.pointedAt === formatToken(target.token),
+          "not-durable",
+          "follows a primary that it has not recorded",
+        );
+        return server.follow(target);
+      },
+    };
+  }
+
+  async #runHook({ role, token, signal }: HookCall): Promise<string | null> {
+    const { cluster } = this.host;
+    if (role !== "promoting") {
+      return this.call(1, `on_role_change ${role}`, () => {
+        this.host.announcedRole = role;
+        return null;
+      });
+    }
+    await sleep(this.clock, 1 + cluster.promotionWaits.drawHookMs(), signal);
+    if (signal?.aborted) return "was canceled";
+    if (cluster.chance(cluster.knobs.vetoChance)) {
+      cluster.marks.promotionRefusedByHook++;
+      return cluster.random.pick(["exited with 1", "timed out", "could not be run"]);
+    }
+    this.#approved = formatToken(token);
+    return null;
+  }
+
+  #network(): Network {
+    const { world, host, id } = this;
+    const oneWayMs = 1 + this.knobs.roundTripMs / 2;
+    const whyNoPrimary = (dsn: string) =>
+      this.call(2 * oneWayMs, "ask the primary", () => {
+        const other = host.cluster.servers[hostOf(dsn)];
+        return other?.phase === "primary" && host.reaches(other) ? null : "no primary answers";
+      });
+    return {
+      hostname: () => `n${id}`,
+      createTransport: ({ events }) => this.#transport(events),
+      request: async (address, request, timeoutMs) => {
+        const peer = this.#processes[hostOf(address)];
+        const events = peer?.events;
+        if (!events || !this.isAlive || !world.linked(id, peer.id)) throw new Error("connection refused");
+        const answer = new Promise<GuestResponse>((resolve) =>
+          peer.later(oneWayMs, request.kind, async () => {
+            const response = await events.onGuest(request, { name: "guest", address, certifies: () => true });
+            if (peer.isAlive && world.linked(peer.id, id)) this.later(oneWayMs, "response", () => resolve(response));
+          }),
+        );
+        return (await withTimeout(this.clock, timeoutMs, answer)) ?? Promise.reject(new Error("timed out"));
+      },
+      addressesOf: async () => [],
+      whyNoPrimary,
+      whyNotCopyable: whyNoPrimary,
+      isAuthenticated: () => true,
+      certificateEndMs: () => null,
+    };
+  }
+
+  #transport(events: TransportEvents): Transport {
+    const { world, id } = this;
+    let peers: number[] = [];
+    return {
+      start: async () => {
+        this.events = events;
+        for (const peer of this.#processes)
+          if (peer !== this) peer?.later(1, "connect", () => peer.events?.onConnect?.(id));
+      },
+      setPeers(list) {
+        peers = list.map((peer) => peer.id);
+      },
+      sendRaft: (message) => {
+        try {
+          if (this.isAlive) world.sendRaft(message, this.machine);
+        } catch (error) {
+          world.fail(error);
+        }
+      },
+      sendApp: (to, message) => this.isAlive && world.send(id, to, message),
+      connected: () => peers.filter((peer) => this.#processes[peer]?.events && world.linked(id, peer)),
+      failure: () => null,
+      roundTripMs: () => this.knobs.roundTripMs,
+      spoken: () => new Map(peers.map((peer) => [peer, spokenProtocol.newest])),
+      credentialsChanged: () => undefined,
+      stop: async () => undefined,
+    };
+  }
+}

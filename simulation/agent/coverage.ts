@@ -1,0 +1,94 @@
+/**
+ * Prints the share of the agent's code that the first schedules of `npm run sim -- --stack agent` execute. It counts lines of
+ * the compiled JavaScript, without comments, imports and lines that hold only punctuation.
+ */
+import { readFileSync } from "node:fs";
+import type { Profiler } from "node:inspector";
+import { Session } from "node:inspector/promises";
+
+const targetPercent = 85;
+const areas = {
+  consensus: [
+    "src/agent/raft-driver.js",
+    "src/agent/raft-settings.js",
+    "src/agent/state-machine.js",
+    "src/agent/submitter.js",
+    "src/agent/command-gate.js",
+    "src/agent/freshness.js",
+    "src/agent/informed.js",
+  ],
+  failover: [
+    "src/agent/parts.js",
+    "src/agent/courier.js",
+    "src/agent/leader-loop.js",
+    "src/agent/executor.js",
+    "src/agent/pledger.js",
+    "src/agent/promoter.js",
+    "src/agent/upstream.js",
+    "src/agent/handover.js",
+    "src/agent/departure.js",
+    "src/agent/afterlife.js",
+    "src/agent/proven-end.js",
+    "src/agent/succession.js",
+    "src/agent/tenure-end.js",
+    "src/agent/node-record.js",
+    "src/agent/rejoin-note.js",
+    "src/agent/server-watch.js",
+    "src/agent/sync-list-keeper.js",
+  ],
+  lease: ["src/agent/lease-keeper.js"],
+  membership: [
+    "src/agent/identity.js",
+    "src/agent/invitation.js",
+    "src/agent/member-keeper.js",
+    "src/agent/member-commands.js",
+    "src/agent/rivals.js",
+  ],
+};
+
+/** For each line of code, whether its first character was executed. */
+function executedLines({ url, functions }: Profiler.ScriptCoverage): boolean[] {
+  const text = readFileSync(new URL(url), "utf8");
+  const executed = new Uint8Array(text.length);
+  const ranges = functions.flatMap((one) => one.ranges);
+  // Inner ranges override the ranges that contain them.
+  ranges.sort((a, b) => a.startOffset - b.startOffset || b.endOffset - a.endOffset);
+  for (const { count, startOffset, endOffset } of ranges) executed.fill(Number(count > 0), startOffset, endOffset);
+  return [...text.matchAll(/^( *)(?![ /*]|import ).*\w/gm)].map(
+    ({ index, 1: indent = "" }) => executed[index + indent.length] === 1,
+  );
+}
+
+function print(name: string, lines: readonly boolean[]): number {
+  const count = lines.filter(Boolean).length;
+  const percent = (100 * count) / lines.length;
+  console.log(`${name.padEnd(12)} ${percent.toFixed(1)} % (${count} of ${lines.length} lines)`);
+  return percent;
+}
+
+const schedules = Number(process.argv[2] ?? 100);
+if (!Number.isInteger(schedules) || schedules < 1) {
+  console.error("usage: npm run sim:coverage -- [number of schedules]");
+  process.exit(2);
+}
+const session = new Session();
+session.connect();
+await session.post("Profiler.enable");
+await session.post("Profiler.startPreciseCoverage", { detailed: true });
+// Only code that is compiled after the profiler has started gets block counters.
+const { simulate } = await import("../world.js");
+for (let seed = 1; seed <= schedules; seed++) {
+  const { violation } = await simulate({ seed, nodes: 3, stack: "agent" });
+  if (violation !== null) throw new Error(`seed ${seed} failed`, { cause: violation });
+}
+const { result } = await session.post("Profiler.takePreciseCoverage");
+const all = Object.entries(areas).flatMap(([area, files]) => {
+  const lines = files.flatMap((file) => {
+    const script = result.find(({ url }) => url.endsWith(file));
+    if (script === undefined) throw new Error(`the simulator did not load ${file}`);
+    return executedLines(script);
+  });
+  print(area, lines);
+  return lines;
+});
+process.exitCode = print("total", all) >= targetPercent ? 0 : 1;

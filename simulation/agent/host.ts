@@ -1,0 +1,166 @@
+/** A modelled server, together with the files and faults of its machine that outlive an agent process. */
+import { unfitSource } from "../../src/control/lineage.js";
+import { formatToken, parseToken } from "../../src/control/token.js";
+import type { AgentConfig, Member } from "../../src/control/types.js";
+import type { RejoinNote } from "../../src/postgres/prepare/index.js";
+import type { RejoinIntent } from "../../src/postgres/types.js";
+import { emptyNodeState } from "../../src/storage/node-state.js";
+import type { Meta } from "../../src/storage/types.js";
+import { Server } from "../cluster/server.js";
+import { branchAt, commonEnd } from "../cluster/wal.js";
+import type { AgentKnobs, Outage } from "./knobs.js";
+
+/** How long `prepare` looks for a source before it starts the server with its old data. */
+const findSourceMs = 5000;
+
+/** The node that an address or a connection string names. */
+export function hostOf(text: string): number {
+  return Number(/\bn(\d+)/.exec(text)?.[1]) || -1;
+}
+
+export class AgentHost extends Server {
+  config!: AgentConfig;
+  meta!: Meta;
+  nodeState = emptyNodeState;
+  readonly stateFiles = new Map<string, string>();
+  rejoinNote: RejoinNote | null = null;
+  slots = new Set<string>();
+  primaryConninfo = "";
+  primarySlotName = "";
+  /** The value of `life` when a WAL receiver last connected. */
+  streamedInLife = -1;
+  /** The last role passed to `on_role_change`. */
+  announcedRole = "";
+  readonly outageUntilMs: Partial<Record<Outage, number>> = {};
+  #intent: RejoinIntent | null = null;
+
+  /** A node that is not one of the first members still has to register. */
+  install({ name, kind, tags, incarnation }: Member, isFirst: boolean, knobs: AgentKnobs): void {
+    const { id, cluster } = this;
+    const { vetoChance, slowHookChance, quorum } = cluster.knobs;
+    this.meta = {
+      format: 1,
+      nodeName: name,
+      incarnation,
+      clusterId: "c",
+      systemIdentifier: "1",
+      raftId: isFirst ? id : 0,
+    };
+    const peers = Array.from({ length: cluster.host.maxNodes }, (_, i) => ({
+      name: i + 1 === id ? name : `peer${i + 1}`,
+      host: `n${i + 1}`,
+      port: 1,
+    }));
+    this.config = {
+      ...{ nodeId: name, kind, tags, peers, raftPort: 1, httpPort: 0, listenAddresses: "*", bootstrap: false },
+      ...{ secretFile: "", tlsCertFile: "", tlsKeyFile: "", tlsCaFile: "", httpTokenFile: "", httpProtectReads: false },
+      ...{
+        httpTlsCertFile: "",
+        httpTlsKeyFile: "",
+        httpTlsCaFile: "",
+        stateDir: "",
+        markerKey: "",
+        walSpaceReserve: 0,
+      },
+      logLevel: "info",
+      advertiseDsn: `host=n${id}`,
+      synchronous: quorum ? "quorum" : "async",
+      failoverTimeoutMs: cluster.host.knobs.leaseMs,
+      unresponsiveTimeoutMs: knobs.unresponsiveTimeoutMs,
+      maximumLagOnFailover: cluster.maximumLag,
+      connectionWaitMs: 1000,
+      onRoleChange: "notify",
+      prePromote: vetoChance + slowHookChance > 0 ? "fence" : "",
+      prePromoteTimeoutMs: 60_000,
+      server: {
+        ...{ pgdata: "", bindir: "", socketDirectory: "", configFile: "", port: 5432, postmasterPid: 0 },
+        ...{ versionNum: 150_000, systemIdentifier: "1", dataChecksums: true },
+      },
+    };
+  }
+
+  /** The remaining duration of an outage; 0 if there is none. */
+  outageMs(kind: Outage): number {
+    const { healed, nowMs } = this.cluster.host;
+    return healed ? 0 : Math.max(0, (this.outageUntilMs[kind] ?? 0) - nowMs);
+  }
+
+  override goesOnFrom(old: AgentHost): void {
+    this.primaryConninfo = old.primaryConninfo;
+    this.primarySlotName = old.primarySlotName;
+    super.goesOnFrom(old);
+  }
+
+  requestRejoin(intent: RejoinIntent): void {
+    this.#intent = intent;
+    this.rejoin = {
+      token: parseToken(intent.token),
+      method: intent.method,
+      source: hostOf(intent.source.dsn),
+      phase: "due",
+    };
+  }
+
+  reaches(other: Server): boolean {
+    return this.cluster.dataLinked(this.id, other.id) && this.cluster.dataLinked(other.id, this.id);
+  }
+
+  /** Models `pg_replica prepare`, or `pg_replica join` on a node without data. */
+  protected override prepare(sinceMs = this.cluster.host.nowMs): void {
+    const { cluster, rejoin } = this;
+    if (rejoin === null) return;
+    const isIntact = rejoin.phase === "due";
+    const source = cluster.servers.find(
+      (one) =>
+        one?.phase === "primary" &&
+        this.reaches(one) &&
+        (rejoin.token === null ? one.mayWrite() : unfitSource(rejoin.token, one.markerToken) === null),
+    );
+    if (isIntact && branchAt(this.branch, this.written).timeline <= (this.#intent?.unpromotedOn ?? 0)) {
+      this.files?.forgetAfter(branchAt(this.branch, this.written));
+      this.#finishRejoin("unchanged");
+    } else if (source !== undefined) {
+      if (isIntact) cluster.marks[rejoin.method === "rewind" ? "rewindStarted" : "rebuildStarted"]++;
+      rejoin.phase = "destroyed";
+      this.#truncate(rejoin.method === "rebuild" ? 0 : Math.min(this.written, commonEnd(this.branch, source.branch)));
+      this.#copy(source);
+    } else if (isIntact && cluster.host.nowMs - sinceMs > findSourceMs) this.#finishRejoin("given-up");
+    else {
+      cluster.marks.rejoinWaitedForSource++;
+      this.later(250, "prepare again", () => this.prepare(sinceMs));
+    }
+  }
+
+  #copy(source: Server): void {
+    const { cluster } = this;
+    const { life } = source;
+    this.later(1 + cluster.delay(cluster.knobs.copyMeanMs), "copy", () => {
+      // A copy starts with a checkpoint, so it includes the marker that made the source acceptable.
+      const hasMarker = source.flushed >= (source.branch.markers[0]?.at ?? 0);
+      if (source.life !== life || source.phase !== "primary" || !this.reaches(source) || !hasMarker)
+        return this.prepare();
+      const isJoin = this.rejoin?.token === null;
+      this.restore({ ...source.data(), listOnDisk: null });
+      this.#truncate(source.flushed);
+      this.slots.clear();
+      if (isJoin && source.markerToken !== null)
+        this.nodeState = { ...this.nodeState, pointedAt: formatToken(source.markerToken) };
+      cluster.marks.rejoinDone++;
+      this.#finishRejoin("complete");
+    });
+  }
+
+  #truncate(end: number): void {
+    this.written = end;
+    this.flushed = end;
+    this.replayed = end;
+  }
+
+  #finishRejoin(ending: RejoinNote["ending"]): void {
+    const intent = this.#intent;
+    this.rejoinNote = intent && { ending, token: intent.token, unfinished: intent.unfinished ?? null };
+    this.rejoin = null;
+    this.phase = "down";
+    this.start();
+  }
+}

@@ -1,0 +1,22 @@
+/** Faults and settings that exist only in schedules with the real agent. */
+import { maxRoundTripMs } from "../../src/control/lease.js";
+import { Random } from "../random.js";
+
+const stream = 50;
+
+export const outages = ["storageStall", "rejectedReload", "failedLogin", "catalogLock"] as const;
+export type Outage = (typeof outages)[number];
+export type AgentKnobs = ReturnType<typeof drawAgentKnobs>;
+
+export function drawAgentKnobs(seed: number, leaseMs: number) {
+  const random = new Random(seed, stream);
+  return {
+    /** Added to every round trip between agents, even after the faults have ended. */
+    roundTripMs: random.chance(0.12) ? maxRoundTripMs(leaseMs) * random.between(0.4, 0.95) : 0,
+    outages: outages.filter(() => random.chance(0.15)),
+    outageEveryMs: leaseMs * random.between(1, 6),
+    outageMeanMs: leaseMs * random.between(0.3, 4),
+    unresponsiveTimeoutMs: leaseMs * random.pick([2, 5]),
+    supervisorMeanMs: random.pick([0.1, 0.1, 1, leaseMs / 100]),
+  };
+}

@@ -1,0 +1,250 @@
+/** Bugs in src/agent, found by schedules that run the real agent. */
+import type { Mutant } from "./mutant.js";
+
+const quorum = {
+  quorum: true,
+  witnesses: 0,
+  changesMode: false,
+  warmUpMs: 6000,
+  faultsMs: 15_000,
+  primaryFaultEveryMs: 2500,
+  machineFaultShare: 0.7,
+  shipMeanMs: 100,
+};
+const contested = { contestedEveryMs: 3000, primaryFaultEveryMs: 3000, machineFaultShare: 0 };
+const orphans = { postmasterCrashEveryMs: 2000, orphansLinger: 1 };
+const slowNetwork = { roundTripMs: 120 };
+const vetoes = { vetoChance: 0.5, warmUpMs: 0 };
+const slowHook = { slowHookChance: 1, promotionWaitMs: 45_000, warmUpMs: 0, faultsMs: 3000 };
+const accidents: Mutant["knobs"] = { outages: ["failedLogin", "rejectedReload"] };
+
+function bug(
+  name: string,
+  section: string,
+  text: string,
+  file: string,
+  edits: Record<string, string>,
+  knobs?: Mutant["knobs"],
+): Mutant {
+  const patches = Object.entries(edits).map(([find, replace]) => ({ file, find, replace }));
+  return { name, rule: `protocol ${section}`, text, stack: "agent", patches, knobs };
+}
+
+export const agent: readonly Mutant[] = [
+  bug(
+    "agent-read-barrier-drops-late-answers",
+    "5",
+    "The startup read barrier ignores an answer if a newer request has been sent.",
+    "src/agent/freshness.js",
+    {
+      "readIndex();": "this.asked = readIndex();",
+      "confirmed({ index }) {":
+        "confirmed({ index, token }) { if (token.sequence !== this.asked?.sequence) return false;",
+    },
+    slowNetwork,
+  ),
+  bug(
+    "agent-role-hook-skips-start",
+    "5",
+    "on_role_change is not called for a standby that starts, or returns from a rewind.",
+    "src/agent/hooks.js",
+    { 'else if (inRecovery && last?.role !== "standby")': "else if (false)" },
+  ),
+  bug(
+    "agent-role-hook-skips-promotion",
+    "5",
+    "on_role_change is not called when a standby becomes the primary.",
+    "src/agent/hooks.js",
+    { 'if (command === "") return;': 'if (command === "" || role === "primary") return;' },
+  ),
+  bug(
+    "agent-pre-promote-fails-open",
+    "3",
+    "Only an exit code of pre_promote refuses a promotion; a timeout does not.",
+    "src/agent/hooks.js",
+    { "return failure === null ?": 'return !failure?.startsWith("exited") ?' },
+    vetoes,
+  ),
+  bug(
+    "agent-promotes-before-hook",
+    "3",
+    "Recovery ends before pre_promote has answered.",
+    "src/agent/promoter.js",
+    { "!hooks.mayVeto && (list": "(list" },
+    vetoes,
+  ),
+  bug(
+    "agent-promotion-not-awaited",
+    "7",
+    "The server is promoted before the promotion is on disk.",
+    "src/agent/promoter.js",
+    { "await this.#parts.record.savePromotion": "void this.#parts.record.savePromotion" },
+  ),
+  bug(
+    "agent-marker-not-awaited",
+    "3",
+    "The server opens while its marker is still being written.",
+    "src/agent/promoter.js",
+    {
+      "server.writeMarker({ token, parent, node, markerKey }).then(() => true)":
+        "(server.writeMarker({ token, parent, node, markerKey }).catch(() => {}), true)",
+    },
+  ),
+  bug(
+    "agent-fork-not-recorded",
+    "3a",
+    "In quorum mode the switch point is never proposed, so no standby follows.",
+    "src/agent/promoter.js",
+    { 'await this.#parts.executor.propose({ type: "marked", token, ...fork });': "" },
+    quorum,
+  ),
+  bug(
+    "agent-promotion-wait-not-sent",
+    "2",
+    "The leader is not told that a promotion is waiting for a hook or a repair.",
+    "src/agent/parts.js",
+    { "promotionWait && { promotionWait }": "null" },
+    slowHook,
+  ),
+  bug("agent-pledge-not-written", "7", "A pledge is kept only in memory.", "src/agent/node-record.js", {
+    "writeNodeState(next)": 'writeNodeState({ ...next, pledge: "0.0" })',
+  }),
+  bug(
+    "agent-upstream-not-awaited",
+    "7",
+    "A standby is repointed before its new upstream is on disk.",
+    "src/agent/executor.js",
+    { "await this.record.savePointedAt(token)": "void this.record.savePointedAt(token)" },
+  ),
+  bug(
+    "agent-rejoin-not-recorded",
+    "7",
+    "A rejoin starts without a record that the node's WAL no longer counts.",
+    "src/agent/executor.js",
+    { "await this.record.saveRejoin(action.token);": "" },
+    quorum,
+  ),
+  bug(
+    "agent-follows-instead-of-rejoin",
+    "5",
+    "A diverged node follows the new primary without a rewind.",
+    "src/agent/executor.js",
+    { "return this.#rejoin(action);": "return this.#follow(action);" },
+    quorum,
+  ),
+  bug(
+    "agent-reconciler-stops-after-error",
+    "5",
+    "The reconciler never runs again after a failed step.",
+    "src/agent/executor.js",
+    { "this.#running = false; this.#watch.doubt();": "this.#watch.doubt();" },
+    accidents,
+  ),
+  bug(
+    "agent-demotion-keeps-server",
+    "5",
+    "A replaced primary is fenced but not stopped.",
+    "src/agent/executor.js",
+    { "return this.#departure.demote();": "return;" },
+    contested,
+  ),
+  bug(
+    "agent-rejoin-note-ignored",
+    "5a",
+    "The agent does not learn that its rejoin has completed.",
+    "src/agent/rejoin-note.js",
+    { "return { ...state, pointedAt: token };": "return state;" },
+    quorum,
+  ),
+  bug(
+    "agent-lease-restamped",
+    "4.2",
+    "The lease counts from the confirmation instead of the request.",
+    "src/agent/lease-keeper.js",
+    { ".renew(token, stampNs, leaseMs)": ".stamp().then((now) => this.#options.link.renew(token, now, leaseMs))" },
+    contested,
+  ),
+  bug(
+    "agent-lease-too-long",
+    "4.1",
+    "The holder extends its lease for longer than the leader waits.",
+    "src/agent/lease-keeper.js",
+    { ".renew(token, stampNs, leaseMs)": ".renew(token, stampNs, 2 * leaseMs)" },
+    contested,
+  ),
+  bug(
+    "agent-renews-without-leader",
+    "4.2",
+    "A holder that knows no Raft leader confirms its own renewal.",
+    "src/agent/lease-keeper.js",
+    { 'this.#problems.tell("the lease is not renewed: no Raft leader is known");': "this.confirmed(token, stampNs);" },
+  ),
+  bug(
+    "agent-grant-not-delayed",
+    "4.1",
+    "The leader grants a lease without asking whether the previous one has expired.",
+    "src/agent/leader-loop.js",
+    { "this.#grantor.mayGrant(state, now)": '{ ok: true, why: "" }' },
+    contested,
+  ),
+  bug(
+    "agent-new-leader-does-not-wait",
+    "4.2",
+    "A new leader assumes that the leases of its predecessors have expired.",
+    "src/agent/leader-loop.js",
+    { "electionElapsedMs: status.electionElapsedMs, });": "electionElapsedMs: 1e9 });" },
+    contested,
+  ),
+  bug(
+    "agent-release-with-orphans",
+    "4.3",
+    "The lease is released before the backends of a dead postmaster have exited.",
+    "src/agent/afterlife.js",
+    { "const haveEnded = () =>": "const haveEnded = () => true ??" },
+    orphans,
+  ),
+  bug(
+    "agent-sync-list-not-set",
+    "3a",
+    "The synchronous standbys are recorded as set, but the server is not told.",
+    "src/agent/sync-list-keeper.js",
+    { "await this.#server.setSyncList(list, deadlineMs);": "", "return wasStrange && !isThere;": "return false;" },
+    quorum,
+  ),
+  bug(
+    "agent-slot-of-other-token",
+    "5",
+    "A standby asks for a slot that is named after another promotion.",
+    "src/agent/upstream.js",
+    { "memberSlotName(selfId, token)": "memberSlotName(selfId, this.#watch.last?.markerToken ?? token)" },
+  ),
+  bug(
+    "agent-driver-sends-before-sync",
+    "7",
+    "Votes and acknowledgements are sent before the Raft log is durable.",
+    "src/agent/raft-driver.js",
+    { "of ready.messages)": "of [...ready.messages, ...ready.messagesAfterPersist])" },
+  ),
+  bug(
+    "agent-driver-skips-hard-state",
+    "7",
+    "A change of term or vote is written only together with entries.",
+    "src/agent/raft-driver.js",
+    { "return ready.hardState !== undefined ||": "return" },
+  ),
+  bug(
+    "agent-driver-ignores-stored-snapshot",
+    "7",
+    "A restarted agent starts from an empty state instead of its snapshot.",
+    "src/agent/raft-driver.js",
+    { "snapshot.data.length > 0 ?": "snapshot.index === 1 ?" },
+  ),
+  bug(
+    "agent-position-not-reported",
+    "3",
+    "Position reports reach the leader only from its own node.",
+    "src/agent/courier.js",
+    { "leader.report(from,": "if (from === this.#options.selfId) leader.report(from," },
+    quorum,
+  ),
+];

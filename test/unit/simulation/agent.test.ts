@@ -1,0 +1,31 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { outages } from "../../../simulation/agent/knobs.js";
+import { Marks } from "../../../simulation/marks.js";
+import { Trace } from "../../../simulation/trace.js";
+import { simulate, sound } from "../../../simulation/world.js";
+
+test("real agents keep every guarantee through crashes and outages, and recover afterwards", async () => {
+  const marks = new Marks();
+  const faults = { ...sound, clusterKnobs: { outages: [...outages] } };
+  for (let seed = 1; seed <= 8; seed++) {
+    const result = await simulate({ seed, nodes: 2 + (seed % 4), stack: "agent", faults: seed > 4 ? faults : sound });
+    assert.equal(result.violation, null, `seed ${seed}: ${result.violation?.message}`);
+    marks.add(result.marks);
+  }
+  for (const name of [...outages, "opened", "writePromised", "rejoinDone", "hostCrash"]) {
+    assert.ok(Reflect.get(marks, name) > 0, `${name} never happened`);
+  }
+});
+
+test("the same seed gives the same events and log lines", async () => {
+  async function traceOf(seed: number): Promise<string> {
+    const trace = new Trace(1_000_000);
+    await simulate({ seed, nodes: 3, stack: "agent", trace });
+    return trace.lines().join("\n");
+  }
+  const first = await traceOf(1);
+  assert.match(first, /this server is the primary/);
+  assert.ok((await traceOf(2)) !== first);
+  assert.ok((await traceOf(1)) === first);
+});
