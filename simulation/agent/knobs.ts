@@ -18,5 +18,9 @@ export function drawAgentKnobs(seed: number, leaseMs: number) {
     outageMeanMs: leaseMs * random.between(0.3, 4),
     unresponsiveTimeoutMs: leaseMs * random.pick([2, 5]),
     supervisorMeanMs: random.pick([0.1, 0.1, 1, leaseMs / 100]),
+    /** The primary is cut off from the other agents for longer than a failover takes, but not from its clients. */
+    isolatesPrimary: random.chance(0.15),
+/** After this long without a writable primary, faults pause until there is one. A cluster that stays down tests little. */
+pauseFaultsAfterMs: leaseMs * random.pick([1.5, 2, 4, Number.POSITIVE_INFINITY]),
   };
 }

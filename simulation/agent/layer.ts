@@ -16,6 +16,7 @@ import type { AppMessage } from "../../src/transport/types.js";
 import { Cluster } from "../cluster/cluster.js";
 import { ClusterLayer } from "../cluster/layer.js";
 import type { Branch } from "../cluster/wal.js";
+import { EventKind } from "../event-kind.js";
 import type { AgentRunner, Machine, Scope } from "../layer.js";
 import { start } from "../lifecycle.js";
 import type { SimulatedNode } from "../simulated-node.js";
@@ -74,7 +75,39 @@ export class AgentLayer extends ClusterLayer implements AgentRunner {
     const snapshot = super.begin(voters);
     this.cluster.newest = this.cluster.states.at(1);
     for (const kind of this.knobs.outages) this.#scheduleOutage(kind);
-    return snapshot;
+    if (this.knobs.isolatesPrimary) this.#scheduleIsolation();
+    if (Number.isFinite(this.knobs.pauseFaultsAfterMs)) this.#paceFaults(Number.NEGATIVE_INFINITY);
+return snapshot;
+}
+
+#paceFaults(writableAtMs: number): void {
+const world = this.#world;
+const { nowMs, knobs } = world;
+const { servers } = this.cluster;
+if (world.healed) return;
+const lastMs = servers.some((host) => host?.mayWrite()) ? nowMs : writableAtMs;
+if (nowMs - lastMs > this.knobs.pauseFaultsAfterMs) {
+world.calmUntilMs = Math.max(world.calmUntilMs, nowMs + knobs.leaseMs);
+world.network.unite();
+this.cluster.uniteData();
+for (const host of servers) host?.start();
+}
+world.schedule(knobs.leaseMs / 4, 0, { name: "pace faults", run: () => this.#paceFaults(lastMs) });
+}
+
+  #scheduleIsolation(): void {
+    const world = this.#world;
+    const { random, servers } = this.cluster;
+    const { leaseMs } = world.knobs;
+    const run = () => {
+      if (world.healed) return;
+      this.#scheduleIsolation();
+      const primary = servers.find((host) => host?.mayWrite());
+      if (primary === undefined || world.calm || !world.injects("isolation", primary.id)) return;
+      world.network.split(servers.length - 1, [primary.id]);
+      world.queue.push(world.nowMs + 3 * leaseMs, EventKind.unite, 0, 0, undefined);
+    };
+    world.schedule(leaseMs * random.between(2, 5), 0, { name: "isolation", run });
   }
 
   /** An outage hits one node, or all of them as with shared storage or a replicated lock. */

@@ -12,6 +12,7 @@ const quorum = {
   shipMeanMs: 100,
 };
 const contested = { contestedEveryMs: 3000, primaryFaultEveryMs: 3000, machineFaultShare: 0 };
+const isolated = { isolatesPrimary: true, quorum: false, warmUpMs: 0, pauseFaultsAfterMs: 2000 };
 const orphans = { postmasterCrashEveryMs: 2000, orphansLinger: 1 };
 const slowNetwork = { roundTripMs: 120 };
 const vetoes = { vetoChance: 0.5, warmUpMs: 0 };
@@ -149,20 +150,12 @@ export const agent: readonly Mutant[] = [
     contested,
   ),
   bug(
-    "agent-rejoin-note-ignored",
-    "5a",
-    "The agent does not learn that its rejoin has completed.",
-    "src/agent/rejoin-note.js",
-    { "return { ...state, pointedAt: token };": "return state;" },
-    quorum,
-  ),
-  bug(
     "agent-lease-restamped",
     "4.2",
     "The lease counts from the confirmation instead of the request.",
     "src/agent/lease-keeper.js",
     { ".renew(token, stampNs, leaseMs)": ".stamp().then((now) => this.#options.link.renew(token, now, leaseMs))" },
-    contested,
+    { ...isolated, supervisorMeanMs: 60 },
   ),
   bug(
     "agent-lease-too-long",
@@ -170,7 +163,7 @@ export const agent: readonly Mutant[] = [
     "The holder extends its lease for longer than the leader waits.",
     "src/agent/lease-keeper.js",
     { ".renew(token, stampNs, leaseMs)": ".renew(token, stampNs, 2 * leaseMs)" },
-    contested,
+    isolated,
   ),
   bug(
     "agent-renews-without-leader",

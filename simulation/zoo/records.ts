@@ -57,7 +57,7 @@ export function writeRecords(
  */
 export function drawing(): string {
   const hash = createHash("sha256");
-  for (const stack of ["raft", "whole"] as const) {
+  for (const stack of ["raft", "whole", "agent"] as const) {
     for (let seed = 1; seed <= 100; seed++) {
       const { knobs, layer } = new World({ seed, nodes: 3 + (seed % 3), stack });
       hash.update(JSON.stringify([knobs, layer.knobs]));

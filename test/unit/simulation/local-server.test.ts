@@ -1,0 +1,42 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { AgentLayer } from "../../../simulation/agent/layer.js";
+import { modelServer } from "../../../simulation/agent/local-server.js";
+import { Process } from "../../../simulation/agent/process.js";
+import { sound, World } from "../../../simulation/world.js";
+import { checkContract, token } from "./local-server-contract.js";
+
+test("the modelled server meets the LocalServer contract", async (t) => {
+  const faultsMs = 600_000;
+  const faults = { ...sound, clusterKnobs: { faultsMs, segmentRecords: 0 } };
+  const world = new World({ seed: 1, nodes: 2, stack: "agent", faults, set: { initialVoters: 2 } });
+  const layer = world.layer as AgentLayer;
+  // The test takes the place of the agents, and no fault is injected.
+  t.mock.method(layer, "launch", () => undefined);
+  world.calmUntilMs = faultsMs;
+  const ended = world.runAgents(layer).then(({ violation }) => assert.fail(violation?.message));
+
+  async function attach(id: number): Promise<Process> {
+    const create = () => new Process(world, world.nodes[id]!, layer.cluster.servers[id]!, layer.knobs);
+    const early = create();
+    assert.ok(await early.until(() => early.host.reachable, faultsMs));
+    return create();
+  }
+
+  async function check(): Promise<void> {
+    const first = await attach(1);
+    first.host.grantWord(token);
+    first.host.extendWord(token, Number.POSITIVE_INFINITY);
+    await checkContract({
+      first: modelServer(first, () => undefined),
+      firstDsn: "host=n1",
+      markerKey: "",
+      startSecond: async () => modelServer(await attach(2), () => undefined),
+      killFirst: async () => first.host.killPostmaster(),
+      async until(what, isMet) {
+        while (!(await isMet())) assert.ok(world.nowMs < faultsMs, what);
+      },
+    });
+  }
+  await Promise.race([check(), ended]).finally(() => world.fail("the test has ended"));
+});
