@@ -134,8 +134,17 @@ async function makeConsistencyReachable(rejoin: Rejoin, source: Source, control:
   const minRecoveryPoint = endOfLastRecord(parseLsn(control.minRecoveryPoint), control);
   const path = join(rejoin.shadow.path, "global", "pg_control");
   replaceFileDurably(path, changeControlFile(readFileSync(path), { minRecoveryPoint }));
-  const sql = "SELECT pg_switch_wal() WHERE pg_current_wal_flush_lsn() < $1";
-  await connected(source, (client) => client.query(sql, [formatLsn(minRecoveryPoint)])).catch((error: unknown) => {
+  await connected(source, async (client) => {
+    const unflushed = await client.query("SELECT 1 WHERE pg_current_wal_flush_lsn() < $1", [
+      formatLsn(minRecoveryPoint),
+    ]);
+    if (unflushed.rows.length === 0) return;
+    await client.query("SELECT pg_switch_wal()").catch((error: unknown) => {
+      // A new primary is fenced until a standby has its marker, which may have to be this node.
+      if (errorCode(error) === "25006") return client.query("CHECKPOINT");
+      throw error;
+    });
+  }).catch((error: unknown) => {
     // Without the privilege, the node receives the rest by streaming.
     if (errorCode(error) !== "42501") throw error;
   });
