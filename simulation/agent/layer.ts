@@ -10,7 +10,7 @@ import {
 } from "../../src/control/index.js";
 import { longestLeaseMs } from "../../src/control/lease.js";
 import type { Token } from "../../src/control/types.js";
-import type { NodeId } from "../../src/raft/types.js";
+import type { NodeId, RaftNode } from "../../src/raft/types.js";
 import type { NodeState } from "../../src/storage/types.js";
 import type { AppMessage } from "../../src/transport/types.js";
 import { Cluster } from "../cluster/cluster.js";
@@ -77,23 +77,23 @@ export class AgentLayer extends ClusterLayer implements AgentRunner {
     for (const kind of this.knobs.outages) this.#scheduleOutage(kind);
     if (this.knobs.isolatesPrimary) this.#scheduleIsolation();
     if (Number.isFinite(this.knobs.pauseFaultsAfterMs)) this.#paceFaults(Number.NEGATIVE_INFINITY);
-return snapshot;
-}
+    return snapshot;
+  }
 
-#paceFaults(writableAtMs: number): void {
-const world = this.#world;
-const { nowMs, knobs } = world;
-const { servers } = this.cluster;
-if (world.healed) return;
-const lastMs = servers.some((host) => host?.mayWrite()) ? nowMs : writableAtMs;
-if (nowMs - lastMs > this.knobs.pauseFaultsAfterMs) {
-world.calmUntilMs = Math.max(world.calmUntilMs, nowMs + knobs.leaseMs);
-world.network.unite();
-this.cluster.uniteData();
-for (const host of servers) host?.start();
-}
-world.schedule(knobs.leaseMs / 4, 0, { name: "pace faults", run: () => this.#paceFaults(lastMs) });
-}
+  #paceFaults(writableAtMs: number): void {
+    const world = this.#world;
+    const { nowMs, knobs } = world;
+    const { servers } = this.cluster;
+    if (world.healed) return;
+    const lastMs = servers.some((host) => host?.mayWrite()) ? nowMs : writableAtMs;
+    if (nowMs - lastMs > this.knobs.pauseFaultsAfterMs) {
+      world.calmUntilMs = Math.max(world.calmUntilMs, nowMs + knobs.leaseMs);
+      world.network.unite();
+      this.cluster.uniteData();
+      for (const host of servers) host?.start();
+    }
+    world.schedule(knobs.leaseMs / 4, 0, { name: "pace faults", run: () => this.#paceFaults(lastMs) });
+  }
 
   #scheduleIsolation(): void {
     const world = this.#world;
@@ -191,12 +191,7 @@ world.schedule(knobs.leaseMs / 4, 0, { name: "pace faults", run: () => this.#pac
     const parts = process?.agent.parts;
     if (!parts) return;
     const { machine: node, host, world } = process;
-    if (node.core === null) {
-      node.core = parts.driver.core;
-      node.applied = 0;
-      node.seen.take(node.core);
-      world.checker.started(id, node.seen);
-    }
+    if (node.core === null) this.#attach(node, parts.driver.core);
     world.observe(node);
     this.#noteApplied(node);
     const { pledgedFor } = parts.executor.pledger;
@@ -211,6 +206,24 @@ world.schedule(knobs.leaseMs / 4, 0, { name: "pace faults", run: () => this.#pac
     }
     const wait = parts.executor.promotionWait;
     process.promotionWait = wait && { ...wait, sinceMs: process.promotionWait?.sinceMs ?? world.nowMs };
+  }
+
+  #attach(node: SimulatedNode, core: RaftNode): void {
+    const world = this.#world;
+    node.core = core;
+    node.applied = 0;
+    node.seen.take(core);
+    world.checker.started(node.id, node.seen);
+    // A leader can commit an entry and change the voters in one event. The commit must be checked against the old voters.
+    const proposeConfChange = core.proposeConfChange.bind(core);
+    core.proposeConfChange = (...args) => {
+      try {
+        world.observe(node);
+      } catch (error) {
+        world.fail(error);
+      }
+      return proposeConfChange(...args);
+    };
   }
 
   #noteApplied(node: SimulatedNode): void {
