@@ -31,12 +31,13 @@ it("nodes one release apart talk; farther apart both say which one is too old, a
     return said(c, onC) && said(a, onA);
   });
   assert.deepEqual([c.transport.connected(), a.raft, a.app], [[], [], []]);
-  const place = { host: "127.0.0.1", port: c.port, secret: null, tls: null, timeoutMs: 5000 };
+  const future = await startNode(t, 4, { protocol: { oldest: 98, newest: 99 } });
+  const place = { host: "127.0.0.1", port: future.port, secret: null, tls: null, timeoutMs: 5000 };
   await assert.rejects(
     guestRequest(place, { kind: "clusterInfo" }),
-    /speaks versions 2 to 3 of the peer protocol, this node version 1/,
+    /speaks versions 98 to 99 of the peer protocol, this node versions 1 to/,
   );
-  assert.deepEqual(c.guests, []);
+  assert.deepEqual(future.guests, []);
 });
 
 it("each node knows the newest version that a member speaks, whoever dialed, and keeps it while that one is away", async (t) => {
