@@ -3,6 +3,7 @@ import { Duplex } from "node:stream";
 import pg from "pg";
 import { databaseOf, expandHosts, withParameters } from "./conninfo.js";
 import { connectWithLibpq } from "./libpq.js";
+import { LoginError } from "./login-error.js";
 
 export interface ConnectionOptions {
   readonly application_name?: string;
@@ -72,7 +73,13 @@ export async function openSession(dsn: string, options: ConnectionOptions, encod
     target_session_attrs: "any",
   });
   const settings = { ...sessionSettings, statement_timeout: String(options.query_timeout ?? 0) };
-  return connectWithLibpq(conninfo, settingOptions(settings), options.connectionTimeoutMillis ?? loginDeadlineMs);
+  const deadlineMs = options.connectionTimeoutMillis ?? loginDeadlineMs;
+  return connectWithLibpq(conninfo, settingOptions(settings), deadlineMs).catch((error: unknown) => {
+    // A library that is missing (class 58) or cannot be loaded (XX) ends every session. Only a superuser may override the setting.
+    if (!(error instanceof LoginError) || !/^(58|XX)/.test(error.code ?? "")) throw error;
+    const withoutLibraries = settingOptions({ ...settings, session_preload_libraries: "" });
+    return connectWithLibpq(conninfo, withoutLibraries, deadlineMs).catch(() => Promise.reject(error));
+  });
 }
 
 /**

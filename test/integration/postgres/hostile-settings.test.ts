@@ -85,6 +85,7 @@ test("the agent gets in where a library that is to be loaded for its role is mis
   try {
     await before.query("ALTER ROLE current_user SET session_preload_libraries = 'not there'");
     assert.deepEqual(await after.query(question), [wanted]);
+    assert.deepEqual((await withConnection(server.dsn, {}, (peer) => peer.query(question))).rows, [wanted]);
   } finally {
     await before.query("ALTER ROLE current_user RESET session_preload_libraries");
     before.close();
