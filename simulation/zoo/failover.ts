@@ -144,12 +144,26 @@ export const failover: readonly Mutant[] = [
       },
     ],
   },
-  cluster(
-    "nofailover-skipped",
-    "protocol 3",
-    "The best position is passed over when its node is tagged nofailover.",
-    "nofailoverSkipped",
-  ),
+  {
+    ...cluster(
+      "nofailover-skipped",
+      "protocol 3",
+      "The best position is passed over when its node is tagged nofailover.",
+      "nofailoverSkipped",
+    ),
+    knobs: {
+      quorum: true,
+      changesMode: false,
+      membershipEveryMs: Number.POSITIVE_INFINITY,
+      totalRestartEveryMs: Number.POSITIVE_INFINITY,
+      witnesses: 0,
+      warmUpMs: 6000,
+      primaryFaultEveryMs: 3000,
+      machineFaultShare: 0.7,
+      tagEveryMs: 700,
+      nofailoverShare: 1,
+    },
+  },
   cluster(
     "judges-by-timeline",
     "protocol 5",
