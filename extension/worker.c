@@ -51,6 +51,16 @@ static Worker workers[] = {
 	pg_replica_sql_commands, pg_replica_sql_clean_up},
 };
 
+static void
+reload_if_pending(void)
+{
+	if (ConfigReloadPending)
+	{
+		ConfigReloadPending = false;
+		ProcessConfigFile(PGC_SIGHUP);
+	}
+}
+
 /* Waits for a socket, and meanwhile does what an idle backend must do. */
 static void
 wait_for(int fd, int event)
@@ -60,11 +70,7 @@ wait_for(int fd, int event)
 		proc_exit(1);
 	QueryCancelPending = false;
 	CHECK_FOR_INTERRUPTS();
-	if (ConfigReloadPending)
-	{
-		ConfigReloadPending = false;
-		ProcessConfigFile(PGC_SIGHUP);
-	}
+	reload_if_pending();
 	if (catchupInterruptPending)
 		ProcessCatchupInterrupt();
 	(void) WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_EXIT_ON_PM_DEATH | event, fd, -1, PG_WAIT_EXTENSION);
@@ -142,11 +148,7 @@ run_command(const WorkerCommand *command, List *request, StringInfo reply)
 	if (command->name == NULL || list_length(request) <= command->min_arguments)
 		elog(ERROR, "invalid pg_replica worker request \"%s\"", (char *) linitial(request));
 	/* The signal may have arrived together with the request. */
-	if (ConfigReloadPending)
-	{
-		ConfigReloadPending = false;
-		ProcessConfigFile(PGC_SIGHUP);
-	}
+	reload_if_pending();
 	appendStringInfoString(reply, "{\"result\":");
 	start = reply->len;
 	command->run(list_copy_tail(request, 1), reply);

@@ -4,10 +4,10 @@
  */
 import { Socket } from "node:net";
 import pg from "pg";
-import { formatConninfo, parseConninfo, toClientConfig } from "../conninfo.js";
+import { databaseOf, formatConninfo, parseConninfo, toClientConfig } from "../conninfo.js";
 import { messageOf, ServerError } from "../errors.js";
 import { Queue } from "./queue.js";
-import { applicationName, databaseOf, newerSessionSettings, roleOf, sessionSettings } from "./session-settings.js";
+import { applicationName, newerSessionSettings, roleOf, sessionSettings } from "./session-settings.js";
 import type { Row, Session, Statements } from "./types.js";
 
 export interface SessionOptions {

@@ -8,11 +8,6 @@ export function roleOf(dsn: string): string {
   return parseConninfo(dsn).get("user") || userInfo().username;
 }
 
-/** The database that holds the promotion marker. */
-export function databaseOf(dsn: string): string {
-  return parseConninfo(dsn).get("dbname") || "postgres";
-}
-
 /** These override server, role and database settings, none of which may change what the agent's statements mean. */
 export const sessionSettings: Readonly<Record<string, string>> = {
   search_path: "pg_catalog",

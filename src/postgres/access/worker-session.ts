@@ -1,6 +1,7 @@
 /** Runs SQL in the extension's SQL worker (extension/worker_sql.c), which needs no login and no connection slot. */
+import { databaseOf } from "../conninfo.js";
 import { Queue } from "./queue.js";
-import { applicationName, databaseOf, newerSessionSettings, roleOf, sessionSettings } from "./session-settings.js";
+import { applicationName, newerSessionSettings, roleOf, sessionSettings } from "./session-settings.js";
 import type { AccessOptions, Row, Session, Statements } from "./types.js";
 import { WorkerChannel } from "./worker-channel.js";
 
