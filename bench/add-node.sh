@@ -7,4 +7,4 @@ source "$(dirname "${BASH_SOURCE[0]}")/../scripts/lib.sh"
 
 # The last line of standard output is the result.
 prepare_everything >&2
-exec env PG_CONFIG="$PG_CONFIG" node build/bench/add-node.js "$@"
+exec env PG_CONFIG="$PG_CONFIG" node build/bench/clone/add-node.js "$@"

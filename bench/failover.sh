@@ -11,4 +11,4 @@ source "$(dirname "${BASH_SOURCE[0]}")/../scripts/lib.sh"
 
 # The last line of standard output is the result.
 prepare_everything >&2
-exec node build/bench/failover.js --bindir "$("$PG_CONFIG" --bindir)" "$@"
+exec node build/bench/failover/main.js --bindir "$("$PG_CONFIG" --bindir)" "$@"

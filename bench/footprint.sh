@@ -7,4 +7,4 @@ source "$(dirname "${BASH_SOURCE[0]}")/../scripts/lib.sh"
 
 # The last line of standard output is the result.
 prepare_everything >&2
-exec node build/bench/footprint.js --bindir "$("$PG_CONFIG" --bindir)" "$@"
+exec node build/bench/resources/footprint.js --bindir "$("$PG_CONFIG" --bindir)" "$@"

@@ -8,4 +8,4 @@ source "$(dirname "${BASH_SOURCE[0]}")/../scripts/lib.sh"
 # The last line of standard output is the result.
 { need_node; install_npm_packages; npm run -s build; } >&2
 # The bare appends need a thread a file; the nodes themselves keep Node's own number.
-UV_THREADPOOL_SIZE=16 exec node build/bench/raft.js "$@"
+UV_THREADPOOL_SIZE=16 exec node build/bench/raft/main.js "$@"

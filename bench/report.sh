@@ -5,4 +5,4 @@ set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/../scripts/lib.sh"
 
 { need_node; install_npm_packages; npm run -s build; } >&2
-exec node build/bench/report.js "$@"
+exec node build/bench/report/main.js "$@"

@@ -4,7 +4,7 @@
  *
  * Told that the server is read-only, they would hang up, try the other hosts and come again: each time a process, a handshake
  * and a password check, on the processor that the promotion needs. And who tries only once would fail for a few milliseconds.
- * The agent says when (src/agent/arrivals.ts). This is no part of the fence: who has waited is fenced like everybody else.
+ * The agent says when (src/agent/server/connection-hold.ts). This is no part of the fence: who has waited is fenced like everybody else.
  */
 #include "pg_replica.h"
 

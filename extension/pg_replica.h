@@ -311,7 +311,7 @@ extern int	pg_replica_promised_standbys(void);
 
 /* ---- the names of members (member_names.c) ---- */
 
-/* memberName() in src/postgres/slots.ts */
+/* memberName() in src/postgres/replication/slots.ts */
 #define PG_REPLICA_MEMBER_PREFIX "pg_replica_"
 
 extern void pg_replica_check_member_name(XactEvent event);

@@ -8,7 +8,7 @@
  * walsender in its own, together with its pid, since a slot of the walsender array is used again.
  *
  * A process writes its generation while it reads the file, so it may act by the rest of that file a moment later: a list
- * is in force once all have read a second generation after the one that brought it (src/postgres/sync-list.ts).
+ * is in force once all have read a second generation after the one that brought it (src/postgres/replication/sync-standbys.ts).
  */
 #include "pg_replica.h"
 

@@ -123,7 +123,7 @@ is_slot_to_come(const char *prefix, const char *wanted)
 }
 
 /*
- * A new primary makes its standbys' slots while they turn to it (src/agent/slot-keeper.ts). One that comes first would be refused,
+ * A new primary makes its standbys' slots while they turn to it (src/agent/server/slots.ts). One that comes first would be refused,
  * and try again only after wal_retrieve_retry_interval. This decides nothing: which slot it asks for is checked as always.
  */
 static void
@@ -137,7 +137,7 @@ wait_for_slot(const char *member)
 	if (member == NULL || strncmp(member, PG_REPLICA_MEMBER_PREFIX, strlen(PG_REPLICA_MEMBER_PREFIX)) != 0 ||
 		pg_replica_lease_remaining_ms(&lease) == 0)
 		return;
-	/* memberSlotName() in src/postgres/slots.ts */
+	/* memberSlotName() in src/postgres/replication/slots.ts */
 	prefix = psprintf("%s_", member);
 	wanted = psprintf("%s" UINT64_FORMAT "_" UINT64_FORMAT, prefix, lease.token.term, lease.token.index);
 	while (is_slot_to_come(prefix, wanted) && pg_replica_boottime_ns() < limit_ns)

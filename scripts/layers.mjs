@@ -19,22 +19,10 @@ const rules = {
 /** The agent's entry points and adapters. The rest of the agent runs in the simulator and must use its `Environment`. */
 const adapters = [
   "src/agent/process/",
-  "src/agent/main.ts",
-  "src/agent/blocking-stdio.ts",
-  "src/agent/witness.ts",
-  "src/agent/stand-in.ts",
-  "src/agent/stand-in-config.ts",
-  "src/agent/supervisor-link.ts",
-  "src/agent/no-supervisor.ts",
-  "src/agent/no-server.ts",
-  "src/agent/garbage.ts",
-  "src/agent/credentials.ts",
-  "src/agent/secret-files.ts",
-  "src/agent/local-socket.ts",
-  "src/agent/http-endpoint.ts",
-  "src/agent/readiness-probes.ts",
-  "src/agent/add-command.ts",
-  "src/agent/space-commands.ts",
+  "src/agent/api/local-socket.ts",
+  "src/agent/api/http-endpoint.ts",
+  "src/agent/commands/add.ts",
+  "src/agent/commands/tablespace.ts",
 ];
 const isAdapter = (path) => adapters.some((adapter) => `src/${path}`.startsWith(adapter));
 

@@ -2,7 +2,7 @@
  * The holder's side of the primary lease around a simulated node: the messages between agents and the word (token,
  * deadline) in shared memory. The leader's side is the product's own LeaseGrantor.
  */
-import { type FencingToken, noToken, sameToken } from "./state-machine.js";
+import { type FencingToken, noToken, sameToken } from "./raft/state-machine.js";
 
 /** What agents send each other beside Raft. */
 export type LeaseMessage =

@@ -4,9 +4,9 @@
  * begins, so it is enough to look when a deadline moves, whatever the clocks do later.
  */
 import type { NodeId } from "../src/raft/types.js";
-import type { Machine } from "./layer.js";
-import type { FencingToken } from "./state-machine.js";
-import { Violation } from "./violation.js";
+import type { Machine } from "./engine/layer.js";
+import { Violation } from "./engine/violation.js";
+import type { FencingToken } from "./raft/state-machine.js";
 
 interface Lease {
   readonly holder: Machine;

@@ -5,10 +5,10 @@
  */
 import { LeaseGrantor, type LeaseTimings, leaseTimings } from "../src/control/lease.js";
 import type { Entry, NodeId, ReadToken } from "../src/raft/types.js";
-import type { Host, Layer, Machine, Scope } from "./layer.js";
+import type { Host, Layer, Machine, Scope } from "./engine/layer.js";
 import { type LeaseMessage, LeaseWord } from "./lease-agent.js";
 import { LeaseChecker } from "./lease-checker.js";
-import { someLeader } from "./operations.js";
+import { someLeader } from "./raft/operations.js";
 import {
   encodeBegin,
   encodeGrant,
@@ -17,7 +17,7 @@ import {
   type FencingToken,
   StateMachine,
   sameToken,
-} from "./state-machine.js";
+} from "./raft/state-machine.js";
 
 type ClientName = "write" | "read" | "release" | "takeover";
 

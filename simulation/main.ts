@@ -9,12 +9,12 @@ import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { Worker } from "node:worker_threads";
-import { Marks } from "./marks.js";
-import { failing, failureReport, gitCommit, shrinkReport } from "./report.js";
-import { type Edit, EditError, parseEdit } from "./shrink-edit.js";
-import { type Stack, stacks } from "./stacks.js";
-import { resourceLimits } from "./thread.js";
-import type { Progress, Schedule, WorkOrder } from "./worker.js";
+import { Marks } from "./engine/marks.js";
+import { failing, failureReport, gitCommit, shrinkReport } from "./runner/report.js";
+import { type Edit, EditError, parseEdit } from "./runner/shrink-edit.js";
+import { type Stack, stacks } from "./runner/stacks.js";
+import { resourceLimits } from "./runner/thread.js";
+import type { Progress, Schedule, WorkOrder } from "./runner/worker.js";
 
 interface Totals {
   schedules: number;
@@ -123,7 +123,7 @@ function recordedSeeds(): Schedule[] {
 function runWorker(order: WorkOrder, totals: Totals, marks: Marks): Promise<Schedule | null> {
   return new Promise((resolve, reject) => {
     let failed: Schedule | null = null;
-    const worker = new Worker(new URL("./worker.js", import.meta.url), { workerData: order, resourceLimits });
+    const worker = new Worker(new URL("./runner/worker.js", import.meta.url), { workerData: order, resourceLimits });
     worker.on("message", (progress: Progress) => {
       totals.schedules += progress.schedules;
       totals.simulatedMs += progress.simulatedMs;

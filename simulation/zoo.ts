@@ -6,9 +6,9 @@
 import { availableParallelism } from "node:os";
 import { parseArgs } from "node:util";
 import { Worker } from "node:worker_threads";
-import { type Failing, failureReport, shrinkReport } from "./report.js";
-import { parseEdit } from "./shrink-edit.js";
-import { resourceLimits } from "./thread.js";
+import { type Failing, failureReport, shrinkReport } from "./runner/report.js";
+import { parseEdit } from "./runner/shrink-edit.js";
+import { resourceLimits } from "./runner/thread.js";
 import { breed } from "./zoo/hunt.js";
 import type { Order, Outcome } from "./zoo/hunter.js";
 import { type Mutant, mutants } from "./zoo/index.js";

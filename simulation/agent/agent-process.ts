@@ -1,18 +1,18 @@
 /** Runs the real agent in a simulated process, and connects it to its peers, its hooks and the operator. */
 import { Agent } from "../../src/agent/agent.js";
-import { sleep, withTimeout } from "../../src/agent/clock.js";
-import type { Args } from "../../src/agent/command-context.js";
+import type { Args } from "../../src/agent/commands/context.js";
 import type { AgentHandle, Environment, HookCall, Network } from "../../src/agent/environment.js";
 import { CommandError } from "../../src/agent/errors.js";
-import { noServer } from "../../src/agent/no-server.js";
+import { noServer } from "../../src/agent/process/no-server.js";
+import { sleep, withTimeout } from "../../src/agent/runtime/clock.js";
 import { emptyControlState, formatToken, nodeName } from "../../src/control/index.js";
 import type { AgentConfig, CommandBody, ControlState } from "../../src/control/types.js";
 import type { LocalServer } from "../../src/postgres/types.js";
 import { spokenProtocol } from "../../src/transport/handshake.js";
 import type { GuestResponse, Transport, TransportEvents } from "../../src/transport/types.js";
 import type { ClusterAgent } from "../cluster/cluster.js";
-import { crash } from "../lifecycle.js";
-import { stopRolledBack } from "../rollback.js";
+import { crash } from "../engine/lifecycle.js";
+import { stopRolledBack } from "../raft/rollback.js";
 import { modelPostmaster, modelStore, modelSupervisor } from "./environment.js";
 import { hostOf } from "./host.js";
 import { modelServer } from "./local-server.js";

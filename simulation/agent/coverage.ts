@@ -9,40 +9,40 @@ import { Session } from "node:inspector/promises";
 const targetPercent = 85;
 const areas = {
   consensus: [
-    "src/agent/raft-driver.js",
-    "src/agent/raft-settings.js",
-    "src/agent/state-machine.js",
-    "src/agent/submitter.js",
-    "src/agent/command-gate.js",
-    "src/agent/freshness.js",
-    "src/agent/informed.js",
+    "src/agent/consensus/raft-driver.js",
+    "src/agent/consensus/raft-settings.js",
+    "src/agent/consensus/state-machine.js",
+    "src/agent/consensus/proposer.js",
+    "src/agent/consensus/command-gate.js",
+    "src/agent/consensus/read-barrier.js",
+    "src/agent/consensus/startup-wait.js",
   ],
   failover: [
-    "src/agent/parts.js",
-    "src/agent/courier.js",
-    "src/agent/leader-loop.js",
-    "src/agent/executor.js",
-    "src/agent/pledger.js",
-    "src/agent/promoter.js",
-    "src/agent/upstream.js",
-    "src/agent/handover.js",
-    "src/agent/departure.js",
-    "src/agent/afterlife.js",
-    "src/agent/proven-end.js",
-    "src/agent/succession.js",
-    "src/agent/tenure-end.js",
-    "src/agent/node-record.js",
-    "src/agent/rejoin-note.js",
-    "src/agent/server-watch.js",
-    "src/agent/sync-list-keeper.js",
+    "src/agent/components.js",
+    "src/agent/peers/router.js",
+    "src/agent/failover/leader-loop.js",
+    "src/agent/failover/reconciler.js",
+    "src/agent/failover/pledge.js",
+    "src/agent/failover/promote.js",
+    "src/agent/failover/follow.js",
+    "src/agent/failover/switchover.js",
+    "src/agent/server/shutdown.js",
+    "src/agent/failover/server-exit.js",
+    "src/agent/failover/exit-proof.js",
+    "src/agent/failover/leadership-transfer.js",
+    "src/agent/failover/exit-notice.js",
+    "src/agent/failover/node-record.js",
+    "src/agent/failover/rejoin-note.js",
+    "src/agent/server/monitor.js",
+    "src/agent/server/sync-standbys.js",
   ],
-  lease: ["src/agent/lease-keeper.js"],
+  lease: ["src/agent/failover/lease.js"],
   membership: [
-    "src/agent/identity.js",
-    "src/agent/invitation.js",
-    "src/agent/member-keeper.js",
-    "src/agent/member-commands.js",
-    "src/agent/rivals.js",
+    "src/agent/membership/bootstrap.js",
+    "src/agent/membership/invitation.js",
+    "src/agent/membership/member-record.js",
+    "src/agent/commands/remove.js",
+    "src/agent/membership/split-brain.js",
   ],
 };
 
@@ -76,7 +76,7 @@ session.connect();
 await session.post("Profiler.enable");
 await session.post("Profiler.startPreciseCoverage", { detailed: true });
 // Only code that is compiled after the profiler has started gets block counters.
-const { simulate } = await import("../world.js");
+const { simulate } = await import("../engine/world.js");
 for (let seed = 1; seed <= schedules; seed++) {
   const { violation } = await simulate({ seed, nodes: 3, stack: "agent" });
   if (violation !== null) throw new Error(`seed ${seed} failed`, { cause: violation });

@@ -3,8 +3,8 @@ import type { Environment, Postmaster, StateStore } from "../../src/agent/enviro
 import { tokensEqual, ZERO_TOKEN } from "../../src/control/token.js";
 import type { RejoinIntent } from "../../src/postgres/types.js";
 import { markerAt, toLsn } from "../cluster/wal.js";
-import type { DiskWrite } from "../disk.js";
-import { startWrite } from "../node-loop.js";
+import type { DiskWrite } from "../disk/disk.js";
+import { startWrite } from "../raft/node-loop.js";
 import type { Process } from "./process.js";
 
 export function modelSupervisor(process: Process, log: Environment["link"]["log"]): Environment["link"] {

@@ -1,6 +1,6 @@
 /** Faults and settings that exist only in schedules with the real agent. */
 import { maxRoundTripMs } from "../../src/control/lease.js";
-import { Random } from "../random.js";
+import { Random } from "../engine/random.js";
 
 const stream = 50;
 

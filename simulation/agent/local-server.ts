@@ -1,13 +1,13 @@
 /** `LocalServer` on the server model. Markers are read by the real `MarkerReader`. */
 import { compareTokens, formatToken } from "../../src/control/token.js";
 import type { Lsn } from "../../src/control/types.js";
+import type { DisabledLine } from "../../src/postgres/config/rejected-lines.js";
 import { rejectingState, ServerError } from "../../src/postgres/errors.js";
-import { receiverConninfo } from "../../src/postgres/follow.js";
-import { MarkerReader } from "../../src/postgres/marker-reader.js";
-import { unreachable } from "../../src/postgres/observe.js";
-import type { DisabledLine } from "../../src/postgres/rejected-lines.js";
-import { memberSlotName } from "../../src/postgres/slots.js";
-import { formatSyncList } from "../../src/postgres/sync-list.js";
+import { receiverConninfo } from "../../src/postgres/replication/follow.js";
+import { MarkerReader } from "../../src/postgres/replication/marker-reader.js";
+import { memberSlotName } from "../../src/postgres/replication/slots.js";
+import { formatSyncList } from "../../src/postgres/replication/sync-standbys.js";
+import { unreachable } from "../../src/postgres/server/observe.js";
 import type { FollowTarget, LocalServer, ServerObservation } from "../../src/postgres/types.js";
 import { confirmedBy, listInForce, setList } from "../cluster/replication.js";
 import { forkFrom, fromLsn, toLsn } from "../cluster/wal.js";

@@ -1,8 +1,8 @@
 /** One simulated process. Its promises resolve only from the event queue: a crash drops them and a freeze defers them. */
-import type { Clock } from "../../src/agent/clock.js";
-import type { SimulatedNode } from "../simulated-node.js";
-import { Violation } from "../violation.js";
-import type { World } from "../world.js";
+import type { Clock } from "../../src/agent/runtime/clock.js";
+import type { SimulatedNode } from "../engine/simulated-node.js";
+import { Violation } from "../engine/violation.js";
+import type { World } from "../engine/world.js";
 import type { AgentHost } from "./host.js";
 import type { AgentKnobs } from "./knobs.js";
 

@@ -1,6 +1,6 @@
 /**
  * The agent of one node: asks the product's `decideNode` what to do to the local server and does it step by step, in the
- * order of src/agent/executor.ts, lease-keeper.ts and agent.ts. Each step takes time and can be the last one.
+ * order of src/agent/failover/reconciler.ts, lease-keeper.ts and agent.ts. Each step takes time and can be the last one.
  */
 
 import { encodeCommand } from "../../src/control/command.js";
@@ -24,7 +24,7 @@ import type {
   Token,
 } from "../../src/control/types.js";
 import type { LogIndex, NodeId, ReadToken } from "../../src/raft/types.js";
-import type { Machine } from "../layer.js";
+import type { Machine } from "../engine/layer.js";
 import type { Cluster } from "./cluster.js";
 import { Executor } from "./executor.js";
 import { Leader } from "./leader.js";
@@ -225,7 +225,7 @@ export class NodeAgent {
     if (this.#asked !== null && sameRound(this.#asked, round)) this.#committedWhenAsked = index;
   }
 
-  /** As src/agent/freshness.ts, but asked only when it makes a difference. */
+  /** As src/agent/consensus/read-barrier.ts, but asked only when it makes a difference. */
   #isCaughtUp(): boolean {
     if (this.#committedWhenAsked !== null) return this.machine.applied >= this.#committedWhenAsked;
     const makesDifference = currentHolder(this.state) === this.id || this.server.shutSinceMs !== null;
@@ -265,7 +265,7 @@ export class NodeAgent {
     };
   }
 
-  /** As src/postgres/marker-reader.ts. Undefined if the marker can be neither read nor inferred. */
+  /** As src/postgres/replication/marker-reader.ts. Undefined if the marker can be neither read nor inferred. */
   findMarker(): Token | null | undefined {
     const { server, file, state } = this;
     const { knobs, shutRandom } = this.cluster;
@@ -274,7 +274,7 @@ export class NodeAgent {
     return markerOf(state, newerToken(file.pointedAt, file.promotedUnder), server.timeline);
   }
 
-  /** As src/postgres/startup-process.ts and the executor's `#withMarker`. */
+  /** As src/postgres/server/startup-process.ts and the executor's `#withMarker`. */
   #observeShut(): Observation {
     const { server, file, state } = this;
     const seen: Observation = { ...unreachable, hasConninfo: server.conninfo !== 0 };
@@ -331,7 +331,7 @@ export class NodeAgent {
     return this.cluster.spoilNodeAction(this, input, decideNode(input));
   }
 
-  /** As src/agent/sync-list-keeper.ts has it: one of an earlier primaryship is seen in the server. */
+  /** As src/agent/server/sync-standbys.ts has it: one of an earlier primaryship is seen in the server. */
   #knownList(): NodeInput["sync"] {
     if (this.sync.list !== null || hasSet(this.state.durability)) return this.sync;
     return { list: this.server.listOnDisk ?? { members: [], acks: 0 }, provenLsn: null };
@@ -455,7 +455,7 @@ export class NodeAgent {
     if (this.now - this.stopAskedAtMs >= patienceMs) this.stopServer("immediate");
   }
 
-  /** As src/agent/tenure-end.ts. */
+  /** As src/agent/failover/exit-notice.ts. */
   tellEnd(token: Token, lsn: Lsn | null): void {
     this.endOf = { token, lsn };
     const gossip = this.#describe();

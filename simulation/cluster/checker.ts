@@ -5,7 +5,7 @@ import { currentHolder } from "../../src/control/membership.js";
 import { compareTokens, formatToken, tokensEqual } from "../../src/control/token.js";
 import type { ControlState, Token } from "../../src/control/types.js";
 import type { NodeId } from "../../src/raft/types.js";
-import { Violation } from "../violation.js";
+import { Violation } from "../engine/violation.js";
 import type { Cluster } from "./cluster.js";
 import type { Server } from "./server.js";
 import type { Slot } from "./states.js";

@@ -3,7 +3,7 @@ import { currentHolder } from "../../src/control/membership.js";
 import { applyCommand, emptyControlState } from "../../src/control/state.js";
 import type { CommandBody, ControlState, Member } from "../../src/control/types.js";
 import type { NodeId } from "../../src/raft/types.js";
-import type { Machine } from "../layer.js";
+import type { Machine } from "../engine/layer.js";
 import type { Cluster, ClusterAgent } from "./cluster.js";
 import type { Server } from "./server.js";
 

@@ -2,8 +2,8 @@
  * Lost, damaged and rolled-back disks in the whole stack: drawn from a stream of their own, so that the schedules without
  * them stay as they are. Times are fractions of D.
  */
-import type { Knobs } from "../knobs.js";
-import { Random } from "../random.js";
+import type { Knobs } from "../engine/knobs.js";
+import { Random } from "../engine/random.js";
 
 /** Of the world's streams: that of this layer's fifth concern. */
 const diskStream = 24;

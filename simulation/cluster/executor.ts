@@ -1,11 +1,11 @@
-/** Carries out one action of `decideNode` at a time, in durable steps; the order is that of src/agent/executor.ts and its parts. */
+/** Carries out one action of `decideNode` at a time, in durable steps; the order is that of src/agent/failover/reconciler.ts and its parts. */
 import type { NodeAction } from "../../src/control/decisions.js";
 import { sameSet } from "../../src/control/durability.js";
 import { isUrgent } from "../../src/control/follow.js";
 import { lastFollowable, promotionOf } from "../../src/control/membership.js";
 import { newerToken, tokensEqual } from "../../src/control/token.js";
 import type { Lsn, Report, SyncList, Token } from "../../src/control/types.js";
-import { parseForkLsn } from "../../src/postgres/timeline-history.js";
+import { parseForkLsn } from "../../src/postgres/wal/timeline-history.js";
 import type { NodeAgent, NodeFile, Observation } from "./agent.js";
 import { oldestToken } from "./faults.js";
 import { confirmedBy, listInForce, setList } from "./replication.js";

@@ -3,10 +3,11 @@
  * A receiver gets such a segment again from its first byte, into a file named after the new timeline; whoever starts or promotes
  * the server meanwhile finds only what that file holds. What is done about it is the product's own code.
  */
-import { forkSegments } from "../../src/postgres/fork-segment.js";
+
 import { historyForks, segmentName } from "../../src/postgres/prepare/wal-chain.js";
-import { withoutUnreached } from "../../src/postgres/timeline-history.js";
-import { Random } from "../random.js";
+import { forkSegments } from "../../src/postgres/wal/switch-segment.js";
+import { withoutUnreached } from "../../src/postgres/wal/timeline-history.js";
+import { Random } from "../engine/random.js";
 import { type Branch, toLsn } from "./wal.js";
 
 /** Of the world's streams: that of this layer's ninth concern. */

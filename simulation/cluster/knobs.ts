@@ -1,5 +1,5 @@
 /** What is drawn for the cluster layer beside the world's knobs; swarm style as there. Times are fractions of D. */
-import type { Random } from "../random.js";
+import type { Random } from "../engine/random.js";
 import type { DiskKnobs } from "./disk-knobs.js";
 import type { FileKnobs } from "./files.js";
 import type { PromotionWaitKnobs } from "./promotion-waits.js";

@@ -5,7 +5,7 @@
 import { encodeCommand } from "../../src/control/command.js";
 import { memberById } from "../../src/control/membership.js";
 import type { Entry, LogIndex, NodeId, ReadToken } from "../../src/raft/types.js";
-import type { Halt, Host, Layer, Machine, Scope } from "../layer.js";
+import type { Halt, Host, Layer, Machine, Scope } from "../engine/layer.js";
 import type { NodeAgent } from "./agent.js";
 import { Clients, firstState, isWitness } from "./clients.js";
 import { Cluster, type Job } from "./cluster.js";

@@ -1,4 +1,4 @@
-/** What an agent does while it is the Raft leader: the product's grantor and decisions, driven as src/agent/leader-loop.ts does. */
+/** What an agent does while it is the Raft leader: the product's grantor and decisions, driven as src/agent/failover/leader-loop.ts does. */
 import { promoteAhead, stateAhead } from "../../src/control/ahead.js";
 import { decodeCommand, encodeCommand } from "../../src/control/command.js";
 import type { LeaderAction, LeaderInput } from "../../src/control/decisions.js";
@@ -71,7 +71,7 @@ export class Leader {
     return index;
   }
 
-  /** As src/agent/leader-loop.ts: what follows from it shares its commit. */
+  /** As src/agent/failover/leader-loop.ts: what follows from it shares its commit. */
   #releaseProposed(command: Command, index: LogIndex): void {
     const { machine, state } = this.agent;
     this.#follow();

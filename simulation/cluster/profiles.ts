@@ -3,8 +3,8 @@
  * the schedules take one of these profiles, which draws some of the knobs from where its subject happens often.
  */
 
-import type { Knobs } from "../knobs.js";
-import { Random } from "../random.js";
+import type { Knobs } from "../engine/knobs.js";
+import { Random } from "../engine/random.js";
 import type { ClusterKnobs } from "./knobs.js";
 
 const never = Number.POSITIVE_INFINITY;

@@ -3,8 +3,8 @@
  * zoo (simulation/zoo/failover.ts), with the invariant that it breaks and the place where the hunt for a schedule begins.
  * The same schedule is clean without the mutant.
  */
-import { sound } from "../faults.js";
-import { runSchedule, type ScheduleResult } from "../world.js";
+import { sound } from "../engine/faults.js";
+import { runSchedule, type ScheduleResult } from "../engine/world.js";
 import { breed, type Prey } from "../zoo/hunt.js";
 import { mutants } from "../zoo/index.js";
 import type { ClusterKnobs } from "./knobs.js";

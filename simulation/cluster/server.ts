@@ -610,7 +610,7 @@ export class Server {
     });
   }
 
-  /** As src/agent/rejoin-note.ts and `pg_replica join`: it matters to a server that lets nobody in who could look. */
+  /** As src/agent/failover/rejoin-note.ts and `pg_replica join`: it matters to a server that lets nobody in who could look. */
   #noteCopy(token: Token | null): void {
     const file = this.cluster.files[this.id];
     const { shutChance, catalogLockChance } = this.cluster.knobs;

@@ -2,7 +2,7 @@
  * Servers that let nobody in after a start: a transaction with many subtransactions was open at their last checkpoint, and only
  * newer WAL tells what became of it. Drawn from a stream of its own, so that the schedules without them stay as they are.
  */
-import { Random } from "../random.js";
+import { Random } from "../engine/random.js";
 
 /** Of the world's streams: that of this layer's thirteenth concern. */
 const shutStream = 32;
@@ -22,7 +22,7 @@ export function drawShutKnobs(seed: number): ShutKnobs {
 /** How many of the messages with WAL end it. */
 export const openingChance = 0.3;
 
-/** As src/postgres/startup-process.ts; shorter where the lease is, so that a schedule need not last that long. */
+/** As src/postgres/server/startup-process.ts; shorter where the lease is, so that a schedule need not last that long. */
 export function restPatienceMs(leaseMs: number): number {
   return Math.min(3000, leaseMs);
 }

@@ -6,9 +6,9 @@ import { decodeCommand, decodeState, encodeState } from "../../src/control/comma
 import { applyCommand, emptyControlState } from "../../src/control/state.js";
 import type { Command, ControlState, Outcome } from "../../src/control/types.js";
 import type { Entry } from "../../src/raft/types.js";
-import { entryDigest } from "../digest.js";
-import { mix } from "../random.js";
-import { Violation } from "../violation.js";
+import { entryDigest } from "../engine/digest.js";
+import { mix } from "../engine/random.js";
+import { Violation } from "../engine/violation.js";
 import type { ClusterFaults } from "./faults.js";
 
 export interface Slot {

@@ -10,7 +10,7 @@ import { IncomingLink } from "../../src/transport/incoming.js";
 import { Problems } from "../../src/transport/problems.js";
 import { defaultTuning } from "../../src/transport/tuning.js";
 import type { TransportOptions } from "../../src/transport/types.js";
-import type { Random } from "../random.js";
+import type { Random } from "../engine/random.js";
 import { damageBytes, damageJson } from "./mutations.js";
 import { FuzzFailure, type FuzzOutcome } from "./outcome.js";
 import { guestFrames, identity, memberFrames, secret } from "./peers.js";

@@ -7,7 +7,7 @@ import { knownPaths } from "../../src/http/app.js";
 import { makeServer } from "../../src/http/server.js";
 import { writeMethods } from "../../src/http/writes.js";
 import { primaryView, standbyView } from "../../test/unit/http/fake-view.js";
-import type { Random } from "../random.js";
+import type { Random } from "../engine/random.js";
 import { exchange } from "./memory-socket.js";
 import { damageBytes, damageJson } from "./mutations.js";
 import { FuzzFailure, type FuzzOutcome } from "./outcome.js";

@@ -1,5 +1,5 @@
 /** Damage to bytes and to JSON values, drawn at random. */
-import type { Random } from "../random.js";
+import type { Random } from "../engine/random.js";
 
 type ByteMutation = (bytes: Buffer, random: Random) => Buffer;
 

@@ -1,5 +1,5 @@
 /** What came of one input, and how a bug is told. */
-import type { Random } from "../random.js";
+import type { Random } from "../engine/random.js";
 
 /** "prefix": less than all, rightly; "forged": accepted, as it has the right form (or a checksum that was made right again). */
 export type FuzzOutcome = "refused" | "prefix" | "whole" | "forged";

@@ -9,7 +9,7 @@ import { Acceptor, Dialer, HandshakeError } from "../../src/transport/handshake.
 import { parseGuestRequest, parseGuestResponse } from "../../src/transport/schemas.js";
 import type { AppMessage, PeerIdentity } from "../../src/transport/types.js";
 import { parseMemberFrame, raftFrame } from "../../src/transport/wire.js";
-import type { Random } from "../random.js";
+import type { Random } from "../engine/random.js";
 import { damageBytes, damageJson } from "./mutations.js";
 import { FuzzFailure, type FuzzOutcome } from "./outcome.js";
 

@@ -1,6 +1,6 @@
 /** One thread of the fuzzer: makes inputs, and tells in shared memory which one it is at, in case it never comes back. */
 import { parentPort, workerData } from "node:worker_threads";
-import { Random } from "../random.js";
+import { Random } from "../engine/random.js";
 import type { FuzzOutcome } from "./outcome.js";
 import { type SurfaceName, surfaceNames, surfaces } from "./surfaces.js";
 

@@ -236,7 +236,7 @@ export const failover: readonly Mutant[] = [
     stack: "whole",
     patches: [
       {
-        file: "src/postgres/fork-segment.js",
+        file: "src/postgres/wal/switch-segment.js",
         find: "const forks = historyForks(history); return forks.flatMap(",
         replace: "const forks = []; return forks.flatMap(",
       },
@@ -248,7 +248,11 @@ export const failover: readonly Mutant[] = [
     text: "The history of a promotion names a timeline that its server has only heard of, as PostgreSQL writes it.",
     stack: "whole",
     patches: [
-      { file: "src/postgres/timeline-history.js", find: "if (left < 0) return history;", replace: "return history;" },
+      {
+        file: "src/postgres/wal/timeline-history.js",
+        find: "if (left < 0) return history;",
+        replace: "return history;",
+      },
     ],
   },
   {

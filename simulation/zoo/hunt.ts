@@ -1,7 +1,7 @@
 /** Runs schedules of a mutant until a checker kills it. */
-import { type Faults, sound } from "../faults.js";
-import type { Stack } from "../stacks.js";
-import { type ScheduleOptions, type ScheduleResult, simulate } from "../world.js";
+import { type Faults, sound } from "../engine/faults.js";
+import { type ScheduleOptions, type ScheduleResult, simulate } from "../engine/world.js";
+import type { Stack } from "../runner/stacks.js";
 import type { Mutant } from "./mutant.js";
 import { importPatched } from "./patched-tree.js";
 
@@ -33,7 +33,10 @@ const sizes: { readonly [Name in Stack]: readonly number[] } = {
 
 /** Builds the mutant: the simulator and the product as they are, but for its bug. */
 export async function breed(mutant: Mutant): Promise<Prey> {
-  const { simulate, sound } = await importPatched<typeof import("../world.js")>("simulation/world.js", mutant.patches);
+  const { simulate, sound } = await importPatched<typeof import("../engine/world.js")>(
+    "simulation/engine/world.js",
+    mutant.patches,
+  );
   const faults: Faults = { ...sound, ...mutant.faults };
   const stack = mutant.stack ?? "raft";
   return {

@@ -1,6 +1,6 @@
 /** What a mutant of the bug zoo is. */
-import type { Faults } from "../faults.js";
-import type { Stack } from "../stacks.js";
+import type { Faults } from "../engine/faults.js";
+import type { Stack } from "../runner/stacks.js";
 import type { Patch } from "./patched-tree.js";
 
 /** One known way to get consensus, storage or the lease wrong. */

@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
-import { World } from "../world.js";
+import { World } from "../engine/world.js";
 import type { Mutant } from "./mutant.js";
 
 export interface Record {

@@ -1,5 +1,5 @@
 /** Bugs of what is read back from a disk, and of a disk that fails, is lost or goes back in time (R46 to R51). */
-import { type DiskFaults, soundDisk } from "../faults.js";
+import { type DiskFaults, soundDisk } from "../engine/faults.js";
 import { soundLease } from "../lease-agent.js";
 import { type Mutant, raft } from "./mutant.js";
 

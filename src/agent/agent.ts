@@ -2,24 +2,24 @@
 
 import { isStranded } from "../control/index.js";
 import type { AgentConfig, NodeView, Token } from "../control/types.js";
-import type { DisabledLine } from "../postgres/rejected-lines.js";
-import { outliveServer } from "./afterlife.js";
-import { askMember } from "./ask-member.js";
-import { ChangedSettings } from "./changed-settings.js";
-import { sleep, waitUntil } from "./clock.js";
-import type { CommandContext } from "./command-context.js";
-import { changingCommands, handleCommand } from "./commands.js";
+import type { DisabledLine } from "../postgres/config/rejected-lines.js";
+import { agentVersion } from "./api/view.js";
+import type { CommandContext } from "./commands/context.js";
+import { changingCommands, handleCommand } from "./commands/dispatch.js";
+import { isPrimaryHealthy, isPrimaryStranded } from "./commands/primary-health.js";
+import { type Owner, Parts, type PersistedState } from "./components.js";
+import { ChangedSettings } from "./config/changed-settings.js";
+import { untilInformed } from "./consensus/startup-wait.js";
 import type { AgentHandle, Environment } from "./environment.js";
 import { CommandError, describeError } from "./errors.js";
-import { HistoryNotes } from "./history-notes.js";
-import { establishIdentity, founderId, type Identity, requireReadableDsn } from "./identity.js";
-import { untilInformed } from "./informed.js";
-import { Invitation, type Invited } from "./invitation.js";
-import { Logger } from "./logger.js";
-import { type Owner, Parts, type PersistedState } from "./parts.js";
-import { isPrimaryHealthy, isPrimaryStranded } from "./primary-health.js";
-import { heedRejoinNote } from "./rejoin-note.js";
-import { agentVersion } from "./view.js";
+import { heedRejoinNote } from "./failover/rejoin-note.js";
+import { outliveServer } from "./failover/server-exit.js";
+import { establishIdentity, founderId, type Identity, requireReadableDsn } from "./membership/bootstrap.js";
+import { Invitation, type Invited } from "./membership/invitation.js";
+import { askMember } from "./peers/rpc.js";
+import { sleep, waitUntil } from "./runtime/clock.js";
+import { Logger } from "./runtime/logger.js";
+import { HistoryNotes } from "./server/history-notes.js";
 
 /** How long an agent waits for the one before it, which may still have to hand over. */
 const lockWaitMs = 10_000;

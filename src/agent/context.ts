@@ -2,8 +2,8 @@
 import type { HeardGossip } from "../control/heard.js";
 import type { AgentConfig, CommandBody, ControlState, Outcome, Report, Token } from "../control/types.js";
 import type { NodeId } from "../raft/types.js";
-import type { Clock } from "./clock.js";
-import type { Logger } from "./logger.js";
+import type { Clock } from "./runtime/clock.js";
+import type { Logger } from "./runtime/logger.js";
 
 export interface NodeContext {
   readonly selfId: NodeId;

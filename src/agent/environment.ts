@@ -1,16 +1,16 @@
 /** Everything outside the agent's own memory. Production and the simulator each provide one implementation. */
 import type { AgentConfig, Lsn, NodeView, Token } from "../control/types.js";
+import type { DisabledLine } from "../postgres/config/rejected-lines.js";
 import type { RejoinNote } from "../postgres/prepare/index.js";
-import type { DisabledLine } from "../postgres/rejected-lines.js";
 import type { LocalServer } from "../postgres/types.js";
 import type { Meta, NodeState, RaftStorage } from "../storage/types.js";
 import type { GuestRequest, GuestResponse, Transport, TransportOptions } from "../transport/types.js";
-import type { Clock } from "./clock.js";
-import type { Args, CommandContext } from "./command-context.js";
-import type { Logger } from "./logger.js";
-import type { ReadinessProbes } from "./readiness.js";
-import type { Recurring } from "./recurring.js";
-import type { Link } from "./supervisor-link.js";
+import type { Args, CommandContext } from "./commands/context.js";
+import type { Link } from "./process/supervisor-link.js";
+import type { Clock } from "./runtime/clock.js";
+import type { Logger } from "./runtime/logger.js";
+import type { Recurring } from "./runtime/scheduler.js";
+import type { ReadinessProbes } from "./server/readiness.js";
 
 export interface Environment {
   readonly clock: Clock;

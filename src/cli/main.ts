@@ -1,7 +1,8 @@
 /** Entry of the program pg_replica: the command line. `agent` is started by the server, the rest by people. */
+
+import { realTerminal } from "./output/terminal.js";
 import { buildProgram } from "./program.js";
 import { runToEnd } from "./run.js";
-import { realTerminal } from "./terminal.js";
 
 // No top-level await: the self-contained program is CommonJS.
 runToEnd(buildProgram(realTerminal()), process.argv);

@@ -1,11 +1,15 @@
 /** The commands and their options. What a command does stands in the module that it loads when it runs. */
 import { resolve } from "node:path";
 import { Argument, Command, InvalidArgumentError, Option } from "commander";
-import type { AgentClient, TargetOptions } from "./agent-client.js";
-import type { DemoFlags } from "./demo.js";
+import type { AgentClient, TargetOptions } from "./client/agent-client.js";
+import type { DemoFlags } from "./demo/demo.js";
 import { exitCodes, exitCodesHelp } from "./errors.js";
-import type { ForceQuorumFlags } from "./force-quorum.js";
-import type { JoinFlags } from "./join.js";
+import type { ForceQuorumFlags } from "./manage/force-quorum.js";
+import type { ChangeOptions, Terminal } from "./output/terminal.js";
+import { addExplainCommands, addToolCommands } from "./program-tools.js";
+import { ownProgram, version } from "./run.js";
+import type { WitnessFlags } from "./service/witness.js";
+import type { JoinFlags } from "./setup/join.js";
 import {
   addNodeOptions,
   configFileOption,
@@ -14,12 +18,8 @@ import {
   peers,
   wholeNumber,
   withDataDirectory,
-} from "./node-options.js";
-import { addExplainCommands, addToolCommands } from "./program-tools.js";
-import { parseRate, rateAdvice } from "./rate.js";
-import { ownProgram, version } from "./run.js";
-import type { ChangeOptions, Terminal } from "./terminal.js";
-import type { WitnessFlags } from "./witness.js";
+} from "./setup/node-options.js";
+import { parseRate, rateAdvice } from "./setup/rate.js";
 
 type TargetFlags = TargetOptions & { readonly format?: string };
 type ChangeFlags = TargetFlags & { readonly yes?: boolean; readonly dryRun?: boolean };
@@ -93,7 +93,7 @@ function addShowCommands(program: Command, terminal: Terminal): void {
     withTarget(withFormat(program.command(name).description(description)))
       .option("-w, --watch [seconds]", "show it again and again", watchSeconds)
       .action(async (flags: ListFlags) => {
-        const { runList } = await import("./show.js");
+        const { runList } = await import("./inspect/show.js");
         await runList(flags, { topology, watchSeconds: flags.watch === true ? 2 : (flags.watch ?? null) }, terminal);
       });
   list("list", "the members of the cluster and their state", false).alias("status");
@@ -101,17 +101,17 @@ function addShowCommands(program: Command, terminal: Terminal): void {
   withTarget(withFormat(program.command("watch").description("list, refreshed")))
     .argument("[seconds]", "how often", watchSeconds, 2)
     .action(async (seconds: number, flags: TargetFlags) => {
-      const { runList } = await import("./show.js");
+      const { runList } = await import("./inspect/show.js");
       await runList(flags, { topology: false, watchSeconds: seconds }, terminal);
     });
   withTarget(
     withFormat(program.command("history").description("what happened: promotions, failovers, members")),
-  ).action(async (flags: TargetFlags) => (await import("./show.js")).runHistory(flags, terminal));
+  ).action(async (flags: TargetFlags) => (await import("./inspect/show.js")).runHistory(flags, terminal));
   withTarget(program.command("uri").description("the URL by which clients always reach the primary"))
     .option("-d, --dbname <name>", "database", "postgres")
     .option("-U, --user <name>", "user name to put into the URL")
     .action(async (flags: TargetFlags & { readonly dbname: string; readonly user?: string }) =>
-      (await import("./show.js")).runUri(flags, { dbname: flags.dbname, user: flags.user ?? null }, terminal),
+      (await import("./inspect/show.js")).runUri(flags, { dbname: flags.dbname, user: flags.user ?? null }, terminal),
     );
 }
 
@@ -134,7 +134,7 @@ function changeOf(flags: ChangeFlags): ChangeOptions {
 }
 
 async function agentOf(flags: TargetOptions): Promise<AgentClient> {
-  return (await import("./agent-client.js")).findAgent(flags);
+  return (await import("./client/agent-client.js")).findAgent(flags);
 }
 
 function addChangeCommands(program: Command, terminal: Terminal): void {
@@ -143,7 +143,7 @@ function addChangeCommands(program: Command, terminal: Terminal): void {
       .option("--candidate <node>", "the node that becomes primary (default: the most advanced)")
       .option("--timeout <seconds>", "how long to wait for the new primary", wholeNumber(1, 3600), 60);
   const run = async (kind: "switchover" | "failover", flags: FailoverFlags): Promise<void> => {
-    const { runFailover } = await import("./failover.js");
+    const { runFailover } = await import("./manage/failover.js");
     const options = {
       ...changeOf(flags),
       candidate: flags.candidate ?? null,
@@ -156,7 +156,7 @@ function addChangeCommands(program: Command, terminal: Terminal): void {
     .option("--scheduled <time>", "at that time, as in 2030-01-31T03:00:00+01:00; flush takes it back")
     .action(async (flags: FailoverFlags) => {
       if (flags.scheduled === undefined) return run("switchover", flags);
-      const { runSchedule } = await import("./schedule.js");
+      const { runSchedule } = await import("./manage/schedule.js");
       const options = { ...changeOf(flags), candidate: flags.candidate ?? null, at: flags.scheduled };
       await runSchedule(await agentOf(flags), options, terminal);
     });
@@ -165,7 +165,7 @@ function addChangeCommands(program: Command, terminal: Terminal): void {
     .action((flags: FailoverFlags) => run("failover", flags));
   const pause = (name: "pause" | "resume", description: string) =>
     withChange(withTarget(program.command(name).description(description))).action(async (flags: ChangeFlags) => {
-      const { runPause } = await import("./failover.js");
+      const { runPause } = await import("./manage/failover.js");
       await runPause(await agentOf(flags), name === "pause", changeOf(flags), terminal);
     });
   pause("pause", "no automatic failover until resume");
@@ -180,7 +180,7 @@ function addChangeCommands(program: Command, terminal: Terminal): void {
         .argument("<node>"),
     ),
   ).action(async (wanted: "on" | "off", node: string, flags: ChangeFlags) => {
-    const { runMaintenance } = await import("./maintenance.js");
+    const { runMaintenance } = await import("./manage/maintenance.js");
     await runMaintenance(await agentOf(flags), node, wanted === "on", changeOf(flags), terminal);
   });
   withChange(
@@ -188,7 +188,7 @@ function addChangeCommands(program: Command, terminal: Terminal): void {
   )
     .option("--timeout <seconds>", "how long to wait until it votes", wholeNumber(1, 86_400), 600)
     .action(async (dsn: string, flags: TimedFlags) => {
-      const { runAdd } = await import("./add.js");
+      const { runAdd } = await import("./manage/add.js");
       const options = { ...changeOf(flags), deadlineMs: flags.timeout * 1000 };
       await runAdd(await agentOf(flags), dsn, options, terminal);
     });
@@ -196,26 +196,26 @@ function addChangeCommands(program: Command, terminal: Terminal): void {
     .option("--force", "the primary too: another node takes over first")
     .option("--timeout <seconds>", "how long to wait until it is out", wholeNumber(1, 3600), 60)
     .action(async (node: string, flags: RemoveFlags) => {
-      const { runRemove } = await import("./remove.js");
+      const { runRemove } = await import("./manage/remove.js");
       const options = { ...changeOf(flags), force: flags.force === true, deadlineMs: flags.timeout * 1000 };
       await runRemove(await agentOf(flags), node, options, terminal);
     });
   withChange(withTarget(program.command("flush").description("take back the switchover that is scheduled"))).action(
     async (flags: ChangeFlags) => {
-      await (await import("./schedule.js")).runFlush(await agentOf(flags), changeOf(flags), terminal);
+      await (await import("./manage/schedule.js")).runFlush(await agentOf(flags), changeOf(flags), terminal);
     },
   );
   withTarget(
     program.command("reload [node]").description("have one server, or all of them, read its configuration again"),
   ).action(async (node: string | undefined, flags: TargetFlags) => {
-    await (await import("./node-change.js")).runReload(await agentOf(flags), node ?? null, terminal);
+    await (await import("./manage/node-change.js")).runReload(await agentOf(flags), node ?? null, terminal);
   });
   withChange(withTarget(program.command("reinit <node>").description("copy the primary anew to this standby")))
     .option("--wait", "until it streams again")
     .option("--timeout <seconds>", "with --wait: how long", wholeNumber(1, 604_800), 86_400)
     .action(async (node: string, flags: ReinitFlags) => {
       const options = { ...changeOf(flags), wait: flags.wait === true, deadlineMs: flags.timeout * 1000 };
-      await (await import("./node-change.js")).runReinit(await agentOf(flags), node, options, terminal);
+      await (await import("./manage/node-change.js")).runReinit(await agentOf(flags), node, options, terminal);
     });
   withChange(withTarget(program.command("restart [node]").description("restart one server, or all of them in turn")))
     .option("--rolling", "every server: the standbys one by one, then a switchover, which restarts the old primary")
@@ -223,7 +223,7 @@ function addChangeCommands(program: Command, terminal: Terminal): void {
     .option("--candidate <node>", "with --rolling: the standby that becomes primary")
     .option("--timeout <seconds>", "how long to wait for each server", wholeNumber(1, 3600), 120)
     .action(async (node: string | undefined, flags: RestartFlags) => {
-      const { runRestart } = await import("./restart.js");
+      const { runRestart } = await import("./manage/restart.js");
       const options = {
         ...changeOf(flags),
         node: node ?? null,
@@ -257,7 +257,7 @@ function addNodeCommands(program: Command, terminal: Terminal): void {
     .option("--pwfile <file>", "file with the superuser's password")
     .option(superviseFlag, superviseText)
     .action(async (flags: NodeFlags & SuperviseFlag) => {
-      await (await import("./init.js")).runInit(flags, terminal);
+      await (await import("./setup/init.js")).runInit(flags, terminal);
       if (startsAfterwards(flags)) await superviseNode({ ...flags, log: defaultLog(flags) });
     });
   addNodeOptions(
@@ -274,7 +274,7 @@ function addNodeCommands(program: Command, terminal: Terminal): void {
     .option("--wait <seconds>", "how long to try when the cluster does not answer yet", wholeNumber(0, 86_400), 0)
     .option(superviseFlag, superviseText)
     .action(async (flags: JoinFlags & SuperviseFlag) => {
-      await (await import("./join.js")).runJoin(flags, terminal);
+      await (await import("./setup/join.js")).runJoin(flags, terminal);
       if (startsAfterwards(flags)) await superviseNode({ ...flags, log: defaultLog(flags) });
     });
   withDataDirectory(program.command("prepare").description("run before each start of the server: rejoin if needed"))
@@ -286,7 +286,7 @@ function addNodeCommands(program: Command, terminal: Terminal): void {
       "\nFor prepare: 0 ready to start; 1 not ready, run it again (a source was not reachable, say);" +
         "\n             2 refused: an operator has to look (the message says at what).",
     )
-    .action(async (flags: PrepareFlags) => (await import("./prepare.js")).runPrepare(flags, terminal));
+    .action(async (flags: PrepareFlags) => (await import("./service/prepare.js")).runPrepare(flags, terminal));
   withDataDirectory(
     program.command("supervise").description("prepare and run the server, again and again (small setups)"),
   )
@@ -302,7 +302,9 @@ function addNodeCommands(program: Command, terminal: Terminal): void {
   )
     .addOption(configFileOption)
     .option("--state-dir <directory>", "pg_replica.state_dir (default: as configured)")
-    .action(async (flags: ForceQuorumFlags) => (await import("./force-quorum.js")).runForceQuorum(flags, terminal));
+    .action(async (flags: ForceQuorumFlags) =>
+      (await import("./manage/force-quorum.js")).runForceQuorum(flags, terminal),
+    );
   program
     .command("demo")
     .description("a real three-node cluster on this machine until Ctrl-C")
@@ -310,7 +312,7 @@ function addNodeCommands(program: Command, terminal: Terminal): void {
     .option("--bindir <directory>", "PostgreSQL's programs")
     .option("--failover", "kill the primary, twice, check what must hold, print the timeline and end")
     .option("--quorum", "in quorum mode: no acknowledged commit may be lost")
-    .action(async (flags: DemoFlags) => (await import("./demo.js")).runDemo(flags, terminal));
+    .action(async (flags: DemoFlags) => (await import("./demo/demo.js")).runDemo(flags, terminal));
 }
 
 const superviseFlag = "--supervise";
@@ -335,7 +337,10 @@ async function superviseNode(flags: {
   readonly restartDelayMs?: number;
   readonly log?: string;
 }): Promise<void> {
-  const [{ supervise }, { findBindir }] = await Promise.all([import("./supervise.js"), import("./bindir.js")]);
+  const [{ supervise }, { findBindir }] = await Promise.all([
+    import("./service/supervise.js"),
+    import("./setup/bindir.js"),
+  ]);
   process.exitCode = await supervise({
     pgdata: flags.pgdata,
     bindir: findBindir(flags.bindir),
@@ -390,7 +395,7 @@ function addWitness(program: Command): void {
         .argParser(wholeNumber(0, 2_147_483_647))
         .default(1024 * 1024),
     )
-    .action(async (flags: WitnessFlags) => (await import("./witness.js")).runWitnessCommand(flags));
+    .action(async (flags: WitnessFlags) => (await import("./service/witness.js")).runWitnessCommand(flags));
 }
 
 export interface PrepareFlags {
@@ -405,13 +410,13 @@ function addInternalCommands(program: Command): void {
   program
     .command("agent", { hidden: true })
     .description("the agent; started by the server's background worker")
-    .action(async () => (await import("../agent/main.js")).runAgent());
+    .action(async () => (await import("../agent/process/main.js")).runAgent());
   program
     .command("stand-in <state-directory>", { hidden: true })
     .description("votes for a node whose server is being rewound or copied, or does not start; started by prepare")
     .option("--while-missed", "end as soon as the others are a majority without this node")
     .action(async (stateDir: string, { whileMissed }: { whileMissed?: true }) => {
-      const { runStandIn } = await import("../agent/stand-in.js");
+      const { runStandIn } = await import("../agent/process/vote-only.js");
       await runStandIn(stateDir, whileMissed ? "start" : "rejoin", exitCodes.refused);
     });
 }

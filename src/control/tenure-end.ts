@@ -1,4 +1,4 @@
-/** For whom a primary whose server has ended waits before it gives the lease back (`src/agent/tenure-end.ts`). */
+/** For whom a primary whose server has ended waits before it gives the lease back (`src/agent/failover/exit-notice.ts`). */
 import type { Millis } from "../raft/types.js";
 import { expectedSuccessor } from "./handover.js";
 import type { HeardGossip } from "./heard.js";

@@ -2,11 +2,11 @@
 
 import type { Fork } from "../control/lineage.js";
 import type { CollationVersions, ForeignSlot, Lsn, Member, SyncList, Token } from "../control/types.js";
-import type { WalPiece } from "./lost-commits.js";
-import type { Marker } from "./marker.js";
-import type { ExpectedMarker } from "./marker-reader.js";
-import type { PledgeOptions } from "./pledge.js";
-import type { MemberSlots, SlotCopies } from "./slots.js";
+import type { Marker } from "./replication/marker.js";
+import type { ExpectedMarker } from "./replication/marker-reader.js";
+import type { PledgeOptions } from "./replication/pledge.js";
+import type { MemberSlots, SlotCopies } from "./replication/slots.js";
+import type { WalPiece } from "./wal/lost-commits.js";
 
 /**
  * One look at the local server. `reachable` false: the rest is null. But of one that is rejecting because it waits for WAL that

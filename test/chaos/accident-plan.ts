@@ -1,5 +1,5 @@
 // Chooses the operator accidents of a round from the seed alone.
-import type { Random } from "../../simulation/random.js";
+import type { Random } from "../../simulation/engine/random.js";
 
 /** In the order in which they are caused: an accident can block the access that the ones before it need. */
 export const accidentNames = [

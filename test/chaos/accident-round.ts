@@ -1,7 +1,7 @@
 // Causes operator accidents, crashes the primary, and requires a failover before any accident is undone.
 import { setTimeout as delay } from "node:timers/promises";
-import { Random } from "../../simulation/random.js";
-import type { DemoCluster, DemoNode } from "../../src/cli/demo-cluster.js";
+import { Random } from "../../simulation/engine/random.js";
+import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { compareTokens } from "../../src/control/index.js";
 import type { Token } from "../../src/control/types.js";
 import { names } from "../integration/cluster/checks.js";

@@ -4,9 +4,9 @@ import { chownSync, mkdirSync, renameSync, rmSync, statSync, writeFileSync } fro
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import pg from "pg";
-import type { Random } from "../../simulation/random.js";
-import type { DemoCluster, DemoNode } from "../../src/cli/demo-cluster.js";
-import { readFileIfThere } from "../../src/postgres/durable-file.js";
+import type { Random } from "../../simulation/engine/random.js";
+import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
+import { readFileIfThere } from "../../src/storage/durable-file.js";
 import { ask, names } from "../integration/cluster/checks.js";
 import { signal } from "../signal.js";
 import type { AccidentName } from "./accident-plan.js";

@@ -7,7 +7,7 @@
  * stays, and the message says the round. docs/contributing/testing.md has the faults and the checks.
  */
 import assert from "node:assert/strict";
-import { Random } from "../../simulation/random.js";
+import { Random } from "../../simulation/engine/random.js";
 import { describeError } from "../../src/cli/errors.js";
 import {
   expectIdentical,

@@ -1,5 +1,5 @@
 // The mode of a running cluster, as operators change it, and when its promise lapsed meanwhile.
-import type { DemoCluster } from "../../src/cli/demo-cluster.js";
+import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { names } from "../integration/cluster/checks.js";
 import { configureAll } from "../integration/cluster/settings.js";
 import type { Lapse } from "./promise.js";

@@ -1,5 +1,5 @@
 // Which faults a round has: decided by the seed alone. Pure.
-import type { Random } from "../../simulation/random.js";
+import type { Random } from "../../simulation/engine/random.js";
 import type { AccidentName } from "./accident-plan.js";
 
 /** In the lab only. */

@@ -1,6 +1,6 @@
 // Superuser sessions over the servers' Unix sockets that stay open until they are closed together.
 import pg from "pg";
-import type { DemoCluster, DemoNode } from "../../src/cli/demo-cluster.js";
+import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 
 export class Sessions {
   readonly #cluster: DemoCluster;

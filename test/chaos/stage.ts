@@ -4,7 +4,7 @@ import { chmodSync, cpSync, mkdirSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { createDemoCluster, type DemoCluster, type DemoHost, serverAccount } from "../../src/cli/demo-cluster.js";
+import { createDemoCluster, type DemoCluster, type DemoHost, serverAccount } from "../../src/cli/demo/demo-cluster.js";
 import { ShiftedClocks, unshiftedNs } from "../integration/extension/clock-shim.js";
 import { SmallDisk } from "../lab/disk.js";
 import { isInLab } from "../lab/enter.js";

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { setTimeout as delay } from "node:timers/promises";
 import pg from "pg";
-import { ClusterWriter, NotCommitted, withClient } from "../../src/cli/cluster-writer.js";
-import type { DemoCluster } from "../../src/cli/demo-cluster.js";
-import { serverConfig } from "../../src/cli/demo-failover.js";
+import { ClusterWriter, NotCommitted, withClient } from "../../src/cli/demo/cluster-writer.js";
+import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
+import { serverConfig } from "../../src/cli/demo/demo-failover.js";
 import { expectSameAnswer } from "../integration/cluster/checks.js";
 import type { Acknowledged } from "../integration/cluster/session-writer.js";
 import { accounts, checkBank, opening, type SeenTotal, transferOf } from "./bank.js";

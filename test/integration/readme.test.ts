@@ -5,7 +5,7 @@ import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
-import { freePorts } from "../../src/cli/free-ports.js";
+import { freePorts } from "../../src/cli/demo/free-ports.js";
 import { bindir, temporaryDirectory, user } from "./prepare/servers.js";
 
 const deadlineMs = 60_000;

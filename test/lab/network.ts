@@ -5,7 +5,7 @@
  * way sends them to a program that loses some of them and passes the others on late (bad-links.ts).
  */
 import type { ChildProcess } from "node:child_process";
-import type { Account, DemoHost } from "../../src/cli/demo-cluster.js";
+import type { Account, DemoHost } from "../../src/cli/demo/demo-cluster.js";
 import { BadLinks, type Quality } from "./bad-links.js";
 import type { Way } from "./cuts.js";
 import { isInLab } from "./enter.js";

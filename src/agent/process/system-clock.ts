@@ -1,7 +1,7 @@
 /** The operating system's clocks and Node's timers. */
 import { openSync, readSync } from "node:fs";
 import { uptime } from "node:os";
-import type { Clock } from "../clock.js";
+import type { Clock } from "../runtime/clock.js";
 
 export const systemClock: Clock = {
   now: () => Math.floor(performance.now()),

@@ -4,10 +4,10 @@ import { join } from "node:path";
 import type { AgentConfig } from "../../control/types.js";
 import { forgetRejoinNote, readRejoinNote } from "../../postgres/prepare/index.js";
 import * as storage from "../../storage/index.js";
+import { compactEvery } from "../consensus/raft-settings.js";
 import type { StateStore } from "../environment.js";
 import { AgentError } from "../errors.js";
-import { compactEvery } from "../raft-settings.js";
-import { keepForStandIn } from "../stand-in-config.js";
+import { keepForStandIn } from "./vote-only-config.js";
 
 export function systemStore({ stateDir, server }: AgentConfig): StateStore {
   return {

@@ -4,7 +4,7 @@
  */
 import { Socket } from "node:net";
 import pg from "pg";
-import { databaseOf, formatConninfo, parseConninfo, toClientConfig } from "../conninfo.js";
+import { databaseOf, formatConninfo, parseConninfo, toClientConfig } from "../client/conninfo.js";
 import { messageOf, ServerError } from "../errors.js";
 import { Queue } from "./queue.js";
 import { applicationName, newerSessionSettings, roleOf, sessionSettings } from "./session-settings.js";

@@ -1,6 +1,6 @@
 /** The identity and settings of the agent's sessions on its own server. */
 import { userInfo } from "node:os";
-import { parseConninfo } from "../conninfo.js";
+import { parseConninfo } from "../client/conninfo.js";
 
 export const applicationName = "pg_replica agent";
 

@@ -4,8 +4,8 @@
  * (`login-access.ts`).
  */
 import type { Lsn } from "../../control/types.js";
-import type { StandbyLimits } from "../control-file.js";
 import type { Deadline } from "../deadline.js";
+import type { StandbyLimits } from "../server/control-file.js";
 
 export type Row = Record<string, unknown>;
 

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { compareLsn } from "../../control/lsn.js";
 import type { Lsn } from "../../control/types.js";
-import { quoteSetting } from "../configuration-file.js";
+import { quoteSetting } from "../config/parser.js";
 import { Deadline } from "../deadline.js";
 import { ServerError } from "../errors.js";
 import type { AccessOptions, ServerAccess, ServerStatus } from "./types.js";

@@ -1,5 +1,5 @@
 /** Runs SQL in the extension's SQL worker (extension/worker_sql.c), which needs no login and no connection slot. */
-import { databaseOf } from "../conninfo.js";
+import { databaseOf } from "../client/conninfo.js";
 import { Queue } from "./queue.js";
 import { applicationName, newerSessionSettings, roleOf, sessionSettings } from "./session-settings.js";
 import type { AccessOptions, Row, Session, Statements } from "./types.js";

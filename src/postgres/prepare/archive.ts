@@ -4,10 +4,10 @@
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { filesToArchive, noteArchived } from "../archive-status.js";
-import { type Configured, lastConfigFile, readOwnSetting, readSetting } from "../configuration.js";
+import { type Configured, lastConfigFile, readOwnSetting, readSetting } from "../config/settings.js";
 import { Deadline } from "../deadline.js";
-import { expandCommand, runTool, ToolError } from "../tools.js";
+import { expandCommand, runTool, ToolError } from "../server/tools.js";
+import { filesToArchive, noteArchived } from "../wal/archive-status.js";
 import type { PrepareOptions } from "./prepare.js";
 
 /** Does what the archiver of this (stopped) server would do next. What can not be archived is told, and holds up nothing. */

@@ -2,9 +2,9 @@
 import { randomBytes } from "node:crypto";
 import type pg from "pg";
 import { errorCode } from "../../storage/errors.js";
-import { withConnection } from "../connection.js";
-import { withParameters } from "../conninfo.js";
-import { runTool, ToolError, type ToolOptions, toolConnection } from "../tools.js";
+import { withConnection } from "../client/connection.js";
+import { withParameters } from "../client/conninfo.js";
+import { runTool, ToolError, type ToolOptions, toolConnection } from "../server/tools.js";
 import { messageOf } from "./errors.js";
 import { findExtraFiles } from "./source-files.js";
 

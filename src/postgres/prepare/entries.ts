@@ -11,7 +11,7 @@ import {
   symlinkSync,
 } from "node:fs";
 import { dirname, isAbsolute, join } from "node:path";
-import { fsyncDirectory } from "../durable-file.js";
+import { fsyncDirectory } from "../../storage/durable-file.js";
 import { isMountPoint } from "./mounts.js";
 import { isStray, removeData, scratchPrefix } from "./strays.js";
 

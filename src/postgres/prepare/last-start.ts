@@ -4,8 +4,8 @@
  */
 import { existsSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { readFileIfThere } from "../durable-file.js";
-import { isServerRunning } from "../postmaster.js";
+import { readFileIfThere } from "../../storage/durable-file.js";
+import { isServerRunning } from "../server/postmaster.js";
 
 const noteFile = "last-start";
 

@@ -7,7 +7,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { readFileIfThere } from "../durable-file.js";
+import { readFileIfThere } from "../../storage/durable-file.js";
 import { endAtOnce, serversIn, titleOf } from "./processes.js";
 
 /** They end by themselves as a rule, and the worker needs a moment to see it and to tell the agent. */

@@ -2,9 +2,9 @@
 import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { lastConfigFile } from "../configuration.js";
-import { markDurably, replaceFileDurably } from "../durable-file.js";
-import { runSingleUserRecovery, ToolError } from "../tools.js";
+import { markDurably, replaceFileDurably } from "../../storage/durable-file.js";
+import { lastConfigFile } from "../config/settings.js";
+import { runSingleUserRecovery, ToolError } from "../server/tools.js";
 import type { RejoinIntent } from "../types.js";
 import { isThere, makeLinksAbsolute, moveOut } from "./entries.js";
 import { PrepareError } from "./errors.js";

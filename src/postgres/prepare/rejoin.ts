@@ -2,10 +2,10 @@
 
 import { existsSync, mkdirSync, readFileSync, rmSync } from "node:fs";
 import { basename, join } from "node:path";
-import { clearPrimaryConninfo } from "../configuration.js";
-import { type ControlFileDetails, ControlFileError, readControlFile } from "../control-file.js";
-import { fsyncDirectory, replaceFileDurably } from "../durable-file.js";
-import type { Bytes, ToolOptions } from "../tools.js";
+import { fsyncDirectory, replaceFileDurably } from "../../storage/durable-file.js";
+import { clearPrimaryConninfo } from "../config/settings.js";
+import { type ControlFileDetails, ControlFileError, readControlFile } from "../server/control-file.js";
+import type { Bytes, ToolOptions } from "../server/tools.js";
 import type { RejoinIntent } from "../types.js";
 import { moveIn, ownEntries } from "./entries.js";
 import { PrepareError } from "./errors.js";

@@ -11,8 +11,8 @@ import { createServer, type Server, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
-import { openSession } from "../connection.js";
-import { protocolMessage as frame } from "../libpq.js";
+import { openSession } from "../client/connection.js";
+import { protocolMessage as frame } from "../client/libpq.js";
 
 const port = 5432;
 /** Requests that come before a session. */

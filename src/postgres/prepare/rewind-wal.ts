@@ -2,10 +2,10 @@
 import { readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { formatLsn, parseLsn } from "../../control/lsn.js";
+import { fsyncDirectory, readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { errorCode, isFullDisk } from "../../storage/errors.js";
-import { leaveCopiedWalToItsSource } from "../archive-status.js";
-import { type ControlFileDetails, changeControlFile, readControlFile } from "../control-file.js";
-import { fsyncDirectory, readFileIfThere, removeFileDurably, replaceFileDurably } from "../durable-file.js";
+import { type ControlFileDetails, changeControlFile, readControlFile } from "../server/control-file.js";
+import { leaveCopiedWalToItsSource } from "../wal/archive-status.js";
 import { isThere } from "./entries.js";
 import type { Rejoin } from "./rejoin.js";
 import { connected, readSourceWal, type Source, type SourceWal } from "./source.js";

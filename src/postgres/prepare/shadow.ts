@@ -26,9 +26,9 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { formatLsn } from "../../control/lsn.js";
+import { fsyncDirectory } from "../../storage/durable-file.js";
 import { errorCode } from "../../storage/errors.js";
-import { changeControlFile } from "../control-file.js";
-import { fsyncDirectory } from "../durable-file.js";
+import { changeControlFile } from "../server/control-file.js";
 import { aliasOf, type Lineage } from "./divergence.js";
 import { isThere, ownEntries } from "./entries.js";
 import { isOrdinary, isPostgresName, isStray, removeData, scratchPrefix } from "./strays.js";

@@ -1,8 +1,8 @@
 /** Finds out which files of the source can be read, and limits pg_rewind to those that belong to the database. */
 import type pg from "pg";
 import { errorCode } from "../../storage/errors.js";
-import { oneRow } from "../connection.js";
-import { isReadByBaseBackup } from "../copyable.js";
+import { isReadByBaseBackup } from "../bootstrap/copyable.js";
+import { oneRow } from "../client/connection.js";
 import { ownEntries } from "./entries.js";
 import { isPostgresName, postgresNamePattern } from "./strays.js";
 

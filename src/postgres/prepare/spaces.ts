@@ -5,7 +5,7 @@
  */
 import { existsSync, mkdirSync, readdirSync, realpathSync, rmdirSync, rmSync, statSync, symlinkSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { fsyncDirectory } from "../durable-file.js";
+import { fsyncDirectory } from "../../storage/durable-file.js";
 import { moveInto } from "./entries.js";
 import type { Layout } from "./state.js";
 import { isPostgresName, removeData, scratchPrefix } from "./strays.js";

@@ -2,7 +2,7 @@
 import { existsSync, lstatSync, readdirSync, readlinkSync, renameSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import * as v from "valibot";
-import { fsyncDirectory, readFileIfThere, removeFileDurably, replaceFileDurably } from "../durable-file.js";
+import { fsyncDirectory, readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import type { RejoinIntent } from "../types.js";
 import { PrepareError } from "./errors.js";
 import { isMountPoint } from "./mounts.js";
@@ -79,7 +79,7 @@ const layoutFile = "rejoin.layout";
 const journalFile = "rejoin.rewind";
 const postponedFile = "rejoin.postponed";
 const noteFile = (ending: Ending) => `rejoin.${ending}`;
-/** Written by each agent for the one that votes while the server is down (src/agent/stand-in-config.ts). */
+/** Written by each agent for the one that votes while the server is down (src/agent/process/vote-only-config.ts). */
 export const standInFile = "rejoin.agent";
 
 /** Null: no rejoin is asked for. @throws PrepareError when the file is there but cannot be understood. */

@@ -5,7 +5,7 @@
  */
 import { closeSync, existsSync, fsyncSync, openSync, renameSync, rmSync, writeSync } from "node:fs";
 import { join } from "node:path";
-import { fsyncDirectory } from "../durable-file.js";
+import { fsyncDirectory } from "../../storage/durable-file.js";
 import { readSourceSegment, type Source } from "./source.js";
 import { chainSegments, type WalChain } from "./wal-chain.js";
 

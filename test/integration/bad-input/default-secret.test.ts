@@ -5,7 +5,7 @@ import { chownSync, copyFileSync, existsSync, mkdtempSync, readFileSync, renameS
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { createDemoCluster, type DemoCluster, serverAccount } from "../../../src/cli/demo-cluster.js";
+import { createDemoCluster, type DemoCluster, serverAccount } from "../../../src/cli/demo/demo-cluster.js";
 import { BadNode } from "./node.js";
 
 let cluster: DemoCluster;

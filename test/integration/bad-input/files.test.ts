@@ -5,7 +5,7 @@ import { chmodSync, chownSync, readFileSync, renameSync, rmSync, statSync, write
 import { createServer, type Server } from "node:net";
 import { join } from "node:path";
 import { after, afterEach, before, beforeEach, describe, it } from "node:test";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { lockStateDir } from "../../../src/storage/index.js";
 import { BadNode, identityOf, listing, startCluster } from "./node.js";
 

@@ -4,7 +4,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, it } from "node:test";
-import { findAgent, readView } from "../../../src/cli/agent-client.js";
+import { findAgent, readView } from "../../../src/cli/client/agent-client.js";
 import { bindir, own, temporaryDirectory, user } from "../prepare/servers.js";
 import { freePort, until } from "./node.js";
 

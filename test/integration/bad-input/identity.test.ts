@@ -6,7 +6,7 @@ import { createServer as createHttp } from "node:http";
 import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { createTransport } from "../../../src/transport/index.js";
 import type { Transport } from "../../../src/transport/types.js";
 import { BadNode, freePort, identityOf, listing, startCluster } from "./node.js";

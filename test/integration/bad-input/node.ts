@@ -6,9 +6,9 @@ import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { createDemoCluster, type DemoCluster } from "../../../src/cli/demo-cluster.js";
-import { freePort } from "../../../src/cli/free-ports.js";
-import { writeNodeConfiguration } from "../../../src/postgres/configuration.js";
+import { createDemoCluster, type DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { freePort } from "../../../src/cli/demo/free-ports.js";
+import { writeNodeConfiguration } from "../../../src/postgres/config/settings.js";
 import { signal } from "../../signal.js";
 
 export { freePort };

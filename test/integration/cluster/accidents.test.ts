@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import pg from "pg";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
-import { serverConfig } from "../../../src/cli/demo-failover.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { ask, expectOnePromotion, names, standing } from "./checks.js";
 import { useCluster } from "./scenario.js";
 

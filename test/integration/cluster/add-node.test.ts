@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
-import { writeNodeConfiguration } from "../../../src/postgres/configuration.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { writeNodeConfiguration } from "../../../src/postgres/config/settings.js";
 import { ask, expectOneWriterAtATime, expectRows } from "./checks.js";
 import { pgReplica } from "./commands.js";
 import { useCluster, watchLog } from "./scenario.js";

@@ -6,7 +6,7 @@ import { appendFile, mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { createDemoCluster, type DemoCluster, type DemoNode } from "../../../src/cli/demo-cluster.js";
+import { createDemoCluster, type DemoCluster, type DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { listing } from "../bad-input/node.js";
 import { own, run } from "../prepare/servers.js";
 import { ask, expectIdentical } from "./checks.js";

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { findAgent } from "../../../src/cli/agent-client.js";
-import type { DemoCluster, DemoNode } from "../../../src/cli/demo-cluster.js";
+import { findAgent } from "../../../src/cli/client/agent-client.js";
+import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { ask, expectOnePromotion, names, settle, standing } from "./checks.js";
 import { psql } from "./commands.js";
 import type { Load } from "./load.js";

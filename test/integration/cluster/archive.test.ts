@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { leaveBehind } from "./behind.js";
 import { ask, expectOnePromotion, names, settle, standing } from "./checks.js";
 import { useCluster, watchLog } from "./scenario.js";

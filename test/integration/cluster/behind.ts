@@ -1,5 +1,5 @@
 // Standbys that lack what the primary goes on to acknowledge, and agents that know of it.
-import type { DemoCluster, DemoNode } from "../../../src/cli/demo-cluster.js";
+import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { compareLsn, lsnDifference } from "../../../src/control/index.js";
 import { ask, names } from "./checks.js";
 import { type FrozenReceivers, freezeReceivers } from "./freeze.js";

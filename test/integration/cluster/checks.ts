@@ -1,9 +1,9 @@
 // What must hold after every fault, judged from what the clients were told and from the tables of all nodes.
 import assert from "node:assert/strict";
 import type pg from "pg";
-import { withClient } from "../../../src/cli/cluster-writer.js";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
-import { serverConfig } from "../../../src/cli/demo-failover.js";
+import { withClient } from "../../../src/cli/demo/cluster-writer.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { compareTokens, parseToken } from "../../../src/control/index.js";
 import type { Load } from "./load.js";
 import type { Acknowledged } from "./session-writer.js";

@@ -1,7 +1,7 @@
 // The programs that operators run, against a cluster.
 import { spawn } from "node:child_process";
 import { join } from "node:path";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 
 export interface Ran {
   readonly code: number | null;

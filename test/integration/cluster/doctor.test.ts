@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { chmod, chown, mkdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { findAgent } from "../../../src/cli/agent-client.js";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
-import { freshFindings } from "../../../src/cli/doctor.js";
+import { findAgent } from "../../../src/cli/client/agent-client.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { freshFindings } from "../../../src/cli/inspect/doctor.js";
 import type { Diagnosis } from "../../../src/control/diagnosis.js";
 import { LocalChecks } from "../../../src/postgres/checks/local-checks.js";
 import { Authority } from "../../certificates.js";

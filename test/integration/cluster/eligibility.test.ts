@@ -1,8 +1,8 @@
 // Who is promoted and who is not: what operators say, lag, and standbys whose replay is held up.
 import assert from "node:assert/strict";
 import pg from "pg";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
-import { serverConfig } from "../../../src/cli/demo-failover.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { leaveBehind } from "./behind.js";
 import { ask, expectOnePromotion, names, settle, standing } from "./checks.js";
 import { pgReplica } from "./commands.js";

@@ -4,7 +4,7 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { type DemoCluster, serverAccount } from "../../../src/cli/demo-cluster.js";
+import { type DemoCluster, serverAccount } from "../../../src/cli/demo/demo-cluster.js";
 import { decodeState } from "../../../src/control/index.js";
 import { openRaftStorage, readMeta } from "../../../src/storage/index.js";
 import type { Meta } from "../../../src/storage/types.js";

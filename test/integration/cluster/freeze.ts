@@ -1,6 +1,6 @@
 // A whole host that stands still and goes on: a virtual machine that is paused or migrated, memory that is swapped out.
 import { readdirSync, readFileSync, readlinkSync } from "node:fs";
-import type { DemoCluster, DemoNode } from "../../../src/cli/demo-cluster.js";
+import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { signal } from "../../signal.js";
 import { ask } from "./checks.js";
 

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
-import { waitForQuorum } from "../../../src/cli/demo-failover.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { waitForQuorum } from "../../../src/cli/demo/demo-failover.js";
 import { ask, names, settle, standing } from "./checks.js";
 import { freezeReceivers } from "./freeze.js";
 import { useCluster, watchLog } from "./scenario.js";

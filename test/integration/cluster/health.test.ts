@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { statfsSync } from "node:fs";
 import { join } from "node:path";
-import type { DemoCluster, DemoNode } from "../../../src/cli/demo-cluster.js";
+import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { ask, expectOnePromotion, names, settle, standing } from "./checks.js";
 import { freeze, freezeBackends } from "./freeze.js";
 import type { Load } from "./load.js";

@@ -2,7 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { chmod, chown, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { ask } from "./checks.js";
 
 export const tokenFile = "http-token";

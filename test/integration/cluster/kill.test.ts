@@ -1,7 +1,7 @@
 // The primary's server, its whole host, and a standby's host are killed or frozen under load.
 import assert from "node:assert/strict";
 import pg from "pg";
-import { runFailoverRounds, serverConfig } from "../../../src/cli/demo-failover.js";
+import { runFailoverRounds, serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { signal } from "../../signal.js";
 import { ask, expectOnePromotion, names, settle, standing } from "./checks.js";
 import { freezeHost } from "./freeze.js";

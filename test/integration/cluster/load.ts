@@ -1,7 +1,7 @@
 // What clients do during a fault: one that knows all hosts, and on each server one that never leaves it.
-import { ClusterWriter, prepareTable } from "../../../src/cli/cluster-writer.js";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
-import { serverConfig } from "../../../src/cli/demo-failover.js";
+import { ClusterWriter, prepareTable } from "../../../src/cli/demo/cluster-writer.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { type Acknowledged, SessionWriter } from "./session-writer.js";
 
 /** Clients that write more often take processors from the servers and agents that are tested. */

@@ -1,9 +1,9 @@
 // What becomes of a logical slot when the primary changes: kept in step from PostgreSQL 17 on, dropped with its server's
 // primaryship before.
 import assert from "node:assert/strict";
-import { withClient } from "../../../src/cli/cluster-writer.js";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
-import { serverConfig } from "../../../src/cli/demo-failover.js";
+import { withClient } from "../../../src/cli/demo/cluster-writer.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { ask, names, standing } from "./checks.js";
 import { pgReplica } from "./commands.js";
 import { useCluster } from "./scenario.js";

@@ -1,6 +1,6 @@
 // Asynchronous mode: what a failover loses is told when it happens, and exactly when the old primary is back.
 import assert from "node:assert/strict";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { leaveBehind } from "./behind.js";
 import { ask, expectOnePromotion, expectSameAnswer, names, settle, standing } from "./checks.js";
 import { pgReplica } from "./commands.js";

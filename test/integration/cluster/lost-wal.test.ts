@@ -1,7 +1,7 @@
 // A standby comes back after its primary has thrown away the WAL that it needs.
 import assert from "node:assert/strict";
-import { withClient } from "../../../src/cli/cluster-writer.js";
-import { serverConfig } from "../../../src/cli/demo-failover.js";
+import { withClient } from "../../../src/cli/demo/cluster-writer.js";
+import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { ask, settle, standing } from "./checks.js";
 import { useCluster, watchLog } from "./scenario.js";
 

@@ -1,6 +1,6 @@
 // One node in an operator's hands: nobody promotes it, whatever happens to the others and to itself, until that is ended.
 import assert from "node:assert/strict";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { ask, expectOnePromotion, names, settle, standing } from "./checks.js";
 import { pgReplica } from "./commands.js";
 import { useCluster } from "./scenario.js";

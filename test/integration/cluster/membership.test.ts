@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { ask, expectOneWriterAtATime, expectRows, standing } from "./checks.js";
 import { pgReplica } from "./commands.js";
 import type { Load } from "./load.js";

@@ -1,6 +1,6 @@
 // Two of three hosts are gone: nobody writes, the one that is left says why, and one more is enough to go on.
 import assert from "node:assert/strict";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { ask, names, settle, standing } from "./checks.js";
 import { pgReplica } from "./commands.js";
 import { failoverTimeoutMs, useCluster } from "./scenario.js";

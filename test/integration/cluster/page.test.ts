@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { after } from "node:test";
 import { fileURLToPath } from "node:url";
 import type { Browser, Page } from "playwright-core";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { expectAccessible, launchBrowser } from "./browser.js";
 import { expectOnePromotion, names, standing } from "./checks.js";
 import { configureHttpToken } from "./http-token.js";

@@ -4,8 +4,8 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 import { open, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
-import { serverAccount } from "../../../src/cli/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { serverAccount } from "../../../src/cli/demo/demo-cluster.js";
 
 const directories = [...(process.env.PATH ?? "").split(":"), "/usr/sbin"];
 

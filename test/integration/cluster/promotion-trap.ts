@@ -4,7 +4,7 @@ import { chmod, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after } from "node:test";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { signal } from "../../signal.js";
 import { backendPid } from "./freeze.js";
 import { configure } from "./settings.js";

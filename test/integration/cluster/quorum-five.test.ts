@@ -1,6 +1,6 @@
 // Five nodes in quorum mode: each commit waits for two standbys, and any three nodes are enough to go on without loss.
 import assert from "node:assert/strict";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { ask, names, settle, standing } from "./checks.js";
 import { trapPromotion } from "./promotion-trap.js";
 import { useCluster } from "./scenario.js";

@@ -1,7 +1,7 @@
 // Four nodes in quorum mode: each commit waits for one standby, and any three nodes are enough. One may be lost without a
 // loss; with two gone nothing is acknowledged, nothing is promoted, and nothing that was acknowledged is lost.
 import assert from "node:assert/strict";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { ask, expectOnePromotion, names, settle, standing } from "./checks.js";
 import { failoverTimeoutMs, useCluster } from "./scenario.js";
 

@@ -1,8 +1,8 @@
 // Quorum mode: what was acknowledged is there after every fault, and a dead standby costs no write.
 import assert from "node:assert/strict";
-import { withClient } from "../../../src/cli/cluster-writer.js";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
-import { serverConfig } from "../../../src/cli/demo-failover.js";
+import { withClient } from "../../../src/cli/demo/cluster-writer.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { knowsOf, writtenBy } from "./behind.js";
 import { ask, expectOnePromotion, expectSameAnswer, names, settle, standing } from "./checks.js";
 import { freezeReceivers } from "./freeze.js";

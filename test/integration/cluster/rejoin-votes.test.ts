@@ -13,8 +13,8 @@ import {
   writeFileSync,
 } from "node:fs";
 import { join } from "node:path";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
-import { waitForQuorum } from "../../../src/cli/demo-failover.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { waitForQuorum } from "../../../src/cli/demo/demo-failover.js";
 import { ask, names, type Standing, settle, standing } from "./checks.js";
 import { pgReplica } from "./commands.js";
 import type { Load } from "./load.js";

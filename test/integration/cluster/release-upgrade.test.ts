@@ -5,7 +5,7 @@ import { chmod, chown, mkdtemp, readFile, rm, writeFile } from "node:fs/promises
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after } from "node:test";
-import { type DemoCluster, serverAccount } from "../../../src/cli/demo-cluster.js";
+import { type DemoCluster, serverAccount } from "../../../src/cli/demo/demo-cluster.js";
 import { guestRequest } from "../../../src/transport/index.js";
 import { ask, names, settle, standing } from "./checks.js";
 import { pgReplica } from "./commands.js";

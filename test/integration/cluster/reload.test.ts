@@ -1,6 +1,6 @@
 // Settings that are changed on a cluster that works, by ALTER SYSTEM and a reload.
 import assert from "node:assert/strict";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { ask, expectOnePromotion, names, settle, standing } from "./checks.js";
 import { pgReplica } from "./commands.js";
 import { failoverTimeoutMs, useCluster } from "./scenario.js";

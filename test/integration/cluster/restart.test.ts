@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { appendFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { run } from "../prepare/servers.js";
 import { ask, names, type Standing, settle, standing } from "./checks.js";
 import { Load } from "./load.js";

@@ -3,7 +3,7 @@ import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { createDemoCluster, type DemoCluster, type DemoOptions } from "../../../src/cli/demo-cluster.js";
+import { createDemoCluster, type DemoCluster, type DemoOptions } from "../../../src/cli/demo/demo-cluster.js";
 import { Network } from "../../lab/network.js";
 import { Load } from "./load.js";
 

@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto";
 import { chmodSync, chownSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { type DemoOptions, serverAccount } from "../../../src/cli/demo-cluster.js";
+import { type DemoOptions, serverAccount } from "../../../src/cli/demo/demo-cluster.js";
 import { Authority, type Certified } from "../../certificates.js";
 
 export class SecureFiles {

@@ -1,7 +1,7 @@
 // A client that never leaves its server and keeps its session when a statement is refused: what the fence has to stop.
 import { setTimeout as delay } from "node:timers/promises";
 import pg from "pg";
-import { isUnknownOutcome } from "../../../src/cli/cluster-writer.js";
+import { isUnknownOutcome } from "../../../src/cli/demo/cluster-writer.js";
 
 export interface Acknowledged {
   readonly id: number;

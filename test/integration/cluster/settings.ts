@@ -2,7 +2,7 @@
 import { constants } from "node:fs";
 import { appendFile, open } from "node:fs/promises";
 import { join } from "node:path";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { signal } from "../../signal.js";
 import { ask } from "./checks.js";
 

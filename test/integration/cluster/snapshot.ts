@@ -1,7 +1,7 @@
 // A volume that is put back to an earlier state, data and state directory together.
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
-import type { DemoNode } from "../../../src/cli/demo-cluster.js";
+import type { DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 
 /** Of a node that writes nothing at the moment. @returns what puts its volume back; its host must be off then */
 export function takeSnapshot(node: DemoNode): () => void {

@@ -4,7 +4,7 @@ import { chmodSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after } from "node:test";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { SlowDisk } from "../../lab/slow-disk.js";
 import { ask, expectOnePromotion, names, settle, standing } from "./checks.js";
 import { useCluster, watchLog } from "./scenario.js";

@@ -1,7 +1,7 @@
 // A cluster of one has nobody to tell it what became of the transactions that were open at its last checkpoint.
 import assert from "node:assert/strict";
-import { withClient } from "../../../src/cli/cluster-writer.js";
-import { serverConfig } from "../../../src/cli/demo-failover.js";
+import { withClient } from "../../../src/cli/demo/cluster-writer.js";
+import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { ask } from "./checks.js";
 import { useCluster } from "./scenario.js";
 import { checkpointWithSubtransactions } from "./subtransactions.js";

@@ -2,8 +2,8 @@
 // checkpoint, until WAL comes that tells of it again.
 import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { withClient } from "../../../src/cli/cluster-writer.js";
-import { serverConfig } from "../../../src/cli/demo-failover.js";
+import { withClient } from "../../../src/cli/demo/cluster-writer.js";
+import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { ask, expectOnePromotion, names, standing } from "./checks.js";
 import { freezeReceivers } from "./freeze.js";
 import { useCluster, watchLog } from "./scenario.js";

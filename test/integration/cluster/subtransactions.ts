@@ -1,6 +1,6 @@
 // A transaction that keeps servers closed to everybody after a start: with more than 64 subtransactions, at a checkpoint.
 import type pg from "pg";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { ask } from "./checks.js";
 
 /** A checkpoint on each of `nodes`, the primary first, while such a transaction is open in `client`. */

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { appendFile, chmod, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import type { DemoCluster } from "../../../src/cli/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { ask, expectOnePromotion, names, type Standing, settle, standing } from "./checks.js";
 import { command, pgReplica, psql } from "./commands.js";
 import { configureHttpToken, tokenFile } from "./http-token.js";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { after, before, it } from "node:test";
 import { fileURLToPath } from "node:url";
-import { writeBetween } from "../../../bench/document.js";
+import { writeBetween } from "../../../bench/report/document.js";
 import { Server } from "./server.js";
 
 const path = fileURLToPath(new URL("../../../../docs/reference/configuration.md", import.meta.url));

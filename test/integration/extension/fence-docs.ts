@@ -1,7 +1,7 @@
 /** The table of docs/internals/fence.md. */
 import { readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
-import { writeBetween } from "../../../bench/document.js";
+import { writeBetween } from "../../../bench/report/document.js";
 import { type Outcome, situations } from "./fence-classes.js";
 
 export interface MeasuredRow {

@@ -16,7 +16,7 @@ import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import type pg from "pg";
-import { Random } from "../../../simulation/random.js";
+import { Random } from "../../../simulation/engine/random.js";
 import { type FaultPoint, FaultPoints, withFaultPoints } from "./fault-points.js";
 import { Server, until } from "./server.js";
 import { StressWriter } from "./stress-writer.js";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import pg from "pg";
-import { freePort } from "../../../src/cli/free-ports.js";
+import { freePort } from "../../../src/cli/demo/free-ports.js";
 import { asPostgres, processIsAlive, Server, until } from "./server.js";
 
 /** Polls a condition that has to ask a server. */

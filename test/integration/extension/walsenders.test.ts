@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
 import { formatToken } from "../../../src/control/token.js";
-import { waitForShutdownCheckpoint } from "../../../src/postgres/postmaster.js";
 import { isAttached } from "../../../src/postgres/prepare/orphans.js";
 import { serversIn, titleOf } from "../../../src/postgres/prepare/processes.js";
-import { memberName, memberSlotName } from "../../../src/postgres/slots.js";
+import { memberName, memberSlotName } from "../../../src/postgres/replication/slots.js";
+import { waitForShutdownCheckpoint } from "../../../src/postgres/server/postmaster.js";
 import { compilePreload } from "../../preload.js";
 import { signal } from "../../signal.js";
 import { agentPid, asPostgres, processIsAlive, Server, until, workerOf } from "./server.js";

@@ -14,7 +14,7 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { createDemoCluster, type DemoCluster } from "../../../src/cli/demo-cluster.js";
+import { createDemoCluster, type DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { command } from "../cluster/commands.js";
 import { installed } from "../extension/server.js";
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import pg from "pg";
 import { LoginSession } from "../../../src/postgres/access/login-session.js";
-import { withConnection } from "../../../src/postgres/connection.js";
+import { withConnection } from "../../../src/postgres/client/connection.js";
 import { createLocalServer } from "../../../src/postgres/local-server.js";
 import { bindir, osUser, TestCluster, type TestServer, until } from "./servers.js";
 

@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
-import { filesToArchive } from "../../../src/postgres/archive-status.js";
-import { stopServer, waitForShutdownCheckpoint } from "../../../src/postgres/postmaster.js";
-import { memberSlotName } from "../../../src/postgres/slots.js";
+import { memberSlotName } from "../../../src/postgres/replication/slots.js";
+import { stopServer, waitForShutdownCheckpoint } from "../../../src/postgres/server/postmaster.js";
+import { filesToArchive } from "../../../src/postgres/wal/archive-status.js";
 import { caughtUp, TestCluster, type TestServer, until } from "./servers.js";
 
 const member = (dsn: string, id: number) => ({

@@ -4,7 +4,7 @@ import { chmodSync, chownSync, existsSync, mkdirSync, mkdtempSync, readFileSync,
 import { tmpdir, userInfo } from "node:os";
 import { join } from "node:path";
 import pg from "pg";
-import { freePort } from "../../../src/cli/free-ports.js";
+import { freePort } from "../../../src/cli/demo/free-ports.js";
 import type { Deadlines } from "../../../src/postgres/access/types.js";
 import { createLocalServer } from "../../../src/postgres/local-server.js";
 import type { LocalServer } from "../../../src/postgres/types.js";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { rmSync } from "node:fs";
 import { after, before, describe, it } from "node:test";
-import { memberSlotName } from "../../../src/postgres/slots.js";
+import { memberSlotName } from "../../../src/postgres/replication/slots.js";
 import type { LocalServer } from "../../../src/postgres/types.js";
 import { caughtUp, runTool, TestCluster, type TestServer, until } from "./servers.js";
 

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { appendFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
-import { memberSlotName } from "../../../src/postgres/slots.js";
+import { memberSlotName } from "../../../src/postgres/replication/slots.js";
 import type { LocalServer } from "../../../src/postgres/types.js";
 import { markerKeyOf, withLibrary } from "./library.js";
 import { osUser, TestCluster, type TestServer, until } from "./servers.js";

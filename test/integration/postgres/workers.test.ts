@@ -8,9 +8,9 @@ import fc from "fast-check";
 import { createLoginAccess } from "../../../src/postgres/access/login-access.js";
 import type { ServerAccess } from "../../../src/postgres/access/types.js";
 import { createWorkerAccess } from "../../../src/postgres/access/worker-access.js";
-import { Configurator } from "../../../src/postgres/configure.js";
+import { Configurator } from "../../../src/postgres/config/configure.js";
+import type { DisabledLine } from "../../../src/postgres/config/rejected-lines.js";
 import { titleOf } from "../../../src/postgres/prepare/processes.js";
-import type { DisabledLine } from "../../../src/postgres/rejected-lines.js";
 import { markerKeyOf, withLibrary } from "./library.js";
 import { caughtUp, TestCluster, type TestServer, until } from "./servers.js";
 

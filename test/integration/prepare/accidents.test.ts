@@ -13,9 +13,9 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { after, before, it } from "node:test";
-import { withConnection } from "../../../src/postgres/connection.js";
-import { readControlFile } from "../../../src/postgres/control-file.js";
+import { withConnection } from "../../../src/postgres/client/connection.js";
 import { runTrialBackup, whyNotCopyable } from "../../../src/postgres/prepare/copy-check.js";
+import { readControlFile } from "../../../src/postgres/server/control-file.js";
 import { signal } from "../../signal.js";
 import {
   bindir,

@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
-import { filesToArchive } from "../../../src/postgres/archive-status.js";
 import { startTimeOf } from "../../../src/postgres/prepare/processes.js";
+import { filesToArchive } from "../../../src/postgres/wal/archive-status.js";
 import {
   bindir,
   caughtUp,

@@ -4,10 +4,10 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, wri
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import { parseLsn } from "../../../src/control/lsn.js";
-import { readControlFile } from "../../../src/postgres/control-file.js";
 import { isMountPoint } from "../../../src/postgres/prepare/mounts.js";
 import { readRejoinNote } from "../../../src/postgres/prepare/state.js";
 import { forkOf, segmentName, startOfBackupLabel } from "../../../src/postgres/prepare/wal-chain.js";
+import { readControlFile } from "../../../src/postgres/server/control-file.js";
 import {
   branchOff,
   caughtUp,

@@ -1,6 +1,6 @@
 // Runs one clone or init in a process of its own, so that a test can kill it. Argument: JSON.
-import { clone } from "../../../src/postgres/clone.js";
-import { initCluster } from "../../../src/postgres/init.js";
+import { clone } from "../../../src/postgres/bootstrap/clone.js";
+import { initCluster } from "../../../src/postgres/bootstrap/init.js";
 
 interface Input {
   readonly action: "clone" | "init";

@@ -3,10 +3,10 @@ import { existsSync, lstatSync, mkdirSync, readFileSync, rmSync, writeFileSync }
 import { connect } from "node:net";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
-import { readControlFile } from "../../../src/postgres/control-file.js";
 import { forgetRejoinNote, readRejoinNote } from "../../../src/postgres/prepare/state.js";
 import { timelineName } from "../../../src/postgres/prepare/wal-chain.js";
-import { correctHistory, reserveTimelines } from "../../../src/postgres/timeline-history.js";
+import { readControlFile } from "../../../src/postgres/server/control-file.js";
+import { correctHistory, reserveTimelines } from "../../../src/postgres/wal/timeline-history.js";
 import { signal } from "../../signal.js";
 import {
   caughtUp,

@@ -15,7 +15,7 @@ import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import pg from "pg";
-import { freePort } from "../../../src/cli/free-ports.js";
+import { freePort } from "../../../src/cli/demo/free-ports.js";
 import type { RejoinIntent } from "../../../src/postgres/types.js";
 import type { DriverInput } from "./driver.js";
 

@@ -1,13 +1,13 @@
 /** Small stand-ins at the edges that the agent's parts are given: a supervisor, a server, a Raft node of one voter. */
 
-import type { Clock } from "../../../src/agent/clock.js";
+import { type DriverOptions, RaftDriver } from "../../../src/agent/consensus/raft-driver.js";
+import { compactEvery } from "../../../src/agent/consensus/raft-settings.js";
+import { controlMachine } from "../../../src/agent/consensus/state-machine.js";
 import type { NodeContext } from "../../../src/agent/context.js";
-import { Logger } from "../../../src/agent/logger.js";
+import type { LeaseWord, SupervisorLink } from "../../../src/agent/process/supervisor-link.js";
 import { systemClock } from "../../../src/agent/process/system-clock.js";
-import { type DriverOptions, RaftDriver } from "../../../src/agent/raft-driver.js";
-import { compactEvery } from "../../../src/agent/raft-settings.js";
-import { controlMachine } from "../../../src/agent/state-machine.js";
-import type { LeaseWord, SupervisorLink } from "../../../src/agent/supervisor-link.js";
+import type { Clock } from "../../../src/agent/runtime/clock.js";
+import { Logger } from "../../../src/agent/runtime/logger.js";
 import { tokensEqual, ZERO_TOKEN } from "../../../src/control/token.js";
 import type { AgentConfig, Command, CommandBody, ControlState, Outcome, Token } from "../../../src/control/types.js";
 import { createRaftNode } from "../../../src/raft/index.js";

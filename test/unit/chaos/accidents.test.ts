@@ -3,7 +3,7 @@ import { appendFileSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { Random } from "../../../simulation/random.js";
+import { Random } from "../../../simulation/engine/random.js";
 import { accidentNames, planAccidents } from "../../chaos/accident-plan.js";
 import { FullCopies } from "../../chaos/full-copies.js";
 import { readOptions } from "../../chaos/options.js";

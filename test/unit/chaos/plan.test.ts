@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Random } from "../../../simulation/random.js";
+import { Random } from "../../../simulation/engine/random.js";
 import { type FaultName, faultNames, planRound, type Round } from "../../chaos/plan.js";
 
 const round: Round = {

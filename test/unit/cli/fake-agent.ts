@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import colors from "picocolors";
 import { CliError } from "../../../src/cli/errors.js";
-import type { Terminal } from "../../../src/cli/terminal.js";
+import type { Terminal } from "../../../src/cli/output/terminal.js";
 
 export interface FakeAgent {
   readonly path: string;

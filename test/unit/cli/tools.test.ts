@@ -2,11 +2,11 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
 import colors from "picocolors";
-import { completionScript } from "../../../src/cli/completion.js";
-import { explain } from "../../../src/cli/explain.js";
-import { haproxyConfig } from "../../../src/cli/haproxy.js";
+import { explain } from "../../../src/cli/inspect/explain.js";
+import { completionScript } from "../../../src/cli/output/completion.js";
+import type { Terminal } from "../../../src/cli/output/terminal.js";
 import { buildProgram } from "../../../src/cli/program.js";
-import type { Terminal } from "../../../src/cli/terminal.js";
+import { haproxyConfig } from "../../../src/cli/routing/haproxy.js";
 import { fakeMember, primaryView, standbyView } from "../http/fake-view.js";
 
 const options = { bind: "*", port: 5000, replicaPort: 5001 };

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { refusalExitCode } from "../../../src/cli/agent-client.js";
+import { refusalExitCode } from "../../../src/cli/client/agent-client.js";
 import { statusOf } from "../../../src/http/writes.js";
 
 /** Between the agents alone: what an operator asks for is never refused with these. */

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { createConnection, createServer, type Server } from "node:net";
 import { after, before, test } from "node:test";
 import { exchange } from "../../../simulation/fuzz/memory-socket.js";
-import { freePort } from "../../../src/cli/free-ports.js";
+import { freePort } from "../../../src/cli/demo/free-ports.js";
 import { createHttpServer, makeServer } from "../../../src/http/server.js";
 import { primaryView } from "./fake-view.js";
 

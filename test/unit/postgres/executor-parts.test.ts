@@ -4,10 +4,10 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, it } from "node:test";
-import { parseConninfo } from "../../../src/postgres/conninfo.js";
-import { receiverConninfo } from "../../../src/postgres/follow.js";
-import { recordEnd, stopServer } from "../../../src/postgres/postmaster.js";
-import { leftTimelineAt, parseForkLsn, withoutUnreached } from "../../../src/postgres/timeline-history.js";
+import { parseConninfo } from "../../../src/postgres/client/conninfo.js";
+import { receiverConninfo } from "../../../src/postgres/replication/follow.js";
+import { recordEnd, stopServer } from "../../../src/postgres/server/postmaster.js";
+import { leftTimelineAt, parseForkLsn, withoutUnreached } from "../../../src/postgres/wal/timeline-history.js";
 
 describe("receiver's connection string", () => {
   const target = { token: { term: 1, index: 2 }, applicationName: "pg_replica_3", slotName: "pg_replica_3_1_2" };

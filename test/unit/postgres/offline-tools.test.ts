@@ -6,12 +6,18 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, describe, it } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { readOwnSetting } from "../../../src/postgres/configuration.js";
-import { isConsistentAt, parseControlFile, readControlFile } from "../../../src/postgres/control-file.js";
+import { readOwnSetting } from "../../../src/postgres/config/settings.js";
 import { acquireToolLock } from "../../../src/postgres/prepare/lock.js";
 import { mountPointsOf } from "../../../src/postgres/prepare/mounts.js";
-import { StartupProcess } from "../../../src/postgres/startup-process.js";
-import { expandCommand, parseProgress, runBaseBackup, runTool, toolConnection } from "../../../src/postgres/tools.js";
+import { isConsistentAt, parseControlFile, readControlFile } from "../../../src/postgres/server/control-file.js";
+import { StartupProcess } from "../../../src/postgres/server/startup-process.js";
+import {
+  expandCommand,
+  parseProgress,
+  runBaseBackup,
+  runTool,
+  toolConnection,
+} from "../../../src/postgres/server/tools.js";
 import { crc32c } from "../../../src/storage/crc32c.js";
 
 const directory = mkdtempSync(join(tmpdir(), "pg_replica-tools-"));

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EventQueue } from "../../../simulation/event-queue.js";
+import { EventQueue } from "../../../simulation/engine/event-queue.js";
 import type { Message } from "../../../src/raft/index.js";
 import { emptyState } from "../../../src/raft/index.js";
 import { electionTimeoutMs, Machine, optionsFor, persisted, seeded, votersOf } from "./network.js";

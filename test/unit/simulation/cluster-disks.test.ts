@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { runSchedule } from "../../../simulation/world.js";
+import { runSchedule } from "../../../simulation/engine/world.js";
 
 /** Where the hunt for each begins; schedules that are drawn differently only make it longer. */
 const marks: ReadonlyArray<readonly [mark: string, seed: number]> = [

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { sound } from "../../../simulation/faults.js";
-import type { ScheduleResult } from "../../../simulation/world.js";
-import { runSchedule } from "../../../simulation/world.js";
+import { sound } from "../../../simulation/engine/faults.js";
+import type { ScheduleResult } from "../../../simulation/engine/world.js";
+import { runSchedule } from "../../../simulation/engine/world.js";
 
 function run(seed: number, nodes: number): ScheduleResult {
   const result = runSchedule({ seed, nodes, stack: "whole" });

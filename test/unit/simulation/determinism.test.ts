@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
-import type { Stack } from "../../../simulation/stacks.js";
-import { clusterSize } from "../../../simulation/worker.js";
-import { runSchedule } from "../../../simulation/world.js";
+import { runSchedule } from "../../../simulation/engine/world.js";
+import type { Stack } from "../../../simulation/runner/stacks.js";
+import { clusterSize } from "../../../simulation/runner/worker.js";
 
 interface Case {
   readonly seed: number;
@@ -27,7 +27,7 @@ function outcome(one: Case): [number, number, number] {
 
 test("the same seeds give the same runs in another process, in another order", () => {
   const here = cases.map(outcome);
-  const world = new URL("../../../simulation/world.js", import.meta.url).href;
+  const world = new URL("../../../simulation/engine/world.js", import.meta.url).href;
   const program =
     `import { runSchedule } from ${JSON.stringify(world)};` +
     `const cases = ${JSON.stringify(cases)};` +

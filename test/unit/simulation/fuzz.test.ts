@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { it } from "node:test";
+import { Random } from "../../../simulation/engine/random.js";
 import { readOptions } from "../../../simulation/fuzz/options.js";
 import type { FuzzOutcome } from "../../../simulation/fuzz/outcome.js";
 import { surfaceNames, surfaces } from "../../../simulation/fuzz/surfaces.js";
-import { Random } from "../../../simulation/random.js";
 
 const seed = 20;
 const inputs = 3000;

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import type { AgentLayer } from "../../../simulation/agent/layer.js";
 import { modelServer } from "../../../simulation/agent/local-server.js";
 import { Process } from "../../../simulation/agent/process.js";
-import { sound, World } from "../../../simulation/world.js";
+import { sound, World } from "../../../simulation/engine/world.js";
 import { checkContract, token } from "./local-server-contract.js";
 
 test("the modelled server meets the LocalServer contract", async (t) => {

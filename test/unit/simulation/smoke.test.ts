@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { failing, failureReport } from "../../../simulation/report.js";
-import { runSchedule } from "../../../simulation/world.js";
+import { runSchedule } from "../../../simulation/engine/world.js";
+import { failing, failureReport } from "../../../simulation/runner/report.js";
 
 async function runSeeds(nodes: number, from: number, count: number): Promise<void> {
   for (let seed = from; seed < from + count; seed++) {
@@ -14,7 +14,7 @@ async function runSeeds(nodes: number, from: number, count: number): Promise<voi
 
 /** The rolling hashes of some schedules, as another process computes them. */
 function hashesOfAnotherProcess(seeds: readonly number[], nodes: number): number[] {
-  const world = new URL("../../../simulation/world.js", import.meta.url).href;
+  const world = new URL("../../../simulation/engine/world.js", import.meta.url).href;
   const program =
     `import { runSchedule } from ${JSON.stringify(world)};` +
     `console.log(JSON.stringify(${JSON.stringify(seeds)}.map((seed) => runSchedule({ seed, nodes: ${nodes} }).hash)));`;

@@ -35,7 +35,7 @@ describe("a mutant is the product's own code with one change", () => {
 
   test("a change of a file that the program does not use is refused", () => {
     const elsewhere = { ...patch, file: "src/cli/main.js" };
-    assert.throws(() => patchedSources("simulation/world.js", [elsewhere]), PatchError);
+    assert.throws(() => patchedSources("simulation/engine/world.js", [elsewhere]), PatchError);
   });
 });
 

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import type { TestContext } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
-import { freePort } from "../../../src/cli/free-ports.js";
+import { freePort } from "../../../src/cli/demo/free-ports.js";
 import type { Message } from "../../../src/raft/types.js";
 import { createTransport, type PeerCredentials, type Tuning } from "../../../src/transport/index.js";
 import type {

@@ -11,6 +11,6 @@ test("the mutants' names are unique", () => {
 test("every mutant changes something, and fits the code as it is", () => {
   for (const { name, patches, faults } of mutants) {
     assert.ok(patches.length > 0 || faults !== undefined, `${name} changes nothing`);
-    patchedSources("simulation/world.js", patches);
+    patchedSources("simulation/engine/world.js", patches);
   }
 });

@@ -1,0 +1,47 @@
+/** Servers with much in them, and plain pg_basebackup of them: what copies of pg_replica are measured beside. */
+import { execFileSync, spawnSync } from "node:child_process";
+import { join } from "node:path";
+import { bindir, user } from "../../test/integration/prepare/servers.js";
+
+/** A kilobyte a row, in pieces that a checkpoint can keep up with. */
+export async function fill(query: (sql: string) => Promise<unknown>, gigabytes: number): Promise<void> {
+  await query("CREATE TABLE big (n int, filler text)");
+  await query("ALTER TABLE big ALTER filler SET STORAGE plain");
+  const rows = Math.ceil((gigabytes * 2 ** 30) / 1024);
+  const piece = 200_000;
+  for (let from = 1; from <= rows; from += piece) {
+    const to = Math.min(rows, from + piece - 1);
+    await query(`INSERT INTO big SELECT n, repeat(md5(n::text), 30) FROM generate_series(${from}, ${to}) n`);
+  }
+  await query("VACUUM FREEZE ANALYZE big");
+  await query("CHECKPOINT");
+}
+
+export function plainCopy(dsn: string, target: string): void {
+  // The switches that pg_replica uses, without the name.
+  const args = ["-d", dsn, "-D", target, "-c", "fast", "-X", "stream", "--no-manifest", "--no-password"];
+  const result = spawnSync(join(bindir, "pg_basebackup"), args, {
+    ...user,
+    cwd: "/",
+    stdio: ["ignore", "ignore", "pipe"],
+  });
+  if (result.status !== 0) throw new Error(`pg_basebackup: ${result.stderr}`);
+}
+
+/** Dirty pages of the round before would be written at this one's cost. */
+const flushDisk = () => execFileSync("sync");
+
+/** Seconds that `work` takes. */
+export async function timed(work: () => Promise<void> | void): Promise<number> {
+  flushDisk();
+  const startMs = performance.now();
+  await work();
+  return (performance.now() - startMs) / 1000;
+}
+
+/** @throws Error when the option's text is no number from `least` on */
+export function numberFrom(least: number, option: string, text: string): number {
+  const value = Number(text);
+  if (!(value >= least)) throw new Error(`${option} takes a number from ${least}, not "${text}"`);
+  return value;
+}

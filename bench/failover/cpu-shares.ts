@@ -1,0 +1,92 @@
+/**
+ * Hosts on one machine that do not take each other's processor: each gets the same share of one, however many there are, by a
+ * control group of its own (the kernel's Documentation/scheduler/sched-bwc.rst). Version 1 or 2 of them; it needs root.
+ */
+import { accessSync, constants, existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { describeError } from "../../src/cli/errors.js";
+
+/** The least that the kernel hands out at a time: the shorter it is, the more a share is like a slow processor. */
+const quotaMicros = 1000;
+
+export interface CpuController {
+  readonly version: 1 | 2;
+  readonly directory: string;
+}
+
+/** @param mounts as in /proc/self/mounts. @throws Error when no hierarchy limits processor time */
+export function findCpuController(mounts = readFileSync("/proc/self/mounts", "utf8")): CpuController {
+  for (const line of mounts.split("\n")) {
+    const [, directory = "", type] = line.split(" ");
+    if (type === "cgroup" && existsSync(join(directory, "cpu.cfs_quota_us"))) return { version: 1, directory };
+    if (type !== "cgroup2") continue;
+    const handedOn = readFileSync(join(directory, "cgroup.subtree_control"), "utf8").split(/\s+/);
+    if (handedOn.includes("cpu")) return { version: 2, directory };
+  }
+  throw new Error(
+    "no control groups limit processor time here; as root: echo +cpu > /sys/fs/cgroup/cgroup.subtree_control",
+  );
+}
+
+export class ProcessorShares {
+  readonly #controller: CpuController;
+  readonly #periodMicros: number;
+  readonly #groups = new Map<string, string>();
+
+  /** @param share of one processor, up to 1. @throws Error when this user can not make control groups */
+  constructor(share: number, controller = findCpuController()) {
+    this.#controller = controller;
+    this.#periodMicros = Math.round(quotaMicros / share);
+    try {
+      accessSync(controller.directory, constants.W_OK);
+    } catch (error) {
+      throw new Error(`a control group can not be made (${describeError(error)}): run this as root`);
+    }
+  }
+
+  /**
+   * From now on each host, with all that its processes start, has its share and no more.
+   * @param hosts process ids, by a name that stays the host's own
+   * @returns what gives them the whole machine again
+   */
+  limit(hosts: ReadonlyMap<string, readonly number[]>): () => void {
+    for (const [name, pids] of hosts) for (const pid of pids) moveUnlessEnded(pid, this.#groupOf(name));
+    const setAll = (quota: number | null) => {
+      for (const name of hosts.keys()) this.#setQuota(this.#groupOf(name), quota);
+    };
+    setAll(quotaMicros);
+    return () => setAll(null);
+  }
+
+  /** When all of their processes have ended. */
+  remove(): void {
+    for (const group of this.#groups.values()) rmdirSync(group);
+    this.#groups.clear();
+  }
+
+  #groupOf(name: string): string {
+    const known = this.#groups.get(name);
+    if (known !== undefined) return known;
+    const group = join(this.#controller.directory, `pg_replica-bench-${process.pid}-${this.#groups.size}`);
+    mkdirSync(group);
+    this.#groups.set(name, group);
+    return group;
+  }
+
+  #setQuota(group: string, micros: number | null): void {
+    if (this.#controller.version === 2) {
+      writeFileSync(join(group, "cpu.max"), `${micros ?? "max"} ${this.#periodMicros}`);
+      return;
+    }
+    writeFileSync(join(group, "cpu.cfs_period_us"), String(this.#periodMicros));
+    writeFileSync(join(group, "cpu.cfs_quota_us"), String(micros ?? -1));
+  }
+}
+
+function moveUnlessEnded(pid: number, group: string): void {
+  try {
+    writeFileSync(join(group, "cgroup.procs"), String(pid));
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== "ESRCH") throw error;
+  }
+}

@@ -1,0 +1,39 @@
+/** The rounds with a full volume, in a process of their own: it enters namespaces, and its mounts end with it. */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { text } from "node:stream/consumers";
+import { fileURLToPath } from "node:url";
+import { labProblem } from "../../test/lab/enter.js";
+import { inDirectory, note, unlessStopped } from "../lib/run.js";
+import { summarize } from "../lib/statistics.js";
+import type { FailoverOptions } from "./options.js";
+import type { Summaries } from "./result.js";
+
+const program = fileURLToPath(new URL("./disk-main.js", import.meta.url));
+
+/** Empty when it was not asked for, or beside other causes where it can not be measured. @throws Error when it is the only one there */
+export async function measureFullDisk(options: FailoverOptions): Promise<Summaries> {
+  if (!options.causes.includes("disk")) return new Map();
+  const problem = labProblem();
+  if (problem !== null) {
+    if (options.causes.length === 1) throw new Error(`--cause disk: ${problem}`);
+    note(`a full disk is NOT MEASURED: ${problem}`);
+    return new Map();
+  }
+  const values = await inDirectory(options.keep, (directory) => runProgram(directory, options));
+  return new Map([["disk", summarize(values)]]);
+}
+
+async function runProgram(directory: string, options: FailoverOptions): Promise<number[]> {
+  const args = [program, directory, JSON.stringify(options)];
+  const child = spawn(process.execPath, args, { stdio: ["ignore", "pipe", "inherit"] });
+  const ended = Promise.all([text(child.stdout), once(child, "close")]);
+  try {
+    const [said, [status]] = await unlessStopped(ended);
+    if (status !== 0) throw new Error(`the rounds with a full disk ended with ${status}`);
+    return JSON.parse(said) as number[];
+  } finally {
+    child.kill();
+    await ended;
+  }
+}

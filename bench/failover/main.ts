@@ -1,0 +1,42 @@
+/**
+ * How long a multi-host client can not write when its primary fails or is switched over, beside what bare PostgreSQL
+ * needs on the same machine in the same run.
+ */
+import { loadavg } from "node:os";
+import { describeError } from "../../src/cli/errors.js";
+import { round } from "../lib/statistics.js";
+import { stealPercentSoFar } from "../lib/steal.js";
+import { measureFullDisk } from "./disk.js";
+import { type FailoverOptions, readOptions } from "./options.js";
+import { compareWithPatroni } from "./patroni.js";
+import { evaluate, isHeld } from "./result.js";
+import { measure } from "./run.js";
+import { show } from "./show.js";
+import { compareSizes } from "./sizes.js";
+import { sweep } from "./sweep.js";
+
+async function runOnce(options: FailoverOptions): Promise<number> {
+  const summaries = new Map([...(await measureFullDisk(options)), ...(await measure(options, options))]);
+  const result = evaluate(options, summaries);
+  show(result);
+  const load = loadavg().map((one) => round(one, 2));
+  if (options.json) console.log(JSON.stringify({ ...result, load, stealPercent: stealPercentSoFar() }));
+  return isHeld(result) ? 0 : 1;
+}
+
+async function main(): Promise<number> {
+  const options = readOptions(process.argv.slice(2));
+  if (options.sweep) return sweep(options);
+  if (options.sizes) return compareSizes(options);
+  if (!options.withPatroni) return runOnce(options);
+  await compareWithPatroni(options);
+  return 0;
+}
+
+main().then(
+  (code) => process.exit(code),
+  (error: unknown) => {
+    console.error(`failover: ${describeError(error)}`);
+    process.exit(2);
+  },
+);

@@ -1,0 +1,89 @@
+/** The command line of `bench/failover.sh`. */
+import { parseArgs } from "node:util";
+import { findBindir } from "../../src/cli/setup/bindir.js";
+import { type Conditions, causes } from "./result.js";
+import type { Programs } from "./run.js";
+
+export interface FailoverOptions extends Conditions, Programs {
+  readonly json: boolean;
+  /** Several sizes and timeouts instead of one. */
+  readonly sweep: boolean;
+  /** Several sizes in turns, each server with the same share of a processor. */
+  readonly sizes: boolean;
+  /** The same on a cluster that Patroni manages. */
+  readonly withPatroni: boolean;
+  /** What an earlier run has measured is not measured again. */
+  readonly resume: boolean;
+}
+
+const usage = `failover.sh [--json] [--rounds N] [--cause ${causes.join("|")}|all] [--nodes N] [--failover-timeout-ms N]
+  --json     one JSON object as the last line
+  --rounds   measured rounds of each kind (default 5)
+  --cause    only these, separated by commas, with their bare limits (default all)
+  --nodes    of the cluster, 3 to 9 (default 3)
+  --failover-timeout-ms  pg_replica.failover_timeout_ms, from 500 (default 2000)
+  --bundle   measure this pg_replica.mjs instead of the installed one
+  --quorum   with pg_replica.synchronous = quorum
+  --sweep    clusters of 3, 5, 7 and 9 nodes, and timeouts of 500, 1000 and 3000 ms; causes: postmaster,host
+  --sizes    3, 5, 7 and 9 nodes as on hosts of their own, each with the same share of a processor (root); cause: postmaster
+  --with-patroni  the same faults on three nodes under Patroni, which has to be installed: postmaster,host,switchover
+  --resume   go on with a sweep, or a comparison with Patroni, that broke off
+  --keep     leave the servers' folder (with their logs) where it is`;
+
+/** @throws Error that names the option */
+export function readOptions(args: readonly string[]): FailoverOptions {
+  const { values } = parseArgs({
+    args: [...args],
+    options: {
+      json: { type: "boolean", default: false },
+      rounds: { type: "string", default: "5" },
+      cause: { type: "string" },
+      nodes: { type: "string" },
+      "failover-timeout-ms": { type: "string" },
+      sweep: { type: "boolean", default: false },
+      sizes: { type: "boolean", default: false },
+      "with-patroni": { type: "boolean", default: false },
+      resume: { type: "boolean", default: false },
+      bindir: { type: "string" },
+      bundle: { type: "string" },
+      keep: { type: "boolean", default: false },
+      quorum: { type: "boolean", default: false },
+      help: { type: "boolean", default: false },
+    },
+  });
+  if (values.help) {
+    console.log(usage);
+    process.exit(0);
+  }
+  const { json, keep, quorum, sweep, sizes, resume, nodes, "failover-timeout-ms": timeout } = values;
+  const withPatroni = values["with-patroni"];
+  if (withPatroni && nodes !== undefined) throw new Error("--with-patroni compares clusters of three nodes");
+  const [run, other] = (["sweep", "sizes", "with-patroni"] as const).filter((name) => values[name]);
+  if (other !== undefined) throw new Error(`--${run} and --${other} are two runs`);
+  if ((sweep || sizes) && (nodes ?? timeout) !== undefined) throw new Error(`--${run} has its own sizes and timeouts`);
+  if (run !== undefined && values.cause?.split(",").includes("disk"))
+    throw new Error(`--cause disk is measured without --${run}`);
+  return {
+    ...{ json, keep, quorum, sweep, sizes, resume, withPatroni },
+    rounds: numberIn("--rounds", values.rounds, 1, 1000),
+    causes: readCauses(values.cause ?? (sweep ? "postmaster,host" : sizes ? "postmaster" : "all")),
+    nodes: numberIn("--nodes", nodes ?? "3", 3, 9),
+    failoverTimeoutMs: numberIn("--failover-timeout-ms", timeout ?? "2000", 500, 600_000),
+    bindir: findBindir(values.bindir),
+    bundle: values.bundle ?? null,
+  };
+}
+
+function readCauses(text: string): Conditions["causes"] {
+  const asked = text.split(",");
+  const unknown = asked.find((name) => name !== "all" && !causes.some((cause) => cause === name));
+  if (unknown !== undefined) throw new Error(`--cause takes ${causes.join(", ")} or all, not "${unknown}"`);
+  return causes.filter((cause) => asked.includes("all") || asked.includes(cause));
+}
+
+function numberIn(option: string, text: string, least: number, most: number): number {
+  const value = Number(text);
+  if (!Number.isInteger(value) || value < least || value > most)
+    throw new Error(`${option} takes a number from ${least} to ${most}, not "${text}"`);
+  return value;
+}

@@ -1,0 +1,275 @@
+/**
+ * Three servers that Patroni manages, with one etcd, all on the loopback address: the same client and the same faults as for a
+ * cluster of pg_replica. Only for comparison, where the machine has both programs.
+ */
+import { type ChildProcess, execFileSync, spawn } from "node:child_process";
+import { randomBytes } from "node:crypto";
+import { accessSync, closeSync, constants, openSync } from "node:fs";
+import { chown, mkdir, writeFile } from "node:fs/promises";
+import { delimiter, join } from "node:path";
+import type pg from "pg";
+import { missingAfter, type Predicate } from "../../src/cli/client/wait-until.js";
+import { withClient } from "../../src/cli/demo/cluster-writer.js";
+import { type Account, serverAccount } from "../../src/cli/demo/demo-cluster.js";
+import { freePorts } from "../../src/cli/demo/free-ports.js";
+import { describeError } from "../../src/cli/errors.js";
+import { signal } from "../../test/signal.js";
+import { serverProcesses } from "../resources/processes.js";
+import type { PatroniTimes } from "./patroni-result.js";
+import type { Servers, Subject, SubjectNode } from "./subject.js";
+
+export interface PatroniOptions {
+  /** Empty or missing; short, since it holds Unix sockets. */
+  readonly directory: string;
+  readonly bindir: string;
+  readonly times: PatroniTimes;
+  readonly settings: Readonly<Record<string, string>>;
+}
+
+const deadlineMs = 180_000;
+
+/** @returns what is missing for it, in words; null when it can run here */
+export function patroniProblem(): string | null {
+  const missing = ["patroni", "etcd"].filter((name) => findProgram(name) === null);
+  if (missing.length === 0) return null;
+  return (
+    `${missing.join(" and ")} not found: --with-patroni compares with what is installed, and installs nothing. On Debian: ` +
+    "apt-get install --no-install-recommends patroni etcd-server python3-etcd"
+  );
+}
+
+export function patroniVersion(): string {
+  return execFileSync(findProgram("patroni") ?? "patroni", ["--version"], { encoding: "utf8" }).trim();
+}
+
+function findProgram(name: string): string | null {
+  const isThere = (path: string) => {
+    try {
+      accessSync(path, constants.X_OK);
+      return true;
+    } catch {
+      return false;
+    }
+  };
+  const candidates = (process.env.PATH ?? "").split(delimiter).map((directory) => join(directory, name));
+  return candidates.find(isThere) ?? null;
+}
+
+interface Node {
+  readonly name: string;
+  readonly port: number;
+  readonly apiPort: number;
+  readonly pgdata: string;
+}
+
+interface Member {
+  readonly name: string;
+  readonly role: string;
+  readonly state: string;
+}
+
+export class PatroniCluster implements Subject {
+  readonly #options: PatroniOptions;
+  readonly #account: Account | null = serverAccount();
+  readonly #password = randomBytes(18).toString("base64url");
+  readonly #nodes: readonly Node[];
+  readonly #etcdPorts: readonly [number, number];
+  readonly #processes = new Map<string, ChildProcess>();
+
+  private constructor(options: PatroniOptions, ports: readonly number[]) {
+    this.#options = options;
+    const port = (index: number) => ports[index] ?? 0;
+    this.#etcdPorts = [port(0), port(1)];
+    this.#nodes = [1, 2, 3].map((number) => {
+      const name = `patroni${number}`;
+      return { name, port: port(2 * number), apiPort: port(2 * number + 1), pgdata: join(options.directory, name) };
+    });
+  }
+
+  /** Nothing is made before `start()`. */
+  static async prepare(options: PatroniOptions): Promise<PatroniCluster> {
+    return new PatroniCluster(options, await freePorts(8));
+  }
+
+  get servers(): Servers {
+    return this.#nodes.map((node) => ({ name: node.name, config: this.config(node.name) }));
+  }
+
+  config(name: string): pg.ClientConfig {
+    const port = this.#nodes.find((node) => node.name === name)?.port ?? 0;
+    return { host: "127.0.0.1", port, user: "postgres", password: this.#password, database: "postgres" };
+  }
+
+  async start(): Promise<void> {
+    await mkdir(this.#options.directory, { recursive: true, mode: 0o700 });
+    await this.#own(this.#options.directory);
+    this.#startEtcd();
+    for (const node of this.#nodes) {
+      const file = this.#configFile(node);
+      await writeFile(file, JSON.stringify(this.#configuration(node)), { mode: 0o600 });
+      await this.#own(file);
+      this.#startNode(node);
+    }
+    await this.steady();
+  }
+
+  /** Both standbys have replayed everything, and Patroni knows of nothing that is under way. */
+  async steady(): Promise<SubjectNode> {
+    let primary: Node | null = null;
+    await waitUntil("a primary and two standbys that have replayed everything", async () => {
+      const members = await this.#members();
+      const leader = members.find(({ role }) => role === "leader" || role === "master" || role === "primary");
+      if (leader === undefined) return "Patroni knows no leader";
+      const idle = members.filter(({ state }) => state === "running" || state === "streaming");
+      if (idle.length !== this.#nodes.length) return members.map(({ name, state }) => `${name} ${state}`).join(", ");
+      const { rows } = await withClient(this.config(leader.name), (client) =>
+        client.query<{ done: boolean }>(
+          `SELECT NOT pg_is_in_recovery() AND count(*) = 2 AS done FROM pg_stat_replication
+           WHERE state = 'streaming' AND replay_lsn = pg_current_wal_lsn()`,
+        ),
+      );
+      primary = this.#nodes.find(({ name }) => name === leader.name) ?? null;
+      return rows[0]?.done === true || "a standby is missing or behind";
+    });
+    if (primary === null) throw new Error("no primary");
+    return this.#asSubject(primary);
+  }
+
+  async stop(): Promise<void> {
+    for (const node of this.#nodes) await this.#killHost(node);
+    this.#processes.get("etcd")?.kill("SIGKILL");
+    await waitUntil("etcd to end", () => !this.#processes.has("etcd"));
+  }
+
+  #asSubject(node: Node): SubjectNode {
+    const frozen = () => {
+      throw new Error("a node of Patroni is not frozen here");
+    };
+    return {
+      name: node.name,
+      postmasterPid: () => this.#postmasterOf(node),
+      killHost: () => this.#killHost(node),
+      startHost: () => this.#startNode(node),
+      freezeHost: frozen,
+      freezeServer: frozen,
+      switchOver: () => this.#switchOver(node),
+    };
+  }
+
+  #postmasterOf({ pgdata }: Node): number | null {
+    const started = serverProcesses(pgdata).find(({ title }) => title.includes(` -D ${pgdata}`));
+    return started?.pid ?? null;
+  }
+
+  /** Patroni first, so that it sees nothing of the server's end. The etcd is on another host. */
+  async #killHost(node: Node): Promise<void> {
+    const patroni = this.#processes.get(node.name);
+    if (patroni?.pid !== undefined) signal(-patroni.pid, "SIGKILL");
+    await waitUntil(`every process of ${node.name} to be gone`, () => {
+      const left = serverProcesses(node.pgdata);
+      for (const { pid } of left) signal(pid, "SIGKILL");
+      return left.length === 0 && !this.#processes.has(node.name);
+    });
+  }
+
+  async #switchOver({ name, apiPort }: Node): Promise<void> {
+    const answer = await fetch(`http://127.0.0.1:${apiPort}/switchover`, {
+      method: "POST",
+      headers: { "content-type": "application/json" },
+      body: JSON.stringify({ leader: name }),
+    });
+    if (!answer.ok) throw new Error(`Patroni refused the switchover (${answer.status}): ${await answer.text()}`);
+  }
+
+  /** As any node that answers sees them. */
+  async #members(): Promise<readonly Member[]> {
+    const problems: string[] = [];
+    for (const { name, apiPort } of this.#nodes) {
+      try {
+        const answer = await fetch(`http://127.0.0.1:${apiPort}/cluster`, { signal: AbortSignal.timeout(5000) });
+        return ((await answer.json()) as { readonly members: readonly Member[] }).members;
+      } catch (error) {
+        problems.push(`${name}: ${describeError(error)}`);
+      }
+    }
+    throw new Error(problems.join("; "));
+  }
+
+  #configFile({ name }: Node): string {
+    return join(this.#options.directory, `${name}.json`);
+  }
+
+  /** JSON is YAML too. */
+  #configuration({ name, port, apiPort, pgdata }: Node): object {
+    const { directory, bindir, times, settings } = this.#options;
+    const role = (username: string) => ({ username, password: this.#password });
+    const api = `127.0.0.1:${apiPort}`;
+    const server = `127.0.0.1:${port}`;
+    return {
+      scope: "bench",
+      name,
+      restapi: { listen: api, connect_address: api },
+      etcd3: { host: `127.0.0.1:${this.#etcdPorts[0]}` },
+      bootstrap: {
+        dcs: { ...times, postgresql: { use_pg_rewind: true, use_slots: true } },
+        initdb: [{ encoding: "UTF8" }, { locale: "C.UTF-8" }, "data-checksums"],
+      },
+      postgresql: {
+        listen: server,
+        connect_address: server,
+        data_dir: pgdata,
+        bin_dir: bindir,
+        pgpass: join(directory, `${name}.pgpass`),
+        authentication: { superuser: role("postgres"), replication: role("replicator") },
+        pg_hba: ["host all all 127.0.0.1/32 scram-sha-256", "host replication all 127.0.0.1/32 scram-sha-256"],
+        parameters: {
+          unix_socket_directories: directory,
+          // As pg_replica has it: PostgreSQL's own 5 s would only make it slower.
+          wal_retrieve_retry_interval: "500ms",
+          ...settings,
+        },
+      },
+    };
+  }
+
+  #startEtcd(): void {
+    const [client, peer] = this.#etcdPorts.map((port) => `http://127.0.0.1:${port}`);
+    this.#launch("etcd", findProgram("etcd") ?? "etcd", [
+      ...["--data-dir", join(this.#options.directory, "etcd"), "--initial-cluster", `default=${peer}`],
+      ...["--listen-client-urls", `${client}`, "--advertise-client-urls", `${client}`],
+      ...["--listen-peer-urls", `${peer}`, "--initial-advertise-peer-urls", `${peer}`],
+    ]);
+  }
+
+  #startNode(node: Node): void {
+    this.#launch(node.name, findProgram("patroni") ?? "patroni", [this.#configFile(node)]);
+  }
+
+  #launch(name: string, program: string, args: readonly string[]): void {
+    const { directory } = this.#options;
+    const log = openSync(join(directory, `${name}.log`), "a", 0o600);
+    const child = spawn(program, args, {
+      cwd: directory,
+      // Its own group: Ctrl-C is for the bench, which ends everything itself.
+      detached: true,
+      stdio: ["ignore", log, log],
+      env: { PATH: process.env.PATH, LANG: "C.UTF-8", HOME: directory },
+      ...(this.#account ?? {}),
+    });
+    closeSync(log);
+    this.#processes.set(name, child);
+    const ended = () => {
+      if (this.#processes.get(name) === child) this.#processes.delete(name);
+    };
+    child.on("exit", ended).on("error", ended);
+  }
+
+  async #own(path: string): Promise<void> {
+    if (this.#account !== null) await chown(path, this.#account.uid, this.#account.gid);
+  }
+}
+
+async function waitUntil(what: string, predicate: Predicate): Promise<void> {
+  const missing = await missingAfter(deadlineMs, 50, predicate);
+  if (missing !== null) throw new Error(`waited ${deadlineMs} ms in vain for ${what}; last seen: ${missing}`);
+}

@@ -1,0 +1,206 @@
+/** One cluster and one bare pair, and all the rounds on them. */
+import { chmod, copyFile, mkdir, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { prepareTable } from "../../src/cli/demo/cluster-writer.js";
+import { createDemoCluster, type DemoCluster, type DemoOptions } from "../../src/cli/demo/demo-cluster.js";
+import { serverConfig, waitForQuorum } from "../../src/cli/demo/demo-failover.js";
+import { inDirectory, note, unlessStopped } from "../lib/run.js";
+import { summarize } from "../lib/statistics.js";
+import { serverProcesses } from "../resources/processes.js";
+import { BarePair } from "./bare-pair.js";
+import type { ProcessorShares } from "./cpu-shares.js";
+import { type Conditions, clientDeadlineMs, type Kind, kindNames, kindsOf, type Summaries } from "./result.js";
+import {
+  type BareScene,
+  bareKilled,
+  bareSwitchedOver,
+  hostKilled,
+  hostSilent,
+  postmasterKilled,
+  type Scene,
+  serverHung,
+  switchedOver,
+  table,
+} from "./rounds.js";
+import { ReplicaSubject } from "./subject.js";
+
+export interface Programs {
+  readonly bindir: string;
+  /** Another build of pg_replica than the installed one. */
+  readonly bundle: string | null;
+  /** The servers' folder stays. */
+  readonly keep: boolean;
+}
+
+export const serverSettings = { shared_buffers: "32MB", max_wal_size: "256MB" };
+
+/** All causes but the full disk, which is `failover-disk.ts`. */
+export async function measure(conditions: Conditions, programs: Programs): Promise<Summaries> {
+  if (kindsOf(conditions.causes).length === 0) return new Map();
+  return inDirectory(programs.keep, async (directory) => {
+    const stage = await Stage.create(conditions, programs, directory);
+    const run = async () => {
+      await stage.start();
+      for (let number = 1; number <= conditions.rounds; number++) await stage.round(number);
+      return stage.summaries;
+    };
+    try {
+      return await unlessStopped(run());
+    } finally {
+      await stage.stop();
+    }
+  });
+}
+
+/** A cluster, its bare limit, and what was measured on them so far. */
+export class Stage {
+  readonly #cluster: DemoCluster;
+  readonly #pair: BarePair;
+  readonly #shares: ProcessorShares | null;
+  readonly #rounds: Rounds;
+  #runs: Runs = [];
+
+  private constructor(
+    readonly conditions: Conditions,
+    cluster: DemoCluster,
+    pair: BarePair,
+    shares: ProcessorShares | null,
+  ) {
+    this.#cluster = cluster;
+    this.#pair = pair;
+    this.#shares = shares;
+    this.#rounds = new Rounds(conditions, cluster);
+  }
+
+  /** Nothing runs before `start()`. @param shares what each server has of the machine while a round is measured; null: all of it */
+  static async create(
+    conditions: Conditions,
+    programs: Programs,
+    directory: string,
+    shares: ProcessorShares | null = null,
+  ): Promise<Stage> {
+    // The servers' user has to get through it.
+    await mkdir(directory, { recursive: true, mode: 0o711 });
+    const cluster = await makeCluster(conditions, programs, join(directory, "c"));
+    const pair = await BarePair.prepare({
+      directory: join(directory, "b"),
+      bindir: programs.bindir,
+      settings: serverSettings,
+      hosts: conditions.nodes,
+      // With the primary itself a majority, as the product has it.
+      acknowledgements: conditions.quorum ? Math.floor(conditions.nodes / 2) : 0,
+    });
+    return new Stage(conditions, cluster, pair, shares);
+  }
+
+  get summaries(): Summaries {
+    return this.#rounds.summaries;
+  }
+
+  async start(): Promise<void> {
+    const pair = this.#pair;
+    const scene = await startScene(this.conditions, this.#cluster);
+    note("making a primary and a standby without pg_replica");
+    await pair.start();
+    await prepareTable(pair.config(pair.primary), table);
+    const confined = { ...scene, confine: () => this.#confine(this.#cluster.nodes) };
+    this.#runs = runsOf(this.conditions, confined, { pair, confine: () => this.#confine(pair.servers) });
+  }
+
+  round(number: number): Promise<void> {
+    return this.#rounds.run(number, this.#runs);
+  }
+
+  async stop(): Promise<void> {
+    await this.#pair.stop();
+    await this.#cluster.stop();
+  }
+
+  #confine(hosts: ReadonlyArray<{ readonly pgdata: string; readonly supervisorPid?: number | null }>): () => void {
+    if (this.#shares === null) return () => {};
+    const pidsOf = ({ pgdata, supervisorPid }: (typeof hosts)[number]) => [
+      ...(supervisorPid ? [supervisorPid] : []),
+      ...serverProcesses(pgdata).map(({ pid }) => pid),
+    ];
+    return this.#shares.limit(new Map(hosts.map((host) => [host.pgdata, pidsOf(host)])));
+  }
+}
+
+export async function startScene({ nodes, failoverTimeoutMs }: Conditions, cluster: DemoCluster): Promise<Scene> {
+  note(`making a cluster of ${nodes} nodes, failover_timeout_ms = ${failoverTimeoutMs}`);
+  await cluster.start();
+  const primary = await cluster.waitForPrimary(cluster.nodes.map((node) => node.name));
+  await prepareTable(serverConfig(cluster, primary), table);
+  return { subject: new ReplicaSubject(cluster), clientDeadlineMs: clientDeadlineMs(failoverTimeoutMs) };
+}
+
+/** One round of each kind; it resolves with milliseconds. */
+type Runs = ReadonlyArray<readonly [Kind, () => Promise<number>]>;
+
+function runsOf({ causes }: Conditions, scene: Scene, bare: BareScene): Runs {
+  const runs = {
+    postmaster: () => postmasterKilled(scene),
+    host: () => hostKilled(scene),
+    silent: () => hostSilent(scene),
+    hung: () => serverHung(scene),
+    switchover: () => switchedOver(scene),
+    barePromote: () => bareKilled(bare),
+    bareSwitchover: () => bareSwitchedOver(bare),
+  };
+  return kindsOf(causes).map((kind) => [kind, runs[kind]]);
+}
+
+/** Rounds of all kinds take turns, so that they share the machine's moods. */
+export class Rounds {
+  readonly #values = new Map<Kind, number[]>();
+
+  constructor(
+    readonly conditions: Conditions,
+    readonly cluster: DemoCluster,
+  ) {}
+
+  get summaries(): Summaries {
+    return new Map([...this.#values].map(([kind, list]) => [kind, summarize(list)]));
+  }
+
+  /** One of each kind. */
+  async run(number: number, runs: Runs): Promise<void> {
+    const { cluster } = this;
+    const { quorum, rounds, nodes } = this.conditions;
+    for (const [kind, run] of runs) {
+      if (quorum) await waitForQuorum(cluster, await cluster.waitForPrimary(cluster.nodes.map(({ name }) => name)));
+      const took = await run();
+      this.#values.set(kind, [...(this.#values.get(kind) ?? []), took]);
+      note(`round ${number} of ${rounds}, ${nodes} nodes: ${kindNames[kind]}: ${took.toFixed(0)} ms`);
+    }
+  }
+}
+
+export async function makeCluster(
+  { nodes, failoverTimeoutMs, quorum }: Conditions,
+  { bindir, bundle }: Programs,
+  directory: string,
+  more: Pick<DemoOptions, "host"> = {},
+): Promise<DemoCluster> {
+  const names = Array.from({ length: nodes }, (_, index) => String.fromCharCode("a".charCodeAt(0) + index));
+  const common = { directory, bindir, names, failoverTimeoutMs, ...more };
+  const settings = {
+    ...serverSettings,
+    "pg_replica.synchronous": quorum ? "quorum" : "async",
+    // Otherwise the hung-server rounds would measure little but the default timeout.
+    "pg_replica.unresponsive_timeout": String(failoverTimeoutMs),
+  };
+  if (bundle === null) return createDemoCluster({ ...common, settings });
+  const copy = `${directory}.mjs`;
+  await copyFile(bundle, copy);
+  await chmod(copy, 0o644);
+  // The supervisor starts "NODE BUNDLE agent"; this stands in for NODE and takes the other bundle.
+  const node = `${directory}.node`;
+  await writeFile(node, `#!/bin/sh\nshift\nexec "${process.execPath}" "${copy}" "$@"\n`);
+  await chmod(node, 0o755);
+  return createDemoCluster({
+    ...common,
+    settings: { ...settings, "pg_replica.node_path": node },
+    program: [process.execPath, copy],
+  });
+}

@@ -1,0 +1,52 @@
+/**
+ * Whether a failover takes longer with more nodes where each has a host of its own. On one machine nine nodes wait for the processors
+ * that three have to themselves; here each has the same share of one, and all sizes take turns.
+ */
+import { availableParallelism, loadavg } from "node:os";
+import { join } from "node:path";
+import { machine } from "../lib/machine.js";
+import { inDirectory, unlessStopped } from "../lib/run.js";
+import { round } from "../lib/statistics.js";
+import { ProcessorShares } from "./cpu-shares.js";
+import type { FailoverOptions } from "./options.js";
+import { evaluate, type FailoverResult } from "./result.js";
+import { Stage } from "./run.js";
+import { showFlatness, showSizes } from "./show.js";
+import { flatness, type MeasuredSizes, shareOfHost, sizes } from "./sweep-result.js";
+
+/** @returns the exit code */
+export async function compareSizes(options: FailoverOptions): Promise<number> {
+  const loadBefore = loadavg().map((one) => round(one, 2));
+  const share = shareOfHost(availableParallelism());
+  const shares = new ProcessorShares(share);
+  let points: readonly FailoverResult[];
+  try {
+    points = await inDirectory(options.keep, (directory) => measureAll(options, shares, directory));
+  } finally {
+    shares.remove();
+  }
+  const flat = flatness(points);
+  showSizes(points, share);
+  showFlatness(flat);
+  const told: MeasuredSizes = { share, points, flat, machine: machine(options.bindir), loadBefore };
+  if (options.json) console.log(JSON.stringify(told));
+  return flat?.held === false ? 1 : 0;
+}
+
+async function measureAll(options: FailoverOptions, shares: ProcessorShares, directory: string) {
+  const stages: Stage[] = [];
+  const run = async () => {
+    for (const size of sizes) {
+      const stage = await Stage.create({ ...options, ...size }, options, join(directory, String(size.nodes)), shares);
+      stages.push(stage);
+      await stage.start();
+    }
+    for (let number = 1; number <= options.rounds; number++) for (const stage of stages) await stage.round(number);
+    return stages.map(({ conditions, summaries }) => evaluate(conditions, summaries));
+  };
+  try {
+    return await unlessStopped(run());
+  } finally {
+    await Promise.all(stages.map((stage) => stage.stop()));
+  }
+}

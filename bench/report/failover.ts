@@ -1,0 +1,169 @@
+/** The sections of docs/reference/performance.md about failovers. */
+
+import { type Comparison, comparedCauses, type ManagerRun } from "../failover/patroni-result.js";
+import type { Cause, FailoverResult as Measured } from "../failover/result.js";
+import { bySize, byTimeout, type Flatness, type MeasuredSizes, type MeasuredSweep } from "../failover/sweep-result.js";
+import { medianInterval, percentile } from "../lib/statistics.js";
+import { describeMachine, type Kept, stealClause, table } from "./parts.js";
+import { barPlot } from "./plot.js";
+
+/** Of what `bench/failover/main.ts` prints, what is shown here. */
+export interface FailoverResult {
+  readonly failoverTimeoutMs: number;
+  /** Milliseconds of each round, by what happened. */
+  readonly values: Readonly<Record<string, readonly number[]>>;
+  readonly load: readonly number[];
+  /** As `Machine.stealPercent`. */
+  readonly stealPercent?: number;
+}
+
+const causeNames: Readonly<Record<string, string>> = {
+  postmaster: "postmaster killed",
+  host: "host killed",
+  silent: "host silent",
+  hung: "server hung, agent running",
+  disk: "disk full, nodes on tmpfs",
+  switchover: "switchover",
+  barePromote: "bare: killed, pg_promote at once",
+  bareSwitchover: "bare: fast shutdown, pg_promote",
+};
+
+export function failoverSection(kept: Kept<FailoverResult>, plots: Map<string, string>): string {
+  const { result } = kept;
+  const title = "From the fault to the first write that is acknowledged again, ms";
+  const bars = causeRows(result).map(({ label, median }) => ({ label, value: median, text: milliseconds(median) }));
+  plots.set("failover.svg", barPlot(title, bars));
+  return `## Failover
+
+The write outage seen by a multi-host client, with \`failover_timeout_ms = ${result.failoverTimeoutMs}\`; "bare" is PostgreSQL without a
+failover manager, measured in the same run. When a host is lost, the cluster must wait for its lease to expire.
+The time for a hung server does not reflect the default \`unresponsive_timeout\` of 15 s.
+
+![${title}](../images/failover.svg)
+
+${causeTable(kept)}`;
+}
+
+export function failoverQuorumParagraph(kept: Kept<FailoverResult>): string {
+  return `The same in quorum mode, where the bare servers, too, wait for a standby:
+
+${causeTable(kept)}`;
+}
+
+function causeRows({ values }: FailoverResult) {
+  return Object.entries(values).map(([cause, ofRounds]) => ({
+    label: causeNames[cause] ?? cause,
+    values: ofRounds,
+    median: percentile(ofRounds, 50),
+  }));
+}
+
+function causeTable({ command, measuredOn, result }: Kept<FailoverResult>): string {
+  const cells = causeRows(result).map(({ label, values, median }) => [
+    label,
+    milliseconds(median),
+    `${Math.min(...values).toFixed(0)} to ${Math.max(...values).toFixed(0)} ms`,
+    `${values.length}`,
+  ]);
+  return `${table([["", "median", "range", "rounds"], ...cells])}
+
+\`${command}\`, ${measuredOn}; load ${result.load[0] ?? "?"} at the end${stealClause(result.stealPercent)}.`;
+}
+
+export function sweepSection({ command, measuredOn, result }: Kept<MeasuredSweep>, plots: Map<string, string>): string {
+  const { points, flat } = result;
+  const sizes = "Postmaster killed, by the number of nodes: median, ms";
+  const timeouts = "Host killed, by failover_timeout_ms: median, ms";
+  plots.set("failover-nodes.svg", barPlot(sizes, bySize(points).map(barOf("postmasterKilledMs", nodesOf))));
+  plots.set("failover-timeouts.svg", barPlot(timeouts, byTimeout(points).map(barOf("hostKilledMs", timeoutOf))));
+  const cells = points.map((point) => [
+    nodesOf(point),
+    timeoutOf(point),
+    milliseconds(point.barePromoteMs),
+    milliseconds(point.postmasterKilledMs),
+    milliseconds(point.hostKilledMs),
+  ]);
+  const head = ["", "`failover_timeout_ms`", "bare", "postmaster killed", "host killed"];
+  return `## Failover by size and timeout
+
+The same client on clusters of other sizes and timeouts, medians of ${points[0]?.rounds ?? 0} rounds. All nodes share one machine, so
+larger clusters also compete for CPU.${flatnessText(flat)}
+
+![${sizes}](../images/failover-nodes.svg)
+
+![${timeouts}](../images/failover-timeouts.svg)
+
+${table([head, ...cells])}
+
+\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+}
+
+function flatnessText(flat: Flatness | null): string {
+  if (flat === null) return "";
+  return ` From 3 to 9 nodes the medians of a killed postmaster differ by a factor of ${flat.ratio}.`;
+}
+
+export function sizesSection({ command, measuredOn, result }: Kept<MeasuredSizes>, plots: Map<string, string>): string {
+  const { points, flat, share } = result;
+  const title = `Postmaster killed, ${share} of a processor for each server: median, ms`;
+  plots.set("failover-sizes.svg", barPlot(title, points.map(barOf("postmasterKilledMs", nodesOf))));
+  const cells = points.map((point) => [
+    nodesOf(point),
+    milliseconds(point.postmasterKilledMs),
+    medianInterval(point.values.postmaster ?? [])
+      .map(Math.round)
+      .join(" to "),
+    milliseconds(point.barePromoteMs),
+    `${point.postmasterRatio} x`,
+  ]);
+  return `## Failover by size, with equal CPU per node
+
+Here each server has ${share} of a processor, regardless of cluster size. This makes every failover
+slow, but allows a fair comparison. The sizes alternate, ${points[0]?.rounds ?? 0} rounds each.${flatnessText(flat)}
+
+![${title}](../images/failover-sizes.svg)
+
+${table([["", "postmaster killed, median", "95 % interval", "bare", "ratio to bare"], ...cells])}
+
+\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+}
+
+export function patroniSection({ command, measuredOn, result }: Kept<Comparison>, plots: Map<string, string>): string {
+  const { runs, rounds, patroni } = result;
+  const title = "pg_replica and Patroni: until a client writes again, median, ms";
+  const medianOf = ({ values }: ManagerRun, cause: Cause) => {
+    const measured = values[cause];
+    return measured === undefined ? null : percentile(measured, 50);
+  };
+  const bars = comparedCauses.flatMap((cause) =>
+    runs.map((run) => {
+      const median = medianOf(run, cause);
+      return { label: `${causeNames[cause]}: ${run.name}`, value: median ?? 0, text: milliseconds(median) };
+    }),
+  );
+  plots.set("failover-patroni.svg", barPlot(title, bars));
+  const head = ["median", ...runs.map(({ name }) => name)];
+  const settings = ["settings", ...runs.map((run) => run.settings)];
+  const cells = comparedCauses.map((cause) => [
+    causeNames[cause] ?? cause,
+    ...runs.map((run) => milliseconds(medianOf(run, cause))),
+  ]);
+  return `## Comparison with Patroni
+
+The same client, faults and server settings on three nodes, ${rounds} rounds of each; ${patroni} with one etcd, on the same machine one after the
+other. The settings are explained in [Benchmarking](../contributing/benchmarking.md#comparison-with-patroni).
+
+![${title}](../images/failover-patroni.svg)
+
+${table([head, settings, ...cells])}
+
+\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+}
+
+const nodesOf = ({ nodes }: Measured) => `${nodes} nodes`;
+const timeoutOf = ({ failoverTimeoutMs }: Measured) => `${failoverTimeoutMs} ms`;
+const milliseconds = (value: number | null) => (value === null ? "" : `${value.toFixed(0)} ms`);
+
+function barOf(key: "postmasterKilledMs" | "hostKilledMs", label: (point: Measured) => string) {
+  return (point: Measured) => ({ label: label(point), value: point[key] ?? 0, text: milliseconds(point[key]) });
+}

@@ -1,0 +1,62 @@
+/** The sections of docs/reference/performance.md about runs that take hours. */
+
+import {
+  type Finding,
+  type Measure,
+  measures,
+  phases,
+  type SaturatedResult,
+  type SoakResult,
+} from "../resources/soak-result.js";
+import { describeMachine, type Kept, table } from "./parts.js";
+
+const names: Readonly<Record<Measure, string>> = {
+  agentRssMb: "agent: RSS, MB",
+  agentPrivateMb: "agent: private memory, MB",
+  agentDescriptors: "agent: open files",
+  workerRssMb: "supervisor: RSS, MB",
+  workerPrivateMb: "supervisor: private memory, MB",
+  workerDescriptors: "supervisor: open files",
+  stateKb: "state directory (the log), KB",
+  historyRows: "lines of the history",
+  agentCpuPercent: "agent: % of a core",
+  workerCpuPercent: "supervisor: % of a core",
+};
+
+export function soakSection({ command, measuredOn, result, remark = "" }: Kept<SoakResult>): string {
+  const { findings, minutes, rate, primary, interruptions } = result;
+  const rows = measures.map((measure) => {
+    const ofMeasure = findings.filter((finding) => finding.measure === measure);
+    const cells = phases.flatMap((phase) => {
+      const now = ofMeasure.filter((finding) => finding.phase === phase);
+      return [now.filter(({ node }) => node === primary), now.filter(({ node }) => node !== primary)].map(worst);
+    });
+    return [names[measure], ...cells, ofMeasure.every(({ flat }) => flat) ? "flat" : "**grows**"];
+  });
+  const lost = interruptions === 0 ? "" : ` pgbench lost its server ${interruptions} times.`;
+  return `## Resource use over time
+
+Three nodes for ${minutes} minutes, idle for the first half and under ${rate} transactions per second for the rest. Each cell shows the median
+and the change during the second half of a phase. The standby with the larger increase is shown.${lost}${remark === "" ? "" : ` ${remark}`}
+
+${table([["", "primary, idle", "standby, idle", "primary, loaded", "standby, loaded", ""], ...rows])}
+
+\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+}
+
+/** The one that rose most. */
+function worst(findings: readonly Finding[]): string {
+  const [first] = [...findings].sort((a, b) => b.rise - a.rise);
+  if (first === undefined) return "";
+  return `${first.median} (${first.rise < 0 ? "-" : "+"}${Math.abs(first.rise)})`;
+}
+
+export function saturatedSection({ command, measuredOn, result }: Kept<SaturatedResult>): string {
+  const { minutes, failoverTimeoutMs, clients, failovers, leastLeaseMs, tps } = result;
+  return `## On a saturated machine
+
+With no faults injected, pgbench with ${clients} clients keeps the processors of a machine with all three nodes busy for ${minutes} minutes (${tps} transactions a second), with
+\`failover_timeout_ms = ${failoverTimeoutMs}\`. There were **${failovers} failovers**, and the lease never had less than ${leastLeaseMs} ms left.
+
+\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+}

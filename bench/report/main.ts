@@ -1,0 +1,82 @@
+/** Writes docs/reference/performance.md from the results that are kept, after measuring them anew if that is asked for. */
+import { spawnSync } from "node:child_process";
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { parseArgs } from "node:util";
+import { namedOnly, resultNames as names, type Results, report } from "./page.js";
+import type { Kept } from "./parts.js";
+
+const usage = `report.sh [--measure [${names.join(",")}]] [--resume]
+  --measure  runs these benches first (default: all but ${[...namedOnly].join(", ")}) and keeps what they say in bench/results/
+  --resume   a sweep, or a comparison with Patroni, that broke off goes on where it was`;
+
+/** What stands behind each figure of the page. */
+const commands: Readonly<Record<keyof Results, string>> = {
+  overhead: "bench/overhead.sh --json",
+  control: "bench/overhead.sh --control --json",
+  quorum: "bench/quorum.sh --json",
+  "quorum-control": "bench/quorum.sh --control --json",
+  "quorum-fsync": "bench/quorum.sh --fsync on --json",
+  footprint: "bench/footprint.sh --json",
+  failover: "bench/failover.sh --rounds 31 --json",
+  "failover-quorum": "bench/failover.sh --quorum --rounds 31 --cause postmaster,host,switchover --json",
+  sweep: "bench/failover.sh --sweep --json",
+  sizes: "bench/failover.sh --sizes --rounds 61 --json",
+  patroni: "bench/failover.sh --with-patroni --json",
+  saturated: "bench/saturated.sh --json",
+  soak: "bench/soak.sh --minutes 120 --json",
+};
+const resumable: ReadonlySet<string> = new Set(["sweep", "patroni"]);
+const directory = "bench/results";
+const fileOf = (name: keyof Results) => join(directory, `${name}.json`);
+
+/** Exit code 1 is a limit that was not kept: the figure counts all the same. */
+function measure(name: keyof Results, resume: boolean): void {
+  const command = commands[name];
+  console.error(`== ${command}`);
+  const again = resume && resumable.has(name) ? " --resume" : "";
+  const { status, stdout } = spawnSync("bash", ["-c", `${command}${again}`], { stdio: ["ignore", "pipe", "inherit"] });
+  const last = stdout.toString("utf8").trimEnd().split("\n").at(-1) ?? "";
+  if ((status !== 0 && status !== 1) || !last.startsWith("{")) throw new Error(`${command} ended with ${status}`);
+  const kept: Kept<unknown> = {
+    command,
+    measuredOn: new Date().toISOString().slice(0, 10),
+    result: JSON.parse(last) as unknown,
+  };
+  mkdirSync(directory, { recursive: true });
+  writeFileSync(fileOf(name), `${JSON.stringify(kept, null, 2)}\n`);
+}
+
+function read(): Results {
+  const found = names.flatMap((name) => {
+    if (!existsSync(fileOf(name))) return [];
+    return [[name, JSON.parse(readFileSync(fileOf(name), "utf8")) as unknown]];
+  });
+  return Object.fromEntries(found) as Results;
+}
+
+function main(): void {
+  const { values, positionals } = parseArgs({
+    options: {
+      measure: { type: "boolean", default: false },
+      resume: { type: "boolean", default: false },
+      help: { type: "boolean", default: false },
+    },
+    allowPositionals: true,
+  });
+  if (values.help) {
+    console.log(usage);
+    return;
+  }
+  const wanted = positionals.flatMap((text) => text.split(","));
+  const unknown = wanted.find((name) => !names.some((known) => known === name));
+  if (unknown !== undefined || (wanted.length > 0 && !values.measure)) throw new Error(`usage: ${usage}`);
+  if (values.measure)
+    for (const name of names.filter((one) => (wanted.length === 0 ? !namedOnly.has(one) : wanted.includes(one))))
+      measure(name, values.resume);
+  const { page, plots } = report(read());
+  writeFileSync("docs/reference/performance.md", page);
+  for (const [name, plot] of plots) writeFileSync(join("docs/images", name), plot);
+}
+
+main();

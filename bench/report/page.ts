@@ -1,0 +1,149 @@
+/** docs/reference/performance.md and its plots, out of results that were kept. */
+
+import type { Comparison } from "../failover/patroni-result.js";
+import type { MeasuredSizes, MeasuredSweep } from "../failover/sweep-result.js";
+import type { FootprintResult } from "../resources/footprint-result.js";
+import { partNames, parts } from "../resources/footprint-result.js";
+import type { SaturatedResult, SoakResult } from "../resources/soak-result.js";
+import {
+  type FailoverResult,
+  failoverQuorumParagraph,
+  failoverSection,
+  patroniSection,
+  sizesSection,
+  sweepSection,
+} from "./failover.js";
+import { saturatedSection, soakSection } from "./long.js";
+import { describeMachine, type Kept, megabytes, table } from "./parts.js";
+import { barPlot } from "./plot.js";
+import {
+  type OverheadResult,
+  overheadControlParagraph,
+  overheadSection,
+  type QuorumResult,
+  quorumControlParagraph,
+  quorumFsyncParagraph,
+  quorumSection,
+} from "./throughput.js";
+
+/** Each as its bench printed it, with the command that did; what was never measured is not there. */
+export interface Results {
+  readonly overhead?: Kept<OverheadResult>;
+  readonly control?: Kept<OverheadResult>;
+  readonly footprint?: Kept<FootprintResult>;
+  readonly failover?: Kept<FailoverResult>;
+  readonly "failover-quorum"?: Kept<FailoverResult>;
+  readonly sweep?: Kept<MeasuredSweep>;
+  readonly sizes?: Kept<MeasuredSizes>;
+  readonly quorum?: Kept<QuorumResult>;
+  readonly "quorum-control"?: Kept<QuorumResult>;
+  readonly "quorum-fsync"?: Kept<QuorumResult>;
+  readonly patroni?: Kept<Comparison>;
+  readonly saturated?: Kept<SaturatedResult>;
+  readonly soak?: Kept<SoakResult>;
+}
+
+/** In the order in which they are measured. */
+export const resultNames = [
+  "overhead",
+  "control",
+  "quorum",
+  "quorum-control",
+  "quorum-fsync",
+  "footprint",
+  "failover",
+  "failover-quorum",
+  "sweep",
+  "sizes",
+  "patroni",
+  "saturated",
+  "soak",
+] as const satisfies ReadonlyArray<keyof Results>;
+
+/** Those that take too long, or need too much, to be measured without being named. */
+export const namedOnly: ReadonlySet<keyof Results> = new Set(["sizes", "patroni", "saturated", "soak"]);
+
+export interface Report {
+  readonly page: string;
+  /** By file name, beside the other images of docs/. */
+  readonly plots: ReadonlyMap<string, string>;
+}
+
+export function report(results: Results): Report {
+  const plots = new Map<string, string>();
+  const sections = [
+    intro,
+    ...(results.overhead === undefined ? [] : [overheadSection(results.overhead, plots)]),
+    ...(results.control === undefined ? [] : [overheadControlParagraph(results.control)]),
+    ...(results.quorum === undefined ? [] : [quorumSection(results.quorum, plots)]),
+    ...(results["quorum-control"] === undefined ? [] : [quorumControlParagraph(results["quorum-control"])]),
+    ...(results["quorum-fsync"] === undefined ? [] : [quorumFsyncParagraph(results["quorum-fsync"])]),
+    ...(results.footprint === undefined ? [] : [footprintSection(results.footprint, plots)]),
+    ...(results.failover === undefined ? [] : [failoverSection(results.failover, plots)]),
+    ...(results["failover-quorum"] === undefined ? [] : [failoverQuorumParagraph(results["failover-quorum"])]),
+    ...(results.sweep === undefined ? [] : [sweepSection(results.sweep, plots)]),
+    ...(results.sizes === undefined ? [] : [sizesSection(results.sizes, plots)]),
+    ...(results.patroni === undefined ? [] : [patroniSection(results.patroni, plots)]),
+    ...(results.saturated === undefined ? [] : [saturatedSection(results.saturated)]),
+    ...(results.soak === undefined ? [] : [soakSection(results.soak)]),
+    again,
+  ];
+  return { page: `${sections.join("\n\n")}\n`, plots };
+}
+
+const intro = `# Performance
+
+This page reports overhead and failover times, with the command for each measurement. The methods are described in [Benchmarking](../contributing/benchmarking.md).
+
+This page is written by \`bench/report.sh\` from the results in \`bench/results/\`.`;
+
+const again = `## Repeating the measurements
+
+\`bench/report.sh --measure\` runs the benchmarks and regenerates this page, which takes about two hours on an idle machine. Add a
+name to run only that benchmark. \`patroni\`, \`sizes\`, \`saturated\` and \`soak\` run only when named.`;
+
+function footprintSection({ command, measuredOn, result }: Kept<FootprintResult>, plots: Map<string, string>): string {
+  const states = ["idle", "loaded"] as const;
+  const roles = ["primary", "standby"] as const;
+  const all = states.flatMap((state) => roles.map((role) => ({ state, role, cost: result[state][role] })));
+  const bars = all.map(({ state, role, cost }) => {
+    const percent = parts.reduce((sum, part) => sum + cost.parts[part].cpuPercent, 0);
+    return { label: `${role}, ${state}`, value: percent, text: `${percent.toFixed(1)} %` };
+  });
+  plots.set("footprint.svg", barPlot("CPU time of pg_replica on a node, % of one core", bars));
+  const cpu = parts.map((part) => [
+    partNames[part],
+    ...all.map(({ cost }) => `${cost.parts[part].cpuPercent.toFixed(2)} %`),
+  ]);
+  const rates: ReadonlyArray<readonly [string, (cost: (typeof all)[number]["cost"]) => number]> = [
+    ["wake-ups of the agent per second", ({ wakeupsPerSecond }) => wakeupsPerSecond],
+    ["transactions of the server per second", ({ transactionsPerSecond }) => transactionsPerSecond],
+    ["WAL records per second", ({ walRecordsPerSecond }) => walRecordsPerSecond],
+  ];
+  const memory = parts.flatMap((part) => {
+    const seen = result.loaded.primary.parts[part].memory;
+    if (seen === null) return [];
+    return [[partNames[part], megabytes(seen.rssBytes), megabytes(seen.pssBytes), megabytes(seen.privateDirtyBytes)]];
+  });
+  const { systemCallMicros, pageFaultMicros } = result.machine;
+  return `## Footprint
+
+CPU use per node in a ${result.nodes}-node cluster, as a percentage of one core, measured for ${result.seconds} s while idle and under full pgbench load.
+
+![CPU time of pg_replica on a node, % of one core](../images/footprint.svg)
+
+${table([["", ...all.map(({ state, role }) => `${role}, ${state}`)], ...cpu, ...rates.map(([name, of]) => [name, ...all.map(({ cost }) => of(cost).toFixed(1))])])}
+
+What a wake-up costs depends on the machine: here a system call takes ${systemCallMicros} µs and a page fault ${pageFaultMicros} µs of CPU time.
+
+Most idle CPU time goes to renewing the lease, and each wake-up costs more on a busy machine. To reduce CPU use, raise
+\`failover_timeout_ms\`. The heartbeat and renewal intervals are derived from it.
+
+Memory on the primary, under load; private dirty is memory that is neither shared nor backed by a file:
+
+${table([["", "RSS", "PSS", "private dirty"], ...memory])}
+
+The agent uses more memory than a background worker would, but its crash does not end any session.
+
+\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+}

@@ -1,0 +1,34 @@
+/** What the sections of docs/reference/performance.md have in common. */
+import type { Machine } from "../lib/machine.js";
+
+export interface Kept<T> {
+  readonly command: string;
+  readonly measuredOn: string;
+  readonly result: T;
+  /** Written by hand: what else was going on. */
+  readonly remark?: string;
+}
+
+export function describeMachine({
+  machine,
+  loadBefore,
+}: {
+  readonly machine: Machine;
+  readonly loadBefore: readonly number[];
+}) {
+  const { cores, cpu, kernel, postgres, node, memoryBytes, stealPercent } = machine;
+  return `${cores} cores (${cpu}), ${megabytes(memoryBytes)}, Linux ${kernel}, PostgreSQL ${postgres}, Node ${node}, load ${loadBefore[0] ?? "?"} before${stealClause(stealPercent)}.`;
+}
+
+export function stealClause(percent: number | undefined): string {
+  return percent === undefined ? "" : `, steal time ${percent.toFixed(1)} %`;
+}
+
+export function megabytes(bytes: number): string {
+  return `${(bytes / 1024 / 1024).toFixed(bytes < 100 * 1024 * 1024 ? 1 : 0)} MB`;
+}
+
+export function table(rows: ReadonlyArray<readonly string[]>): string {
+  const [head = [], ...rest] = rows;
+  return [head, head.map(() => "---"), ...rest].map((cells) => `| ${cells.join(" | ")} |`).join("\n");
+}

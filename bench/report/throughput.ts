@@ -1,0 +1,128 @@
+/** The sections of docs/reference/performance.md about throughput. */
+import { isBiased, type Kind, type KindResult, kindNames, kinds } from "../throughput/overhead-result.js";
+import {
+  type Kind as QuorumKind,
+  kindNames as quorumKindNames,
+  kinds as quorumKinds,
+} from "../throughput/quorum-result.js";
+import type { ThroughputConditions } from "../throughput/throughput.js";
+import { describeMachine, type Kept, table } from "./parts.js";
+import { dotPlot } from "./plot.js";
+
+type Result<Of extends string> = ThroughputConditions & Readonly<Partial<Record<Of, KindResult>>>;
+export type OverheadResult = Result<Kind>;
+export type QuorumResult = Result<QuorumKind>;
+
+export function overheadSection(
+  { command, measuredOn, result }: Kept<OverheadResult>,
+  plots: Map<string, string>,
+): string {
+  plots.set(
+    "overhead.svg",
+    throughputPlot(
+      "Throughput with pg_replica, relative to stock PostgreSQL",
+      measured(result, kinds, kindNames),
+      result.floor,
+    ),
+  );
+  return `## Throughput
+
+pgbench on a primary that holds a valid lease, compared with the same server without pg_replica, ${result.pairs} runs of ${result.seconds} s, interleaved;
+${result.clients} clients, scale ${result.scale}, fsync ${result.fsync}. A ratio of 1 means no overhead. Each dot is one pair of runs.
+
+![Throughput with pg_replica, relative to stock PostgreSQL](../images/overhead.svg)
+
+${throughputTable(measured(result, kinds, kindNames))}
+
+\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+}
+
+export function overheadControlParagraph(kept: Kept<OverheadResult>): string {
+  return controlParagraph(kept, measured(kept.result, kinds, kindNames));
+}
+
+export function quorumControlParagraph(kept: Kept<QuorumResult>): string {
+  return controlParagraph(kept, measured(kept.result, quorumKinds, quorumKindNames));
+}
+
+function controlParagraph({ command, measuredOn, result }: Kept<ThroughputConditions>, rows: readonly Row[]): string {
+  const ratios = rows.map(([label, one]) => `${one.medianRatio.toFixed(3)} (${range(one.interval)}) for ${label}`);
+  return `With stock PostgreSQL on both sides, the expected ratio is 1. This control measured, in runs of ${result.seconds} s,
+${ratios.join(" and ")}: \`${command}\`, ${measuredOn}.`;
+}
+
+export function quorumSection({ command, measuredOn, result }: Kept<QuorumResult>, plots: Map<string, string>): string {
+  const title = "Throughput in quorum mode, relative to stock PostgreSQL with synchronous standbys";
+  const rows = measured(result, quorumKinds, quorumKindNames);
+  plots.set("quorum.svg", throughputPlot(title, rows, result.floor));
+  return `## Throughput in quorum mode
+
+A cluster of three whose commits wait for one of two standbys, compared with three servers without pg_replica that do the same by
+\`synchronous_standby_names = 'ANY 1 (...)'\`, ${result.pairs} runs of ${result.seconds} s, interleaved; ${result.clients} clients, scale ${result.scale}, fsync ${result.fsync}.
+
+![${title}](../images/quorum.svg)
+
+${throughputTable(rows)}
+
+\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+}
+
+export function quorumFsyncParagraph({ command, measuredOn, result }: Kept<QuorumResult>): string {
+  return `The same with fsync ${result.fsync}, in runs of ${result.seconds} s; here all servers share one disk:
+
+${throughputTable(measured(result, quorumKinds, quorumKindNames))}
+
+\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+}
+
+type Row = readonly [label: string, result: KindResult];
+
+function throughputPlot(title: string, measured: readonly Row[], floor: number): string {
+  const rows = measured.map(([label, { ratios, medianRatio, interval }]) => ({
+    label,
+    values: ratios,
+    median: medianRatio,
+    interval,
+  }));
+  return dotPlot(title, rows, floor);
+}
+
+function throughputTable(measured: readonly Row[]): string {
+  const rows = measured.map(([label, one]) => [
+    label,
+    `${one.stockTps}`,
+    `${one.managedTps}`,
+    isBiased(one) ? "**not shown**: the sides differ in more than pg_replica" : `**${one.medianRatio.toFixed(3)}**`,
+    range(one.interval),
+    `${one.lowerQuartile.toFixed(3)} to ${one.upperQuartile.toFixed(3)}`,
+    `${one.upkeepPercent.toFixed(2)} %`,
+    `x ${one.cpuRatio.toFixed(3)} (${range(one.cpuInterval)})`,
+  ]);
+  const head = [
+    "",
+    "transactions/s without",
+    "with",
+    "median of the pairs' ratios",
+    "95 % interval",
+    "quartiles",
+    "loss due to agents",
+    "CPU time per transaction",
+  ];
+  return table([head, ...rows]);
+}
+
+/** What was never measured is no row. */
+function measured<Kind extends string>(
+  result: Readonly<Partial<Record<Kind, KindResult>>>,
+  kinds: readonly Kind[],
+  names: Readonly<Record<Kind, string>>,
+): readonly Row[] {
+  return kinds.flatMap((kind) => {
+    const one = result[kind];
+    return one === undefined ? [] : [[names[kind], one] as const];
+  });
+}
+
+function range([from, to]: readonly [number, number]): string {
+  return `${from.toFixed(3)} to ${to.toFixed(3)}`;
+}

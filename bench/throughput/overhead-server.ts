@@ -1,0 +1,122 @@
+/** One data directory, started with pg_replica (server, agent, lease) or without it (the server alone). */
+import { type ChildProcess, spawn } from "node:child_process";
+import { closeSync, openSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { withClient } from "../../src/cli/demo/cluster-writer.js";
+import { createDemoCluster, type DemoCluster, type DemoNode, serverAccount } from "../../src/cli/demo/demo-cluster.js";
+import { serverConfig } from "../../src/cli/demo/demo-failover.js";
+import { makeTables, serverSettings } from "./pgbench.js";
+import type { Side } from "./turns.js";
+
+export type Variant = "stock" | "managed";
+
+export interface OverheadServerOptions {
+  readonly directory: string;
+  readonly bindir: string;
+  readonly scale: number;
+  readonly fsync: "on" | "off";
+}
+
+const deadlineMs = 60_000;
+
+export class OverheadServer {
+  readonly #options: OverheadServerOptions;
+  readonly #cluster: DemoCluster;
+  readonly #node: DemoNode;
+  /** The server without pg_replica. */
+  #stock: ChildProcess | null = null;
+  #variant: Variant | null = null;
+
+  private constructor(options: OverheadServerOptions, cluster: DemoCluster) {
+    this.#options = options;
+    this.#cluster = cluster;
+    this.#node = cluster.node("a");
+  }
+
+  /** Nothing is made before `prepare()`. */
+  static async create(options: OverheadServerOptions): Promise<OverheadServer> {
+    const { directory, bindir, fsync } = options;
+    const settings = serverSettings(fsync);
+    return new OverheadServer(options, await createDemoCluster({ directory, bindir, names: ["a"], settings }));
+  }
+
+  /** Makes the node and pgbench's tables, and leaves it stopped. */
+  async prepare(): Promise<void> {
+    await this.#cluster.start();
+    this.#variant = "managed";
+    await makeTables(this.#cluster, this.#node.port, this.#options.scale);
+    await this.stop();
+  }
+
+  async start(variant: Variant): Promise<Side> {
+    await (variant === "stock" ? this.#startStock() : this.#startManaged());
+    this.#variant = variant;
+    await this.#expectLibraries(variant);
+    await this.#query("CHECKPOINT");
+    const primary = { pgdata: this.#node.pgdata, postmaster: this.#postmaster };
+    return { cluster: this.#cluster, port: this.#node.port, primary, standbys: [] };
+  }
+
+  async stop(): Promise<void> {
+    if (this.#variant === "stock") await this.#stopStock();
+    else await this.#node.stopHost();
+    // An agent outlives its server until the next agent comes, and none comes with the stock server.
+    await this.#node.killHost();
+    this.#variant = null;
+  }
+
+  async destroy(): Promise<void> {
+    await this.#stopStock();
+    await this.#cluster.destroy();
+  }
+
+  get #postmaster(): number {
+    const pid = this.#node.postmasterPid();
+    if (pid === null) throw new Error(`the server has ended: see ${this.#node.logFile}`);
+    return pid;
+  }
+
+  /** That it is what it is called: a measurement of the wrong thing would look perfect. */
+  async #expectLibraries(variant: Variant): Promise<void> {
+    const rows = await this.#query("SELECT current_setting('shared_preload_libraries') AS libraries");
+    const libraries = (rows as readonly { readonly libraries: string }[])[0]?.libraries;
+    const wanted = variant === "stock" ? "" : "pg_replica";
+    if (libraries !== wanted) throw new Error(`the ${variant} server has loaded "${libraries}", not "${wanted}"`);
+  }
+
+  async #startManaged(): Promise<void> {
+    this.#node.startHost();
+    await this.#cluster.waitForPrimary([this.#node.name]);
+  }
+
+  async #startStock(): Promise<void> {
+    // Every start of a node is a standby's, also without the library.
+    rmSync(join(this.#node.pgdata, "standby.signal"), { force: true });
+    const log = openSync(this.#node.logFile, "a", 0o600);
+    const child = spawn(
+      join(this.#options.bindir, "postgres"),
+      ["-D", this.#node.pgdata, "-c", "shared_preload_libraries="],
+      // Its own group: Ctrl-C is for the bench, which stops the server itself.
+      { detached: true, stdio: ["ignore", log, log], ...(serverAccount() ?? {}) },
+    );
+    closeSync(log);
+    this.#stock = child;
+    child.on("exit", () => {
+      this.#stock = null;
+    });
+    await this.#cluster.waitFor(
+      "the stock server to accept connections",
+      async () => (await this.#query("SELECT 1")).length === 1,
+      deadlineMs,
+    );
+  }
+
+  async #stopStock(): Promise<void> {
+    this.#stock?.kill("SIGINT");
+    await this.#cluster.waitFor("the stock server to stop", () => this.#stock === null, deadlineMs);
+  }
+
+  async #query(sql: string): Promise<readonly unknown[]> {
+    return withClient(serverConfig(this.#cluster, this.#node), async (client) => (await client.query(sql)).rows);
+  }
+}

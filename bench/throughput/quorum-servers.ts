@@ -1,0 +1,137 @@
+/** The two contenders of `bench/throughput/quorum.ts`: a cluster in quorum mode, and copies of its primary without pg_replica. */
+import { type ChildProcess, spawn } from "node:child_process";
+import { closeSync, openSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { withClient } from "../../src/cli/demo/cluster-writer.js";
+import { type DemoCluster, type DemoNode, serverAccount } from "../../src/cli/demo/demo-cluster.js";
+import { waitForQuorum } from "../../src/cli/demo/demo-failover.js";
+import { freePorts } from "../../src/cli/demo/free-ports.js";
+import { toClientConfig } from "../../src/postgres/client/conninfo.js";
+import { connectionTo, makeTables, runTool } from "./pgbench.js";
+import type { RunningServer, Side } from "./turns.js";
+
+const deadlineMs = 60_000;
+
+/** The cluster, once all stream and commits wait for one of them. */
+export async function managedTrio(cluster: DemoCluster): Promise<Side> {
+  await cluster.waitForHealthy(deadlineMs);
+  const primary = await cluster.waitForPrimary(cluster.nodes.map(({ name }) => name));
+  await waitForQuorum(cluster, primary);
+  const running = (node: DemoNode): RunningServer => {
+    const postmaster = node.postmasterPid();
+    if (postmaster === null) throw new Error(`node ${node.name} has no server`);
+    return { pgdata: node.pgdata, postmaster };
+  };
+  const standbys = cluster.nodes.filter((node) => node !== primary).map(running);
+  return { cluster, port: primary.port, primary: running(primary), standbys };
+}
+
+/** Makes pgbench's tables, and waits until both standbys have replayed them. */
+export async function fillTrio({ cluster, port }: Side, scale: number): Promise<void> {
+  await makeTables(cluster, port, scale);
+  const level = "SELECT count(*) = 2 AS done FROM pg_stat_replication WHERE replay_lsn >= pg_current_wal_flush_lsn()";
+  await waitOn(cluster, port, `the standbys of port ${port} to replay the tables`, level);
+}
+
+interface StockServer {
+  readonly name: string;
+  readonly port: number;
+  readonly pgdata: string;
+}
+
+export class StockTrio {
+  readonly #cluster: DemoCluster;
+  readonly #servers: readonly [StockServer, ...StockServer[]];
+  readonly #processes = new Map<StockServer, ChildProcess>();
+
+  private constructor(cluster: DemoCluster, prefix: string, ports: readonly number[]) {
+    this.#cluster = cluster;
+    const server = (number: number): StockServer => {
+      const name = `${prefix}${number}`;
+      return { name, port: ports[number - 1] ?? 0, pgdata: join(cluster.directory, name) };
+    };
+    this.#servers = [server(1), server(2), server(3)];
+  }
+
+  /** Its servers are named `prefix` and a number. Nothing is made before `start()`. */
+  static async create(cluster: DemoCluster, prefix: string): Promise<StockTrio> {
+    return new StockTrio(cluster, prefix, await freePorts(3));
+  }
+
+  /** Copies of `source`, so that the settings are the same by themselves. */
+  async start(source: Side): Promise<Side> {
+    const [primary, ...standbys] = this.#servers;
+    await this.#copy(source.port, primary);
+    // A primary of pg_replica has it too.
+    rmSync(join(primary.pgdata, "standby.signal"));
+    const names = standbys.map(({ name }) => name).join(", ");
+    this.#launch(primary, { synchronous_standby_names: `ANY 1 (${names})` });
+    await waitOn(
+      this.#cluster,
+      primary.port,
+      `${primary.name} to take writes`,
+      "SELECT NOT pg_is_in_recovery() AS done",
+    );
+    for (const standby of standbys) {
+      // With a slot each, as in any cluster that must not lose a standby: a slot's position is work for the primary.
+      await this.#copy(primary.port, standby, ["-R", "-C", "-S", standby.name]);
+      const upstream = `${connectionTo(this.#cluster, primary.port)} application_name=${standby.name}`;
+      this.#launch(standby, {
+        primary_conninfo: upstream,
+        primary_slot_name: standby.name,
+        synchronous_standby_names: "",
+      });
+    }
+    const both =
+      "SELECT count(*) = 2 AS done FROM pg_stat_replication WHERE state = 'streaming' AND sync_state = 'quorum'";
+    await waitOn(this.#cluster, primary.port, `commits on ${primary.name} to wait for one of two standbys`, both);
+    return {
+      cluster: this.#cluster,
+      port: primary.port,
+      primary: this.#running(primary),
+      standbys: standbys.map((server) => this.#running(server)),
+    };
+  }
+
+  async stop(): Promise<void> {
+    for (const child of this.#processes.values()) child.kill("SIGQUIT");
+    await this.#cluster.waitFor("the stock servers to end", () => this.#processes.size === 0, deadlineMs);
+  }
+
+  #running(server: StockServer): RunningServer {
+    const postmaster = this.#processes.get(server)?.pid;
+    if (postmaster === undefined) throw new Error(`${server.name} has ended: see its log`);
+    return { pgdata: server.pgdata, postmaster };
+  }
+
+  async #copy(port: number, { pgdata }: StockServer, more: readonly string[] = []): Promise<void> {
+    const source = connectionTo(this.#cluster, port);
+    const args = ["-D", pgdata, "-d", source, "-c", "fast", "-X", "stream", ...more];
+    await runTool(this.#cluster, "pg_basebackup", args);
+  }
+
+  #launch(server: StockServer, settings: Readonly<Record<string, string>>): void {
+    const log = openSync(join(this.#cluster.directory, `${server.name}.log`), "a", 0o600);
+    const all = { shared_preload_libraries: "", port: String(server.port), ...settings };
+    const args = Object.entries(all).flatMap(([name, value]) => ["-c", `${name}=${value}`]);
+    // Its own group: Ctrl-C is for the bench, which stops the servers itself.
+    const child = spawn(join(this.#cluster.bindir, "postgres"), ["-D", server.pgdata, ...args], {
+      detached: true,
+      stdio: ["ignore", log, log],
+      ...(serverAccount() ?? {}),
+    });
+    closeSync(log);
+    this.#processes.set(server, child);
+    child.on("exit", () => this.#processes.delete(server));
+  }
+}
+
+/** Until the server at `port` answers `question` with a true `done`. */
+async function waitOn(cluster: DemoCluster, port: number, what: string, question: string): Promise<void> {
+  const config = toClientConfig(`${connectionTo(cluster, port)} dbname=postgres`);
+  const isDone = async () => {
+    const { rows } = await withClient(config, (client) => client.query<{ done: boolean }>(question));
+    return rows[0]?.done === true;
+  };
+  await cluster.waitFor(what, isDone, deadlineMs);
+}

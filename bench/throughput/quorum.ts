@@ -1,0 +1,85 @@
+/**
+ * What quorum mode costs beside stock PostgreSQL that waits for as many standbys: a cluster of three, and three servers
+ * without pg_replica that are copies of its primary, measured in turns.
+ */
+import { chmod, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import { createDemoCluster } from "../../src/cli/demo/demo-cluster.js";
+import { describeError } from "../../src/cli/errors.js";
+import { inDirectory, note, unlessStopped } from "../lib/run.js";
+import type { Pair } from "./overhead-result.js";
+import { type Load, serverSettings } from "./pgbench.js";
+import { floor, type Kind, kindNames } from "./quorum-result.js";
+import { fillTrio, managedTrio, StockTrio } from "./quorum-servers.js";
+import { collectPairs, compareThroughput, readThroughputOptions, type ThroughputOptions } from "./throughput.js";
+import { onBoth, takeTurns } from "./turns.js";
+
+const usage = `quorum.sh [--json] [--control] [--pairs N] [--seconds N] [--clients N] [--scale N] [--fsync on|off]
+  --json     one JSON object as the last line
+  --control  without pg_replica on both sides: shows what this machine can tell apart
+  --pairs    times that all servers are made anew, with one run of each kind on both sides (default 12)
+  --seconds  length of a run, all its turns together (default 20: with 3 a pair is uncertain by more than all that is lost)
+  --clients  connections of pgbench (default 8)
+  --scale    of pgbench's tables (default 20: 300 MB)
+  --fsync    default off, so that one disk for three servers does not hide what the processor does`;
+
+/** Until the agents have collected the garbage of their start (see `footprint.ts`), which on a busy machine V8 puts off past 30 s. */
+const settleMs = 45_000;
+
+async function loadsIn(directory: string, clients: number): Promise<ReadonlyMap<Kind, Load>> {
+  const script = join(directory, "insert.sql");
+  await writeFile(script, "INSERT INTO single (at) VALUES (now());\n");
+  await chmod(script, 0o644);
+  return new Map<Kind, Load>([
+    ["insert", { args: ["-f", script], table: "single", clients }],
+    ["tpcb", { args: [], table: "pgbench_accounts", clients }],
+  ]);
+}
+
+/** Both sides are made anew for them. */
+async function runPairs(
+  options: ThroughputOptions,
+  directory: string,
+  managedFirst: boolean,
+): Promise<ReadonlyMap<Kind, Pair>> {
+  const { bindir, clients, scale, seconds, fsync, control } = options;
+  const settings = { ...serverSettings(fsync), "pg_replica.synchronous": "quorum" };
+  const cluster = await createDemoCluster({ directory, bindir, settings });
+  const copies = await StockTrio.create(cluster, "stock");
+  const standIn = await StockTrio.create(cluster, "control");
+  const run = async () => {
+    note("making a cluster of three nodes in quorum mode, and three copies of its primary without pg_replica");
+    await cluster.start();
+    const source = await managedTrio(cluster);
+    const settled = delay(control ? 0 : settleMs);
+    const stock = await copies.start(source);
+    const managed = control ? await standIn.start(source) : source;
+    if (control) await cluster.stop();
+    // After the copy: a standby that has replayed the tables has them in its buffers, one that was copied with them reads them in.
+    await onBoth(stock, managed, managedFirst, (side) => fillTrio(side, scale));
+    const loads = await loadsIn(cluster.directory, clients);
+    await settled;
+    return takeTurns({ loads, seconds, managedFirst }, stock, managed);
+  };
+  try {
+    return await unlessStopped(run());
+  } finally {
+    await Promise.all([copies.stop(), standIn.stop(), cluster.stop()]);
+  }
+}
+
+async function main(): Promise<number> {
+  const options = readThroughputOptions(usage, { pairs: 12, seconds: 20, clients: 8, scale: 20 });
+  const measure = (managedFirst: boolean) =>
+    inDirectory(false, (directory) => runPairs(options, join(directory, "c"), managedFirst));
+  return compareThroughput(options, kindNames, floor, () => collectPairs(options.pairs, measure));
+}
+
+main().then(
+  (code) => process.exit(code),
+  (error: unknown) => {
+    console.error(`quorum: ${describeError(error)}`);
+    process.exit(2);
+  },
+);

@@ -1,0 +1,16 @@
+/** An entry of the history as SQL, the command line and event streams show it. */
+import { formatToken } from "../../control/token.js";
+import type { HistoryEntry } from "../../control/types.js";
+
+export function historyRow({ index, atMs, kind, token, node, text, loss }: HistoryEntry) {
+  return {
+    index,
+    at: new Date(atMs).toISOString(),
+    kind,
+    token: token === null ? null : formatToken(token),
+    node,
+    lost_bytes: loss?.bytes ?? null,
+    lost_transactions: loss?.transactions ?? null,
+    description: text,
+  };
+}

@@ -1,0 +1,72 @@
+/** This node's HTTP port, and the token that changes need there. */
+import type { AgentConfig, NodeView } from "../../control/types.js";
+import { createHttpServer, type HttpServer, type HttpTls } from "../../http/server.js";
+import { describeError } from "../errors.js";
+import { loadHttpToken } from "../process/credentials.js";
+import type { Logger } from "../runtime/logger.js";
+
+export interface HttpEndpointOptions {
+  readonly config: () => AgentConfig;
+  readonly tls: () => HttpTls | null;
+  readonly view: () => NodeView;
+  readonly command: (name: string, args: Readonly<Record<string, unknown>>) => Promise<unknown>;
+  readonly log: Logger;
+}
+
+export class HttpEndpoint {
+  readonly #options: HttpEndpointOptions;
+  #server: HttpServer | null = null;
+  #tokenProblem = "";
+
+  constructor(options: HttpEndpointOptions) {
+    this.#options = options;
+  }
+
+  async open(): Promise<void> {
+    this.#server = this.#create();
+    await this.#server?.start();
+    // Reported at once; a bad one costs the writes over HTTP, not the node.
+    await this.#token().catch(() => null);
+  }
+
+  renewTls(tls: HttpTls): void {
+    this.#server?.renewTls(tls);
+  }
+
+  /** Null: it is turned off. */
+  #create(): HttpServer | null {
+    const { config, tls, view, command, log } = this.#options;
+    const { httpPort, listenAddresses } = config();
+    if (httpPort === 0) return null;
+    return createHttpServer({
+      host: listenAddresses,
+      port: httpPort,
+      view,
+      tls: tls(),
+      protectReads: () => config().httpProtectReads,
+      onRequestError: (text) => log.warning(text),
+      writes: {
+        isConfigured: () => config().httpTokenFile !== "" || config().httpTlsCaFile !== "",
+        token: () => this.#token(),
+        command,
+      },
+    });
+  }
+
+  /** Read for each request that needs it, so that it can be replaced at any time. */
+  async #token(): Promise<string | null> {
+    try {
+      const token = await loadHttpToken(this.#options.config());
+      this.#tokenProblem = "";
+      return token;
+    } catch (error) {
+      const problem = describeError(error);
+      // Once: whoever reaches the port decides how often this is asked.
+      if (problem !== this.#tokenProblem) {
+        this.#options.log.warning(`HTTP requests that change the cluster are refused: ${problem}`);
+      }
+      this.#tokenProblem = problem;
+      throw error;
+    }
+  }
+}

@@ -1,0 +1,170 @@
+/**
+ * The local socket beside PostgreSQL's own: one JSON line in, one JSON line out. The SQL functions and the CLI use it.
+ * Only the server's own user may connect (mode 0600).
+ */
+import { existsSync } from "node:fs";
+import { chmod, lstat, unlink } from "node:fs/promises";
+import { createConnection, createServer, type Server, type Socket } from "node:net";
+import { join } from "node:path";
+import * as v from "valibot";
+import { AgentError, CommandError, describeError } from "../errors.js";
+
+export type CommandHandler = (command: string, args: Readonly<Record<string, unknown>>) => Promise<unknown>;
+
+const maxRequestBytes = 64 * 1024;
+const idleTimeoutMs = 60_000;
+/** sockaddr_un.sun_path on Linux, less the terminating zero. */
+const maxPathBytes = 107;
+
+/** A list is no set of names, though it has keys. */
+const argsSchema = v.pipe(
+  v.unknown(),
+  v.check((value) => !Array.isArray(value)),
+  v.record(v.string(), v.unknown()),
+);
+const requestSchema = v.object({ command: v.string(), args: v.optional(argsSchema, {}) });
+
+export function localSocketPath(socketDirectory: string, port: number): string {
+  return join(socketDirectory, `.s.pg_replica.${port}`);
+}
+
+export class LocalSocket {
+  #server: Server | null = null;
+  readonly #sockets = new Set<Socket>();
+
+  constructor(
+    readonly path: string,
+    readonly handle: CommandHandler,
+    readonly onProblem: (text: string) => void,
+  ) {}
+
+  /** The state directory's lock is held: a socket file that is still there was left by an agent that is gone. */
+  async start(): Promise<void> {
+    if (Buffer.byteLength(this.path) > maxPathBytes) {
+      throw new AgentError(
+        "socket-path",
+        `the path ${this.path} is too long for a Unix socket (${maxPathBytes} bytes)`,
+        "Use a shorter unix_socket_directories.",
+      );
+    }
+    if (await answers(this.path)) {
+      throw new AgentError("socket-in-use", `another agent answers on ${this.path}`, "Stop it, or use another port.");
+    }
+    await refuseOther(this.path);
+    await unlink(this.path).catch((error: NodeJS.ErrnoException) => {
+      if (error.code !== "ENOENT") throw error;
+    });
+    const server = createServer((socket) => this.accept(socket));
+    await new Promise<void>((resolve, reject) => {
+      server.once("error", reject);
+      server.listen(this.path, () => {
+        server.off("error", reject);
+        server.on("error", (error) => this.onProblem(`local socket: ${error.message}`));
+        resolve();
+      });
+    });
+    this.#server = server;
+    await chmod(this.path, 0o600);
+  }
+
+  /** People and programs that clean temporary directories remove it, and nobody could ask this agent any more. */
+  async restore(): Promise<void> {
+    if (existsSync(this.path)) return;
+    // Who is connected already gets an answer.
+    this.#server?.close();
+    this.#server = null;
+    try {
+      await this.start();
+    } catch (error) {
+      this.onProblem(`the local socket was removed, and can not be made again: ${describeError(error)}`);
+    }
+  }
+
+  async stop(): Promise<void> {
+    for (const socket of this.#sockets) socket.destroy();
+    await new Promise<void>((resolve) => (this.#server === null ? resolve() : this.#server.close(() => resolve())));
+  }
+
+  /** One request and its answer. */
+  accept(socket: Socket): void {
+    this.#sockets.add(socket);
+    let buffer = "";
+    let busy = false;
+    socket.setEncoding("utf8");
+    socket.setTimeout(idleTimeoutMs, () => socket.destroy());
+    socket.on("close", () => this.#sockets.delete(socket));
+    // The caller went away; there is nobody to tell.
+    socket.on("error", () => socket.destroy());
+    socket.on("data", (text: string) => {
+      buffer += text;
+      if (buffer.length > maxRequestBytes) {
+        socket.end(
+          `${JSON.stringify(failure(new CommandError("too-large", `a request is at most ${maxRequestBytes} bytes`)))}\n`,
+        );
+        return;
+      }
+      const end = buffer.indexOf("\n");
+      if (end < 0 || busy) return;
+      busy = true;
+      const line = buffer.slice(0, end);
+      this.#answer(line).then((answer) => socket.end(`${JSON.stringify(answer)}\n`));
+    });
+  }
+
+  async #answer(line: string): Promise<unknown> {
+    try {
+      const { command, args } = parseRequest(line);
+      return { ok: true, result: await this.handle(command, args) };
+    } catch (error) {
+      return failure(error);
+    }
+  }
+}
+
+/** @throws CommandError */
+function parseRequest(line: string): v.InferOutput<typeof requestSchema> {
+  let value: unknown;
+  try {
+    value = JSON.parse(line);
+  } catch {
+    throw new CommandError("bad-request", "the request is not JSON", "", "22023");
+  }
+  const request = v.safeParse(requestSchema, value);
+  if (request.success) return request.output;
+  throw new CommandError("bad-request", "a request is one JSON object with a command and args", "", "22023");
+}
+
+export function failure(error: unknown): {
+  ok: false;
+  error: { code: string; message: string; hint: string; sqlstate: string };
+} {
+  if (error instanceof CommandError) {
+    return {
+      ok: false,
+      error: { code: error.code, message: error.message, hint: error.hint, sqlstate: error.sqlstate },
+    };
+  }
+  return { ok: false, error: { code: "internal", message: describeError(error), hint: "", sqlstate: "XX000" } };
+}
+
+/** Only what an earlier agent left is removed. */
+async function refuseOther(path: string): Promise<void> {
+  const found = await lstat(path).catch((error: NodeJS.ErrnoException) => {
+    if (error.code === "ENOENT") return null;
+    throw new AgentError("socket-path", `the agent's socket: ${error.message}`, "Check unix_socket_directories.");
+  });
+  if (found === null || found.isSocket()) return;
+  throw new AgentError("socket-path", `${path} is there and is no socket`, "Move it away: the agent needs this name.");
+}
+
+function answers(path: string): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = createConnection(path);
+    socket.on("connect", () => {
+      socket.destroy();
+      resolve(true);
+    });
+    // Refused or not there: nobody listens.
+    socket.on("error", () => resolve(false));
+  });
+}

@@ -1,0 +1,263 @@
+/** Makes what the surfaces show (NodeView) and what the others are told (Gossip) out of the agent's parts. Pure. */
+
+import { mayHaveDiverged } from "../../control/divergence.js";
+import type { Readiness } from "../../control/findings.js";
+import { type HeardGossip, hear } from "../../control/heard.js";
+import {
+  formatToken,
+  lsnDifference,
+  memberViews,
+  nodeName,
+  primaryPosition,
+  promotionOf,
+  tokensEqual,
+  type WalSpace,
+  walRoomBytes,
+} from "../../control/index.js";
+import type { Branch } from "../../control/lineage.js";
+import type {
+  AgentConfig,
+  ControlState,
+  Gossip,
+  Lsn,
+  MemberView,
+  NodeView,
+  ServerState,
+  Token,
+} from "../../control/types.js";
+import { parseConninfo } from "../../postgres/client/conninfo.js";
+import type { ServerObservation, SlotsFound } from "../../postgres/types.js";
+import type { NodeId, Status } from "../../raft/types.js";
+
+/** Set by the bundle from package.json. */
+export const agentVersion: string = (globalThis as { PG_REPLICA_VERSION?: string }).PG_REPLICA_VERSION ?? "development";
+
+export interface ViewSources {
+  readonly config: AgentConfig;
+  readonly selfId: NodeId;
+  readonly raft: Status;
+  readonly state: ControlState;
+  readonly gossip: HeardGossip;
+  readonly observation: ServerObservation | null;
+  readonly lineage: Pick<Branch, "pointedAt" | "promotedUnder">;
+  readonly readiness: Readiness | undefined;
+  readonly oldestLsn: Lsn | null;
+  readonly slots: SlotsFound;
+  readonly serverGone: boolean;
+  /** This node is no member any more. */
+  readonly removed: boolean;
+  readonly leaving: boolean;
+  readonly rejoining: boolean;
+  readonly rejoinGivenUp?: boolean;
+  /** Null: not known. */
+  readonly rejoinPercent: number | null;
+  /** Leader only; empty: nothing. */
+  readonly waitingFor: string;
+  readonly lease: { readonly token: Token | null; readonly remainingMs: number; readonly open: boolean };
+  /** Since a Raft leader was last known to this node. */
+  readonly leaderSeenAgoMs: number;
+  readonly loopAgeMs: number;
+  readonly loopLagMs: number;
+  readonly unfit: string | null;
+  readonly walSpace: WalSpace | null;
+  readonly certificateEndMs: number | null;
+  /** `Gossip.endOf`, and where the own server ended. */
+  readonly tenureEnd: { readonly token: Token | null; readonly lsn: Lsn | null };
+  /** Why there is no connection to a member; null: there is one, or nothing is known. */
+  readonly connectionFailure: (id: NodeId) => string | null;
+  readonly startedAgoMs: number;
+  readonly nowMs: number;
+  readonly wallMs: number;
+}
+
+export function buildGossip(sources: ViewSources): Gossip {
+  const { observation, lease, state } = sources;
+  return {
+    id: sources.selfId,
+    name: sources.config.nodeId,
+    atMs: sources.wallMs,
+    agentVersion,
+    role: serverRole(sources),
+    state: serverState(sources),
+    timeline: observation?.timeline ?? null,
+    receiveLsn: observation?.receiveLsn ?? null,
+    replayLsn: observation?.replayLsn ?? null,
+    writeLsn: sources.tenureEnd.lsn ?? observation?.writeLsn ?? null,
+    oldestLsn: sources.oldestLsn,
+    token: observation?.markerToken ?? null,
+    upstream: observation?.receiver?.status === "streaming" ? holderName(state) : null,
+    pendingRestart: (observation?.pendingSettings ?? []).length > 0,
+    pendingSettings: (observation?.pendingSettings ?? []).slice(0, pendingSettingsTold),
+    mustRestart: (observation?.lowerThanPrimary ?? []).length > 0,
+    applied: sources.raft.applied,
+    lease:
+      lease.token === null || lease.remainingMs === 0 ? null : { token: lease.token, remainingMs: lease.remainingMs },
+    endOf: sources.tenureEnd.token,
+    failoverSlots: sources.slots.hasFailoverSlots,
+    ...(sources.slots.foreign.length === 0 ? {} : { foreignSlots: sources.slots.foreign.slice(0, foreignSlotsTold) }),
+    // An agent without a server knows what the setting was, not what it is.
+    ...(sources.rejoining || sources.serverGone ? {} : { synchronous: sources.config.synchronous }),
+    waitingFor: sources.waitingFor,
+    collations: observation?.collations ?? {},
+    ...(sources.readiness === undefined ? {} : { readiness: sources.readiness }),
+    walRoomBytes: sources.walSpace === null ? null : walRoomBytes(sources.walSpace),
+    ...(sources.rejoinPercent === null ? {} : { rejoinPercent: sources.rejoinPercent }),
+  };
+}
+
+export function buildView(sources: ViewSources): NodeView {
+  const { config, raft, state, observation, lease } = sources;
+  const own: Gossip = buildGossip(sources);
+  const gossip = new Map(sources.gossip);
+  gossip.set(sources.selfId, hear(own, sources.selfId, gossip, sources.nowMs));
+  const writable = lease.open && lease.remainingMs > 0 && observation?.inRecovery === false;
+  const primaryLsn = primaryPosition(state, gossip, sources.nowMs);
+  const nameOf = (id: NodeId) => state.members.find((member) => member.id === id)?.name ?? null;
+  return {
+    clusterId: state.clusterId === "" ? null : state.clusterId,
+    systemIdentifier: state.systemIdentifier === "" ? config.server.systemIdentifier : state.systemIdentifier,
+    self: {
+      id: sources.selfId,
+      name: config.nodeId,
+      role: own.role,
+      state: own.state,
+      raftRole: raftRole(raft),
+      term: raft.term,
+      timeline: own.timeline,
+      receiveLsn: own.receiveLsn,
+      replayLsn: own.replayLsn,
+      flushLsn: observation?.flushLsn ?? null,
+      lagBytes: own.role === "primary" ? 0 : difference(primaryLsn, own.replayLsn),
+      lagSeconds: observation?.lagSeconds ?? null,
+      serverVersion: config.kind === "witness" ? null : versionText(config.server.versionNum),
+      serverVersionNum: config.kind === "witness" ? null : config.server.versionNum,
+      ...(sources.rejoinGivenUp === true ? { rejoinGivenUp: true } : {}),
+      postmasterStartTime: observation?.postmasterStartTime ?? null,
+      pendingRestart: own.pendingRestart,
+      replayPaused: observation?.replayPaused ?? false,
+      diverged: own.role === "standby" && isDiverged(sources, own),
+      writable,
+      leaseRemainingMs: lease.token === null ? null : lease.remainingMs,
+      token: own.token,
+      tags: config.tags,
+      maximumLagOnFailover: config.maximumLagOnFailover,
+      loopAgeMs: sources.loopAgeMs,
+      loopLagMs: sources.loopLagMs,
+      unfit: sources.unfit,
+      walFreeBytes: sources.walSpace?.freeBytes ?? null,
+      certificateEndMs: sources.certificateEndMs,
+    },
+    leader: raft.leader === 0 ? null : nameOf(raft.leader),
+    primary: holderName(state),
+    token: state.current,
+    phase: state.phase.kind,
+    ...durabilityView(state),
+    paused: state.paused,
+    scheduled: scheduledView(state),
+    waitingFor: gossip.get(raft.leader)?.gossip.waitingFor || null,
+    quorum:
+      raft.leader !== 0 && sources.leaderSeenAgoMs <= (state.leaseMs > 0 ? state.leaseMs : config.failoverTimeoutMs),
+    leaseMs: state.leaseMs,
+    commit: raft.commit,
+    applied: raft.applied,
+    members: memberViews(state, raft, gossip, sources.nowMs)
+      .map(withServerAddress)
+      .map((member) => withFailure(member, sources)),
+    history: state.history,
+    forks: state.promotions.flatMap(({ token, timeline, forkLsn }) =>
+      timeline === null || forkLsn === null ? [] : [{ token, timeline, forkLsn }],
+    ),
+    version: agentVersion,
+  };
+}
+
+function isDiverged({ state, lineage }: ViewSources, { token, replayLsn, timeline }: Gossip): boolean {
+  const { pointedAt, promotedUnder } = lineage;
+  return mayHaveDiverged(state, { marker: token, pointedAt, promotedUnder, replayLsn, timeline });
+}
+
+function durabilityView({ durability }: ControlState): Pick<NodeView, "synchronous" | "syncSet"> {
+  const { inForce, members, acks } = durability;
+  return inForce === null ? { synchronous: "async" } : { synchronous: "quorum", syncSet: { members, acks } };
+}
+
+function scheduledView(state: ControlState): NodeView["scheduled"] {
+  const { scheduled } = state;
+  if (scheduled === undefined) return null;
+  const { from, target, dueMs } = scheduled;
+  const holder = promotionOf(state, from)?.holder;
+  return {
+    atMs: dueMs,
+    from: holder === undefined ? formatToken(from) : nodeName(state, holder),
+    to: target === null ? null : nodeName(state, target),
+  };
+}
+
+function withFailure(member: MemberView, { connectionFailure }: ViewSources): MemberView {
+  const failure = member.state === "unreachable" ? connectionFailure(member.id) : null;
+  return failure === null ? member : { ...member, connectionFailure: failure };
+}
+
+/** Host and port of the PostgreSQL server, which is what people connect to; of a witness its agent's. */
+function withServerAddress(member: MemberView): MemberView {
+  if (member.role === "witness") return member;
+  const parameters = parseConninfo(member.dsn);
+  return {
+    ...member,
+    host: parameters.get("host") ?? member.host,
+    port: Number(parameters.get("port") ?? defaultServerPort),
+  };
+}
+
+const defaultServerPort = 5432;
+
+/** Whoever changes more than these sees that there are more on the server itself. */
+const pendingSettingsTold = 32;
+const foreignSlotsTold = 32;
+
+function serverRole(sources: ViewSources): Gossip["role"] {
+  const { observation, lease, state } = sources;
+  if (sources.serverGone || observation === null || !observation.reachable) return "stopped";
+  if (observation.inRecovery === true) {
+    const phase = state.phase;
+    const promoting = (phase.kind === "promoted" || phase.kind === "granted") && phase.holder === sources.selfId;
+    return promoting ? "promoting" : "standby";
+  }
+  const holds = lease.token !== null && state.current !== null && tokensEqual(lease.token, state.current);
+  if (!holds) return "stopped";
+  return lease.open ? "primary" : "promoting";
+}
+
+function serverState(sources: ViewSources): ServerState {
+  const { observation } = sources;
+  if (sources.config.kind === "witness") return sources.removed ? "removed" : "running";
+  if (sources.rejoining) return "rejoining";
+  if (sources.serverGone) return "stopped";
+  if (sources.leaving) return "stopping";
+  if (observation === null) return "starting";
+  if (!observation.reachable) return sources.startedAgoMs < 10_000 ? "starting" : "unreachable";
+  if (observation.inRecovery === false) return serverRole(sources) === "promoting" ? "promoting" : "running";
+  if (observation.receiver?.status === "streaming") return "streaming";
+  return sources.removed ? "removed" : "in recovery";
+}
+
+function raftRole(raft: Status): string {
+  if (raft.role !== "follower") return raft.role;
+  if (raft.config.voters.includes(raft.id)) return "follower";
+  return raft.config.learners.includes(raft.id) ? "learner" : "none";
+}
+
+function holderName(state: ControlState): string | null {
+  const { phase, lastGranted } = state;
+  const holder = phase.kind === "promoted" || phase.kind === "granted" ? phase.holder : lastGranted?.holder;
+  return state.members.find((member) => member.id === holder)?.name ?? null;
+}
+
+function difference(ahead: Lsn | null, behind: Lsn | null): number | null {
+  return ahead === null || behind === null ? null : Math.max(0, lsnDifference(ahead, behind));
+}
+
+/** 150018 -> "15.18". */
+function versionText(versionNum: number): string {
+  return `${Math.floor(versionNum / 10_000)}.${versionNum % 10_000}`;
+}

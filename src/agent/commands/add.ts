@@ -1,0 +1,249 @@
+/** `add`: a server that runs with the library and belongs to no cluster yet becomes a member of this one. */
+
+import * as v from "valibot";
+import type { ControlState } from "../../control/types.js";
+import {
+  ConninfoError,
+  describeConninfo,
+  expandHosts,
+  parseConninfo,
+  secretsIn,
+} from "../../postgres/client/conninfo.js";
+import {
+  type Candidate,
+  askCandidate as realAsk,
+  inspectCandidate as realInspect,
+} from "../../postgres/client/remote-server.js";
+import { CommandError, describeError, hintOf } from "../errors.js";
+import { serverMajor } from "../membership/bootstrap.js";
+import { waitUntil } from "../runtime/clock.js";
+import { type Args, type CommandContext, noMajority } from "./context.js";
+
+/** How the server at a connection string is reached; tests bring their own. */
+export interface CandidateAccess {
+  readonly inspect: (dsn: string) => Promise<Candidate>;
+  readonly ask: (dsn: string, command: string, args: object) => Promise<unknown>;
+}
+
+const realAccess: CandidateAccess = { inspect: realInspect, ask: realAsk };
+
+/** Together with the candidate's own wait it stays below the 30 s that the SQL function waits for its agent. */
+const voterWaitMs = 8_000;
+const pollMs = 50;
+
+const invitedSchema = v.object({
+  node: v.string(),
+  clusterId: v.nullable(v.string()),
+  memberId: v.nullable(v.number()),
+});
+
+export interface Added {
+  readonly node: string;
+  readonly memberId: number | null;
+  readonly text: string;
+}
+
+/** Everything that can be known is checked before the other server is told anything. @throws CommandError */
+export async function addNode(
+  context: CommandContext,
+  args: Args,
+  access: CandidateAccess = realAccess,
+): Promise<Added> {
+  const dsn = candidateDsn(args.dsn);
+  const place = describeConninfo(dsn);
+  requireOneChange(context);
+  const candidate = await reached(place, access.inspect(dsn));
+  checkCandidate(candidate, context.state(), place);
+  const { nodeId } = candidate;
+  const ask = (more: object) => told(nodeId, access.ask(dsn, "join", more));
+  const before = await ask({ dry_run: true });
+  checkMembership(before.clusterId, context.state(), nodeId, place);
+  refusePrimary(candidate, place);
+  refuseNamesake(context, nodeId);
+  if (args.dry_run === true) {
+    const text = `add node ${nodeId} (${place}) to cluster ${context.state().clusterId}`;
+    return { node: nodeId, memberId: null, text };
+  }
+  const addresses = context.state().members.map(({ address }) => address);
+  const { memberId, clusterId } = await ask({ addresses });
+  checkJoined(clusterId, context.state(), nodeId);
+  return { node: nodeId, memberId, text: await outcomeText(context, nodeId, memberId) };
+}
+
+function candidateDsn(value: unknown): string {
+  const wrong = (why: string, hint: string) => new CommandError("bad-dsn", why, hint, "22023");
+  const example = "Give it as in 'host=10.0.0.4 port=5432 user=postgres dbname=postgres passfile=/path'.";
+  if (typeof value !== "string" || value.trim() === "") {
+    throw wrong("no connection string of the new server was given", example);
+  }
+  try {
+    const parameters = parseConninfo(value);
+    if (secretsIn(value).length > 0) {
+      throw wrong(
+        "the connection string holds a password, which logs and statistics of statements would show",
+        "Put it into a file that this node's server can read, and name that: passfile=FILE. Other secrets belong in a service file.",
+      );
+    }
+    if (!["host", "hostaddr", "service"].some((keyword) => parameters.get(keyword))) {
+      throw wrong("the connection string names no host: it would lead to this node itself", example);
+    }
+    if (expandHosts(value).length > 1) {
+      throw wrong("the connection string names several hosts", "One node is added at a time: name one host.");
+    }
+  } catch (error) {
+    if (!(error instanceof ConninfoError)) throw error;
+    throw wrong(`the connection string is not understood: ${error.message}`, example);
+  }
+  return value;
+}
+
+/** One change of the members at a time: two half-made ones would count towards a majority that is not there yet. */
+function requireOneChange(context: CommandContext): void {
+  const state = context.state();
+  const view = context.view();
+  if (!view.quorum) {
+    const why = noMajority(context) ?? "this node knows no leader at the moment";
+    throw new CommandError("no-leader", why, "Try again when pg_replica list shows a leader.");
+  }
+  const leaving = state.members.filter(({ id }) => state.leaving.includes(id)).map(({ name }) => name);
+  const joining = view.members
+    .filter(({ id, raftRole }) => context.isAlive(id) && (raftRole === "learner" || raftRole === "none"))
+    .map(({ name }) => name);
+  if (leaving.length === 0 && joining.length === 0) return;
+  const what =
+    joining.length > 0 ? `${joining.join(", ")} is being added still` : `${leaving.join(", ")} is being removed still`;
+  throw new CommandError(
+    "in-progress",
+    `${what}, and the members are changed one at a time`,
+    "Wait until pg_replica list shows only voters, then try again.",
+  );
+}
+
+async function reached<T>(place: string, answer: Promise<T>): Promise<T> {
+  return answer.catch((error: unknown) => {
+    throw new CommandError(
+      "unreachable",
+      `the server at ${place} can not be asked: ${describeError(error)}`,
+      "It has to run, and to let this node's server in (pg_hba.conf). On a machine without one, run pg_replica join there: it copies the primary and adds itself.",
+      "08001",
+    );
+  });
+}
+
+/** Pure. @throws CommandError when this server can not be a member as it is */
+function checkCandidate(candidate: Candidate, state: ControlState, place: string): void {
+  const refuse = (code: string, message: string, hint: string) => {
+    throw new CommandError(code, message, hint);
+  };
+  const major = serverMajor(candidate.versionNum);
+  if (major !== state.serverMajor) {
+    refuse(
+      "wrong-major",
+      `the server at ${place} is PostgreSQL ${major}, the cluster runs ${state.serverMajor}`,
+      "Physical replication needs the same major version on all nodes.",
+    );
+  }
+  if (candidate.systemIdentifier !== state.systemIdentifier) {
+    refuse(
+      "wrong-system",
+      `the server at ${place} has system identifier ${candidate.systemIdentifier}, the cluster ${state.systemIdentifier}: it is no copy of this database`,
+      "Stop it, empty its data directory and run pg_replica join there.",
+    );
+  }
+  if (!candidate.isLoaded) {
+    refuse(
+      "not-loaded",
+      `the server at ${place} runs without pg_replica`,
+      "Stop it and run pg_replica join there: it adopts a standby in place, says what changes, and adds it.",
+    );
+  }
+  if (candidate.nodeId === "") {
+    refuse(
+      "no-node-id",
+      `the server at ${place} has no pg_replica.node_id`,
+      "Set it there to a name that no other node has, and restart that server.",
+    );
+  }
+  if (!candidate.isSuperuser) {
+    refuse(
+      "no-superuser",
+      `${candidate.role} is no superuser of the server at ${place}, and only one may tell its agent to join`,
+      "Name the user that the other nodes' pg_replica.advertise_dsn names.",
+    );
+  }
+  if (!candidate.hasExtension) {
+    refuse(
+      "no-extension",
+      `the database that ${place} names has no extension pg_replica`,
+      "Name the database of the other nodes' pg_replica.advertise_dsn: dbname=postgres, unless it says another.",
+    );
+  }
+}
+
+/** Its agent's answer. @throws CommandError with what that agent said */
+async function told(node: string, answer: Promise<unknown>): Promise<v.InferOutput<typeof invitedSchema>> {
+  const parsed = v.safeParse(
+    invitedSchema,
+    await answer.catch((error: unknown) => {
+      const hint = hintOf(error) || "See its server's log.";
+      throw new CommandError("refused", `node ${node}: ${describeError(error)}`, hint);
+    }),
+  );
+  if (parsed.success) return parsed.output;
+  throw new CommandError(
+    "not-understood",
+    `the answer of node ${node} is not understood: ${v.summarize(parsed.issues).replaceAll("\n", " ")}`,
+    "Install the same version of pg_replica there.",
+    "08P01",
+  );
+}
+
+function checkMembership(clusterId: string | null, state: ControlState, node: string, place: string): void {
+  if (clusterId === null) return;
+  if (clusterId === state.clusterId) {
+    throw new CommandError("is-member", `the server at ${place} is node ${node} of this cluster already`, "");
+  }
+  throw new CommandError(
+    "other-cluster",
+    `the server at ${place} is node ${node} of another cluster (${clusterId}, this one is ${state.clusterId})`,
+    "Remove it there first (pg_replica remove), stop it, and run pg_replica join on it or on an empty directory.",
+  );
+}
+
+/** Its agent holds no lease, so that it takes no writes; but it is out of recovery, with a history of its own. */
+function refusePrimary({ inRecovery, nodeId }: Candidate, place: string): void {
+  if (inRecovery) return;
+  throw new CommandError(
+    "not-a-standby",
+    `the server at ${place} (node ${nodeId}) is not in recovery: what it has of its own would be thrown away`,
+    "Stop it, empty its data directory and run pg_replica join there.",
+  );
+}
+
+function refuseNamesake(context: CommandContext, node: string): void {
+  const namesake = context.state().members.find(({ id, name }) => name === node && context.isAlive(id));
+  if (namesake === undefined) return;
+  throw new CommandError(
+    "duplicate-node",
+    `the cluster has a node "${node}" already, and it is alive at ${namesake.address}`,
+    "Give the new server another pg_replica.node_id, and restart it.",
+  );
+}
+
+/** It may have asked its own pg_replica.peers first. */
+function checkJoined(clusterId: string | null, state: ControlState, node: string): void {
+  if (clusterId === state.clusterId) return;
+  throw new CommandError(
+    "other-cluster",
+    `node ${node} has joined cluster ${clusterId ?? "?"}, which its pg_replica.peers name, and not this one (${state.clusterId})`,
+    "Stop it, correct its pg_replica.peers, remove its state directory and start it again.",
+  );
+}
+
+async function outcomeText(context: CommandContext, node: string, id: number | null): Promise<string> {
+  const role = () => context.view().members.find((member) => member.id === id)?.raftRole;
+  const votes = () => role() === "voter" || role() === "leader";
+  if (await waitUntil(context.clock, votes, voterWaitMs, pollMs))
+    return `node ${node} joined as member ${id}, has caught up and votes`;
+  return `node ${node} joined as member ${id}; it becomes a voter when it has caught up`;
+}

@@ -1,0 +1,101 @@
+/**
+ * Fresh readiness checks on request, and the refusal of planned operations that would stop a server that could not come
+ * back. Only a failed check refuses an operation; a node that cannot be checked does not.
+ */
+import { blockerOf, describeFinding, type Finding, skipped } from "../../control/findings.js";
+import { isElectable, memberById } from "../../control/index.js";
+import type { Member } from "../../control/types.js";
+import type { NodeId } from "../../raft/types.js";
+import { parseFindings } from "../../transport/schemas.js";
+import { CommandError } from "../errors.js";
+import { type Args, type CommandContext, namedMember, primaryId, requireCandidate, resolveTarget } from "./context.js";
+
+const tooOld = skipped("node", "the node is older than 0.2.0", "Upgrade pg_replica on this node.");
+
+/** The "check" command. Without `node` it checks this node; `logins` is as for `ReadinessMonitor.check`. */
+export function checkNode(context: CommandContext, { node, logins }: Args): Promise<readonly Finding[]> {
+  const ids = Array.isArray(logins) ? logins.filter((id) => typeof id === "number") : undefined;
+  return node === undefined ? context.checkReadiness(ids) : findingsOf(context, namedMember(context, node), ids);
+}
+
+async function findingsOf(
+  context: CommandContext,
+  member: Member,
+  logins?: readonly NodeId[],
+): Promise<readonly Finding[]> {
+  if (member.id === context.selfId) return context.checkReadiness(logins);
+  if (!context.isAlive(member.id)) return [skipped("node", "the node is unreachable")];
+  try {
+    return parseFindings(await context.askMember(member, "check", logins === undefined ? {} : { logins }));
+  } catch (error) {
+    return [error instanceof CommandError && error.code === "unknown-command" ? tooOld : skipped("node", error)];
+  }
+}
+
+/**
+ * The "preflight" command, for dry runs. It is a command of its own because an older agent would ignore a dry-run
+ * argument and carry out the operation.
+ */
+export async function preflight(context: CommandContext, args: Args): Promise<null> {
+  if (args.restart !== undefined) await requireRestartable(context, namedMember(context, args.restart));
+  else await requireSafeSwitchover(context, resolveTarget(context.state(), args.target));
+  return null;
+}
+
+/** @throws CommandError if the server would not start again, or would lose a working replication connection */
+export async function requireRestartable(context: CommandContext, member: Member): Promise<void> {
+  const primary = primaryId(context.state());
+  const findings = await findingsOf(context, member, primary === null ? [] : [primary]);
+  refuseIf(member, blockerOf(findings, "restart"));
+  const login = primary === null ? undefined : blockerOf(findings, "replication", primary);
+  if (login !== undefined && viewOf(context, member)?.state === "streaming") refuseIf(member, login);
+}
+
+/**
+ * @param target null if the election may choose any standby, in which case all of them must pass
+ * @throws CommandError if the primary could not come back as a standby, or its successor could not accept writes
+ */
+export async function requireSafeSwitchover(context: CommandContext, target: NodeId | null): Promise<void> {
+  const state = context.state();
+  const primary = memberById(state, primaryId(state) ?? 0);
+  if (primary === undefined) return;
+  requireCandidate(state, primary.id, target);
+  const candidates = state.members.filter(
+    (member) => member !== primary && isElectable(member) && (target === null || member.id === target),
+  );
+  const { acks, members: syncIds } = state.durability;
+  // With a single acknowledgement the old primary is enough to confirm its successor's commits.
+  const syncSet = acks > 1 ? state.members.filter(({ id }) => syncIds.includes(id)) : [];
+  const followers = [primary, ...syncSet];
+  const check = async (member: Member) =>
+    [
+      member,
+      await findingsOf(context, member, followers.includes(member) ? candidates.map(({ id }) => id) : []),
+    ] as const;
+  const findings = new Map(await Promise.all([...new Set([...followers, ...candidates])].map(check)));
+
+  refuseIf(primary, blockerOf(findings.get(primary), "restart"));
+  const alternative = " Alternatively, name another candidate.";
+  // A candidate that has just died must not block a switchover to another one. The primary itself refuses to stop
+  // until some candidate has replayed its checkpoint.
+  const isDown = (member: Member) =>
+    findings.get(member)?.some((finding) => finding.check === "node" && finding !== tooOld);
+  for (const candidate of candidates.filter((member) => !isDown(member))) {
+    const login = (member: Member) => blockerOf(findings.get(member), "replication", candidate.id);
+    refuseIf(candidate, blockerOf(findings.get(candidate), "promotion"), alternative);
+    refuseIf(primary, login(primary), alternative);
+    const able = syncSet.filter(
+      (member) => member !== candidate && context.isAlive(member.id) && login(member) === undefined,
+    );
+    if (able.length < acks) for (const member of syncSet) refuseIf(member, login(member), alternative);
+  }
+}
+
+function viewOf(context: CommandContext, { id }: Member) {
+  return context.view().members.find((member) => member.id === id);
+}
+
+function refuseIf({ name }: Member, finding: Finding | undefined, alternative = ""): void {
+  if (finding === undefined) return;
+  throw new CommandError("not-ready", `node "${name}" ${describeFinding(finding)}`, `${finding.fix}${alternative}`);
+}

@@ -1,0 +1,59 @@
+/** Taking a node out of the cluster, as SQL, the command line and guests ask for it. */
+
+import { majorityOf, memberById, nodeName } from "../../control/index.js";
+import type { ControlState, Member } from "../../control/types.js";
+import { CommandError } from "../errors.js";
+import { waitUntil } from "../runtime/clock.js";
+import { type Args, accepted, type CommandContext, namedMember, primaryId } from "./context.js";
+
+/** How long the answer waits for the removal itself; the cluster goes on with it afterwards. */
+const removalWaitMs = 10_000;
+
+/** Resolves when the node is no member any more, or says what it still waits for. */
+export async function removeNode(context: CommandContext, args: Args): Promise<string> {
+  const member = memberToRemove(context, args.node);
+  accepted(context, await context.submit({ type: "removeMember", id: member.id }));
+  const isRemoved = await waitUntil(
+    context.clock,
+    () => memberById(context.state(), member.id) === undefined,
+    removalWaitMs,
+  );
+  if (isRemoved) return `node ${member.name} was removed`;
+  return `node ${member.name} is removed as soon as the other standbys can acknowledge commits without it`;
+}
+
+/** What can be told before anything is proposed, with what to do about it. */
+function memberToRemove(context: CommandContext, node: unknown): Member {
+  const state = context.state();
+  const member = namedMember(context, node);
+  if (member.kind === "data" && state.members.every(({ id, kind }) => id === member.id || kind !== "data")) {
+    throw new CommandError(
+      "last-data-node",
+      `${member.name} is the last node that holds data`,
+      "Join another one first.",
+    );
+  }
+  if (member.id === primaryId(state)) {
+    throw new CommandError(
+      "is-primary",
+      `${member.name} is the primary`,
+      "Switch over to another node first (pg_replica switchover), or use pg_replica remove --force, which does it.",
+    );
+  }
+  requireMajority(context, state, member);
+  return member;
+}
+
+/** The removal itself has to be agreed on by those who stay. */
+function requireMajority({ voters, isAlive }: CommandContext, state: ControlState, member: Member): void {
+  if (!voters().includes(member.id)) return;
+  const rest = voters().filter((id) => id !== member.id);
+  const dead = rest.filter((id) => !isAlive(id));
+  if (rest.length - dead.length >= majorityOf(rest.length)) return;
+  const who = dead.map((id) => nodeName(state, id)).join(", ");
+  throw new CommandError(
+    "no-majority",
+    `without ${member.name} the cluster would have no majority: ${rest.length - dead.length} of its ${rest.length} voters would be alive (not ${who})`,
+    `Bring ${who} back first, or remove ${dead.length === 1 ? "that one" : "those"} instead.`,
+  );
+}

@@ -1,0 +1,108 @@
+/** Schedules a switchover, cancels it, and starts it when it is due. */
+
+import { dueSwitchover, nodeName } from "../../control/index.js";
+import type { CommandBody, Outcome } from "../../control/types.js";
+import type { NodeId } from "../../raft/types.js";
+import type { RaftDriver } from "../consensus/raft-driver.js";
+import { CommandError } from "../errors.js";
+import type { Clock } from "../runtime/clock.js";
+import type { Logger } from "../runtime/logger.js";
+import { type Args, accepted, type CommandContext, primaryId, resolveTarget, targetName } from "./context.js";
+import { requireSafeSwitchover } from "./preflight.js";
+import { parseTime } from "./schedule-time.js";
+
+/** `at`: as `parseTime` takes it. */
+export async function schedule(context: CommandContext, args: Args): Promise<string> {
+  const state = context.state();
+  const { current } = state;
+  const holder = primaryId(state);
+  if (current === null || holder === null || state.phase.kind !== "steady" || !(await context.primaryHealthy())) {
+    throw new CommandError("no-primary", "there is no healthy primary to switch over from", "See pg_replica.status().");
+  }
+  const name = nodeName(state, holder);
+  if (typeof args.from === "string" && args.from !== name) {
+    throw new CommandError("other-primary", `${args.from} is not the primary: it is ${name}`, "");
+  }
+  const dueMs = dueTime(args.at, context.clock.wallMs());
+  const target = resolveTarget(state, args.target);
+  if (target === holder) {
+    throw new CommandError("is-primary", `${name} is the primary already`, "Name another node.", "22023");
+  }
+  await requireSafeSwitchover(context, target);
+  const due = new Date(dueMs).toISOString();
+  accepted(context, await context.submit({ type: "schedule", from: current, target, dueMs, due }));
+  return `switchover from ${name} to ${targetName(state, target)} scheduled for ${due}`;
+}
+
+function dueTime(at: unknown, nowMs: number): number {
+  const dueMs = parseTime(at);
+  if (dueMs > nowMs) return dueMs;
+  throw new CommandError("past", `${String(at)} is over already`, "Name a time to come.", "22023");
+}
+
+export async function unschedule(context: CommandContext): Promise<string> {
+  accepted(context, await context.submit({ type: "unschedule" }));
+  return "scheduled switchover deleted";
+}
+
+export interface SchedulerOptions {
+  readonly clock: Clock;
+  readonly driver: Pick<RaftDriver, "state" | "status">;
+  readonly submit: (command: CommandBody) => Promise<Outcome>;
+  /** Rejects with code "not-ready" if the switchover fails its readiness checks. */
+  readonly preflight: (target: string | null) => Promise<unknown>;
+  readonly log: Pick<Logger, "warning">;
+}
+
+/** Runs on every node, but only the Raft leader starts a switchover. */
+export class Scheduler {
+  readonly #options: SchedulerOptions;
+  #submitting = false;
+
+  constructor(options: SchedulerOptions) {
+    this.#options = options;
+  }
+
+  look(wallMs: number = this.#options.clock.wallMs()): void {
+    const { driver } = this.#options;
+    if (this.#submitting || driver.status().role !== "leader") return;
+    const command = dueSwitchover(driver.state, wallMs);
+    if (command?.type !== "startScheduled") return;
+    this.#submitting = true;
+    void this.#start(command).finally(() => {
+      this.#submitting = false;
+    });
+  }
+
+  async #start(command: Extract<CommandBody, { type: "startScheduled" }>): Promise<void> {
+    const { driver, submit, log } = this.#options;
+    const { scheduled } = driver.state;
+    const refusal = command.missed ? null : await this.#refusal(scheduled?.target ?? null);
+    // The schedule or the cluster may have changed while the checks ran.
+    if (
+      driver.state.scheduled !== scheduled ||
+      driver.state.phase.kind !== "steady" ||
+      driver.status().role !== "leader"
+    )
+      return;
+    const commands: CommandBody[] = [command];
+    if (refusal !== null && driver.state.handover === null) {
+      // Protocol 1 cannot drop a schedule with a reason. Proposed in the same turn, the cancellation shares the commit of
+      // the start, so it is applied before the primary finishes the checkpoint that precedes its shutdown.
+      const text = `The scheduled switchover was canceled: ${refusal}.`;
+      commands.push({ type: "cancelHandover", from: command.from, text });
+      log.warning(text);
+    }
+    const [outcome] = await Promise.all(commands.map((body) => submit(body)));
+    if (outcome?.ok === false) log.warning(`the scheduled switchover was not started: ${outcome.message}`);
+  }
+
+  /** Other obstacles, such as an ineligible target, are recorded in history when the command is applied. */
+  #refusal(target: NodeId | null): Promise<string | null> {
+    const { driver, preflight } = this.#options;
+    return preflight(target === null ? null : nodeName(driver.state, target)).then(
+      () => null,
+      (error: unknown) => (error instanceof CommandError && error.code === "not-ready" ? error.message : null),
+    );
+  }
+}

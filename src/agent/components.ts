@@ -1,0 +1,513 @@
+/** A running node: its components, and the two events that drive them, the Raft driver's tick and a newly applied state. */
+
+import type { HeardGossip } from "../control/heard.js";
+import {
+  bracketed,
+  formatToken,
+  isMissed,
+  leaseTimings,
+  maxRoundTripMs,
+  memberById,
+  newerToken,
+  parseToken,
+  whyNotRenewed,
+} from "../control/index.js";
+import type { AgentConfig, CommandBody, ControlState, NodeView, Outcome } from "../control/types.js";
+import type { LocalServer } from "../postgres/types.js";
+import { createRaftNode } from "../raft/index.js";
+import type { Millis, NodeId } from "../raft/types.js";
+import type { NodeState } from "../storage/types.js";
+import type { Transport } from "../transport/types.js";
+import { buildGossip, buildView } from "./api/view.js";
+import { Scheduler } from "./commands/schedule.js";
+import type { ChangedSettings } from "./config/changed-settings.js";
+import { refusalOf } from "./consensus/command-gate.js";
+import { Submitter } from "./consensus/proposer.js";
+import { RaftDriver } from "./consensus/raft-driver.js";
+import { raftSettings, reconnectDelays, tickIntervalMs } from "./consensus/raft-settings.js";
+import { Freshness } from "./consensus/read-barrier.js";
+import { controlMachine } from "./consensus/state-machine.js";
+import type { NodeContext } from "./context.js";
+import type { AgentHandle, Environment, Network, Postmaster, StateStore } from "./environment.js";
+import { describeError } from "./errors.js";
+import { TenureEnd } from "./failover/exit-notice.js";
+import { LeaderLoop } from "./failover/leader-loop.js";
+import { LeaseKeeper } from "./failover/lease.js";
+import { Executor } from "./failover/reconciler.js";
+import type { Identity, KnownPeer } from "./membership/bootstrap.js";
+import { MemberKeeper } from "./membership/member-record.js";
+import { type Claim, SplitBrainDetector } from "./membership/split-brain.js";
+import { audienceOf } from "./peers/audience.js";
+import { GossipTable } from "./peers/gossip.js";
+import { answerGuest, type GuestContext } from "./peers/guests.js";
+import { Latency } from "./peers/latency.js";
+import { acceptPeer } from "./peers/peer-check.js";
+import { Standing } from "./peers/quorum-status.js";
+import { Router } from "./peers/router.js";
+import { askMember } from "./peers/rpc.js";
+import type { Clock } from "./runtime/clock.js";
+import { idleOf } from "./runtime/idle.js";
+import type { Logger } from "./runtime/logger.js";
+import { Problems } from "./runtime/logger.js";
+import { LoopClock } from "./runtime/loop-lag.js";
+import { Recurring } from "./runtime/scheduler.js";
+import { Arrivals } from "./server/connection-hold.js";
+import { HealthKeeper } from "./server/health.js";
+import type { HistoryNotes } from "./server/history-notes.js";
+import { Hooks } from "./server/hooks.js";
+import { ReadinessMonitor } from "./server/readiness.js";
+import { readinessInputs } from "./server/readiness-inputs.js";
+import { SlotKeeper } from "./server/slots.js";
+import { SmartStop } from "./server/smart-stop.js";
+
+export type PersistedState = Pick<Parts, "identity" | "nodeState" | "bootId" | "rejoinGivenUp">;
+
+/** The agent process that owns the components. */
+export interface Owner extends AgentHandle {
+  readonly changed: ChangedSettings;
+  readonly notes: HistoryNotes;
+  readonly rejoinPercent: number | null;
+  /** True once the server or the agent is shutting down. */
+  readonly isStopping: boolean;
+  readonly isEnding: boolean;
+  fail(problem: string): void;
+  /** Another cluster with the same data has replaced this one. */
+  superseded(why: string): void;
+}
+
+/** Each component receives this object and calls the others directly, though never from its constructor. */
+export class Parts implements NodeContext {
+  readonly clock: Clock;
+  readonly network: Network;
+  readonly store: StateStore;
+  readonly server: LocalServer;
+  readonly postmaster: Postmaster;
+  readonly link: Environment["link"];
+  readonly runHook: Environment["runHook"];
+  readonly identity: Identity;
+  readonly nodeState: NodeState;
+  readonly bootId: string;
+  readonly rejoinGivenUp: string;
+  readonly selfId: NodeId;
+  readonly selfName: string;
+  readonly log: Logger;
+  readonly config: () => AgentConfig;
+  readonly changed: ChangedSettings;
+  readonly loop: LoopClock;
+  readonly periodic: Recurring;
+  readonly driver: RaftDriver;
+  readonly transport: Transport;
+  readonly peerStatus: GossipTable;
+  readonly gossip: HeardGossip;
+  readonly freshness: Freshness;
+  readonly latency: Latency;
+  readonly submitter: Submitter;
+  readonly readiness: ReadinessMonitor;
+  readonly router: Router;
+  readonly standing: Standing;
+  readonly leader: LeaderLoop;
+  readonly lease: LeaseKeeper;
+  readonly hooks: Hooks;
+  readonly arrivals: Arrivals;
+  readonly executor: Executor;
+  readonly tenureEnd: TenureEnd;
+  readonly health: HealthKeeper;
+  readonly slots: SlotKeeper;
+  readonly members: MemberKeeper;
+  readonly #agent: Owner;
+  readonly #renewals: Recurring;
+  readonly #startedAtMs: number;
+  #tickedAtMs: number;
+  #stalledAtMs = 0;
+  #peersKey = "";
+  #isStarted = false;
+  /** True if the current tick started a lease renewal and the supervisor has not yet returned its timestamp. */
+  #renewalBegun = false;
+  /** The lease duration from which the current intervals are derived. */
+  #timedForMs: number;
+  #stopLeaseJobs: Array<() => void> = [];
+
+  constructor(agent: Owner, env: Environment, past: PersistedState) {
+    const { log, config } = agent;
+    const { now } = env.clock;
+    const roundTripMs = (id: NodeId) => this.transport.roundTripMs(id);
+    this.clock = env.clock;
+    this.network = env.network;
+    this.store = env.store;
+    this.server = env.server;
+    this.postmaster = env.postmaster;
+    this.link = env.link;
+    this.runHook = env.runHook;
+    this.identity = past.identity;
+    this.nodeState = past.nodeState;
+    this.bootId = past.bootId;
+    this.rejoinGivenUp = past.rejoinGivenUp;
+    this.selfId = past.identity.meta.raftId;
+    this.selfName = config().nodeId;
+    this.log = log;
+    this.config = config;
+    this.changed = agent.changed;
+    this.#agent = agent;
+    this.#startedAtMs = now();
+    this.#tickedAtMs = now();
+    this.#timedForMs = config().failoverTimeoutMs;
+    this.loop = new LoopClock((lagMs) => this.#noteLag(lagMs), now);
+    this.periodic = new Recurring(now);
+    this.#renewals = new Recurring(now);
+    this.driver = this.#createDriver(env.random);
+    this.transport = this.#createTransport();
+    this.peerStatus = new GossipTable(this.selfId, this.leaseMs, now);
+    this.gossip = this.peerStatus.gossip;
+    this.freshness = new Freshness({
+      leader: () => this.driver.status().leader,
+      readIndex: () => this.driver.readIndex(),
+      applied: () => this.driver.status().applied,
+      now,
+      patienceMs: () => this.leaseMs() / 10,
+    });
+    this.latency = new Latency({ state: this.state, roundTripMs, log });
+    this.submitter = new Submitter(env, this.selfName, this.driver, this.transport, () => this.latency.longestMs);
+    this.router = new Router(this);
+    this.standing = new Standing(this);
+    this.leader = new LeaderLoop(this);
+    this.lease = new LeaseKeeper(this);
+    this.hooks = new Hooks(this);
+    this.arrivals = new Arrivals(this);
+    this.executor = new Executor(this);
+    this.tenureEnd = new TenureEnd(this);
+    this.health = new HealthKeeper(this);
+    this.slots = new SlotKeeper(this);
+    this.members = new MemberKeeper(this);
+    this.readiness = new ReadinessMonitor({ ...readinessInputs(this, roundTripMs), probes: env.probes, now, log });
+  }
+
+  readonly state = (): ControlState => this.driver.state;
+
+  /** The local setting applies until the cluster's is known. */
+  readonly leaseMs = (): number => (this.state().clusterId === "" ? this.#timedForMs : this.state().leaseMs);
+
+  readonly submit = (command: CommandBody): Promise<Outcome> => {
+    const outcome = this.submitter.submit(command);
+    if (command.type === "release") this.leader.releaseProposed(command);
+    return outcome;
+  };
+
+  readonly announce = (): void => {
+    this.#sendGossip();
+    this.leader.evaluate();
+  };
+
+  start(): void {
+    if (this.config().standsInFor === "start") this.executor.serverDied();
+    this.#isStarted = true;
+    this.driver.start();
+    this.#scheduleLeaseJobs();
+    this.#scheduleFixedJobs();
+    this.#applied();
+  }
+
+  view(): NodeView {
+    return buildView(this.#viewSources());
+  }
+
+  /** The others have no majority without this node, whose server has ended at `sinceMs`. */
+  isMissed(sinceMs: Millis): boolean {
+    const { selfId, driver, peerStatus } = this;
+    const isAlive = (id: NodeId) => peerStatus.isAlive(id);
+    const { gossip } = peerStatus;
+    return isMissed({ selfId, raft: driver.status().config, gossip, isAlive, sinceMs });
+  }
+
+  /** Passes the server's current condition to the hooks. */
+  noteRole(): void {
+    const { lease, executor, peerStatus } = this;
+    const { pointedAt, promotedUnder } = this.nodeState;
+    const seen = executor.observation;
+    this.hooks.observe({
+      lease:
+        lease.token !== null && lease.live && !executor.serverGone ? { token: lease.token, open: lease.open } : null,
+      inRecovery: seen?.inRecovery === true,
+      mayResumeLease: peerStatus.isNew && !executor.serverGone,
+      lastToken: () =>
+        newerToken(newerToken(parseToken(pointedAt), parseToken(promotedUnder)), seen?.markerToken ?? null),
+    });
+  }
+
+  #tick(withinMs: number): void {
+    this.loop.tick(withinMs);
+    if (!this.#isStarted) return;
+    this.#renewalBegun = false;
+    this.#renewals.tick(this.loop.tickMs);
+    this.lease.renewIfLow();
+    // Periodic work waits for the renewal's timestamp, so that their messages leave together and wake each peer once.
+    if (!this.#renewalBegun) this.#runPeriodic();
+  }
+
+  renewalSent(): void {
+    // Deferred so that the renewal does not catch errors of the periodic work.
+    if (this.#renewalBegun) queueMicrotask(() => this.#runPeriodic());
+    this.#renewalBegun = false;
+  }
+
+  #runPeriodic(): void {
+    const sinceMs = this.clock.now() - this.#tickedAtMs;
+    this.#tickedAtMs += sinceMs;
+    this.standing.look();
+    this.noteRole();
+    if (this.#votesOnly && this.standing.isRemoved) this.#agent.terminate();
+    this.freshness.ask();
+    this.leader.evaluate();
+    this.periodic.tick(sinceMs);
+  }
+
+  #applied(): void {
+    // Peers can deliver entries while the agent is still opening its ports.
+    if (!this.#isStarted) return;
+    this.#retime();
+    this.connectPeers([]);
+    this.#followLease();
+    if (this.state().clusterId === "" && !this.#votesOnly) this.members.keepRecord();
+    this.arrivals.stateChanged();
+    this.slots.maintainIfPromoted();
+    this.leader.evaluate();
+    this.executor.stateChanged();
+  }
+
+  get #votesOnly(): boolean {
+    return this.config().standsInFor !== undefined;
+  }
+
+  #retime(): void {
+    if (this.leaseMs() === this.#timedForMs || this.#agent.isEnding) return;
+    this.#timedForMs = this.leaseMs();
+    const timings = leaseTimings(this.#timedForMs);
+    const { electionTimeoutMs, heartbeatIntervalMs } = timings;
+    this.driver.retime({ electionTimeoutMs, heartbeatIntervalMs }, tickIntervalMs(timings));
+    this.lease.renew();
+    this.#scheduleLeaseJobs();
+    this.log.info(`the lease is ${this.#timedForMs} ms`);
+  }
+
+  #scheduleLeaseJobs(): void {
+    const timings = leaseTimings(this.#timedForMs);
+    const probe = this.#withServer(() => this.health.probe());
+    this.loop.tickMs = tickIntervalMs(timings);
+    for (const stop of this.#stopLeaseJobs) stop();
+    this.#stopLeaseJobs = [
+      this.#renewals.every(timings.renewEveryMs, () => {
+        this.#renewalBegun = this.lease.renew();
+      }),
+      this.periodic.every(Math.max(50, timings.gossipEveryMs), () => {
+        this.health.act();
+        // Waiting for a stalled server is no reason to fail the liveness check.
+        if (this.health.unresponsive() !== null) this.#stalledAtMs = this.clock.now();
+        this.executor.regularKick();
+        this.#sendGossip();
+        if (this.state().phase.kind === "recruit") this.executor.pledger.repeatReport();
+      }),
+      this.periodic.every(timings.renewEveryMs, probe),
+    ];
+  }
+
+  #scheduleFixedJobs(): void {
+    const { periodic, clock, driver, submit, log } = this;
+    const agent = this.#agent;
+    const preflight = (target: string | null) => agent.command("preflight", { target });
+    const switchovers = new Scheduler({ clock, driver, submit, preflight, log });
+    const splitBrain = new SplitBrainDetector({
+      state: this.state,
+      isLeader: () => driver.status().role === "leader",
+      peers: () => this.config().peers,
+      view: () => this.view(),
+      ask: async ({ name, host, port }) =>
+        (await askMember(this.network, { name, address: `${bracketed(host)}:${port}` }, "view", {})) as Claim,
+      giveWay: (why) => agent.superseded(why),
+    });
+    const smartStop = new SmartStop({
+      log,
+      isStopping: () => !this.executor.leaving && this.postmaster.isStopping(),
+      countClients: () => this.server.countClients(),
+      stopFast: () => this.postmaster.stop("fast"),
+    });
+    const onServer = (everyMs: number, job: () => void) => periodic.every(everyMs, this.#withServer(job));
+    onServer(1000, () => this.health.regularMeasure());
+    onServer(2000, () => smartStop.look());
+    onServer(3000, () => this.slots.regularRound());
+    periodic.every(500, () => switchovers.look());
+    periodic.every(500, () => void agent.notes.flush(submit));
+    periodic.every(1000, () => this.latency.check());
+    periodic.every(1000, () => this.readiness.tick());
+    // Runs several times while the first primary after force-quorum waits out the old lease.
+    periodic.every(1000, () => splitBrain.look());
+    periodic.every(2000, () => {
+      if (!this.#votesOnly) this.members.keepRecord();
+      if (agent.hasServer) this.members.keepSettings();
+    });
+  }
+
+  /** Skips `job` without a running server. Unreadable server files must not stop the agent, which a failover needs. */
+  #withServer(job: () => void): () => void {
+    const problems = new Problems(this.log, this.clock.now);
+    return () => {
+      try {
+        if (this.#agent.hasServer && !this.executor.serverGone) job();
+      } catch (error) {
+        problems.tell(`could not check the local server: ${describeError(error)}`);
+      }
+    };
+  }
+
+  #createDriver(random: () => number): RaftDriver {
+    const timings = leaseTimings(this.#timedForMs);
+    const { storage } = this.identity;
+    return new RaftDriver({
+      clock: this.clock,
+      node: createRaftNode({ id: this.selfId, ...raftSettings(timings), random, initial: storage.initial }),
+      storage,
+      machine: controlMachine,
+      tickIntervalMs: tickIntervalMs(timings),
+      compactEvery: this.store.compactEvery,
+      send: (message) => this.transport.sendRaft(message),
+      refusalOf: (command) => refusalOf(command, this.state(), this.selfId, this.transport.spoken()),
+      onTick: (withinMs) => this.#tick(withinMs),
+      onApplied: () => this.#applied(),
+      onReadState: (readState) => {
+        this.leader.roundConfirmed(readState);
+        if (this.freshness.confirmed(readState)) this.executor.kick();
+      },
+      onFatal: (error) => this.#agent.fail(`the control plane of this node can not go on: ${describeError(error)}`),
+      idle: () =>
+        idleOf({
+          state: this.state(),
+          leaseMs: this.#timedForMs,
+          role: this.driver.status().role,
+          quietForMs: this.driver.quietForMs,
+          isBusy: this.#agent.isStopping || !this.freshness.caughtUp,
+          lease: {
+            holds: this.lease.token !== null,
+            begun: this.#renewalBegun,
+            confirmedAgoMs: this.lease.confirmedAgoMs,
+          },
+        }),
+    });
+  }
+
+  #createTransport(): Transport {
+    const { clusterId, incarnation } = this.identity.meta;
+    return this.network.createTransport({
+      self: { clusterId, id: this.selfId, name: this.selfName, incarnation },
+      listenAddresses: this.config().listenAddresses,
+      port: this.config().raftPort,
+      accepts: (peer) => acceptPeer(this.state().members, peer),
+      otherAddress: (id) => (this.standing.ledForMs > 0 ? null : this.#configuredAddress(id)),
+      hasSuperseded: (other) => this.state().superseded.includes(other),
+      ...reconnectDelays(leaseTimings(this.leaseMs())),
+      maxRoundTripMs: () => maxRoundTripMs(this.leaseMs()),
+      repeat: (everyMs, run) => this.periodic.every(everyMs, run),
+      events: {
+        onRaft: (message) => this.driver.step(message),
+        onApp: (from, message) => this.router.receive(from, message),
+        onGuest: (request, peer) => answerGuest(this.#guestContext(), request, peer),
+        onConnect: (peer) => {
+          this.driver.reportReachable(peer);
+          this.router.connected(peer);
+        },
+        onDisconnect: (peer) => this.driver.reportUnreachable(peer),
+        onProblem: (text) => this.log.warning(text),
+        onSuperseded: (why) => this.#agent.superseded(why),
+      },
+    });
+  }
+
+  #guestContext(): GuestContext {
+    return {
+      selfId: this.selfId,
+      state: this.state(),
+      isAuthenticated: this.network.isAuthenticated(),
+      isAlive: (id) => this.peerStatus.isAlive(id),
+      mayLive: (id) => this.peerStatus.mayLive(id),
+      submit: this.submit,
+      command: (name, args) => this.#agent.command(name, args),
+    };
+  }
+
+  /** Renews the lease while this node is its committed holder; stops the moment the state moved on. */
+  #followLease(): void {
+    const { token } = this.lease;
+    if (token === null || whyNotRenewed(this.state(), { from: this.selfId, token }) === null) return;
+    this.log.info(`this node no longer holds the lease of token ${formatToken(token)}`);
+    this.lease.forget();
+  }
+
+  connectPeers(known: readonly KnownPeer[]): void {
+    const { members } = this.state();
+    const peers = (members.length > 0 ? members : known)
+      .filter((peer) => peer.id !== this.selfId)
+      .map((peer) => ({ id: peer.id, address: peer.address }));
+    const key = JSON.stringify(peers);
+    if ((peers.length === 0 && members.length === 0) || key === this.#peersKey) return;
+    this.#peersKey = key;
+    this.transport.setPeers(peers);
+    // A new member can not stream before its slot is there.
+    void this.slots.maintain();
+    this.peerStatus.keepOnly(new Set(peers.map((peer) => peer.id)));
+  }
+
+  /** Several members may have moved at once: without a leader no log tells where they are. */
+  #configuredAddress(id: NodeId): string | null {
+    const name = memberById(this.state(), id)?.name;
+    const peer = this.config().peers.find((one) => one.name === name);
+    return peer === undefined ? null : `${bracketed(peer.host)}:${peer.port}`;
+  }
+
+  #noteLag(lagMs: number): void {
+    if (lagMs <= this.leaseMs() / 4) return;
+    this.log.warning(`the agent's event loop stood still for ${lagMs} ms: is this machine out of memory or CPU?`);
+  }
+
+  #sendGossip(): void {
+    const { promotionWait } = this.executor;
+    const gossip = buildGossip(this.#viewSources());
+    const audience = audienceOf({
+      state: this.state(),
+      selfId: this.selfId,
+      leader: this.driver.status().leader,
+      ended: this.tenureEnd.token,
+    });
+    this.router.sendGossip(Object.assign(gossip, this.health.gossip(), promotionWait && { promotionWait }), audience);
+  }
+
+  #viewSources(): Parameters<typeof buildView>[0] {
+    return {
+      config: this.config(),
+      selfId: this.selfId,
+      raft: this.driver.status(),
+      state: this.state(),
+      gossip: this.peerStatus.gossip,
+      observation: this.executor.observation,
+      lineage: this.executor.record,
+      readiness: this.readiness.current,
+      oldestLsn: this.slots.oldestLsn,
+      slots: this.slots.found,
+      serverGone: this.executor.serverGone,
+      removed: this.standing.isRemoved,
+      leaving: this.executor.leaving,
+      rejoining: this.executor.rejoining,
+      rejoinGivenUp: this.executor.wasRejoinGivenUp,
+      rejoinPercent: this.#agent.rejoinPercent,
+      waitingFor: this.leader.waitingFor,
+      lease: { token: this.lease.token, remainingMs: this.lease.remainingMs(), open: this.lease.open },
+      leaderSeenAgoMs: this.standing.leaderSeenAgoMs,
+      loopAgeMs: this.clock.now() - Math.max(this.#stalledAtMs, this.executor.progressAtMs),
+      loopLagMs: this.loop.worstLagMs,
+      unfit: this.lease.token === null ? null : (this.executor.unfit() ?? this.health.unresponsive()),
+      walSpace: this.health.walSpace,
+      certificateEndMs: this.network.certificateEndMs(),
+      tenureEnd: this.tenureEnd,
+      connectionFailure: (id) => this.transport.failure(id),
+      startedAgoMs: this.clock.now() - this.#startedAtMs,
+      nowMs: this.clock.now(),
+      wallMs: this.clock.wallMs(),
+    };
+  }
+}

@@ -1,0 +1,87 @@
+/** Brings a command into the log wherever the leader is: proposes here, or sends it to the leader and waits. */
+
+import type { Command, CommandBody, Outcome } from "../../control/types.js";
+import type { NodeId } from "../../raft/types.js";
+import type { Transport } from "../../transport/types.js";
+import type { Environment } from "../environment.js";
+import { sleep, withTimeout } from "../runtime/clock.js";
+import type { RaftDriver } from "./raft-driver.js";
+
+/** This and `patienceMs` are extended by the round trips that the step needs. */
+const timeoutMs = 5000;
+/** Nothing was proposed: a leader is being elected, or hands over. A release that is given up costs a whole lease. */
+const undecided: ReadonlySet<string> = new Set(["no-leader", "not-leader", "transferring"]);
+const patienceMs = 2000;
+const retryMs = 20;
+
+export class Submitter {
+  readonly #waiting = new Map<number, (outcome: Outcome) => void>();
+  #nextId: number;
+
+  constructor(
+    readonly env: Pick<Environment, "clock" | "random">,
+    readonly selfName: string,
+    readonly driver: RaftDriver,
+    readonly transport: Pick<Transport, "sendApp">,
+    readonly roundTripMs: () => number = () => 0,
+  ) {
+    // Start at a random ID so that a late reply to the previous agent process does not match a new request.
+    this.#nextId = Math.floor(env.random() * 2 ** 30);
+  }
+
+  /** A forwarded command takes one round trip to the leader and one to a quorum. */
+  get #timeoutMs(): number {
+    return timeoutMs + Math.round(2 * this.roundTripMs());
+  }
+
+  /**
+   * Resolves with the outcome of the command. Code "timeout": whether it was committed is not known; every command is
+   * a compare-and-set, so submitting it again is safe.
+   */
+  async submit(body: CommandBody): Promise<Outcome> {
+    // An election takes a pre-vote, a vote and the first append.
+    const until = this.env.clock.now() + patienceMs + 3 * this.roundTripMs();
+    for (;;) {
+      const outcome = await this.#submitOnce(body);
+      if (outcome.ok || !undecided.has(outcome.code) || this.env.clock.now() >= until) return outcome;
+      await sleep(this.env.clock, retryMs);
+    }
+  }
+
+  #submitOnce(body: CommandBody): Promise<Outcome> {
+    const command: Command = { ...body, atMs: this.env.clock.wallMs(), by: this.selfName };
+    const { role, leader } = this.driver.status();
+    if (role === "leader") return this.#awaitOutcome(this.driver.propose(command));
+    // An older leader would take it for garbage, and end the connection over it.
+    const refusal = this.driver.refusalOf(command);
+    if (refusal !== null) return Promise.resolve(refusal);
+    if (leader === 0) {
+      return Promise.resolve({ ok: false, code: "no-leader", message: "no Raft leader is known to this node" });
+    }
+    const requestId = this.#nextId++;
+    const answer = new Promise<Outcome>((resolve) => this.#waiting.set(requestId, resolve));
+    this.transport.sendApp(leader, { kind: "propose", requestId, command });
+    return this.#awaitOutcome(answer).finally(() => this.#waiting.delete(requestId));
+  }
+
+  async #awaitOutcome(proposal: Promise<Outcome>): Promise<Outcome> {
+    const limitMs = this.#timeoutMs;
+    return (await withTimeout(this.env.clock, limitMs, proposal)) ?? unanswered(limitMs);
+  }
+
+  answered(requestId: number, outcome: Outcome): void {
+    this.#waiting.get(requestId)?.(outcome);
+  }
+
+  /** A member asked this node, as the leader, to propose. */
+  async forward(from: NodeId, requestId: number, command: Command): Promise<void> {
+    const outcome = await this.#awaitOutcome(this.driver.propose(command));
+    this.transport.sendApp(from, { kind: "proposed", requestId, outcome });
+  }
+}
+
+const unanswered = (limitMs: number): Outcome => ({
+  ok: false,
+  code: "timeout",
+  message: `the cluster did not commit the command within ${limitMs} ms; it may still be committed`,
+});

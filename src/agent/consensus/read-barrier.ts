@@ -1,0 +1,49 @@
+/**
+ * Startup read barrier. The commit index on disk may be stale, and a restarted agent that acted on stale state could remove
+ * a primary's synchronous standbys.
+ */
+import type { LogIndex, NodeId, ReadState, ReadToken } from "../../raft/types.js";
+
+export interface FreshnessOptions {
+  /** The Raft leader, or 0 if none is known. */
+  readonly leader: () => NodeId;
+  /** Requests the commit index, confirmed by a quorum. */
+  readonly readIndex: () => ReadToken;
+  readonly applied: () => LogIndex;
+  readonly now: () => number;
+  /** Interval between requests. Earlier requests stay valid. */
+  readonly patienceMs: () => number;
+}
+
+export class Freshness {
+  readonly #options: FreshnessOptions;
+  #askedAtMs = Number.NEGATIVE_INFINITY;
+  /** Covers every entry that was committed before this process started. */
+  #index: LogIndex | null = null;
+
+  constructor(options: FreshnessOptions) {
+    this.#options = options;
+  }
+
+  get caughtUp(): boolean {
+    return this.#index !== null && this.#options.applied() >= this.#index;
+  }
+
+  /** Call regularly. Does nothing once a read has been confirmed. */
+  ask(): void {
+    const { leader, now, readIndex, patienceMs } = this.#options;
+    if (this.#index !== null || leader() === 0 || now() - this.#askedAtMs < patienceMs()) return;
+    this.#askedAtMs = now();
+    readIndex();
+  }
+
+  /**
+   * Any read state will do, however late: the Raft core confirms only reads that this process requested.
+   * @returns true if the agent caught up with this call
+   */
+  confirmed({ index }: ReadState): boolean {
+    if (this.#index !== null) return false;
+    this.#index = index;
+    return this.caughtUp;
+  }
+}

@@ -1,0 +1,353 @@
+/**
+ * What a node does while it is the Raft leader: answers lease renewals by quorum rounds, collects reports, and asks
+ * `decideLeader` what to propose next. One action at a time; every proposal is a compare-and-set, so that a repeated or
+ * late one is refused when it is applied.
+ */
+
+import type { LeaderAction, LeaderInput } from "../../control/decisions.js";
+import {
+  applyCommand,
+  decideLeader,
+  LeaseGrantor,
+  noneUnsynced,
+  promoteAhead,
+  stateAhead,
+  trackUnsynced,
+  type Unsynced,
+  whyCommitsWait,
+} from "../../control/index.js";
+import { isReleased } from "../../control/membership.js";
+import { compareTokens, formatToken } from "../../control/token.js";
+import type { Command, CommandBody, ControlState, Outcome, Report, Token } from "../../control/types.js";
+import type { LogIndex, NodeId, ReadState, ReadToken, Status } from "../../raft/types.js";
+import type { RaftDriver } from "../consensus/raft-driver.js";
+import type { NodeContext, Outbox } from "../context.js";
+
+export interface LeaderLoopOptions extends NodeContext {
+  readonly driver: RaftDriver;
+  readonly latency: { readonly longestMs: number };
+  readonly router: Pick<Outbox, "answerRenewal">;
+}
+
+/** An action that was refused, or a transfer that was begun: the same one is not tried again before `againAtMs`. */
+interface Pause {
+  readonly key: string;
+  readonly againAtMs: number;
+  readonly waitMs: number;
+}
+
+/** From 1/20 of a lease on, doubling up to a whole one: each refused proposal would leave an entry in every log. */
+const pauseSteps = 20;
+/** In leases: between two offers of the leadership to a node that does not keep it. */
+const longestOfferPause = 64;
+
+interface PhaseMark {
+  readonly key: string;
+  readonly sinceMs: number;
+}
+
+export class LeaderLoop {
+  readonly #options: LeaderLoopOptions;
+  readonly #grantor = new LeaseGrantor();
+  #leading = false;
+  #term = 0;
+  /** Number of the proposal under way, 0 when there is none. */
+  #acting = 0;
+  #proposals = 0;
+  #pause: Pause | null = null;
+  /** The last offer of the leadership, also in an earlier one. */
+  #offer: Pause | null = null;
+  #stopTimer: (() => void) | null = null;
+  #phase: PhaseMark = { key: "", sinceMs: 0 };
+  #reports = new Map<NodeId, Report>();
+  #reportsFor: Token | null = null;
+  #firstReportMs: number | null = null;
+  #openAttempts = 0;
+  #handoverSinceMs: number | null = null;
+  #waitingFor = "";
+  /** Causes of waiting that have been logged since the phase began or the last wait ended. */
+  readonly #loggedWaits = new Set<string>();
+  #unsynced: Unsynced = noneUnsynced;
+
+  constructor(options: LeaderLoopOptions) {
+    this.#options = options;
+  }
+
+  /** What the leader waits for at the moment, in words; empty in the steady state and on followers. */
+  get waitingFor(): string {
+    return this.#waitingFor;
+  }
+
+  /** Looks at the world and acts; called on every tick and after everything that may have changed the answer. */
+  evaluate(): void {
+    const status = this.#options.driver.status();
+    this.#follow(status);
+    if (!this.#leading) return;
+    const state = this.#options.driver.state;
+    this.#notePhase(state);
+    this.#promoteAhead();
+    if (this.#acting !== 0) return;
+    this.#act(state, status);
+  }
+
+  /** A standby has told where it stands after its primary's end. Each of them does, and before the release that decides nothing. */
+  positionHeard(): void {
+    const { driver } = this.#options;
+    const { state } = driver;
+    const { applied, lastIndex } = driver.status();
+    const isSteady = state.phase.kind === "steady" && state.handover === null && !isReleased(state);
+    if (!isSteady || applied !== lastIndex) this.evaluate();
+  }
+
+  renewal(from: NodeId, token: Token, stampNs: string): void {
+    this.#follow(this.#options.driver.status());
+    const { state } = this.#options.driver;
+    if (!this.#leading) {
+      this.#options.router.answerRenewal(from, token, stampNs, "this node is not the Raft leader");
+      return;
+    }
+    const answer = this.#grantor.request({ state, from, token, stampNs, now: this.#options.clock.now() });
+    if (!answer.ok) {
+      this.#options.router.answerRenewal(from, token, stampNs, answer.why);
+      return;
+    }
+    // The round starts after the renewal was received: that is what makes its confirmation count.
+    const round: ReadToken = this.#options.driver.readIndex();
+    this.#grantor.roundStarted(round, [{ from, token, stampNs }]);
+  }
+
+  roundConfirmed(readState: ReadState): void {
+    if (!this.#leading) return;
+    for (const { from, token, stampNs } of this.#grantor.roundConfirmed(readState.token, this.#options.driver.state)) {
+      this.#options.router.answerRenewal(from, token, stampNs, null);
+    }
+  }
+
+  report(from: NodeId, token: Token, report: Report): void {
+    this.#follow(this.#options.driver.status());
+    if (!this.#leading) return;
+    if (this.#reportsFor !== null && compareTokens(token, this.#reportsFor) < 0) return;
+    // A follower applies `begin` only after this leader did, unless this leader is a new one that is still behind.
+    if (this.#reportsFor === null || compareTokens(token, this.#reportsFor) > 0) this.#forgetReports(token);
+    this.#reports.set(from, report);
+    this.#firstReportMs ??= this.#options.clock.now();
+    this.evaluate();
+  }
+
+  /**
+   * A release was just proposed here. What follows from it is proposed in the same turn, so that the two share one write
+   * and one commit: each step of a failover that waits for the one before is a part of the outage. If the release is
+   * refused or lost, `begin` alone is a failover whose grant waits for the lease.
+   */
+  releaseProposed(command: Extract<CommandBody, { type: "release" }>): void {
+    const { driver } = this.#options;
+    const status = driver.status();
+    this.#follow(status);
+    if (!this.#leading || this.#acting !== 0) return;
+    const place = { term: status.term, index: status.lastIndex };
+    const { state, outcome } = applyCommand(driver.state, this.#stamped(command), place);
+    if (!outcome.ok) return;
+    const action = decideLeader(this.#inputOf(state, status, this.#options.clock.now()));
+    if (action.type !== "propose" || action.command.type !== "begin") return;
+    this.#propose(action);
+    this.#promoteAhead();
+  }
+
+  /** Who is known to have everything need not be asked: its promotion shares the commit of the failover's beginning. */
+  #promoteAhead(): void {
+    const { driver } = this.#options;
+    const status = driver.status();
+    if (status.applied === status.lastIndex) return;
+    const proposedAt = (index: LogIndex) => driver.proposedAt(index);
+    const state = stateAhead(driver.state, { ...status, proposedAt });
+    if (state?.phase.kind !== "recruit") return;
+    const action = promoteAhead(this.#inputOf(state, status, this.#options.clock.now()));
+    if (action !== null) this.#propose(action);
+  }
+
+  #follow(status: Status): void {
+    const leading = status.role === "leader";
+    if (leading && (!this.#leading || status.term !== this.#term)) {
+      this.#grantor.becomeLeader({
+        term: status.term,
+        electedAtMs: status.electedAtMs,
+        electionElapsedMs: status.electionElapsedMs,
+      });
+      this.#phase = { key: "", sinceMs: 0 };
+      this.#forgetReports(null);
+      this.#openAttempts = 0;
+      // Only a leader maintains these timestamps, so those of an earlier term are stale.
+      this.#handoverSinceMs = null;
+      this.#unsynced = noneUnsynced;
+      // What an earlier leadership proposed may never be decided: this one does not wait for it.
+      this.#acting = 0;
+      this.#pause = null;
+      this.#options.log.info(`this node is the Raft leader of term ${status.term}`);
+    } else if (!leading && this.#leading) {
+      this.#grantor.stepDown();
+      this.#waitingFor = "";
+      this.#options.log.info(`this node is no longer the Raft leader (term ${status.term})`);
+    }
+    this.#leading = leading;
+    this.#term = status.term;
+  }
+
+  #notePhase(state: ControlState): void {
+    if (state.handover === null) this.#handoverSinceMs = null;
+    else this.#handoverSinceMs ??= this.#options.clock.now();
+    const key = `${state.phase.kind} ${state.current === null ? "" : formatToken(state.current)}`;
+    if (key === this.#phase.key) return;
+    this.#phase = { key, sinceMs: this.#options.clock.now() };
+    this.#loggedWaits.clear();
+    if (state.phase.kind === "steady") this.#openAttempts = 0;
+    if (state.phase.kind === "recruit") {
+      if (state.phase.reason === "open-timeout") this.#openAttempts += 1;
+      if (this.#reportsFor === null || state.current === null || compareTokens(state.current, this.#reportsFor) !== 0) {
+        this.#forgetReports(state.current);
+      }
+    }
+  }
+
+  #forgetReports(token: Token | null): void {
+    this.#reports = new Map();
+    this.#reportsFor = token;
+    this.#firstReportMs = null;
+  }
+
+  #act(state: ControlState, status: Status): void {
+    const { driver, log } = this.#options;
+    const now = this.#options.clock.now();
+    this.#unsynced = trackUnsynced(this.#unsynced, { state, gossip: this.#options.gossip, now });
+    const input = this.#inputOf(state, status, now);
+    this.#lookAgainIn(state.phase.kind === "promoted" ? input.mayGrant.againInMs : undefined);
+    const action = decideLeader(input);
+    switch (action.type) {
+      case "wait":
+        this.#waitFor(action.text);
+        return;
+      case "transfer":
+        // Nobody waits for it, however long it takes; for standbys they may.
+        this.#waitFor(whyCommitsWait(input) ?? "");
+        if (!this.#mayOffer(action.text, now, state.leaseMs)) return;
+        log.info(action.text);
+        driver.transferLeadership(action.to);
+        return;
+      case "propose":
+        this.#propose(action);
+        return;
+      case "confChange":
+        if (this.#isPaused(action.text)) return;
+        log.info(action.text);
+        this.#run(action.text, action.text, driver.proposeConfChange(action.change));
+        return;
+    }
+  }
+
+  #waitFor(text: string): void {
+    this.#waitingFor = text;
+    if (text === "") this.#loggedWaits.clear();
+    // A countdown does not make a new cause.
+    const cause = text.replace(/\d+ ms/g, "");
+    if (text === "" || this.#loggedWaits.has(cause)) return;
+    this.#loggedWaits.add(cause);
+    this.#options.log.info(text);
+  }
+
+  /**
+   * While a transfer is under way the core refuses every proposal: one that does not succeed must leave room. One that does not last,
+   * since a disk is slow for example, costs two elections, in which no lease is renewed: it is tried less and less often.
+   */
+  #mayOffer(key: string, now: number, leaseMs: number): boolean {
+    const last = this.#offer?.key === key ? this.#offer : null;
+    if (last !== null && now < last.againAtMs) return false;
+    const isSoon = last !== null && now < last.againAtMs + last.waitMs;
+    const waitMs = isSoon ? Math.min(4 * last.waitMs, longestOfferPause * leaseMs) : leaseMs;
+    this.#offer = { key, againAtMs: now + waitMs, waitMs };
+    return true;
+  }
+
+  #propose(action: Extract<LeaderAction, { type: "propose" }>): void {
+    const { driver } = this.#options;
+    const key = JSON.stringify(action.command);
+    if (this.#isPaused(key)) return;
+    const proposal = driver.propose(this.#stamped(action.command));
+    const next = action.next === undefined ? null : driver.propose(this.#stamped(action.next));
+    // Whether the second one was accepted shows in the state; if not, it is decided anew.
+    this.#run(key, describeCommand(action.command), next === null ? proposal : next.then(() => proposal));
+  }
+
+  #inputOf(state: ControlState, status: Status, now: number): LeaderInput {
+    return {
+      now,
+      selfId: this.#options.selfId,
+      state,
+      raft: {
+        term: status.term,
+        termCommitted: status.termCommitted && status.applied === status.commit,
+        electedAtMs: status.electedAtMs,
+        electionElapsedMs: status.electionElapsedMs,
+        applied: status.applied,
+        lastIndex: status.lastIndex,
+        voters: status.config.voters,
+        votersOutgoing: status.config.votersOutgoing,
+        learners: status.config.learners,
+        progress: status.progress,
+      },
+      lastAcceptedMs: this.#grantor.lastAcceptedOf(state),
+      suspectAtMs: this.#grantor.suspectAtMs(state),
+      mayGrant: this.#grantor.mayGrant(state, now),
+      reports: this.#reports,
+      gossip: this.#options.gossip,
+      phaseSinceMs: this.#phase.sinceMs,
+      firstReportMs: this.#firstReportMs,
+      handoverSinceMs: this.#handoverSinceMs,
+      openAttempts: this.#openAttempts,
+      maximumLagOnFailover: this.#options.config().maximumLagOnFailover,
+      roundTripMs: this.#options.latency.longestMs,
+      unsyncedSinceMs: this.#unsynced.sinceMs,
+    };
+  }
+
+  /** The grant waits for a moment that is known exactly: each tick that it came later would be a part of the outage. */
+  #lookAgainIn(ms: number | undefined): void {
+    this.#stopTimer?.();
+    this.#stopTimer = ms === undefined ? null : this.#options.clock.after(ms, () => this.evaluate());
+  }
+
+  #run(key: string, what: string, proposal: Promise<Outcome>): void {
+    this.#proposals += 1;
+    const number = this.#proposals;
+    this.#acting = number;
+    proposal.then((outcome) => {
+      if (this.#acting !== number) return;
+      this.#acting = 0;
+      if (outcome.ok) this.#pause = null;
+      else {
+        this.#options.log.info(`${what}: ${outcome.message}`);
+        this.#pauseFor(key, outcome.code);
+      }
+      this.#options.clock.after(0, () => this.evaluate());
+    });
+  }
+
+  #isPaused(key: string): boolean {
+    return this.#pause !== null && this.#pause.key === key && this.#options.clock.now() < this.#pause.againAtMs;
+  }
+
+  #pauseFor(key: string, code: string): void {
+    const { leaseMs } = this.#options.driver.state;
+    const shortest = leaseMs / pauseSteps;
+    const before = this.#pause !== null && this.#pause.key === key ? this.#pause.waitMs : 0;
+    // A transfer under way is over soon: what waits for it is not made to wait longer and longer.
+    const waitMs = code === "transferring" ? shortest : Math.min(leaseMs, Math.max(shortest, before * 2));
+    this.#pause = { key, againAtMs: this.#options.clock.now() + waitMs, waitMs };
+  }
+
+  #stamped(command: CommandBody): Command {
+    return { ...command, atMs: this.#options.clock.wallMs(), by: this.#options.selfName };
+  }
+}
+
+function describeCommand(command: CommandBody): string {
+  return "text" in command && command.text !== "" ? command.text : command.type;
+}

@@ -1,0 +1,209 @@
+/**
+ * The holder's side of the primary lease (docs/internals/protocol.md section 4): takes a stamp from the supervisor, sends it with a
+ * renewal to the Raft leader, and hands the confirmed stamp back to the supervisor, which alone moves the deadline.
+ *
+ *   stamp (C, BOOTTIME) -> renew -> leader: quorum round -> renewed -> supervisor: deadline = stamp + D
+ *
+ * A late or repeated answer is harmless: the deadline counts from the stamp, never from the answer.
+ */
+
+import { LeaseHolder, leaseTimings, tokensEqual } from "../../control/index.js";
+import type { CommandBody, ControlState, Token } from "../../control/types.js";
+import type { NodeContext, Outbox } from "../context.js";
+import { describeError } from "../errors.js";
+import type { LeaseWord, Link } from "../process/supervisor-link.js";
+import { type ClockReadings, fastestElapsedMs, readClocks, withTimeout } from "../runtime/clock.js";
+import { Problems } from "../runtime/logger.js";
+
+export interface LeaseKeeperOptions extends NodeContext {
+  readonly link: Pick<Link, "stamp" | "token" | "renew" | "open" | "expire">;
+  readonly router: Pick<Outbox, "sendRenewal">;
+  readonly executor: { unfit(): string | null };
+}
+
+/** How often somebody who waits for the lease looks at the clock; the word's own changes wake him at once. */
+const watchMs = 50;
+
+export class LeaseKeeper {
+  readonly #options: LeaseKeeperOptions;
+  readonly #holder = new LeaseHolder();
+  #token: Token | null = null;
+  #renewing = false;
+  #sentAtMs = Number.NEGATIVE_INFINITY;
+  #confirmedAtMs: number | null = null;
+  /** The word, and the clocks as they were before it was asked for: it has lost more since then than they say. */
+  #word: LeaseWord | null = null;
+  #askedAt: ClockReadings;
+  readonly #problems: Problems;
+  /** Those who wait for a change of the word or the token. */
+  #watchers: Array<() => void> = [];
+
+  constructor(options: LeaseKeeperOptions) {
+    this.#options = options;
+    this.#problems = new Problems(options.log, options.clock.now);
+    this.#askedAt = readClocks(this.#options.clock);
+  }
+
+  get token(): Token | null {
+    return this.#token;
+  }
+
+  /**
+   * Milliseconds the lease word is still good for, at most: its last report, less what the fastest clock says has passed
+   * since it was asked for. An agent that was frozen, or a machine that was suspended, must not call itself primary on
+   * the strength of an answer from before.
+   */
+  remainingMs(): number {
+    if (this.#word === null || this.#token === null) return 0;
+    return Math.max(0, this.#word.remainingMs - fastestElapsedMs(this.#askedAt, readClocks(this.#options.clock)));
+  }
+
+  get live(): boolean {
+    return this.remainingMs() > 0;
+  }
+
+  get open(): boolean {
+    if (this.#token === null || this.#word === null) return false;
+    return this.#word.open && tokensEqual(this.#word.token, this.#token);
+  }
+
+  /** Begins to hold `token`: gives it to the lease word (or finds it there, after a restart of the agent) and renews. */
+  async hold(token: Token): Promise<void> {
+    if (this.#token !== null && tokensEqual(this.#token, token)) return;
+    this.forget();
+    const askedAt = readClocks(this.#options.clock);
+    const { link } = this.#options;
+    // Both at once: every way there and back is a part of the outage.
+    const [word, stampNs] = await Promise.all([link.token(token), link.stamp()]);
+    if (!tokensEqual(word.token, token)) {
+      this.#options.log.error(
+        `the lease word of this server carries a newer token than ${token.term}.${token.index}; not holding the lease`,
+      );
+      return;
+    }
+    this.#token = token;
+    this.#holder.hold(token);
+    this.#note(word, askedAt);
+    if (this.#options.executor.unfit() === null) this.#send(token, stampNs);
+    else this.renew();
+  }
+
+  #send(token: Token, stampNs: string): void {
+    this.#sentAtMs = this.#options.clock.now();
+    if (this.#holder.accepts(token) && !this.#options.router.sendRenewal(token, stampNs)) {
+      this.#problems.tell("the lease is not renewed: no Raft leader is known");
+    }
+  }
+
+  /** Stops renewing; late answers are dropped from here on. The word runs out by itself unless it is expired. */
+  forget(): void {
+    this.#token = null;
+    this.#word = null;
+    this.#confirmedAtMs = null;
+    this.#holder.forget();
+    this.#wakeWatchers();
+  }
+
+  /** By this agent's own clock; infinite: never. */
+  get confirmedAgoMs(): number {
+    return this.#confirmedAtMs === null ? Number.POSITIVE_INFINITY : this.#options.clock.now() - this.#confirmedAtMs;
+  }
+
+  /** To be called every `renewEveryMs`. @returns whether a renewal was begun: a stamp was asked for */
+  renew(): boolean {
+    const token = this.#token;
+    if (token === null || this.#renewing) return false;
+    const unfit = this.#options.executor.unfit();
+    if (unfit !== null) {
+      this.#problems.tell(`not renewing the lease: ${unfit}`);
+      return false;
+    }
+    this.#renewing = true;
+    this.#options.link
+      .stamp()
+      .then((stampNs) => this.#send(token, stampNs))
+      .catch((error: unknown) => this.#problems.tell(`the lease is not renewed: ${describeError(error)}`))
+      .finally(() => {
+        this.#renewing = false;
+      });
+    return true;
+  }
+
+  /**
+   * Call on every tick. With less than half of the lease left, renews once per heartbeat interval. A change of Raft leader
+   * loses three round trips' worth of renewals, which on a slow network leaves no time to wait for the next regular one.
+   */
+  renewIfLow(): void {
+    const leaseMs = this.#options.leaseMs();
+    const remainingMs = this.remainingMs();
+    if (remainingMs === 0 || remainingMs >= leaseMs / 2) return;
+    if (this.#options.clock.now() - this.#sentAtMs >= leaseTimings(leaseMs).heartbeatIntervalMs) this.renew();
+  }
+
+  /** The leader confirmed a round that was started after the renewal was received. */
+  confirmed(token: Token, stampNs: string): void {
+    if (!this.#holder.accepts(token)) return;
+    this.#confirmedAtMs = this.#options.clock.now();
+    const askedAt = readClocks(this.#options.clock);
+    const leaseMs = this.#options.leaseMs();
+    this.#holder.extends(stampNs, leaseMs);
+    this.#options.link
+      .renew(token, stampNs, leaseMs)
+      .then((word) => {
+        if (BigInt(word.deadlineNs) <= BigInt(stampNs) + BigInt(leaseMs) * 1_000_000n)
+          this.#holder.lastsOnlyFrom(stampNs);
+        if (this.#holder.accepts(token)) this.#note(word, askedAt);
+        if (word.remainingMs >= leaseMs / 2) this.#problems.forget();
+      })
+      .catch((error: unknown) =>
+        this.#problems.tell(`the confirmed lease did not reach the server: ${describeError(error)}`),
+      );
+  }
+
+  /** What lets the others wait for a shorter lease alone; null: nothing, or not yet. */
+  settlement(state: ControlState): CommandBody | null {
+    return this.#holder.settlement(state);
+  }
+
+  refused(token: Token, why: string): void {
+    if (this.#holder.accepts(token)) this.#problems.tell(`the Raft leader refused to renew the lease: ${why}`);
+  }
+
+  /** Opens the word for ordinary sessions. @throws when the supervisor refuses or is gone. */
+  async openWord(token: Token): Promise<boolean> {
+    const askedAt = readClocks(this.#options.clock);
+    const word = await this.#options.link.open(token);
+    if (this.#holder.accepts(token)) this.#note(word, askedAt);
+    return word.open && tokensEqual(word.token, token);
+  }
+
+  /** Takes the lease from the word but stays its holder: renewals bring it back as soon as they are sent again. */
+  async expire(): Promise<void> {
+    const askedAt = readClocks(this.#options.clock);
+    const token = this.#token;
+    const word = await this.#options.link.expire();
+    if (token !== null && this.#holder.accepts(token)) this.#note(word, askedAt);
+  }
+
+  /** Waits until the lease is live. Gives false when `deadlineMs` passes or the token is forgotten meanwhile. */
+  async awaitLive(token: Token, deadlineMs: number): Promise<boolean> {
+    const until = this.#options.clock.now() + deadlineMs;
+    while (this.#holder.accepts(token) && this.#options.clock.now() < until) {
+      if (this.live) return true;
+      await withTimeout(this.#options.clock, watchMs, new Promise<void>((resolve) => this.#watchers.push(resolve)));
+    }
+    return this.#holder.accepts(token) && this.live;
+  }
+
+  #note(word: LeaseWord, askedAt: ClockReadings): void {
+    this.#word = word;
+    this.#askedAt = askedAt;
+    this.#wakeWatchers();
+  }
+
+  #wakeWatchers(): void {
+    const watchers = this.#watchers;
+    this.#watchers = [];
+    for (const wake of watchers) wake();
+  }
+}

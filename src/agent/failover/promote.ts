@@ -1,0 +1,303 @@
+/**
+ * Takes the local server from the grant of a token to an open primary. In quorum mode each step after the marker is a
+ * separate action.
+ */
+
+import type { NodeAction } from "../../control/decisions.js";
+import { formatToken, promotionOf, tokensEqual } from "../../control/index.js";
+import type { CommandBody, Lsn, PromotionWait, SyncList, Token } from "../../control/types.js";
+import { ServerError } from "../../postgres/errors.js";
+import type { LocalServer } from "../../postgres/types.js";
+import type { NodeContext } from "../context.js";
+import { describeError } from "../errors.js";
+import type { GossipTable } from "../peers/gossip.js";
+import type { Link } from "../process/supervisor-link.js";
+import { withTimeout } from "../runtime/clock.js";
+import { Problems } from "../runtime/logger.js";
+import type { Arrivals } from "../server/connection-hold.js";
+import type { Hooks } from "../server/hooks.js";
+import type { ServerWatch } from "../server/monitor.js";
+import type { SlotKeeper } from "../server/slots.js";
+import type { SyncListKeeper } from "../server/sync-standbys.js";
+import { whyMarkerIsBlocked } from "./blocked-marker.js";
+import type { LeaseKeeper } from "./lease.js";
+import type { NodeRecord } from "./node-record.js";
+
+export interface PromoterOptions extends NodeContext {
+  readonly server: Pick<LocalServer, "promote" | "writeMarker">;
+  readonly link: Pick<Link, "expire" | "allowRepair">;
+  readonly lease: LeaseKeeper;
+  readonly hooks: Hooks;
+  readonly arrivals: Pick<Arrivals, "promoting">;
+  readonly peerStatus: Pick<GossipTable, "newestTimeline">;
+  readonly slots: Pick<SlotKeeper, "maintain">;
+}
+
+interface PromoterParts {
+  readonly record: NodeRecord;
+  readonly watch: ServerWatch;
+  readonly syncList: SyncListKeeper;
+  readonly executor: { unfit(): string | null; kick(): void; propose(command: CommandBody): Promise<void> };
+}
+
+/** Time allowed for disconnecting the standbys of a restarted primary, which takes tens of milliseconds each. */
+const dismissPatienceMs = 1000;
+/** Interval between attempts to write a blocked marker. Each failed attempt is an error in the server log. */
+const blockedRetryMs = 1000;
+
+/** The new timeline and its switch point. */
+interface Fork {
+  readonly timeline: number;
+  readonly forkLsn: Lsn;
+}
+
+export class Promoter {
+  readonly #options: PromoterOptions;
+  readonly #parts: PromoterParts;
+  readonly #problems: Problems;
+  #wait: PromotionWait | null = null;
+  #blockedAtMs = Number.NEGATIVE_INFINITY;
+  /** The token for which `pre_promote` has succeeded. The hook is not repeated if a later step is retried. */
+  #approved: Token | null = null;
+
+  constructor(options: PromoterOptions, parts: PromoterParts) {
+    this.#options = options;
+    this.#parts = parts;
+    this.#problems = new Problems(options.log, options.clock.now);
+  }
+
+  /** The wait to report to the leader, which suspends its open timeout meanwhile. */
+  get wait(): PromotionWait | null {
+    const wait = this.#wait;
+    return wait !== null && this.#stillHolds(wait.token) && this.#parts.executor.unfit() === null ? wait : null;
+  }
+
+  /** Withdraws a reported wait when the promotion fails for another reason, so that the leader can replace this node. */
+  stepFailed(): void {
+    this.#wait = null;
+  }
+
+  /**
+   * Records the highest known timeline so that a later promotion does not reuse its number. An abandoned timeline, such as
+   * that of a manual promotion, is not in the Raft log but may be in the archive. Skipped during a failover to spare the disk.
+   */
+  async noteTimeline(): Promise<void> {
+    const newest = this.#options.peerStatus.newestTimeline;
+    if (this.#options.state().phase.kind !== "steady" || newest <= this.#knownTimeline) return;
+    // A full disk must not stop the executor here.
+    await this.#parts.record
+      .saveNewestTimeline(newest)
+      .catch((error: unknown) => this.#problems.tell(`could not record timeline ${newest}: ${describeError(error)}`));
+  }
+
+  async promote({ token, parent, list }: Extract<NodeAction, { type: "promote" }>): Promise<void> {
+    const { lease, hooks } = this.#options;
+    const { syncList, watch, executor } = this.#parts;
+    // End recovery while the lease is being acquired, unless a later step could still refuse the promotion.
+    const isSure = !hooks.mayVeto && (list === null || syncList.isInForce(list));
+    const early = isSure && watch.last?.inRecovery !== false ? this.#endRecovery(token, parent) : null;
+    // The error is rethrown where the promise is awaited.
+    early?.catch(() => undefined);
+    if (lease.token === null || !tokensEqual(lease.token, token)) await lease.hold(token);
+    // An agent that was restarted beside its healthy primary only takes up the renewals again.
+    if (lease.open && this.#options.state().phase.kind === "steady") return;
+    if (!(await lease.awaitLive(token, this.#patienceMs))) {
+      this.#problems.tell(`waiting for the lease of ${formatToken(token)} before this server is opened`);
+      await early;
+      return;
+    }
+    if (early === null && !(await this.#mayEndRecovery(token, list))) return;
+    const fork = await (early ?? this.#endRecovery(token, parent));
+    if (fork === null) return;
+    if (list !== null) {
+      // The remaining steps are separate actions, and the last observation predates the promotion.
+      watch.doubt();
+      // Standbys and clients are waiting for the marker, so write it without another observation.
+      if (syncList.isInForce(list)) await this.#markAt(fork, token, parent);
+      else executor.kick();
+      return;
+    }
+    if (!(await this.#writeMarker(token, parent))) return;
+    if (!(await this.open({ token, ...fork }))) this.#tellFork(token, fork);
+  }
+
+  /** @returns false when the lease was lost before. */
+  async open({ token, timeline, forkLsn }: Fork & { readonly token: Token }): Promise<boolean> {
+    const { lease, log, hooks } = this.#options;
+    const unfit = this.#parts.executor.unfit();
+    if (unfit !== null) {
+      this.#problems.tell(`not opening this server as primary: ${unfit}`);
+      return false;
+    }
+    if (!this.#stillHolds(token) || !(await lease.openWord(token))) {
+      this.#problems.tell(`the lease of ${formatToken(token)} was lost before the server was opened`);
+      return false;
+    }
+    log.info(`this server is the primary under token ${formatToken(token)}, timeline ${timeline}`);
+    hooks.roleChanged("primary", token);
+    this.#problems.forget();
+    this.#parts.watch.forget();
+    await this.#parts.executor.propose({ type: "opened", token, timeline, forkLsn });
+    return true;
+  }
+
+  async setSyncList(list: SyncList): Promise<void> {
+    await this.#parts.syncList.set(list, this.#patienceMs);
+    this.#parts.executor.kick();
+  }
+
+  async mark(token: Token, parent: Token | null): Promise<void> {
+    const fork = await this.#options.server.promote(this.#patienceMs, this.#timelineOf(parent));
+    await this.#markAt(fork, token, parent);
+  }
+
+  /** The marker commits locally, because no standby streams from this server until `marked` is in the Raft log. */
+  async #markAt(fork: Fork, token: Token, parent: Token | null): Promise<void> {
+    if (!(await this.#writeMarker(token, parent))) return;
+    await this.#parts.executor.propose({ type: "marked", token, ...fork });
+  }
+
+  get #patienceMs(): number {
+    return Math.max(1000, this.#options.state().leaseMs);
+  }
+
+  get #knownTimeline(): number {
+    const { promotions } = this.#options.state();
+    return Math.max(this.#parts.record.newestTimeline, ...promotions.map(({ timeline }) => timeline ?? 1));
+  }
+
+  #timelineOf(parent: Token | null): number | null {
+    return promotionOf(this.#options.state(), parent)?.timeline ?? null;
+  }
+
+  /** Returns false if the lease was lost or the marker is blocked. */
+  async #writeMarker(token: Token, parent: Token | null): Promise<boolean> {
+    const { server, selfName: node, config } = this.#options;
+    const { markerKey } = config();
+    if (!this.#stillHolds(token)) return false;
+    return this.unlessBlocked(token, () => server.writeMarker({ token, parent, node, markerKey }).then(() => true));
+  }
+
+  /** Runs a write that the opening depends on. If it needs an operator's repair, reports the wait and returns false. */
+  async unlessBlocked(token: Token, write: () => Promise<boolean>): Promise<boolean> {
+    const { lease, link, config, selfName } = this.#options;
+    if (this.#options.clock.now() - this.#blockedAtMs < blockedRetryMs) return false;
+    let reason: string | null = null;
+    try {
+      return await write();
+    } catch (error) {
+      reason = lease.open ? null : whyMarkerIsBlocked(error);
+      if (reason === null) throw error;
+      this.#blockedAtMs = this.#options.clock.now();
+      this.#problems.tell(`cannot open node "${selfName}" as primary: ${reason}`);
+      this.#parts.watch.doubt();
+      // The 0.1.0 library, which lacks this setting, would log the message as invalid.
+      if (config().prePromoteTimeoutMs !== undefined) link.allowRepair();
+      return false;
+    } finally {
+      this.#wait = reason === null ? null : { token, reason };
+    }
+  }
+
+  /** Returns true if there is no hook or it succeeds. Releases the lease if the hook fails. */
+  async #runPrePromote(token: Token): Promise<boolean> {
+    const { hooks, log } = this.#options;
+    if (!hooks.mayVeto || tokensEqual(this.#approved, token)) return true;
+    log.info("waiting for pg_replica.pre_promote before promoting this server");
+    this.#wait = { token, reason: "pg_replica.pre_promote is running" };
+    const result = await hooks.prePromote(token);
+    this.#wait = null;
+    if (result.kind === "approved") this.#approved = token;
+    else if (result.kind === "refused") await this.#giveBack(token, result.why);
+    else log.warning("pg_replica.pre_promote was canceled because this node lost its lease");
+    return result.kind === "approved";
+  }
+
+  /** Runs the hook and sets the synchronous standbys, so that the first commit already waits for them. Needs a live lease. */
+  async #mayEndRecovery(token: Token, list: SyncList | null): Promise<boolean> {
+    const { syncList, watch } = this.#parts;
+    if (watch.last?.inRecovery === false) return true;
+    if (!(await this.#runPrePromote(token)) || !this.#stillHolds(token)) return false;
+    // A server that rejects connections, or whose extension was dropped, cannot confirm the list until it is promoted. It
+    // still opens only after the list is confirmed.
+    const canProve = watch.last?.rejecting !== true && watch.last?.markerToken != null;
+    const isTold = list === null || syncList.isInForce(list) || !canProve;
+    if (!isTold) await syncList.set(list, this.#patienceMs);
+    return this.#stillHolds(token);
+  }
+
+  async #giveBack(token: Token, veto: string): Promise<void> {
+    const { lease, log, link } = this.#options;
+    log.warning(`not promoted: ${veto}`);
+    lease.forget();
+    // Durable: from here on this node only ever releases the token. Holding it again while the release may still be
+    // committed would let another node be granted beside a live lease.
+    await this.#parts.record.renounce(token);
+    await link.expire();
+    const text = `The pre_promote hook refused: ${veto}`;
+    await this.#parts.executor.propose({ type: "release", token, shutdownLsn: null, text });
+  }
+
+  /**
+   * Needs no lease yet: the token is granted, so that no earlier lease can be running, and without a lease nobody writes
+   * here, in recovery or not. @returns null when the token was replaced meanwhile
+   */
+  async #endRecovery(token: Token, parent: Token | null): Promise<Fork | null> {
+    const { server, peerStatus, arrivals } = this.#options;
+    const isInRecovery = this.#parts.watch.last?.inRecovery !== false;
+    if (isInRecovery) arrivals.promoting(token);
+    if (isInRecovery && this.#wasPrimaryOf(parent)) await this.#dismissStandbys();
+    // Durable first: found in recovery afterwards, this node knows that the promotion did not hold, and releases.
+    if (isInRecovery) await this.#parts.record.savePromotion(token);
+    if (!this.#isGranted(token)) return null;
+    const parentTimeline = this.#timelineOf(parent);
+    // A server that has its timeline already needs no other number.
+    const newestTimeline = isInRecovery ? Math.max(this.#knownTimeline, peerStatus.newestTimeline) : 1;
+    for (;;) {
+      try {
+        return await server.promote(this.#patienceMs, parentTimeline, newestTimeline);
+      } catch (error) {
+        // A new timeline begins with a copy of the last WAL file, which may be large. Left alone here, the server would pass for
+        // one that was restarted. How long is too long is the leader's decision.
+        const isUnderWay = error instanceof ServerError && error.code === "PROMOTION_NOT_DONE";
+        if (!isUnderWay || !this.#isGranted(token)) throw error;
+        this.#problems.tell(`still promoting this server: ${error.message}`);
+      }
+    }
+  }
+
+  #wasPrimaryOf(token: Token | null): boolean {
+    return promotionOf(this.#options.state(), token)?.holder === this.#options.selfId;
+  }
+
+  /**
+   * Standbys that have not pledged yet stream from their restarted primary. One whose pledge came between the new timeline and its
+   * marker could not tell whose timeline that is, and would be copied. That costs time and no data, so the promotion does not wait long.
+   */
+  async #dismissStandbys(): Promise<void> {
+    await withTimeout(this.#options.clock, dismissPatienceMs, this.#options.slots.maintain());
+  }
+
+  /**
+   * Left recovery, but not open: with its fork in the log nobody is rewound without need. Not waited for, since the
+   * leader may be out of reach; refused when another failover has begun.
+   */
+  #tellFork(token: Token, fork: Fork): void {
+    this.#parts.executor
+      .propose({ type: "marked", token, ...fork })
+      .catch((error: unknown) =>
+        this.#problems.tell(`the fork of ${formatToken(token)} could not be told: ${describeError(error)}`),
+      );
+  }
+
+  #stillHolds(token: Token): boolean {
+    return this.#isGranted(token) && this.#options.lease.live;
+  }
+
+  /** To this node, and not replaced by a newer one. */
+  #isGranted(token: Token): boolean {
+    const { current, lastGranted } = this.#options.state();
+    const isHolder = lastGranted?.holder === this.#options.selfId && tokensEqual(lastGranted.token, token);
+    return isHolder && tokensEqual(current, token);
+  }
+}

@@ -1,0 +1,337 @@
+/**
+ * Who this node is: finds or makes the identity in the state directory before anything else happens (docs/internals/decisions.md D4, D12).
+ *
+ *   formatted, id known        -> go on
+ *   formatted by `join`        -> register with the cluster, get an id
+ *   empty, bootstrap = on, data without a marker -> make a cluster of one; stay out when a peer knows a cluster
+ *   empty otherwise            -> ask the peers until one knows a cluster with this system identifier: format, register
+ */
+
+import * as v from "valibot";
+import { bracketed, formatToken } from "../../control/index.js";
+import type { AgentConfig, Member, Token } from "../../control/types.js";
+import { parseConninfo, secretsIn, withoutSecrets, withParameters } from "../../postgres/client/conninfo.js";
+import { checkMeta } from "../../storage/index.js";
+import type { Meta, RaftStorage } from "../../storage/types.js";
+import type { GuestRequest } from "../../transport/types.js";
+import type { Environment, Network } from "../environment.js";
+import { AgentError, describeError } from "../errors.js";
+import { sleep } from "../runtime/clock.js";
+import type { Logger } from "../runtime/logger.js";
+import type { Invitation } from "./invitation.js";
+
+export interface KnownPeer {
+  readonly id: number;
+  readonly address: string;
+}
+
+export interface Identity {
+  readonly meta: Meta;
+  readonly storage: RaftStorage;
+  /** Members as the cluster told them at registration; the log tells them later. */
+  readonly knownPeers: readonly KnownPeer[];
+}
+
+const clusterInfoSchema = v.object({
+  clusterId: v.string(),
+  systemIdentifier: v.string(),
+  serverMajor: v.number(),
+  members: v.array(v.object({ id: v.number(), name: v.string(), address: v.string() })),
+});
+export type ClusterInfo = v.InferOutput<typeof clusterInfoSchema>;
+
+const registeredSchema = v.object({ id: v.number() });
+
+const retryMs = 1000;
+const askTimeoutMs = 2000;
+
+export interface IdentityOptions {
+  readonly env: Pick<Environment, "clock" | "store" | "randomUuid"> & {
+    readonly network: Pick<Network, "hostname" | "request">;
+  };
+  readonly config: AgentConfig;
+  readonly log: Logger;
+  /** Token of the marker in the local server's data; null: they have never belonged to a cluster. */
+  readonly ownMarker: () => Promise<Token | null>;
+  readonly invitation: Invitation;
+}
+
+/** @throws StorageError, AgentError when the directory belongs to another node, cluster or server. */
+export async function establishIdentity(options: IdentityOptions): Promise<Identity> {
+  const { config } = options;
+  const meta = await options.env.store.readMeta();
+  if (meta !== null) {
+    checkMeta(meta, {
+      nodeName: config.nodeId,
+      systemIdentifier: config.server.systemIdentifier,
+    });
+    if (meta.raftId !== 0) return reopen(options, meta);
+    const info = await findCluster(options);
+    checkCluster(config, meta, info);
+    return register(options, meta, info);
+  }
+  if (config.bootstrap) {
+    const [found] = await askAll(options);
+    const marker = await options.ownMarker();
+    if (marker === null) {
+      if (found === undefined) return bootstrap(options);
+      return stayOut(options, found);
+    }
+    options.log.warning(
+      found !== undefined
+        ? "pg_replica.bootstrap is on, but a peer knows a cluster already: joining that one"
+        : `pg_replica.bootstrap is on, but the data of this server belong to a cluster already (token ${formatToken(marker)}), which may have another primary: waiting for a peer that knows it. To make a new cluster of these data, remove standby.signal, start the server with PG_REPLICA_DISABLE=1 and run DROP EXTENSION pg_replica`,
+    );
+  }
+  const info = await findCluster(options);
+  const fresh = newMeta(options, info.clusterId, 0);
+  // Before this directory is bound to a cluster that will not have it.
+  checkCluster(config, fresh, info);
+  await options.env.store.format(fresh);
+  return register(options, fresh, info);
+}
+
+/**
+ * Perhaps a backup that was restored to become a cluster of its own, and which a member would overwrite by a copy of the
+ * primary: who means that says so. Until then this agent does not ask again: in a moment without an answer it would make a
+ * second cluster. Other pg_replica.peers start it anew.
+ */
+async function stayOut(options: IdentityOptions, info: ClusterInfo): Promise<never> {
+  const { config, log, invitation } = options;
+  checkCluster(config, newMeta(options, info.clusterId, 0), info);
+  invitation.problem = `pg_replica.bootstrap is on and the data of this server belong to no cluster, but its peers know cluster ${info.clusterId}: joining that one would overwrite them`;
+  log.error(
+    `${invitation.problem}. To make a new cluster of these data, set pg_replica.secret_file to a new secret and pg_replica.peers to its own nodes only. To join that cluster, run pg_replica join on an empty data directory`,
+  );
+  return new Promise<never>(() => undefined);
+}
+
+/**
+ * A node that stopped between its registration and the first entries of the log knows nobody: the leader would write to
+ * it and never get an answer. It asks its peers who they are.
+ */
+async function reopen(options: IdentityOptions, meta: Meta): Promise<Identity> {
+  const identity = await withStorage(options, meta, []);
+  const { snapshot, hardState } = identity.storage.initial;
+  if (snapshot.index > 0 || hardState.commit > 0) return identity;
+  const info = await findCluster(options);
+  checkCluster(options.config, meta, info);
+  return { ...identity, knownPeers: info.members };
+}
+
+/** This node as a member: what the others need to reach it. */
+export function describeSelf(config: AgentConfig, incarnation: string, hostname: string): Omit<Member, "id"> {
+  const own = config.peers.find((peer) => peer.name === config.nodeId);
+  const dsn = dsnOf(config, hostname);
+  const host = own?.host ?? parseConninfo(dsn).get("host") ?? hostname;
+  const scheme = config.httpTlsCertFile === "" ? "" : "https://";
+  return {
+    name: config.nodeId,
+    incarnation,
+    address: `${bracketed(host)}:${own?.port ?? config.raftPort}`,
+    dsn,
+    httpAddress: config.httpPort === 0 ? null : `${scheme}${bracketed(host)}:${config.httpPort}`,
+    kind: config.kind ?? "data",
+    tags: config.tags,
+  };
+}
+
+function dsnOf(config: AgentConfig, hostname: string): string {
+  if (config.kind === "witness") return "";
+  const host = config.peers.find(({ name }) => name === config.nodeId)?.host ?? hostname;
+  const own = config.advertiseDsn === "" ? `host=${host} port=${config.server.port}` : config.advertiseDsn;
+  // Kept in the log of every node, and told to who joins.
+  const dsn = holdsPassword(config) ? withoutSecrets(own) : own;
+  // Whatever the others do with this server, they do as that role; what this agent does, it does as the superuser.
+  return config.replicationUser ? withParameters(dsn, { user: config.replicationUser }) : dsn;
+}
+
+/** Others take it apart when they show the cluster: what can not be read is not announced. @throws AgentError */
+export function requireReadableDsn({ advertiseDsn }: Pick<AgentConfig, "advertiseDsn">): void {
+  try {
+    parseConninfo(advertiseDsn);
+  } catch (error) {
+    throw new AgentError(
+      "bad-dsn",
+      `pg_replica.advertise_dsn can not be read: ${describeError(error)}`,
+      "Write it as in: host=10.0.0.1 port=5432 user=postgres dbname=postgres passfile=/path",
+      { cause: error },
+    );
+  }
+}
+
+export function holdsPassword({ advertiseDsn }: Pick<AgentConfig, "advertiseDsn">): boolean {
+  return secretsIn(advertiseDsn).length > 0;
+}
+
+export function serverMajor(versionNum: number): number {
+  return Math.floor(versionNum / 10_000);
+}
+
+function newMeta({ config, env }: IdentityOptions, clusterId: string, raftId: number): Meta {
+  return {
+    format: 1,
+    nodeName: config.nodeId,
+    incarnation: env.randomUuid().replaceAll("-", "").slice(-16),
+    clusterId,
+    systemIdentifier: config.server.systemIdentifier,
+    raftId,
+  };
+}
+
+/** Raft id 1 is the node that made the cluster: the only id that the log has not allotted. */
+export const founderId = 1;
+
+async function bootstrap(options: IdentityOptions): Promise<Identity> {
+  const meta = newMeta(options, options.env.randomUuid(), founderId);
+  await options.env.store.format(meta);
+  options.log.info(`made cluster ${meta.clusterId} with this node as its first member`);
+  return withStorage(options, meta, []);
+}
+
+async function withStorage(options: IdentityOptions, meta: Meta, knownPeers: readonly KnownPeer[]): Promise<Identity> {
+  const storage = await options.env.store.openLog();
+  const { snapshot, entries, hardState } = storage.initial;
+  const empty = snapshot.index === 0 && entries.length === 0 && hardState.term === 0;
+  if (meta.raftId !== founderId || !empty) return { meta, storage, knownPeers };
+  // A cluster of one: its configuration is the first, committed entry of the log. Also after a crash before it was
+  // written; a lost log is something else, and refused by the storage.
+  const config = { voters: [founderId], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
+  await storage.persist({
+    hardState: { term: 1, vote: 0, commit: 1 },
+    entries: [{ term: 1, index: 1, type: "config", config }],
+    mustSync: true,
+  });
+  await storage.close();
+  return { meta, storage: await options.env.store.openLog(), knownPeers };
+}
+
+async function register(options: IdentityOptions, meta: Meta, info: ClusterInfo): Promise<Identity> {
+  const { config, log } = options;
+  const request: GuestRequest = {
+    kind: "register",
+    member: describeSelf(config, meta.incarnation, options.env.network.hostname()),
+    ...(config.kind === "witness"
+      ? { systemIdentifier: null, serverMajor: null }
+      : {
+          systemIdentifier: config.server.systemIdentifier,
+          serverMajor: serverMajor(config.server.versionNum),
+        }),
+  };
+  const addresses = [...info.members.map((member) => member.address), ...peerAddresses(options)];
+  for (let last = ""; ; await sleep(options.env.clock, retryMs)) {
+    const answer = await askFirst(options, addresses, request, meta.clusterId);
+    if (answer.ok) {
+      const { id } = v.parse(registeredSchema, answer.result);
+      const registered: Meta = { ...meta, raftId: id };
+      await options.env.store.writeMeta(registered);
+      log.info(`registered with cluster ${meta.clusterId} as member ${id}`);
+      return withStorage(options, registered, info.members);
+    }
+    options.invitation.problem = answer.why;
+    if (answer.why !== last) log.warning(`the cluster did not register this node yet: ${answer.why}`);
+    last = answer.why;
+  }
+}
+
+function checkCluster(config: AgentConfig, meta: Meta, info: ClusterInfo): void {
+  if (meta.clusterId !== "" && meta.clusterId !== info.clusterId) {
+    throw new AgentError(
+      "wrong-cluster",
+      `the state directory ${config.stateDir} belongs to cluster ${meta.clusterId}, the peers to cluster ${info.clusterId}`,
+      "Correct pg_replica.peers, or join again with an empty state directory.",
+    );
+  }
+  if (config.kind === "witness") return;
+  if (info.systemIdentifier !== config.server.systemIdentifier) {
+    throw new AgentError(
+      "wrong-system",
+      `this server has system identifier ${config.server.systemIdentifier}, the cluster ${info.systemIdentifier}: it is not a copy of the cluster's database`,
+      "Run pg_replica join on an empty data directory.",
+    );
+  }
+  if (info.serverMajor !== serverMajor(config.server.versionNum)) {
+    throw new AgentError(
+      "wrong-major",
+      `this server is PostgreSQL ${serverMajor(config.server.versionNum)}, the cluster runs PostgreSQL ${info.serverMajor}`,
+      "Physical replication needs the same major version on all nodes.",
+    );
+  }
+}
+
+/** Asks the peers until one of them knows a cluster. */
+async function findCluster(options: IdentityOptions): Promise<ClusterInfo> {
+  for (let last = ""; ; await sleep(options.env.clock, retryMs)) {
+    const problems: string[] = [];
+    const [first] = await askAll(options, problems);
+    if (first !== undefined) return first;
+    const why = problems.length === 0 ? "pg_replica.peers names no other node" : problems.join("; ");
+    options.invitation.problem = why;
+    if (why !== last) {
+      options.log.warning(
+        `this node belongs to no cluster yet and no peer knows one (${why}); set pg_replica.bootstrap on the first node only`,
+      );
+    }
+    last = why;
+  }
+}
+
+function peerAddresses({ config, invitation }: IdentityOptions): string[] {
+  const configured = config.peers
+    .filter((peer) => peer.name !== config.nodeId)
+    .map((peer) => `${bracketed(peer.host)}:${peer.port}`);
+  return [...new Set([...configured, ...invitation.addresses])];
+}
+
+/** Asks every peer at once what cluster it knows. */
+async function askAll(options: IdentityOptions, problems: string[] = []): Promise<ClusterInfo[]> {
+  const answers = await Promise.all(
+    peerAddresses(options).map((address) => ask(options, address, { kind: "clusterInfo" }, "")),
+  );
+  const found: ClusterInfo[] = [];
+  for (const answer of answers) {
+    if (!answer.ok) problems.push(answer.why);
+    else if (answer.result !== null) found.push(v.parse(clusterInfoSchema, answer.result));
+  }
+  return found;
+}
+
+/** Refusals that are the same whichever node is asked. */
+const finalCodes: ReadonlySet<string> = new Set(["duplicate-node", "wrong-system-identifier", "wrong-major"]);
+
+type Answer =
+  | { readonly ok: true; readonly result: unknown }
+  | { readonly ok: false; readonly why: string; readonly final: boolean };
+
+async function askFirst(
+  options: IdentityOptions,
+  addresses: readonly string[],
+  request: GuestRequest,
+  clusterId: string,
+): Promise<Answer> {
+  const problems: string[] = [];
+  for (const address of new Set(addresses)) {
+    const answer = await ask(options, address, request, clusterId);
+    // The cluster has spoken: the others would say the same.
+    if (answer.ok || answer.final) return answer;
+    problems.push(answer.why);
+  }
+  return { ok: false, why: problems.join("; "), final: false };
+}
+
+async function ask(
+  options: IdentityOptions,
+  address: string,
+  request: GuestRequest,
+  clusterId: string,
+): Promise<Answer> {
+  try {
+    // Connecting, authenticating and a forwarded commit take up to seven round trips of a quarter of the lease each.
+    const timeoutMs = Math.max(askTimeoutMs, 2 * options.config.failoverTimeoutMs);
+    const response = await options.env.network.request(address, request, timeoutMs, clusterId);
+    if (response.ok) return response;
+    return { ok: false, why: `${address}: ${response.message}`, final: finalCodes.has(response.code) };
+  } catch (error) {
+    return { ok: false, why: describeError(error), final: false };
+  }
+}

@@ -1,0 +1,53 @@
+/**
+ * `join`: a node that belongs to no cluster yet is told where one is (by `pg_replica.add_node` elsewhere), and looks there
+ * besides at its own pg_replica.peers. Kept in memory: once it has registered, the log tells it of all members.
+ */
+
+import { splitAddress } from "../../control/index.js";
+import type { Args } from "../commands/context.js";
+import { CommandError } from "../errors.js";
+import { type Clock, waitUntil } from "../runtime/clock.js";
+
+export interface Invited {
+  readonly node: string;
+  /** Null: it is a member of none yet. */
+  readonly clusterId: string | null;
+  readonly memberId: number | null;
+}
+
+/** The caller's own patience is 20 s. */
+const joinWaitMs = 12_000;
+const pollMs = 50;
+
+export class Invitation {
+  #addresses: readonly string[] = [];
+  /** Why this node has not joined yet, as far as it was found out. */
+  problem = "";
+
+  get addresses(): readonly string[] {
+    return this.#addresses;
+  }
+
+  /** Resolves when this node has joined. `current` is what it is at the moment. @throws CommandError */
+  async answer(clock: Clock, args: Args, current: () => Invited): Promise<Invited> {
+    if (args.dry_run === true || current().clusterId !== null) return current();
+    this.#addresses = addressesOf(args.addresses);
+    const { problem } = this;
+    if (!(await waitUntil(clock, () => current().clusterId !== null, joinWaitMs, pollMs))) {
+      const why = this.problem === "" ? problem : this.problem;
+      throw new CommandError(
+        "not-joined",
+        `it was told where the cluster is and has not joined within ${joinWaitMs / 1000} s${why === "" ? "" : `: ${why}`}`,
+        "It goes on trying; its server's log says what it waits for. Do its secret and TLS files fit, and are the raft ports open?",
+      );
+    }
+    return current();
+  }
+}
+
+function addressesOf(value: unknown): string[] {
+  const given: readonly unknown[] = Array.isArray(value) ? value : [];
+  const addresses = given.filter((one): one is string => typeof one === "string" && splitAddress(one).port !== 0);
+  if (addresses.length > 0 && addresses.length === given.length) return addresses;
+  throw new CommandError("bad-request", "join takes the addresses of the cluster's agents: host:port", "", "22023");
+}

@@ -1,0 +1,134 @@
+/** Keeps what the log says of this node, and of the cluster's mode, as this node's settings say. */
+
+import { modeDisagreement, wantedMode } from "../../control/index.js";
+import type { AgentConfig, CommandBody } from "../../control/types.js";
+import type { ChangedSettings } from "../config/changed-settings.js";
+import type { RaftDriver } from "../consensus/raft-driver.js";
+import type { NodeContext } from "../context.js";
+import type { Network } from "../environment.js";
+import type { LeaseKeeper } from "../failover/lease.js";
+import { describeSelf, founderId, holdsPassword, type Identity, serverMajor } from "./bootstrap.js";
+
+export interface MemberKeeperOptions extends NodeContext {
+  readonly identity: Identity;
+  readonly network: Pick<Network, "hostname">;
+  readonly driver: Pick<RaftDriver, "state" | "status">;
+  readonly freshness: { readonly caughtUp: boolean };
+  readonly changed: Pick<ChangedSettings, "has" | "takenOver">;
+  readonly lease: Pick<LeaseKeeper, "settlement">;
+}
+
+export class MemberKeeper {
+  readonly #options: MemberKeeperOptions;
+  #submitting = false;
+  #said: string | null = null;
+  #leaseSaid = 0;
+  #passwordSaid = false;
+
+  constructor(options: MemberKeeperOptions) {
+    this.#options = options;
+  }
+
+  /** Announces a changed address, DSN or tag; also proposes the cluster's first entry on the node that made it. */
+  keepRecord(): void {
+    const { driver, identity } = this.#options;
+    const { meta } = identity;
+    const { state } = driver;
+    const config = this.#options.config();
+    const wanted = describeSelf(config, meta.incarnation, this.#options.network.hostname());
+    this.#warnOfPassword(config);
+    if (state.clusterId === "") {
+      if (meta.raftId !== founderId || driver.status().role !== "leader") return;
+      this.#submit({
+        type: "bootstrap",
+        clusterId: meta.clusterId,
+        systemIdentifier: config.server.systemIdentifier,
+        serverMajor: serverMajor(config.server.versionNum),
+        leaseMs: config.failoverTimeoutMs,
+        member: wanted,
+      });
+      return;
+    }
+    const known = state.members.find((member) => member.id === meta.raftId);
+    if (known === undefined) return;
+    // That one is the operator's word, not this node's.
+    const { maintenance: _, ...own } = known;
+    const record = { ...wanted, id: meta.raftId };
+    if (JSON.stringify(sorted(record)) !== JSON.stringify(sorted(own))) {
+      this.#submit({ type: "updateMember", member: record });
+    }
+  }
+
+  #warnOfPassword(config: AgentConfig): void {
+    const holds = holdsPassword(config);
+    if (holds && !this.#passwordSaid) {
+      this.#options.log.warning(
+        "pg_replica.advertise_dsn holds a password, which the other nodes are not told: use passfile=FILE, a file that each node has",
+      );
+    }
+    this.#passwordSaid = holds;
+  }
+
+  /** What is set on one node and counts for all. */
+  keepSettings(): void {
+    if (!this.#options.freshness.caughtUp) return;
+    this.#keepMode();
+    this.#keepLease();
+  }
+
+  /** Only a change counts: the settings of nodes that were never touched must not undo it at the next failover. */
+  #keepLease(): void {
+    const { config, changed, driver, lease, log } = this.#options;
+    const { state } = driver;
+    const settlement = lease.settlement(state);
+    if (settlement !== null) this.#submit(settlement);
+    const wantedMs = config().failoverTimeoutMs;
+    if (state.clusterId === "" || state.leaseMs === wantedMs) {
+      changed.takenOver("failoverTimeoutMs");
+      this.#leaseSaid = 0;
+    } else if (changed.has("failoverTimeoutMs")) {
+      this.#submit({ type: "settings", leaseMs: wantedMs }, () => {
+        if (config().failoverTimeoutMs === wantedMs) changed.takenOver("failoverTimeoutMs");
+      });
+    } else if (this.#leaseSaid !== state.leaseMs) {
+      this.#leaseSaid = state.leaseMs;
+      log.warning(
+        `pg_replica.failover_timeout_ms is ${wantedMs} ms here, but ${state.leaseMs} ms in the cluster, which counts. Set it to that, or change it and reload to change it for all nodes`,
+      );
+    }
+  }
+
+  /** The primary proposes the mode that is configured; others only say when theirs is another. */
+  #keepMode(): void {
+    const { changed, driver, identity, gossip, log } = this.#options;
+    const selfId = identity.meta.raftId;
+    const configured = this.#options.config().synchronous;
+    if (driver.state.durability.mode === configured) changed.takenOver("synchronous");
+    const isChanged = changed.has("synchronous");
+    const input = { state: driver.state, selfId, configured, isChanged, gossip, now: this.#options.clock.now() };
+    const mode = wantedMode(input);
+    if (mode !== null) this.#submit({ type: "durabilityMode", mode });
+    const disagreement = mode === null ? modeDisagreement(input) : null;
+    if (disagreement !== null && disagreement !== this.#said) log.warning(disagreement);
+    this.#said = disagreement;
+  }
+
+  /** One at a time: whoever asks, asks again. */
+  #submit(command: CommandBody, accepted: () => void = () => undefined): void {
+    if (this.#submitting) return;
+    this.#submitting = true;
+    this.#options
+      .submit(command)
+      .then((outcome) => {
+        if (outcome.ok) accepted();
+        else this.#options.log.warning(`${command.type} was not accepted: ${outcome.message}`);
+      })
+      .finally(() => {
+        this.#submitting = false;
+      });
+  }
+}
+
+function sorted(record: object): unknown {
+  return Object.fromEntries(Object.entries(record).sort(([a], [b]) => (a < b ? -1 : 1)));
+}

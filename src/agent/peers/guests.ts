@@ -1,0 +1,105 @@
+/** What a node that is not a member yet, or a command line elsewhere, may ask of this node. */
+import { formatToken } from "../../control/index.js";
+import type { CommandBody, ControlState, Member, Outcome } from "../../control/types.js";
+import type { NodeId } from "../../raft/types.js";
+import type { GuestPeer, GuestRequest, GuestResponse } from "../../transport/types.js";
+import { changingCommands } from "../commands/dispatch.js";
+import { CommandError } from "../errors.js";
+
+export interface GuestContext {
+  readonly selfId: NodeId;
+  readonly state: ControlState;
+  /** The transport has proven who asks: the cluster has a secret or certificates. */
+  readonly isAuthenticated: boolean;
+  /** Heard of within a lease. */
+  readonly isAlive: (id: NodeId) => boolean;
+  /** The same, or this agent has not listened for a lease yet. */
+  readonly mayLive: (id: NodeId) => boolean;
+  readonly submit: (command: CommandBody) => Promise<Outcome>;
+  readonly command: (name: string, args: Readonly<Record<string, unknown>>) => Promise<unknown>;
+}
+
+export async function answerGuest(
+  context: GuestContext,
+  request: GuestRequest,
+  peer: Pick<GuestPeer, "certifies">,
+): Promise<GuestResponse> {
+  switch (request.kind) {
+    case "clusterInfo":
+      return { ok: true, result: context.state.clusterId === "" ? null : clusterInfo(context) };
+    case "register":
+      return register(context, request, peer);
+    case "command":
+      return command(context, request);
+  }
+}
+
+type Request<K extends GuestRequest["kind"]> = Extract<GuestRequest, { kind: K }>;
+
+async function register(
+  context: GuestContext,
+  request: Request<"register">,
+  { certifies }: Pick<GuestPeer, "certifies">,
+): Promise<GuestResponse> {
+  if (!certifies(request.member.name)) {
+    return {
+      ok: false,
+      code: "wrong-certificate",
+      message: `the certificate of this node is not made out for the name "${request.member.name}" (SAN)`,
+      hint: `Give it one with subjectAltName=DNS:${request.member.name}.`,
+    };
+  }
+  const namesake = livingNamesake(context, request.member);
+  if (namesake !== null) {
+    return {
+      ok: false,
+      code: "duplicate-node",
+      message: `the cluster has a node "${namesake.name}" already, and it is alive at ${namesake.address}: give this node another pg_replica.node_id`,
+    };
+  }
+  const { systemIdentifier, serverMajor, member } = request;
+  const outcome = await context.submit({ type: "addMember", systemIdentifier, serverMajor, member });
+  if (!outcome.ok) return { ok: false, code: outcome.code, message: outcome.message };
+  return { ok: true, result: { id: outcome.nodeId } };
+}
+
+async function command(context: GuestContext, request: Request<"command">): Promise<GuestResponse> {
+  if (changingCommands.has(request.command) && !context.isAuthenticated) {
+    return {
+      ok: false,
+      code: "not-authenticated",
+      message: `${request.command} is not accepted from elsewhere, since this cluster has no secret`,
+      hint: "Run it on a node, or set pg_replica.secret_file on all nodes.",
+    };
+  }
+  try {
+    return { ok: true, result: await context.command(request.command, request.args) };
+  } catch (error) {
+    if (!(error instanceof CommandError)) throw error;
+    return { ok: false, code: error.code, message: error.message, hint: error.hint };
+  }
+}
+
+/** A node that comes back with a new disk replaces its old self; it does not replace one that is alive. */
+function livingNamesake(
+  { state, selfId, mayLive }: GuestContext,
+  { name, incarnation }: { readonly name: string; readonly incarnation: string },
+): Member | null {
+  const others = state.members.filter((member) => member.name === name && member.incarnation !== incarnation);
+  return others.find(({ id }) => id === selfId || mayLive(id)) ?? null;
+}
+
+function clusterInfo({ state, selfId, isAlive }: GuestContext): unknown {
+  const holder = state.members.find((member) => member.id === state.lastGranted?.holder);
+  return {
+    clusterId: state.clusterId,
+    systemIdentifier: state.systemIdentifier,
+    serverMajor: state.serverMajor,
+    leaseMs: state.leaseMs,
+    primary: holder === undefined ? null : { name: holder.name, dsn: holder.dsn },
+    token: state.phase.kind === "steady" && state.current !== null ? formatToken(state.current) : null,
+    members: state.members.map(({ id, name, address, dsn }) => {
+      return { id, name, address, dsn, alive: id === selfId || isAlive(id) };
+    }),
+  };
+}

@@ -1,0 +1,68 @@
+/** How this node stands with its cluster: whether a majority is reached, whether it is a member. Changes are logged once. */
+
+import { isFormerMember } from "../../control/index.js";
+import type { RaftDriver } from "../consensus/raft-driver.js";
+import type { NodeContext } from "../context.js";
+import type { GossipTable } from "./gossip.js";
+
+export interface StandingOptions extends NodeContext {
+  readonly driver: Pick<RaftDriver, "status" | "state">;
+  readonly peerStatus: Pick<GossipTable, "isAlive">;
+}
+
+export class Standing {
+  readonly #options: StandingOptions;
+  readonly #sinceMs: number;
+  #leaderSeenAtMs = 0;
+  #ledSinceMs: number | null = null;
+  #isMajorityLost = false;
+  #isRemovalSaid = false;
+
+  constructor(options: StandingOptions) {
+    this.#options = options;
+    this.#sinceMs = options.clock.now();
+  }
+
+  /** Since a Raft leader was last known to this node. */
+  get leaderSeenAgoMs(): number {
+    return this.#options.clock.now() - this.#leaderSeenAtMs;
+  }
+
+  /** For how long a leader has been known without a break; 0: none is. */
+  get ledForMs(): number {
+    return this.#ledSinceMs === null ? 0 : this.#options.clock.now() - this.#ledSinceMs;
+  }
+
+  get isRemoved(): boolean {
+    const { driver, selfId } = this.#options;
+    return driver.status().removedAt > 0 || isFormerMember(driver.state, selfId);
+  }
+
+  /** With each tick. */
+  look(): void {
+    const { driver, log, config, clock } = this.#options;
+    const isLed = driver.status().leader !== 0;
+    if (isLed) this.#leaderSeenAtMs = clock.now();
+    this.#ledSinceMs = isLed ? (this.#ledSinceMs ?? clock.now()) : null;
+    this.#noteMajority(isLed);
+    if (this.#isRemovalSaid || !this.isRemoved) return;
+    this.#isRemovalSaid = true;
+    log.error(
+      `this node was removed from the cluster: it takes no part in elections and follows no primary any more. Stop its server; or stop it, remove its state directory ${config().stateDir} and start it, so that it joins again as a new member`,
+    );
+  }
+
+  #noteMajority(isLed: boolean): void {
+    const { driver, peerStatus, log, clock, selfId } = this.#options;
+    const leaseMs = this.#options.leaseMs();
+    const isLost = !isLed && clock.now() - Math.max(this.#leaderSeenAtMs, this.#sinceMs) > leaseMs;
+    if (isLed && this.#isMajorityLost) log.info("a majority of the members is reached again");
+    if (isLost && !this.#isMajorityLost && !this.isRemoved) {
+      const silent = driver.state.members.filter(({ id }) => id !== selfId && !peerStatus.isAlive(id));
+      log.warning(
+        `no majority of the members was reached for ${leaseMs} ms (not heard of: ${silent.map(({ name }) => name).join(", ") || "none"}): nobody is promoted, and no primary takes writes, until it is`,
+      );
+    }
+    this.#isMajorityLost = isLost || (this.#isMajorityLost && !isLed);
+  }
+}

@@ -1,0 +1,31 @@
+/** A command that another member's agent has to carry out: asked over its peer port, with this node's own credentials. */
+
+import type { Member } from "../../control/types.js";
+import type { GuestResponse } from "../../transport/types.js";
+import type { Args } from "../commands/context.js";
+import type { Network } from "../environment.js";
+import { CommandError, describeError } from "../errors.js";
+
+const askTimeoutMs = 10_000;
+
+/** @throws CommandError with the other agent's answer, or why there is none */
+export async function askMember(
+  network: Pick<Network, "request">,
+  member: Pick<Member, "name" | "address">,
+  command: string,
+  args: Args,
+): Promise<unknown> {
+  let response: GuestResponse;
+  try {
+    response = await network.request(member.address, { kind: "command", command, args }, askTimeoutMs, "");
+  } catch (error) {
+    throw new CommandError(
+      "unreachable",
+      `${member.name}: ${describeError(error)}`,
+      `Does ${member.name} run?`,
+      "08001",
+    );
+  }
+  if (response.ok) return response.result;
+  throw new CommandError(response.code, `${member.name}: ${response.message}`, response.hint ?? "");
+}

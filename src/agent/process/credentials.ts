@@ -1,0 +1,154 @@
+/** Secrets and certificates, read from files whose owner and mode are checked; they never leave the process. */
+import { open, readFile } from "node:fs/promises";
+import { isAbsolute, join } from "node:path";
+import { createSecureContext } from "node:tls";
+import type { AgentConfig } from "../../control/types.js";
+import type { HttpTls } from "../../http/server.js";
+import type { PeerCredentials } from "../../transport/index.js";
+import { parseSecretFile, parseTokenFile, SecretTextError } from "../../transport/secret-text.js";
+import { AgentError, describeError } from "../errors.js";
+
+export interface Credentials extends PeerCredentials {
+  /** Describes lines of the secret file that are usable but may be a mistake. */
+  readonly warnings?: readonly string[];
+}
+
+/** @throws AgentError naming the setting and the file. */
+export async function loadCredentials(config: AgentConfig): Promise<Credentials> {
+  if (config.secretFile === "") return { secrets: [], tls: await loadTls(config) };
+  const parsed = await parsePrivate(config, "pg_replica.secret_file", config.secretFile, parseSecretFile);
+  return { ...parsed, tls: await loadTls(config) };
+}
+
+/**
+ * Returns the token that authorizes HTTP requests, or null if none is configured.
+ * @throws AgentError naming the setting and the file.
+ */
+export async function loadHttpToken(config: AgentConfig): Promise<string | null> {
+  if (config.httpTokenFile === "") return null;
+  return parsePrivate(config, "pg_replica.http_token_file", config.httpTokenFile, parseTokenFile);
+}
+
+async function parsePrivate<T>(
+  config: AgentConfig,
+  setting: string,
+  file: string,
+  parse: (content: Buffer, file: string) => T,
+): Promise<T> {
+  const content = await readPrivate(config, setting, file);
+  try {
+    return parse(content, `${inDataDirectory(config, file)} (${setting})`);
+  } catch (error) {
+    throw error instanceof SecretTextError ? new AgentError(error.code, error.message, error.hint) : error;
+  }
+}
+
+async function loadTls(config: AgentConfig): Promise<Credentials["tls"]> {
+  const files = [config.tlsCertFile, config.tlsKeyFile, config.tlsCaFile];
+  if (files.every((file) => file === "")) return null;
+  if (files.some((file) => file === "")) {
+    throw new AgentError(
+      "incomplete-tls",
+      "pg_replica.tls_cert_file, tls_key_file and tls_ca_file must be set together",
+      "Set all three, or none for a plain transport.",
+    );
+  }
+  const tls = {
+    cert: await readText(config, "pg_replica.tls_cert_file", config.tlsCertFile),
+    key: (await readPrivate(config, "pg_replica.tls_key_file", config.tlsKeyFile)).toString(),
+    ca: await readText(config, "pg_replica.tls_ca_file", config.tlsCaFile),
+  };
+  requireUsable(tls, "pg_replica.tls_cert_file, tls_key_file and tls_ca_file");
+  return tls;
+}
+
+/**
+ * Returns the TLS files of the HTTP endpoint, or null for plain HTTP. A client certificate from the CA replaces the token.
+ * @throws AgentError naming the setting and the file.
+ */
+export async function loadHttpTls(config: AgentConfig): Promise<HttpTls | null> {
+  const { httpTlsCertFile, httpTlsKeyFile, httpTlsCaFile } = config;
+  if (httpTlsCertFile === "" && httpTlsKeyFile === "" && httpTlsCaFile === "") return null;
+  if (httpTlsCertFile === "" || httpTlsKeyFile === "") {
+    throw new AgentError(
+      "incomplete-tls",
+      "pg_replica.http_tls_cert_file and http_tls_key_file must be set together (http_tls_ca_file needs both)",
+      "Set both, or none for plain HTTP.",
+    );
+  }
+  const tls = {
+    cert: await readText(config, "pg_replica.http_tls_cert_file", httpTlsCertFile),
+    key: (await readPrivate(config, "pg_replica.http_tls_key_file", httpTlsKeyFile)).toString(),
+    ...(httpTlsCaFile === "" ? {} : { ca: await readText(config, "pg_replica.http_tls_ca_file", httpTlsCaFile) }),
+  };
+  requireUsable(tls, "pg_replica.http_tls_cert_file and http_tls_key_file");
+  return tls;
+}
+
+function requireUsable(tls: HttpTls, settings: string): void {
+  try {
+    createSecureContext(tls);
+  } catch (error) {
+    throw new AgentError(
+      "bad-tls",
+      `the files of ${settings} can not be used: ${describeError(error)}`,
+      "They must be PEM files, and the key must be the certificate's.",
+      { cause: error },
+    );
+  }
+}
+
+function inDataDirectory(config: AgentConfig, file: string): string {
+  return isAbsolute(file) ? file : join(config.server.pgdata, file);
+}
+
+async function readText(config: AgentConfig, setting: string, file: string): Promise<string> {
+  const path = inDataDirectory(config, file);
+  return readFile(path, "utf8").catch((error: unknown) => {
+    throw unreadable(path, setting, error);
+  });
+}
+
+function unreadable(path: string, setting: string, cause: unknown): AgentError {
+  return new AgentError(
+    "unreadable-file",
+    `the file ${path} (${setting}) can not be read: ${describeError(cause)}`,
+    `Correct ${setting}, or let the server's operating system user read the file.`,
+    { cause },
+  );
+}
+
+/** Like PostgreSQL's own key files: owned by the server's user (or root, then group-readable) and closed to the others. */
+async function readPrivate(config: AgentConfig, setting: string, file: string): Promise<Buffer> {
+  const path = inDataDirectory(config, file);
+  const handle = await open(path).catch((error: unknown) => {
+    throw unreadable(path, setting, error);
+  });
+  try {
+    requirePrivate(await handle.stat(), path, setting);
+    return await handle.readFile().catch((error: unknown) => {
+      throw unreadable(path, setting, error);
+    });
+  } finally {
+    await handle.close();
+  }
+}
+
+/** @throws AgentError */
+export function requirePrivate({ mode, uid }: { mode: number; uid: number }, path: string, setting: string): void {
+  const self = process.getuid?.() ?? uid;
+  if (uid !== 0 && uid !== self) {
+    throw new AgentError(
+      "foreign-file",
+      `${path} (${setting}) belongs to another operating system user (${uid}, not ${self})`,
+      `Run: chown ${self} ${path}`,
+    );
+  }
+  const allowed = uid === 0 ? 0o640 : 0o600;
+  if ((mode & 0o777 & ~allowed) === 0) return;
+  throw new AgentError(
+    "open-file",
+    `${path} (${setting}) can be read or written by others (mode ${(mode & 0o777).toString(8)})`,
+    `Run: chmod 600 ${path}`,
+  );
+}

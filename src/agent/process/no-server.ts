@@ -1,0 +1,36 @@
+/** A witness has no PostgreSQL server: there is nothing to see, and nothing can be asked of it. */
+import { ServerError } from "../../postgres/errors.js";
+import { unreachable } from "../../postgres/server/observe.js";
+import type { LocalServer } from "../../postgres/types.js";
+
+const why = "a witness has no server";
+
+async function refuse(): Promise<never> {
+  throw new ServerError("SERVER_STATE", why);
+}
+
+export const noServer: LocalServer = {
+  observe: async () => unreachable(why),
+  pledge: refuse,
+  promote: refuse,
+  leftTimelineAt: () => null,
+  follow: refuse,
+  followUnasked: refuse,
+  setSyncList: refuse,
+  writeRecord: refuse,
+  switchWal: refuse,
+  isFlushedBy: refuse,
+  writeMarker: refuse,
+  // It keeps no slots: there are none to keep.
+  maintainSlots: async () => undefined,
+  copySlots: async () => true,
+  keepLogicalSlots: refuse,
+  probeCommit: refuse,
+  probeConnection: refuse,
+  checkpoint: refuse,
+  endSessions: async () => {},
+  countCommits: refuse,
+  countClients: refuse,
+  inspect: refuse,
+  close: async () => undefined,
+};

@@ -1,0 +1,134 @@
+/** The readiness checks that touch the real server, its files and its peers. */
+import { type Finding, restartBlocker, skipped, warning } from "../../control/findings.js";
+import type { AgentConfig, Member } from "../../control/types.js";
+import { findUncopyable } from "../../postgres/bootstrap/copyable.js";
+import { LocalChecks } from "../../postgres/checks/local-checks.js";
+import { parseConninfo } from "../../postgres/client/conninfo.js";
+import { checkPeerLogin } from "../../postgres/client/peer-login.js";
+import type { LocalServer } from "../../postgres/types.js";
+import { certificateEndMs, describeExpiry } from "../../transport/index.js";
+import { describeError, hintOf } from "../errors.js";
+import type { ReadinessProbes } from "../server/readiness.js";
+import { loadCredentials, loadHttpTls, loadHttpToken } from "./credentials.js";
+
+const maxUncopyable = 5;
+
+export function createProbes(config: () => AgentConfig, server: Pick<LocalServer, "inspect">): ReadinessProbes {
+  const installation = config().server;
+  const checks = new LocalChecks(installation, {
+    inspect: (text, values) => server.inspect(text, values),
+    versionNum: installation.versionNum,
+    hooks: config,
+  });
+  return {
+    local: async (reparse) => {
+      const { findings, values, hbaText } = await checks.run(reparse);
+      const setting = (name: string) => values.get(`pg_replica.${name}`) ?? "";
+      const own = [...checkIdentity(config(), setting), ...(await checkCredentials(config(), setting))];
+      return { findings: [...findings, ...own], hbaText, hasPriorityTag: /failover_priority/i.test(setting("tags")) };
+    },
+    copy: async () =>
+      (await findUncopyable(installation.pgdata, maxUncopyable)).map(({ path, cause }) =>
+        warning(
+          "copy",
+          path,
+          `the data directory cannot be copied to another node: "${path}" ${cause}`,
+          "Correct this, or move it out of the data directory.",
+        ),
+      ),
+    login: checkLogins,
+  };
+}
+
+/** Returns the value that a pg_replica setting would have at the next start. */
+type NextSetting = (name: string) => string;
+
+function checkIdentity({ nodeId }: AgentConfig, setting: NextSetting): Finding[] {
+  const findings: Finding[] = [];
+  if (!["", nodeId].includes(setting("node_id"))) {
+    const problem = `pg_replica.node_id was changed, but the state directory belongs to node "${nodeId}"`;
+    findings.push(restartBlocker("restart", "pg_replica.node_id", problem, `Set pg_replica.node_id = '${nodeId}'.`));
+  }
+  try {
+    parseConninfo(setting("advertise_dsn"));
+  } catch {
+    // The parser's message may quote part of a password.
+    const problem = "pg_replica.advertise_dsn is not a valid connection string";
+    findings.push(
+      restartBlocker(
+        "restart",
+        "pg_replica.advertise_dsn",
+        problem,
+        'Correct it; "pg_replica config check" on the node shows the error.',
+      ),
+    );
+  }
+  return findings;
+}
+
+/** Loads the secrets and certificates exactly as the next agent would. */
+async function checkCredentials(config: AgentConfig, setting: NextSetting): Promise<Finding[]> {
+  const next: AgentConfig = {
+    ...config,
+    secretFile: setting("secret_file"),
+    tlsCertFile: setting("tls_cert_file"),
+    tlsKeyFile: setting("tls_key_file"),
+    tlsCaFile: setting("tls_ca_file"),
+    httpTokenFile: setting("http_token_file"),
+    httpTlsCertFile: setting("http_tls_cert_file"),
+    httpTlsKeyFile: setting("http_tls_key_file"),
+    httpTlsCaFile: setting("http_tls_ca_file"),
+  };
+  const failed = (report: typeof warning) => (error: unknown) => {
+    const problem = describeError(error);
+    return [
+      report(
+        "credentials",
+        /pg_replica\.\w+_file/.exec(problem)?.[0] ?? "credentials",
+        problem,
+        hintOf(error) || "Replace the file.",
+      ),
+    ];
+  };
+  return [
+    ...(await loadCredentials(next).then(
+      ({ tls }) => (tls === null ? [] : checkExpiry(tls.cert)),
+      failed(restartBlocker),
+    )),
+    ...(await loadHttpTls(next).then(() => [], failed(restartBlocker))),
+    // The agent starts without a usable token, but rejects changes over HTTP.
+    ...(await loadHttpToken(next).then(() => [], failed(warning))),
+  ];
+}
+
+function checkExpiry(certificate: string): Finding[] {
+  const endMs = certificateEndMs(certificate);
+  const expiry = describeExpiry(endMs, Date.now());
+  if (expiry === null) return [];
+  const report = endMs <= Date.now() ? restartBlocker : warning;
+  return [
+    report(
+      "credentials",
+      "pg_replica.tls_cert_file",
+      `the peer certificate ${expiry}`,
+      "Replace the certificate and its key, then reload.",
+    ),
+  ];
+}
+
+/** The peer's agent reports a running server, so a port that does not answer is a failure too. */
+async function checkLogins({ id, name, dsn }: Member): Promise<Finding[]> {
+  return (await checkPeerLogin(dsn)).map(({ login, kind, cause, fix }) => {
+    if (login === "rewind" && kind === "unreachable") return skipped("login", `rewind login to ${name}: ${cause}`, fix);
+    const blocks = [login === "replication" ? "replication" : "rejoin"];
+    return {
+      check: "login",
+      level: "error",
+      subject: name,
+      blocks,
+      peer: id,
+      problem: `${login} login to ${name} failed: ${cause}`,
+      fix,
+    };
+  });
+}

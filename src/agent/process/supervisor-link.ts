@@ -1,0 +1,330 @@
+/**
+ * The agent's side of fd 3 (JSON lines to and from the supervisor) and fd 4 (the postmaster-death pipe).
+ * The messages are described in docs/internals/supervisor-protocol.md.
+ */
+import { Socket } from "node:net";
+import * as v from "valibot";
+import { effectiveTags } from "../../control/membership.js";
+import { formatToken, parseToken } from "../../control/token.js";
+import type { AgentConfig, Token } from "../../control/types.js";
+import type { SharedStatus } from "../../postgres/access/worker-access.js";
+import type { ReplayEnd } from "../../postgres/server/startup-process.js";
+import { AgentError } from "../errors.js";
+
+export interface LeaseWord {
+  readonly token: Token;
+  /** By the clock of the stamps; a few nanoseconds less than what was asked for. */
+  readonly deadlineNs: string;
+  readonly remainingMs: number;
+  readonly open: boolean;
+}
+
+export interface SupervisorEvents {
+  onConfig(config: AgentConfig): void;
+  /** The server is stopping in good order. */
+  onShutdown(): void;
+  /** The postmaster died; the worker expired the word and ended the orphans (`gone`: all were seen to have ended). */
+  onReleased(message: { readonly gone: boolean; readonly backends: number }): void;
+  /** fd 3 closed: the worker is gone. */
+  onSupervisorGone(): void;
+  /** fd 4 closed: the postmaster is gone. */
+  onPostmasterGone(): void;
+  /** The supervisor sent something that this agent does not understand: versions do not fit. */
+  onProtocolError(text: string): void;
+}
+
+const tagsSchema = v.object({
+  nofailover: v.boolean(),
+  failoverPriority: v.number(),
+  nosync: v.boolean(),
+  noloadbalance: v.boolean(),
+});
+
+export const configSchema = v.object({
+  nodeId: v.string(),
+  peers: v.array(v.object({ name: v.string(), host: v.string(), port: v.number() })),
+  raftPort: v.number(),
+  listenAddresses: v.string(),
+  httpPort: v.number(),
+  bootstrap: v.boolean(),
+  synchronous: v.picklist(["async", "quorum"]),
+  failoverTimeoutMs: v.number(),
+  advertiseDsn: v.string(),
+  // A server that was not restarted since the upgrade does not send the optional fields.
+  replicationUser: v.exactOptional(v.string()),
+  connectionWaitMs: v.exactOptional(v.number()),
+  prePromoteTimeoutMs: v.exactOptional(v.number()),
+  unresponsiveTimeoutMs: v.exactOptional(v.number()),
+  stateDir: v.string(),
+  tags: v.pipe(
+    tagsSchema,
+    v.transform((tags) => effectiveTags(tags)),
+  ),
+  secretFile: v.string(),
+  tlsCertFile: v.string(),
+  tlsKeyFile: v.string(),
+  tlsCaFile: v.string(),
+  httpTokenFile: v.string(),
+  httpTlsCertFile: v.string(),
+  httpTlsKeyFile: v.string(),
+  httpTlsCaFile: v.string(),
+  httpProtectReads: v.boolean(),
+  logLevel: v.picklist(["debug", "info", "warning", "error"]),
+  maximumLagOnFailover: v.number(),
+  walSpaceReserve: v.number(),
+  onRoleChange: v.string(),
+  prePromote: v.string(),
+  server: v.object({
+    pgdata: v.string(),
+    bindir: v.string(),
+    port: v.number(),
+    socketDirectory: v.string(),
+    versionNum: v.number(),
+    systemIdentifier: v.string(),
+    postmasterPid: v.number(),
+    dataChecksums: v.boolean(),
+    configFile: v.string(),
+    workers: v.exactOptional(v.object({ control: v.string(), sql: v.string() })),
+  }),
+  markerKey: v.string(),
+});
+
+interface StampMessage {
+  readonly type: "stamp";
+  readonly id: number;
+  readonly boottimeNs: string;
+}
+
+interface LeaseMessage {
+  readonly type: "lease";
+  readonly id: number;
+  readonly token: string;
+  readonly deadlineNs: string;
+  readonly open: boolean;
+  readonly remainingMs: number;
+}
+
+/** Checked by hand: these two come with each renewal, and a schema would cost more than all else that is done then. */
+function isOfRenewal(message: Partial<StampMessage | LeaseMessage>): message is StampMessage | LeaseMessage {
+  if (typeof message.id !== "number") return false;
+  if (message.type === "stamp") return typeof message.boottimeNs === "string";
+  return (
+    message.type === "lease" &&
+    typeof message.token === "string" &&
+    typeof message.deadlineNs === "string" &&
+    typeof message.open === "boolean" &&
+    typeof message.remainingMs === "number"
+  );
+}
+
+const messageSchema = v.variant("type", [
+  v.object({ type: v.literal("status"), id: v.number(), status: v.unknown() }),
+  v.object({ type: v.literal("config"), config: configSchema }),
+  v.object({ type: v.literal("shutdown"), mode: v.optional(v.string()) }),
+  v.object({ type: v.literal("released"), token: v.string(), backends: v.number(), gone: v.boolean() }),
+  v.object({
+    type: v.literal("replay"),
+    id: v.number(),
+    lsn: v.string(),
+    timeline: v.number(),
+    atEnd: v.boolean(),
+  }),
+]);
+
+/** What the agent asks of whoever runs it. */
+export type Link = Pick<
+  SupervisorLink,
+  | "log"
+  | "stamp"
+  | "token"
+  | "renew"
+  | "open"
+  | "expire"
+  | "replay"
+  | "status"
+  | "holdArrivals"
+  | "admitArrivals"
+  | "allowRepair"
+  | "stopServer"
+>;
+
+type Waiter = { readonly resolve: (value: never) => void; readonly reject: (error: Error) => void };
+
+/** The supervisor's output buffer. A status grows with the number of walsenders. */
+const maxLineBytes = 1024 * 1024;
+/** A worker that does not answer for this long is frozen or gone; the lease then runs out by itself. */
+const requestTimeoutMs = 2000;
+
+export class SupervisorLink {
+  readonly #socket: Socket;
+  readonly #postmaster: Socket;
+  readonly #waiters = new Map<number, Waiter & { readonly timer: NodeJS.Timeout }>();
+  #nextId = 1;
+  #buffer = "";
+
+  constructor(readonly events: SupervisorEvents) {
+    this.#socket = new Socket({ fd: 3, readable: true, writable: true });
+    this.#socket.setEncoding("utf8");
+    this.#socket.on("data", (text: string) => this.#receive(text));
+    // The error itself carries nothing that "close" does not: the worker is gone either way.
+    this.#socket.on("error", () => this.#socket.destroy());
+    this.#socket.on("close", () => this.#closed());
+    this.#postmaster = new Socket({ fd: 4, readable: true, writable: false });
+    this.#postmaster.on("error", () => this.#postmaster.destroy());
+    this.#postmaster.on("close", () => this.events.onPostmasterGone());
+    this.#postmaster.resume();
+  }
+
+  /** To PostgreSQL's log; once the worker is gone, to standard error, which is the server's own. */
+  log(level: "debug" | "info" | "warning" | "error", message: string): void {
+    if (this.#socket.destroyed) process.stderr.write(`pg_replica: ${level}: ${message}\n`);
+    else this.#send({ type: "log", level, message: message.slice(0, 8000) });
+  }
+
+  /** CLOCK_BOOTTIME in ns, read by the worker; opaque to the agent. */
+  stamp(): Promise<string> {
+    return this.#request<string>((id) => ({ type: "stamp", id }));
+  }
+
+  /** Gives the word a newer token, expired and closed; answers with the word as it is afterwards. */
+  token(token: Token): Promise<LeaseWord> {
+    return this.#request<LeaseWord>((id) => ({ type: "token", id, token: formatToken(token) }));
+  }
+
+  renew(token: Token, stampNs: string, durationMs: number): Promise<LeaseWord> {
+    return this.#request<LeaseWord>((id) => ({ type: "renew", id, token: formatToken(token), stampNs, durationMs }));
+  }
+
+  open(token: Token): Promise<LeaseWord> {
+    return this.#request<LeaseWord>((id) => ({ type: "open", id, token: formatToken(token) }));
+  }
+
+  expire(): Promise<LeaseWord> {
+    return this.#request<LeaseWord>((id) => ({ type: "expire", id }));
+  }
+
+  /** Where recovery stands, also of a server that lets nobody in. */
+  replay(): Promise<ReplayEnd> {
+    return this.#request<ReplayEnd>((id) => ({ type: "replay", id }));
+  }
+
+  /** Reads the server's state from shared memory. The 0.1.0 library does not understand this request. */
+  status(): Promise<SharedStatus> {
+    return this.#request<SharedStatus>((id) => ({ type: "status", id }));
+  }
+
+  /** New connections wait until the word is opened, for `pg_replica.connection_wait` from now at most. */
+  holdArrivals(): void {
+    this.#send({ type: "hold" });
+  }
+
+  /** Lets a superuser remove what blocks the marker, until the lease is opened, expired or replaced. */
+  allowRepair(): void {
+    this.#send({ type: "repair" });
+  }
+
+  admitArrivals(): void {
+    this.#send({ type: "admit" });
+  }
+
+  stopServer(mode: "fast" | "immediate"): void {
+    this.#send({ type: "stop", mode });
+  }
+
+  #request<T>(message: (id: number) => object): Promise<T> {
+    const id = this.#nextId++;
+    return new Promise<T>((resolve, reject) => {
+      if (this.#socket.destroyed) {
+        reject(new AgentError("supervisor-gone", "the supervisor of this server is gone"));
+        return;
+      }
+      const timer = setTimeout(() => {
+        this.#waiters.delete(id);
+        reject(new AgentError("supervisor-silent", `the supervisor did not answer within ${requestTimeoutMs} ms`));
+      }, requestTimeoutMs);
+      this.#waiters.set(id, { resolve: resolve as (value: never) => void, reject, timer });
+      this.#send(message(id));
+    });
+  }
+
+  #send(message: object): void {
+    if (!this.#socket.destroyed && this.#socket.writable) this.#socket.write(`${JSON.stringify(message)}\n`);
+  }
+
+  #receive(text: string): void {
+    this.#buffer += text;
+    for (let end = this.#buffer.indexOf("\n"); end >= 0; end = this.#buffer.indexOf("\n")) {
+      const line = this.#buffer.slice(0, end);
+      this.#buffer = this.#buffer.slice(end + 1);
+      this.#handle(line);
+    }
+    if (this.#buffer.length > maxLineBytes) {
+      this.events.onProtocolError(`the supervisor sent a line of more than ${maxLineBytes} bytes`);
+    }
+  }
+
+  #handle(line: string): void {
+    const message = parseMessage(line);
+    if (message === null) {
+      this.events.onProtocolError(
+        `the supervisor sent a message that this agent does not understand: ${line.slice(0, 200)}`,
+      );
+      return;
+    }
+    switch (message.type) {
+      case "config":
+        this.events.onConfig(message.config);
+        return;
+      case "stamp":
+        this.#answer(message.id, message.boottimeNs);
+        return;
+      case "lease": {
+        const { id, token, deadlineNs, remainingMs, open } = message;
+        this.#answer(id, { token: parseToken(token), deadlineNs, remainingMs, open });
+        return;
+      }
+      case "shutdown":
+        this.events.onShutdown();
+        return;
+      case "released":
+        this.events.onReleased(message);
+        return;
+      case "status":
+        this.#answer(message.id, message.status);
+        return;
+      case "replay":
+        this.#answer(message.id, message);
+        return;
+    }
+  }
+
+  #answer(id: number, value: unknown): void {
+    const waiter = this.#waiters.get(id);
+    // Too late: the request has timed out and its caller was told so.
+    if (waiter === undefined) return;
+    this.#waiters.delete(id);
+    clearTimeout(waiter.timer);
+    waiter.resolve(value as never);
+  }
+
+  #closed(): void {
+    for (const waiter of this.#waiters.values()) {
+      clearTimeout(waiter.timer);
+      waiter.reject(new AgentError("supervisor-gone", "the supervisor of this server is gone"));
+    }
+    this.#waiters.clear();
+    this.events.onSupervisorGone();
+  }
+}
+
+function parseMessage(line: string): v.InferOutput<typeof messageSchema> | StampMessage | LeaseMessage | null {
+  let value: unknown;
+  try {
+    value = JSON.parse(line);
+  } catch {
+    return null;
+  }
+  if (typeof value === "object" && value !== null && isOfRenewal(value)) return value;
+  const result = v.safeParse(messageSchema, value);
+  return result.success ? result.output : null;
+}

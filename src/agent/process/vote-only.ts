@@ -1,0 +1,59 @@
+/**
+ * The agent of a node whose server is down: `prepare` runs it while it rewinds or copies, or before it tries a start again that
+ * failed, so that the cluster does not miss this node's vote. It is the node's own agent, with its identity and its log, and
+ * without a server.
+ */
+
+import { createInterface } from "node:readline";
+import type { AgentConfig } from "../../control/types.js";
+import { readMeta } from "../../storage/index.js";
+import { Agent } from "../agent.js";
+import { AgentError, describeError } from "../errors.js";
+import { noSupervisor as link } from "./no-supervisor.js";
+import { systemEnvironment } from "./system-environment.js";
+import { readForStandIn } from "./vote-only-config.js";
+
+type Task = NonNullable<AgentConfig["standsInFor"]>;
+
+/** Another attempt would end in the same way. */
+const finalCodes: ReadonlySet<string> = new Set(["no-configuration", "no-member", "superseded", "half-refounded"]);
+
+/** Whoever is connected says how it is within milliseconds. */
+const firstWordMs = 1000;
+const lookEveryMs = 200;
+
+/** Ends the process: with 0 when it is told to or is not needed, with `refused` when it never can run, else with 1. */
+export async function runStandIn(stateDir: string, task: Task, refused: number): Promise<void> {
+  // Whoever has started this is gone, however it ended: the next one, or the server, needs the state directory.
+  for (const event of ["end", "close", "error"]) process.stdin.on(event, () => process.exit(0));
+  const input = createInterface({ input: process.stdin });
+  try {
+    const agent = new Agent(await memberConfig(stateDir, task), systemEnvironment(link, process.exit));
+    // One number a line: percent of what is rewound or copied.
+    input.on("line", (line) => {
+      agent.rejoinPercent = Math.trunc(Number(line));
+    });
+    process.on("SIGTERM", () => agent.terminate());
+    process.on("SIGHUP", () => agent.filesMayHaveChanged());
+    await agent.start();
+    if (task === "start") endUnlessMissed(agent);
+  } catch (error) {
+    link.log("warning", `this node does not vote while its server is down: ${describeError(error)}`);
+    process.exit(error instanceof AgentError && finalCodes.has(error.code) ? refused : 1);
+  }
+}
+
+/** A start that may succeed this time is worth more than a vote that nobody needs. */
+function endUnlessMissed(agent: Agent): void {
+  const sinceMs = performance.now();
+  setInterval(() => {
+    if (!agent.isMissed && performance.now() - sinceMs >= firstWordMs) agent.terminate();
+  }, lookEveryMs);
+}
+
+async function memberConfig(stateDir: string, task: Task): Promise<AgentConfig> {
+  const config = await readForStandIn(stateDir, task);
+  const meta = await readMeta(stateDir);
+  if (meta !== null && meta.raftId !== 0) return config;
+  throw new AgentError("no-member", `${stateDir} belongs to no member of a cluster`);
+}

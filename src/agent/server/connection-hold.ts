@@ -1,0 +1,61 @@
+/**
+ * When new connections to the local server wait for its opening as primary (`pg_replica.connection_wait`, extension/arrivals.c).
+ * A mistake here costs a client that time at most: the server ends a hold by itself, and with the opening.
+ */
+
+import { expectedSuccessor } from "../../control/handover.js";
+import { currentHolder, tokensEqual } from "../../control/index.js";
+import type { Gossip, Token } from "../../control/types.js";
+import type { NodeId } from "../../raft/types.js";
+import type { NodeContext } from "../context.js";
+import type { Link } from "../process/supervisor-link.js";
+import type { Hooks } from "./hooks.js";
+
+export interface ArrivalsOptions extends NodeContext {
+  readonly link: Pick<Link, "holdArrivals" | "admitArrivals">;
+  readonly hooks: Pick<Hooks, "mayVeto">;
+}
+
+export class Arrivals {
+  readonly #options: ArrivalsOptions;
+  /** Under which the last hold was begun: one for each, so that a failover that is stuck does not keep readers waiting. */
+  #heldUnder: Token | null = null;
+  #isHolding = false;
+
+  constructor(options: ArrivalsOptions) {
+    this.#options = options;
+  }
+
+  /** From the moment that the primary stops, nobody is kept from it by waiting here. */
+  heard(from: NodeId, { state: said }: Gossip): void {
+    if (said !== "stopping" && said !== "stopped") return;
+    const { selfId, gossip, clock, hooks } = this.#options;
+    const state = this.#options.state();
+    if (state.phase.kind !== "steady" || currentHolder(state) !== from || hooks.mayVeto) return;
+    if (expectedSuccessor({ state, gossip, now: clock.now() }) === selfId) this.#hold(state.current);
+  }
+
+  /** This server is about to leave recovery under `token`. */
+  promoting(token: Token): void {
+    this.#hold(token);
+  }
+
+  /** Who waits here for another node's opening is let in, and goes on to it. */
+  stateChanged(): void {
+    if (!this.#isHolding) return;
+    const { selfId, link } = this.#options;
+    const state = this.#options.state();
+    const holder = currentHolder(state);
+    if (holder === null || holder === selfId || tokensEqual(state.current, this.#heldUnder)) return;
+    this.#isHolding = false;
+    link.admitArrivals();
+  }
+
+  #hold(token: Token | null): void {
+    // An older library, which lacks the setting, cannot hold connections.
+    if (!this.#options.config().connectionWaitMs || tokensEqual(token, this.#heldUnder)) return;
+    this.#heldUnder = token;
+    this.#isHolding = true;
+    this.#options.link.holdArrivals();
+  }
+}

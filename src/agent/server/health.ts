@@ -1,0 +1,346 @@
+/** Probes the local server and carries out the verdict of `decideHealth`: keep the lease, give it up, or switch over. */
+import {
+  currentHolder,
+  decideHealth,
+  defaultUnresponsiveTimeoutMs,
+  fillBytesPerSecond,
+  type Health,
+  type HealthInput,
+  mustAskForCheckpoint,
+  reserveOf,
+  successorsOf,
+  type WalSample,
+  type WalSpace,
+} from "../../control/index.js";
+import { whyNoReplacement } from "../../control/replacement.js";
+import type { Gossip, Lsn } from "../../control/types.js";
+import { ServerError } from "../../postgres/errors.js";
+import type { LocalServer, ServerObservation } from "../../postgres/types.js";
+import type { NodeId } from "../../raft/types.js";
+import type { NodeContext } from "../context.js";
+import type { Postmaster, StateStore } from "../environment.js";
+import { describeError } from "../errors.js";
+import type { LeaseKeeper } from "../failover/lease.js";
+import { Problems } from "../runtime/logger.js";
+import { singleFlight } from "../runtime/single-flight.js";
+import { StorageCheck } from "./storage-check.js";
+
+export interface HealthKeeperOptions extends NodeContext {
+  readonly loop: { readonly activeMs: number };
+  readonly server: Pick<LocalServer, "probeCommit" | "probeConnection" | "checkpoint">;
+  readonly postmaster: Pick<Postmaster, "isAsleep" | "walFreeBytes" | "readControlFile" | "probeWalWrite">;
+  readonly store: Pick<StateStore, "probeWrite">;
+  readonly lease: Pick<LeaseKeeper, "token" | "open" | "live" | "expire">;
+  readonly driver: { status(): { readonly config: { readonly voters: readonly NodeId[] } } };
+  readonly executor: { readonly observation: ServerObservation | null };
+}
+
+/** Minimum interval between two switchover requests. */
+const leaveAgainMs = 60_000;
+const walSamplesMs = 5000;
+/** With this much free space beyond the reserve, only every Nth regular measurement is made. */
+const plentyBytes = 8 * 1024 * 1024 * 1024;
+const plentyMeasureEvery = 3;
+/** In probe intervals. A connection costs the server a process, so it is tried rarely while the postmaster looks idle. */
+const lookAtPostmasterEvery = 2;
+const connectEvery = 8;
+
+/**
+ * SQLSTATEs that mean the server cannot work: shutdown or crash (57P), disk full (53100), system or internal error (58, XX).
+ * Any other error, such as a refusal by the fence, shows that the server responds.
+ */
+const failures = /^(57P|53100|58|XX)/;
+
+/** A repeated request to the server. Tracks how long it has gone without success, and logs its failures. */
+class Probe {
+  readonly #name: string;
+  readonly #clock: HealthKeeperOptions["loop"];
+  readonly #problems: Problems;
+  #sinceMs: number | null = null;
+  #isPending = false;
+  /** True if the last attempt ended with an error from the server, as opposed to a timeout. */
+  isFailing = false;
+
+  constructor(name: string, { loop, log }: HealthKeeperOptions) {
+    this.#name = name;
+    this.#clock = loop;
+    this.#problems = new Problems(log, () => loop.activeMs);
+  }
+
+  /** Does nothing while the previous request is pending. Never rejects. */
+  async run(request: () => Promise<void>): Promise<void> {
+    if (this.#isPending) return;
+    this.#isPending = true;
+    this.#sinceMs ??= this.#clock.activeMs;
+    try {
+      await request();
+      this.reset();
+    } catch (error) {
+      const sqlState = error instanceof ServerError ? error.sqlState : null;
+      this.isFailing = sqlState !== null;
+      if (sqlState !== null && !failures.test(sqlState)) this.reset();
+      else this.#problems.tell(`${this.#name} failed: ${describeError(error)}`);
+    } finally {
+      this.#isPending = false;
+    }
+  }
+
+  reset(): void {
+    this.#sinceMs = null;
+    this.isFailing = false;
+    this.#problems.forget();
+  }
+
+  get waitingMs(): number | null {
+    return this.#sinceMs === null ? null : this.#clock.activeMs - this.#sinceMs;
+  }
+}
+
+export class HealthKeeper {
+  readonly #options: HealthKeeperOptions;
+  readonly #commit: Probe;
+  readonly #connection: Probe;
+  readonly #lateCheckpoint: Probe;
+  readonly #storage: StorageCheck;
+  #probes = 0;
+  #loggedHealth = "";
+  #expiring = false;
+  #leftAtMs: number | null = null;
+  #walSamples: WalSample[] = [];
+  #walSegmentBytes: number | null = null;
+  #skippedMeasures = 0;
+  /** The last checkpoint, and since when the next one has been due. */
+  #checkpoint: { readonly redoLsn: Lsn; readonly sinceMs: number } | null = null;
+  #unreadableSinceMs: number | null = null;
+
+  constructor(options: HealthKeeperOptions) {
+    this.#options = options;
+    this.#commit = new Probe("the commit probe", options);
+    this.#connection = new Probe("the connection probe", options);
+    this.#lateCheckpoint = new Probe("the requested checkpoint", options);
+    this.#storage = new StorageCheck({
+      log: options.log,
+      clock: options.loop,
+      leaseMs: options.leaseMs,
+      unresponsiveTimeoutMs: this.#unresponsiveTimeoutMs,
+      probeStorage: async () => {
+        await options.store.probeWrite();
+        // A failover needs only the Raft log of the primary that it replaces.
+        if (options.lease.token === null) await options.postmaster.probeWalWrite();
+      },
+    });
+  }
+
+  readonly #unresponsiveTimeoutMs = () => this.#options.config().unresponsiveTimeoutMs ?? defaultUnresponsiveTimeoutMs;
+
+  /** Call five times per lease. */
+  probe(): void {
+    const { server, lease, config, gossip, state } = this.#options;
+    if (gossip.get(currentHolder(state()) ?? 0)?.gossip.unresponsive === true) this.#storage.run();
+    if (lease.token === null) {
+      this.#commit.reset();
+      this.#connection.reset();
+      this.#probes = 0;
+      this.#loggedHealth = "";
+      return;
+    }
+    // A fenced server is probed only to find out whether it has recovered.
+    if ((lease.open && lease.live) || this.#commit.waitingMs !== null) {
+      void this.#commit.run(() => server.probeCommit(config().markerKey));
+    }
+    if (this.#mustConnect()) void this.#connection.run(() => server.probeConnection());
+  }
+
+  #mustConnect(): boolean {
+    const number = this.#probes++;
+    if (number % connectEvery === 0) return true;
+    if (number % lookAtPostmasterEvery !== 0) return false;
+    return this.#connection.waitingMs !== null || !this.#options.postmaster.isAsleep();
+  }
+
+  /** Call every second. */
+  regularMeasure(): void {
+    const space = this.walSpace;
+    const isPlenty =
+      this.#unreadableSinceMs === null && space !== null && space.freeBytes - space.reserveBytes > plentyBytes;
+    if (isPlenty && ++this.#skippedMeasures < plentyMeasureEvery) return;
+    this.#skippedMeasures = 0;
+    this.measure();
+  }
+
+  /** Measures free WAL space and, on a primary, checkpoint progress. */
+  measure(): void {
+    this.#measureWalVolume();
+    if (this.#options.executor.observation?.inRecovery === false) {
+      this.#measureCheckpoint();
+      return;
+    }
+    this.#checkpoint = null;
+    this.#unreadableSinceMs = null;
+  }
+
+  readonly #measureWalVolume = singleFlight(async () => {
+    const { postmaster, loop, executor, log } = this.#options;
+    try {
+      const freeBytes = await postmaster.walFreeBytes();
+      const sample = { atMs: loop.activeMs, freeBytes, writeLsn: executor.observation?.writeLsn ?? null };
+      this.#walSamples = [...this.#walSamples.filter(({ atMs }) => sample.atMs - atMs <= walSamplesMs), sample];
+      this.#walSegmentBytes ??= (await postmaster.readControlFile())?.walSegmentBytes ?? null;
+    } catch (error) {
+      log.debug(`could not measure the WAL volume: ${describeError(error)}`);
+    }
+  });
+
+  readonly #measureCheckpoint = singleFlight(async () => {
+    const { postmaster, loop, log } = this.#options;
+    try {
+      const control = await postmaster.readControlFile();
+      this.#unreadableSinceMs = null;
+      if (control !== null) this.#noteCheckpoint(control.redoLsn);
+    } catch (error) {
+      if (this.#unreadableSinceMs === null) log.warning(describeError(error));
+      this.#unreadableSinceMs ??= loop.activeMs;
+    }
+  });
+
+  #noteCheckpoint(redoLsn: Lsn): void {
+    const age = this.#checkpointAge();
+    // An idle server skips checkpoints and reports no timeout. That time does not count toward the age.
+    if (age === null || redoLsn !== this.#checkpoint?.redoLsn) {
+      this.#checkpoint = { redoLsn, sinceMs: this.#options.loop.activeMs };
+    } else if (mustAskForCheckpoint(age)) this.#requestCheckpoint();
+  }
+
+  #checkpointAge(): HealthInput["checkpoint"] {
+    const timeoutMs = this.#options.executor.observation?.checkpointTimeoutMs ?? null;
+    if (this.#checkpoint === null || timeoutMs === null) return null;
+    return { unchangedMs: this.#options.loop.activeMs - this.#checkpoint.sinceMs, timeoutMs };
+  }
+
+  #requestCheckpoint(): void {
+    const { server, log } = this.#options;
+    void this.#lateCheckpoint.run(async () => {
+      await server.checkpoint();
+      log.warning(
+        "forced a checkpoint after none completed for twice checkpoint_timeout; the system clock may have been set back",
+      );
+    });
+  }
+
+  get walSpace(): WalSpace | null {
+    const last = this.#walSamples[this.#walSamples.length - 1];
+    if (last === undefined) return null;
+    return {
+      freeBytes: last.freeBytes,
+      reserveBytes: reserveOf(this.#options.config().walSpaceReserve, this.#walSegmentBytes ?? 0),
+      fillBytesPerSecond: fillBytesPerSecond(this.#walSamples),
+    };
+  }
+
+  health(): Health {
+    const { loop, leaseMs, clock, state, selfId, gossip, driver, config } = this.#options;
+    return decideHealth({
+      leaseMs: leaseMs(),
+      unresponsiveTimeoutMs: this.#unresponsiveTimeoutMs(),
+      paused: state().paused,
+      commitWaitingMs: this.#commit.waitingMs,
+      isCommitFailing: this.#commit.isFailing,
+      connectionWaitingMs: this.#connection.waitingMs,
+      checkpoint: this.#checkpointAge(),
+      unreadableMs: this.#unreadableSinceMs === null ? null : loop.activeMs - this.#unreadableSinceMs,
+      wal: this.walSpace,
+      // Getters, because these are needed only when something is wrong.
+      get successors() {
+        return successorsOf(state(), selfId, gossip, clock.now());
+      },
+      get whyNoReplacement() {
+        return whyNoReplacement({
+          state: state(),
+          selfId,
+          voters: driver.status().config.voters,
+          gossip,
+          nowMs: clock.now(),
+          maximumLagOnFailover: config().maximumLagOnFailover,
+        });
+      },
+    });
+  }
+
+  /** Why the lease must not be renewed, or null. */
+  unfit(): string | null {
+    const health = this.health();
+    return health.kind === "hung" ? health.why : null;
+  }
+
+  /** Why this primary counts as unresponsive, whether or not it keeps its lease; otherwise null. */
+  unresponsive(): string | null {
+    if (this.#options.lease.token === null) return null;
+    const health = this.health();
+    return health.kind === "hung" || health.kind === "slow" ? health.why : null;
+  }
+
+  /** The gossip fields that decide whether an unresponsive primary is replaced. */
+  gossip(): Pick<Gossip, "unresponsive" | "storageVerified" | "paused"> {
+    const { state, executor } = this.#options;
+    return {
+      paused: state().paused,
+      ...(this.unresponsive() === null ? {} : { unresponsive: true }),
+      ...(executor.observation?.reachable === true ? { storageVerified: this.#storage.isVerified } : {}),
+    };
+  }
+
+  /** Call several times per lease. */
+  act(): void {
+    const { lease } = this.#options;
+    if (lease.token === null) return;
+    const health = this.health();
+    // A fenced primary sees its standbys leave during the failover, which does not mean that it keeps its lease.
+    if (health.kind !== "slow" || lease.live) this.#logChange(health);
+    if (health.kind === "hung" && lease.open) this.#giveUp();
+    if (health.kind === "leave" && lease.open) this.#leave(health);
+  }
+
+  #giveUp(): void {
+    const { lease, log } = this.#options;
+    if (this.#expiring) return;
+    this.#expiring = true;
+    lease
+      .expire()
+      // The lease is no longer renewed, so it expires even if the supervisor does not answer.
+      .catch((error: unknown) => log.warning(`could not give up the lease: ${describeError(error)}`))
+      .finally(() => {
+        this.#expiring = false;
+      });
+  }
+
+  #leave({ target, why }: Extract<Health, { kind: "leave" }>): void {
+    const { loop, lease, state, submit, log } = this.#options;
+    const { phase, handover } = state();
+    if (lease.token === null || phase.kind !== "steady" || handover !== null) return;
+    if (this.#leftAtMs !== null && loop.activeMs - this.#leftAtMs < leaveAgainMs) return;
+    this.#leftAtMs = loop.activeMs;
+    submit({ type: "handover", from: lease.token, target, why }).then(
+      (outcome) => {
+        if (!outcome.ok) log.warning(`the switchover was not accepted: ${outcome.message}`);
+      },
+      (error: unknown) => log.warning(`could not propose a switchover: ${describeError(error)}`),
+    );
+  }
+
+  /** Logs once per cause. Numbers are ignored in the comparison because they change with every measurement. */
+  #logChange(health: Health): void {
+    const text = health.kind === "fit" ? "" : `this server ${verdicts[health.kind]}: ${health.why}`;
+    const key = text.replace(/\d+/g, "");
+    if (key === this.#loggedHealth) return;
+    this.#loggedHealth = key;
+    if (text === "") this.#options.log.info("the local server is healthy again");
+    else this.#options.log.warning(text);
+  }
+}
+
+const verdicts = {
+  warning: "needs attention",
+  slow: "is unresponsive but keeps its lease",
+  hung: "gives up its lease",
+  leave: "hands over",
+};

@@ -1,0 +1,36 @@
+/** Records in the cluster's history what this node has done to its own files. */
+import type { CommandBody, Outcome } from "../../control/types.js";
+import type { DisabledLine } from "../../postgres/config/rejected-lines.js";
+import type { Logger } from "../runtime/logger.js";
+
+/** History is short, and one damaged file must not fill it. The log has every line. */
+const maxPending = 10;
+
+export class HistoryNotes {
+  readonly #log: Logger;
+  readonly #pending: string[] = [];
+  #isSubmitting = false;
+
+  constructor(log: Logger) {
+    this.#log = log;
+  }
+
+  lineDisabled(node: string, { file, line, error, backup }: DisabledLine): void {
+    const what = `disabled line ${line} of "${file}" because it blocked a reload (${error}); the original file is "${backup}"`;
+    this.#log.warning(what);
+    if (this.#pending.length < maxPending) this.#pending.push(`Node ${node} ${what}.`);
+  }
+
+  /** Call this periodically. A note stays pending while there is no leader, or while a member runs 0.1.0. */
+  async flush(submit: (command: CommandBody) => Promise<Outcome>): Promise<void> {
+    if (this.#isSubmitting) return;
+    this.#isSubmitting = true;
+    try {
+      while (this.#pending[0] !== undefined && (await submit({ type: "notice", text: this.#pending[0] })).ok) {
+        this.#pending.shift();
+      }
+    } finally {
+      this.#isSubmitting = false;
+    }
+  }
+}

@@ -1,0 +1,98 @@
+/**
+ * Runs the operator's hooks. `pg_replica.pre_promote` must succeed before a promotion; `pg_replica.on_role_change` is notified
+ * at every start and role change.
+ */
+
+import { tokensEqual } from "../../control/index.js";
+import type { Token } from "../../control/types.js";
+import type { NodeContext } from "../context.js";
+import type { Environment } from "../environment.js";
+
+const defaultPrePromoteTimeoutMs = 30_000;
+const defaultRoleChangeTimeoutMs = 30_000;
+/** Passed by a node that knows of no promotion yet. */
+const noToken: Token = { term: 0, index: 0 };
+
+type Role = "primary" | "fenced" | "standby";
+
+export interface HooksOptions extends NodeContext {
+  readonly runHook: Environment["runHook"];
+  readonly roleChangeTimeoutMs?: number;
+}
+
+export type PrePromoteResult =
+  | { readonly kind: "approved" }
+  | { readonly kind: "refused"; readonly why: string }
+  | { readonly kind: "canceled" };
+
+/** Local knowledge only, so that a node without a majority reports its role too. */
+export interface ServerCondition {
+  /** Null unless the server is running and this agent holds a live lease. */
+  readonly lease: { readonly token: Token; readonly open: boolean } | null;
+  /** False if unknown. */
+  readonly inRecovery: boolean;
+  /** True while a lease that the previous agent process renewed could still be running. */
+  readonly mayResumeLease: boolean;
+  /** The newest promotion that this node has followed or performed. */
+  readonly lastToken: () => Token | null;
+}
+
+export class Hooks {
+  readonly #options: HooksOptions;
+  /** Calls of `on_role_change` run one at a time, in order. */
+  #queue: Promise<void> = Promise.resolve();
+  #announced: { readonly role: Role; readonly token: Token } | null = null;
+  #runningPrePromote: AbortController | null = null;
+
+  constructor(options: HooksOptions) {
+    this.#options = options;
+  }
+
+  /** True if `pre_promote` is configured. */
+  get mayVeto(): boolean {
+    return this.#options.config().prePromote !== "";
+  }
+
+  /** Only exit code 0 approves: the hook may be what fences the old primary. Never rejects. */
+  async prePromote(token: Token): Promise<PrePromoteResult> {
+    const { config, runHook, selfName: nodeName } = this.#options;
+    const { prePromote: command, prePromoteTimeoutMs: timeoutMs = defaultPrePromoteTimeoutMs } = config();
+    if (command === "") return { kind: "approved" };
+    this.#runningPrePromote = new AbortController();
+    const { signal } = this.#runningPrePromote;
+    const failure = await runHook({ command, role: "promoting", nodeName, token, timeoutMs, signal });
+    this.#runningPrePromote = null;
+    if (signal.aborted) return { kind: "canceled" };
+    return failure === null ? { kind: "approved" } : { kind: "refused", why: `pg_replica.pre_promote ${failure}` };
+  }
+
+  /** Called on every tick. The role is derived from the server's condition, however the server got there. */
+  observe({ lease, inRecovery, mayResumeLease, lastToken }: ServerCondition): void {
+    // A fencing script that outlived the lease could hit the next primary.
+    if (lease === null) this.#runningPrePromote?.abort();
+    const last = this.#announced;
+    if (lease?.open) this.roleChanged("primary", lease.token);
+    else if (last?.role === "primary") this.roleChanged("fenced", last.token);
+    else if (inRecovery && last?.role !== "standby") this.roleChanged("standby", lastToken() ?? noToken);
+    else if (last === null && !mayResumeLease) this.roleChanged("fenced", lastToken() ?? noToken);
+  }
+
+  /** Queues a call of `on_role_change`, unless it would repeat the previous one. */
+  roleChanged(role: Role, token: Token): void {
+    if (this.#announced?.role === role && tokensEqual(this.#announced.token, token)) return;
+    this.#announced = { role, token };
+    const {
+      config,
+      runHook,
+      selfName: nodeName,
+      log,
+      roleChangeTimeoutMs = defaultRoleChangeTimeoutMs,
+    } = this.#options;
+    const command = config().onRoleChange;
+    if (command === "") return;
+    this.#queue = this.#queue.then(async () => {
+      const failure = await runHook({ command, role, nodeName, token, timeoutMs: roleChangeTimeoutMs });
+      if (failure !== null) log.warning(`pg_replica.on_role_change ${failure}`);
+    });
+  }
+}

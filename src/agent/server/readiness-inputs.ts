@@ -1,0 +1,89 @@
+/** Derives the readiness monitor's inputs from what the agent already knows. No I/O. */
+
+import { type Finding, warning } from "../../control/findings.js";
+import { maxRoundTripMs } from "../../control/lease.js";
+import { isElectable, isReleased, memberById } from "../../control/membership.js";
+import type { ControlState, ServerState } from "../../control/types.js";
+import type { NodeId } from "../../raft/types.js";
+import type { RaftDriver } from "../consensus/raft-driver.js";
+import type { Executor } from "../failover/reconciler.js";
+import type { GossipTable } from "../peers/gossip.js";
+import type { ReadinessOptions } from "./readiness.js";
+
+type RoundTrip = (id: NodeId) => number | null;
+
+const acceptsLogins: ReadonlySet<ServerState | undefined> = new Set([
+  "running",
+  "streaming",
+  "catching up",
+  "in recovery",
+]);
+
+const loginFallback = warning(
+  "workers",
+  "max_worker_processes",
+  "the agent has no background workers, so a failover depends on a local login and a free connection",
+  "Restart the server if pg_replica was upgraded. Otherwise raise max_worker_processes by 2 on every node and restart.",
+);
+
+export function readinessInputs(
+  {
+    selfId,
+    driver,
+    peerStatus,
+    executor,
+  }: { selfId: NodeId; driver: RaftDriver; peerStatus: GossipTable; executor: Executor },
+  roundTripMs: RoundTrip,
+): Pick<ReadinessOptions, "observed" | "peers" | "transition" | "serverStopped"> {
+  return {
+    observed: (hasPriorityTag) => [
+      ...checkLatency(driver.state, roundTripMs),
+      ...(hasPriorityTag ? [] : checkDefaultPriority(driver.state, selfId)),
+      ...(executor.observation?.usesLogin ? [loginFallback] : []),
+    ],
+    peers: () =>
+      driver.state.members.flatMap((member) => {
+        const gossip = peerStatus.gossip.get(member.id)?.gossip;
+        const isUp = member.kind === "data" && peerStatus.isAlive(member.id) && acceptsLogins.has(gossip?.state);
+        return isUp && member.id !== selfId ? [{ member, hbaRevision: gossip?.readiness?.hbaRevision ?? 0 }] : [];
+      }),
+    transition: () => {
+      const { state } = driver;
+      return state.phase.kind !== "steady" || state.handover !== null || isReleased(state);
+    },
+    serverStopped: () => executor.leaving || executor.serverGone,
+  };
+}
+
+/** The text omits the measured time, because every change in it would be gossiped as news. */
+export function checkLatency({ members, leaseMs }: ControlState, roundTripMs: RoundTrip): Finding[] {
+  const limitMs = maxRoundTripMs(leaseMs);
+  const fix = "Raise pg_replica.failover_timeout_ms to at least four times the round-trip time.";
+  return members
+    .filter(({ id }) => (roundTripMs(id) ?? 0) > limitMs)
+    .map(({ name }) =>
+      warning(
+        "latency",
+        name,
+        `the round trip to ${name} exceeds ${Math.round(limitMs)} ms, a quarter of the lease`,
+        fix,
+      ),
+    );
+}
+
+/** For an untagged node. Patroni's default is 1, so a migrated tag such as 2 was meant to prefer its node. */
+export function checkDefaultPriority(state: ControlState, selfId: NodeId): Finding[] {
+  const self = memberById(state, selfId);
+  if (!isElectable(self)) return [];
+  const priority = self.tags.failoverPriority;
+  const outranked = state.members
+    .filter(
+      (member) => isElectable(member) && member.tags.failoverPriority > 0 && member.tags.failoverPriority < priority,
+    )
+    .map(({ name, tags }) => `${name} (${tags.failoverPriority})`);
+  if (outranked.length === 0) return [];
+  const problem = `failover_priority is not set, and its default of ${priority} outranks ${outranked.join(", ")}`;
+  return [
+    warning("priority", "pg_replica.tags", problem, "Set failover_priority in pg_replica.tags on every data node."),
+  ];
+}

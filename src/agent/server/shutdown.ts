@@ -1,0 +1,156 @@
+/** Leaving: every way in which this agent has its own server stopped. From the first of them on nothing else is done. */
+
+import type { NodeAction } from "../../control/decisions.js";
+import { formatToken } from "../../control/index.js";
+import type { Lsn, Report, Token } from "../../control/types.js";
+import type { RejoinIntent } from "../../postgres/types.js";
+import type { NodeContext } from "../context.js";
+import type { Postmaster, StateStore } from "../environment.js";
+import { describeError } from "../errors.js";
+import type { LeaseKeeper } from "../failover/lease.js";
+import type { Link } from "../process/supervisor-link.js";
+import { sleep } from "../runtime/clock.js";
+
+export interface DepartureOptions extends NodeContext {
+  readonly lease: Pick<LeaseKeeper, "forget">;
+  readonly link: Pick<Link, "expire">;
+  readonly store: Pick<StateStore, "writeFile">;
+  readonly postmaster: Pick<Postmaster, "stop" | "waitForShutdownCheckpoint" | "endBackends">;
+}
+
+/** How long a server may take to stop before it is stopped at once. */
+const stopPatienceMs = 60_000;
+const handoverPatienceMs = 10_000;
+/** PostgreSQL ends when everybody has received all of its WAL, a subscriber that is stopped or far behind, too. */
+const receiverPatienceMs = 2000;
+const insistEveryMs = 500;
+
+export class Departure {
+  readonly #options: DepartureOptions;
+  #underWay: boolean;
+  #rejoining: boolean;
+  #isRestart = false;
+  #stopAskedAtMs = 0;
+
+  constructor(options: DepartureOptions) {
+    this.#options = options;
+    this.#rejoining = options.config().standsInFor === "rejoin";
+    this.#underWay = this.#rejoining;
+  }
+
+  /** From the moment that the server is told to stop, or fenced for a handover. */
+  get isUnderWay(): boolean {
+    return this.#underWay;
+  }
+
+  /** Until the server is there again, whoever runs for this node meanwhile. */
+  get isRejoining(): boolean {
+    return this.#rejoining;
+  }
+
+  /** What a leaving node answers to a recruit. */
+  report(): Exclude<Report, { kind: "position" }> {
+    return this.#rejoining ? { kind: "rejoining" } : { kind: "unable", why: "the server is being stopped" };
+  }
+
+  async demote(): Promise<void> {
+    this.#underWay = true;
+    this.#options.lease.forget();
+    try {
+      await this.#options.link.expire();
+    } finally {
+      // A supervisor that does not answer is no reason to stay: the word runs out by itself.
+      this.#stop("immediate");
+    }
+  }
+
+  /** An operator asked for it. What this node held is given back, as at every stop. */
+  restart(): void {
+    this.#isRestart = true;
+    this.#underWay = true;
+    this.#stop("fast");
+  }
+
+  /** @param unfinished token of an earlier rejoin that is not complete */
+  async rejoin(action: Extract<NodeAction, { type: "rejoin" }>, unfinished: Token | null): Promise<void> {
+    const { selfId, store } = this.#options;
+    const state = this.#options.state();
+    const { primary } = action;
+    const others = state.members.filter(({ kind, id }) => kind === "data" && id !== selfId && id !== primary.id);
+    const intent: RejoinIntent = {
+      format: 1,
+      token: formatToken(action.token),
+      source: { node: primary.name, dsn: primary.dsn },
+      candidates: others.map(({ name, dsn }) => ({ node: name, dsn })),
+      method: action.method,
+      why: action.text,
+      ...(unfinished === null ? {} : { unfinished: formatToken(unfinished) }),
+      timeline: action.timeline,
+      ...(action.unpromotedOn === undefined ? {} : { unpromotedOn: action.unpromotedOn }),
+      ...(action.sharedTimeline === undefined ? {} : { sharedTimeline: action.sharedTimeline }),
+      systemIdentifier: state.systemIdentifier,
+    };
+    await store.writeFile("rejoin.json", `${JSON.stringify(intent, null, 2)}\n`);
+    this.#underWay = true;
+    this.#rejoining = true;
+    this.#stop("fast");
+  }
+
+  /**
+   * @param receivers processes that send WAL to others than the members
+   * @returns the end of the shutdown checkpoint; null: not shut down in time (then the server's end, or the lease's, counts).
+   */
+  async handOver(receivers: readonly number[]): Promise<Lsn | null> {
+    const { log, lease, link, announce, postmaster } = this.#options;
+    this.#underWay = true;
+    // Forgotten first: a confirmation that is still on its way moves nothing any more.
+    lease.forget();
+    try {
+      await link.expire();
+    } finally {
+      this.#stop("fast");
+      // The next primary lets clients wait from here on (`Arrivals`).
+      announce();
+      void this.#endLate(receivers);
+    }
+    try {
+      return await postmaster.waitForShutdownCheckpoint(handoverPatienceMs);
+    } catch (error) {
+      // The word is expired and the token forgotten: nothing is acknowledged here any more, whatever the server does.
+      log.warning(
+        `the server did not shut down in time for the switchover: ${describeError(error)}; stopping it at once`,
+      );
+      this.#stop("immediate");
+      return null;
+    }
+  }
+
+  /** Before the shutdown checkpoint they cost an outage, and after it this node is missing until the last of them has gone. */
+  async #endLate(receivers: readonly number[]): Promise<void> {
+    const { clock, postmaster, log } = this.#options;
+    await sleep(clock, receiverPatienceMs);
+    // A walsender that is blocked in a send exits only on the second signal.
+    for (let left = postmaster.endBackends(receivers); left > 0; left = postmaster.endBackends(receivers)) {
+      log.warning(`ending ${left} replication connections that have not received all WAL in time`);
+      await sleep(clock, insistEveryMs);
+    }
+  }
+
+  /** A hanging archiver or a lost signal must not keep this node out of the cluster for ever. */
+  insist(): void {
+    if (this.#options.clock.now() - this.#stopAskedAtMs < stopPatienceMs) return;
+    if (this.#isRestart) {
+      // Aborting a long shutdown checkpoint would cost a crash recovery and the contents of unlogged tables.
+      this.#options.log.warning("still waiting for the server to shut down for the requested restart");
+      this.#stop("fast");
+      return;
+    }
+    this.#options.log.warning(`the server has not stopped within ${stopPatienceMs} ms; stopping it at once`);
+    this.#stop("immediate");
+  }
+
+  #stop(mode: "fast" | "immediate"): void {
+    this.#stopAskedAtMs = this.#options.clock.now();
+    this.#options.postmaster.stop(mode);
+  }
+}

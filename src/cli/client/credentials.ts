@@ -1,0 +1,98 @@
+/** Credentials of the command-line tool. They are read from files, never from arguments. */
+import { readFile, stat } from "node:fs/promises";
+import { isMissing } from "../../storage/durable-file.js";
+import { parseSecretFile, SecretTextError, significantLines, utf16ByteOrder } from "../../transport/secret-text.js";
+import { CliError, describeError, exitCodes } from "../errors.js";
+
+export interface CredentialFlags {
+  readonly secretFile?: string | undefined;
+  readonly tlsCertFile?: string | undefined;
+  readonly tlsKeyFile?: string | undefined;
+  readonly tlsCaFile?: string | undefined;
+}
+
+export interface CliCredentials {
+  readonly secret: Uint8Array | null;
+  readonly tls: { readonly cert: string; readonly key: string; readonly ca: string } | null;
+}
+
+/** @throws CliError */
+export async function readCredentials(flags: CredentialFlags): Promise<CliCredentials> {
+  return { secret: await readSecret(flags.secretFile), tls: await readTls(flags) };
+}
+
+/** Returns the first secret in the file, or null if no file is named. */
+async function readSecret(file: string | undefined): Promise<Uint8Array | null> {
+  if (isAbsent(file)) return null;
+  const content = await readPrivate(file, "--secret-file");
+  try {
+    return parseSecretFile(content, `${file} (--secret-file)`).secrets[0] ?? null;
+  } catch (error) {
+    throw error instanceof SecretTextError ? new CliError(error.code, error.message, error.hint) : error;
+  }
+}
+
+/**
+ * initdb takes the first line of --pwfile verbatim. Rejects a file in which that line is not the intended password.
+ * @throws CliError
+ */
+export async function checkPasswordFile(file: string | undefined): Promise<void> {
+  if (isAbsent(file)) return;
+  const found = await stat(file).catch((error: unknown) => unreadable(error, "--pwfile"));
+  // A pipe can be read only once.
+  if (found.isFIFO() || found.isCharacterDevice()) return;
+  const problem = passwordFileProblem(await read(file, "--pwfile"));
+  if (problem === null) return;
+  throw new CliError(
+    "no-password",
+    `cannot take the password from ${file} (--pwfile): ${problem}`,
+    "Put only the password in the file, as UTF-8 without a byte order mark.",
+  );
+}
+
+function passwordFileProblem(content: Buffer): string | null {
+  if (utf16ByteOrder(content) !== null || content.includes(0)) return "the file is UTF-16 or binary";
+  if (content.toString().startsWith("\uFEFF")) return "the file begins with a byte order mark";
+  return significantLines(content)[0]?.number === 1 ? null : "the first line is blank or a comment";
+}
+
+async function readTls({ tlsCertFile, tlsKeyFile, tlsCaFile }: CredentialFlags): Promise<CliCredentials["tls"]> {
+  if (isAbsent(tlsCertFile) && isAbsent(tlsKeyFile) && isAbsent(tlsCaFile)) return null;
+  if (isAbsent(tlsCertFile) || isAbsent(tlsKeyFile) || isAbsent(tlsCaFile)) {
+    throw new CliError(
+      "incomplete-tls",
+      "--tls-cert-file, --tls-key-file and --tls-ca-file belong together",
+      "The nodes of a cluster with TLS ask for a certificate too: name all three.",
+    );
+  }
+  return {
+    cert: (await read(tlsCertFile, "--tls-cert-file")).toString(),
+    key: (await readPrivate(tlsKeyFile, "--tls-key-file")).toString(),
+    ca: (await read(tlsCaFile, "--tls-ca-file")).toString(),
+  };
+}
+
+function isAbsent(file: string | undefined): file is undefined {
+  return file === undefined || file === "";
+}
+
+async function readPrivate(file: string, option: string): Promise<Buffer> {
+  const found = await stat(file).catch((error: unknown) => unreadable(error, option));
+  if ((found.mode & 0o007) !== 0) {
+    throw new CliError("open-file", `${file} can be read or written by everybody`, `Run: chmod 600 ${file}`);
+  }
+  return read(file, option);
+}
+
+function read(file: string, option: string): Promise<Buffer> {
+  return readFile(file).catch((error: unknown) => unreadable(error, option));
+}
+
+function unreadable(error: unknown, option: string): never {
+  throw new CliError("unreadable", describeError(error), `Check ${option}.`, exitCodes.refused, { cause: error });
+}
+
+/** A file that an option names is not there (yet). */
+export function isMissingFile(error: unknown): boolean {
+  return error instanceof CliError && error.code === "unreadable" && isMissing(error.cause);
+}

@@ -1,0 +1,75 @@
+/** `pg_replica doctor`: has every node run its readiness checks now, and prints the cause and fix of each problem. */
+import { type Diagnosis, diagnose } from "../../control/diagnosis.js";
+import { type Finding, skipped } from "../../control/findings.js";
+import { describeOutlook, failoverOutlook } from "../../control/outlook.js";
+import type { MemberView } from "../../control/types.js";
+import { parseFindings } from "../../transport/schemas.js";
+import { type AgentClient, findAgent, readView, type TargetOptions } from "../client/agent-client.js";
+import { CliError, exitCodes } from "../errors.js";
+import { isUnknownCommand } from "../manage/preflight.js";
+import { formatted, parseFormat, printable } from "../output/formats.js";
+import type { Terminal } from "../output/terminal.js";
+
+export interface DoctorFlags extends TargetOptions {
+  readonly format?: string;
+  /** Also fail on warnings and on checks that could not run. */
+  readonly strict?: boolean;
+}
+
+const columns = ["node", "check", "level", "subject", "blocks", "problem", "fix"];
+
+/** @throws CliError after printing the report, if it contains errors */
+export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise<void> {
+  const format = parseFormat(flags.format ?? "pretty");
+  const agent = await findAgent(flags);
+  const cached = await readView(agent);
+  const members = await Promise.all(cached.members.map((member) => recheck(agent, member)));
+  const view = { ...cached, members };
+  const outlook = failoverOutlook(view);
+  const findings = diagnose(view);
+  const summary = describeOutlook(outlook);
+  const report = {
+    failover_ready: outlook.ready,
+    candidates: outlook.ready ? outlook.candidates : [],
+    summary,
+    findings,
+  };
+  const rows = findings.map((finding) => ({ ...finding, blocks: finding.blocks.join(",") }));
+  const pretty = () =>
+    [
+      terminal.colors[outlook.ready ? "green" : "red"](printable(summary)),
+      ...(findings.length === 0
+        ? [`All checks passed on ${printable(members.map(({ name }) => name).join(", "))}.`]
+        : []),
+      ...findings.map((finding) => prettyFinding(finding, terminal)),
+    ].join("\n\n");
+  terminal.print(formatted(format, report, [columns, rows], pretty));
+
+  const failed = findings.filter(({ level }) => level === "error" || flags.strict === true).length;
+  if (failed > 0)
+    throw new CliError("not-ready", `${failed} ${failed === 1 ? "problem" : "problems"} found`, "", exitCodes.refused);
+}
+
+/** Checks the named node, or the agent's own. A failure to ask is returned as a finding of level "unknown". */
+export async function freshFindings(agent: AgentClient, node?: string): Promise<readonly Finding[]> {
+  try {
+    return parseFindings(await agent.call("check", { node }));
+  } catch (error) {
+    if (!isUnknownCommand(error)) return [skipped("node", error)];
+    return [skipped("node", "the agent that was asked is older than 0.2.0", "Run this command on an upgraded node.")];
+  }
+}
+
+/** Replaces a member's findings with fresh ones. A node that cannot be checked now keeps its last results. */
+export async function recheck(agent: AgentClient, member: MemberView): Promise<MemberView> {
+  const fresh = await freshFindings(agent, member.name);
+  const notRun = fresh.some(({ check }) => check === "node");
+  return { ...member, problem: null, findings: notRun ? [...(member.findings ?? []), ...fresh] : fresh };
+}
+
+function prettyFinding({ node, check, level, blocks, problem, fix }: Diagnosis, { colors }: Terminal): string {
+  const paint = { error: colors.red, warning: colors.yellow, unknown: colors.dim }[level];
+  const effect = blocks.length === 0 || node === null ? "" : `, blocks ${blocks.join(", ")}`;
+  const title = `${node === null ? "cluster" : `node ${node}`} (${check}${effect})`;
+  return `${paint(level.toUpperCase())} ${printable(title)}\n  Cause: ${printable(problem)}\n  Fix:   ${printable(fix)}`;
+}

@@ -1,0 +1,60 @@
+/** `pg_replica events`: the cluster's history as a stream, one line an event, for programs that act on it. */
+import { setTimeout as delay } from "node:timers/promises";
+import { historyRow } from "../../agent/api/history-row.js";
+import type { HistoryEntry, NodeView } from "../../control/types.js";
+import { findAgent, readView, type TargetOptions } from "../client/agent-client.js";
+import { CliError, describeError } from "../errors.js";
+import { printable } from "../output/formats.js";
+import type { Terminal } from "../output/terminal.js";
+
+export interface EventOptions {
+  readonly format: string;
+  readonly follow: boolean;
+  /** Only events with a greater index; null: all that are kept, or with `follow` only new ones. */
+  readonly since: number | null;
+}
+
+const pollMs = 250;
+
+export async function runEvents(flags: TargetOptions, options: EventOptions, terminal: Terminal): Promise<void> {
+  const show = formatter(options.format);
+  const read = async () => readView(await findAgent(flags));
+  const first = await read();
+  const start = options.since ?? (options.follow ? newest(first) : 0);
+  let seen = print(first, start, show, terminal);
+  if (!options.follow) return;
+  // Ends with SIGINT. The agent ends with its server; what happened meanwhile is in the log, and told when it is back.
+  for (let problem = ""; ; await delay(pollMs)) {
+    try {
+      seen = print(await read(), seen, show, terminal);
+      problem = "";
+    } catch (error) {
+      const why = describeError(error);
+      if (why !== problem) terminal.note(`${why}; trying again`);
+      problem = why;
+    }
+  }
+}
+
+function newest(view: NodeView): number {
+  return view.history.at(-1)?.index ?? 0;
+}
+
+/** @returns the index of the newest event that was told */
+function print(view: NodeView, seen: number, show: (entry: HistoryEntry) => string, terminal: Terminal): number {
+  const fresh = view.history.filter(({ index }) => index > seen);
+  for (const entry of fresh) terminal.print(show(entry));
+  return fresh.at(-1)?.index ?? seen;
+}
+
+function formatter(format: string): (entry: HistoryEntry) => string {
+  if (format === "json") return eventLine;
+  if (format === "pretty")
+    return ({ atMs, kind, text }) => `${new Date(atMs).toISOString()}  ${kind}: ${printable(text)}`;
+  throw new CliError("bad-format", `"${format}" is not a format of events`, "Use json or pretty.");
+}
+
+/** One line of JSON; the names are those of pg_replica.events. */
+export function eventLine(entry: HistoryEntry): string {
+  return JSON.stringify(historyRow(entry));
+}

@@ -1,0 +1,246 @@
+/** `pg_replica explain`: describes the cluster's state and why it did or did not fail over. */
+import { describeFinding, isProblem } from "../../control/findings.js";
+import { exceedsLagLimit, failoverOutlook } from "../../control/outlook.js";
+import { healthyPrimary } from "../../control/progress.js";
+import type { HistoryEntry, MemberView, NodeView } from "../../control/types.js";
+import { type AgentClient, findAgent, readView, type TargetOptions } from "../client/agent-client.js";
+import { slotsLeftBehind } from "../manage/failover.js";
+import { tokenText } from "../output/cluster-output.js";
+import { formatBytes, formatted, parseFormat, printable } from "../output/formats.js";
+import type { Terminal } from "../output/terminal.js";
+import { recheck } from "./doctor.js";
+import { describeClosedNodes, findClosedNodes, findFailedNodes } from "./hba-check.js";
+
+export interface Finding {
+  readonly about: string;
+  readonly text: string;
+}
+
+export async function runExplain(
+  flags: TargetOptions & { readonly format?: string },
+  terminal: Terminal,
+): Promise<void> {
+  const format = parseFormat(flags.format ?? "pretty");
+  const agent = await findAgent(flags);
+  const findings = agent.remote ? explain(await readView(agent)) : await explainLocally(agent);
+  const rows = findings.map((finding) => ({ ...finding }));
+  const pretty = () => findings.map(({ about, text }) => `${terminal.colors.bold(`${about}:`)} ${lines(text)}`);
+  terminal.print(formatted(format, findings, [["about", "text"], rows], () => pretty().join("\n")));
+}
+
+/** On a node's own host its logins are tested again, and a cached login failure must not contradict that test. */
+async function explainLocally(agent: AgentClient): Promise<Finding[]> {
+  const view = await readView(agent);
+  const refusals = await admission(view);
+  const refresh = async (member: MemberView): Promise<MemberView> =>
+    member.findings?.some(({ check }) => check === "login") ? recheck(agent, member) : member;
+  const members = await Promise.all(view.members.map(refresh));
+  return [...explain({ ...view, members }), ...refusals];
+}
+
+/** Multi-line text starts on a new line and is indented. */
+function lines(text: string): string {
+  const each = text.split("\n").map(printable);
+  return each.length === 1 ? (each[0] ?? "") : ["", ...each].join("\n  ");
+}
+
+export function explain(view: NodeView): Finding[] {
+  if (view.self.state === "removed") return [{ about: "Now", text: removed(view.self.name) }];
+  return [
+    { about: "Now", text: now(view) },
+    { about: "Failover", text: why(view) },
+    ...(view.waitingFor === null ? [] : [{ about: "Waiting", text: view.waitingFor }]),
+    ...lastFailover(view),
+    { about: "If the primary fails now", text: ifItFails(view) },
+    ...view.members.flatMap((member) => memberTrouble(member, view)),
+    ...view.members.flatMap(memberProblems),
+    ...(view.self.diverged ? [{ about: view.self.name, text: divergedText }] : []),
+    ...slotsOfPrimary(view),
+    ...view.members.flatMap((member) => idleSlots(member)),
+  ];
+}
+
+/** Tests from this host whether the other servers accept this node's logins. */
+async function admission({ self, members }: NodeView): Promise<Finding[]> {
+  if (members.find(({ name }) => name === self.name)?.role === "witness") return [];
+  const others = members.filter(({ name, role }) => name !== self.name && role !== "stopped");
+  const [closed, failed] = await Promise.all([findClosedNodes(others), findFailedNodes(others)]);
+  const whileFirst = (name: string) => `${self.name}, which can not follow while ${name} is the primary`;
+  return [
+    ...closed.map((node) => ({
+      about: node.name,
+      text: `It does not let in ${whileFirst(node.name)}. These lines are missing\n${describeClosedNodes([node])}`,
+    })),
+    ...failed.map(({ name, isWrongPassword, why }) => ({
+      about: name,
+      text: isWrongPassword
+        ? `It refuses the password of ${whileFirst(name)}: correct the file that "passfile" in pg_replica.advertise_dsn names, on ${self.name}.`
+        : `Its agent answers, and its server does not answer ${whileFirst(name)} (${why}): is its port open to ${self.name}, and pg_replica.advertise_dsn right?`,
+    })),
+  ];
+}
+
+function removed(name: string): string {
+  return `${name} was removed from this cluster and follows nobody: ask another node about that. Stop its server; or stop it, remove its state directory (PGDATA/pg_replica) and start it, so that it joins again.`;
+}
+
+function now(view: NodeView): string {
+  const { self } = view;
+  if (!view.quorum) {
+    return `${self.name} has had no word from a majority of the members within a lease (${view.leaseMs} ms): nobody is promoted by less than a majority, and a primary without one takes no writes.`;
+  }
+  const primary = healthyPrimary(view);
+  if (primary !== undefined) {
+    return `${primary.name} is the primary under token ${tokenText(view.token) ?? "?"}; it renews a lease of ${view.leaseMs} ms through the Raft leader ${view.leader ?? "?"}.`;
+  }
+  return `No node says that it takes writes (phase ${view.phase}).`;
+}
+
+function why(view: NodeView): string {
+  const primary = healthyPrimary(view);
+  switch (view.phase) {
+    case "empty":
+      return "The cluster has not had a primary yet: it waits for its first node.";
+    case "recruit":
+      return `A failover is under way: the lease of the last primary is not renewed any more, and the nodes report how far they are. ${lastText(view, "begin")}`;
+    case "promoted":
+      return `${view.primary ?? "A node"} was chosen and waits until no earlier lease can be running. ${lastText(view, "promote")}`;
+    case "granted":
+      return `${view.primary ?? "A node"} may write as soon as its server is promoted and its marker is written. ${lastText(view, "grant")}`;
+    case "steady":
+      if (!view.quorum) {
+        return "None is begun from here, since no majority of the members is reached. If the others reach each other they may have another primary already: ask one of them.";
+      }
+      if (primary !== undefined) return "None is under way: the primary renews its lease.";
+      if (view.paused) {
+        return `None is begun because automatic failover is paused: ${view.primary ?? "the last primary"} is waited for. "pg_replica resume" ends that, "pg_replica failover --candidate NODE" does it now.`;
+      }
+      if (view.waitingFor !== null) return `None has begun: ${view.waitingFor}`;
+      return `None has begun yet: the lease of ${view.primary ?? "the last primary"} has to run out first (at most ${view.leaseMs} ms after its last renewal).`;
+  }
+}
+
+function lastText(view: NodeView, kind: string): string {
+  return view.history.findLast((entry) => entry.kind === kind)?.text ?? "";
+}
+
+/** The entries of the last promotion, with their times. */
+function lastFailover(view: NodeView): Finding[] {
+  const begin = view.history.findLast((entry) => entry.kind === "begin");
+  if (begin === undefined) return [];
+  const first = firstStep(view.history.filter(({ index }) => index < begin.index)) ?? begin;
+  const opened = view.history.find((entry) => entry.index > begin.index && entry.kind === "opened");
+  const lastIndex = opened?.index ?? Number.POSITIVE_INFINITY;
+  const entries = view.history.filter(
+    ({ index, kind }) => index >= first.index && index <= lastIndex && steps.has(kind),
+  );
+  const text = entries.map((entry) => `${`+${entry.atMs - first.atMs}`.padStart(6)} ms  ${entry.text}`).join("\n");
+  return [{ about: `The last change of primary, at ${new Date(first.atMs).toISOString()}`, text }];
+}
+
+const steps: ReadonlySet<string> = new Set([
+  "handover",
+  "release",
+  "begin",
+  "promote",
+  "grant",
+  "opened",
+  "amendRecruit",
+]);
+
+/** Finds the entry that led to a `begin`, looking no further back than the previous change of primary or attempt at one. */
+function firstStep(earlier: readonly HistoryEntry[]): HistoryEntry | undefined {
+  const boundary = earlier.findLastIndex(({ kind }) => ["opened", "begin", "cancelHandover"].includes(kind));
+  const since = earlier.slice(boundary + 1);
+  return since.findLast(({ kind }) => kind === "handover") ?? since.findLast(({ kind }) => kind === "release");
+}
+
+function ifItFails(view: NodeView): string {
+  if (!view.quorum) return "Only members that reach a majority can say that.";
+  if (view.paused) return 'Nobody takes over until "pg_replica resume": automatic failover is paused.';
+  if (healthyPrimary(view) === undefined) return "The cluster has no primary.";
+  const outlook = failoverOutlook(view);
+  if (!outlook.ready) return `Nobody takes over: ${outlook.problem}. ${outlook.fix}`;
+  const names = outlook.candidates.join(" or ");
+  if (view.synchronous === "quorum")
+    return `${names} takes over, whoever has the most, and no acknowledged commit is lost.`;
+  const limit = view.self.maximumLagOnFailover;
+  const behind = view.members.filter((member) => member.role === "standby" && exceedsLagLimit(member, view));
+  const refused = behind.map(({ name }) => name).join(", ");
+  const lag =
+    refused === ""
+      ? ""
+      : ` ${refused} is further behind than pg_replica.maximum_lag_on_failover (${formatBytes(limit)}) and would not be promoted.`;
+  return `${names} takes over, whoever has the most; commits that no standby has received are lost (asynchronous mode).${lag}`;
+}
+
+function slotsOfPrimary(view: NodeView): Finding[] {
+  const left = slotsLeftBehind(view, null);
+  if (view.primary === null || left === "") return [];
+  const text = `These of its replication slots are not on every standby, and have to be made anew after a change of primary: ${left}.`;
+  return [{ about: view.primary, text }];
+}
+
+/** A former primary keeps its slots after their consumers have moved to the new one. */
+function idleSlots({ name, role, foreignSlots = [] }: MemberView): Finding[] {
+  const idle = role === "standby" ? foreignSlots.filter(({ isIdle }) => isIdle) : [];
+  if (idle.length === 0) return [];
+  const drops = idle.map((slot) => `SELECT pg_drop_replication_slot('${slot.name}');`);
+  const text = "Nobody uses these replication slots, and they keep WAL on its disk. If nobody will, run there";
+  return [{ about: name, text: [text, ...drops].join("\n") }];
+}
+
+const divergedText =
+  "It may hold rows that the cluster has lost, so /replica answers 503 until it follows the current primary.";
+
+function memberProblems({ name, findings = [], mismatches = [], problem }: MemberView): Finding[] {
+  const texts = [
+    ...findings.filter(isProblem).map((finding) => `It ${describeFinding(finding)}. ${finding.fix}`),
+    ...mismatches.map((finding) => `${finding.problem}. ${finding.fix}`),
+  ];
+  // A 0.1.0 agent sends only the summary.
+  if (texts.length === 0 && problem) texts.push(`It ${problem}.`);
+  return texts.map((text) => ({ about: name, text }));
+}
+
+function memberTrouble(member: MemberView, view: NodeView): Finding[] {
+  const isIdle = member.role === "standby" && member.state === "in recovery" && member.maintenance === undefined;
+  // Not streaming is normal while there is no primary.
+  if (isIdle && healthyPrimary(view) === undefined) return [];
+  const trouble = troubleOf(member, view.leaseMs);
+  return trouble === null ? [] : [{ about: member.name, text: trouble }];
+}
+
+function troubleOf(member: MemberView, leaseMs: number): string | null {
+  if (member.maintenance !== undefined) {
+    const since = new Date(member.maintenance.sinceMs).toISOString();
+    return `An operator works on it since ${since}: it is ${member.state}, nobody promotes it and no commit waits for it.`;
+  }
+  if (member.state === "unreachable" && member.lastSeenMs !== null && member.lastSeenMs <= leaseMs) {
+    return "Its agent runs, and its server does not answer it: the server's log says why.";
+  }
+  if (member.state === "unreachable") {
+    const heard = member.lastSeenMs === null ? "never" : `${Math.round(member.lastSeenMs / 1000)} s ago`;
+    const why = member.connectionFailure;
+    const more =
+      why === undefined
+        ? "Is its host up, its server running, its raft_port open?"
+        : `The last attempt to connect to its agent ended with: ${why}`;
+    return `Nothing is heard of it (last: ${heard}). ${more}`;
+  }
+  if (member.state === "rejoining") {
+    return "Its server is being rewound or copied from the primary. The node votes, and can not take over until it streams.";
+  }
+  if (member.role === "standby" && member.state === "in recovery" && member.tags.nofailover) {
+    return "It runs and does not stream: one whose replay is delayed first replays what it has. Otherwise its server's log says why.";
+  }
+  if (member.role === "standby" && member.state !== "streaming") {
+    return `It runs and does not stream (${member.state}): its server's log says why, and "pg_replica explain" on ${member.name} whether it is a pg_hba.conf or a password.`;
+  }
+  if (member.raftRole === "learner") return "It is catching up and does not vote yet.";
+  if (member.pendingRestart) {
+    const names = member.pendingSettings.join(", ");
+    return `${names === "" ? "A setting waits" : `Settings wait (${names})`} for a restart of its server.`;
+  }
+  return null;
+}

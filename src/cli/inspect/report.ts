@@ -1,0 +1,248 @@
+/**
+ * `pg_replica report`: everything that somebody who helps needs to see of a node, in one file, without its secrets. What
+ * can not be collected leaves a note in its place: a report is made when things are broken.
+ */
+import { execFile } from "node:child_process";
+import {
+  accessSync,
+  constants,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
+import { open } from "node:fs/promises";
+import { arch, cpus, freemem, loadavg, release, tmpdir, totalmem } from "node:os";
+import { basename, dirname, isAbsolute, join, resolve } from "node:path";
+import { promisify } from "node:util";
+import colors from "picocolors";
+import type { NodeView } from "../../control/types.js";
+import { lastConfigFile } from "../../postgres/config/settings.js";
+import { runTool } from "../../postgres/server/tools.js";
+import { type AgentClient, findAgent, readView } from "../client/agent-client.js";
+import { CliError, describeError, exitCodes } from "../errors.js";
+import { showCluster, showHistory } from "../output/cluster-output.js";
+import type { Terminal } from "../output/terminal.js";
+import { version } from "../run.js";
+import { findBindir } from "../setup/bindir.js";
+import { explain } from "./explain.js";
+import { redact, secretsNamedIn } from "./redact.js";
+
+export interface ReportFlags {
+  readonly pgdata: string;
+  readonly bindir?: string;
+  readonly configFile?: string;
+  readonly output?: string;
+  readonly log?: readonly string[];
+}
+
+interface Part {
+  readonly name: string;
+  readonly text: string;
+}
+
+interface Place {
+  readonly pgdata: string;
+  readonly bindir: string;
+  readonly configFile: string;
+}
+
+const keptLogBytes = 4 * 1024 * 1024;
+
+export async function runReport(flags: ReportFlags, terminal: Terminal): Promise<void> {
+  const place = placeOf(flags);
+  const output = resolve(
+    flags.output ?? `pg_replica-report-${new Date().toISOString().replaceAll(/[:.]/g, "")}.tar.gz`,
+  );
+  if (existsSync(output)) throw new CliError("exists", `${output} is there already`, "Name another file: --output.");
+  requireWritable(dirname(output));
+  const configuration = configurationFiles(place);
+  const parts = [
+    ...(await clusterParts(place)),
+    ...configuration,
+    ...(await machineParts(place)),
+    stateListing(place),
+    ...(await logParts(place, flags.log ?? [])),
+  ];
+  const secrets = secretsNamedIn(
+    configuration.map(({ text }) => text),
+    (path) => readQuietly(isAbsolute(path) ? path : join(place.pgdata, path)),
+  );
+  const clean = parts.map(({ name, text }) => ({ name, text: redact(text, secrets) }));
+  await pack(output, [{ name: "README", text: contents(clean) }, ...clean]);
+  terminal.print(
+    `${output} has ${clean.length + 1} files; passwords, tokens and secrets were taken out: look before you send it`,
+  );
+}
+
+/** Before the work is done, and in words of our own rather than of tar. */
+function requireWritable(directory: string): void {
+  try {
+    accessSync(directory, constants.W_OK);
+  } catch (error) {
+    const why = `the report can not be written into ${directory}`;
+    throw new CliError("not-writable", why, "Name a file elsewhere: --output.", exitCodes.refused, { cause: error });
+  }
+}
+
+function placeOf(flags: ReportFlags): Place {
+  const pgdata = resolve(flags.pgdata);
+  if (!existsSync(pgdata)) throw new CliError("no-pgdata", `${pgdata} is not there`, "Check -D and PGDATA.");
+  const configFile = flags.configFile ?? lastConfigFile(pgdata) ?? join(pgdata, "postgresql.conf");
+  return { pgdata, bindir: findBindir(flags.bindir), configFile };
+}
+
+function contents(parts: readonly Part[]): string {
+  return [
+    `Report of pg_replica ${version}, made ${new Date().toISOString()}.`,
+    `Values of secrets were replaced. Nothing of the database itself is in it, but what its log says.`,
+    "",
+    ...parts.map(({ name, text }) => `${name}  ${text.length} characters`),
+    "",
+  ].join("\n");
+}
+
+/** What `make` gives, or why there is nothing. */
+async function part(name: string, make: () => Promise<string> | string): Promise<Part> {
+  try {
+    return { name, text: await make() };
+  } catch (error) {
+    return { name, text: `not available: ${describeError(error)}\n` };
+  }
+}
+
+async function clusterParts({ pgdata }: Place): Promise<Part[]> {
+  let agent: AgentClient;
+  let view: NodeView;
+  try {
+    agent = await findAgent({ pgdata });
+    view = await readView(agent);
+  } catch (error) {
+    return [{ name: "cluster.txt", text: `no agent answers here: ${describeError(error)}\n` }];
+  }
+  const plain = colors.createColors(false);
+  const findings = () => explain(view).map(({ about, text }) => `${about}: ${text}`);
+  const others = view.members.filter(({ name }) => name !== view.self.name);
+  return Promise.all([
+    part(
+      "cluster.txt",
+      () => `${showCluster(view, { format: "pretty", colors: plain })}\n\n${findings().join("\n")}\n`,
+    ),
+    part("history.txt", () => `${showHistory(view, "pretty")}\n`),
+    part("view.json", () => json(view)),
+    ...others.map(({ name }) =>
+      part(`members/${name}.json`, async () => json(await agent.call("nodeView", { node: name }))),
+    ),
+  ]);
+}
+
+function json(value: unknown): string {
+  return `${JSON.stringify(value, null, 2)}\n`;
+}
+
+/** Whatever stands where a server's configuration does; their names keep apart what is in several directories. */
+function configurationFiles({ pgdata, configFile }: Place): Part[] {
+  const directories = [...new Set([dirname(configFile), pgdata])];
+  const places = directories.flatMap((directory, index) => [
+    { directory, prefix: index === 0 ? "configuration" : "configuration/data-directory" },
+    { directory: join(directory, "conf.d"), prefix: `configuration/${index === 0 ? "" : "data-directory/"}conf.d` },
+  ]);
+  return places.flatMap(({ directory, prefix }) =>
+    (existsSync(directory) ? readdirSync(directory) : [])
+      .filter((name) => name.endsWith(".conf"))
+      .map((name) => ({ name: `${prefix}/${name}`, text: readQuietly(join(directory, name)) })),
+  );
+}
+
+function readQuietly(path: string): string {
+  try {
+    return readFileSync(path, "utf8");
+  } catch (error) {
+    return `not readable: ${describeError(error)}\n`;
+  }
+}
+
+async function machineParts({ pgdata, bindir }: Place): Promise<Part[]> {
+  const tool = (name: string, args: readonly string[]) =>
+    runTool({ bindir, tool: name, args, environment: { PG_REPLICA_DISABLE: "1" }, cwd: pgdata });
+  const execute = promisify(execFile);
+  return Promise.all([
+    part("versions.txt", async () =>
+      [
+        `pg_replica ${version}`,
+        `Node.js ${process.version}`,
+        ...(await tool("postgres", ["--version"])),
+        `Linux ${release()} ${arch()}, ${cpus().length} processors, ${totalmem()} bytes of memory (${freemem()} free), load ${loadavg().join(" ")}`,
+        existsSync("/etc/os-release") ? readFileSync("/etc/os-release", "utf8") : "",
+      ].join("\n"),
+    ),
+    part("pg_controldata.txt", async () => `${(await tool("pg_controldata", ["-D", pgdata])).join("\n")}\n`),
+    part("disk.txt", async () => (await execute("df", ["-kP", pgdata, join(pgdata, "pg_wal")])).stdout),
+  ]);
+}
+
+/** Names, sizes and times, not what is in them; `meta` and the intent of a rejoin are text. */
+function stateListing({ pgdata }: Place): Part {
+  const directory = join(pgdata, "pg_replica");
+  const rows = (existsSync(directory) ? readdirSync(directory) : []).map((name) => {
+    const { size, mtime, mode } = statSync(join(directory, name));
+    return `${(mode & 0o7777).toString(8)} ${String(size).padStart(12)} ${mtime.toISOString()} ${name}`;
+  });
+  const texts = ["meta", "rejoin.json"].filter((name) => existsSync(join(directory, name)));
+  const text = texts.map((name) => `\n${name}:\n${readQuietly(join(directory, name))}`);
+  return { name: "state-directory.txt", text: [...rows, ...text, ""].join("\n") };
+}
+
+async function logParts({ pgdata }: Place, named: readonly string[]): Promise<Part[]> {
+  // Where the collector writes, and where `init --supervise` and the units of this project's documents do.
+  const current = join(pgdata, "current_logfiles");
+  const collected = existsSync(current)
+    ? readFileSync(current, "utf8")
+        .split("\n")
+        .flatMap((line) => line.split(" ").slice(1))
+    : [];
+  const files = [...named, ...collected.map((file) => resolve(pgdata, file)), `${pgdata}.log`].filter(existsSync);
+  return Promise.all(
+    [...new Set(files.map((file) => resolve(file)))].map((file, index) =>
+      part(`log/${index + 1}-${basename(file)}`, () => tail(file)),
+    ),
+  );
+}
+
+async function tail(file: string): Promise<string> {
+  const handle = await open(file);
+  try {
+    const { size } = await handle.stat();
+    const length = Math.min(size, keptLogBytes);
+    const buffer = Buffer.alloc(length);
+    await handle.read(buffer, 0, length, size - length);
+    const text = buffer.toString("utf8");
+    // The first line may be the end of a longer one, in which a secret would not be recognised.
+    return size > length ? text.slice(text.indexOf("\n") + 1) : text;
+  } finally {
+    await handle.close();
+  }
+}
+
+async function pack(output: string, parts: readonly Part[]): Promise<void> {
+  const directory = mkdtempSync(join(tmpdir(), "pg_replica-report-"));
+  try {
+    for (const { name, text } of parts) writePart(join(directory, "pg_replica-report", name), text);
+    // Before anything is in it, and never through a link or into a file that somebody has put there meanwhile.
+    writeFileSync(output, "", { mode: 0o600, flag: "wx" });
+    await promisify(execFile)("tar", ["-C", directory, "-czf", output, "pg_replica-report"]);
+  } catch (error) {
+    throw new CliError("not-written", `${output}: ${describeError(error)}`, "", exitCodes.failed, { cause: error });
+  } finally {
+    rmSync(directory, { recursive: true, force: true });
+  }
+}
+
+function writePart(path: string, text: string): void {
+  mkdirSync(dirname(path), { recursive: true });
+  writeFileSync(path, text, { mode: 0o600 });
+}

@@ -1,0 +1,52 @@
+/** `add`: a standby server that runs with pg_replica somewhere becomes a member of this cluster. */
+import * as v from "valibot";
+import { type AgentClient, misunderstood, readView } from "../client/agent-client.js";
+import { missingAfter } from "../client/wait-until.js";
+import { CliError, exitCodes } from "../errors.js";
+import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
+
+export interface AddOptions extends ChangeOptions {
+  /** How long to wait until the node votes. */
+  readonly deadlineMs: number;
+}
+
+const addedSchema = v.object({ node: v.string(), memberId: v.nullable(v.number()), text: v.string() });
+
+const pollMs = 200;
+
+export async function runAdd(agent: AgentClient, dsn: string, options: AddOptions, terminal: Terminal): Promise<void> {
+  // Everything is checked there and here before anything is changed.
+  const plan = await call(agent, { dsn, dry_run: true });
+  if (!(await isAgreed(terminal, plan.text, options))) return;
+  const { node, memberId, text } = await call(agent, { dsn });
+  terminal.note(text);
+  await waitUntilVoter(agent, node, memberId, options.deadlineMs);
+  terminal.note(
+    `each node's pg_hba.conf has to let ${node} in, for when it is the primary: "pg_replica explain" on ${node} names the lines that are missing`,
+  );
+  terminal.print(`${node} is a voter of the cluster`);
+}
+
+async function call(
+  agent: AgentClient,
+  args: Readonly<Record<string, unknown>>,
+): Promise<v.InferOutput<typeof addedSchema>> {
+  const answer = v.safeParse(addedSchema, await agent.call("add", args));
+  if (answer.success) return answer.output;
+  throw misunderstood(agent.where, v.summarize(answer.issues).replaceAll("\n", " "));
+}
+
+async function waitUntilVoter(agent: AgentClient, node: string, id: number | null, deadlineMs: number): Promise<void> {
+  const missing = await missingAfter(deadlineMs, pollMs, async () => {
+    const member = (await readView(agent)).members.find((one) => one.id === id);
+    if (member === undefined) return "it is no member";
+    return ["voter", "leader"].includes(member.raftRole) || `it is ${member.raftRole}, ${member.state}`;
+  });
+  if (missing === null) return;
+  throw new CliError(
+    "timeout",
+    `${node} did not become a voter within ${deadlineMs} ms: ${missing}`,
+    "It goes on catching up: see pg_replica list, and that server's log.",
+    exitCodes.failed,
+  );
+}

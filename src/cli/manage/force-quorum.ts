@@ -1,0 +1,179 @@
+/** `force-quorum`: the majority is gone for good; the stopped node that is named goes on as a cluster of its own. */
+import { randomBytes, randomUUID } from "node:crypto";
+import { existsSync, readdirSync } from "node:fs";
+import { join, resolve } from "node:path";
+import {
+  applyCommand,
+  decodeCommand,
+  decodeState,
+  emptyControlState,
+  encodeState,
+  forceQuorum,
+} from "../../control/index.js";
+import type { ControlState } from "../../control/types.js";
+import { lastConfigFile, readStateDirectory } from "../../postgres/config/settings.js";
+import { serversIn } from "../../postgres/prepare/processes.js";
+import { readControlFile } from "../../postgres/server/control-file.js";
+import type { Configuration, PersistentState, Snapshot } from "../../raft/types.js";
+import {
+  finishRefounding,
+  formerStateName,
+  isHalfRefounded,
+  lockStateDir,
+  openRaftStorage,
+  type RefoundStep,
+  readMeta,
+  readSuperseded,
+  refoundStateDir,
+} from "../../storage/index.js";
+import { requireDirectory } from "../client/agent-client.js";
+import { CliError } from "../errors.js";
+import { confirm, type Terminal } from "../output/terminal.js";
+import { findBindir } from "../setup/bindir.js";
+import { describeLosses, findSurvivors, refuseOthers } from "./survivors.js";
+
+const agentPatienceMs = 5000;
+
+export interface ForceQuorumFlags {
+  readonly pgdata: string;
+  readonly bindir?: string;
+  readonly configFile?: string;
+  readonly stateDir?: string;
+  readonly yes?: boolean;
+  readonly dryRun?: boolean;
+}
+
+export async function runForceQuorum(
+  flags: ForceQuorumFlags,
+  terminal: Terminal,
+  onStep: RefoundStep = () => {},
+): Promise<void> {
+  const pgdata = resolve(flags.pgdata);
+  await requireDirectory(pgdata);
+  const bindir = findBindir(flags.bindir);
+  const place = { pgdata, bindir, configFile: flags.configFile ?? lastConfigFile(pgdata) };
+  const stateDir = flags.stateDir === undefined ? await readStateDirectory(place) : resolve(flags.stateDir);
+  if (serversIn(pgdata).length > 0) {
+    throw new CliError(
+      "running",
+      `a server runs in ${pgdata}`,
+      "Stop it and its service, so that it stays down; then run this.",
+    );
+  }
+  if (flags.dryRun === true && (await isHalfRefounded(stateDir))) {
+    terminal.print(`would do: finish what an interrupted run had begun: ${pgdata} becomes a cluster of its own`);
+    return;
+  }
+  if (await finishRefounding(stateDir)) {
+    terminal.print(`finished what an interrupted run had begun: ${pgdata} is a cluster of its own. Start it.`);
+    return;
+  }
+  const meta = await readMeta(stateDir);
+  if (meta === null || meta.raftId === 0) {
+    throw new CliError(
+      "no-node",
+      `${stateDir} belongs to no member of a cluster`,
+      "Name the data directory of a member.",
+    );
+  }
+  refuseHalfRejoined(stateDir);
+  await refuseSuperseded(stateDir);
+  // The agent of a server that was just stopped may still vote; it makes room for whoever asks.
+  const lock = await lockStateDir(stateDir, agentPatienceMs);
+  try {
+    const { initial, state } = await readState(stateDir);
+    const own = state.members.find(({ id }) => id === meta.raftId);
+    const config = lastConfiguration(initial);
+    if (own === undefined || !config.voters.includes(own.id)) {
+      throw new CliError(
+        "no-voter",
+        `${meta.nodeName} was no voter of its cluster when it last heard of it`,
+        "Choose a node that was: pg_replica force-quorum on its data directory.",
+      );
+    }
+    const others = state.members.filter(({ id }) => id !== own.id);
+    const survivors = await findSurvivors(others, own.name, place);
+    refuseOthers(state, config.voters, survivors);
+    const gone = others.map(({ name }) => name);
+    terminal.print(
+      `${own.name} becomes a new cluster of its own, and will be its primary. Given up: ${gone.join(", ")}.`,
+    );
+    terminal.print(
+      "What only those nodes had is lost. They must be off now, and must never be started as they are: two of",
+    );
+    terminal.print(
+      "them could go on as the old cluster, with a second primary. Remove their state, and join them anew.",
+    );
+    for (const line of describeLosses(state, own, readControlFile(pgdata), survivors)) terminal.print(line);
+    if (flags.dryRun === true) return;
+    await confirm(
+      terminal,
+      `make a new cluster of ${own.name} alone, and give up ${gone.join(", ")}`,
+      flags.yes === true,
+    );
+    await replaceState(
+      stateDir,
+      { ...meta, clusterId: randomUUID(), incarnation: randomBytes(8).toString("hex") },
+      initial,
+      state,
+      onStep,
+    );
+  } finally {
+    await lock.release();
+  }
+  terminal.print(
+    `done; the former state is kept in ${join(stateDir, formerStateName)}. Start ${meta.nodeName}, and join the others.`,
+  );
+}
+
+async function replaceState(
+  stateDir: string,
+  meta: NonNullable<Awaited<ReturnType<typeof readMeta>>>,
+  { hardState, snapshot: before, entries }: PersistentState,
+  state: ControlState,
+  onStep: RefoundStep,
+): Promise<void> {
+  const { clusterId, incarnation, raftId: selfId } = meta;
+  // Newer than all that the old cluster can have agreed on with this node's help.
+  const index = (entries.at(-1)?.index ?? before.index) + 1;
+  const term = Math.max(hardState.term, entries.at(-1)?.term ?? 0, before.term) + 1;
+  const next = forceQuorum(state, { selfId, incarnation, clusterId, index, atMs: Date.now() });
+  const config = { voters: [selfId], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
+  const snapshot: Snapshot = { index, term, config, data: encodeState(next) };
+  await refoundStateDir(stateDir, meta, { snapshot, hardState: { term, vote: 0, commit: index } }, onStep);
+}
+
+/** Another survivor goes on in this cluster's place: two of them would be two clusters of one database. */
+async function refuseSuperseded(stateDir: string): Promise<void> {
+  const why = await readSuperseded(stateDir);
+  if (why === null) return;
+  throw new CliError("superseded", why, "Join that cluster: pg_replica join on this node or on an emptied directory.");
+}
+
+function refuseHalfRejoined(stateDir: string): void {
+  const staging = join(stateDir, "staging");
+  const isHalf = existsSync(join(stateDir, "rejoin.json")) || (existsSync(staging) && readdirSync(staging).length > 0);
+  if (!isHalf) return;
+  throw new CliError(
+    "half-rejoined",
+    "this node was about to be rewound or copied again: its data are not those of the cluster",
+    "Choose another survivor.",
+  );
+}
+
+/** Everything in the log counts, committed or not: the others may have gone on from it. */
+async function readState(stateDir: string): Promise<{ initial: PersistentState; state: ControlState }> {
+  const storage = await openRaftStorage(stateDir);
+  const { initial } = storage;
+  await storage.close();
+  const { snapshot, entries } = initial;
+  let state = snapshot.data.length > 0 ? decodeState(snapshot.data) : emptyControlState();
+  for (const entry of entries) {
+    if (entry.type === "data") state = applyCommand(state, decodeCommand(entry.data), entry).state;
+  }
+  return { initial, state };
+}
+
+function lastConfiguration({ snapshot, entries }: PersistentState): Configuration {
+  return entries.reduce((config, entry) => (entry.type === "config" ? entry.config : config), snapshot.config);
+}

@@ -1,0 +1,60 @@
+/** `reload` and `reinit`: what is asked of single servers. */
+import type { MemberView, NodeView } from "../../control/types.js";
+import { type AgentClient, readView } from "../client/agent-client.js";
+import { CliError, describeError, exitCodes } from "../errors.js";
+import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
+import { preflight } from "./preflight.js";
+import { serverNamed, startTime, waitForRestart } from "./restart.js";
+
+/** @param node null: all of them */
+export async function runReload(agent: AgentClient, node: string | null, terminal: Terminal): Promise<void> {
+  const view = await readView(agent);
+  const members = node === null ? view.members.filter(isServer) : [serverNamed(view, node)];
+  // One that can not keeps no other from it.
+  const answers = await Promise.allSettled(members.map(({ name }) => agent.call("reload", { node: name })));
+  for (const answer of answers) if (answer.status === "fulfilled") terminal.print(String(answer.value));
+  const [first, ...others] = answers.flatMap((answer) => (answer.status === "rejected" ? [answer.reason] : []));
+  for (const other of others) terminal.note(describeError(other));
+  if (first !== undefined) throw first;
+}
+
+function isServer({ role, state }: MemberView): boolean {
+  return role !== "witness" && !["unreachable", "stopped", "rejoining"].includes(state);
+}
+
+export interface ReinitOptions extends ChangeOptions {
+  readonly wait: boolean;
+  readonly deadlineMs: number;
+}
+
+export async function runReinit(
+  agent: AgentClient,
+  node: string,
+  options: ReinitOptions,
+  terminal: Terminal,
+): Promise<void> {
+  const view = await readView(agent);
+  checkReinit(view, node);
+  if (options.dryRun) await preflight(agent, { restart: node }, terminal);
+  const what = `throw away the data of ${node} and copy ${view.primary ?? "the primary"} again`;
+  if (!(await isAgreed(terminal, what, options))) return;
+  const before = await startTime(agent, node);
+  terminal.print(String(await agent.call("reinit", { node })));
+  if (!options.wait) return;
+  await waitForRestart(agent, node, before, options.deadlineMs);
+  const { self } = (await agent.call("nodeView", { node })) as NodeView;
+  if (self.rejoinGivenUp === true) {
+    const message = `could not copy the primary: node "${node}" was restarted with its old data`;
+    throw new CliError("not-copyable", message, "See that node's log for the cause.", exitCodes.failed);
+  }
+  terminal.print(`${node} was copied again, and streams`);
+}
+
+function checkReinit(view: NodeView, node: string): void {
+  if (serverNamed(view, node).name !== view.primary) return;
+  throw new CliError(
+    "is-primary",
+    `${node} is the primary: the others are copied from it`,
+    "Switch over to another node first: pg_replica switchover.",
+  );
+}

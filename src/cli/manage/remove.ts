@@ -1,0 +1,72 @@
+/** `remove`: a node leaves the cluster for good. */
+import { healthyPrimary } from "../../control/progress.js";
+import type { MemberView, NodeView } from "../../control/types.js";
+import { type AgentClient, readView } from "../client/agent-client.js";
+import { missingAfter } from "../client/wait-until.js";
+import { CliError, exitCodes } from "../errors.js";
+import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
+import { memberNamed, propose, runFailover } from "./failover.js";
+
+export interface RemoveOptions extends ChangeOptions {
+  /** The primary too: it hands over first. */
+  readonly force: boolean;
+  /** How long to wait until the node is no member any more. */
+  readonly deadlineMs: number;
+}
+
+const pollMs = 100;
+
+export async function runRemove(
+  agent: AgentClient,
+  node: string,
+  options: RemoveOptions,
+  terminal: Terminal,
+): Promise<void> {
+  const before = await readView(agent);
+  const member = checkRemoval(before, node, options.force);
+  const isPrimary = node === before.primary;
+  const cluster = `cluster ${before.clusterId ?? "?"}`;
+  const what = isPrimary
+    ? `hand over from the primary ${node} to the most advanced standby, then remove ${node} from ${cluster}`
+    : `remove ${node}, ${describe(member)}, from ${cluster}`;
+  if (!(await isAgreed(terminal, what, options))) return;
+  if (isPrimary) await handOver(agent, before, options.deadlineMs, terminal);
+  const isGone = async () => {
+    const { self, members } = await readView(agent);
+    // A node that has left is told so, and hears nothing more of the log.
+    return !members.some(({ id }) => id === member.id) || (self.id === member.id && self.state === "removed");
+  };
+  const { deadlineMs } = options;
+  terminal.note(String(await propose(agent, "remove", { node }, { deadlineMs, terminal, isDone: isGone })));
+  const missing = await missingAfter(deadlineMs, pollMs, async () => (await isGone()) || `${node} is a member still`);
+  if (missing !== null) {
+    const hint = "It goes on: commits may still need the node until other standbys stream. See pg_replica list.";
+    throw new CliError("timeout", `not done within ${deadlineMs} ms: ${missing}`, hint, exitCodes.failed);
+  }
+  terminal.print(`${node} is not a member any more`);
+}
+
+/** Its server stops in good order; when it is dead or cut off, this is the failover that is due anyway. */
+async function handOver(agent: AgentClient, before: NodeView, deadlineMs: number, terminal: Terminal): Promise<void> {
+  const kind = healthyPrimary(before) === undefined ? "failover" : "switchover";
+  const options = { candidate: null, allowDataLoss: false, deadlineMs, yes: true, dryRun: false };
+  await runFailover(agent, { ...options, kind }, terminal);
+}
+
+/** @throws CliError when it can be told beforehand that the cluster would refuse */
+function checkRemoval(view: NodeView, node: string, force: boolean): MemberView {
+  const member = memberNamed(view, node);
+  if (!view.members.some(({ id, role }) => id !== member.id && role !== "witness") && member.role !== "witness") {
+    throw new CliError("last-data-node", `${node} is the last node that holds data`, "Join another one first.");
+  }
+  if (node === view.primary && !force) {
+    const hint = "Switch over to another node first (pg_replica switchover), or use --force, which does it.";
+    throw new CliError("is-primary", `${node} is the primary`, hint);
+  }
+  return member;
+}
+
+function describe({ role, state }: MemberView): string {
+  if (role === "witness") return "a witness";
+  return state === "streaming" ? "which streams and will follow no primary any more" : `which is ${state}`;
+}

@@ -1,0 +1,97 @@
+/** Who else of a cluster answers while its majority is thought to be lost: asked before one node is made a new cluster. */
+import { resolve } from "node:path";
+import { compareLsn, isRival, majorityOf, mayLackAcknowledged, nodeName, splitAddress } from "../../control/index.js";
+import type { ControlState, Member, NodeView } from "../../control/types.js";
+import { type Configured, readOwnSetting } from "../../postgres/config/settings.js";
+import type { ControlFileDetails } from "../../postgres/server/control-file.js";
+import type { NodeId } from "../../raft/types.js";
+import { errorCode } from "../../storage/errors.js";
+import { guestRequest } from "../../transport/index.js";
+import { type CliCredentials, readCredentials } from "../client/credentials.js";
+import { CliError } from "../errors.js";
+
+export interface Survivor {
+  readonly member: Member;
+  /** Null: something answers there, and does not say what it knows. */
+  readonly view: Pick<NodeView, "clusterId" | "systemIdentifier" | "self"> | null;
+}
+
+const askTimeoutMs = 3000;
+
+/** With the credentials of the node `asker`, whose configuration is at `place`. @throws CliError, ToolError */
+export async function findSurvivors(others: readonly Member[], asker: string, place: Configured): Promise<Survivor[]> {
+  const credentials = await nodeCredentials(place);
+  const answers = await Promise.all(others.map((member) => ask(member, asker, credentials)));
+  return answers.filter((answer) => answer !== null);
+}
+
+/** Anything that answers there counts as alive: only silence can be a dead host. */
+async function ask(member: Member, name: string, credentials: CliCredentials): Promise<Survivor | null> {
+  const place = { ...splitAddress(member.address), ...credentials, timeoutMs: askTimeoutMs, name };
+  try {
+    const answer = await guestRequest(place, { kind: "command", command: "view", args: {} });
+    return { member, view: answer.ok ? (answer.result as NodeView) : null };
+  } catch (error) {
+    const code = errorCode(error);
+    return code === "TRANSPORT_DENIED" || code === "TRANSPORT_PROTOCOL" ? { member, view: null } : null;
+  }
+}
+
+async function nodeCredentials(place: Configured): Promise<CliCredentials> {
+  const read = async (name: string) => {
+    const file = await readOwnSetting({ ...place, name: `pg_replica.${name}` });
+    return file === "" ? undefined : resolve(place.pgdata, file);
+  };
+  const [secretFile, tlsCertFile, tlsKeyFile, tlsCaFile] = await Promise.all(
+    ["secret_file", "tls_cert_file", "tls_key_file", "tls_ca_file"].map(read),
+  );
+  return readCredentials({ secretFile, tlsCertFile, tlsKeyFile, tlsCaFile });
+}
+
+/** @throws CliError when the old cluster can go on by itself, as far as can be seen from here, or has a successor already */
+export function refuseOthers(state: ControlState, voters: readonly NodeId[], survivors: readonly Survivor[]): void {
+  const successor = survivors.find(({ view }) => view !== null && isRival(view, state, state.superseded));
+  if (successor !== undefined) {
+    throw new CliError(
+      "superseded",
+      `${successor.member.name} is alive in cluster ${successor.view?.clusterId}, which was made of this one's data: another one would be a second primary`,
+      "Join that cluster: pg_replica join on this node or on an emptied directory.",
+    );
+  }
+  const alive = survivors.filter(({ member }) => voters.includes(member.id));
+  if (alive.length + 1 < majorityOf(voters.length)) return;
+  const who =
+    alive.length === 0
+      ? "this node alone is"
+      : `${alive.map(({ member }) => member.name).join(", ")} and this node are`;
+  throw new CliError(
+    "majority",
+    `${who} a majority of ${voters.length} voter${voters.length === 1 ? "" : "s"}: nothing is lost`,
+    "Start this node's server instead. To give nodes up that are alive, use pg_replica remove.",
+  );
+}
+
+/** What an operator has to know to choose the right survivor. */
+export function describeLosses(
+  state: ControlState,
+  own: Member,
+  { minRecoveryPoint, checkpointLsn }: Pick<ControlFileDetails, "minRecoveryPoint" | "checkpointLsn">,
+  survivors: readonly Survivor[],
+): string[] {
+  const lines: string[] = [];
+  if (mayLackAcknowledged(state, own.id)) {
+    const { acks, members } = state.durability;
+    const names = members.filter((id) => id !== own.id).map((id) => nodeName(state, id));
+    lines.push(
+      `Quorum mode was on: commits were acknowledged that ${acks + 1} of ${members.length} nodes had. Some may be on ${names.join(", ")} only.`,
+    );
+  }
+  const least = compareLsn(minRecoveryPoint, checkpointLsn) > 0 ? minRecoveryPoint : checkpointLsn;
+  for (const { member, view } of survivors) {
+    if (member.kind === "witness") continue;
+    const has = view?.self.receiveLsn ?? view?.self.replayLsn ?? null;
+    const position = has === null ? "" : ` and has WAL up to ${has}, ${own.name} up to ${least} at least`;
+    lines.push(`${member.name} is alive${position}: if it has more, make the new cluster of that one.`);
+  }
+  return lines;
+}

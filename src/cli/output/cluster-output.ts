@@ -1,0 +1,258 @@
+/** The cluster as `list`, `topology`, `history` and `uri` show it. Pure. */
+import type { Colors } from "picocolors/types.js";
+import { historyRow } from "../../agent/api/history-row.js";
+import { describeOutlook, failoverOutlook } from "../../control/outlook.js";
+import { healthyPrimary } from "../../control/progress.js";
+import type { MemberView, NodeView } from "../../control/types.js";
+import { bracketed } from "../../control/view.js";
+import { CliError } from "../errors.js";
+import { type Cell, type Format, formatBytes, formatted, prettyTable, printable, type Rows } from "./formats.js";
+
+export interface ShowOptions {
+  readonly format: Format;
+  readonly colors: Colors;
+  /** Standbys below their primary, as in patronictl topology. */
+  readonly topology?: boolean;
+}
+
+/** The primary first, then by name. */
+function sorted(view: NodeView): MemberView[] {
+  const rank = (member: MemberView) => (member.role === "primary" ? 0 : 1);
+  return [...view.members].sort((a, b) => rank(a) - rank(b) || (a.name < b.name ? -1 : 1));
+}
+
+export function showCluster(view: NodeView, options: ShowOptions): string {
+  const members = sorted(view);
+  return formatted(options.format, clusterData(view, members), [Object.keys(dataOf), members.map(memberData)], () =>
+    prettyCluster(view, members, options),
+  );
+}
+
+function clusterData(view: NodeView, members: readonly MemberView[]): Record<string, unknown> {
+  return {
+    cluster: view.clusterId,
+    system_identifier: view.systemIdentifier,
+    primary: healthyPrimary(view)?.name ?? null,
+    leader: view.leader,
+    token: tokenText(view.token),
+    phase: view.phase,
+    synchronous: view.synchronous,
+    paused: view.paused,
+    scheduled_switchover: view.scheduled ? scheduledText(view.scheduled) : null,
+    quorum: view.quorum,
+    failover_ready: failoverOutlook(view).ready,
+    waiting_for: view.waitingFor,
+    members: members.map(memberData),
+  };
+}
+
+const dataOf: Readonly<Record<string, (member: MemberView) => Cell>> = {
+  member: ({ name }) => name,
+  host: ({ host }) => host,
+  port: ({ port }) => port,
+  role: ({ role }) => role,
+  state: ({ state }) => state,
+  timeline: ({ timeline }) => timeline,
+  lsn: ({ lsn }) => lsn,
+  lag_bytes: ({ lagBytes }) => lagBytes,
+  raft_role: ({ raftRole }) => raftRole,
+  sync_state: ({ syncState }) => syncState,
+  tags: tagText,
+  pending_restart: ({ pendingRestart }) => pendingRestart,
+  receive_lsn: ({ receiveLsn }) => receiveLsn,
+  receive_lag_bytes: ({ receiveLagBytes }) => receiveLagBytes,
+  pending_settings: ({ pendingSettings }) => pendingSettings.join(", "),
+  version: ({ version }) => version,
+  problem: ({ problem }) => problem,
+  maintenance_since: ({ maintenance }) => (maintenance === undefined ? null : isoTime(maintenance.sinceMs)),
+};
+
+function memberData(member: MemberView): Record<string, Cell> {
+  return Object.fromEntries(Object.entries(dataOf).map(([key, of]) => [key, of(member)]));
+}
+
+function prettyCluster(view: NodeView, members: readonly MemberView[], options: ShowOptions): string {
+  const { colors } = options;
+  const rows = members.map((member) => prettyMember(member, options.topology === true));
+  const columns = [
+    { key: "member", title: "Member" },
+    { key: "host", title: "Host" },
+    { key: "role", title: "Role" },
+    { key: "state", title: "State" },
+    { key: "timeline", title: "TL", right: true },
+    { key: "receiveLsn", title: "Receive LSN", right: true },
+    { key: "receiveLag", title: "Lag", right: true },
+    { key: "replayLsn", title: "Replay LSN", right: true },
+    { key: "replayLag", title: "Lag", right: true },
+    { key: "raft", title: "Raft" },
+    ...optionalColumn(rows, "pending", "Pending restart"),
+    ...optionalColumn(rows, "tags", "Tags"),
+  ];
+  const title = `Cluster: ${view.clusterId ?? "(none yet)"} (${view.systemIdentifier ?? "?"})`;
+  const paint = (row: number, text: string) => memberColor(members[row], colors)(text);
+  return [prettyTable(title, { columns, rows }, paint), ...readinessFooter(view, colors), ...footer(view, colors)].join(
+    "\n",
+  );
+}
+
+function optionalColumn(rows: ReadonlyArray<Record<string, Cell>>, key: string, title: string): Rows["columns"] {
+  return rows.some((row) => row[key] !== "") ? [{ key, title }] : [];
+}
+
+function prettyMember(member: MemberView, topology: boolean): Record<string, Cell> {
+  const primary = member.role === "primary";
+  return {
+    member: topology && !primary ? `+ ${member.name}` : member.name,
+    host: `${bracketed(member.host)}:${member.port}`,
+    role: roleText(member),
+    state: stateText(member),
+    timeline: member.timeline,
+    ...positions(member),
+    raft: member.raftRole,
+    pending: pendingText(member),
+    tags: tagText(member),
+  };
+}
+
+function stateText({ state, rejoinPercent }: MemberView): string {
+  return rejoinPercent === undefined ? state : `${state}, ${rejoinPercent} %`;
+}
+
+/** The primary's written position stands where the others' received ones do. */
+function positions(member: MemberView): Record<string, Cell> {
+  const { role, lsn, receiveLsn, lagBytes, receiveLagBytes } = member;
+  if (role === "witness") return { receiveLsn: "", receiveLag: "", replayLsn: "", replayLag: "" };
+  if (role === "primary") return { receiveLsn: lsn ?? "unknown", receiveLag: "", replayLsn: "", replayLag: "" };
+  return {
+    receiveLsn: receiveLsn ?? "unknown",
+    receiveLag: lagText(receiveLagBytes),
+    replayLsn: lsn ?? "unknown",
+    replayLag: lagText(lagBytes),
+  };
+}
+
+function lagText(bytes: number | null): string {
+  return bytes === null ? "unknown" : formatBytes(bytes);
+}
+
+/** `*` of an agent that does not say which settings wait. */
+function pendingText(member: MemberView): string {
+  if (!member.pendingRestart) return "";
+  return member.pendingSettings.length === 0 ? "*" : member.pendingSettings.join(", ");
+}
+
+function roleText(member: MemberView): string {
+  switch (member.role) {
+    case "primary":
+      return "Primary";
+    case "standby":
+      if (member.syncState === "sync") return "Sync Standby";
+      return member.syncState === "quorum" ? "Quorum Standby" : "Replica";
+    case "promoting":
+      return "Promoting";
+    case "witness":
+      return "Witness";
+    case "stopped":
+      return "Stopped";
+  }
+}
+
+function tagText(member: MemberView): string {
+  const { nofailover, nosync, noloadbalance, failoverPriority } = member.tags;
+  return [
+    member.maintenance === undefined ? "" : "maintenance",
+    nofailover ? "nofailover" : "",
+    nosync ? "nosync" : "",
+    noloadbalance ? "noloadbalance" : "",
+    failoverPriority === 100 ? "" : `failover_priority=${failoverPriority}`,
+  ]
+    .filter((tag) => tag !== "")
+    .join(", ");
+}
+
+function memberColor(member: MemberView | undefined, colors: Colors): (text: string) => string {
+  if (member === undefined) return (text) => text;
+  if (member.role === "primary") return colors.green;
+  if (member.maintenance !== undefined) return colors.yellow;
+  if (member.state === "streaming" || member.role === "witness") return (text) => text;
+  return member.state === "stopped" || member.state === "unreachable" ? colors.red : colors.yellow;
+}
+
+function footer(view: NodeView, colors: Colors): string[] {
+  const lines: string[] = [];
+  if (view.self.state === "removed") {
+    lines.push(colors.red(` ${printable(view.self.name)} was removed from this cluster: this is what it knew then`));
+  }
+  if (!view.quorum) {
+    lines.push(colors.red(` No majority of the members is reached from ${printable(view.self.name)}: this may be old`));
+  }
+  if (view.phase !== "steady" && view.phase !== "empty") {
+    lines.push(colors.yellow(` A failover is in progress (${view.phase})`));
+  }
+  if (view.waitingFor !== null) lines.push(colors.yellow(` ${printable(view.waitingFor)}`));
+  if (view.scheduled) lines.push(colors.yellow(` ${printable(scheduledText(view.scheduled))}`));
+  for (const { name, problem, maintenance } of view.members) {
+    if (problem) lines.push(colors.yellow(` ${printable(name)} ${printable(problem)}`));
+    if (maintenance === undefined) continue;
+    const text = `${name} is in maintenance since ${isoTime(maintenance.sinceMs)}: pg_replica maintenance off ${name} ends it`;
+    lines.push(colors.yellow(` ${printable(text)}`));
+  }
+  if (view.paused) lines.push(colors.red(" Paused: no automatic failover"));
+  return lines;
+}
+
+function readinessFooter(view: NodeView, colors: Colors): string[] {
+  // The footer already reports these states.
+  if (!view.quorum || view.paused || view.phase !== "steady") return [];
+  const outlook = failoverOutlook(view);
+  if (outlook.ready && !view.members.some(({ problem }) => problem)) return [];
+  const paint = outlook.ready ? colors.yellow : colors.red;
+  return [paint(` ${printable(describeOutlook(outlook))} Run "pg_replica doctor" for details.`)];
+}
+
+function isoTime(atMs: number): string {
+  return new Date(atMs).toISOString();
+}
+
+function scheduledText({ atMs, from, to }: NonNullable<NodeView["scheduled"]>): string {
+  const candidate = to === null ? "" : `, to: ${to}`;
+  return `Switchover scheduled at: ${isoTime(atMs)}, from: ${from}${candidate}`;
+}
+
+export function tokenText(token: NodeView["token"]): string | null {
+  return token === null ? null : `${token.term}.${token.index}`;
+}
+
+export function showHistory(view: NodeView, format: Format): string {
+  const rows = view.history.map(historyRow);
+  const keys = ["index", "at", "kind", "token", "node", "lost_bytes", "lost_transactions", "description"];
+  const columns = [
+    { key: "at", title: "Time" },
+    { key: "kind", title: "Kind" },
+    { key: "token", title: "Token" },
+    { key: "node", title: "Node" },
+    { key: "description", title: "Description" },
+  ];
+  return formatted(format, rows, [keys, rows], () => prettyTable("", { columns, rows }, (_, text) => text));
+}
+
+export interface UriOptions {
+  readonly dbname: string;
+  readonly user: string | null;
+}
+
+/** Without one, libpq waits some two minutes for a host that is gone before it tries the next. */
+const connectTimeoutSeconds = 3;
+
+/**
+ * One URL that always leads to the primary: libpq tries the hosts in turn.
+ * @throws CliError when the cluster has no data node.
+ */
+export function clientUri(view: NodeView, options: UriOptions): string {
+  const hosts = sorted(view)
+    .filter((member) => member.role !== "witness")
+    .map(({ host, port }) => `${host.includes(":") ? bracketed(host) : encodeURIComponent(host)}:${port}`);
+  if (hosts.length === 0) throw new CliError("no-members", "the cluster has no data node yet", "", 1);
+  const user = options.user === null ? "" : `${encodeURIComponent(options.user)}@`;
+  return `postgresql://${user}${hosts.join(",")}/${encodeURIComponent(options.dbname)}?target_session_attrs=read-write&connect_timeout=${connectTimeoutSeconds}`;
+}

@@ -1,0 +1,127 @@
+/** `prepare`: brings the data directory back onto the primary's history before a start, when that was asked for. */
+import { existsSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { type Configured, lastConfigFile, readOwnSetting, readStateDirectory } from "../../postgres/config/settings.js";
+import { keepOutWithoutLibrary } from "../../postgres/config/standby-signal.js";
+import type { PrepareOutcome } from "../../postgres/prepare/index.js";
+import { errorCode } from "../../storage/errors.js";
+import { CliError, describeError, exitCodes } from "../errors.js";
+import { ProgressBar } from "../output/progress.js";
+import type { Terminal } from "../output/terminal.js";
+import type { PrepareFlags } from "../program.js";
+import { findBindir } from "../setup/bindir.js";
+import { configuredRate } from "../setup/rate.js";
+import { StandIn, type StandInOptions, voteWhileMissed } from "./vote-only.js";
+
+/** Another run can not mend these. */
+const refusals: ReadonlySet<string> = new Set([
+  "PREPARE_NOT_A_DATA_DIRECTORY",
+  "PREPARE_WRONG_USER",
+  "PREPARE_NO_STATE_DIRECTORY",
+  "PREPARE_CLONE_PENDING",
+  "PREPARE_MOUNT_POINT",
+  "TOOL_NOT_FOUND",
+]);
+
+const hints: Readonly<Record<string, string>> = {
+  PREPARE_NOT_A_DATA_DIRECTORY: "Check -D and PGDATA.",
+  PREPARE_WRONG_USER: "Run this as the server's user.",
+  EACCES: "Make the data directory and all that is in it owned by the server's user, then run this again.",
+  EIO: "The disk fails: see the kernel's log. On another one, empty the directory and run pg_replica join.",
+  EROFS: "Nothing is lost: see why the volume is read-only (the kernel's log), mount it anew, and run this again.",
+};
+
+export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promise<void> {
+  const { prepare } = await import("../../postgres/prepare/index.js");
+  const warn = (text: string) => terminal.note(`warning: ${text}`);
+  const bar = new ProgressBar(terminal);
+  // A reload is for the server. Without this it would end a rewind half-way.
+  process.on("SIGHUP", () => undefined);
+  const pgdata = resolve(flags.pgdata);
+  const bindir = findBindir(flags.bindir);
+  const usualStateDir = flags.stateDir ?? join(pgdata, "pg_replica");
+  try {
+    const configFile = flags.configFile ?? lastConfigFile(pgdata);
+    const settings = readSettings(flags, whereConfigured(pgdata, bindir, configFile));
+    const {
+      stateDir = usualStateDir,
+      maxRateKb,
+      libraries,
+    } = await settings.catch(async (error: unknown) => {
+      // The same mistake may be in the configuration of every standby, and the primary would be left alone.
+      await vote({ stateDir: usualStateDir, warn }, 0);
+      throw error;
+    });
+    const outcome = await prepare({
+      pgdata,
+      bindir,
+      maxRateKb,
+      stateDir,
+      configFile,
+      log: (level, message) => terminal.note(`${level}: ${message}`),
+      onProgress: (step, progress) => bar.update(step, progress),
+      assist: (directory) => new StandIn({ stateDir: directory, warn }),
+    });
+    bar.end();
+    if (libraries !== null && keepOutWithoutLibrary(pgdata, stateDir, libraries)) {
+      terminal.note(
+        "warning: shared_preload_libraries does not name pg_replica: this server starts as a plain standby that follows nobody, since it could be a second primary. Put pg_replica back, and restart it",
+      );
+    }
+    if (outcome.action !== "none") terminal.note(describeOutcome(outcome));
+    await voteAfterFailure(pgdata, { stateDir, warn });
+  } catch (error) {
+    bar.end();
+    if (error instanceof CliError) throw error;
+    const code = errorCode(error) ?? "prepare-failed";
+    const exitCode = refusals.has(code) ? exitCodes.refused : exitCodes.failed;
+    const again = exitCode === exitCodes.failed ? "Nothing is lost: run pg_replica prepare again." : undefined;
+    const hint = hints[code] ?? again;
+    throw new CliError(code, describeError(error), hint, exitCode, { cause: error });
+  }
+}
+
+function describeOutcome({ action, sourceNode, why }: PrepareOutcome): string {
+  return action === "given-up"
+    ? "given up: the server starts with its old data, and its agent requests the rejoin again if it is still needed"
+    : `${action}${sourceNode === null ? "" : ` from ${sourceNode}`}: ${why}`;
+}
+
+/** Right before a start, which is put off when the last one has failed and the others need this node's vote. */
+async function voteAfterFailure(pgdata: string, options: StandInOptions): Promise<void> {
+  const { failedStartAgoMs, noteStart } = await import("../../postgres/prepare/index.js");
+  try {
+    const failedAgoMs = failedStartAgoMs(pgdata, options.stateDir);
+    if (failedAgoMs !== null) await vote(options, failedAgoMs);
+    noteStart(pgdata, options.stateDir);
+  } catch (error) {
+    // On a full disk, say. The server may start all the same.
+    options.warn(`if this start fails, this node may not vote afterwards: ${describeError(error)}`);
+  }
+}
+
+async function vote(options: StandInOptions, failedAgoMs: number): Promise<void> {
+  const { standInFile } = await import("../../postgres/prepare/index.js");
+  // Else this is no member yet.
+  if (existsSync(join(options.stateDir, standInFile))) await voteWhileMissed(options, failedAgoMs);
+}
+
+/** What the configuration says; null: there is none to start with. */
+async function readSettings(flags: PrepareFlags, configured: Configured | null) {
+  // The default place is looked at then; the server itself refuses to start while a rejoin is due.
+  if (configured === null) return { stateDir: flags.stateDir, maxRateKb: flags.maxRate ?? 0, libraries: null };
+  const [stateDir, maxRateKb, libraries] = await Promise.all([
+    flags.stateDir ?? readStateDirectory(configured),
+    // Also when nothing is to be done: a value that is refused is told at once, not on the day of a rejoin.
+    flags.maxRate ?? readOwnSetting({ ...configured, name: rateSetting }).then(configuredRate),
+    readOwnSetting({ ...configured, name: "shared_preload_libraries" }),
+  ]);
+  return { stateDir, maxRateKb, libraries };
+}
+
+const rateSetting = "pg_replica.rebuild_max_rate";
+
+function whereConfigured(pgdata: string, bindir: string, configFile: string | undefined): Configured | null {
+  const isThere = configFile !== undefined || existsSync(join(pgdata, "postgresql.conf"));
+  return isThere ? { pgdata, bindir, configFile } : null;
+}

@@ -1,0 +1,167 @@
+/**
+ * `pg_replica supervise`: a minimal service manager. It runs `prepare` before each start and restarts the server whenever
+ * it exits. SIGTERM and SIGINT request a fast shutdown, which may take any time; SIGQUIT requests an immediate one.
+ */
+import { type ChildProcess, spawn } from "node:child_process";
+import { openSync, writeSync } from "node:fs";
+import { join } from "node:path";
+import { lastConfigFile } from "../../postgres/config/settings.js";
+import { isServerRunning } from "../../postgres/server/postmaster.js";
+import { CliError, exitCodes } from "../errors.js";
+import { configOption } from "../setup/node-options.js";
+
+export interface SuperviseOptions {
+  readonly pgdata: string;
+  readonly bindir: string;
+  /** postgresql.conf when it is outside of PGDATA; default: what the server was last started with. */
+  readonly configFile?: string | undefined;
+  readonly restartDelayMs: number;
+  /** File that gets everything the server and this supervisor say; null: standard error. */
+  readonly logFile: string | null;
+  /** How this program is started again for `prepare`: program and first arguments. */
+  readonly self: readonly string[];
+}
+
+const maxRestartDelayMs = 10_000;
+/** A start that lasts this long, including `prepare`, resets the restart backoff. */
+const stableMs = 3000;
+const slowStopMs = 30_000;
+
+/** @throws CliError if a server is already running, because two supervisors would compete to restart it */
+export async function supervise(options: SuperviseOptions): Promise<number> {
+  if (isServerRunning(options.pgdata)) {
+    throw new CliError("running", `a server runs in ${options.pgdata} already`, "Stop it and its service first.");
+  }
+  return new Supervisor(options).run();
+}
+
+class Supervisor {
+  readonly #options: SuperviseOptions;
+  /** Handed to the children as it is: what they write stays complete whatever happens to this process. */
+  readonly #logFd: number;
+  /** What tells both prepare and postgres where postgresql.conf is; empty when it is in PGDATA. */
+  readonly #configOption: readonly string[];
+  #child: ChildProcess | null = null;
+  #childIsServer = false;
+  #stopping = false;
+  #wake: (() => void) | null = null;
+  #slowStopTimer: NodeJS.Timeout | null = null;
+
+  constructor(options: SuperviseOptions) {
+    this.#options = options;
+    this.#logFd = options.logFile === null ? process.stderr.fd : openSync(options.logFile, "a", 0o600);
+    const configFile = options.configFile ?? lastConfigFile(options.pgdata);
+    this.#configOption = configFile === undefined ? [] : [configOption(configFile)];
+  }
+
+  /** Runs until SIGTERM, SIGINT or SIGQUIT. @returns the exit code */
+  async run(): Promise<number> {
+    process.on("SIGTERM", () => this.#stop());
+    process.on("SIGINT", () => this.#stop());
+    process.on("SIGQUIT", () => this.#stopImmediately());
+    process.on("SIGHUP", () => this.#forward("SIGHUP"));
+    let quickEnds = 0;
+    while (!this.#stopping) {
+      const beganMs = performance.now();
+      const prepared = await this.#prepare();
+      if (this.#stopping) break;
+      if (prepared === exitCodes.refused) {
+        this.#say("prepare refused to go on: an operator has to act. This supervisor ends.");
+        return exitCodes.refused;
+      }
+      if (prepared === exitCodes.done) await this.#runServer();
+      if (this.#stopping) break;
+      // One quick end is normal (a rejoin stops the server at once); a row of them backs off.
+      quickEnds = performance.now() - beganMs >= stableMs ? 0 : quickEnds + 1;
+      const delayMs = this.#options.restartDelayMs * 1.5 ** Math.max(0, quickEnds - 1);
+      await this.#pause(Math.min(delayMs, maxRestartDelayMs));
+    }
+    this.#say("stopped");
+    return exitCodes.done;
+  }
+
+  async #prepare(): Promise<number> {
+    const [program = process.execPath, ...first] = this.#options.self;
+    const { bindir, pgdata } = this.#options;
+    const args = [...first, "prepare", "-D", pgdata, "--bindir", bindir, ...this.#configOption];
+    const code = await this.#runChild(program, args, false);
+    if (code !== exitCodes.done) this.#say(`prepare ended with ${code}`);
+    return code;
+  }
+
+  async #runServer(): Promise<void> {
+    const { bindir, pgdata } = this.#options;
+    const code = await this.#runChild(join(bindir, "postgres"), ["-D", pgdata, ...this.#configOption], true);
+    this.#say(`the server ended with ${code}`);
+  }
+
+  /** @returns the exit status; an end by a signal counts as 1 */
+  async #runChild(program: string, args: readonly string[], isServer: boolean): Promise<number> {
+    const child = spawn(program, args, { stdio: ["ignore", this.#logFd, this.#logFd] });
+    this.#child = child;
+    this.#childIsServer = isServer;
+    const code = await new Promise<number>((resolve) => {
+      child.on("error", (error) => {
+        this.#say(`${program}: ${error.message}`);
+        resolve(exitCodes.failed);
+      });
+      child.on("exit", (status, signal) => {
+        if (signal !== null) this.#say(`${program} was ended by ${signal}`);
+        resolve(status ?? exitCodes.failed);
+      });
+    });
+    this.#child = null;
+    if (this.#slowStopTimer !== null) clearInterval(this.#slowStopTimer);
+    this.#slowStopTimer = null;
+    return code;
+  }
+
+  #stop(): void {
+    if (this.#stopping) return;
+    this.#stopping = true;
+    this.#wake?.();
+    if (this.#child === null) return;
+    this.#forward(this.#childIsServer ? "SIGINT" : "SIGTERM");
+    this.#slowStopTimer = setInterval(() => this.#onSlowStop(), slowStopMs);
+  }
+
+  #onSlowStop(): void {
+    if (this.#childIsServer) {
+      // Interrupting the shutdown checkpoint would cause crash recovery and could leave WAL unsent or unarchived.
+      this.#say(
+        `waiting for the server to shut down; for an immediate shutdown, send SIGQUIT to process ${process.pid}`,
+      );
+      return;
+    }
+    // prepare records each step and resumes at the next start.
+    this.#say(`prepare did not exit within ${slowStopMs} ms; killing it`);
+    this.#forward("SIGKILL");
+  }
+
+  #stopImmediately(): void {
+    if (this.#childIsServer) this.#forward("SIGQUIT");
+    this.#stop();
+  }
+
+  #forward(signal: NodeJS.Signals): void {
+    this.#child?.kill(signal);
+  }
+
+  #pause(ms: number): Promise<void> {
+    return new Promise((resolve) => {
+      const timer = setTimeout(resolve, ms);
+      this.#wake = () => {
+        clearTimeout(timer);
+        resolve();
+      };
+    });
+  }
+
+  #say(text: string): void {
+    try {
+      writeSync(this.#logFd, `${new Date().toISOString()} pg_replica supervise: ${text}\n`);
+    } catch {
+      // The log's volume is full or broken: the server is to be kept running all the same.
+    }
+  }
+}

@@ -1,0 +1,116 @@
+/** The agent that votes for this node while its server is down, as a process beside `prepare` (src/agent/process/vote-only.ts). */
+import { type ChildProcess, spawn } from "node:child_process";
+import type { Assistant } from "../../postgres/prepare/index.js";
+import { exitCodes } from "../errors.js";
+import type { CopyProgress } from "../output/progress.js";
+import { ownProgram } from "../run.js";
+
+export interface StandInOptions {
+  readonly stateDir: string;
+  /** Before a start: it ends by itself when the others can do without its vote, and has one attempt. */
+  readonly whileMissed?: boolean;
+  /** Program and first arguments of pg_replica. */
+  readonly program?: readonly string[];
+  readonly warn: (text: string) => void;
+}
+
+/** It ends within milliseconds, unless it is frozen. */
+const endPatienceMs = 2000;
+const firstRetryMs = 1000;
+const longestRetryMs = 60_000;
+
+export class StandIn implements Assistant {
+  readonly #options: StandInOptions;
+  #child: ChildProcess | null = null;
+  #timer: NodeJS.Timeout | null = null;
+  #retryMs = firstRetryMs;
+  #ended = false;
+  #percent: number | null = null;
+  #finish: () => void = () => {};
+  readonly #reload = () => this.#child?.kill("SIGHUP");
+  /** Its process is gone, and there will be no other one. */
+  readonly finished: Promise<void>;
+
+  constructor(options: StandInOptions) {
+    this.#options = options;
+    this.finished = new Promise((resolve) => {
+      this.#finish = resolve;
+    });
+    // Secrets and certificates may be replaced during a long copy.
+    process.on("SIGHUP", this.#reload);
+    this.#start();
+  }
+
+  /** For the others to see. */
+  tell({ doneBytes, totalBytes }: CopyProgress): void {
+    const percent = totalBytes <= 0 ? 0 : Math.floor((100 * doneBytes) / totalBytes);
+    if (percent === this.#percent) return;
+    this.#percent = percent;
+    this.#child?.stdin?.write(`${percent}\n`);
+  }
+
+  /** Resolves when its process is gone: the server's own agent needs the state directory and the ports. */
+  async end(): Promise<void> {
+    this.#ended = true;
+    process.off("SIGHUP", this.#reload);
+    if (this.#timer !== null) clearTimeout(this.#timer);
+    const child = this.#child;
+    if (child === null) return;
+    const gone = new Promise((resolve) => child.once("exit", resolve).once("error", resolve));
+    child.kill("SIGTERM");
+    const impatience = setTimeout(() => child.kill("SIGKILL"), endPatienceMs);
+    await gone;
+    clearTimeout(impatience);
+  }
+
+  #start(): void {
+    const [program = process.execPath, ...first] = this.#options.program ?? ownProgram();
+    // Its standard input ends with this process, whatever ends it.
+    const { stateDir, whileMissed } = this.#options;
+    const args = [...first, "stand-in", stateDir, ...(whileMissed ? ["--while-missed"] : [])];
+    const child = spawn(program, args, { stdio: ["pipe", "ignore", "inherit"] });
+    child.stdin?.on("error", () => undefined);
+    if (this.#percent !== null) child.stdin?.write(`${this.#percent}\n`);
+    this.#child = child;
+    child.on("error", (error) => this.#lost(`can not be started: ${error.message}`));
+    child.on("exit", (code, signal) => {
+      if (code !== exitCodes.done && code !== exitCodes.refused) return this.#lost(`has ended with ${code ?? signal}`);
+      this.#child = null;
+      this.#finish();
+    });
+  }
+
+  /** It costs a vote, and nothing else. */
+  #lost(how: string): void {
+    this.#child = null;
+    if (this.#ended || this.#options.whileMissed) {
+      this.#finish();
+      return;
+    }
+    this.#options.warn(
+      `the agent that votes while the server is down ${how}; trying again in ${this.#retryMs / 1000} s`,
+    );
+    this.#timer = setTimeout(() => this.#start(), this.#retryMs);
+    this.#retryMs = Math.min(longestRetryMs, 2 * this.#retryMs);
+  }
+}
+
+/** Between two starts that fail, at random: two standbys that are tried at the same moments would be missing together. */
+const leastPauseMs = 10_000;
+const mostPauseMs = 20_000;
+
+/**
+ * For a node whose server has not started `failedAgoMs` ago. Resolves when the others can do without its vote, or it is time for
+ * another attempt.
+ */
+export async function voteWhileMissed(
+  options: Omit<StandInOptions, "whileMissed">,
+  failedAgoMs: number,
+): Promise<void> {
+  const pauseMs = leastPauseMs + Math.random() * (mostPauseMs - leastPauseMs) - failedAgoMs;
+  if (pauseMs <= 0) return;
+  const standIn = new StandIn({ ...options, whileMissed: true });
+  const timer = setTimeout(() => void standIn.end(), pauseMs);
+  await standIn.finished;
+  clearTimeout(timer);
+}

@@ -1,0 +1,101 @@
+/** `witness`: a voter without data and without PostgreSQL, for two data nodes. */
+import { resolve } from "node:path";
+import type { AgentConfig } from "../../control/types.js";
+import { CliError } from "../errors.js";
+import { parsePeers } from "../setup/node-options.js";
+
+export interface WitnessFlags {
+  readonly stateDir: string;
+  readonly nodeId: string;
+  readonly peers: string;
+  readonly raftPort: number;
+  readonly httpPort: number;
+  readonly listenAddresses: string;
+  readonly secretFile?: string;
+  readonly httpTokenFile?: string;
+  readonly httpTlsCertFile?: string;
+  readonly httpTlsKeyFile?: string;
+  readonly httpTlsCaFile?: string;
+  readonly httpProtectReads?: boolean;
+  readonly tlsCertFile?: string;
+  readonly tlsKeyFile?: string;
+  readonly tlsCaFile?: string;
+  readonly logLevel: string;
+  readonly maximumLagOnFailover: number;
+}
+
+const logLevels = ["debug", "info", "warning", "error"] as const;
+
+/** Before the cluster's own lease time is known. */
+const firstFailoverTimeoutMs = 3000;
+
+/** @throws CliError when it can be told from the options alone that this will not run */
+export function witnessConfig(flags: WitnessFlags): AgentConfig {
+  const stateDir = resolve(flags.stateDir);
+  const peers = parsePeers(flags.peers);
+  const own = peers.find(({ name }) => name === flags.nodeId);
+  if (own === undefined) {
+    throw new CliError(
+      "not-in-peers",
+      `--peers does not name ${flags.nodeId} itself, so the other nodes would not know where to reach it`,
+      `Add ${flags.nodeId}=HOST:${flags.raftPort} to it.`,
+    );
+  }
+  if (peers.length < 2) {
+    throw new CliError("no-peers", "--peers names no data node", "Name the nodes of the cluster: a=HOST:7400,...");
+  }
+  const logLevel = logLevels.find((level) => level === flags.logLevel);
+  if (logLevel === undefined) {
+    throw new CliError("bad-log-level", `"${flags.logLevel}" is no log level`, `Use one of: ${logLevels.join(", ")}.`);
+  }
+  return {
+    kind: "witness",
+    nodeId: flags.nodeId,
+    peers,
+    raftPort: flags.raftPort,
+    listenAddresses: flags.listenAddresses,
+    httpPort: flags.httpPort,
+    bootstrap: false,
+    synchronous: "async",
+    failoverTimeoutMs: firstFailoverTimeoutMs,
+    advertiseDsn: "",
+    stateDir,
+    tags: { nofailover: false, failoverPriority: 100, nosync: false, noloadbalance: false },
+    secretFile: file(flags.secretFile),
+    httpTokenFile: file(flags.httpTokenFile),
+    httpTlsCertFile: file(flags.httpTlsCertFile),
+    httpTlsKeyFile: file(flags.httpTlsKeyFile),
+    httpTlsCaFile: file(flags.httpTlsCaFile),
+    httpProtectReads: flags.httpProtectReads === true,
+    tlsCertFile: file(flags.tlsCertFile),
+    tlsKeyFile: file(flags.tlsKeyFile),
+    tlsCaFile: file(flags.tlsCaFile),
+    logLevel,
+    maximumLagOnFailover: flags.maximumLagOnFailover,
+    walSpaceReserve: 0,
+    onRoleChange: "",
+    prePromote: "",
+    server: {
+      pgdata: stateDir,
+      bindir: "",
+      port: flags.raftPort,
+      socketDirectory: stateDir,
+      versionNum: 0,
+      systemIdentifier: "",
+      postmasterPid: 0,
+      dataChecksums: false,
+      configFile: "",
+    },
+    markerKey: "",
+  };
+}
+
+function file(path: string | undefined): string {
+  return path === undefined || path === "" ? "" : resolve(path);
+}
+
+export async function runWitnessCommand(flags: WitnessFlags): Promise<void> {
+  const config = witnessConfig(flags);
+  const { runWitness } = await import("../../agent/process/witness.js");
+  await runWitness(config);
+}

@@ -1,0 +1,184 @@
+/**
+ * `pg_replica join` on an empty directory: a copy of the primary that is complete or recognisably not.
+ *
+ * The copy is made in `PGDATA/pg_replica/staging` and moved into place when it is whole, `PG_VERSION` last: PostgreSQL
+ * refuses to start before. `pg_replica/clone.phase` says that the directory is ours and how far it is.
+ */
+import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { fsyncDirectory, readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
+import { clearPrimaryConninfo, nodeSettingNames } from "../config/settings.js";
+import { emptyDirectory, isThere, moveIn, ownEntries } from "../prepare/entries.js";
+import { acquireToolLock, type ToolLock } from "../prepare/lock.js";
+import { stagingPlace } from "../prepare/mounts.js";
+import { type ControlFileDetails, readControlFile } from "../server/control-file.js";
+import { type Bytes, runBaseBackup } from "../server/tools.js";
+import { leaveCopiedWalToItsSource } from "../wal/archive-status.js";
+import { type CloneCommand, RestoredCopyError, restoreCopy } from "./restored-copy.js";
+
+class CloneError extends Error {
+  override readonly name = "CloneError";
+  constructor(
+    readonly code: "CLONE_DIRECTORY_NOT_EMPTY" | "CLONE_DAMAGED_PHASE",
+    message: string,
+  ) {
+    super(message);
+  }
+}
+
+export interface CloneOptions {
+  /** Empty, missing, or holding a clone that was interrupted. A `pg_replica/` of its own may be there and is kept. */
+  readonly pgdata: string;
+  readonly bindir: string;
+  /** The primary (or a standby); the user needs the REPLICATION attribute. */
+  readonly sourceDsn: string;
+  readonly onProgress?: (progress: Bytes) => void;
+  readonly log?: (message: string) => void;
+  /** Kilobytes a second; 0: no limit. */
+  readonly maxRateKb?: number | undefined;
+  /** Instead of pg_basebackup. */
+  readonly command?: CloneCommand;
+  /** When the command's copy is of no use, pg_basebackup makes one. */
+  readonly fallback?: boolean;
+  /** What the source's `pg_replica.conf` sets, by lower-case name: that file is not taken over. */
+  readonly onLeftSettings?: (names: readonly string[]) => void;
+  /** Called after each durable step, by name; tests end the process here. */
+  readonly onStep?: (name: string) => void;
+}
+
+/** What a clone does not take over from its source: another node's identity, logs and running state. */
+const left: ReadonlySet<string> = new Set([
+  "pg_replica",
+  "pg_replica.conf",
+  "lost+found",
+  "log",
+  "pg_log",
+  "current_logfiles",
+  "postmaster.pid",
+  "postmaster.opts",
+  "standby.signal",
+  "recovery.signal",
+]);
+
+/**
+ * Leaves a standby that is ready to start, with the source's configuration (except `pg_replica.conf`) and no
+ * primary_conninfo. Can be called again after a kill at any point.
+ * @throws CloneError, ToolError (what pg_basebackup said), RestoredCopyError, PrepareError `PREPARE_LOCKED`
+ */
+export async function clone(options: CloneOptions): Promise<ControlFileDetails> {
+  const pgdata = resolve(options.pgdata);
+  checkDirectory(pgdata);
+  const state = join(pgdata, "pg_replica");
+  mkdirSync(state, { recursive: true, mode: 0o700 });
+  const lock = await acquireToolLock(state, options.log ?? (() => {}));
+  try {
+    checkDirectory(pgdata);
+    const step = options.onStep ?? (() => {});
+    if (readClonePhase(pgdata) !== "move-in") {
+      await copy(options, pgdata, lock, step);
+      writeClonePhase(pgdata, "move-in");
+      step("phase:move-in");
+    }
+    options.onLeftSettings?.(nodeSettingNames(join(stagingPlace(pgdata), "staging")));
+    takeOver(pgdata, step);
+    return readControlFile(pgdata);
+  } finally {
+    lock.release();
+  }
+}
+
+/** Whether the directory holds a clone that was not finished. */
+export function isHalfClone(pgdata: string): boolean {
+  return readClonePhase(pgdata) !== null;
+}
+
+function checkDirectory(pgdata: string): void {
+  if (!existsSync(pgdata)) mkdirSync(pgdata, { recursive: true, mode: 0o700 });
+  if (readClonePhase(pgdata) !== null) return;
+  const foreign = readdirSync(pgdata).filter((name) => name !== "pg_replica" && name !== "lost+found");
+  if (foreign.length === 0) return;
+  const what = foreign.includes("PG_VERSION") ? "a PostgreSQL data directory" : `"${foreign.slice(0, 3).join('", "')}"`;
+  const message = `${pgdata} is not empty: it holds ${what}. Nothing was changed; name an empty directory or empty this one`;
+  throw new CloneError("CLONE_DIRECTORY_NOT_EMPTY", message);
+}
+
+const phasePath = (pgdata: string) => join(pgdata, "pg_replica", "clone.phase");
+
+function readClonePhase(pgdata: string): "copy" | "move-in" | null {
+  const text = readFileIfThere(phasePath(pgdata))?.trim();
+  if (text === undefined) return null;
+  if (text === "copy" || text === "move-in") return text;
+  throw new CloneError("CLONE_DAMAGED_PHASE", `${phasePath(pgdata)} is damaged: empty the directory and join again`);
+}
+
+function writeClonePhase(pgdata: string, phase: "copy" | "move-in"): void {
+  replaceFileDurably(phasePath(pgdata), `${phase}\n`);
+}
+
+async function copy(options: CloneOptions, pgdata: string, lock: ToolLock, step: (name: string) => void) {
+  const staging = join(stagingPlace(pgdata), "staging");
+  writeClonePhase(pgdata, "copy");
+  step("phase:copy");
+  rmSync(staging, { recursive: true, force: true });
+  if (options.command === undefined || !(await restored(options, options.command, staging, lock))) {
+    await baseBackup(options, staging, lock);
+  }
+  readControlFile(staging);
+  leaveCopiedWalToItsSource(staging);
+}
+
+/** @returns whether the command's copy is there and good; false: another one is to be made */
+async function restored(
+  options: CloneOptions,
+  command: CloneCommand,
+  staging: string,
+  lock: ToolLock,
+): Promise<boolean> {
+  const { bindir, log = () => {}, fallback } = options;
+  try {
+    await restoreCopy({ command, target: staging, bindir, lockFd: lock.fd, log });
+    // In a copied file system these are the source's notes of what it has still to archive.
+    emptyDirectory(join(staging, "pg_wal", "archive_status"));
+    return true;
+  } catch (error) {
+    if (!(error instanceof RestoredCopyError) || fallback !== true) throw error;
+    log(`${error.message}; copying the primary with pg_basebackup instead`);
+    rmSync(staging, { recursive: true, force: true });
+    return false;
+  }
+}
+
+async function baseBackup(options: CloneOptions, staging: string, lock: ToolLock): Promise<void> {
+  await runBaseBackup({
+    bindir: options.bindir,
+    lockFd: lock.fd,
+    onProgress: options.onProgress,
+    sourceDsn: options.sourceDsn,
+    target: staging,
+    warn: (message) => options.log?.(`warning: ${message}`),
+    maxRateKb: options.maxRateKb,
+  });
+}
+
+function takeOver(pgdata: string, step: (name: string) => void): void {
+  const staging = join(stagingPlace(pgdata), "staging");
+  // Forced by the extension as well, but a start without it must not make a second primary either.
+  replaceFileDurably(join(pgdata, "standby.signal"), "");
+  const others = (existsSync(staging) ? readdirSync(staging) : []).filter(
+    (name) => !left.has(name) && !ownEntries.includes(name),
+  );
+  if (isThere(join(staging, "PG_VERSION"))) {
+    for (const name of others) {
+      renameSync(join(staging, name), join(pgdata, name));
+      step(`move-in:${name}`);
+    }
+    clearPrimaryConninfo(pgdata);
+    fsyncDirectory(pgdata);
+  }
+  const own = ownEntries.filter((name) => !left.has(name));
+  moveIn(staging, pgdata, own, (name) => step(`move-in:${name}`));
+  rmSync(staging, { recursive: true, force: true });
+  step("staging-removed");
+  removeFileDurably(phasePath(pgdata));
+  step("done");
+}

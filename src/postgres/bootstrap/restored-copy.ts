@@ -1,0 +1,214 @@
+/**
+ * A copy that a command of the operator has made (pgBackRest, WAL-G, a snapshot): run, and judged before it is accepted.
+ * What was restored is a copy of this database, of this version, from a point in the primary's own history, and all the
+ * WAL from there on is at hand; or it is refused with what is wrong.
+ */
+import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import type pg from "pg";
+import { formatLsn, parseLsn } from "../../control/lsn.js";
+import { readFileIfThere } from "../../storage/durable-file.js";
+import { oneRow, withConnection } from "../client/connection.js";
+import { changeSettingsFile } from "../config/parser.js";
+import { readSetting, useOwnArchive } from "../config/settings.js";
+import { majorVersionOf } from "../prepare/rejoin.js";
+import { readWalOf } from "../prepare/source.js";
+import { findMissingSegment, forkOf, startOfBackupLabel, type WalChain } from "../prepare/wal-chain.js";
+import { type ControlFileDetails, ControlFileError, readControlFile } from "../server/control-file.js";
+import { expandCommand, runTool, ToolError } from "../server/tools.js";
+
+/** What is wrong with the copy, and what to do. */
+export class RestoredCopyError extends Error {
+  override readonly name = "RestoredCopyError";
+  constructor(
+    message: string,
+    readonly hint: string,
+    options?: ErrorOptions,
+  ) {
+    super(message, options);
+  }
+}
+
+export interface CloneCommand {
+  /** For /bin/sh. */
+  readonly text: string;
+  /** The primary, and who this node is to be: documented names, see docs/setup/install.md. */
+  readonly source: { readonly node: string; readonly dsn: string };
+  readonly node: string;
+  readonly clusterId: string;
+  readonly systemIdentifier: string;
+  readonly major: number;
+}
+
+interface Restore {
+  readonly command: CloneCommand;
+  /** Empty or not there. */
+  readonly target: string;
+  readonly bindir: string;
+  readonly lockFd: number;
+  readonly log: (message: string) => void;
+}
+
+/** @throws RestoredCopyError */
+export async function restoreCopy(restore: Restore): Promise<void> {
+  await runCommand(restore);
+  await checkCopy(restore);
+}
+
+async function runCommand({ command, target, bindir, lockFd }: Restore): Promise<void> {
+  mkdirSync(target, { recursive: true, mode: 0o700 });
+  const { text, source, node, clusterId, systemIdentifier, major } = command;
+  const environment = {
+    PG_REPLICA_TARGET: target,
+    PG_REPLICA_SOURCE_DSN: source.dsn,
+    PG_REPLICA_SOURCE_NODE: source.node,
+    PG_REPLICA_NODE: node,
+    PG_REPLICA_CLUSTER: clusterId,
+    PG_REPLICA_SYSTEM_IDENTIFIER: systemIdentifier,
+    PG_REPLICA_MAJOR: String(major),
+    PG_REPLICA_BINDIR: bindir,
+  };
+  try {
+    await runTool({ bindir: "/bin", tool: "sh", args: ["-c", text], environment, lockFd });
+  } catch (error) {
+    if (!(error instanceof ToolError)) throw error;
+    throw new RestoredCopyError(
+      `the clone command failed: ${error.message}`,
+      "Correct it and run join again; or leave --clone-command out: pg_basebackup copies the primary.",
+      { cause: error },
+    );
+  }
+}
+
+async function checkCopy(restore: Restore): Promise<void> {
+  const { command, target } = restore;
+  const again = "Correct the clone command and run join again.";
+  const major = majorVersionOf(target);
+  if (major === null) throw refusal(`left no data directory in PG_REPLICA_TARGET (${target}): no PG_VERSION`, again);
+  if (major !== command.major) throw refusal(`restored PostgreSQL ${major}, the cluster runs ${command.major}`, again);
+  const control = readControl(target, again);
+  if (control.systemIdentifier !== command.systemIdentifier) {
+    throw refusal(
+      `restored another database: its system identifier is ${control.systemIdentifier}, the cluster's ${command.systemIdentifier}`,
+      "Name the backups of this cluster in it.",
+    );
+  }
+  const label = readFileIfThere(join(target, "backup_label"));
+  if (label === null && control.state !== "shut down" && control.state !== "shut down in recovery") {
+    throw refusal(
+      `left no backup_label, and the copied server was ${control.state}: this may be any mixture of old and new pages`,
+      "Restore a finished backup with its backup_label, or the copy of a server that was shut down.",
+    );
+  }
+  const labelled = label === null ? null : startOfBackupLabel(label);
+  if (label !== null && labelled === null) throw refusal("left a backup_label that names no start", again);
+  await withConnection(command.source.dsn, { application_name: "pg_replica clone" }, async (client) => {
+    await checkHistory(restore, client, control, labelled ?? parseLsn(control.redoLsn));
+  });
+  withoutRecoverySettings(target);
+}
+
+function refusal(what: string, hint: string): RestoredCopyError {
+  return new RestoredCopyError(`the clone command ${what}`, hint);
+}
+
+function readControl(target: string, hint: string): ControlFileDetails {
+  try {
+    return readControlFile(target);
+  } catch (error) {
+    if (!(error instanceof ControlFileError)) throw error;
+    throw refusal(`left no usable control file: ${error.message}`, hint);
+  }
+}
+
+/** From its start on, all of what the primary has written since is at hand, and the copy has nothing else. */
+async function checkHistory(
+  restore: Restore,
+  client: pg.Client,
+  control: ControlFileDetails,
+  startLsn: bigint,
+): Promise<void> {
+  const { source } = restore.command;
+  const { file } = await oneRow<{ file: string }>(client, "SELECT pg_walfile_name(pg_current_wal_lsn()) AS file");
+  const timeline = Number.parseInt(file.slice(0, 8), 16);
+  const wal = await readWalOf(client, timeline);
+  const diverged = divergence(control, timeline, wal.history);
+  if (diverged !== null) {
+    throw refusal(`restored a copy from ${diverged}`, "Restore an older backup, or one of the primary's own history.");
+  }
+  const directory = join(restore.target, "pg_wal");
+  mkdirSync(directory, { recursive: true, mode: 0o700 });
+  const chain = (): WalChain => ({
+    startLsn,
+    endLsn: wal.currentLsn,
+    timeline,
+    history: wal.history,
+    segmentBytes: control.walSegmentBytes,
+    localFiles: new Set(readdirSync(directory)),
+    localEndLsn: null,
+    sourceFiles: wal.files,
+  });
+  await bringMissingWal(restore, chain, (segment) =>
+    refusal(
+      `restored a copy that needs WAL from ${formatLsn(startLsn)} on, and the segment ${segment} is neither in its pg_wal, nor on ${source.node}, nor brought by its restore_command`,
+      "Restore a newer backup, have the command leave the WAL in pg_wal, or raise wal_keep_size on the primary.",
+    ),
+  );
+}
+
+/**
+ * Why a copy has what the primary's history has not; null: it comes from a point in it. Pure.
+ * @param timeline the primary's, with the content of its history file
+ */
+export function divergence(
+  control: Pick<ControlFileDetails, "timeline" | "checkpointLsn" | "minRecoveryPoint">,
+  timeline: number,
+  history: string,
+): string | null {
+  if (control.timeline === timeline) return null;
+  const fork = forkOf(history, control.timeline);
+  const written = parseLsn(control.checkpointLsn);
+  if (fork !== null && written <= fork && parseLsn(control.minRecoveryPoint) <= fork) return null;
+  const copied = `timeline ${control.timeline} at ${formatLsn(written)}`;
+  return fork === null
+    ? `${copied}, which is no part of the primary's history (it is on timeline ${timeline})`
+    : `${copied}, and the primary left that timeline at ${formatLsn(fork)}`;
+}
+
+async function bringMissingWal(
+  restore: Restore,
+  chain: () => WalChain,
+  failure: (segment: string) => RestoredCopyError,
+): Promise<void> {
+  let command: string | null = null;
+  useOwnArchive(restore.target);
+  for (let last = ""; ; ) {
+    const missing = findMissingSegment(chain());
+    if (missing === null) return;
+    command ??= await settingOf(restore, "restore_command");
+    if (missing === last || command === "") throw failure(missing);
+    last = missing;
+    restore.log(`fetching the WAL segment ${missing} with the copy's restore_command`);
+    const text = expandCommand(command, { f: missing, p: `pg_wal/${missing}`, r: missing });
+    await runTool({ bindir: "/bin", tool: "sh", args: ["-c", text], cwd: restore.target }).catch((error: unknown) => {
+      if (!(error instanceof ToolError)) throw error;
+      restore.log(error.message);
+    });
+  }
+}
+
+/** What was to end the restore has no place on a standby, and restore_command may bring what is no part of the history. */
+function withoutRecoverySettings(target: string): void {
+  rmSync(join(target, "recovery.signal"), { force: true });
+  const automatic = join(target, "postgresql.auto.conf");
+  if (!existsSync(automatic)) return;
+  const targets = ["", "_lsn", "_name", "_time", "_xid", "_action", "_timeline", "_inclusive"];
+  const names = ["restore_command", ...targets.map((suffix) => `recovery_target${suffix}`)];
+  changeSettingsFile(automatic, Object.fromEntries(names.map((name) => [name, null])));
+}
+
+/** "" when the copy has no configuration of its own. */
+async function settingOf({ target, bindir }: Restore, name: string): Promise<string> {
+  if (!existsSync(join(target, "postgresql.conf"))) return "";
+  return readSetting({ pgdata: target, bindir, name });
+}

@@ -1,0 +1,38 @@
+/**
+ * Whether the postmaster still takes new connections. It asks for TLS, as any client may, and hangs up on the answer: the
+ * postmaster must accept, fork and hand over for that, but nobody logs in, so that neither a full server nor
+ * authentication decides, and nothing is left behind. Costs one short-lived process.
+ */
+import { connect } from "node:net";
+import { join } from "node:path";
+import { messageOf, ServerError } from "../errors.js";
+
+/** SSLRequest: length 8, code 80877103. Answered with one byte by every version, on Unix sockets with "N". */
+export const sslRequest = Buffer.from([0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f]);
+
+/** @throws ServerError `SERVER_DEADLINE` when no answer came in time, `SERVER_UNREACHABLE` when nobody listens. */
+export function probeConnection(socketDirectory: string, port: number, deadlineMs: number): Promise<void> {
+  const path = join(socketDirectory, `.s.PGSQL.${port}`);
+  return new Promise((resolve, reject) => {
+    const socket = connect(path);
+    const fail = (code: "SERVER_DEADLINE" | "SERVER_UNREACHABLE", why: string) => {
+      socket.destroy();
+      reject(new ServerError(code, `local server ${socketDirectory}:${port} (new connection): ${why}`));
+    };
+    const timer = setTimeout(
+      () => fail("SERVER_DEADLINE", `no answer to a connection within ${deadlineMs} ms`),
+      deadlineMs,
+    );
+    socket.once("connect", () => socket.write(sslRequest));
+    socket.once("data", () => {
+      socket.destroy();
+      resolve();
+    });
+    // A full queue of a postmaster that accepts nothing is an error at once (EAGAIN), and no answer either.
+    socket.once("error", (error) => fail("SERVER_UNREACHABLE", messageOf(error)));
+    socket.once("close", () => {
+      clearTimeout(timer);
+      fail("SERVER_UNREACHABLE", "the connection was closed without an answer");
+    });
+  });
+}

@@ -1,0 +1,43 @@
+/**
+ * The settings that a standby may not have lower than pg_control records, or it does not start ("insufficient parameter
+ * settings"). With pg_replica each start is a standby start, and raises lower ones; whoever writes a configuration says so first.
+ * A running standby that replays such a change pauses for good (PostgreSQL 14; before, it ends).
+ */
+
+import { readControlFile, recordedLimits, type StandbyLimits } from "../server/control-file.js";
+import { type Configured, readSetting } from "./settings.js";
+
+export interface Limit {
+  readonly name: keyof StandbyLimits;
+  readonly configured: number;
+  /** What pg_control records: the least that this server runs with. */
+  readonly recorded: number;
+}
+
+/**
+ * Those that would have no effect in this stopped server.
+ * @param among settings that may be others than when the limits were recorded: each costs a process
+ * @throws ToolError
+ */
+export async function lowLimits(options: Configured, among?: readonly string[]): Promise<Limit[]> {
+  const low: Limit[] = [];
+  for (const [name, recorded] of entries(readControlFile(options.pgdata).limits)) {
+    if (among?.includes(name) === false) continue;
+    const configured = Number(await readSetting({ ...options, name }));
+    if (configured < recorded) low.push({ name, configured, recorded });
+  }
+  return low;
+}
+
+/** The same for a running standby that has replayed a change of these settings. */
+export function lowerThanRecorded(inForce: StandbyLimits, pgdata: string): string[] {
+  const recorded = recordedLimits(pgdata);
+  if (recorded === null) return [];
+  return entries(recorded)
+    .flatMap(([name, least]) => (inForce[name] < least ? [name] : []))
+    .sort();
+}
+
+function entries(limits: StandbyLimits): Array<[keyof StandbyLimits, number]> {
+  return Object.entries(limits) as Array<[keyof StandbyLimits, number]>;
+}

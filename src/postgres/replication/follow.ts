@@ -1,0 +1,74 @@
+/** Points a standby at its primary. */
+import type { SettingChanges } from "../access/types.js";
+import { parseConninfo, withParameters } from "../client/conninfo.js";
+import type { ServerContext } from "../config/configure.js";
+import { firstWithReloadableArchive, isArchiveConfigured, leaveArchive } from "../config/restore-command.js";
+import { ServerError } from "../errors.js";
+import type { FollowTarget } from "../types.js";
+
+/** What a receiver should use where the primary's own string says nothing: a dead host is given up in seconds. */
+const receiverDefaults: Readonly<Record<string, string>> = {
+  connect_timeout: "2",
+  keepalives_idle: "5",
+  keepalives_interval: "1",
+  keepalives_count: "3",
+  tcp_user_timeout: "8000",
+};
+
+export function receiverConninfo(target: FollowTarget): string {
+  const given = parseConninfo(target.dsn);
+  const changes: Record<string, string | null> = {
+    application_name: target.applicationName,
+    // A receiver follows the server that the token names, whatever that server's sessions report.
+    target_session_attrs: null,
+  };
+  // PostgreSQL 17 brings the primary's logical slots over an ordinary connection; older receivers do not look at it.
+  if (!given.has("dbname")) changes.dbname = "postgres";
+  const { addresses = [] } = target;
+  if (addresses.length > 0) {
+    // Names can not be asked for while a DNS is down, and a receiver that waits for one does not end when it is told to.
+    changes.hostaddr = addresses.join(",");
+    changes.host = addresses.map(() => given.get("host")).join(",");
+  }
+  for (const [name, value] of Object.entries(receiverDefaults)) {
+    if (!given.has(name)) changes[name] = value;
+  }
+  return withParameters(target.dsn, changes);
+}
+
+export async function follow({ access, configurator, log }: ServerContext, target: FollowTarget): Promise<void> {
+  const { inRecovery, versionNum, settings } = await access.status();
+  if (!inRecovery)
+    throw new ServerError("SERVER_STATE", "cannot follow a primary because the server is not in recovery");
+  const canChangeArchive = versionNum >= firstWithReloadableArchive;
+  const wantsArchive = target.archive === true;
+  const isPointed =
+    settings.primaryConninfo === receiverConninfo(target) && settings.primarySlotName === target.slotName;
+  if (isPointed && (!canChangeArchive || isArchiveConfigured(await access.fileSettings()) === wantsArchive)) return;
+  const files = await configurator.fileSettings();
+  let archive: SettingChanges = {};
+  if (canChangeArchive && isArchiveConfigured(files) !== wantsArchive) {
+    archive = wantsArchive ? { restore_command: null } : leaveArchive(files, settings.configFile, log);
+  }
+  await access.configure({ ...archive, ...upstreamSettings(target) });
+  if (await configurator.reload(target.receivedLsn)) return;
+  // The old primary is back as a standby and has sent more WAL. This server may now be past the new primary's switch point, and
+  // would confirm positions that it has reached only on the old timeline.
+  await configurator.apply({ primary_conninfo: "" });
+  throw new ServerError(
+    "NOT_POINTED",
+    "received more WAL from the old primary; checking this standby's position again",
+  );
+}
+
+/** `LocalServer.followUnasked`. */
+export function followUnasked({ configurator }: ServerContext, target: FollowTarget | null): Promise<void> {
+  return configurator.apply(
+    target === null ? { primary_conninfo: "", primary_slot_name: "" } : upstreamSettings(target),
+  );
+}
+
+/** The slot comes first, so that a concurrent reload cannot start a receiver with the wrong one. */
+function upstreamSettings(target: FollowTarget): SettingChanges {
+  return { primary_slot_name: target.slotName, primary_conninfo: receiverConninfo(target) };
+}

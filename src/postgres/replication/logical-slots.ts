@@ -1,0 +1,93 @@
+/**
+ * Logical slots over a change of primary.
+ *
+ * From PostgreSQL 17 on the server keeps those that were made with `failover` in step on the standbys. Its conditions are
+ * seen to here, from the moment that there is such a slot: `sync_replication_slots` and `hot_standby_feedback` on standbys
+ * (`primary_slot_name` and a database in `primary_conninfo` are always set), and `synchronized_standby_slots` on the primary
+ * alone, with the standbys that stream: a name of one that does not would stop every subscriber.
+ * Before 17 a slot stays on the server that it was made on. On a standby it is of no use, holds WAL for ever, and would
+ * serve its subscriber from catalogs that are not there any more, should that server become primary again.
+ */
+import type { ForeignSlot } from "../../control/types.js";
+import type { Row, Statements } from "../access/types.js";
+import type { ServerContext } from "../config/configure.js";
+import type { LogicalSlotWish, SlotsFound } from "../types.js";
+import { memberSlotName, slotPrefix } from "./slots.js";
+
+interface Look extends Row {
+  version: number;
+  in_recovery: boolean;
+  logical: boolean;
+  syncing: boolean;
+  feedback: boolean;
+  standby_slots: string;
+  has_failover_slots: boolean;
+  /** Member slots that a receiver uses now. */
+  active: string[];
+  /** Logical slots that have no place on a standby. */
+  left_over: string[];
+  foreign_slots: ForeignSlot[];
+}
+
+/** Columns and settings that an older server lacks read as false, or as nothing. */
+const lookSql = `
+SELECT current_setting('server_version_num')::int AS version, pg_is_in_recovery() AS in_recovery,
+  current_setting('wal_level') = 'logical' AS logical,
+  coalesce(current_setting('sync_replication_slots', true), 'off') = 'on' AS syncing,
+  current_setting('hot_standby_feedback') = 'on' AS feedback,
+  coalesce(current_setting('synchronized_standby_slots', true), '') AS standby_slots,
+  coalesce(bool_or((s.r ->> 'failover')::bool), false) AS has_failover_slots,
+  coalesce(array_agg(s.r ->> 'slot_name') FILTER (WHERE (s.r ->> 'active')::bool AND s.r ->> 'slot_type' = 'physical'),
+    '{}') AS active,
+  coalesce(array_agg(s.r ->> 'slot_name') FILTER (WHERE s.r ->> 'slot_type' = 'logical'
+    AND NOT (s.r ->> 'active')::bool AND NOT (s.r ->> 'temporary')::bool
+    AND CASE WHEN current_setting('server_version_num')::int < 160000 THEN true
+      ELSE (s.r ->> 'failover')::bool AND NOT (s.r ->> 'synced')::bool END), '{}') AS left_over,
+  coalesce(jsonb_agg(jsonb_build_object('name', s.r ->> 'slot_name', 'kind', s.r ->> 'slot_type',
+      'isIdle', NOT (s.r ->> 'active')::bool AND s.r ->> 'restart_lsn' IS NOT NULL
+        AND s.r ->> 'wal_status' IS DISTINCT FROM 'lost') ORDER BY s.r ->> 'slot_name')
+    FILTER (WHERE NOT (s.r ->> 'temporary')::bool AND NOT starts_with(s.r ->> 'slot_name', '${slotPrefix}')
+      AND NOT coalesce((s.r ->> 'failover')::bool, false)), '[]') AS foreign_slots
+FROM (SELECT) AS one LEFT JOIN (SELECT to_jsonb(p) AS r FROM pg_replication_slots p) s ON true`;
+
+const firstWithFailoverSlots = 170000;
+
+export async function keepLogicalSlots(
+  { access, configurator, log }: ServerContext,
+  wish: LogicalSlotWish,
+): Promise<SlotsFound> {
+  return access.sql.run(async (statements) => {
+    const [look] = await statements.query<Look>(lookSql);
+    if (look === undefined) return { hasFailoverSlots: false, foreign: [] };
+    const changes = look.version < firstWithFailoverSlots ? {} : wantedSettings(look, wish);
+    if (Object.keys(changes).length > 0) await configurator.apply(changes);
+    if (look.in_recovery && wish.following) await dropLeftOver(statements, look, log);
+    return { hasFailoverSlots: look.has_failover_slots, foreign: look.foreign_slots };
+  });
+}
+
+/** What has to change; null takes a value of ours out. */
+function wantedSettings(look: Look, wish: LogicalSlotWish): Record<string, string | null> {
+  const changes: Record<string, string | null> = {};
+  const { token, streaming } = wish;
+  const usable = streaming.map((id) => memberSlotName(id, token)).filter((name) => look.active.includes(name));
+  const names = look.in_recovery || !look.has_failover_slots ? "" : usable.sort().join(", ");
+  if (names !== look.standby_slots) changes.synchronized_standby_slots = names === "" ? null : names;
+  if (look.in_recovery && wish.upstreamHasFailoverSlots && look.logical) {
+    if (!look.feedback) changes.hot_standby_feedback = "on";
+    if (!look.syncing) changes.sync_replication_slots = "on";
+  }
+  return changes;
+}
+
+/** With one of the same name here, PostgreSQL 17 refuses to bring the primary's. */
+async function dropLeftOver(
+  statements: Statements,
+  look: Look,
+  log: (level: "info", message: string) => void,
+): Promise<void> {
+  for (const name of look.left_over) {
+    await statements.query("SELECT pg_drop_replication_slot($1)", [name]);
+    log("info", `dropped the logical slot "${name}", left from when this server was the primary`);
+  }
+}

@@ -1,0 +1,75 @@
+/**
+ * Finds the last promotion marker in the local data without depending on the catalog that holds it.
+ *
+ * A promotion writes exactly one marker, at the start of its own timeline, and the Raft log records that timeline. Once the
+ * expected marker has been read, it cannot change until the timeline does. While the catalog is locked, the expected marker
+ * stands in for it.
+ */
+import { tokensEqual } from "../../control/token.js";
+import type { Token } from "../../control/types.js";
+import type { ServerStatus, Statements } from "../access/types.js";
+import { messageOf, ServerError } from "../errors.js";
+import { readMarker } from "./marker.js";
+
+/** The marker that belongs to a timeline according to the Raft log; undefined if the log does not tell. */
+export type ExpectedMarker = (timeline: number, lastRead: Token | null) => Token | null | undefined;
+
+/** A background read notices a released lock or a change of database, and keeps the SQL worker connected. */
+const refreshEveryMs = 2000;
+
+export class MarkerReader {
+  readonly #session: Statements;
+  readonly #warn: (message: string) => void;
+  readonly #now: () => number;
+  #last: { readonly token: Token | null; readonly timeline: number } | null = null;
+  #hasFailed = false;
+  #refreshAtMs = 0;
+
+  constructor(session: Statements, warn: (message: string) => void, now = () => performance.now()) {
+    this.#now = now;
+    this.#session = session;
+    this.#warn = warn;
+  }
+
+  /** The result is at least as new as `status`. @throws ServerError if a standby's marker can be neither read nor inferred */
+  async find(
+    { timeline, inRecovery }: Pick<ServerStatus, "timeline" | "inRecovery">,
+    expectedMarker?: ExpectedMarker,
+  ): Promise<Token | null> {
+    const last = this.#last;
+    const expected = expectedMarker?.(timeline, last?.token ?? null);
+    const isFinal = last?.timeline === timeline && last.token !== null && tokensEqual(last.token, expected ?? null);
+    // Out of recovery only this agent changes the marker, so the last reading is still exact.
+    const fallback = !inRecovery && last?.timeline === timeline ? last.token : expected;
+    if (fallback !== undefined && (isFinal || this.#hasFailed)) {
+      if (this.#now() >= this.#refreshAtMs) this.#read(timeline).catch(() => undefined);
+      return fallback;
+    }
+    return this.#read(timeline).catch((cause: unknown) => {
+      if (fallback !== undefined || !inRecovery) return fallback ?? null;
+      throw new ServerError("SERVER_STATE", `could not read the promotion marker: ${messageOf(cause)}`, { cause });
+    });
+  }
+
+  /** Call this after any attempt to write a marker. */
+  invalidate(): void {
+    this.#last = null;
+    this.#hasFailed = false;
+  }
+
+  async #read(timeline: number): Promise<Token | null> {
+    this.#refreshAtMs = Number.POSITIVE_INFINITY;
+    try {
+      const token = await readMarker(this.#session);
+      this.#last = { token, timeline };
+      this.#hasFailed = false;
+      return token;
+    } catch (error) {
+      if (!this.#hasFailed) this.#warn(`could not read the promotion marker, using the Raft log: ${messageOf(error)}`);
+      this.#hasFailed = true;
+      throw error;
+    } finally {
+      this.#refreshAtMs = this.#now() + refreshEveryMs;
+    }
+  }
+}

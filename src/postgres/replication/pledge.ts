@@ -1,0 +1,158 @@
+/** Stops streaming, proves that it cannot resume, and reports the final replay position. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { compareLsn } from "../../control/lsn.js";
+import type { Lsn } from "../../control/types.js";
+import type { ServerAccess, ServerStatus } from "../access/types.js";
+import { generationSetting, type ServerContext, valueInAutoConf } from "../config/configure.js";
+import { leaveArchive } from "../config/restore-command.js";
+import { Deadline } from "../deadline.js";
+import { ServerError } from "../errors.js";
+import { signalUnlessGone } from "../prepare/processes.js";
+import { parkedWaitEvent } from "../server/observe.js";
+import type { PledgeResult } from "../types.js";
+import type { ExpectedMarker, MarkerReader } from "./marker-reader.js";
+import {
+  describeMissing,
+  nextPledgeStage,
+  type PledgeLook,
+  type PledgeRules,
+  type PledgeStage,
+} from "./pledge-proof.js";
+
+export interface PledgeOptions {
+  readonly waitLsn: Lsn | null;
+  readonly waitMs: number;
+  readonly deadlineMs: number;
+  /** Resolves when the pledge is on disk. The configuration is written meanwhile, but not reloaded. */
+  readonly recorded?: Promise<void>;
+  /** Keep recovery_min_apply_delay. A delayed standby then only stops its receiver, and its position is not final. */
+  readonly keepsDelay?: boolean;
+  readonly expectedMarker?: ExpectedMarker;
+}
+
+/** How long replay may take before the readers that could block it are terminated. */
+const readerGraceMs = 200;
+const pollMs = 2;
+
+export async function pledge(
+  context: ServerContext,
+  marker: MarkerReader,
+  options: PledgeOptions,
+): Promise<PledgeResult> {
+  const { access, configurator, log } = context;
+  if (options.waitLsn !== null && options.keepsDelay !== true) {
+    await waitForReplay(access, options.waitLsn, options.waitMs);
+  }
+  const deadline = new Deadline(options.deadlineMs);
+  await access.cancelAbandoned(deadline);
+  const start = await standbyStatus(access);
+  const { applyDelayMs, configFile, reloadGeneration, retryIntervalMs } = start.settings;
+  const liftsDelay = applyDelayMs > 0 && options.keepsDelay !== true;
+  const files = await configurator.fileSettings();
+  const generation = configurator.nextGeneration(reloadGeneration);
+  const canAcknowledge = (await access.startupGeneration()) !== null;
+  if (!canAcknowledge) log("info", "pledging without the startup process's acknowledgement: the extension is missing");
+  await access.configure({
+    primary_conninfo: "",
+    ...leaveArchive(files, configFile, log),
+    ...(liftsDelay ? { recovery_min_apply_delay: "0" } : {}),
+    ...(canAcknowledge ? generationSetting(generation) : {}),
+  });
+  await options.recorded;
+  await configurator.reload();
+  const stream = new StreamEnd(context, deadline, start);
+  if (applyDelayMs > 0 && !liftsDelay) await stream.stopReceiver();
+  else await stream.prove({ generation, retrySleepMs: retryIntervalMs, parkedWaitEvent });
+  if (liftsDelay) {
+    await configurator.apply({ recovery_min_apply_delay: valueInAutoConf(files, "recovery_min_apply_delay") });
+  }
+  const end = await standbyStatus(access);
+  const markerToken = await marker.find(end, options.expectedMarker);
+  return { lsn: end.replayLsn, timeline: end.timeline, markerToken, lastPrimaryLsn: stream.lastPrimaryLsn };
+}
+
+async function standbyStatus(access: ServerAccess): Promise<ServerStatus & { readonly replayLsn: Lsn }> {
+  const status = await access.status();
+  if (!status.inRecovery || !status.replayLsn) {
+    throw new ServerError("SERVER_STATE", "cannot pledge because the server is not in recovery");
+  }
+  return { ...status, replayLsn: status.replayLsn };
+}
+
+/** After `waitMs` the pledge proceeds with the WAL that there is; the leader compares positions anyway. */
+async function waitForReplay(access: ServerAccess, lsn: Lsn, waitMs: number): Promise<void> {
+  const deadline = new Deadline(waitMs);
+  while (compareLsn((await standbyStatus(access)).replayLsn, lsn) < 0 && !deadline.passed) await sleep(pollMs);
+}
+
+/** Drives a standby whose upstream has been cleared to the end of its WAL. */
+class StreamEnd {
+  readonly #context: ServerContext;
+  readonly #deadline: Deadline;
+  #readerGrace = new Deadline(readerGraceMs);
+  /** The primary's WAL position as the receiver last heard it. */
+  lastPrimaryLsn: Lsn | null;
+
+  constructor(context: ServerContext, deadline: Deadline, start: ServerStatus) {
+    this.#context = context;
+    this.#deadline = deadline;
+    this.lastPrimaryLsn = start.receiver?.latestEndLsn ?? null;
+  }
+
+  async prove(rules: PledgeRules): Promise<void> {
+    let stage: PledgeStage = { kind: "ending" };
+    let look: PledgeLook | null = null;
+    while (stage.kind !== "proven") {
+      if (this.#deadline.passed) throw this.#timedOut(describeMissing(stage, look, rules));
+      look = await this.#poll();
+      const step: { stage: PledgeStage; wake: boolean } = nextPledgeStage(stage, look, rules, performance.now());
+      stage = step.stage;
+      if (step.wake) await this.#wakeStartup(look);
+      if (stage.kind !== "proven" && stage.kind !== "ended") await sleep(pollMs);
+    }
+  }
+
+  /** Leaves replay and readers alone. */
+  async stopReceiver(): Promise<void> {
+    for (;;) {
+      const { receiver } = await this.#context.access.status();
+      if (receiver === undefined) return;
+      if (this.#deadline.passed) throw this.#timedOut(`the WAL receiver ${receiver.pid} has not exited`);
+      signalUnlessGone(receiver.pid, "SIGTERM");
+      await sleep(pollMs);
+    }
+  }
+
+  #timedOut(why: string): ServerError {
+    return new ServerError("PLEDGE_NOT_PROVEN", `no pledge within ${this.#deadline.totalMs} ms: ${why}`);
+  }
+
+  async #poll(): Promise<PledgeLook> {
+    const { access } = this.#context;
+    const startupGeneration = await access.startupGeneration();
+    const { receiver, replayPaused, startupWaitEvent, settings, replayLsn, receiveLsn } = await standbyStatus(access);
+    this.lastPrimaryLsn = receiver?.latestEndLsn ?? this.lastPrimaryLsn;
+    if (receiver !== undefined) signalUnlessGone(receiver.pid, "SIGTERM");
+    if (replayPaused) await access.resumeReplay();
+    if (startupWaitEvent !== parkedWaitEvent && this.#readerGrace.passed) await this.#terminateReaders();
+    return {
+      startupGeneration,
+      configurationCleared: settings.primaryConninfo === "" && !settings.hasRestoreCommand,
+      receiverPid: receiver?.pid ?? null,
+      startupWaitEvent: startupWaitEvent ?? null,
+      replayedAllReceived: !receiveLsn || compareLsn(replayLsn, receiveLsn) >= 0,
+    };
+  }
+
+  async #terminateReaders(): Promise<void> {
+    this.#readerGrace = new Deadline(readerGraceMs);
+    const count = await this.#context.access.terminateReaders();
+    if (count > 0) this.#context.log("warning", `terminated ${count} sessions whose transactions could block replay`);
+  }
+
+  async #wakeStartup({ startupGeneration }: PledgeLook): Promise<void> {
+    const { configurator } = this.#context;
+    if (startupGeneration === null) await configurator.reload();
+    else await configurator.apply(generationSetting(configurator.nextGeneration()));
+  }
+}

@@ -1,0 +1,33 @@
+/** Ends recovery. */
+import type { Lsn } from "../../control/types.js";
+import type { ServerAccess } from "../access/types.js";
+import { Deadline } from "../deadline.js";
+import { hasSqlState, ServerError } from "../errors.js";
+import { correctHistory, readForkLsn } from "../wal/timeline-history.js";
+
+/** The request is repeated, because a startup process that has just lost its WAL receiver can miss the signal. */
+export async function promote(
+  access: ServerAccess,
+  pgdata: string,
+  deadlineMs: number,
+  parentTimeline: number | null = null,
+): Promise<{ readonly timeline: number; readonly forkLsn: Lsn }> {
+  const deadline = new Deadline(deadlineMs);
+  let timeline = await requestPromotion(access);
+  while (timeline === null) {
+    if (deadline.passed) {
+      throw new ServerError("PROMOTION_NOT_DONE", `the server is still in recovery ${deadlineMs} ms after the request`);
+    }
+    timeline = await requestPromotion(access);
+  }
+  correctHistory(pgdata);
+  return { timeline, forkLsn: readForkLsn(pgdata, timeline, parentTimeline) };
+}
+
+function requestPromotion(access: ServerAccess): Promise<number | null> {
+  return access.promote().catch((error: unknown) => {
+    // Recovery ended just before pg_promote() was called.
+    if (hasSqlState(error, "55000")) return access.promote();
+    throw error;
+  });
+}

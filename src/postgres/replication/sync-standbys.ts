@@ -1,0 +1,92 @@
+/**
+ * The list of synchronous standbys: setting it, proving it in force, and who has flushed what.
+ *
+ * Proof: the checkpointer and all walsenders acknowledge a reload that came with the list, and then a second one. Each
+ * acknowledges while it reads the file; the second one says that it is through with what it does after the first.
+ */
+
+import { setTimeout as sleep } from "node:timers/promises";
+import { compareLsn } from "../../control/lsn.js";
+import type { Lsn, SyncList } from "../../control/types.js";
+import type { ServerAccess, SettingChanges, WalSender } from "../access/types.js";
+import { generationSetting, type ServerContext } from "../config/configure.js";
+import { Deadline } from "../deadline.js";
+import { ServerError } from "../errors.js";
+import { isSlotOf, memberName } from "./slots.js";
+
+const pollMs = 2;
+/** A walsender that was started after a reload has nothing new to read: it acknowledges the next one. */
+const patienceMs = 100;
+
+/** `synchronous_standby_names` for a list; empty for one of nobody. */
+export function formatSyncList({ members, acks }: SyncList): string {
+  return acks === 0 ? "" : `ANY ${acks} (${members.map(memberName).join(", ")})`;
+}
+
+/** A list that this product has set; null: empty, or an operator's own. */
+export function parseSyncList(text: string): SyncList | null {
+  const [, acks, names] = /^ANY (\d+) \(([a-z0-9_, ]+)\)$/.exec(text) ?? [];
+  if (acks === undefined || names === undefined) return null;
+  const members = names.split(", ").map((name) => Number(/^pg_replica_(\d+)$/.exec(name)?.[1] ?? 0));
+  return members.every((id) => Number.isSafeInteger(id) && id > 0) ? { members, acks: Number(acks) } : null;
+}
+
+export async function setSyncList(context: ServerContext, list: SyncList, deadlineMs: number): Promise<void> {
+  const deadline = new Deadline(deadlineMs);
+  const text = formatSyncList(list);
+  const { requiredStandbys, reloadGeneration } = (await context.access.status()).settings;
+  // An empty list removes our value, so that one in postgresql.conf applies again.
+  const names = { synchronous_standby_names: text === "" ? null : text };
+  const required = { "pg_replica.required_standbys": String(list.acks) };
+  // After a concurrent reload, sessions must not require more standbys than their list provides.
+  const changes = list.acks < requiredStandbys ? { ...required, ...names } : { ...names, ...required };
+  await applyEverywhere(context, changes, reloadGeneration, deadline);
+  await applyEverywhere(context, {}, reloadGeneration, deadline);
+  if (text !== "") await requireInForce(context.access, text, deadline);
+}
+
+/** Reloads until the checkpointer and all walsenders have acknowledged it. */
+async function applyEverywhere(
+  { access, configurator }: ServerContext,
+  changes: SettingChanges,
+  generationInForce: number,
+  deadline: Deadline,
+): Promise<void> {
+  for (let waitMs = patienceMs; ; waitMs = 2 * patienceMs) {
+    const generation = configurator.nextGeneration(generationInForce);
+    await configurator.apply({ ...changes, ...generationSetting(generation) });
+    for (const retry = new Deadline(waitMs); !retry.passed; await sleep(pollMs)) {
+      if ((await access.syncListGeneration()) >= generation) return;
+      if (deadline.passed) throw notAcknowledged((await access.status()).senders, deadline);
+    }
+  }
+}
+
+function notAcknowledged(senders: readonly WalSender[], { totalMs }: Deadline): ServerError {
+  const processes = ["checkpointer", ...senders.map(({ pid }) => `walsender ${pid}`)].join(", ");
+  const message = `one of these processes did not read synchronous_standby_names within ${totalMs} ms: ${processes}`;
+  return new ServerError("SYNC_LIST_NOT_PROVEN", message);
+}
+
+/** A value on the server's command line silently overrides the files. */
+async function requireInForce(access: ServerAccess, text: string, deadline: Deadline): Promise<void> {
+  for (;;) {
+    const names = (await access.status()).settings.synchronousStandbyNames;
+    if (names === text) return;
+    if (deadline.passed) {
+      throw new ServerError(
+        "SYNC_LIST_NOT_PROVEN",
+        `synchronous_standby_names is "${names}" although "${text}" was set: remove it from the server's command line`,
+      );
+    }
+    await sleep(pollMs);
+  }
+}
+
+/** A base backup also streams through its member's slot, but not under a name in the list, so it does not count. */
+export function isFlushedBy(senders: readonly WalSender[], { members, acks }: SyncList, lsn: Lsn): boolean {
+  const flushed = senders.filter(
+    (one) => one.isSynchronous && one.flushLsn !== null && compareLsn(one.flushLsn, lsn) >= 0,
+  );
+  return members.filter((id) => flushed.some(({ slotName }) => isSlotOf(id, slotName))).length >= acks;
+}

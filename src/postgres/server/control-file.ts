@@ -1,0 +1,188 @@
+/** Reads global/pg_control of PostgreSQL 13 to 18 while the server is down. Source: src/include/catalog/pg_control.h. */
+import { readFileSync } from "node:fs";
+import { readFile } from "node:fs/promises";
+import { endianness } from "node:os";
+import { join } from "node:path";
+import { compareLsn, formatLsn } from "../../control/lsn.js";
+import type { Lsn } from "../../control/types.js";
+import { crc32c } from "../../storage/crc32c.js";
+import type { ControlFile } from "../types.js";
+
+export class ControlFileError extends Error {
+  override readonly name = "ControlFileError";
+  constructor(
+    readonly code: "CONTROL_FILE_UNREADABLE" | "CONTROL_FILE_VERSION" | "CONTROL_FILE_DAMAGED",
+    message: string,
+    options?: ErrorOptions,
+  ) {
+    super(message, options);
+  }
+}
+
+/** The settings that a standby may not have lower than the server whose WAL it replays. */
+export interface StandbyLimits {
+  readonly max_connections: number;
+  readonly max_worker_processes: number;
+  readonly max_wal_senders: number;
+  readonly max_prepared_transactions: number;
+  readonly max_locks_per_transaction: number;
+}
+
+/** What the rejoin needs beyond `ControlFile`. */
+export interface ControlFileDetails extends ControlFile {
+  /** Bytes in one WAL segment. */
+  readonly walSegmentBytes: number;
+  readonly walPageBytes: number;
+  readonly walLogHints: boolean;
+  /** How far a standby must replay to be consistent; "0/0" on a primary. */
+  readonly minRecoveryPoint: string;
+  readonly minRecoveryPointTimeline: number;
+  /** A copy whose backup's end was not replayed yet. */
+  readonly isUnfinishedCopy: boolean;
+  /** The least that this server starts with. */
+  readonly limits: StandbyLimits;
+}
+
+/** enum DBState. */
+const states = [
+  "starting up",
+  "shut down",
+  "shut down in recovery",
+  "shutting down",
+  "in crash recovery",
+  "in archive recovery",
+  "in production",
+] as const;
+
+/** Byte offset of the CRC by pg_control version; everything read below lies at the same place in all of them. */
+const crcOffset: Readonly<Record<number, number>> = {
+  1300: 288, // 13 to 16
+  1700: 288, // 17
+  1800: 292, // 18 added default_char_signedness before the nonce
+};
+
+/** floatFormat: a constant that comes out wrong when the layout or the byte order is another one. */
+const floatProbe = 1234567.0;
+
+/**
+ * @param pgdata the data directory, or a directory that holds a copy of its `global/`
+ * @throws ControlFileError when the file cannot be read, is of another version, or its CRC is wrong. The server writes it
+ *   without a lock against readers: a reader of a running server repeats a read that found damage.
+ */
+export function readControlFile(pgdata: string): ControlFileDetails {
+  const path = join(pgdata, "global", "pg_control");
+  let bytes: Buffer;
+  try {
+    bytes = readFileSync(path);
+  } catch (error) {
+    const why = error instanceof Error ? error.message : String(error);
+    throw new ControlFileError("CONTROL_FILE_UNREADABLE", `cannot read ${path}: ${why}`, { cause: error });
+  }
+  return parseControlFile(bytes, path);
+}
+
+/** As `readControlFile`, for content that is already in memory; `path` is for messages only. */
+export function parseControlFile(bytes: Buffer, path: string): ControlFileDetails {
+  const little = endianness() === "LE";
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  const int32 = (offset: number) => view.getUint32(offset, little);
+  const int64 = (offset: number) => view.getBigUint64(offset, little);
+  if (bytes.length < 296) {
+    throw new ControlFileError("CONTROL_FILE_DAMAGED", `${path} has only ${bytes.length} bytes`);
+  }
+  const version = int32(8);
+  const crcAt = crcOffset[version];
+  if (crcAt === undefined) {
+    const message = `${path} has pg_control version ${version}; known are 1300, 1700 and 1800 (PostgreSQL 13 to 18)`;
+    throw new ControlFileError("CONTROL_FILE_VERSION", message);
+  }
+  const computed = crc32c(bytes.subarray(0, crcAt));
+  if (computed !== int32(crcAt) || view.getFloat64(208, little) !== floatProbe) {
+    throw new ControlFileError("CONTROL_FILE_DAMAGED", `${path} is damaged: its checksum does not match its content`);
+  }
+  const state = states[int32(16)];
+  if (state === undefined) {
+    throw new ControlFileError("CONTROL_FILE_DAMAGED", `${path} holds an unknown state ${int32(16)}`);
+  }
+  return {
+    systemIdentifier: int64(0).toString(),
+    state,
+    checkpointLsn: formatLsn(int64(32)),
+    redoLsn: formatLsn(int64(40)),
+    timeline: int32(48),
+    minRecoveryPoint: formatLsn(int64(136)),
+    minRecoveryPointTimeline: int32(144),
+    isUnfinishedCopy: int64(152) !== 0n || bytes[168] === 1,
+    walLogHints: bytes[176] === 1,
+    limits: {
+      max_connections: int32(180),
+      max_worker_processes: int32(184),
+      max_wal_senders: int32(188),
+      max_prepared_transactions: int32(192),
+      max_locks_per_transaction: int32(196),
+    },
+    walPageBytes: int32(224),
+    walSegmentBytes: int32(228),
+    dataChecksums: int32(252) !== 0,
+  };
+}
+
+/** Reads a running server's file without blocking the event loop. Resolves to null if the read overlapped a write. */
+export async function pollControlFile(pgdata: string): Promise<ControlFileDetails | null> {
+  const path = join(pgdata, "global", "pg_control");
+  try {
+    return parseControlFile(await readFile(path), path);
+  } catch (error) {
+    if (error instanceof ControlFileError && error.code === "CONTROL_FILE_DAMAGED") return null;
+    throw error;
+  }
+}
+
+/** Returns a copy of a valid control file with another checkpoint timeline or minimum recovery point. */
+export function changeControlFile(original: Buffer, change: { timeline?: number; minRecoveryPoint?: bigint }): Buffer {
+  // Never give a damaged file a valid checksum.
+  parseControlFile(original, "pg_control");
+  const little = endianness() === "LE";
+  const bytes = Buffer.from(original);
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  if (change.timeline !== undefined) view.setUint32(48, change.timeline, little);
+  if (change.minRecoveryPoint !== undefined) view.setBigUint64(136, change.minRecoveryPoint, little);
+  const crcAt = crcOffset[view.getUint32(8, little)] as number;
+  view.setUint32(crcAt, crc32c(bytes.subarray(0, crcAt)), little);
+  return bytes;
+}
+
+/** Of a running server that lets everybody in: whether it is a primary's. False while the file is being written, too. */
+export function isInProduction(pgdata: string): boolean {
+  return readWhileRunning(pgdata)?.state === "in production";
+}
+
+/** Of a running server; null: it is being written. */
+export function recordedLimits(pgdata: string): StandbyLimits | null {
+  return readWhileRunning(pgdata)?.limits ?? null;
+}
+
+/** Of a running standby that has replayed up to `lsn`; null: the file is being written. */
+export function isConsistentAt(pgdata: string, lsn: Lsn): boolean | null {
+  const control = readWhileRunning(pgdata);
+  return control && !control.isUnfinishedCopy && compareLsn(lsn, control.minRecoveryPoint) >= 0;
+}
+
+/** Whether the last server here has ended without a shutdown; false when its directory is gone or damaged, too. */
+export function hasCrashed(pgdata: string): boolean {
+  try {
+    return !readControlFile(pgdata).state.startsWith("shut down");
+  } catch (error) {
+    if (error instanceof ControlFileError) return false;
+    throw error;
+  }
+}
+
+function readWhileRunning(pgdata: string): ControlFileDetails | null {
+  try {
+    return readControlFile(pgdata);
+  } catch (error) {
+    if (error instanceof ControlFileError && error.code === "CONTROL_FILE_DAMAGED") return null;
+    throw error;
+  }
+}

@@ -1,0 +1,174 @@
+/** Observes the local server, whether it is a standby or a primary. */
+import { compareLsn } from "../../control/lsn.js";
+import type { Lsn, Token } from "../../control/types.js";
+import type { ServerAccess, ServerStatus } from "../access/types.js";
+import { firstWithReloadableArchive } from "../config/restore-command.js";
+import { writtenSetting } from "../config/settings.js";
+import { lowerThanRecorded } from "../config/standby-limits.js";
+import { messageOf, rejectingState, ServerError } from "../errors.js";
+import type { ExpectedMarker, MarkerReader } from "../replication/marker-reader.js";
+import { archiveWaitEvent } from "../replication/pledge-proof.js";
+import type { ServerObservation } from "../types.js";
+import { keepReservedFromArchive } from "../wal/timeline-history.js";
+import { isInProduction } from "./control-file.js";
+import { ServerDetails } from "./details.js";
+import { isReady } from "./postmaster.js";
+
+/** The startup process has replayed all the WAL it can find, and no receiver is running or requested. */
+export const parkedWaitEvent = "RecoveryRetrieveRetryInterval";
+
+export interface ObserverOptions {
+  readonly access: ServerAccess;
+  readonly marker: MarkerReader;
+  readonly pgdata: string;
+  /** Where the WAL of a server that rejects connections ends; null while more may come. */
+  readonly replayEnd: () => Promise<Partial<ServerObservation> | null>;
+}
+
+export class Observer {
+  readonly #options: ObserverOptions;
+  readonly #details: ServerDetails;
+  /** The slot through which the server last streamed. It differs for each primary. */
+  #streamedBy: string | null = null;
+  #caughtUpAtMs = 0;
+
+  constructor(options: ObserverOptions) {
+    this.#options = options;
+    this.#details = new ServerDetails(options.access.sql);
+  }
+
+  async observe(isRoutine: boolean, expectedMarker?: ExpectedMarker): Promise<ServerObservation> {
+    const { pgdata, replayEnd } = this.#options;
+    const seen = await this.#read(isRoutine, expectedMarker).catch((error: unknown) =>
+      unreachable(messageOf(error), error instanceof ServerError ? error.sqlState : null),
+    );
+    if (seen.receiver?.status === "streaming" && seen.primarySlotName !== this.#streamedBy) {
+      // A primary sends its timeline history files before its WAL.
+      keepReservedFromArchive(pgdata);
+      this.#streamedBy = seen.primarySlotName;
+    }
+    if (seen.rejecting) {
+      const primaryConninfo = writtenSetting(pgdata, "primary_conninfo");
+      return { ...seen, primaryConninfo, ...(await replayEnd().catch(() => null)) };
+    }
+    // A replaced primary must be stopped even if it cannot be asked, or its clients would never learn of the failover.
+    return !seen.reachable && isRunningAsPrimary(pgdata) ? { ...seen, inRecovery: false } : seen;
+  }
+
+  async #read(isRoutine: boolean, expectedMarker?: ExpectedMarker): Promise<ServerObservation> {
+    const { access, marker } = this.#options;
+    const status = await access.status();
+    if (!status.acceptsConnections) return unreachable("the database system is starting up", rejectingState);
+    const markerToken = await marker.find(status, expectedMarker);
+    await this.#details.refresh(status.reloadedAtUs, isRoutine);
+    return this.#observationOf(status, markerToken);
+  }
+
+  #observationOf(status: ServerStatus, markerToken: Token | null): ServerObservation {
+    const { inRecovery, receiver, settings, startupWaitEvent, replayPaused = false } = status;
+    const lowerThanPrimary = replayPaused ? lowerThanRecorded(status.limits, this.#options.pgdata) : [];
+    return {
+      reachable: true,
+      why: null,
+      rejecting: false,
+      refusing: false,
+      inRecovery,
+      timeline: status.timeline,
+      replayLsn: status.replayLsn ?? null,
+      receiveLsn: status.receiveLsn ?? null,
+      writeLsn: status.writeLsn ?? null,
+      flushLsn: status.flushLsn ?? null,
+      replayPaused,
+      lowerThanPrimary,
+      lagSeconds: inRecovery ? this.#lagSeconds(status) : null,
+      receiver: receiver ? { status: receiver.status, latestEndLsn: receiver.latestEndLsn ?? null } : null,
+      replayDone: inRecovery && receiver === undefined && startupWaitEvent === parkedWaitEvent,
+      primaryConninfo: settings.primaryConninfo,
+      synchronousStandbyNames: settings.synchronousStandbyNames,
+      requiredStandbys: settings.requiredStandbys,
+      primarySlotName: settings.primarySlotName,
+      readsArchive: settings.hasRestoreCommand && status.versionNum >= firstWithReloadableArchive,
+      waitsForArchive: startupWaitEvent === archiveWaitEvent,
+      markerToken,
+      pendingSettings: [...new Set([...this.#details.pendingSettings, ...lowerThanPrimary])],
+      collations: this.#details.collations,
+      postmasterStartTime: formatTimestamp(status.startedAtUs),
+      checkpointTimeoutMs: settings.checkpointTimeoutMs,
+      standbys: status.senders,
+    };
+  }
+
+  /** On an idle cluster the last commit can be hours old, so the lag counts from when the standby was last caught up. */
+  #lagSeconds({ receiver, replayLsn, receiveLsn, lastCommitAtUs = 0 }: ServerStatus): number | null {
+    const nowMs = Date.now();
+    if (receiver?.status === "streaming" && replayLsn === receiveLsn) this.#caughtUpAtMs = nowMs;
+    const currentAtMs = Math.max(this.#caughtUpAtMs, lastCommitAtUs / 1000);
+    return currentAtMs === 0 ? null : Math.max(0, nowMs - currentAtMs) / 1000;
+  }
+}
+
+function isRunningAsPrimary(pgdata: string): boolean {
+  try {
+    return isReady(pgdata) && isInProduction(pgdata);
+  } catch {
+    // The health check reports an unreadable data directory.
+    return false;
+  }
+}
+
+/** As PostgreSQL prints a timestamptz in UTC. */
+function formatTimestamp(microseconds: number): string {
+  const seconds = new Date(Math.floor(microseconds / 1000)).toISOString().slice(0, 19).replace("T", " ");
+  const fraction = `.${String(microseconds % 1_000_000).padStart(6, "0")}`.replace(/\.?0+$/, "");
+  return `${seconds}${fraction}+00`;
+}
+
+/**
+ * Whether a standby whose primary has ended has replayed everything that it got from it, up to `waitLsn` or to the end:
+ * "later" while its receiver is at work, "never" when what it got ends inside a record. The look asks for the receiver,
+ * for replay and for what was received in this order, so that nothing can come in between. Since the server started,
+ * nothing was received before all older WAL was replayed; one that has received nothing has to be parked.
+ */
+export function replayedAll(seen: ServerObservation, waitLsn: Lsn | null): "yes" | "later" | "never" {
+  const { inRecovery, replayLsn, receiveLsn, receiver, replayDone } = seen;
+  if (inRecovery !== true || replayLsn === null) return "never";
+  if (waitLsn !== null) return compareLsn(replayLsn, waitLsn) >= 0 ? "yes" : "later";
+  if (receiver?.status === "streaming") return "later";
+  if (receiveLsn === null) return replayDone ? "yes" : "later";
+  if (compareLsn(replayLsn, receiveLsn) >= 0) return "yes";
+  return replayDone ? "never" : "later";
+}
+
+/** What is seen of a server that can not be asked. */
+export function unreachable(why: string, sqlState: string | null = null): ServerObservation {
+  return {
+    reachable: false,
+    why,
+    rejecting: sqlState === rejectingState,
+    // 57P: it shuts down or crashes, and does so to everybody.
+    refusing: sqlState !== null && !sqlState.startsWith("57P"),
+    inRecovery: null,
+    timeline: null,
+    replayLsn: null,
+    receiveLsn: null,
+    writeLsn: null,
+    flushLsn: null,
+    replayPaused: false,
+    lowerThanPrimary: [],
+    lagSeconds: null,
+    receiver: null,
+    replayDone: false,
+    primaryConninfo: null,
+    synchronousStandbyNames: null,
+    requiredStandbys: null,
+    primarySlotName: null,
+    readsArchive: false,
+    waitsForArchive: false,
+    markerToken: null,
+    pendingSettings: [],
+    collations: {},
+    postmasterStartTime: null,
+    checkpointTimeoutMs: null,
+    standbys: [],
+  };
+}

@@ -1,0 +1,245 @@
+/** The local server as a process: stopping it, and knowing from its files when it has stopped. */
+
+import {
+  closeSync,
+  existsSync,
+  openSync,
+  readFileSync,
+  readlinkSync,
+  readSync,
+  realpathSync,
+  writeFileSync,
+} from "node:fs";
+import { readFile } from "node:fs/promises";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { formatLsn, parseLsn } from "../../control/lsn.js";
+import type { Lsn } from "../../control/types.js";
+import { Deadline } from "../deadline.js";
+import { messageOf, ServerError } from "../errors.js";
+import { serversIn, signalUnlessGone, titleOf } from "../prepare/processes.js";
+import { segmentName } from "../prepare/wal-chain.js";
+import { ControlFileError, readControlFile } from "./control-file.js";
+
+const signals = { fast: "SIGINT", immediate: "SIGQUIT", reload: "SIGHUP", promote: "SIGUSR1" } as const;
+
+/**
+ * Signals the postmaster of `pgdata`; does not wait for its end.
+ * @param expectedPid when known: a server with another pid is not touched
+ * @returns false when no server runs there
+ */
+export async function stopServer(pgdata: string, mode: "fast" | "immediate", expectedPid?: number): Promise<boolean> {
+  return signalServer(pgdata, mode, expectedPid);
+}
+
+/** Has it read its configuration files again. Otherwise as `stopServer`. */
+export async function reloadServer(pgdata: string, expectedPid?: number): Promise<boolean> {
+  return signalServer(pgdata, "reload", expectedPid);
+}
+
+/** As `pg_ctl promote` does it: that needs no connection. Asks only, and may be repeated. */
+export function promoteServer(pgdata: string): void {
+  writeFileSync(join(pgdata, "promote"), "");
+  signalServer(pgdata, "promote");
+}
+
+function signalServer(pgdata: string, what: keyof typeof signals, expectedPid?: number): boolean {
+  const pid = readPostmasterPid(pgdata);
+  if (pid === null) return false;
+  if (expectedPid !== undefined && pid !== expectedPid) {
+    const message = `postmaster.pid in ${pgdata} names process ${pid}, not ${expectedPid}: nothing was signalled`;
+    throw new ServerError("SERVER_PROCESS", message);
+  }
+  if (!runsIn(pid, pgdata)) return false;
+  try {
+    process.kill(pid, signals[what]);
+    return true;
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "ESRCH") return false;
+    throw new ServerError(
+      "SERVER_PROCESS",
+      `the server ${pid} in ${pgdata} could not be signalled: ${messageOf(error)}`,
+    );
+  }
+}
+
+/**
+ * A postmaster lives there; backends that one has left behind do not count. Its file outlives a crash, and names then whoever has
+ * its pid by now.
+ */
+export function isServerRunning(pgdata: string): boolean {
+  // A stand-alone backend writes its pid negated.
+  const pid = Math.abs(Number(readPidFile(pgdata)?.split("\n")[0]));
+  return serversIn(pgdata).includes(pid);
+}
+
+/**
+ * Of a server that is gone: its postmaster has seen all of its processes end, as after the crash of a backend or an immediate
+ * stop. It takes postmaster.pid away only then, and one that was killed leaves it. But for its own fatal errors: those leave
+ * processes. A directory that was moved away under its server, or whose volume is gone, says nothing.
+ */
+export function hasEndedWhole(pgdata: string): boolean {
+  const isThere = existsSync(join(pgdata, "global", "pg_control"));
+  return isThere && readPidFile(pgdata) === null && serversIn(pgdata).every(isLogCollector);
+}
+
+/** With `logging_collector`: it ends after everybody who could write to its log, as the agent that asks here, and commits nothing. */
+function isLogCollector(pid: number): boolean {
+  // After a role of that name there would be more.
+  return /^postgres: (?:.*: )?logger$/.test(titleOf(pid));
+}
+
+/** Somebody has asked for its end, in whatever way. */
+export function isStopping(pgdata: string): boolean {
+  return showsStopping(readPidFile(pgdata));
+}
+
+/** Like `isStopping`, without blocking the event loop. Rejects if postmaster.pid cannot be read. */
+export async function pollStopping(pgdata: string): Promise<boolean> {
+  return showsStopping(await readFile(join(pgdata, "postmaster.pid"), "utf8"));
+}
+
+function showsStopping(pidFile: string | null): boolean {
+  // miscadmin.h, LOCK_FILE_LINE_PM_STATUS
+  return pidFile?.split("\n")[7]?.trim() === "stopping";
+}
+
+/** The server is running and has finished starting. */
+export function isReady(pgdata: string): boolean {
+  return readPidFile(pgdata)?.split("\n")[7]?.trim() === "ready" && isServerRunning(pgdata);
+}
+
+/** Tells one run of the server from the next, which in a container has the same pid. "": none runs. */
+export function serverRunOf(pgdata: string): string {
+  // miscadmin.h, LOCK_FILE_LINE_PID and LOCK_FILE_LINE_START_TIME
+  const [pid, , startedAt] = readPidFile(pgdata)?.split("\n") ?? [];
+  return pid === undefined ? "" : `${pid} ${startedAt}`;
+}
+
+function readPidFile(pgdata: string): string | null {
+  try {
+    return readFileSync(join(pgdata, "postmaster.pid"), "utf8");
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "ENOENT") return null;
+    throw new ServerError("SERVER_PROCESS", `postmaster.pid in ${pgdata} can not be read: ${messageOf(error)}`);
+  }
+}
+
+function readPostmasterPid(pgdata: string): number | null {
+  const text = readPidFile(pgdata);
+  if (text === null) return null;
+  // A stand-alone backend writes its pid negated; in a container the postmaster may be process 1.
+  const pid = Number(text.split("\n")[0]);
+  if (!Number.isInteger(pid) || pid < 1) {
+    throw new ServerError("SERVER_PROCESS", `postmaster.pid in ${pgdata} does not name a postmaster`);
+  }
+  return pid;
+}
+
+/** As pg_terminate_backend() does it, where nobody can connect any more. @returns how many were there still */
+export function endBackends(pgdata: string, pids: readonly number[]): number {
+  const left = serversIn(pgdata).filter((pid) => pids.includes(pid));
+  for (const pid of left) signalUnlessGone(pid, "SIGTERM");
+  return left.length;
+}
+
+/** postmaster.pid survives a crash, and its pid may be anybody's by now: a postmaster lives in its data directory. */
+function runsIn(pid: number, pgdata: string): boolean {
+  try {
+    return readlinkSync(`/proc/${pid}/cwd`) === realpathSync(pgdata);
+  } catch (error) {
+    const code = (error as NodeJS.ErrnoException).code;
+    if (code === "ENOENT" || code === "ESRCH") return false;
+    throw new ServerError("SERVER_PROCESS", `process ${pid} can not be checked: ${messageOf(error)}`);
+  }
+}
+
+/** False for a process that is stopped, traced, busy, waiting for a disk or gone. */
+export function isAsleep(pid: number): boolean {
+  try {
+    const stat = readFileSync(`/proc/${pid}/stat`, "latin1");
+    // "pid (name) state ...", and a name may hold anything.
+    return stat.charAt(stat.lastIndexOf(")") + 2) === "S";
+  } catch {
+    // Its end is told by another way.
+    return false;
+  }
+}
+
+const checkPollMs = 1;
+
+/**
+ * Waits until pg_control says "shut down" and gives the end of the shutdown checkpoint record.
+ *
+ * Rule (tried on a standby that has replayed it): pg_last_wal_replay_lsn() is then exactly the record's aligned end:
+ * start + total length, rounded up to 8, plus the header of the next page when the record goes over a page's end. A
+ * standby has everything of this server when its replay position is at or beyond that value.
+ */
+export async function waitForShutdownCheckpoint(pgdata: string, deadlineMs: number): Promise<Lsn> {
+  const deadline = new Deadline(deadlineMs);
+  let last = "";
+  for (;;) {
+    const found = readShutdown(pgdata);
+    if ("lsn" in found) return found.lsn;
+    last = found.why;
+    if (deadline.passed) {
+      const message = `${pgdata} was not shut down as a primary within ${deadlineMs} ms: ${last}`;
+      throw new ServerError("SERVER_STATE", message);
+    }
+    await sleep(checkPollMs);
+  }
+}
+
+function readShutdown(pgdata: string): { lsn: Lsn } | { why: string } {
+  try {
+    const control = readControlFile(pgdata);
+    if (control.state !== "shut down") return { why: `its state is "${control.state}"` };
+    return { lsn: checkpointEnd(pgdata, control) };
+  } catch (error) {
+    // The server writes pg_control without a lock against readers: the next read is whole.
+    if (error instanceof ControlFileError && error.code === "CONTROL_FILE_DAMAGED") return { why: error.message };
+    throw error;
+  }
+}
+
+function checkpointEnd(
+  pgdata: string,
+  control: { readonly checkpointLsn: Lsn; readonly timeline: number; readonly walSegmentBytes: number },
+): Lsn {
+  const start = parseLsn(control.checkpointLsn);
+  const segmentBytes = BigInt(control.walSegmentBytes);
+  const path = join(pgdata, "pg_wal", segmentName(control.timeline, start / segmentBytes, segmentBytes));
+  const file = openSync(path, "r");
+  try {
+    // xlp_xlog_blcksz in the segment's long page header; xl_tot_len at the record's start.
+    const pageBytes = readUint32(file, path, 36n);
+    const recordBytes = readUint32(file, path, start % segmentBytes);
+    return formatLsn(recordEnd(start, recordBytes, pageBytes, segmentBytes));
+  } finally {
+    closeSync(file);
+  }
+}
+
+function readUint32(file: number, path: string, offset: bigint): number {
+  const bytes = new Uint32Array(1);
+  if (readSync(file, bytes, 0, 4, Number(offset)) !== 4) {
+    throw new ServerError("SERVER_STATE", `${path} ends before byte ${offset}`);
+  }
+  return bytes[0] ?? 0;
+}
+
+/** Where replay stands after a record: xlog_internal.h, MAXALIGN and page headers of 24 (40 at a segment's start). */
+export function recordEnd(start: bigint, recordBytes: number, pageBytes: number, segmentBytes: bigint): bigint {
+  const page = BigInt(pageBytes);
+  let left = align8(BigInt(recordBytes));
+  let at = start;
+  for (;;) {
+    const room = page - (at % page);
+    if (left <= room) return at + left;
+    left -= room;
+    at += room;
+    at += at % segmentBytes === 0n ? 40n : 24n;
+  }
+}
+
+const align8 = (bytes: bigint): bigint => (bytes + 7n) & ~7n;

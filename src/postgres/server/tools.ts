@@ -1,0 +1,305 @@
+/** Runs PostgreSQL's own programs and says what went wrong in their words. */
+import { spawn } from "node:child_process";
+import { accessSync, constants, existsSync, readdirSync } from "node:fs";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import type { Readable } from "node:stream";
+import {
+  ConninfoError,
+  databaseOf,
+  formatConninfo,
+  parseConninfo,
+  secretsIn,
+  withParameters,
+} from "../client/conninfo.js";
+import { emptyDirectory } from "../prepare/entries.js";
+import { endAtOnce } from "../prepare/processes.js";
+
+export class ToolError extends Error {
+  override readonly name = "ToolError";
+  constructor(
+    readonly code: "TOOL_NOT_FOUND" | "TOOL_FAILED" | "TOOL_KILLED",
+    readonly tool: string,
+    message: string,
+    /** What the tool said last, oldest first. */
+    readonly lastLines: readonly string[],
+  ) {
+    super(message);
+  }
+}
+
+export interface Bytes {
+  readonly doneBytes: number;
+  readonly totalBytes: number;
+}
+
+export interface ToolOptions {
+  /** Directory of PostgreSQL's binaries. */
+  readonly bindir: string;
+  /** Open file that every tool inherits, so that `prepare/lock.ts` can find the ones that outlive their parent. */
+  readonly lockFd?: number;
+  /** Ends the tool with SIGKILL when aborted. */
+  readonly signal?: AbortSignal;
+  readonly onProgress?: ((progress: Bytes) => void) | undefined;
+}
+
+const keptLines = 200;
+const shownLines = 12;
+
+interface ToolRun extends ToolOptions {
+  readonly tool: string;
+  readonly args: readonly string[];
+  readonly environment?: Readonly<Record<string, string | undefined>>;
+  readonly cwd?: string;
+  /** For its standard input. */
+  readonly input?: string;
+  /** After so long it is killed with everything that it started. */
+  readonly limitMs?: number;
+}
+
+/**
+ * Runs one tool to its end, with an empty standard input unless one is given, and English messages (some of them are read here).
+ * @returns its last lines, standard output and standard error in the order of arrival
+ * @throws ToolError when it is not there, is killed, or exits with another status than 0
+ */
+export async function runTool(run: ToolRun): Promise<string[]> {
+  const program = join(run.bindir, run.tool);
+  try {
+    accessSync(program, constants.X_OK);
+  } catch {
+    const message = `${program} is not there or not executable: is the directory of PostgreSQL's programs right?`;
+    throw new ToolError("TOOL_NOT_FOUND", run.tool, message, []);
+  }
+  run.signal?.throwIfAborted();
+  const child = spawn(program, run.args, {
+    stdio: [
+      run.input === undefined ? "ignore" : "pipe",
+      "pipe",
+      "pipe",
+      ...(run.lockFd === undefined ? [] : [run.lockFd]),
+    ],
+    env: { ...process.env, LC_ALL: "C", LC_MESSAGES: "C", ...run.environment },
+    cwd: run.cwd,
+    signal: run.signal,
+    killSignal: "SIGKILL",
+    // A process group of its own, to be ended as a whole.
+    detached: run.limitMs !== undefined,
+  });
+  let isOverdue = false;
+  const limit =
+    run.limitMs === undefined
+      ? undefined
+      : setTimeout(() => {
+          isOverdue = true;
+          if (child.pid !== undefined) endAtOnce(-child.pid);
+        }, run.limitMs);
+  // A tool that ends before it has read all says why.
+  child.stdin?.on("error", () => undefined).end(run.input);
+  const lines: string[] = [];
+  const take = (line: string) => {
+    const progress = parseProgress(line);
+    if (progress !== null) {
+      run.onProgress?.(progress);
+    } else if (line.trim() !== "") {
+      lines.push(line);
+      if (lines.length > keptLines) lines.shift();
+    }
+  };
+  // A fork of the tool may outlive it and hold the pipes open, so the tool's exit is what counts, not their end; the
+  // short wait after it only lets lines that are already in the pipes arrive.
+  const outputs = [child.stdout as Readable, child.stderr as Readable];
+  const ended = Promise.all(outputs.map((output) => readLines(output, take)));
+  const [status, signal] = await new Promise<[number | null, NodeJS.Signals | null]>((resolve, reject) => {
+    child.on("error", reject);
+    child.on("exit", (code, killedBy) => resolve([code, killedBy]));
+  }).finally(() => clearTimeout(limit));
+  let timer: NodeJS.Timeout | undefined;
+  const late = new Promise((resolve) => {
+    timer = setTimeout(resolve, 500);
+  });
+  await Promise.race([ended, late]);
+  // It would keep this process alive, and a server that waits for `prepare` from its start.
+  clearTimeout(timer);
+  for (const output of outputs) output.destroy();
+  if (status === 0) return lines;
+  const killed = isOverdue ? `was killed after ${(run.limitMs ?? 0) / 1000} s` : `was ended by ${signal}`;
+  const how = signal === null ? `exited with status ${status}` : killed;
+  const said = lines.slice(-shownLines);
+  const message = [`${run.tool} ${how}${said.length > 0 ? "; it said last:" : " without a word"}`, ...said].join(
+    "\n  ",
+  );
+  throw new ToolError(signal === null ? "TOOL_FAILED" : "TOOL_KILLED", run.tool, message, lines);
+}
+
+/** A command of PostgreSQL's configuration with its escapes (%p, %f, %%) filled in, for the shell. */
+export function expandCommand(command: string, values: Readonly<Record<string, string>>): string {
+  return command.replace(/%(.)/g, (found, letter: string) => (letter === "%" ? "%" : (values[letter] ?? found)));
+}
+
+async function readLines(stream: Readable, take: (line: string) => void): Promise<void> {
+  // readline ends lines at \r too: progress is written so.
+  for await (const line of createInterface({ input: stream, crlfDelay: 0 })) take(line);
+}
+
+/** `12345/67890 kB (18%), 0/1 tablespace`, as pg_basebackup and pg_rewind write it. */
+export function parseProgress(line: string): Bytes | null {
+  const match = /^\s*(\d+)\/(\d+) kB \(\d+%\)/.exec(line);
+  if (match === null) return null;
+  const totalBytes = Number(match[2]) * 1024;
+  // pg_basebackup's total is an estimate that the data may outgrow while they are copied.
+  return { doneBytes: Math.min(Number(match[1]) * 1024, totalBytes), totalBytes };
+}
+
+/**
+ * A connection string for a command line, where everybody can read it: the password goes through the environment. Dead
+ * connections are noticed within half a minute unless the string says otherwise.
+ */
+export function toolConnection(
+  dsn: string,
+  applicationName: string,
+): { readonly dsn: string; readonly environment: Record<string, string> } {
+  const parameters = parseConninfo(dsn);
+  const secret = secretsIn(dsn).find((keyword) => keyword !== "password");
+  if (secret !== undefined) {
+    const message = `"${secret}" would be visible on a command line: move it to a connection service file`;
+    throw new ConninfoError("CONNINFO_UNSUPPORTED", message, null);
+  }
+  const password = parameters.get("password");
+  parameters.delete("password");
+  parameters.set("application_name", applicationName);
+  parameters.set("target_session_attrs", "any");
+  const defaults = {
+    connect_timeout: process.env.PGCONNECT_TIMEOUT || "10",
+    keepalives_idle: "10",
+    keepalives_interval: "5",
+    keepalives_count: "3",
+  };
+  for (const [keyword, value] of Object.entries(defaults)) {
+    if (!parameters.has(keyword)) parameters.set(keyword, value);
+  }
+  return { dsn: formatConninfo(parameters), environment: password ? { PGPASSWORD: password } : {} };
+}
+
+export interface BaseBackup extends ToolOptions {
+  readonly sourceDsn: string;
+  /** Must not exist or be empty; only its parent is looked at otherwise. */
+  readonly target: string;
+  /** Where the WAL goes when pg_wal is to be a link. */
+  readonly walDirectory?: string | undefined;
+  /** Tablespace directories: the source's to this node's. */
+  readonly tablespaces?: ReadonlyMap<string, string>;
+  /** Kilobytes a second, 32 to 1048576; 0: no limit. */
+  readonly maxRateKb?: number | undefined;
+  readonly warn: (message: string) => void;
+}
+
+/**
+ * pg_basebackup with all the WAL that it needs, fsynced. Pages that are damaged on the source are told of, and copied as they are: it
+ * goes on with them, and without the copy nobody could take over from it.
+ */
+export async function runBaseBackup(options: BaseBackup): Promise<void> {
+  try {
+    await baseBackup(options);
+  } catch (error) {
+    const said = error instanceof ToolError ? error.lastLines : [];
+    if (!said.some((line) => line.includes("checksum error occurred"))) throw error;
+    const found = said.filter((line) => line.includes("checksum verification failed")).join("; ");
+    options.warn(`the source has damaged pages, and is copied again with them; repair them there: ${found}`);
+    // This copy is left where it is, without its WAL.
+    const { target, walDirectory = target } = options;
+    const spaces = join(target, "pg_tblspc");
+    const ours = existsSync(spaces) ? readdirSync(spaces).map((name) => join(spaces, name)) : [];
+    // The links to the tablespaces go last.
+    for (const directory of [...ours, walDirectory, target]) emptyDirectory(directory);
+    await baseBackup(options, ["--no-verify-checksums"]);
+  }
+}
+
+async function baseBackup(options: BaseBackup, moreArguments: readonly string[] = []): Promise<void> {
+  const { dsn, environment } = toolConnection(options.sourceDsn, "pg_replica clone");
+  const args = [
+    ...["-d", dsn, "-D", options.target, "-c", "fast", "-X", "stream"],
+    ...["--progress", "--no-manifest", "--no-password", ...moreArguments],
+  ];
+  if (options.walDirectory !== undefined) args.push(`--waldir=${options.walDirectory}`);
+  if (options.maxRateKb !== undefined && options.maxRateKb > 0) args.push(`--max-rate=${options.maxRateKb}k`);
+  for (const [theirs, ours] of options.tablespaces ?? []) {
+    if (theirs !== ours) args.push(`--tablespace-mapping=${escapeEquals(theirs)}=${escapeEquals(ours)}`);
+  }
+  await runTool({ ...options, tool: "pg_basebackup", args, environment });
+}
+
+const escapeEquals = (path: string) => path.replaceAll("=", "\\=");
+
+export interface Rewind extends ToolOptions {
+  readonly sourceDsn: string;
+  /** That leads to a relay, which asks for nothing: it has shown who it is to the source. */
+  readonly isRelayed: boolean;
+  readonly target: string;
+}
+
+/**
+ * pg_rewind on a cleanly shut down directory. It reads no configuration file: recovery was done before.
+ * @returns whether anything had to be rewound; false means that pg_rewind found no divergence and changed nothing
+ */
+export async function runRewind(options: Rewind): Promise<boolean> {
+  const sourceDsn = withParameters(options.sourceDsn, { dbname: databaseOf(options.sourceDsn) });
+  const { dsn, environment } = toolConnection(sourceDsn, "pg_replica rewind");
+  const args = ["--no-ensure-shutdown", `--target-pgdata=${options.target}`, `--source-server=${dsn}`, "--progress"];
+  // Variables such as PGCHANNELBINDING and PGSERVICE apply to the relay's connection to the source, not to its socket.
+  const unset = Object.keys(process.env).flatMap((name) => (/^PG[A-Z]/.test(name) ? [[name, undefined]] : []));
+  const run = { ...options, environment: options.isRelayed ? Object.fromEntries(unset) : environment };
+  const lines = await runTool({ ...run, tool: "pg_rewind", args });
+  return !lines.some((line) => line.includes("no rewind required"));
+}
+
+/** The segment of its target's own WAL for which a rewind ended, before it had changed anything; null: it was something else. */
+export function missingSegment(error: ToolError): string | null {
+  const said = error.lastLines.map((line) => /could not open file ".*\/pg_wal\/([0-9A-F]{24})"/.exec(line)?.[1]);
+  return said.findLast((name) => name !== undefined) ?? null;
+}
+
+export interface SingleUser extends ToolOptions {
+  readonly pgdata: string;
+  /** postgresql.conf when it is not in the data directory. */
+  readonly configFile?: string | undefined;
+}
+
+/**
+ * Crash recovery by a server in single-user mode, in place, that removes no WAL (pg_rewind needs it from the fork on).
+ * @throws ToolError
+ */
+export async function runSingleUserRecovery(options: SingleUser): Promise<void> {
+  await runTool(singleUser(options, "template1"));
+}
+
+/** Its own configuration wins over the environment: a server made in Germany says in German what is read here. */
+export const inEnglish = ["-c", "lc_messages=C"];
+
+/** Statements of one line each, on a stopped server; the first one that fails ends it. @throws ToolError */
+export async function runSingleUserSql(
+  options: SingleUser & { readonly database: string; readonly statements: readonly string[] },
+): Promise<void> {
+  const run = singleUser(options, options.database, ["exit_on_error=on"]);
+  await runTool({ ...run, input: `${options.statements.join("\n")}\n` });
+}
+
+function singleUser(options: SingleUser, database: string, settings: readonly string[] = []): ToolRun {
+  const args = ["--single", "-D", options.pgdata, ...inEnglish];
+  if (options.configFile !== undefined) args.push("-c", `config_file=${options.configFile}`);
+  for (const setting of [
+    "wal_keep_size=1000000",
+    "max_slot_wal_keep_size=-1",
+    "archive_mode=off",
+    "pg_replica.enabled=off",
+    // Otherwise its log would go where nobody shows it.
+    "logging_collector=off",
+    "log_destination=stderr",
+    "log_min_messages=warning",
+    ...settings,
+  ]) {
+    args.push("-c", setting);
+  }
+  args.push(database);
+  return { ...options, tool: "postgres", args, environment: { PG_REPLICA_DISABLE: "1" }, cwd: options.pgdata };
+}

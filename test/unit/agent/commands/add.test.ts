@@ -1,0 +1,233 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { addNode, type CandidateAccess } from "../../../../src/agent/commands/add.js";
+import type { Args, CommandContext } from "../../../../src/agent/commands/context.js";
+import type { CommandError } from "../../../../src/agent/errors.js";
+import { Invitation, type Invited } from "../../../../src/agent/membership/invitation.js";
+import { systemClock } from "../../../../src/agent/process/system-clock.js";
+import { emptyControlState } from "../../../../src/control/state.js";
+import type { ControlState, Member, MemberView } from "../../../../src/control/types.js";
+import type { Candidate } from "../../../../src/postgres/client/remote-server.js";
+import { fakeMember, primaryView } from "../../http/fake-view.js";
+
+const tags = { nofailover: false, failoverPriority: 100, nosync: false, noloadbalance: false };
+const member = (id: number, name: string): Member => ({
+  id,
+  name,
+  incarnation: `i${id}`,
+  address: `10.0.0.${id}:7400`,
+  dsn: `host=10.0.0.${id}`,
+  httpAddress: null,
+  kind: "data",
+  tags,
+});
+
+const state: ControlState = {
+  ...emptyControlState(),
+  clusterId: "c1",
+  systemIdentifier: "7",
+  serverMajor: 15,
+  members: [member(1, "a"), member(2, "b")],
+};
+
+const good: Candidate = {
+  systemIdentifier: "7",
+  versionNum: 150018,
+  inRecovery: true,
+  isLoaded: true,
+  nodeId: "d",
+  role: "postgres",
+  isSuperuser: true,
+  hasExtension: true,
+};
+
+const dsn = "host=10.0.0.4 user=postgres dbname=postgres passfile=/p";
+
+interface World {
+  readonly candidate?: Partial<Candidate>;
+  readonly before?: Partial<Invited>;
+  readonly after?: Partial<Invited>;
+  readonly members?: readonly MemberView[];
+  readonly quorum?: boolean;
+  readonly state?: Partial<ControlState>;
+  readonly unreachable?: string;
+  readonly refuses?: Error;
+  readonly dead?: readonly number[];
+}
+
+function world(options: World) {
+  const told: object[] = [];
+  const voter = fakeMember(4, "d", { raftRole: "voter" });
+  const now: ControlState = { ...state, ...options.state };
+  const views = options.members ?? [fakeMember(1, "a"), fakeMember(2, "b")];
+  const context = {
+    clock: systemClock,
+    state: () => now,
+    view: () => ({
+      ...primaryView({ quorum: options.quorum ?? true }),
+      // It votes as soon as it was told.
+      members: told.length < 2 ? views : [...views, voter],
+    }),
+    voters: () => [1, 2],
+    isAlive: (id: number) => !(options.dead ?? []).includes(id),
+    selfId: 1,
+  } as unknown as CommandContext;
+  const access: CandidateAccess = {
+    inspect: async () => {
+      if (options.unreachable !== undefined) throw new Error(options.unreachable);
+      return { ...good, ...options.candidate };
+    },
+    ask: async (_dsn, command, args) => {
+      assert.equal(command, "join");
+      told.push(args);
+      if (options.refuses !== undefined) throw options.refuses;
+      const waiting = { node: "d", clusterId: null, memberId: null };
+      const joined = { node: "d", clusterId: "c1", memberId: 4 };
+      return "dry_run" in args ? { ...waiting, ...options.before } : { ...joined, ...options.after };
+    },
+  };
+  return { told, add: (args: Args = { dsn }) => addNode(context, args, access) };
+}
+
+async function refused(options: World, args?: Args): Promise<string> {
+  const { told, add } = world(options);
+  const error = await add(args).then(
+    () => assert.fail("it was added"),
+    (problem: CommandError) => problem,
+  );
+  const changes = told.filter((one) => !("dry_run" in one));
+  if (options.after === undefined) assert.deepEqual(changes, [], "nothing was told to join");
+  return `${error.message} | ${error.hint}`;
+}
+
+test("a standby that belongs to no cluster is told where this one is, and votes", async () => {
+  const { told, add } = world({});
+  assert.deepEqual(await add(), { node: "d", memberId: 4, text: "node d joined as member 4, has caught up and votes" });
+  assert.deepEqual(told, [{ dry_run: true }, { addresses: ["10.0.0.1:7400", "10.0.0.2:7400"] }]);
+});
+
+test("a dry run asks everything and tells nothing", async () => {
+  const { told, add } = world({});
+  const plan = await add({ dsn, dry_run: true });
+  assert.match(plan.text, /^add node d \(host=10\.0\.0\.4 user=postgres .*\) to cluster c1$/);
+  assert.deepEqual(told, [{ dry_run: true }]);
+});
+
+const dsns: ReadonlyArray<readonly [unknown, RegExp]> = [
+  [undefined, /no connection string of the new server was given \| Give it as in 'host=/],
+  ["  ", /no connection string/],
+  ["host=h password=x", /holds a password, which logs .* would show \| Put it into a file .*passfile=FILE/],
+  ["port=5432", /names no host: it would lead to this node itself/],
+  ["host=a,b", /names several hosts \| One node is added at a time/],
+  ["host=a hots=b", /not understood: .*hots/],
+  ["host='a", /not understood: /],
+];
+for (const [text, wanted] of dsns) {
+  test(`the connection string ${JSON.stringify(text)} is refused with what to write`, async () => {
+    assert.match(await refused({}, { dsn: text }), wanted);
+  });
+}
+
+const servers: ReadonlyArray<readonly [string, World, RegExp]> = [
+  [
+    "that can not be reached",
+    { unreachable: "connect ECONNREFUSED 10.0.0.4:5432" },
+    /can not be asked: connect ECONNREFUSED .* \| It has to run, and to let this node's server in/,
+  ],
+  [
+    "of another major version",
+    { candidate: { versionNum: 160001 } },
+    /is PostgreSQL 16, the cluster runs 15 \| Physical replication/,
+  ],
+  [
+    "of another database",
+    { candidate: { systemIdentifier: "8" } },
+    /has system identifier 8, the cluster 7: it is no copy of this database \| Stop it, empty/,
+  ],
+  [
+    "without the library",
+    { candidate: { isLoaded: false } },
+    /runs without pg_replica \| Stop it and run pg_replica join there: it adopts/,
+  ],
+  ["without a name", { candidate: { nodeId: "" } }, /has no pg_replica\.node_id \| Set it there/],
+  ["out of recovery", { candidate: { inRecovery: false } }, /\(node d\) is not in recovery: what it has of its own/],
+  [
+    "asked by an ordinary user",
+    { candidate: { isSuperuser: false, role: "joe" } },
+    /joe is no superuser of the server/,
+  ],
+  [
+    "in a database without the extension",
+    { candidate: { hasExtension: false } },
+    /has no extension pg_replica \| Name the database/,
+  ],
+  ["that is a member", { before: { clusterId: "c1", memberId: 2 } }, /is node d of this cluster already/],
+  [
+    "of another cluster",
+    { before: { clusterId: "c2", memberId: 2 } },
+    /node d of another cluster \(c2, this one is c1\) \| Remove it there first/,
+  ],
+  [
+    "under a living node's name",
+    { candidate: { nodeId: "b" } },
+    /has a node "b" already, and it is alive at 10\.0\.0\.2:7400 \| Give the new server another/,
+  ],
+  [
+    "that joined where its peers led it",
+    { after: { clusterId: "c2" } },
+    /has joined cluster c2, which its pg_replica\.peers name/,
+  ],
+];
+for (const [what, options, wanted] of servers) {
+  test(`a server ${what} is refused with what to do`, async () => {
+    assert.match(await refused(options), wanted);
+  });
+}
+
+test("what the other agent refuses with is passed on", async () => {
+  const error = Object.assign(new Error("it was told where the cluster is and has not joined"), {
+    hint: "Do its secrets fit?",
+  });
+  assert.equal(await refused({ refuses: error }), `node d: ${error.message} | Do its secrets fit?`);
+});
+
+test("the name of a dead node is taken over", async () => {
+  const { add } = world({ candidate: { nodeId: "b" }, dead: [2] });
+  assert.equal((await add()).memberId, 4);
+});
+
+test("members are changed one at a time", async () => {
+  const learner = fakeMember(3, "c", { raftRole: "learner" });
+  const members = [fakeMember(1, "a"), fakeMember(2, "b"), learner];
+  assert.match(await refused({ members }), /^c is being added still, and .* one at a time \| Wait until/);
+  assert.match(await refused({ state: { leaving: [2] } }), /^b is being removed still/);
+  // A dead one that never voted stands in nobody's way.
+  assert.equal((await world({ members, dead: [3] }).add()).memberId, 4);
+});
+
+test("without a leader nothing is begun", async () => {
+  assert.match(await refused({ quorum: false, dead: [2] }), /no majority of the members is reached/);
+  assert.match(await refused({ quorum: false }), /knows no leader at the moment/);
+});
+
+test("a node that is told to join answers when it has joined", async () => {
+  const invitation = new Invitation();
+  let now: Invited = { node: "d", clusterId: null, memberId: null };
+  assert.deepEqual(await invitation.answer(systemClock, { dry_run: true }, () => now), now);
+  assert.deepEqual(invitation.addresses, []);
+  for (const addresses of [undefined, [], ["nowhere"], ["h:1", 5]]) {
+    await assert.rejects(
+      invitation.answer(systemClock, { addresses }, () => now),
+      /takes the addresses of the cluster's agents/,
+    );
+  }
+  const answer = invitation.answer(systemClock, { addresses: ["10.0.0.1:7400"] }, () => now);
+  assert.deepEqual(invitation.addresses, ["10.0.0.1:7400"]);
+  now = { node: "d", clusterId: "c1", memberId: 4 };
+  assert.deepEqual(await answer, now);
+  assert.deepEqual(
+    await invitation.answer(systemClock, { addresses: "ignored" }, () => now),
+    now,
+    "a member says what it is",
+  );
+});

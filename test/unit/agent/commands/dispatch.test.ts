@@ -1,0 +1,434 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { CommandContext } from "../../../../src/agent/commands/context.js";
+import { handleCommand } from "../../../../src/agent/commands/dispatch.js";
+import type { CommandError } from "../../../../src/agent/errors.js";
+import { systemClock } from "../../../../src/agent/process/system-clock.js";
+import { noDurability } from "../../../../src/control/durability.js";
+import { type Finding, restartBlocker, skipped } from "../../../../src/control/findings.js";
+import type { CommandBody, ControlState, Member, NodeView, Outcome, Phase } from "../../../../src/control/types.js";
+import { fakeMember, primaryView } from "../../http/fake-view.js";
+
+const token = { term: 2, index: 7 };
+
+function member(id: number, name: string, changes: Partial<Member> = {}): Member {
+  return {
+    id,
+    name,
+    incarnation: `i${id}`,
+    address: `127.0.0.1:${7400 + id}`,
+    dsn: `host=127.0.0.1 port=${5432 + id}`,
+    httpAddress: null,
+    kind: "data",
+    tags: { nofailover: false, failoverPriority: 100, nosync: false, noloadbalance: false },
+    ...changes,
+  };
+}
+
+function state(changes: Partial<ControlState> = {}): ControlState {
+  return {
+    format: 1,
+    clusterId: "c",
+    systemIdentifier: "1",
+    serverMajor: 15,
+    leaseMs: 3000,
+    leaseSetAt: 1,
+    leaseCeilingMs: 3000,
+    nextNodeId: 4,
+    members: [member(1, "a"), member(2, "b"), member(3, "c")],
+    phase: { kind: "steady" },
+    current: token,
+    promotions: [],
+    lastGranted: { token, holder: 1 },
+    released: null,
+    handover: null,
+    paused: false,
+    durability: noDurability,
+    leaving: [],
+    superseded: [],
+    history: [],
+    ...changes,
+  };
+}
+
+function context(options: {
+  state?: ControlState;
+  healthy?: boolean;
+  stranded?: boolean;
+  outcome?: Outcome;
+  dead?: readonly number[];
+  restarts?: string[];
+  rebuilds?: string[];
+  isRunning?: boolean;
+  rejoining?: boolean;
+}): {
+  context: CommandContext;
+  submitted: CommandBody[];
+} {
+  const submitted: CommandBody[] = [];
+  return {
+    submitted,
+    context: {
+      clock: systemClock,
+      view: () => assert.fail("the view is not needed here") as unknown as NodeView,
+      state: () => options.state ?? state(),
+      primaryHealthy: async () => options.healthy ?? true,
+      primaryStranded: async () => options.stranded ?? false,
+      voters: () => [1, 2, 3],
+      isAlive: (id) => !(options.dead ?? []).includes(id),
+      selfId: 1,
+      checkReadiness: async () => [],
+      rejoining: () => options.rejoining ?? false,
+      restartServer: () => options.restarts?.push("a"),
+      reloadServer: async () => options.isRunning ?? true,
+      whyNotCopyable: async () => null,
+      rebuildServer: () => options.rebuilds?.push("a"),
+      askMember: async (one, command) => `${one.name} was asked for ${command}`,
+      submit: async (command) => {
+        submitted.push(command);
+        return options.outcome ?? { ok: true };
+      },
+    },
+  };
+}
+
+test("failover() with a healthy primary is a switchover", async () => {
+  const { context: ctx, submitted } = context({});
+  assert.match(String(await handleCommand(ctx, "failover", { target: "b" })), /switchover from a to b started/);
+  assert.deepEqual(submitted, [{ type: "handover", from: token, target: 2 }]);
+});
+
+test("failover() without a healthy primary begins a failover by the operator's word", async () => {
+  const { context: ctx, submitted } = context({ healthy: false });
+  await handleCommand(ctx, "failover", { target: "c" });
+  assert.equal(submitted[0]?.type, "begin");
+  const { reason, target, allowDataLoss } = submitted[0] as Extract<CommandBody, { type: "begin" }>;
+  assert.deepEqual({ reason, target, allowDataLoss }, { reason: "operator", target: 3, allowDataLoss: false });
+});
+
+test("failover() replaces a primary whose standbys can not stream from it: it could hand over to nobody", async () => {
+  const { context: ctx, submitted } = context({ stranded: true });
+  assert.match(String(await handleCommand(ctx, "failover", {})), /failover from a/);
+  assert.deepEqual(
+    submitted.map((command) => command.type === "begin" && command.allowDataLoss),
+    [false],
+  );
+});
+
+const refusals: ReadonlyArray<
+  readonly [what: string, code: string, args: Record<string, unknown>, changes: Partial<ControlState>]
+> = [
+  ["a node that does not exist", "unknown-node", { target: "x" }, {}],
+  ["the primary itself", "is-primary", { target: "a" }, {}],
+  [
+    "a node that may not become primary",
+    "not-electable",
+    { target: "b" },
+    {
+      members: [
+        member(1, "a"),
+        member(2, "b", { tags: { nofailover: true, failoverPriority: 100, nosync: false, noloadbalance: false } }),
+        member(3, "c"),
+      ],
+    },
+  ],
+  ["a cluster of one", "no-candidate", {}, { members: [member(1, "a")] }],
+  ["a cluster without a primary so far", "no-primary", {}, { current: null, phase: { kind: "empty" } }],
+  ["a switchover in progress", "in-progress", {}, { handover: { from: token, target: null, atIndex: 9 } }],
+  ["a failover in progress", "in-progress", {}, { phase: { kind: "promoted", holder: 2 } satisfies Phase as Phase }],
+  ["a chosen node that is about to open", "in-progress", { target: "c" }, { phase: { kind: "granted", holder: 2 } }],
+  [
+    "the same, paused, when nobody is named",
+    "in-progress",
+    {},
+    { phase: { kind: "granted", holder: 2 }, paused: true },
+  ],
+];
+
+for (const [what, code, args, changes] of refusals) {
+  test(`failover() is refused with ${code} for ${what}, and nothing is submitted`, async () => {
+    const { context: ctx, submitted } = context({ state: state(changes) });
+    await assert.rejects(handleCommand(ctx, "failover", args), (error: CommandError) => error.code === code);
+    assert.deepEqual(submitted, []);
+  });
+}
+
+test("a chosen node that does not open is replaced by the operator's word where it would stay", async () => {
+  const opening = state({ phase: { kind: "granted", holder: 2 }, lastGranted: { token, holder: 2 } });
+  const cases = [
+    context({ healthy: false, state: opening, dead: [2] }),
+    context({ healthy: false, state: { ...opening, paused: true } }),
+    context({ healthy: false, state: opening }),
+  ];
+  const wishes = [{}, { target: "c" }, { allow_data_loss: true }];
+  for (const [index, { context: ctx, submitted }] of cases.entries()) {
+    await handleCommand(ctx, "failover", wishes[index] ?? {});
+    assert.deepEqual(
+      submitted.map(({ type }) => type),
+      ["begin"],
+    );
+  }
+});
+
+test("a planned switchover is not made a failover, and only from the primary that was named", async () => {
+  const unhealthy = context({ healthy: false });
+  const isNoPrimary = (error: CommandError) => error.code === "no-primary";
+  await assert.rejects(handleCommand(unhealthy.context, "failover", { planned: true, target: "b" }), isNoPrimary);
+  const other = context({});
+  const isOther = (error: CommandError) => error.code === "other-primary" && /it is a/.test(error.message);
+  await assert.rejects(handleCommand(other.context, "failover", { from: "c", target: "b" }), isOther);
+  assert.deepEqual([...unhealthy.submitted, ...other.submitted], []);
+  await handleCommand(other.context, "failover", { from: "a", planned: true, target: "b" });
+  assert.equal(other.submitted.length, 1);
+});
+
+test("failover() while a recruit is under way changes its target or accepts the loss, and without either is refused", async () => {
+  const phase: Phase = {
+    kind: "recruit",
+    from: token,
+    reason: "lease-expired",
+    target: null,
+    waitLsn: null,
+    allowDataLoss: false,
+  };
+  const { context: ctx, submitted } = context({ state: state({ phase }) });
+  const isInProgress = (error: CommandError) => error.code === "in-progress";
+  await assert.rejects(handleCommand(ctx, "failover", {}), isInProgress);
+  assert.equal(
+    await handleCommand(ctx, "failover", { target: "b", allow_data_loss: true }),
+    "the failover under way goes to b, accepting the loss of data",
+  );
+  const [amended] = submitted;
+  assert.ok(amended?.type === "amendRecruit" && submitted.length === 1);
+  assert.deepEqual([amended.token, amended.target, amended.allowDataLoss], [token, 2, true]);
+});
+
+test("a command that the cluster refuses is an error, not a success", async () => {
+  const { context: ctx } = context({ outcome: { ok: false, code: "stale", message: "the primary changed meanwhile" } });
+  await assert.rejects(handleCommand(ctx, "pause", {}), /the primary changed meanwhile/);
+});
+
+test("the newest member of a name is meant when a wiped node has come back", async () => {
+  const { context: ctx, submitted } = context({
+    state: state({ members: [member(1, "a"), member(2, "b"), member(3, "c"), member(5, "b")] }),
+  });
+  await handleCommand(ctx, "failover", { target: "b" });
+  assert.deepEqual(submitted, [{ type: "handover", from: token, target: 5 }]);
+});
+
+test("remove() takes a standby out and answers when it is out", async () => {
+  let members = [member(1, "a"), member(2, "b"), member(3, "c")];
+  const submitted: CommandBody[] = [];
+  const { context: base } = context({});
+  const ctx: CommandContext = {
+    ...base,
+    state: () => state({ members }),
+    submit: async (command) => {
+      submitted.push(command);
+      setTimeout(() => {
+        members = members.slice(0, 2);
+      }, 5);
+      return { ok: true };
+    },
+  };
+  assert.equal(await handleCommand(ctx, "remove", { node: "c" }), "node c was removed");
+  assert.deepEqual(submitted, [{ type: "removeMember", id: 3 }]);
+});
+
+test("remove() refuses the primary, the last data node, a stranger, and what would leave no majority", async () => {
+  const refusal = async (node: unknown, options: Parameters<typeof context>[0] = {}) => {
+    const { context: ctx, submitted } = context(options);
+    const error = await handleCommand(ctx, "remove", { node }).then(
+      () => assert.fail("it was accepted"),
+      (refused: CommandError) => refused,
+    );
+    assert.deepEqual(submitted, []);
+    return `${error.code}: ${error.message}. ${error.hint}`;
+  };
+  assert.equal(
+    await refusal("a"),
+    "is-primary: a is the primary. Switch over to another node first (pg_replica switchover), or use pg_replica remove --force, which does it.",
+  );
+  assert.equal(await refusal("x"), 'unknown-node: there is no node "x". The nodes are: a, b, c.');
+  assert.equal(await refusal(""), "no-node: no node was named. The nodes are: a, b, c.");
+  assert.equal(
+    await refusal("b", { dead: [3] }),
+    "no-majority: without b the cluster would have no majority: 1 of its 2 voters would be alive (not c). " +
+      "Bring c back first, or remove that one instead.",
+  );
+  const witnesses = state({
+    members: [member(2, "b"), member(3, "w", { kind: "witness" })],
+    phase: { kind: "empty" },
+    lastGranted: null,
+  });
+  assert.equal(
+    await refusal("b", { state: witnesses }),
+    "last-data-node: b is the last node that holds data. Join another one first.",
+  );
+});
+
+test("status() of a primary whose lease is over names neither it nor another one as the primary", async () => {
+  const members = [fakeMember(1, "a", { role: "stopped" }), fakeMember(2, "b", { role: "stopped" })];
+  const view = () => primaryView({ members, quorum: false });
+  const status = await handleCommand({ ...context({}).context, view }, "status", {});
+  const { role, primary } = status as { role: string; primary: string | null };
+  assert.deepEqual([role, primary], ["stopped", null]);
+});
+
+test("restart() stops the own server, asks the others' agents, and makes no failover of it", async () => {
+  const restarts: string[] = [];
+  const { context: primary } = context({ restarts });
+  assert.equal(await handleCommand(primary, "restart", { node: "b" }), "b was asked for restart");
+  await assert.rejects(
+    handleCommand(primary, "restart", { node: "a" }),
+    /a is the primary: its restart would be a failover/,
+  );
+  assert.deepEqual(restarts, []);
+  const { context: paused } = context({ restarts, state: state({ paused: true }) });
+  assert.match(String(await handleCommand(paused, "restart", { node: "a" })), /the server of a stops/);
+  assert.deepEqual(restarts, ["a"]);
+  const handover = { from: token, target: 2, atIndex: 9 };
+  const { context: leaving } = context({ restarts, state: state({ handover }) });
+  await assert.rejects(handleCommand(leaving, "restart", { node: "a" }), /a failover or switchover is in progress/);
+});
+
+test("reload() and reinit() are done by the node's own agent, and no primary is copied from another node", async () => {
+  const rebuilds: string[] = [];
+  const standby = (changes: Parameters<typeof context>[0]) =>
+    context({ rebuilds, state: state({ lastGranted: { token, holder: 2 }, promotions: [] }), ...changes }).context;
+  assert.equal(await handleCommand(standby({}), "reload", { node: "b" }), "b was asked for reload");
+  assert.match(String(await handleCommand(standby({}), "reload", { node: "a" })), /the server of a reads/);
+  await assert.rejects(handleCommand(standby({ isRunning: false }), "reload", { node: "a" }), /does not run/);
+  assert.equal(await handleCommand(standby({}), "reinit", { node: "b" }), "b was asked for reinit");
+  await assert.rejects(handleCommand(context({ rebuilds }).context, "reinit", { node: "a" }), /a is the primary/);
+  await assert.rejects(handleCommand(standby({ healthy: false }), "reinit", { node: "a" }), /no healthy primary/);
+  assert.deepEqual(rebuilds, []);
+  assert.match(String(await handleCommand(standby({}), "reinit", { node: "a" })), /is copied from the primary again/);
+  assert.deepEqual(rebuilds, ["a"]);
+});
+
+test("nothing is asked of a server that is being rewound or copied", async () => {
+  const restarts: string[] = [];
+  const rebuilds: string[] = [];
+  const standby = state({ lastGranted: { token, holder: 2 }, promotions: [] });
+  const { context: node } = context({ restarts, rebuilds, rejoining: true, state: standby });
+  for (const command of ["restart", "reload", "reinit"]) {
+    await assert.rejects(handleCommand(node, command, { node: "a" }), /the server of a is being rewound or copied/);
+  }
+  assert.deepEqual([restarts, rebuilds], [[], []]);
+});
+
+test("schedule() takes a time to come and a node that may become primary", async () => {
+  const dueMs = Date.now() + 3_600_000;
+  const at = new Date(dueMs).toISOString();
+  const { context: given, submitted } = context({});
+  assert.match(String(await handleCommand(given, "schedule", { from: "a", target: "b", at })), /from a to b scheduled/);
+  assert.deepEqual(submitted, [{ type: "schedule", from: token, target: 2, dueMs, due: at }]);
+  for (const [args, code] of [
+    [{ at: "2020-01-01T00:00Z" }, "past"],
+    [{ at: "soon" }, "bad-time"],
+    [{ at, from: "b" }, "other-primary"],
+    [{ at, target: "a" }, "is-primary"],
+    [{ at, target: "x" }, "unknown-node"],
+  ] as const) {
+    await assert.rejects(handleCommand(given, "schedule", args), (error: CommandError) => error.code === code, code);
+  }
+  assert.equal(submitted.length, 1);
+});
+
+test("an unknown command is refused", async () => {
+  await assert.rejects(handleCommand(context({}).context, "drop", {}), /unknown command "drop"/);
+});
+
+test("without a majority a failover says who can not be reached and how many of them are needed", async () => {
+  const outcome: Outcome = { ok: false, code: "no-leader", message: "no Raft leader is known to this node" };
+  const { context: given } = context({ healthy: false, outcome, dead: [1, 3] });
+  await assert.rejects(
+    handleCommand(given, "failover", { target: "b", allow_data_loss: true }),
+    (error: CommandError) => {
+      assert.match(error.message, /of a, b, c only b can be reached, and at least 1 of a, c must come back/);
+      assert.match(error.hint, /not with allow_data_loss either/);
+      return true;
+    },
+  );
+});
+
+test("maintenance is asked for by name, and refused for the primary", async () => {
+  const { context: ctx, submitted } = context({});
+  await assert.rejects(handleCommand(ctx, "maintenance", { node: "a", on: true }), { code: "is-primary" });
+  await assert.rejects(handleCommand(ctx, "maintenance", { on: true }), { code: "no-node" });
+  const viewing = { ...ctx, view: () => primaryView() };
+  assert.equal(
+    await handleCommand(viewing, "maintenance", { node: "b", on: true }),
+    "b is in maintenance and may be stopped. While b is off, the loss of one more node ends writes.",
+  );
+  assert.equal(await handleCommand(ctx, "maintenance", { node: "b", on: false }), "b is in service again");
+  assert.deepEqual(submitted, [
+    { type: "maintenance", id: 2, on: true },
+    { type: "maintenance", id: 2, on: false },
+  ]);
+});
+
+test("a switchover request or a request for another primary does not amend a running failover", async () => {
+  const phase: Phase = {
+    kind: "recruit",
+    from: token,
+    reason: "lease-expired",
+    target: null,
+    waitLsn: null,
+    allowDataLoss: false,
+  };
+  const { context: ctx, submitted } = context({ state: state({ phase }) });
+  await assert.rejects(handleCommand(ctx, "failover", { target: "b", from: "a", planned: true }), {
+    code: "in-progress",
+  });
+  await assert.rejects(handleCommand(ctx, "failover", { from: "c", allow_data_loss: true }), { code: "other-primary" });
+  assert.equal(submitted.length, 0);
+  await handleCommand(ctx, "failover", { target: "b", from: "a", planned: false });
+  assert.equal(submitted[0]?.type, "amendRecruit");
+});
+
+const typo = restartBlocker("configuration", "work_men", "a typo", "Fix it.");
+const noHook: Finding = { ...typo, blocks: ["promotion"] };
+const noLoginToB: Finding = { ...typo, blocks: ["replication"], peer: 2 };
+
+/** Returns the type of the submitted command, or the code of the refusal. */
+async function outcomeWith(
+  findings: Record<string, Finding[]>,
+  args: Record<string, unknown>,
+  options: Parameters<typeof context>[0] = {},
+) {
+  const { context: base, submitted } = context(options);
+  const ctx: CommandContext = {
+    ...base,
+    checkReadiness: async () => findings.a ?? [],
+    askMember: async ({ name }) => findings[name] ?? [],
+  };
+  return handleCommand(ctx, "failover", args).then(
+    () => submitted[0]?.type,
+    (error: CommandError) => error.code,
+  );
+}
+
+test("a switchover is refused only for findings that affect it", async () => {
+  assert.equal(await outcomeWith({ a: [typo] }, { target: "b" }), "not-ready");
+  assert.equal(await outcomeWith({ b: [noHook] }, { target: "b" }), "not-ready");
+  assert.equal(await outcomeWith({ b: [noHook] }, {}), "not-ready");
+  assert.equal(await outcomeWith({ a: [noLoginToB] }, { target: "b" }), "not-ready");
+  assert.equal(await outcomeWith({ a: [noLoginToB, noHook], b: [noHook], c: [typo] }, { target: "c" }), "handover");
+  assert.equal(await outcomeWith({ a: [skipped("hba", "lock timeout")] }, {}, { dead: [3] }), "handover");
+  assert.equal(await outcomeWith({ a: [noLoginToB] }, {}, { dead: [2] }), "handover");
+});
+
+test("a switchover is refused if too few standbys could confirm the new primary's commits", async () => {
+  const quorum = (acks: number) => ({ state: state({ durability: { ...noDurability, members: [1, 2, 3], acks } }) });
+  assert.equal(await outcomeWith({ c: [noLoginToB] }, { target: "b" }, quorum(1)), "handover");
+  assert.equal(await outcomeWith({ c: [noLoginToB] }, { target: "b" }, quorum(2)), "not-ready");
+});
+
+test("readiness checks never refuse an emergency failover", async () => {
+  const findings = { a: [typo], b: [noHook] };
+  assert.equal(await outcomeWith(findings, { target: "b" }, { healthy: false }), "begin");
+  assert.equal(await outcomeWith(findings, { target: "b", allow_data_loss: true }), "begin");
+  assert.equal(await outcomeWith(findings, { target: "b", planned: false }), "handover");
+});

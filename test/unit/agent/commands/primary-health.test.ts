@@ -1,0 +1,61 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import {
+  isPrimaryHealthy,
+  isPrimaryStranded,
+  type PrimaryHealthOptions,
+} from "../../../../src/agent/commands/primary-health.js";
+import { systemClock } from "../../../../src/agent/process/system-clock.js";
+import type { Phase, Token } from "../../../../src/control/types.js";
+import { gossip } from "../../control/fixtures.js";
+
+const token: Token = { term: 2, index: 7 };
+
+/** Node 1 asks, node 2 is the primary. */
+function cluster(alive: boolean, leaseMs: number) {
+  const heard = new Map([[2, { receivedAtMs: 0, gossip: gossip(2, { lease: null }) }]]);
+  const state = { phase: { kind: "steady" } as Phase, lastGranted: { token, holder: 2 } };
+  const options: PrimaryHealthOptions = {
+    clock: systemClock,
+    selfId: 1,
+    leaseMs: () => leaseMs,
+    driver: { state },
+    lease: { live: false },
+    peerStatus: { gossip: heard, isAlive: () => alive },
+  };
+  const says = (remainingMs: number) =>
+    heard.set(2, { receivedAtMs: 1, gossip: gossip(2, { lease: { token, remainingMs } }) });
+  return { options, state, says };
+}
+
+test("a primary that has just opened is not taken for one without a lease by what it said before", async () => {
+  const { options, says } = cluster(true, 60_000);
+  const answer = isPrimaryHealthy(options);
+  says(1000);
+  assert.equal(await answer, true);
+});
+
+test("a primary that is dead, or alive without a lease for as long as one lasts, is not healthy", async () => {
+  assert.equal(await isPrimaryHealthy(cluster(false, 60_000).options), false);
+  assert.equal(await isPrimaryHealthy(cluster(true, 50).options), false);
+});
+
+test("a failover that begins meanwhile is not waited for", async () => {
+  const { options, state } = cluster(true, 60_000);
+  const answer = isPrimaryHealthy(options);
+  state.phase = { kind: "promoted", holder: 3 };
+  assert.equal(await answer, false);
+});
+
+test("a primary is stranded when its standbys do not stream for a lease, not while they are about to", async () => {
+  let looks = 0;
+  assert.equal(await isPrimaryStranded(systemClock, () => ++looks < 3, 60_000), false);
+  assert.equal(await isPrimaryStranded(systemClock, () => true, 50), true);
+});
+
+test("an unresponsive primary is not healthy, although it keeps its lease", async () => {
+  const { options } = cluster(true, 50);
+  const said = gossip(2, { lease: { token, remainingMs: 50 }, unresponsive: true });
+  const peerStatus = { ...options.peerStatus, gossip: new Map([[2, { receivedAtMs: 0, gossip: said }]]) };
+  assert.equal(await isPrimaryHealthy({ ...options, peerStatus }), false);
+});

@@ -1,0 +1,84 @@
+import assert from "node:assert/strict";
+import { rm, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { ChangedSettings } from "../../../../src/agent/config/changed-settings.js";
+import { systemStore } from "../../../../src/agent/process/system-store.js";
+import { temporaryDir } from "../../storage/helpers.js";
+import { configOf, LogLines } from "../fakes.js";
+
+const first = { failoverTimeoutMs: 3000, synchronous: "quorum" } as const;
+const longer = { ...first, failoverTimeoutMs: 5000 };
+
+async function node(t: TestContext) {
+  const stateDir = await temporaryDir(t);
+  const log = new LogLines();
+  const agent = async (values: ConstructorParameters<typeof ChangedSettings>[0], serverRun = "1 100") => {
+    const changed = new ChangedSettings(values, log.logger);
+    await changed.resume(systemStore(configOf({ stateDir })), () => serverRun);
+    await changed.saved;
+    return changed;
+  };
+  return { stateDir, log, agent };
+}
+
+const changes = (changed: ChangedSettings) => [changed.has("failoverTimeoutMs"), changed.has("synchronous")];
+
+test("a reload between two agents is a change for the second", async (t) => {
+  const { agent, log } = await node(t);
+  assert.deepEqual(changes(await agent(first)), [false, false]);
+  assert.deepEqual(changes(await agent(first)), [false, false]);
+  assert.deepEqual(changes(await agent(longer)), [true, false]);
+  assert.deepEqual(log.lines, []);
+});
+
+test("a reload before an agent has its state directory is a change", async (t) => {
+  const { stateDir, log } = await node(t);
+  const changed = new ChangedSettings(first, log.logger);
+  assert.equal(changed.note(longer), true);
+  assert.equal(changed.note(longer), false);
+  await changed.resume(systemStore(configOf({ stateDir })), () => "1 100");
+  await changed.saved;
+  assert.deepEqual(changes(changed), [true, false]);
+});
+
+test("a change outlasts agents until the cluster has taken it over, and no longer", async (t) => {
+  const { agent } = await node(t);
+  const values = { ...first, synchronous: "async" } as const;
+  const one = await agent(first);
+  one.note(values);
+  await one.saved;
+  const two = await agent(values);
+  assert.deepEqual(changes(two), [false, true]);
+  two.takenOver("synchronous");
+  await two.saved;
+  assert.deepEqual(changes(await agent(values)), [false, false]);
+});
+
+test("a server that starts with other values has changed nothing", async (t) => {
+  const { agent } = await node(t);
+  const one = await agent(first);
+  one.note(longer);
+  await one.saved;
+  assert.deepEqual(changes(await agent({ ...longer, synchronous: "async" }, "1 160")), [false, false]);
+});
+
+test("a server whose files can not be read keeps no agent from starting", async (t) => {
+  const { stateDir, log } = await node(t);
+  await new ChangedSettings(first, log.logger).resume(systemStore(configOf({ stateDir })), () => {
+    throw new Error("postmaster.pid can not be read");
+  });
+  assert.ok(log.has(/may go unnoticed: postmaster.pid can not be read/));
+});
+
+test("a file that can not be read or written is told of, and stops nothing", async (t) => {
+  const { stateDir, agent, log } = await node(t);
+  await writeFile(join(stateDir, "changed-settings"), "{");
+  const changed = await agent(first);
+  assert.ok(log.has(/replacing invalid state file "changed-settings"/));
+  await rm(stateDir, { recursive: true });
+  changed.note(longer);
+  await changed.saved;
+  assert.deepEqual(changes(changed), [true, false]);
+  assert.ok(log.has(/may go unnoticed/));
+});

@@ -1,0 +1,223 @@
+import assert from "node:assert/strict";
+import { afterEach, test } from "node:test";
+import type { Command, Outcome } from "../../../../src/control/types.js";
+import type { Message } from "../../../../src/raft/types.js";
+import { settle, type TestDriver, testDriver, until, votersOf } from "../fakes.js";
+
+const running: TestDriver[] = [];
+afterEach(async () => {
+  for (const { driver } of running.splice(0)) await driver.stop();
+});
+
+const pause: Command = { type: "pause", paused: true, atMs: 1, by: "a" };
+
+async function leaderOfOne(more: Parameters<typeof testDriver>[2] = {}): Promise<TestDriver> {
+  const made = testDriver(1, votersOf(1), more);
+  running.push(made);
+  made.driver.start();
+  made.driver.campaign();
+  await until(() => made.driver.status().termCommitted, "the only voter leads");
+  return made;
+}
+
+/** Node 1 of three, made leader of term 2 by node 2's votes. */
+async function leaderOfThree(more: Parameters<typeof testDriver>[2] = {}): Promise<TestDriver> {
+  const made = testDriver(1, votersOf(1, 2, 3), more);
+  running.push(made);
+  const { driver } = made;
+  driver.start();
+  driver.campaign();
+  await until(() => made.sent.some(({ type }) => type === "PreVote"), "it asks for pre-votes");
+  driver.step({ type: "PreVoteResponse", from: 2, to: 1, term: 2, granted: true });
+  await until(() => made.sent.some(({ type }) => type === "RequestVote"), "it asks for votes");
+  driver.step({ type: "RequestVoteResponse", from: 2, to: 1, term: 2, granted: true, elapsedMs: 0 });
+  await until(() => driver.status().role === "leader", "node 1 leads");
+  return made;
+}
+
+function outcomeOf(proposal: Promise<Outcome>): { value: Outcome | null } {
+  const box: { value: Outcome | null } = { value: null };
+  proposal.then((outcome) => {
+    box.value = outcome;
+  });
+  return box;
+}
+
+test("a command that can not be encoded is refused, and the node goes on", async () => {
+  const { driver, fatal } = await leaderOfOne();
+  const bad = { type: "begin", from: { term: 1, index: -1 }, atMs: 1, by: "a" } as unknown as Command;
+  const outcome = await driver.propose(bad);
+  assert.equal(outcome.ok ? "accepted" : outcome.code, "bad-command");
+  assert.deepEqual(fatal, []);
+  assert.equal(driver.status().role, "leader");
+  const after = await driver.propose(pause);
+  assert.equal(after.ok ? "accepted" : after.code, "not-bootstrapped", "the next proposal is decided as ever");
+});
+
+test("what a member does not know yet never enters the log, whoever proposes it", async () => {
+  const refusal: Outcome = { ok: false, code: "old-member", message: "b does not know it" };
+  const { driver } = await leaderOfOne({ refusalOf: ({ type }) => (type === "pause" ? refusal : null) });
+  const { lastIndex } = driver.status();
+  assert.deepEqual(await driver.propose(pause), refusal);
+  assert.equal(driver.status().lastIndex, lastIndex);
+  const other = await driver.propose({ type: "settings", leaseMs: 3000, atMs: 1, by: "a" });
+  assert.equal(other.ok ? "accepted" : other.code, "not-bootstrapped");
+});
+
+test("a proposal that another leader's shorter log cuts off is known to be lost although nothing takes its index", async () => {
+  const { driver } = await leaderOfThree();
+  const { lastIndex: noop } = driver.status();
+  const proposals = [pause, pause, pause].map((command) => outcomeOf(driver.propose(command)));
+  await settle();
+  assert.ok(proposals.every(({ value }) => value === null));
+  // The leader of term 3 never got any of it: its own first entry takes the place of node 1's.
+  const entries = [{ term: 3, index: noop, type: "noop" as const }];
+  const append: Message = {
+    type: "AppendEntries",
+    from: 2,
+    to: 1,
+    term: 3,
+    prevIndex: noop - 1,
+    prevTerm: 1,
+    entries,
+    commit: noop,
+  };
+  driver.step(append);
+  await until(() => proposals.every(({ value }) => value !== null), "each proposal has an outcome");
+  for (const { value } of proposals) assert.equal(value?.ok === false ? value.code : "accepted", "lost");
+  assert.equal(driver.status().lastIndex, noop);
+});
+
+test("what was proposed here is known by its index until it is decided", async () => {
+  const { driver } = await leaderOfThree();
+  const { lastIndex, term } = driver.status();
+  outcomeOf(driver.propose(pause));
+  assert.deepEqual(driver.proposedAt(lastIndex + 1), { term, command: pause });
+  assert.equal(driver.proposedAt(lastIndex), null, "the leader's own first entry is no command");
+  const alone = await leaderOfOne();
+  await alone.driver.propose(pause);
+  assert.equal(alone.driver.proposedAt(alone.driver.status().lastIndex), null);
+});
+
+test("proposals that come while a write is under way share the next one", async () => {
+  const { driver, storage } = await leaderOfOne();
+  const persist = storage.persist.bind(storage);
+  const written: number[] = [];
+  let letGo = () => {};
+  const held = new Promise<void>((resolve) => {
+    letGo = resolve;
+  });
+  storage.persist = async (batch) => {
+    if (batch.entries.length > 0) written.push(batch.entries.length);
+    if (written.length === 1) await held;
+    return persist(batch);
+  };
+  const first = driver.propose(pause);
+  await until(() => written.length === 1, "the first is being written");
+  const others = Array.from({ length: 10 }, () => driver.propose(pause));
+  letGo();
+  await Promise.all([first, ...others]);
+  assert.deepEqual(written, [1, 10]);
+});
+
+test("a storage failure ends the node and leaves nobody waiting", async () => {
+  const made = await leaderOfOne();
+  made.storage.persist = () => Promise.reject(new Error("no space left"));
+  const outcome = await made.driver.propose(pause);
+  assert.equal(outcome.ok ? "accepted" : outcome.code, "lost");
+  assert.equal(made.fatal.length, 1);
+  const later = await made.driver.propose(pause);
+  assert.equal(later.ok ? "accepted" : later.code, "lost", "nothing is promised afterwards");
+});
+
+test("R28: a leader whose storage write never ends sends heartbeats until the others commit, then hands over", async () => {
+  const made = await leaderOfThree();
+  const { driver, storage, sent } = made;
+  const persist = storage.persist.bind(storage);
+  let release = () => {};
+  const stalled = new Promise<void>((resolve) => {
+    release = resolve;
+  });
+  storage.persist = async (batch) => {
+    await stalled;
+    await persist(batch);
+  };
+  const proposal = outcomeOf(driver.propose(pause));
+  await settle();
+  const before = sent.length;
+  await until(() => {
+    driver.step({ type: "HeartbeatResponse", from: 2, to: 1, term: 2, round: 0 });
+    return sent.slice(before).some(({ type }) => type === "Heartbeat");
+  }, "a heartbeat overtakes the write");
+  const success = { type: "AppendEntriesResponse", to: 1, term: 2, success: true } as const;
+  await until(() => {
+    for (const from of [2, 3]) driver.step({ ...success, from, matchIndex: driver.status().lastIndex });
+    return driver.status().role !== "leader";
+  }, "it steps down by itself");
+  assert.ok(sent.some(({ type }) => type === "TimeoutNow"));
+  assert.equal(proposal.value, null, "its entry may still be committed by another leader");
+  const refused = await driver.propose(pause);
+  assert.equal(refused.ok ? "accepted" : refused.code, "not-leader");
+  release();
+});
+
+test("an idle follower ticks with its leader's heartbeats, and looks for another leader when they end", async () => {
+  let ticks = 0;
+  // Longer than the test may last: by itself it would tick only once no election can be ruled out any more.
+  const idle = { leadingMs: 60_000, followingMs: 200, isRoundNear: false };
+  const made = testDriver(1, votersOf(1, 2, 3), { idle: () => idle, onTick: () => ticks++ });
+  running.push(made);
+  const { driver, sent } = made;
+  driver.start();
+  for (let round = 1; round <= 20; round++) {
+    driver.step({ type: "Heartbeat", from: 2, to: 1, term: 2, commit: 0, round });
+    const before = ticks;
+    await until(() => ticks > before || round % 2 === 0, "it ticks again");
+  }
+  assert.equal(driver.status().leader, 2);
+  await until(() => sent.some(({ type }) => type === "PreVote"), "it asks for pre-votes");
+});
+
+test("an idle leader sends the heartbeats of the round that is near, and no others beside them", async () => {
+  let isCalm = false;
+  let ticks = 0;
+  // With each tick a heartbeat is due.
+  const idle = { leadingMs: 30, followingMs: 60_000, isRoundNear: true };
+  const { driver, sent } = await leaderOfThree({ idle: () => (isCalm ? idle : null), onTick: () => ticks++ });
+  await until(() => sent.some(({ type }) => type === "Heartbeat"), "it sends heartbeats");
+  isCalm = true;
+  const before = ticks;
+  await until(() => ticks > before, "the first idle tick");
+  await settle();
+  sent.length = 0;
+  await until(() => ticks > before + 3, "it ticks on");
+  assert.deepEqual(sent, []);
+  driver.readIndex();
+  await settle();
+  assert.deepEqual(
+    sent.map(({ type, to }) => [type, to]),
+    [
+      ["Heartbeat", 2],
+      ["Heartbeat", 3],
+    ],
+  );
+});
+
+test("what happens wakes an idle node", async () => {
+  let ticks = 0;
+  const idle = { leadingMs: 60_000, followingMs: 60_000, isRoundNear: false };
+  const { driver } = await leaderOfThree({ idle: () => idle, onTick: () => ticks++ });
+  const happenings: ReadonlyArray<readonly [string, () => void]> = [
+    ["a command", () => void driver.propose(pause)],
+    ["the end of a connection", () => driver.reportUnreachable(2)],
+    [
+      "a vote that is asked for",
+      () => driver.step({ type: "PreVote", from: 3, to: 1, term: 3, lastIndex: 9, lastTerm: 2 }),
+    ],
+  ];
+  for (const [what, happen] of happenings) {
+    const before = ticks;
+    happen();
+    await until(() => ticks > before, `${what} makes it tick`);
+  }
+});

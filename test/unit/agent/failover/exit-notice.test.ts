@@ -1,0 +1,145 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate as turn } from "node:timers/promises";
+import { TenureEnd } from "../../../../src/agent/failover/exit-notice.js";
+import { GossipTable } from "../../../../src/agent/peers/gossip.js";
+import { systemClock } from "../../../../src/agent/process/system-clock.js";
+import { answerPatienceMs } from "../../../../src/control/tenure-end.js";
+import type { ControlState, Lsn } from "../../../../src/control/types.js";
+import type { ServerObservation } from "../../../../src/postgres/types.js";
+import { gossip, steadyCluster } from "../../control/fixtures.js";
+import { nodeContext } from "../fakes.js";
+
+/** Node 2 follows node 1, the primary. */
+function standby() {
+  const cluster = steadyCluster();
+  const asked: Array<Lsn | null> = [];
+  const answers: Array<ServerObservation | null> = [];
+  let told = 0;
+  const end = new TenureEnd({
+    ...nodeContext,
+    selfId: 2,
+    state: () => cluster.state,
+    executor: {
+      pledger: {
+        settled: async (waitLsn) => {
+          asked.push(waitLsn);
+          return answers.shift() ?? null;
+        },
+      },
+    },
+    gossip: new Map(),
+    clock: { ...systemClock, now: () => 0 },
+    announce: () => {
+      told += 1;
+    },
+  });
+  return { cluster, end, asked, answers, told: () => told };
+}
+
+const settled = {} as ServerObservation;
+
+test("a standby says that it has replayed everything when it hears that its primary has ended, once", async () => {
+  const { cluster, end, asked, answers, told } = standby();
+  answers.push(settled);
+  const ended = gossip(1, { role: "stopped", endOf: cluster.first, writeLsn: "0/300" });
+  await end.heard(1, ended);
+  assert.deepEqual([end.token, asked, told()], [cluster.first, ["0/300"], 1]);
+  await end.heard(1, ended);
+  assert.equal(told(), 1);
+});
+
+test("a standby that does not come to an end says nothing, and tries again when it hears it again", async () => {
+  const { cluster, end, answers, told } = standby();
+  const ended = gossip(1, { endOf: cluster.first });
+  await end.heard(1, ended);
+  assert.deepEqual([end.token, told()], [null, 0]);
+  answers.push(settled);
+  await end.heard(1, ended);
+  assert.deepEqual([end.token, told()], [cluster.first, 1]);
+});
+
+test("only the primary can say that its tenure has ended", async () => {
+  const { cluster, end, asked } = standby();
+  await end.heard(3, gossip(3, { endOf: cluster.first }));
+  await end.heard(1, gossip(1, { endOf: { term: 1, index: 1 } }));
+  await end.heard(1, gossip(1));
+  assert.deepEqual(asked, []);
+});
+
+test("a primary tells where its server ended", () => {
+  const { cluster, end, told } = standby();
+  end.ended(cluster.first, "0/300");
+  assert.deepEqual([end.token, end.lsn, told()], [cluster.first, "0/300", 1]);
+});
+
+/** Node 1, whose server has ended, waits for the answers of 2 and 3. */
+function endedPrimary({ target, dead }: { target?: number | null; dead?: number } = {}) {
+  const { state, first } = steadyCluster();
+  const handover = target === undefined ? null : ({ from: first, target } as ControlState["handover"]);
+  let nowMs = 0;
+  const peerStatus = new GossipTable(
+    1,
+    () => state.leaseMs,
+    () => nowMs,
+  );
+  const follows = (id: number) => gossip(id, { role: "standby", token: first, replayLsn: "0/300" });
+  if (dead !== undefined) peerStatus.note(dead, follows(dead));
+  nowMs += state.leaseMs + 1;
+  for (const id of [2, 3]) if (id !== dead) peerStatus.note(id, follows(id));
+  const end = new TenureEnd({
+    ...nodeContext,
+    selfId: 1,
+    state: () => ({ ...state, handover }),
+    executor: { pledger: { settled: () => assert.fail("a primary has nothing to replay") } },
+    gossip: peerStatus.gossip,
+    clock: { ...systemClock, now: () => nowMs },
+    announce: () => {},
+  });
+  end.ended(first, null);
+  const answered = end.answered();
+  const goesOnAfter = async (id: number, endOf = first) => {
+    const said = { ...follows(id), endOf };
+    peerStatus.note(id, said);
+    await end.heard(id, said);
+    return Promise.race([answered.then(() => true), turn(false)]);
+  };
+  return { answered, goesOnAfter };
+}
+
+test("the release waits until each standby has answered, about this very tenure", async ({ mock }) => {
+  mock.timers.enable({ apis: ["setTimeout"] });
+  const { goesOnAfter } = endedPrimary();
+  assert.equal(await goesOnAfter(2), false);
+  assert.equal(await goesOnAfter(3, { term: 0, index: 1 }), false);
+  assert.equal(await goesOnAfter(3), true);
+});
+
+test("each new answer gives the others a little more time, and a repeated one does not", async ({ mock }) => {
+  mock.timers.enable({ apis: ["setTimeout"] });
+  const { goesOnAfter } = endedPrimary();
+  mock.timers.tick(answerPatienceMs - 1);
+  assert.equal(await goesOnAfter(2), false);
+  mock.timers.tick(answerPatienceMs - 1);
+  assert.equal(await goesOnAfter(2), false);
+  mock.timers.tick(1);
+  assert.equal(await goesOnAfter(2), true);
+});
+
+test("it waits neither for the dead, nor for others than the target of a switchover", async ({ mock }) => {
+  mock.timers.enable({ apis: ["setTimeout"] });
+  assert.equal(await endedPrimary({ dead: 3 }).goesOnAfter(2), true);
+  assert.equal(await endedPrimary({ target: 2 }).goesOnAfter(2), true);
+  assert.equal(await endedPrimary({ target: 3 }).goesOnAfter(2), false);
+});
+
+test("in a switchover without a target it waits for the standby that is preferred, and for no other", async ({
+  mock,
+}) => {
+  mock.timers.enable({ apis: ["setTimeout"] });
+  assert.equal(await endedPrimary({ target: null }).goesOnAfter(2), true);
+  assert.equal(await endedPrimary({ target: null }).goesOnAfter(3), false);
+  assert.equal(await endedPrimary({ target: null, dead: 2 }).goesOnAfter(3), true);
+});
+
+test("standbys that do not answer do not keep the lease from being given back", () => endedPrimary().answered);

@@ -1,0 +1,36 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { provenEnd } from "../../../../src/agent/failover/exit-proof.js";
+import { systemClock } from "../../../../src/agent/process/system-clock.js";
+
+/** `told` gives its word at the third look after the clock was moved to `atMs`. */
+async function ask(word: boolean | null, leaseRemainingMs: number, atMs: number): Promise<boolean> {
+  const { now } = performance;
+  const base = now.call(performance);
+  let aheadMs = 0;
+  let looks = 0;
+  performance.now = () => base + aheadMs;
+  try {
+    return await provenEnd(
+      systemClock,
+      () => {
+        looks += 1;
+        if (looks === 2) aheadMs = atMs;
+        return looks > 4 ? word : null;
+      },
+      leaseRemainingMs,
+    );
+  } finally {
+    performance.now = now;
+  }
+}
+
+test("the end of a dead server's backends is waited for as long as its lease would have lasted", async () => {
+  assert.equal(await ask(true, 3000, 2900), true);
+  assert.equal(await ask(true, 3000, 3100), false, "no longer than that");
+  assert.equal(await ask(true, 0, 900), true, "and a moment in any case");
+});
+
+test("a supervisor that has not seen all of them end proves nothing", async () => {
+  assert.equal(await ask(false, 3000, 100), false);
+});

@@ -1,0 +1,55 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { passLeadership, stayOn } from "../../../../src/agent/failover/leadership-transfer.js";
+import { systemClock } from "../../../../src/agent/process/system-clock.js";
+import { successorOf } from "../../../../src/control/index.js";
+import type { Status } from "../../../../src/raft/types.js";
+
+const config = { voters: [1, 2, 3, 4], votersOutgoing: [], learners: [5], learnersNext: [], autoLeave: false };
+
+function peer(id: number, match: number, recentActive = true): Status["progress"][number] {
+  return { id, match, next: match + 1, state: "replicate", paused: false, recentActive };
+}
+
+test("the chosen primary leads next, or who has most of the log; never this node, a learner or one that is silent", () => {
+  const progress = [peer(1, 9), peer(2, 7), peer(3, 8), peer(4, 9, false), peer(5, 9)];
+  const others = [2, 3, 4];
+  assert.equal(successorOf(progress, others, 2), 2);
+  assert.equal(successorOf(progress, others, 4), 3);
+  assert.equal(successorOf(progress, others, null), 3);
+  assert.equal(successorOf([peer(1, 9), peer(4, 9, false)], others, 4), null);
+});
+
+test("leadership is passed once, and waited for", async () => {
+  const asked: number[] = [];
+  let role: Status["role"] = "leader";
+  let looksAfter = 0;
+  const driver = {
+    status: () => {
+      // The other one takes a while.
+      if (asked.length > 0 && ++looksAfter === 3) role = "follower";
+      // The rest of the status is not looked at.
+      return { role, config, progress: [peer(1, 9), peer(2, 9)] } as unknown as Status;
+    },
+    transferLeadership: (to: number) => void asked.push(to),
+  };
+  await passLeadership(systemClock, driver, { selfId: 1, primary: 2, patienceMs: 60_000 });
+  assert.deepEqual([role, asked], ["follower", [2]]);
+  await passLeadership(systemClock, driver, { selfId: 1, primary: 2, patienceMs: 60_000 });
+  assert.deepEqual(asked, [2], "who follows has nothing to pass");
+});
+
+test("the agent of a dead server stays until its work is done, or the next one waits for its place", async () => {
+  const lock = { wanted: false };
+  let looks = 0;
+  await stayOn(systemClock, lock, { isDone: () => ++looks === 3, patienceMs: 60_000 });
+  assert.equal(looks, 3);
+  looks = 0;
+  const isDone = () => {
+    looks += 1;
+    lock.wanted = looks === 2;
+    return false;
+  };
+  await stayOn(systemClock, lock, { isDone, patienceMs: 60_000 });
+  assert.equal(looks, 2);
+});

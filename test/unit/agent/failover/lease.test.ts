@@ -1,0 +1,261 @@
+import assert from "node:assert/strict";
+import { afterEach, test } from "node:test";
+import { LeaseKeeper } from "../../../../src/agent/failover/lease.js";
+import { systemClock } from "../../../../src/agent/process/system-clock.js";
+import type { Token } from "../../../../src/control/types.js";
+import { steadyCluster } from "../../control/fixtures.js";
+import { FakeSupervisor, LogLines, nodeContext, settle } from "../fakes.js";
+
+const token: Token = { term: 2, index: 7 };
+const newer: Token = { term: 3, index: 1 };
+/** Renewals are asked for by the tests, not by the keeper's timer. */
+const leaseMs = 60_000;
+
+const keepers: LeaseKeeper[] = [];
+afterEach(() => {
+  for (const keeper of keepers.splice(0)) keeper.forget();
+});
+
+function keeper(supervisor = new FakeSupervisor()) {
+  const sent: Array<{ token: Token; stampNs: string }> = [];
+  const log = new LogLines();
+  const made = { unfit: null as string | null, leaderKnown: true, leaseMs };
+  const clocks = { monotonicMs: 0, bootMs: 0, wallMs: 0 };
+  const lease = new LeaseKeeper({
+    ...nodeContext,
+    link: supervisor.link,
+    log: log.logger,
+    leaseMs: () => made.leaseMs,
+    executor: { unfit: () => made.unfit },
+    clock: { ...systemClock, now: () => clocks.monotonicMs, bootMs: () => clocks.bootMs, wallMs: () => clocks.wallMs },
+    router: {
+      sendRenewal: (of, stampNs) => {
+        if (made.leaderKnown) sent.push({ token: of, stampNs });
+        return made.leaderKnown;
+      },
+    },
+  });
+  keepers.push(lease);
+  return Object.assign(made, { supervisor, lease, sent, log, clocks });
+}
+
+test("the lease counts from the stamp taken before the request, however late its confirmation comes", async () => {
+  const { supervisor, lease, sent } = keeper();
+  await lease.hold(token);
+  await settle();
+  const stamped = supervisor.nowMs;
+  supervisor.nowMs += 10_000;
+  lease.confirmed(token, sent[0]?.stampNs ?? "");
+  await settle();
+  assert.equal(supervisor.deadlineMs, stamped + leaseMs);
+});
+
+test("a new holder asks for its stamp together with the word, and renews at once", async () => {
+  const { supervisor, lease, sent } = keeper();
+  supervisor.hold();
+  const held = lease.hold(token);
+  await settle();
+  assert.deepEqual(supervisor.names(), ["token", "stamp"]);
+  supervisor.release();
+  await held;
+  assert.equal(sent.length, 1);
+});
+
+test("the stamp is taken before the renewal is sent", async () => {
+  const { supervisor, lease, sent } = keeper();
+  supervisor.hold();
+  const held = lease.hold(token);
+  supervisor.release();
+  await held;
+  supervisor.hold();
+  await settle();
+  assert.equal(sent.length, 1);
+  lease.renew();
+  await settle();
+  assert.equal(sent.length, 1, "nothing is sent before the stamp is there");
+  supervisor.nowMs += 5000;
+  supervisor.release();
+  await settle();
+  assert.equal(sent[1]?.stampNs, "1000000000", "and the stamp is of the time of the request");
+});
+
+test("a confirmation that comes after the token was forgotten does not reach the word", async () => {
+  const { supervisor, lease, sent } = keeper();
+  await lease.hold(token);
+  await settle();
+  lease.forget();
+  await supervisor.link.expire();
+  lease.confirmed(token, sent[0]?.stampNs ?? "");
+  await settle();
+  assert.equal(supervisor.names().includes("renew"), false);
+  assert.equal(supervisor.deadlineMs, 0);
+});
+
+test("a renewal on its way to the supervisor when the word is expired is undone by the order of the two", async () => {
+  const { supervisor, lease, sent } = keeper();
+  await lease.hold(token);
+  await settle();
+  lease.confirmed(token, sent[0]?.stampNs ?? "");
+  lease.forget();
+  await supervisor.link.expire();
+  await settle();
+  assert.deepEqual(supervisor.names().slice(-2), ["renew", "expire"]);
+  assert.equal(supervisor.deadlineMs, 0);
+});
+
+test("a token that is forgotten while its stamp is under way is not renewed", async () => {
+  const { supervisor, lease, sent } = keeper();
+  await lease.hold(token);
+  await settle();
+  sent.length = 0;
+  supervisor.hold();
+  lease.renew();
+  lease.forget();
+  supervisor.release();
+  await settle();
+  assert.deepEqual(sent, []);
+});
+
+test("a confirmation of an earlier token moves nothing under a newer one", async () => {
+  const { supervisor, lease, sent } = keeper();
+  await lease.hold(token);
+  await settle();
+  await lease.hold(newer);
+  lease.confirmed(token, sent[0]?.stampNs ?? "");
+  await settle();
+  assert.equal(supervisor.deadlineMs, 0);
+  assert.equal(lease.live, false);
+});
+
+test("a thawed agent's old confirmations revive nothing", async () => {
+  const { supervisor, lease, sent } = keeper();
+  await lease.hold(token);
+  await settle();
+  supervisor.nowMs += 3 * leaseMs;
+  lease.confirmed(token, sent[0]?.stampNs ?? "");
+  await settle();
+  assert.equal(supervisor.writable, false);
+  assert.equal(supervisor.word().remainingMs, 0);
+  assert.equal(lease.live, false);
+});
+
+test("a shorter lease is settled when the server's deadline no longer comes from the longer one", async () => {
+  const made = keeper();
+  const { supervisor, lease, sent } = made;
+  const state = { ...steadyCluster().state, leaseMs: 10_000, leaseCeilingMs: leaseMs };
+  const confirm = async () => {
+    await settle();
+    lease.confirmed(token, sent.at(-1)?.stampNs ?? "");
+    await settle();
+  };
+  await lease.hold(token);
+  await confirm();
+  made.leaseMs = 10_000;
+  for (const [passedMs, isSettled] of [
+    [49_000, false],
+    [2000, true],
+  ] as const) {
+    supervisor.nowMs += passedMs;
+    lease.renew();
+    await confirm();
+    assert.equal(lease.settlement(state) !== null, isSettled);
+  }
+});
+
+test("an answer that was read late counts from before it was asked for", async () => {
+  const { supervisor, lease, sent, clocks } = keeper();
+  await lease.hold(token);
+  await settle();
+  supervisor.hold();
+  lease.confirmed(token, sent[0]?.stampNs ?? "");
+  clocks.monotonicMs += leaseMs;
+  supervisor.release();
+  await settle();
+  assert.equal(supervisor.word().remainingMs, leaseMs, "that is what the answer says");
+  assert.equal(lease.live, false);
+});
+
+for (const clock of ["monotonicMs", "bootMs", "wallMs"] as const) {
+  test(`the agent calls itself holder no longer than ${clock} alone allows`, async () => {
+    const { lease, sent, clocks } = keeper();
+    await lease.hold(token);
+    await settle();
+    lease.confirmed(token, sent[0]?.stampNs ?? "");
+    await settle();
+    clocks[clock] += leaseMs - 1;
+    assert.equal(lease.remainingMs(), 1);
+    clocks[clock] += 1;
+    assert.equal(lease.live, false);
+    clocks[clock] -= 10 * leaseMs;
+    assert.equal(lease.remainingMs(), leaseMs, "a clock that is set back lengthens nothing");
+  });
+}
+
+test("an agent that is started again finds the word as it is and only renews", async () => {
+  const supervisor = new FakeSupervisor();
+  Object.assign(supervisor, { token, deadlineMs: 5000, open: true });
+  const { lease, sent } = keeper(supervisor);
+  await lease.hold(token);
+  await settle();
+  assert.equal(lease.open, true);
+  assert.equal(lease.live, true);
+  assert.equal(supervisor.deadlineMs, 5000);
+  assert.equal(sent.length, 1);
+});
+
+test("a token that is older than the word's is not held", async () => {
+  const supervisor = new FakeSupervisor();
+  Object.assign(supervisor, { token: newer });
+  const { lease, sent, log } = keeper(supervisor);
+  await lease.hold(token);
+  await settle();
+  assert.equal(lease.token, null);
+  assert.deepEqual(sent, []);
+  assert.ok(log.has("carries a newer token"));
+});
+
+test("an unfit server's lease is not renewed, and neither is one without a leader; both are said once", async () => {
+  const made = keeper();
+  await made.lease.hold(token);
+  await settle();
+  made.sent.length = 0;
+  made.unfit = "the local server is gone";
+  made.lease.renew();
+  made.lease.renew();
+  await settle();
+  made.unfit = null;
+  made.leaderKnown = false;
+  made.lease.renew();
+  await settle();
+  assert.deepEqual(made.sent, []);
+  assert.equal(made.log.lines.filter((line) => line.includes("the local server is gone")).length, 1);
+  assert.ok(made.log.has("no Raft leader is known"));
+});
+
+test("a supervisor that fails once does not end the renewals", async () => {
+  const { supervisor, lease, sent } = keeper();
+  await lease.hold(token);
+  await settle();
+  sent.length = 0;
+  supervisor.failNext.set("stamp", new Error("the supervisor did not answer"));
+  lease.renew();
+  await settle();
+  lease.renew();
+  await settle();
+  assert.equal(sent.length, 1);
+});
+
+test("with less than half of the lease left, it is renewed once per heartbeat interval", async () => {
+  const { lease, sent, clocks } = keeper();
+  await lease.hold(token);
+  lease.confirmed(token, sent.pop()?.stampNs ?? "");
+  await settle();
+  const counts: number[] = [];
+  for (const share of [0.49, 0.51, 0.53, 0.57, 1.1]) {
+    clocks.monotonicMs = share * leaseMs;
+    lease.renewIfLow();
+    await settle();
+    counts.push(sent.length);
+  }
+  assert.deepEqual(counts, [0, 1, 1, 2, 2]);
+});

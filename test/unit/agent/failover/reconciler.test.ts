@@ -1,0 +1,1655 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { LeaseKeeper } from "../../../../src/agent/failover/lease.js";
+import { Executor, type ExecutorOptions } from "../../../../src/agent/failover/reconciler.js";
+import { heedRejoinNote } from "../../../../src/agent/failover/rejoin-note.js";
+import type { Hooks } from "../../../../src/agent/server/hooks.js";
+import { formatLsn } from "../../../../src/control/lsn.js";
+import { formatToken, parseToken } from "../../../../src/control/token.js";
+import type { CommandBody, ControlState, Gossip, Outcome, Report, Token } from "../../../../src/control/types.js";
+import { ServerError } from "../../../../src/postgres/errors.js";
+import { receiverConninfo } from "../../../../src/postgres/replication/follow.js";
+import { formatSyncList } from "../../../../src/postgres/replication/sync-standbys.js";
+import type { LocalServer, RejoinIntent, ServerObservation } from "../../../../src/postgres/types.js";
+import { emptyNodeState } from "../../../../src/storage/node-state.js";
+import type { NodeState } from "../../../../src/storage/types.js";
+import { beginSet, type Cluster, gossip, newCluster, quorumCluster, steadyCluster } from "../../control/fixtures.js";
+import { bodyOfType, configOf, FakeSupervisor, LogLines, live, nodeContext, settle, until } from "../fakes.js";
+
+/** Long, so that nothing runs out by itself. */
+const leaseMs = 60_000;
+
+class Node {
+  readonly supervisor = new FakeSupervisor();
+  readonly log = new LogLines();
+  readonly submitted: CommandBody[] = [];
+  readonly reports: Report[] = [];
+  readonly stops: string[] = [];
+  /** `stops` at each time that gossip was sent out of turn. */
+  readonly toldAfterStops: string[][] = [];
+  /** Under which new connections were made to wait. */
+  readonly holds: Token[] = [];
+  endSessions = (): void => undefined;
+  readonly ends: string[] = [];
+  readonly intents: RejoinIntent[] = [];
+  /** What happened, in order, of all that matters for safety. */
+  readonly events: string[] = [];
+  saved: NodeState;
+  outcome: Outcome = { ok: true };
+  veto: string | null = null;
+  unhealthy: string | null = null;
+  /** Of the primary's WAL. */
+  oldestLsn: string | null = null;
+  heardTimeline = 1;
+  maintainSlots = async (): Promise<void> => undefined;
+  /** Whether the standbys of the list have what was written. */
+  flushed = true;
+  whileHookRuns: (() => void) | null = null;
+  whyNoPrimary: string | null = null;
+  timesAskedForPrimary = 0;
+  /** Of every name; null: none is resolved. */
+  addresses: readonly string[] | null = ["10.0.0.1"];
+  /** The server waits for a receiver before it shuts down. */
+  isHeldUp = false;
+  readonly ended: number[] = [];
+  /** The disk takes until this resolves. */
+  disk: Promise<void> = Promise.resolve();
+  readonly seen: { -readonly [K in keyof ServerObservation]: ServerObservation[K] };
+  readonly gossip = new Map<number, { receivedAtMs: number; gossip: Gossip }>();
+  readonly server: { -readonly [K in keyof LocalServer]: LocalServer[K] };
+  readonly lease: LeaseKeeper;
+  readonly executor: Executor;
+  /** Renewals that were sent and not yet answered. */
+  readonly renewals: Array<{ token: Token; stampNs: string }> = [];
+  state: ControlState;
+
+  constructor(
+    readonly cluster: Cluster,
+    selfId: number,
+    nodeState: Partial<NodeState> = {},
+    seen: Partial<ServerObservation> = {},
+    private readonly rejoinGivenUp = "",
+    rejoining = false,
+  ) {
+    this.state = cluster.state;
+    this.saved = { ...emptyNodeState, ...nodeState };
+    this.seen = {
+      reachable: true,
+      why: null,
+      rejecting: false,
+      refusing: false,
+      inRecovery: true,
+      timeline: 1,
+      replayLsn: "0/100",
+      receiveLsn: null,
+      writeLsn: null,
+      flushLsn: null,
+      replayPaused: false,
+      lowerThanPrimary: [],
+      lagSeconds: null,
+      receiver: null,
+      replayDone: true,
+      primaryConninfo: "",
+      synchronousStandbyNames: "",
+      requiredStandbys: 0,
+      primarySlotName: "",
+      readsArchive: false,
+      waitsForArchive: false,
+      markerToken: null,
+      pendingSettings: [],
+      collations: {},
+      postmasterStartTime: "now",
+      checkpointTimeoutMs: 300_000,
+      standbys: [],
+      ...seen,
+    };
+    const unexpected = () => Promise.reject(new Error("not expected in this test"));
+    this.server = {
+      observe: async () => ({ ...this.seen }),
+      pledge: async () => ({ lsn: "0/100", timeline: 1, markerToken: this.seen.markerToken, lastPrimaryLsn: null }),
+      promote: async () => {
+        this.events.push("promote");
+        this.seen.inRecovery = false;
+        return { timeline: 2, forkLsn: "0/100" };
+      },
+      leftTimelineAt: () => null,
+      follow: async () => {
+        this.events.push("follow");
+      },
+      followUnasked: async (target) => {
+        this.events.push(`follow ${target?.slotName ?? "nobody"} by file`);
+        this.seen.primaryConninfo = target?.dsn ?? "";
+      },
+      writeMarker: async () => {
+        this.events.push("marker");
+      },
+      setSyncList: async ({ members, acks }) => {
+        this.events.push(`list ${acks} of ${members.join(" ")}`);
+        this.seen.synchronousStandbyNames = formatSyncList({ members, acks });
+        this.seen.requiredStandbys = acks;
+      },
+      writeRecord: async () => {
+        this.events.push("record");
+        return "0/250";
+      },
+      switchWal: async () => {
+        this.events.push("switch");
+      },
+      isFlushedBy: async () => this.flushed,
+      maintainSlots: unexpected,
+      copySlots: unexpected,
+      keepLogicalSlots: unexpected,
+      probeCommit: unexpected,
+      probeConnection: unexpected,
+      checkpoint: async () => "0/280",
+      endSessions: async () => this.endSessions(),
+      countCommits: unexpected,
+      inspect: async () => [],
+      countClients: unexpected,
+      close: async () => undefined,
+    };
+    this.lease = new LeaseKeeper({
+      ...nodeContext,
+      link: this.supervisor.link,
+      log: this.log.logger,
+      leaseMs: () => leaseMs,
+      executor: { unfit: () => this.executor.unfit() },
+      router: {
+        sendRenewal: (token, stampNs) => {
+          this.renewals.push({ token, stampNs });
+          return true;
+        },
+      },
+    });
+    const mayVeto = () => this.veto !== null || this.whileHookRuns !== null;
+    const hooks: Pick<Hooks, "mayVeto" | "prePromote" | "roleChanged"> = {
+      get mayVeto() {
+        return mayVeto();
+      },
+      prePromote: async () => {
+        this.whileHookRuns?.();
+        return this.veto === null ? { kind: "approved" } : { kind: "refused", why: this.veto };
+      },
+      roleChanged: () => undefined,
+    };
+    const options: ExecutorOptions = {
+      ...nodeContext,
+      selfId,
+      selfName: "n",
+      log: this.log.logger,
+      server: this.server,
+      lease: this.lease,
+      hooks: hooks as Hooks,
+      arrivals: { promoting: (token) => this.holds.push(token) },
+      state: () => this.state,
+      driver: { status: () => ({ removedAt: 0 }) },
+      freshness: { caughtUp: true },
+      bootId: "",
+      standing: { ledForMs: 0 },
+      gossip: this.gossip,
+      network: {
+        whyNotCopyable: async () => null,
+        whyNoPrimary: async () => {
+          this.timesAskedForPrimary += 1;
+          return this.whyNoPrimary;
+        },
+        addressesOf: async () => this.addresses,
+      },
+      slots: { maintain: () => this.maintainSlots() },
+      peerStatus: live(() => ({ newestTimeline: this.heardTimeline, oldestLsn: () => this.oldestLsn })),
+      health: { unfit: () => this.unhealthy },
+      tenureEnd: { ended: (_token, lsn) => this.ends.push(String(lsn)), answered: async () => undefined },
+      submit: async (command) => {
+        this.events.push(command.type);
+        this.submitted.push(command);
+        return this.outcome;
+      },
+      router: { sendReport: (_token, report) => this.reports.push(report) },
+      nodeState: this.saved,
+      rejoinGivenUp: this.rejoinGivenUp,
+      config: () => configOf({ prePromoteTimeoutMs: 1000, ...(rejoining ? { standsInFor: "rejoin" } : {}) }),
+      store: {
+        writeNodeState: async (state) => {
+          await settle();
+          await this.disk;
+          this.saved = state;
+          this.events.push(`saved ${state.pledge} ${state.pointedAt} ${state.promotedUnder}`);
+        },
+        writeFile: async (_name, text) => {
+          this.intents.push(JSON.parse(text));
+        },
+      },
+      link: {
+        allowRepair: () => void this.events.push("repair allowed"),
+        expire: () => this.supervisor.link.expire().finally(() => this.events.push("expired")),
+      },
+
+      announce: () => this.toldAfterStops.push([...this.stops]),
+      postmaster: {
+        stop: (mode) => this.stops.push(mode),
+        waitForShutdownCheckpoint: async () => {
+          await until(() => !this.isHeldUp, "everybody has all WAL");
+          return "0/300";
+        },
+        endBackends: (pids) => {
+          this.ended.push(...pids);
+          this.isHeldUp = false;
+          return 0;
+        },
+      },
+    };
+    this.executor = new Executor(options);
+  }
+
+  apply(change: (cluster: Cluster) => void): void {
+    change(this.cluster);
+    this.state = this.cluster.state;
+  }
+
+  /** A standby of the current primary says that it has replayed so much. */
+  hear(id: number, replayLsn: string): void {
+    const said = gossip(id, { replayLsn, token: this.state.current });
+    this.gossip.set(id, { receivedAtMs: performance.now(), gossip: said });
+  }
+
+  /** The Raft leader confirms every renewal that was sent. */
+  confirmAll(): void {
+    for (const { token, stampNs } of this.renewals.splice(0)) this.lease.confirmed(token, stampNs);
+  }
+}
+
+/** Node 2 was chosen and granted under `token`, and is still in recovery. */
+function granted(): { node: Node; token: Token; text: string } {
+  const cluster = newCluster(["a", "b", "c"], leaseMs);
+  cluster.begin({ reason: "bootstrap" });
+  const token = cluster.promote(2, null);
+  cluster.grant();
+  const text = `${token.term}.${token.index}`;
+  return { node: new Node(cluster, 2), token, text };
+}
+
+/** Node 2 is the open primary. */
+async function primary(): Promise<{ node: Node; token: Token; text: string }> {
+  const made = granted();
+  const { node } = made;
+  node.seen.markerToken = made.token;
+  node.executor.kick();
+  await until(() => node.renewals.length > 0, "it renews");
+  node.confirmAll();
+  await until(() => bodyOfType(node.submitted, "opened") !== undefined, "it opens");
+  assert.ok(node.supervisor.writable);
+  node.apply((cluster) => cluster.opened(2, "0/100"));
+  await settle();
+  node.events.length = 0;
+  return made;
+}
+
+test("a granted node writes and opens only with a live lease, and is durable about its promotion before", async () => {
+  const { node, text } = granted();
+  node.executor.kick();
+  await until(() => node.renewals.length > 0, "it renews");
+  await settle();
+  assert.deepEqual(
+    node.events,
+    [`saved ${text} 0.0 ${text}`, "promote"],
+    "no more than the end of recovery before a renewal is confirmed",
+  );
+  node.confirmAll();
+  await until(() => node.submitted.length > 0, "it opens");
+  assert.deepEqual(node.events, [`saved ${text} 0.0 ${text}`, "promote", "marker", "opened"]);
+  assert.deepEqual(node.holds, [node.state.current], "clients waited for it");
+  node.lease.forget();
+});
+
+test("a node that is chosen while its disk records the pledge does not wait for that to ask for its lease", async () => {
+  const cluster = newCluster(["a", "b", "c"], leaseMs);
+  const first = cluster.failover(1, null, 2, "0/100");
+  cluster.apply({ type: "release", token: first, shutdownLsn: null, text: "" });
+  cluster.begin();
+  const node = new Node(cluster, 2, { pointedAt: "0.0" }, { markerToken: first });
+  let onDisk = (): void => undefined;
+  node.disk = new Promise((resolve) => {
+    onDisk = resolve;
+  });
+  node.executor.kick();
+  await settle();
+  node.apply(() => {
+    cluster.promote(2, first);
+    cluster.grant();
+  });
+  node.executor.kick();
+  await until(() => node.renewals.length > 0, "it renews");
+  assert.equal(node.events.length, 0, "and is not promoted before it is durable");
+  assert.equal(node.reports.length, 0, "nor is a position told that a pledge on disk does not stand behind");
+  onDisk();
+  node.confirmAll();
+  await until(() => node.events.includes("opened"), "it opens");
+  assert.ok(node.events.findIndex((event) => event.startsWith("saved")) < node.events.indexOf("promote"));
+  node.lease.forget();
+});
+
+test("where a standby has settled is what it tells, also when an older look ends in between", async () => {
+  const cluster = newCluster(["a", "b", "c"], leaseMs);
+  const first = cluster.failover(1, null, 2, "0/100");
+  const node = new Node(cluster, 2, {}, { markerToken: first, receiveLsn: "0/300" });
+  node.executor.kick();
+  await until(() => node.executor.observation !== null, "it has looked");
+  const look = node.server.observe;
+  let answer = (): void => undefined;
+  node.server.observe = () =>
+    new Promise((resolve) => {
+      answer = () => resolve({ ...node.seen, replayLsn: "0/300" });
+    });
+  const settled = node.executor.pledger.settled(null, () => true);
+  node.server.observe = look;
+  node.executor.kick();
+  await settle();
+  answer();
+  assert.equal((await settled)?.replayLsn, "0/300");
+  assert.equal(node.executor.observation?.replayLsn, "0/300");
+});
+
+test("no look whose position may decide a failover is a routine one", async () => {
+  const cluster = steadyCluster(["a", "b", "c"]);
+  const text = formatToken(cluster.first);
+  const node = new Node(cluster, 2, { pledge: text, pointedAt: text }, { markerToken: cluster.first, timeline: 2 });
+  Object.assign(node.seen, { receiver: { status: "streaming", latestEndLsn: null }, primaryConninfo: "host=a" });
+  const routine: boolean[] = [];
+  const { observe } = node.server;
+  node.server.observe = (isRoutine = false) => {
+    routine.push(isRoutine);
+    return observe();
+  };
+  node.executor.kick();
+  await settle();
+  assert.deepEqual(routine.splice(0), [true]);
+  await node.executor.pledger.settled("0/100", () => true);
+  assert.deepEqual(routine.splice(0), [false]);
+  node.apply(() => cluster.apply({ type: "handover", from: cluster.first, target: null }));
+  node.executor.kick();
+  await settle();
+  assert.deepEqual(new Set(routine), new Set([false]));
+});
+
+test("a promotion that takes longer than a lease is waited for, and not taken for a restart", async () => {
+  const { node } = granted();
+  const { promote } = node.server;
+  let turns = 0;
+  node.server.promote = async (deadlineMs, parentTimeline) => {
+    turns += 1;
+    if (turns < 3) throw new ServerError("PROMOTION_NOT_DONE", "still in recovery");
+    return promote(deadlineMs, parentTimeline);
+  };
+  node.executor.kick();
+  await until(() => node.renewals.length > 0, "it renews");
+  node.confirmAll();
+  await until(() => node.submitted.length > 0, "it opens");
+  assert.deepEqual(
+    node.submitted.map(({ type }) => type),
+    ["opened"],
+  );
+  node.lease.forget();
+});
+
+test("the server is asked where it left the timeline of the parent, which others may be on, for a number above all others", async () => {
+  const cluster = newCluster(["a", "b", "c"], leaseMs);
+  const parent = cluster.failover(1, null, 7, "0/100");
+  // While this node was away.
+  cluster.failover(3, parent, 8, "0/100");
+  cluster.begin();
+  cluster.promote(2, parent);
+  cluster.grant();
+  const node = new Node(cluster, 2, {}, { markerToken: parent });
+  const asked: unknown[] = [];
+  node.server.promote = async (_deadlineMs, parentTimeline, newestTimeline) => {
+    asked.push(parentTimeline, newestTimeline);
+    node.seen.inRecovery = false;
+    return { timeline: 9, forkLsn: "0/100" };
+  };
+  node.executor.kick();
+  await until(() => node.renewals.length > 0, "it renews");
+  node.confirmAll();
+  await until(() => node.submitted.length > 0, "it opens");
+  assert.deepEqual(asked, [7, 8]);
+  node.lease.forget();
+});
+
+test("a timeline that somebody has begun by hand is remembered, and its number not taken again", async () => {
+  const cluster = newCluster(["a", "b", "c"], leaseMs);
+  const parent = cluster.failover(1, null, 7, "0/100");
+  const standby = new Node(cluster, 2, { pointedAt: formatToken(parent) }, { markerToken: parent });
+  standby.heardTimeline = 8;
+  standby.executor.kick();
+  await until(() => standby.saved.newestTimeline === 8, "it writes it down");
+  cluster.begin();
+  cluster.promote(2, parent);
+  cluster.grant();
+  const restarted = new Node(cluster, 2, { ...standby.saved }, { markerToken: parent });
+  let above: number | undefined;
+  restarted.server.promote = async (_deadlineMs, _parentTimeline, newestTimeline) => {
+    above = newestTimeline;
+    restarted.seen.inRecovery = false;
+    return { timeline: 9, forkLsn: "0/100" };
+  };
+  restarted.executor.kick();
+  await until(() => above !== undefined, "it promotes");
+  assert.equal(above, 8);
+  restarted.lease.forget();
+});
+
+for (const [name, holder, slots, expected] of [
+  ["a primary that is chosen again sends its standbys away first", 1, "answer", ["asked", "done", "promote"]],
+  ["slots that do not answer keep no primary from being promoted again", 1, "hang", ["asked", "promote"]],
+  ["the promotion of another node waits for no slots", 2, "answer", ["promote"]],
+] as const) {
+  test(name, async () => {
+    const cluster = newCluster(["a", "b", "c"], leaseMs);
+    const parent = cluster.failover(1, null, 7, "0/100");
+    cluster.begin();
+    cluster.promote(holder, parent);
+    cluster.grant();
+    const node = new Node(cluster, holder, { pointedAt: formatToken(parent) }, { markerToken: parent });
+    const steps: string[] = [];
+    node.maintainSlots = async () => {
+      steps.push("asked");
+      if (slots === "hang") await new Promise(() => undefined);
+      // Longer than the one write to the disk that a promotion waits for anyway.
+      await settle();
+      await settle();
+      steps.push("done");
+    };
+    node.server.promote = async () => {
+      steps.push("promote");
+      node.seen.inRecovery = false;
+      return { timeline: 8, forkLsn: "0/100" };
+    };
+    node.executor.kick();
+    await until(() => steps.includes("promote"), "it promotes");
+    node.lease.forget();
+    assert.deepEqual(steps, expected);
+  });
+}
+
+test("a full disk that can not take the number of a timeline keeps a standby from nothing else", async () => {
+  const cluster = steadyCluster();
+  const pointedAt = formatToken(cluster.first);
+  const node = new Node(cluster, 2, { pointedAt }, { primaryConninfo: "host=elsewhere" });
+  node.heardTimeline = 8;
+  node.disk = Promise.reject(new Error("no space left on device"));
+  node.disk.catch(() => undefined);
+  node.executor.kick();
+  await until(() => node.events.includes("follow"), "it is pointed at its primary");
+  assert.ok(node.log.has("could not record timeline 8: no space left on device"));
+});
+
+test("a promotion that loses its lease before it is open tells its fork all the same", async () => {
+  const { node } = granted();
+  const writeMarker = node.server.writeMarker;
+  node.server.writeMarker = async (marker) => {
+    node.lease.forget();
+    return writeMarker(marker);
+  };
+  node.executor.kick();
+  await until(() => node.renewals.length > 0, "it renews");
+  node.confirmAll();
+  await until(() => node.submitted.length > 0, "it tells");
+  assert.deepEqual(
+    node.submitted.map(({ type }) => type),
+    ["marked"],
+  );
+  assert.equal(node.supervisor.writable, false);
+});
+
+test("a veto forgets the token, is durable, and expires the word before the lease is given back", async () => {
+  const { node, text } = granted();
+  node.veto = "no";
+  node.executor.kick();
+  await until(() => node.renewals.length > 0, "it renews");
+  node.confirmAll();
+  // A confirmation that comes in while the word is being expired.
+  const late = node.renewals.at(-1) ?? { token: node.state.current as Token, stampNs: "1000000000" };
+  await until(() => node.events.includes("release"), "it releases");
+  node.lease.confirmed(late.token, late.stampNs);
+  await settle();
+  assert.deepEqual(node.events, [`saved 0.0 0.0 ${text}`, "expired", "release"]);
+  assert.deepEqual(node.holds, [], "nobody was made to wait for it");
+  assert.equal(node.supervisor.deadlineMs, 0);
+});
+
+test("a node whose release may still be committed never takes the token up again, nor does its next life", async () => {
+  const { node, text } = granted();
+  node.veto = "no";
+  node.outcome = { ok: false, code: "timeout", message: "it may still be committed" };
+  node.executor.kick();
+  await until(() => node.renewals.length > 0, "it renews");
+  node.confirmAll();
+  await until(() => node.events.includes("release"), "it releases");
+  node.veto = null;
+  node.executor.kick();
+  await until(() => node.events.filter((event) => event === "release").length === 2, "it releases again");
+  assert.equal(node.lease.token, null);
+  const next = new Node(node.cluster, 2, node.saved);
+  next.executor.kick();
+  await until(() => next.events.includes("release"), "the next life releases, too");
+  assert.equal(next.supervisor.names().includes("token"), false, "and does not even take the token");
+  assert.equal(next.saved.promotedUnder, text);
+});
+
+test("a server that dies between grant and promotion renounces the token for its next life", async () => {
+  const { node, token, text } = granted();
+  node.executor.serverDied();
+  await node.executor.record.renounce(token);
+  assert.equal(node.saved.promotedUnder, text);
+  const next = new Node(node.cluster, 2, node.saved);
+  next.executor.kick();
+  await until(() => next.submitted.length > 0, "the next life acts");
+  assert.equal(next.submitted[0]?.type, "release");
+  assert.equal(next.lease.token, null);
+});
+
+test("who has pledged knows in its next life what its data belong to, also when nobody may look into them", async () => {
+  const cluster = steadyCluster();
+  const second = cluster.failover(3, cluster.first, 3, "0/200");
+  cluster.begin();
+  // It was copied from a primary that had been promoted anew since the copy was asked for.
+  const node = new Node(cluster, 2, { pointedAt: formatToken(cluster.first) }, { markerToken: second, timeline: 3 });
+  node.executor.kick();
+  await until(() => node.reports.length > 0, "it has pledged");
+  assert.equal(node.saved.pointedAt, formatToken(second));
+});
+
+test("two changes of the node's durable state at once both stay", async () => {
+  const { node, token, text } = granted();
+  node.apply((cluster) => cluster.begin());
+  node.executor.kick();
+  await settle();
+  await node.executor.record.renounce(token);
+  await until(() => node.reports.length > 0, "it has pledged");
+  const current = node.state.current as Token;
+  assert.equal(node.saved.pledge, `${current.term}.${current.index}`);
+  assert.equal(node.saved.promotedUnder, text);
+});
+
+for (const [sqlState, reason] of [
+  ["54000", /wraparound.*ROLLBACK PREPARED.*VACUUM/],
+  ["55P03", /lock on a system catalog.*ROLLBACK PREPARED/],
+] as const) {
+  test(`a marker that fails with ${sqlState} allows repairs and is retried until the server opens`, async () => {
+    const { node, token } = granted();
+    const { writeMarker } = node.server;
+    node.server.writeMarker = () => Promise.reject(new ServerError("SERVER_STATEMENT", "failed", { sqlState }));
+    await retryUntil(node, () => node.executor.promotionWait !== null);
+    assert.deepEqual(node.executor.promotionWait?.token, token);
+    assert.match(node.executor.promotionWait?.reason ?? "", reason);
+    assert.ok(node.events.includes("repair allowed"));
+    assert.equal(node.supervisor.writable, false);
+    node.server.writeMarker = writeMarker;
+    await retryUntil(node, () => node.supervisor.writable);
+    assert.equal(node.executor.promotionWait, null);
+  });
+}
+
+test("a blocked holder stops reporting its wait when its own server fails", async () => {
+  const { node } = granted();
+  let sqlState = "54000";
+  node.server.writeMarker = () => Promise.reject(new ServerError("SERVER_STATEMENT", "failed", { sqlState }));
+  await retryUntil(node, () => node.executor.promotionWait !== null);
+  sqlState = "53100";
+  await retryUntil(node, () => node.executor.promotionWait === null);
+  assert.equal(node.events.filter((event) => event === "repair allowed").length, 1);
+});
+
+async function retryUntil(node: Node, condition: () => boolean): Promise<void> {
+  await until(() => {
+    if (condition()) return true;
+    node.confirmAll();
+    node.executor.kick();
+    return false;
+  }, String(condition));
+}
+
+test("a failover that begins while the pre_promote hook runs leaves the server in recovery", async () => {
+  const { node, token } = granted();
+  node.whileHookRuns = () => {
+    node.apply((cluster) => cluster.begin());
+    node.lease.forget();
+  };
+  node.executor.kick();
+  await until(() => node.renewals.length > 0, "it renews");
+  node.confirmAll();
+  await until(() => node.state.phase.kind === "recruit", "the hook ran");
+  await settle();
+  assert.equal(node.events.includes("promote"), false);
+  assert.notEqual(node.saved.promotedUnder, `${token.term}.${token.index}`);
+});
+
+test("a primary that is to stop is stopped also when its supervisor does not answer", async () => {
+  const { node } = await primary();
+  node.apply((cluster) => cluster.failover(1, null, 3, "0/400"));
+  node.supervisor.failNext.set("expire", new Error("the supervisor did not answer"));
+  node.executor.kick();
+  await until(() => node.stops.length > 0, "the server is stopped");
+  assert.deepEqual(node.stops, ["immediate"]);
+  assert.equal(node.lease.token, null);
+});
+
+test("a switchover stops the server also when its supervisor does not answer, and claims no release", async () => {
+  const { node, token } = await primary();
+  node.hear(1, "0/280");
+  node.apply((cluster) => cluster.apply({ type: "handover", from: token, target: 1 }));
+  node.supervisor.failNext.set("expire", new Error("the supervisor did not answer"));
+  node.executor.kick();
+  await until(() => node.stops.length > 0, "the server is stopped");
+  await settle();
+  assert.deepEqual(node.stops, ["fast"]);
+  assert.equal(bodyOfType(node.submitted, "release"), undefined);
+});
+
+test("a switchover forgets the token and expires the word before it stops the server and releases", async () => {
+  const { node, token } = await primary();
+  node.hear(1, "0/280");
+  node.apply((cluster) => cluster.apply({ type: "handover", from: token, target: 1 }));
+  node.executor.kick();
+  await until(() => node.events.includes("release"), "it releases");
+  assert.deepEqual(node.events, ["expired", "release"]);
+  assert.deepEqual(node.ends, ["0/300"], "the standbys are told how far to replay");
+  assert.deepEqual(node.stops, ["fast"]);
+  assert.deepEqual(node.toldAfterStops, [["fast"]], "the next primary hears of the stop at once");
+  assert.equal(node.lease.token, null);
+  assert.equal(bodyOfType(node.submitted, "release")?.shutdownLsn, "0/300");
+});
+
+test("a switchover that was given up while the checkpoint was written does not stop the primary", async () => {
+  const { node, token } = await primary();
+  node.apply((cluster) => cluster.apply({ type: "handover", from: token, target: 1 }));
+  node.server.checkpoint = async () => {
+    node.apply((cluster) => cluster.apply({ type: "cancelHandover", from: token, text: "given up" }));
+    return "0/280";
+  };
+  node.executor.kick();
+  await until(() => node.log.has("was given up before"), "it notices");
+  await settle();
+  assert.deepEqual(node.stops, []);
+  assert.ok(node.supervisor.writable, "it goes on as primary");
+  node.lease.forget();
+});
+
+test("a primary whose checkpoint takes long goes on with its work when the switchover is given up", async () => {
+  const { node, token } = await primary();
+  node.apply((cluster) => cluster.apply({ type: "handover", from: token, target: 1 }));
+  let isWriting = false;
+  node.server.checkpoint = () => {
+    isWriting = true;
+    return new Promise(() => undefined);
+  };
+  node.executor.kick();
+  await until(() => isWriting, "it writes its checkpoint");
+  node.apply((cluster) => cluster.apply({ type: "cancelHandover", from: token, text: "given up" }));
+  await until(() => node.log.has("was given up before the checkpoint before it was written"), "it notices");
+  assert.deepEqual(node.stops, []);
+  node.lease.forget();
+});
+
+test("a primary ends its agent's sessions before it fences itself, and notices that the switchover is given up meanwhile", async () => {
+  const { node, token } = await primary();
+  node.hear(1, "0/280");
+  node.apply((cluster) => cluster.apply({ type: "handover", from: token, target: 1 }));
+  node.endSessions = () => {
+    assert.ok(node.supervisor.writable, "it still serves");
+    node.apply((cluster) => cluster.apply({ type: "cancelHandover", from: token, text: "given up" }));
+  };
+  node.executor.kick();
+  await until(() => node.log.has("was given up before"), "it notices");
+  await settle();
+  assert.deepEqual(node.stops, []);
+  assert.ok(node.supervisor.writable, "it goes on as primary");
+  node.lease.forget();
+});
+
+test("a subscriber that does not receive any more holds up no switchover, and the members' standbys are left alone", async () => {
+  const { node, token } = await primary();
+  node.seen.standbys = [
+    { pid: 11, slotName: "pg_replica_1_1_4" },
+    { pid: 12, slotName: "debezium" },
+  ];
+  node.isHeldUp = true;
+  node.hear(1, "0/280");
+  node.apply((cluster) => cluster.apply({ type: "handover", from: token, target: 1 }));
+  const { now } = performance;
+  node.executor.kick();
+  await until(() => node.stops.length > 0, "it stops");
+  try {
+    const base = now.call(performance);
+    performance.now = () => base + 3000;
+    await until(() => bodyOfType(node.submitted, "release") !== undefined, "it is shut down");
+  } finally {
+    performance.now = now;
+  }
+  assert.deepEqual([node.ended, node.stops], [[12], ["fast"]]);
+});
+
+test("a primary does not stop for a candidate that has not replayed its checkpoint, and gives the switchover up", async () => {
+  const { node, token } = await primary();
+  node.apply((cluster) => cluster.apply({ type: "settings", leaseMs: 500 }));
+  node.apply((cluster) => cluster.apply({ type: "handover", from: token, target: 1 }));
+  node.hear(1, "0/27F");
+  const { now } = performance;
+  try {
+    const base = now.call(performance);
+    let aheadMs = 0;
+    performance.now = () => base + aheadMs;
+    node.executor.kick();
+    await settle();
+    assert.deepEqual(node.submitted.slice(1), [], "it waits a while");
+    aheadMs = 6000;
+    node.hear(1, "0/27F");
+    await until(() => bodyOfType(node.submitted, "cancelHandover") !== undefined, "it gives up");
+  } finally {
+    performance.now = now;
+  }
+  assert.match(
+    bodyOfType(node.submitted, "cancelHandover")?.text ?? "",
+    /a has replayed up to 0\/27F and not up to 0\/280/,
+  );
+  assert.deepEqual(node.stops, []);
+  assert.ok(node.supervisor.writable, "it goes on as primary");
+  node.lease.forget();
+});
+
+test("a standby says that it has followed, also when the promotion that is replaced never got so far as to be followed", async () => {
+  const cluster = steadyCluster();
+  const text = `${cluster.first.term}.${cluster.first.index}`;
+  const receiver = { status: "streaming", latestEndLsn: "0/100" } as ServerObservation["receiver"];
+  const node = new Node(cluster, 3, { pointedAt: text }, { receiver, markerToken: cluster.first });
+  node.executor.kick();
+  await settle();
+  const begin = () => {
+    node.apply(() => cluster.begin());
+    node.executor.kick();
+    return until(() => node.reports.length > 0, "it has pledged").then(() => node.reports.splice(0)[0]);
+  };
+  const followed = (report: Report | undefined) => report?.kind === "position" && report.followedSinceStart;
+  assert.equal(followed(await begin()), true);
+  node.apply(() => {
+    cluster.promote(2, cluster.first);
+    cluster.grant();
+  });
+  assert.equal(followed(await begin()), true);
+  cluster.promote(2, cluster.first);
+  cluster.grant();
+  cluster.opened(3, "0/100");
+  assert.equal(followed(await begin()), false, "of that one it has nothing");
+});
+
+test("a server that is found hung between its promotion and its opening is not opened until it is fit", async () => {
+  const { node, text } = granted();
+  const { promote } = node.server;
+  node.server.promote = async () => {
+    node.seen.inRecovery = false;
+    node.unhealthy = "no new connection was answered within 15000 ms";
+    return { timeline: 2, forkLsn: "0/100" };
+  };
+  node.executor.kick();
+  await until(() => node.renewals.length > 0, "it renews");
+  node.confirmAll();
+  await until(() => node.log.has("not opening this server as primary: no new connection"), "it says why");
+  assert.equal(node.supervisor.open, false);
+  node.seen.markerToken = parseToken(text);
+  node.server.promote = promote;
+  node.unhealthy = null;
+  node.executor.kick();
+  await until(() => bodyOfType(node.submitted, "opened") !== undefined, "it opens");
+  node.lease.forget();
+});
+
+/** Node 2 follows node 1, whose server has ended; the next failover has begun. */
+function orphaned(shutdownLsn: string | null, seen: Partial<ServerObservation>): { node: Node; text: string } {
+  const cluster = steadyCluster();
+  cluster.apply({ type: "release", token: cluster.first, shutdownLsn, text: "" });
+  const token = cluster.begin({ waitLsn: shutdownLsn });
+  const node = new Node(cluster, 2, {}, { markerToken: cluster.first, ...seen });
+  node.server.pledge = async () => {
+    node.events.push("receiver ended");
+    return { lsn: "0/300", timeline: 1, markerToken: cluster.first, lastPrimaryLsn: null };
+  };
+  return { node, text: `${token.term}.${token.index}` };
+}
+
+function reportedLsns({ reports }: Node): readonly string[] {
+  return reports.map((report) => (report.kind === "position" ? report.lsn : report.kind));
+}
+
+/** What the looks at the server see, one after the other; the last one for ever. */
+function script(node: Node, ...looks: ReadonlyArray<Partial<ServerObservation>>): void {
+  let next = 0;
+  node.server.observe = async () => {
+    const look = looks[Math.min(next, looks.length - 1)];
+    next += 1;
+    return { ...node.seen, ...look };
+  };
+}
+
+test("the position under a primary that has ended is reported as soon as all that came from it is replayed", async () => {
+  const { node, text } = orphaned(null, { replayLsn: "0/100", receiveLsn: "0/100" });
+  const streaming = { status: "streaming", latestEndLsn: null };
+  script(
+    node,
+    { receiver: streaming },
+    { receiver: streaming },
+    { receiveLsn: "0/200", replayDone: false },
+    { replayLsn: "0/200", receiveLsn: "0/200" },
+  );
+  node.executor.kick();
+  await until(() => node.reports.length > 0, "it reports");
+  assert.deepEqual(reportedLsns(node), ["0/200"]);
+  assert.deepEqual(node.events, [`saved ${text} 0.0 0.0`], "durable first, and its receiver is left as it is");
+});
+
+test("a standby to which the old primary's server has sent more, on the way to the new one, is judged anew", async () => {
+  const cluster = steadyCluster();
+  const pointedAt = formatToken(cluster.first);
+  cluster.apply({ type: "release", token: cluster.first, shutdownLsn: null, text: "" });
+  cluster.failover(3, cluster.first, 3, "0/100");
+  const received = { primaryConninfo: "host=old", markerToken: cluster.first, receiveLsn: "0/100", timeline: 2 };
+  const node = new Node(cluster, 2, { pointedAt }, received);
+  node.server.follow = async ({ receivedLsn, forks }) => {
+    assert.deepEqual([receivedLsn, forks], ["0/100", [{ lsn: "0/100", from: 2, to: 3 }]]);
+    Object.assign(node.seen, { primaryConninfo: "", receiveLsn: "0/180", replayLsn: "0/180" });
+    throw new ServerError("NOT_POINTED", "more came");
+  };
+  node.executor.kick();
+  await until(() => node.log.has("more came"), "it does not follow");
+  node.executor.kick();
+  await until(() => node.executor.rejoining, "it is rewound");
+  assert.equal(node.saved.pointedAt, pointedAt);
+  assert.ok(node.log.has("past 0/100 where"));
+});
+
+test("a standby that follows is told of all forks on its way, but not when the primary has no more of the WAL there", async () => {
+  const cluster = steadyCluster();
+  const pointedAt = formatToken(cluster.first);
+  const second = cluster.failover(3, cluster.first, 3, "0/100");
+  cluster.failover(3, second, 4, "0/180");
+  for (const [oldestLsn, expected] of [
+    ["0/10", ["2 to 3 at 0/100", "3 to 4 at 0/180"]],
+    ["0/900", []],
+  ] as const) {
+    const node = new Node(cluster, 2, { pointedAt }, { markerToken: cluster.first, timeline: 2 });
+    node.oldestLsn = oldestLsn;
+    let told: string[] | undefined;
+    node.server.follow = async ({ forks }) => {
+      told = forks?.map(({ lsn, from, to }) => `${from} to ${to} at ${lsn}`);
+    };
+    node.executor.kick();
+    await until(() => told !== undefined, "it follows");
+    assert.deepEqual(told, expected);
+  }
+});
+
+test("a standby whose replay stands still is not waited for: the pledge ends what is in its way", async () => {
+  const { node } = orphaned(null, { replayLsn: "0/100", receiveLsn: "0/200", replayDone: false });
+  node.executor.kick();
+  await until(() => node.reports.length > 0, "it reports");
+  assert.deepEqual(reportedLsns(node), ["0/300"]);
+});
+
+test("a standby that has replayed the old primary's shutdown checkpoint waits for nothing else", async () => {
+  const receiver = { status: "streaming", latestEndLsn: null };
+  const { node } = orphaned("0/200", { replayLsn: "0/200", receiveLsn: "0/280", receiver });
+  node.executor.kick();
+  await until(() => node.reports.length > 0, "it reports");
+  assert.deepEqual(reportedLsns(node), ["0/200"]);
+});
+
+test("what ends inside a record is never replayed: the receiver is ended, and the proof decides", async () => {
+  const { node, text } = orphaned(null, { replayLsn: "0/100", receiveLsn: "0/200", replayDone: true });
+  node.executor.kick();
+  await until(() => node.reports.length > 0, "it reports");
+  assert.deepEqual(reportedLsns(node), ["0/300"]);
+  assert.ok(node.events.includes(`saved ${text} 0.0 0.0`) && node.events.includes("receiver ended"));
+});
+
+test("a pledge that can not be proven is told, so that the others need not wait for it for ever", async () => {
+  const cluster = newCluster(["a", "b", "c"], leaseMs);
+  cluster.failover(1, null, 2, "0/100");
+  cluster.begin();
+  const node = new Node(cluster, 2);
+  node.server.pledge = () => Promise.reject(new ServerError("PLEDGE_NOT_PROVEN", "the receiver did not end"));
+  node.executor.kick();
+  await until(() => node.reports.length > 0, "it reports");
+  const [report] = node.reports;
+  assert.equal(report?.kind, "unable");
+  assert.match(report?.kind === "unable" ? report.why : "", /receiver did not end/);
+});
+
+test("of a server that was promoted by hand the position counts at which it left the history that others know", async () => {
+  const cluster = newCluster(["a", "b", "c"], leaseMs);
+  const first = cluster.failover(1, null, 2, "0/100");
+  cluster.begin();
+  const node = new Node(cluster, 2, { pointedAt: `${first.term}.${first.index}` }, { markerToken: first });
+  node.server.pledge = async () => ({ lsn: "0/900", timeline: 3, markerToken: first, lastPrimaryLsn: null });
+  node.executor.kick();
+  await until(() => node.reports.length > 0, "it reports");
+  const [report] = node.reports;
+  assert.match(report?.kind === "unable" ? report.why : "", /on timeline 3, .* promoted by hand/, "it can not be told");
+  const told = new Node(cluster, 2, { pointedAt: formatToken(first) }, { markerToken: first });
+  Object.assign(told.server, { pledge: node.server.pledge });
+  told.server.leftTimelineAt = (timeline, earlier) => (timeline === 3 && earlier === 2 ? "0/800" : null);
+  told.executor.kick();
+  await until(() => told.reports.length > 0, "it reports its position");
+  const [position] = told.reports;
+  assert.deepEqual(position?.kind === "position" && [position.lsn, position.timeline], ["0/800", 2]);
+});
+
+test("nor does such a server tell that it has replayed all of its primary", async () => {
+  const cluster = newCluster(["a", "b", "c"], leaseMs);
+  const first = cluster.failover(1, null, 2, "0/100");
+  const node = new Node(cluster, 2, { pointedAt: `${first.term}.${first.index}` }, { markerToken: first });
+  const all = { replayLsn: "0/200", receiveLsn: "0/200" };
+  script(node, { ...all, timeline: 2 });
+  assert.equal((await node.executor.pledger.settled(null, () => true))?.replayLsn, "0/200");
+  script(node, { ...all, timeline: 3 });
+  assert.equal(await node.executor.pledger.settled(null, () => true), null);
+});
+
+test("a server that left recovery after it was seen in it is looked at again, and stopped", async () => {
+  const cluster = newCluster(["a", "b", "c"], leaseMs);
+  cluster.failover(1, null, 2, "0/100");
+  const node = new Node(cluster, 2);
+  node.executor.kick();
+  await settle();
+  // A promotion that was given up ends after all, and the next failover begins at the same time.
+  node.apply(() => cluster.begin());
+  node.seen.inRecovery = false;
+  node.server.pledge = () => Promise.reject(new ServerError("SERVER_STATE", "the server is not in recovery"));
+  node.executor.kick();
+  await until(() => node.reports.length > 0, "it reports");
+  await settle();
+  node.executor.kick();
+  await until(() => node.stops.length > 0, "it stops the server");
+  assert.deepEqual(node.stops, ["immediate"]);
+});
+
+test("the agent of a dead server does not repeat the position that it reported before", async () => {
+  const cluster = newCluster(["a", "b", "c"], leaseMs);
+  cluster.failover(1, null, 2, "0/100");
+  cluster.begin();
+  const node = new Node(cluster, 2);
+  node.executor.kick();
+  await until(() => node.reports.length > 0, "it reports");
+  node.executor.serverDied();
+  await settle();
+  node.executor.pledger.repeatReport();
+  assert.deepEqual(
+    node.reports.map(({ kind }) => kind),
+    ["position", "unable"],
+  );
+});
+
+test("an agent started again beside its healthy primary takes up the renewals and touches nothing", async () => {
+  const { node, token } = await primary();
+  node.lease.forget();
+  const again = new Node(node.cluster, 2, node.saved, { inRecovery: false, timeline: 2 });
+  Object.assign(again.supervisor, { token, deadlineMs: 61_000, open: true });
+  again.executor.kick();
+  await until(() => again.renewals.length > 0, "it renews");
+  await settle();
+  assert.deepEqual(again.events, []);
+  assert.deepEqual(again.stops, []);
+  assert.ok(again.supervisor.writable);
+  again.lease.forget();
+});
+
+/** Node 2 of three in quorum mode was chosen and granted, and its lease is live. */
+async function quorumGranted() {
+  const cluster = quorumCluster();
+  const { first } = cluster;
+  cluster.begin();
+  const token = cluster.promote(2, first);
+  cluster.grant();
+  const node = new Node(cluster, 2, {}, { markerToken: first });
+  node.flushed = false;
+  const { observe } = node.server;
+  const looksAfter: Array<string | undefined> = [];
+  node.server.observe = () => {
+    looksAfter.push(node.events.at(-1));
+    return observe();
+  };
+  node.executor.kick();
+  await until(() => node.renewals.length > 0, "it renews");
+  node.confirmAll();
+  await until(() => bodyOfType(node.submitted, "marked") !== undefined, "it tells its fork");
+  return { node, token, first, looksAfter, text: `${token.term}.${token.index}` };
+}
+
+test("in quorum mode the list is in force before the promotion, and the marker follows at once and opens nothing", async () => {
+  const { node, text, looksAfter } = await quorumGranted();
+  const promotion = ["list 1 of 1 3", `saved ${text} 0.0 ${text}`, "promote"];
+  assert.deepEqual(node.events, [...promotion, "marker", "marked"]);
+  assert.ok(!looksAfter.includes("promote"), "the marker has waited for a look");
+  assert.equal(node.supervisor.writable, false);
+  node.lease.forget();
+});
+
+test("in quorum mode a server opens only when the standbys have a record that was written under its list", async () => {
+  const { node, token } = await quorumGranted();
+  node.apply((cluster) => cluster.apply({ type: "marked", token, timeline: 3, forkLsn: "0/100" }));
+  node.seen.markerToken = token;
+  node.events.length = 0;
+  node.executor.kick();
+  await until(() => node.events.includes("record"), "it writes a record");
+  await settle();
+  assert.deepEqual(node.events, ["record"]);
+  assert.equal(node.supervisor.writable, false);
+  node.flushed = true;
+  node.executor.kick();
+  await until(() => bodyOfType(node.submitted, "opened") !== undefined, "it opens");
+  assert.deepEqual(node.events, ["record", "opened"], "one record is enough");
+  assert.ok(node.supervisor.writable);
+  node.apply((cluster) => cluster.opened(3, "0/100"));
+  await settle();
+  // Somebody writes the configuration files anew.
+  for (const lost of [{ synchronousStandbyNames: "" }, { requiredStandbys: 0 }]) {
+    node.events.length = 0;
+    Object.assign(node.seen, lost);
+    for (const _ of [1, 2]) {
+      node.executor.kick();
+      await settle();
+    }
+    await until(() => node.events.length > 0, "it sets its list again");
+    assert.deepEqual(node.events, ["list 1 of 1 3"]);
+  }
+  node.lease.forget();
+});
+
+test("the opening follows its proof without another look, and when it has failed the next one does not", async () => {
+  const { node, token, looksAfter } = await quorumGranted();
+  node.apply((cluster) => cluster.apply({ type: "marked", token, timeline: 3, forkLsn: "0/100" }));
+  node.seen.markerToken = token;
+  node.server.isFlushedBy = async () => {
+    node.events.push("proven");
+    node.unhealthy = "it hangs";
+    return true;
+  };
+  node.executor.kick();
+  await until(() => node.log.has("not opening this server"), "it tries to open");
+  assert.ok(!looksAfter.includes("proven"));
+  node.unhealthy = null;
+  node.executor.kick();
+  await until(() => bodyOfType(node.submitted, "opened") !== undefined, "it opens");
+  assert.ok(looksAfter.includes("proven"));
+  node.lease.forget();
+});
+
+test("a list that could not be proven promotes nothing", async () => {
+  const cluster = quorumCluster();
+  cluster.begin();
+  cluster.promote(2, cluster.first);
+  cluster.grant();
+  const node = new Node(cluster, 2, {}, { markerToken: cluster.first });
+  node.server.setSyncList = () => Promise.reject(new ServerError("SYNC_LIST_NOT_PROVEN", "the checkpointer is frozen"));
+  node.executor.kick();
+  await until(() => node.renewals.length > 0, "it renews");
+  node.confirmAll();
+  await until(() => node.log.lines.some((line) => line.includes("the checkpointer is frozen")), "it says why");
+  assert.deepEqual(node.events, []);
+  node.lease.forget();
+});
+
+test("in quorum mode a server whose extension was dropped is promoted before its list can be proven", async () => {
+  const cluster = quorumCluster();
+  cluster.begin();
+  cluster.promote(2, cluster.first);
+  cluster.grant();
+  const node = new Node(cluster, 2, {}, { markerToken: null });
+  const { setSyncList } = node.server;
+  node.server.setSyncList = async (list, deadlineMs) => {
+    if (node.seen.inRecovery) throw new ServerError("SERVER_STATEMENT", "there is no such function");
+    await setSyncList(list, deadlineMs);
+  };
+  node.executor.kick();
+  await until(() => node.renewals.length > 0, "it renews");
+  node.confirmAll();
+  await until(() => node.events.includes("list 1 of 1 3"), "it sets its list");
+  assert.ok(node.events.indexOf("promote") < node.events.indexOf("list 1 of 1 3"), node.events.join(", "));
+  await until(() => node.events.includes("marked"), "it tells its fork");
+  assert.ok(node.events.indexOf("list 1 of 1 3") < node.events.indexOf("marker"), node.events.join(", "));
+  node.lease.forget();
+});
+
+test("a set change is settled with the position of a record that the new set has", async () => {
+  const { node, token } = await quorumGranted();
+  node.flushed = true;
+  node.apply((cluster) => cluster.apply({ type: "marked", token, timeline: 3, forkLsn: "0/100" }));
+  node.seen.markerToken = token;
+  node.executor.kick();
+  await until(() => bodyOfType(node.submitted, "opened") !== undefined, "it opens");
+  node.apply((cluster) => {
+    cluster.opened(3, "0/100");
+    beginSet(cluster, [2, 3], 1);
+  });
+  node.events.length = 0;
+  node.executor.kick();
+  await until(() => bodyOfType(node.submitted, "settleSetChange") !== undefined, "it settles");
+  assert.deepEqual(node.events.slice(0, 3), ["list 1 of 3", "record", "settleSetChange"]);
+  const { version, lsn } = bodyOfType(node.submitted, "settleSetChange") ?? {};
+  assert.deepEqual({ version, lsn }, { version: node.state.durability.version, lsn: "0/250" });
+  node.lease.forget();
+});
+
+test("a list that is left over in asynchronous mode is taken out by the primary", async () => {
+  for (const left of [{ synchronousStandbyNames: "ANY 1 (pg_replica_1)" }, { requiredStandbys: 1 }]) {
+    const { node } = await primary();
+    Object.assign(node.seen, left);
+    node.executor.kick();
+    await until(() => node.events.length > 0, "it acts");
+    assert.deepEqual(node.events, ["list 0 of "]);
+    node.lease.forget();
+  }
+});
+
+test("a node whose rejoin is not complete says so instead of its position", async () => {
+  const cluster = quorumCluster();
+  const current = cluster.begin();
+  const rejoin = `${current.term}.${current.index - 1}`;
+  const older = new Node(cluster, 3, { rejoin }, { markerToken: cluster.first });
+  older.executor.kick();
+  await until(() => older.reports.length > 0, "it reports");
+  assert.deepEqual(older.reports, [{ kind: "rejoining" }]);
+  const { first } = cluster;
+  const complete = new Node(cluster, 3, { rejoin: `${first.term}.${first.index}` }, { markerToken: first });
+  complete.executor.kick();
+  await until(() => complete.reports.length > 0, "it reports");
+  assert.equal(complete.reports[0]?.kind, "position");
+  assert.equal(complete.saved.rejoin, "0.0", "written down for a time when its server can not be asked");
+});
+
+test("a node that lets nobody in answers with the end of its WAL, once nothing can come any more", async () => {
+  const cluster = steadyCluster();
+  const current = cluster.begin();
+  const pointedAt = formatToken(cluster.first);
+  const rests = { inRecovery: true, replayDone: true, replayLsn: "0/150", timeline: 2, markerToken: null };
+  const closed = { reachable: false, rejecting: true, why: "starting", ...rests };
+  const node = new Node(cluster, 2, { pointedAt }, { ...closed, primaryConninfo: "host=a" });
+  node.executor.kick();
+  await until(() => node.reports.length > 0, "it answers");
+  assert.deepEqual([node.events, node.reports[0]?.kind], [["follow nobody by file"], "unable"]);
+  node.seen.primaryConninfo = "";
+  await settle();
+  node.executor.kick();
+  await until(() => node.reports.length > 1, "it answers again");
+  const [, report] = node.reports;
+  assert.ok(report?.kind === "position");
+  assert.deepEqual([report.token, report.lsn, report.timeline], [cluster.first, "0/150", 2]);
+  assert.equal(node.saved.pledge, formatToken(current));
+});
+
+test("a standby whose receiver waits at the fork for long is stopped, to start without what it has heard of", async (t) => {
+  const cluster = steadyCluster();
+  const pointedAt = formatToken(cluster.first);
+  const receiver = { status: "waiting", latestEndLsn: null };
+  const seen = { receiver, primaryConninfo: "host=a", receiveLsn: "0/180", replayLsn: "0/100" };
+  const node = new Node(cluster, 2, { pointedAt }, seen);
+  node.server.follow = async () => undefined;
+  const look = async (laterMs: number) => {
+    const nowMs = performance.now() + laterMs;
+    t.mock.method(performance, "now", () => nowMs);
+    node.executor.kick();
+    await settle();
+    t.mock.restoreAll();
+  };
+  await look(0);
+  await look(4000);
+  assert.deepEqual(node.stops, [], "it replays");
+  node.seen.replayLsn = "0/180";
+  await look(4000);
+  await look(7001);
+  await until(() => node.stops.length > 0, "it stops its server");
+  assert.deepEqual([node.intents[0]?.method, node.intents[0]?.unpromotedOn], ["rewind", 1]);
+});
+
+test("a standby that has passed the fork of its primary, and stays there, is stopped to be rewound", async (t) => {
+  const cluster = steadyCluster();
+  const token = cluster.failover(3, cluster.first, 3, "0/200");
+  const seen = { primaryConninfo: "host=c", timeline: 2, replayLsn: "0/300" };
+  const node = new Node(cluster, 2, { pointedAt: formatToken(token) }, seen);
+  node.server.follow = async () => undefined;
+  node.executor.kick();
+  await settle();
+  assert.deepEqual(node.stops, []);
+  const laterMs = performance.now() + 3001;
+  t.mock.method(performance, "now", () => laterMs);
+  node.executor.kick();
+  await settle();
+  t.mock.restoreAll();
+  await until(() => node.stops.length > 0, "it stops its server");
+  assert.equal(node.intents[0]?.method, "rewind");
+});
+
+test("a standby whose primary lacks the WAL that it needs is not copied as long as it comes from an archive", async (t) => {
+  const cluster = steadyCluster();
+  const node = new Node(cluster, 2, { pointedAt: formatToken(cluster.first) }, { primaryConninfo: "host=a" });
+  node.oldestLsn = "0/900";
+  node.server.follow = async () => undefined;
+  let nowMs = performance.now();
+  t.mock.method(performance, "now", () => nowMs);
+  const lookAt = async (replayLsn: string) => {
+    node.seen.replayLsn = replayLsn;
+    node.executor.kick();
+    await settle();
+    nowMs += 3000;
+  };
+  for (const replayLsn of ["0/100", "0/200", "0/300", "0/400"]) await lookAt(replayLsn);
+  assert.equal(node.intents.length, 0);
+  node.seen.replayDone = false;
+  for (let look = 0; look < 30; look += 1) await lookAt("0/400");
+  assert.equal(node.intents.length, 0, "a reader holds up replay");
+  node.seen.readsArchive = true;
+  node.seen.waitsForArchive = true;
+  for (let look = 0; look < 10; look += 1) await lookAt("0/500");
+  assert.equal(node.intents.length, 0, "the archive is slow");
+  node.seen.waitsForArchive = false;
+  node.seen.replayDone = true;
+  await lookAt("0/500");
+  t.mock.restoreAll();
+  await until(() => node.stops.length > 0, "it stops its server");
+  assert.equal(node.intents[0]?.method, "rebuild");
+});
+
+test("a copy that is asked for while the server ends at each start is made before the next one", async () => {
+  const cluster = steadyCluster();
+  const node = new Node(cluster, 2, { pointedAt: formatToken(cluster.first) });
+  node.executor.serverDied();
+  node.executor.rebuildServer();
+  await until(() => node.intents.length > 0, "it asks for the copy");
+  assert.equal(node.intents[0]?.method, "rebuild");
+  assert.equal(node.executor.rejoining, true);
+});
+
+test("a lease that was held in another boot of the machine is not given back before it must be over", async () => {
+  const cluster = steadyCluster();
+  const promotedUnder = formatToken(cluster.first);
+  for (const promotedIn of ["another", ""]) {
+    const node = new Node(cluster, 1, { promotedUnder, promotedIn }, { markerToken: cluster.first });
+    node.executor.kick();
+    await settle();
+    assert.equal(node.events.includes("release"), promotedIn === "", promotedIn);
+  }
+});
+
+test("who stands in for a server that is being copied answers a recruit without a position, and touches nothing", async () => {
+  const cluster = quorumCluster();
+  const node = new Node(cluster, 3, {}, { markerToken: cluster.first }, "", true);
+  node.server.observe = () => Promise.reject(new Error("there is no server"));
+  node.executor.kick();
+  await settle();
+  assert.deepEqual(node.reports, [], "nobody asks");
+  node.apply((one) => one.begin());
+  for (const kick of [() => node.executor.kick(), () => node.executor.regularKick()]) {
+    node.reports.length = 0;
+    kick();
+    await until(() => node.reports.length > 0, "it answers");
+    assert.deepEqual(node.reports, [{ kind: "rejoining" }]);
+  }
+  assert.deepEqual([node.events, node.stops, node.log.lines], [[], [], []]);
+  assert.equal(node.executor.unfit(), "the local server is gone");
+});
+
+test("a new identity beside a server that streams as the old one leaves that upstream first, then follows as itself", async () => {
+  const cluster = quorumCluster();
+  const { first } = cluster;
+  const left = { primaryConninfo: "", replayDone: true };
+  const streaming = { primaryConninfo: "host=a application_name=pg_replica_9", replayDone: false, markerToken: first };
+  const node = new Node(cluster, 2, {}, streaming);
+  node.server.pledge = async () => {
+    node.events.push("pledge");
+    Object.assign(node.seen, left);
+    return { lsn: "0/100", timeline: 2, markerToken: first, lastPrimaryLsn: null };
+  };
+  node.executor.kick();
+  await until(() => node.events.includes("pledge"), "it leaves");
+  assert.ok(!node.events.includes("follow"));
+  await settle();
+  node.executor.kick();
+  await until(() => node.events.includes("follow"), "it follows");
+});
+
+test("a standby that lets nobody in is pointed at its primary by its file, and leaves it so when another one is chosen", async () => {
+  const cluster = steadyCluster();
+  const closed = { reachable: false, rejecting: true, why: "not yet accepting connections", inRecovery: null };
+  const node = new Node(
+    cluster,
+    2,
+    { pointedAt: formatToken(cluster.first) },
+    { ...closed, primaryConninfo: "host=a" },
+  );
+  node.executor.kick();
+  await until(() => node.events.length > 0, "it is pointed at the primary");
+  node.apply((one) => one.begin());
+  node.executor.kick();
+  await until(() => node.reports.length > 0, "it answers the recruit");
+  const { term, index } = cluster.first;
+  assert.deepEqual(node.events, [`follow pg_replica_2_${term}_${index} by file`, "follow nobody by file"]);
+  assert.deepEqual(node.reports, [{ kind: "unable", why: closed.why }]);
+});
+
+test("a standby is pointed at its primary again when that is reached in another way, and only then", async () => {
+  const cluster = quorumCluster();
+  const { first } = cluster;
+  const conninfo = { primaryConninfo: "host=a", markerToken: first };
+  const node = new Node(cluster, 2, { pointedAt: formatToken(first) }, conninfo);
+  const dsns: string[] = [];
+  let canBeSet = true;
+  node.server.follow = async (target) => {
+    dsns.push(target.dsn);
+    if (!canBeSet) return;
+    node.seen.primaryConninfo = receiverConninfo(target);
+    node.seen.primarySlotName = target.slotName;
+  };
+  const look = async () => {
+    node.executor.kick();
+    await settle();
+    await settle();
+  };
+  await look();
+  await look();
+  assert.equal(dsns.length, 1, "an agent that has just started does not know how it was pointed");
+  const members = node.state.members.map((member) => ({ ...member, dsn: `${member.dsn} user=replicator` }));
+  node.state = { ...node.state, members };
+  await look();
+  assert.deepEqual([dsns.length, dsns.at(-1)?.endsWith("user=replicator")], [2, true]);
+  await look();
+  assert.equal(dsns.length, 2);
+  // By an operator, or by a tool that writes postgresql.auto.conf anew.
+  node.seen.primaryConninfo = "host=elsewhere";
+  await look();
+  assert.equal(dsns.length, 3);
+  await look();
+  canBeSet = false;
+  node.seen.primarySlotName = "another";
+  await look();
+  await look();
+  assert.equal(dsns.length, 4, "what can not be set back, or is not in force yet, is not set again and again");
+});
+
+test("a standby has the primary's addresses, and new ones as soon as it streams no more", async () => {
+  const cluster = steadyCluster();
+  const pointedAt = formatToken(cluster.first);
+  const node = new Node(cluster, 2, { pointedAt }, { primaryConninfo: "host=a hostaddr=10.0.0.1" });
+  const told: unknown[] = [];
+  node.server.follow = async ({ addresses }) => void told.push(addresses);
+  const streams = { status: "streaming", latestEndLsn: null };
+  const look = async (receiver: typeof streams | null, ...addresses: string[]) => {
+    told.length = 0;
+    Object.assign(node.seen, { receiver });
+    node.addresses = addresses.length === 0 ? null : addresses;
+    node.executor.kick();
+    await settle();
+    await settle();
+    return told;
+  };
+  for (const receiver of [streams, null]) {
+    assert.deepEqual(await look(receiver), [], "the address that it was given by an agent before is not taken away");
+  }
+  assert.deepEqual(await look(streams, "10.0.0.1"), [["10.0.0.1"]]);
+  assert.deepEqual(await look(streams, "10.0.0.2"), []);
+  assert.deepEqual(await look(null, "10.0.0.1"), []);
+  assert.deepEqual(await look(null, "10.0.0.2", "fd00::2"), [["10.0.0.2", "fd00::2"]]);
+  assert.deepEqual(await look(null, "fd00::2", "10.0.0.2"), [], "a DNS gives them in another order each time");
+});
+
+test("a standby reads its archive only while nobody else has its WAL", async () => {
+  const cluster = steadyCluster();
+  const pointedAt = formatToken(cluster.first);
+  const node = new Node(cluster, 2, { pointedAt }, { primaryConninfo: "host=a", timeline: 2 });
+  const archives: unknown[] = [];
+  node.server.follow = async ({ archive }) => void archives.push(archive);
+  const look = async () => {
+    archives.length = 0;
+    node.executor.kick();
+    await settle();
+    await settle();
+    return archives;
+  };
+  assert.deepEqual(await look(), [false]);
+  assert.deepEqual(await look(), []);
+  node.oldestLsn = "0/900";
+  assert.deepEqual(await look(), [true]);
+  node.oldestLsn = "0/10";
+  assert.deepEqual(await look(), [], "it does not stream yet");
+  node.seen.receiver = { status: "streaming", latestEndLsn: null };
+  assert.deepEqual(await look(), [false]);
+  assert.deepEqual(await look(), []);
+  node.seen.readsArchive = true;
+  assert.deepEqual(await look(), [false], "somebody has set one");
+});
+
+test("a server whose replay hangs in a command of an archive that it has left is started again", async () => {
+  const { now } = performance;
+  let aheadMs = 0;
+  performance.now = () => now.call(performance) + aheadMs;
+  try {
+    const node = new Node(steadyCluster(), 2, {}, { waitsForArchive: true, readsArchive: true });
+    const look = async () => {
+      aheadMs += 6000;
+      node.executor.kick();
+      await settle();
+      return node.stops;
+    };
+    await look();
+    assert.deepEqual(await look(), [], "it catches up");
+    node.seen.readsArchive = false;
+    assert.deepEqual(await look(), []);
+    assert.deepEqual(await look(), ["fast"]);
+  } finally {
+    performance.now = now;
+  }
+});
+
+/** Node 1 has WAL past the fork of node 2, the primary. */
+function diverged(): { cluster: Cluster; text: string } {
+  const cluster = newCluster(["a", "b", "c"], leaseMs);
+  cluster.begin({ reason: "bootstrap" });
+  cluster.promote(1, null);
+  cluster.grant();
+  cluster.opened(2, "0/50");
+  const parent = cluster.state.current;
+  cluster.begin({ reason: "released" });
+  const token = cluster.promote(2, parent);
+  cluster.grant();
+  cluster.opened(3, "0/100");
+  return { cluster, text: `${token.term}.${token.index}` };
+}
+
+test("a rejoin says whether an earlier one was not complete, so that giving it up makes no whole node of half a one", async () => {
+  for (const [before, unfinished] of [
+    ["0.0", undefined],
+    ["1.1", undefined],
+    ["9.9", "9.9"],
+  ] as const) {
+    const { cluster, text } = diverged();
+    const markerToken = { term: 1, index: 3 };
+    const node = new Node(
+      cluster,
+      1,
+      { rejoin: before, pledge: text },
+      { replayLsn: "0/200", timeline: 2, markerToken },
+    );
+    node.executor.kick();
+    await until(() => node.stops.length > 0, "it stops for the rejoin");
+    assert.equal(node.intents[0]?.token, text);
+    assert.equal(node.intents[0]?.unfinished, unfinished, before);
+    assert.equal(node.saved.rejoin, text);
+  }
+});
+
+test("a node that counts what was lost answers the next failover, and keeps its server for that", async () => {
+  const { cluster } = diverged();
+  const markerToken = cluster.state.promotions[0]?.token ?? null;
+  const promotedUnder = markerToken === null ? "" : formatToken(markerToken);
+  const node = new Node(cluster, 1, { promotedUnder }, { replayLsn: "0/200", timeline: 2, markerToken });
+  let isCounting = false;
+  node.server.countCommits = () => {
+    isCounting = true;
+    return new Promise(() => undefined);
+  };
+  node.executor.kick();
+  await until(() => isCounting, "it counts");
+  node.apply(() => cluster.begin());
+  node.executor.stateChanged();
+  await until(() => node.reports.length > 0, "it answers");
+  assert.deepEqual([node.reports[0]?.kind, node.stops], ["position", []]);
+});
+
+test("a node that may not have been promoted lets its stopped server tell", async () => {
+  const cluster = steadyCluster();
+  cluster.begin();
+  const chosen = cluster.promote(2, cluster.first);
+  cluster.grant();
+  const pledge = formatToken(cluster.failover(3, cluster.first, 3, "0/200"));
+  const seen = { replayLsn: "0/150", timeline: 2, markerToken: cluster.first };
+  const node = new Node(cluster, 2, { promotedUnder: formatToken(chosen), pledge }, seen);
+  node.executor.kick();
+  await until(() => node.stops.length > 0, "it stops for the rejoin");
+  assert.equal(node.intents[0]?.unpromotedOn, 2);
+});
+
+test("a rejoin that was given up counts for nothing, the unfinished one before it does", () => {
+  const state = { ...emptyNodeState, rejoin: "5.7", pointedAt: "4.1" };
+  const ending = "given-up";
+  const given = { ...state, rejoin: "0.0" };
+  assert.deepEqual(heedRejoinNote(state, null), state);
+  assert.deepEqual(heedRejoinNote(state, { ending, token: "4.1", unfinished: null }), state, "of another promotion");
+  assert.deepEqual(heedRejoinNote(state, { ending, token: "5.7", unfinished: null }), given);
+  assert.deepEqual(heedRejoinNote(state, { ending, token: "5.7", unfinished: "3.2" }), { ...state, rejoin: "3.2" });
+});
+
+test("a node that pg_rewind has found to be of the primary's history follows it, half a node is rebuilt", () => {
+  const state = { ...emptyNodeState, rejoin: "5.7", pointedAt: "4.1", promotedUnder: "4.9" };
+  const ending = "unchanged";
+  const follows = { ...state, rejoin: "0.0", pointedAt: "5.7" };
+  assert.deepEqual(heedRejoinNote(state, { ending, token: "5.7", unfinished: null }), follows);
+  assert.deepEqual(heedRejoinNote(state, { ending, token: "5.7", unfinished: "3.2" }), state);
+  const copied = { ending: "complete", token: "5.7", unfinished: "3.2" } as const;
+  assert.deepEqual(heedRejoinNote(state, copied), { ...state, pointedAt: "5.7" });
+});
+
+test("a node whose rejoin was just given up does not stop its server for the same one at once", async () => {
+  const { cluster, text } = diverged();
+  const seen = { replayLsn: "0/200", timeline: 2, markerToken: { term: 1, index: 3 } };
+  const node = new Node(cluster, 1, { pledge: text }, seen, text);
+  node.executor.kick();
+  await until(() => node.log.has("waiting before the next"), "it waits");
+  assert.deepEqual(node.stops, []);
+  assert.equal(node.saved.rejoin, "0.0", "its position counts");
+});
+
+test("a server is not stopped for a rejoin before there is a primary to rejoin from", async () => {
+  const { cluster, text } = diverged();
+  const seen = { replayLsn: "0/200", timeline: 2, markerToken: { term: 1, index: 3 } };
+  const node = new Node(cluster, 1, { pledge: text }, seen);
+  node.whyNoPrimary = "connection refused";
+  node.executor.kick();
+  await until(() => node.log.has("goes on until b can be rejoined from: connection refused"), "it waits");
+  assert.deepEqual([node.stops, node.saved.rejoin], [[], "0.0"]);
+  await settle();
+  node.executor.regularKick();
+  await settle();
+  assert.equal(node.timesAskedForPrimary, 1, "not with each look");
+  node.whyNoPrimary = null;
+  node.executor.kick();
+  await until(() => node.stops.length > 0, "it stops for the rejoin");
+});
+
+test("an open primary with nothing to do is looked at less often, and again at once when its lease is gone", async () => {
+  const { node } = await primary();
+  let looks = 0;
+  const { observe } = node.server;
+  node.server.observe = () => {
+    looks++;
+    return observe();
+  };
+  const regular = async (times: number) => {
+    looks = 0;
+    for (let count = 0; count < times; count++) {
+      node.executor.regularKick();
+      await settle();
+    }
+    return looks;
+  };
+  node.executor.kick();
+  await until(() => looks > 0 && node.executor.action === "none", "it has nothing to do");
+  await settle();
+  assert.equal(await regular(10), 5);
+  node.lease.forget();
+  node.renewals.length = 0;
+  node.executor.regularKick();
+  await until(() => node.renewals.length > 0, "it takes its lease up again");
+  node.lease.forget();
+});
+
+test("a quiet standby is looked at less often: not one that much comes to, nor while a switchover waits for it", async () => {
+  const cluster = steadyCluster(["a", "b", "c"]);
+  const text = formatToken(cluster.first);
+  const node = new Node(cluster, 2, { pledge: text, pointedAt: text }, { markerToken: cluster.first, timeline: 2 });
+  node.seen.receiver = { status: "streaming", latestEndLsn: null };
+  node.seen.primaryConninfo = "host=a";
+  node.seen.replayDone = false;
+  let looks = 0;
+  let position = 0x1000;
+  let bytesPerLook = 100;
+  const { observe } = node.server;
+  node.server.observe = () => {
+    looks += 1;
+    position += bytesPerLook;
+    node.seen.receiveLsn = formatLsn(BigInt(position));
+    node.seen.replayLsn = node.seen.receiveLsn;
+    return observe();
+  };
+  const regular = async (times: number) => {
+    looks = 0;
+    for (let count = 0; count < times; count++) {
+      node.executor.regularKick();
+      await settle();
+    }
+    return looks;
+  };
+  await regular(7);
+  assert.equal(node.executor.action, "none");
+  assert.equal(await regular(10), 5);
+  bytesPerLook = 2 ** 21;
+  await regular(5);
+  assert.equal(await regular(10), 10);
+  bytesPerLook = 100;
+  await regular(5);
+  node.apply(() => cluster.apply({ type: "handover", from: cluster.first, target: null }));
+  assert.equal(await regular(10), 10);
+});
+
+test("a change of the committed state asks no server that was just looked at and has nothing to do", async () => {
+  const cluster = steadyCluster();
+  const { first } = cluster;
+  const node = new Node(cluster, 2, { pointedAt: formatToken(first) }, { primaryConninfo: "x", markerToken: first });
+  let looks = 0;
+  const look = node.server.observe;
+  node.server.observe = () => {
+    looks += 1;
+    return look();
+  };
+  const change = async (by: () => void) => {
+    node.apply(by);
+    node.executor.stateChanged();
+    await settle();
+    return looks;
+  };
+  assert.equal(await change(() => undefined), 1, "nothing is known of it yet");
+  assert.equal(await change(() => cluster.apply({ type: "pause", paused: true })), 1);
+  node.executor.regularKick();
+  await settle();
+  node.executor.regularKick();
+  await settle();
+  const before = looks;
+  assert.ok(before > 1);
+  await change(() => cluster.begin());
+  await until(() => node.reports.length > 0, "it does what it has to do now");
+});

@@ -1,0 +1,131 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ChangedSettings } from "../../../../src/agent/config/changed-settings.js";
+import { MemberKeeper } from "../../../../src/agent/membership/member-record.js";
+import type { AgentConfig, CommandBody, ControlState, Outcome } from "../../../../src/control/types.js";
+import { quorumCluster, steadyCluster } from "../../control/fixtures.js";
+import { LogLines, live, nodeContext, settle } from "../fakes.js";
+
+function keeper({ state }: { readonly state: ControlState } = steadyCluster()) {
+  const log = new LogLines();
+  const submitted: CommandBody[] = [];
+  let failoverTimeoutMs = 1000;
+  let synchronous: AgentConfig["synchronous"] = "async";
+  let outcome: Outcome = { ok: true };
+  let settlement: CommandBody | null = null;
+  let caughtUp = true;
+  const changed = new ChangedSettings({ failoverTimeoutMs, synchronous }, log.logger);
+  const members = new MemberKeeper({
+    ...nodeContext,
+    changed,
+    freshness: live(() => ({ caughtUp })),
+    network: { hostname: () => "a" },
+    identity: { meta: { raftId: 1 }, knownPeers: [] } as never,
+    config: () => ({ failoverTimeoutMs, synchronous }) as AgentConfig,
+    driver: { state, status: () => ({ role: "leader" }) as never } as { state: ControlState } as never,
+    gossip: new Map(),
+    lease: { settlement: () => settlement },
+    submit: async (command) => {
+      submitted.push(command);
+      return outcome;
+    },
+    log: log.logger,
+  });
+  return {
+    members,
+    log,
+    submitted,
+    /** As the agent does it. */
+    reload: () => changed.note({ failoverTimeoutMs, synchronous }) && members.keepSettings(),
+    catchUp: (is: boolean) => {
+      caughtUp = is;
+    },
+    configure: (ms: number) => {
+      failoverTimeoutMs = ms;
+    },
+    setMode: (mode: AgentConfig["synchronous"]) => {
+      synchronous = mode;
+    },
+    settle: (next: CommandBody) => {
+      settlement = next;
+    },
+    answer: (next: Outcome) => {
+      outcome = next;
+    },
+  };
+}
+
+test("a lease that was changed by a reload is proposed until it is accepted; one that merely differs is not", async () => {
+  const { members, log, submitted, configure, reload, answer } = keeper();
+  members.keepSettings();
+  configure(2000);
+  members.keepSettings();
+  members.keepSettings();
+  assert.deepEqual(submitted, []);
+  assert.equal(log.lines.filter((line) => /is 2000 ms here, but 1000 ms in the cluster/.test(line)).length, 1);
+  answer({ ok: false, code: "no-leader", message: "no leader is known" });
+  reload();
+  await settle();
+  answer({ ok: true });
+  members.keepSettings();
+  await settle();
+  const proposal = { type: "settings", leaseMs: 2000 };
+  assert.deepEqual(submitted, [proposal, proposal]);
+  members.keepSettings();
+  assert.equal(submitted.length, 2, "the cluster's value differs again: an operator has changed it on another node");
+});
+
+test("a lease that is changed again while the first change is under way is proposed as well", async () => {
+  const { members, submitted, configure, reload } = keeper();
+  configure(2000);
+  reload();
+  configure(3000);
+  reload();
+  await settle();
+  members.keepSettings();
+  assert.deepEqual(submitted, [
+    { type: "settings", leaseMs: 2000 },
+    { type: "settings", leaseMs: 3000 },
+  ]);
+});
+
+test("a lease that is changed to what an old entry of the log says is proposed when the agent has caught up", () => {
+  const state = { ...steadyCluster().state };
+  const { members, submitted, configure, reload, catchUp } = keeper({ state });
+  catchUp(false);
+  state.leaseMs = 2000;
+  configure(2000);
+  reload();
+  members.keepSettings();
+  state.leaseMs = 1000;
+  catchUp(true);
+  members.keepSettings();
+  assert.deepEqual(submitted, [{ type: "settings", leaseMs: 2000 }]);
+});
+
+test("quorum mode ends by a change of the primary's setting, not by a setting that merely differs", async () => {
+  const { members, submitted, setMode, reload } = keeper(quorumCluster());
+  members.keepSettings();
+  assert.deepEqual(submitted, []);
+  setMode("quorum");
+  reload();
+  setMode("async");
+  reload();
+  await settle();
+  assert.deepEqual(submitted, [{ type: "durabilityMode", mode: "async" }]);
+  setMode("quorum");
+  members.keepSettings();
+  setMode("async");
+  members.keepSettings();
+  await settle();
+  assert.equal(submitted.length, 1, "what was asked for is used up once the cluster does it");
+});
+
+test("the holder tells the others that its longer lease is over", async () => {
+  const { members, submitted, settle: over } = keeper();
+  const settlement: CommandBody = { type: "settleLease", token: { term: 1, index: 2 }, setAt: 9 };
+  over(settlement);
+  members.keepSettings();
+  await settle();
+  assert.deepEqual(submitted, [settlement]);
+});

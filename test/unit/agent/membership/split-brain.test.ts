@@ -1,0 +1,59 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Claim, goesOnInstead, SplitBrainDetector } from "../../../../src/agent/membership/split-brain.js";
+import { forceQuorum } from "../../../../src/control/force-quorum.js";
+import { quorumCluster } from "../../control/fixtures.js";
+import { settle } from "../fakes.js";
+
+function claim(clusterId: string, members = 1, writable = false): Claim {
+  return { clusterId, systemIdentifier: "7", members: Array(members).fill(null), self: { writable } };
+}
+
+test("of two clusters that were made of one, both agree on which goes on", () => {
+  const pairs: Array<[Claim, Claim]> = [
+    [claim("y", 2), claim("x", 1, true)],
+    [claim("y", 1, true), claim("x")],
+    [claim("x"), claim("y")],
+  ];
+  for (const [first, second] of pairs) {
+    assert.deepEqual([goesOnInstead(first, second, ["old"]), goesOnInstead(second, first, ["old"])], [true, false]);
+  }
+});
+
+test("its own cluster, the one that was given up, another database and a node without a cluster are no splitBrain", () => {
+  const own = claim("x");
+  const others = [claim("x", 3, true), claim("old", 3, true), { ...claim("w", 3), systemIdentifier: "8" }];
+  for (const other of [...others, { ...claim("w", 3), clusterId: null }]) {
+    assert.equal(goesOnInstead(other, own, ["old"]), false, JSON.stringify(other));
+  }
+});
+
+test("the leader of a cluster made by force-quorum asks those who were given up, and no other leader does", async () => {
+  const before = quorumCluster().state;
+  let state = before;
+  const asked: string[] = [];
+  const said: string[] = [];
+  const splitBrain = new SplitBrainDetector({
+    state: () => state,
+    isLeader: () => true,
+    peers: () => ["a", "b", "c"].map((name) => ({ name, host: name, port: 7400 })),
+    view: () => claim("new"),
+    ask: async ({ name }) => {
+      asked.push(name);
+      if (name === "a") throw new Error("off");
+      return claim("another", 2);
+    },
+    giveWay: (text) => said.push(text),
+  });
+  splitBrain.look();
+  await settle();
+  assert.deepEqual(asked, []);
+  state = forceQuorum(before, { selfId: 2, incarnation: "new", clusterId: "new", index: 90, atMs: 1 });
+  splitBrain.look();
+  splitBrain.look();
+  await settle();
+  assert.deepEqual(asked, ["a", "c"], "each once at a time");
+  assert.deepEqual(said, [
+    "force-quorum has made two clusters of one, new of this node and another of c, and only that one goes on",
+  ]);
+});

@@ -1,0 +1,103 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { GossipTable } from "../../../../src/agent/peers/gossip.js";
+import { acceptPeer } from "../../../../src/agent/peers/peer-check.js";
+import { Standing } from "../../../../src/agent/peers/quorum-status.js";
+import { Logger } from "../../../../src/agent/runtime/logger.js";
+import { gossip, steadyCluster } from "../../control/fixtures.js";
+import { clockAt, nodeContext } from "../fakes.js";
+
+function clock(nowMs = 10_000) {
+  const time = { nowMs, now: () => time.nowMs };
+  return time;
+}
+
+test("who was heard of within a lease is alive; nobody is called dead before this node has listened for one", () => {
+  const time = clock();
+  const peerStatus = new GossipTable(1, () => 1000, time.now);
+  peerStatus.listening();
+  assert.deepEqual([peerStatus.isAlive(2), peerStatus.mayLive(2)], [false, true]);
+  peerStatus.note(2, gossip(2, { oldestLsn: "0/5" }));
+  time.nowMs += 1000;
+  assert.deepEqual([peerStatus.isAlive(2), peerStatus.mayLive(2), peerStatus.mayLive(3)], [true, true, false]);
+  time.nowMs += 1;
+  assert.deepEqual([peerStatus.isAlive(2), peerStatus.mayLive(2), peerStatus.mayLive(1)], [false, false, true]);
+  assert.equal(peerStatus.oldestLsn(2), "0/5");
+});
+
+test("how far this node had come in an earlier life is known from the others", () => {
+  const peerStatus = new GossipTable(1, () => 1000, clock().now);
+  const token = { term: 1, index: 5 };
+  const reached = (lsn: string) => ({ token, timeline: 2, lsn });
+  peerStatus.note(2, gossip(2, { youReached: reached("0/500") }));
+  peerStatus.note(3, gossip(3, { youReached: reached("0/400") }));
+  peerStatus.note(1, gossip(1, { token, replayLsn: "0/100" }));
+  assert.deepEqual(peerStatus.gossip.get(1)?.reached, reached("0/500"));
+  peerStatus.note(1, gossip(1, { token, replayLsn: "0/600" }));
+  assert.deepEqual(peerStatus.gossip.get(1)?.reached, reached("0/600"));
+  const next = { token: { term: 2, index: 9 }, timeline: 3, lsn: "0/550" };
+  peerStatus.note(1, gossip(1, { ...next, replayLsn: next.lsn }));
+  assert.deepEqual(peerStatus.gossip.get(1)?.reached, next, "under a newer primary");
+});
+
+test("of members that are gone nothing is kept, of this node everything", () => {
+  const peerStatus = new GossipTable(1, () => 1000, clock().now);
+  for (const id of [1, 2, 3]) peerStatus.note(id, gossip(id));
+  peerStatus.keepOnly(new Set([3]));
+  assert.deepEqual([...peerStatus.gossip.keys()], [1, 3]);
+});
+
+test("a lost majority, its return and a removal are logged once each, with who is not heard of", () => {
+  const lines: string[] = [];
+  const time = clock();
+  const status = { leader: 0, removedAt: 0 };
+  const { state } = steadyCluster();
+  const standing = new Standing({
+    ...nodeContext,
+    selfId: 1,
+    // The rest of the status is not looked at.
+    driver: { state, status: () => status as never },
+    peerStatus: { isAlive: (id) => id === 2 },
+    leaseMs: () => 1000,
+    clock: clockAt(time.now),
+    log: new Logger((level, message) => lines.push(`${level}: ${message}`), "info"),
+  });
+  const look = (leader: number, afterMs: number) => {
+    time.nowMs += afterMs;
+    status.leader = leader;
+    standing.look();
+    return lines.splice(0).join("\n");
+  };
+  assert.equal(look(0, 1000), "");
+  assert.match(look(0, 1), /^warning: no majority of the members was reached for 1000 ms \(not heard of: c\)/);
+  assert.equal(look(0, 5000), "");
+  assert.equal(look(2, 1), "info: a majority of the members is reached again");
+  assert.equal(standing.leaderSeenAgoMs, 0);
+  status.removedAt = 7;
+  assert.match(look(2, 1), /^error: this node was removed from the cluster: .* remove its state directory \/state/);
+  assert.equal(look(2, 1), "");
+  assert.equal(standing.ledForMs, 2);
+  look(0, 1);
+  assert.equal(standing.ledForMs, 0);
+  look(2, 1);
+  assert.equal(standing.ledForMs, 0, "from now on");
+});
+
+test("a peer has to be the member that it says, with that member's state directory", () => {
+  const { members } = steadyCluster().state;
+  const [, b] = members;
+  assert(b !== undefined);
+  const peer = { id: b.id, name: b.name, incarnation: b.incarnation, clusterId: "x" };
+  assert.deepEqual(acceptPeer(members, peer), { ok: true });
+  assert.deepEqual(acceptPeer([], { ...peer, name: "z" }), { ok: true }, "nobody is known yet");
+  assert.deepEqual(acceptPeer(members, { ...peer, id: 99 }), { ok: true }, "this node may be behind");
+  const refusal = (changes: Partial<typeof peer>) => {
+    const answer = acceptPeer(members, { ...peer, ...changes });
+    return answer.ok ? "" : answer.why;
+  };
+  assert.match(refusal({ name: "c" }), /^member 2 is b, not c$/);
+  assert.match(
+    refusal({ incarnation: "other" }),
+    /another state directory .*: its state directory was copied or replaced$/,
+  );
+});

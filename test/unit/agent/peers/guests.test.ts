@@ -1,0 +1,51 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { answerGuest, type GuestContext } from "../../../../src/agent/peers/guests.js";
+import { emptyControlState } from "../../../../src/control/state.js";
+import type { CommandBody, Member } from "../../../../src/control/types.js";
+
+const tags = { nofailover: false, failoverPriority: 100, nosync: false, noloadbalance: false };
+const record = (incarnation: string): Omit<Member, "id"> => ({
+  name: "b",
+  incarnation,
+  address: "10.0.0.2:7400",
+  dsn: "host=10.0.0.2",
+  httpAddress: null,
+  kind: "data",
+  tags,
+});
+
+/** Node a is asked to take in another b. */
+async function register(liveness: Pick<GuestContext, "isAlive" | "mayLive">) {
+  const submitted: CommandBody[] = [];
+  const context = {
+    selfId: 1,
+    state: { ...emptyControlState(), clusterId: "c", members: [{ id: 2, ...record("old") }] },
+    isAuthenticated: true,
+    ...liveness,
+    submit: async (command: CommandBody) => {
+      submitted.push(command);
+      return { ok: true, nodeId: 3 } as const;
+    },
+    command: async () => null,
+  };
+  const member = record("new");
+  const request = { kind: "register", member, systemIdentifier: "7", serverMajor: 15 } as const;
+  const answer = await answerGuest(context, request, { certifies: () => true });
+  return { answer, submitted };
+}
+
+const heard = (isAlive: boolean, mayLive: boolean) => ({ isAlive: () => isAlive, mayLive: () => mayLive });
+
+test("a new disk takes the name of a node that is dead", async () => {
+  const { answer, submitted } = await register(heard(false, false));
+  assert.deepEqual([answer, submitted.length], [{ ok: true, result: { id: 3 } }, 1]);
+});
+
+test("an agent that has not listened for a lease gives nobody the name of another node", async () => {
+  for (const liveness of [heard(true, true), heard(false, true)]) {
+    const { answer, submitted } = await register(liveness);
+    assert(!answer.ok && answer.code === "duplicate-node", JSON.stringify(answer));
+    assert.deepEqual(submitted, []);
+  }
+});

@@ -1,0 +1,45 @@
+import assert from "node:assert/strict";
+import { chmod, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, before, test } from "node:test";
+import { loadHttpToken, requirePrivate } from "../../../../src/agent/process/credentials.js";
+import type { AgentConfig } from "../../../../src/control/types.js";
+
+let directory = "";
+before(async () => {
+  directory = await mkdtemp(join(tmpdir(), "pgr-token-"));
+});
+after(() => rm(directory, { recursive: true }));
+
+const load = (httpTokenFile: string) =>
+  loadHttpToken({ httpTokenFile, server: { pgdata: directory } } as unknown as AgentConfig);
+
+async function file(text: string, mode: number): Promise<string> {
+  const path = join(directory, "token");
+  await writeFile(path, text);
+  await chmod(path, mode);
+  return "token";
+}
+
+test("no file, no token", async () => {
+  assert.equal(await load(""), null);
+});
+
+test("the token is what stands in a private file, without the line's end", async () => {
+  assert.equal(await load(await file("0123456789abcdef\n", 0o600)), "0123456789abcdef");
+});
+
+test("a file that others can read, that is missing, short or no token is refused by name", async () => {
+  await assert.rejects(load(await file("0123456789abcdef", 0o644)), /pg_replica\.http_token_file.*mode 644/);
+  await assert.rejects(load(await file("short", 0o600)), /pg_replica\.http_token_file\) is shorter than 16 bytes/);
+  await assert.rejects(load(await file("two words, long enough", 0o600)), /holds blanks/);
+  await assert.rejects(load("missing"), /missing \(pg_replica\.http_token_file\) can not be read/);
+});
+
+test("a file of another user is refused", () => {
+  const self = process.getuid?.() ?? 0;
+  assert.throws(() => requirePrivate({ mode: 0o100600, uid: self + 1 }, "token", "x"), /another operating system user/);
+  requirePrivate({ mode: 0o100600, uid: self }, "token", "x");
+  requirePrivate({ mode: 0o100640, uid: 0 }, "token", "x");
+});

@@ -1,0 +1,16 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { garbageCollector } from "../../../../src/agent/process/gc.js";
+
+test("what nobody holds any more is gone after a collection", async () => {
+  const collect = garbageCollector();
+  const gone = new WeakRef({ held: "by nobody" });
+  const kept = { held: "by this test" };
+  const reference = new WeakRef(kept);
+  // Made in this turn, they live to its end.
+  await nextTurn();
+  collect();
+  assert.equal(gone.deref(), undefined);
+  assert.equal(reference.deref(), kept);
+});

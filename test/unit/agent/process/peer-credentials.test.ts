@@ -1,0 +1,109 @@
+import assert from "node:assert/strict";
+import { EventEmitter, once } from "node:events";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { loadCredentials, loadHttpTls } from "../../../../src/agent/process/credentials.js";
+import { SecretFiles } from "../../../../src/agent/process/secret-files.js";
+import { Logger } from "../../../../src/agent/runtime/logger.js";
+import type { AgentConfig } from "../../../../src/control/types.js";
+import { Authority } from "../../../certificates.js";
+
+const directory = await mkdtemp(join(tmpdir(), "pg_replica-credentials-"));
+const authority = new Authority();
+after(async () => {
+  authority.close();
+  await rm(directory, { recursive: true, force: true });
+});
+
+async function config(files: Readonly<Record<string, string>>, mode = 0o600): Promise<AgentConfig> {
+  const empty = { secretFile: "", tlsCertFile: "", tlsKeyFile: "", tlsCaFile: "" };
+  const names: Record<string, string> = { ...empty, httpTlsCertFile: "", httpTlsKeyFile: "", httpTlsCaFile: "" };
+  for (const [name, text] of Object.entries(files)) {
+    names[name] = `${name}-${Math.random()}`;
+    await writeFile(join(directory, names[name]), text, { mode });
+  }
+  return { ...names, server: { pgdata: directory } } as unknown as AgentConfig;
+}
+
+test("each line is a secret, the first one is the own one; short and too many ones are refused by line", async () => {
+  const [one, two] = ["0123456789abcdef", "fedcba9876543210"];
+  const { secrets, tls } = await loadCredentials(await config({ secretFile: `${one}\n\n  ${two}  \n` }));
+  assert.deepEqual([secrets.map(String), tls], [[one, two], null]);
+  await assert.rejects(
+    loadCredentials(await config({ secretFile: `${one}\nshort\n` })),
+    /line 2 .*secret_file\) is shorter/,
+  );
+  await assert.rejects(loadCredentials(await config({ secretFile: `${one}\n`.repeat(5) })), /holds 5 lines/);
+  await assert.rejects(loadCredentials(await config({ secretFile: one }, 0o644)), /mode 644/);
+});
+
+test("an agent that everybody can talk to says so, at its start and when its secret is taken away", async () => {
+  const open = { ...(await config({})), raftPort: 7400 };
+  let current: AgentConfig = { ...(await config({ secretFile: "0123456789abcdef" })), raftPort: 7400 };
+  const log = new EventEmitter();
+  const nothing = () => undefined;
+  const files = () =>
+    new SecretFiles({
+      config: () => current,
+      log: new Logger((level, text) => void log.emit(level, text)),
+      onCredentials: nothing,
+      onHttpTls: nothing,
+      onOtherKind: nothing,
+    });
+  const warning = () => once(log, "warning", { signal: AbortSignal.timeout(10_000) });
+  const said = /whoever reaches port 7400 can take part in this cluster/;
+  const guarded = files();
+  const early = (text: string) => assert.fail(text);
+  log.on("warning", early);
+  await guarded.load();
+  log.off("warning", early);
+  current = open;
+  const [taken] = await Promise.all([warning(), guarded.readAgain()]);
+  assert.match(String(taken[0]), said);
+  const [atStart] = await Promise.all([warning(), files().load()]);
+  assert.match(String(atStart[0]), said);
+});
+
+test("a key that is open, of another certificate, or no key at all is refused before anything uses it", async () => {
+  const [a, b] = [authority.issue("DNS:a"), authority.issue("DNS:b")];
+  const files = { tlsCertFile: a.cert, tlsKeyFile: a.key, tlsCaFile: a.ca };
+  assert.deepEqual((await loadCredentials(await config(files))).tls, a);
+  await assert.rejects(
+    loadCredentials(await config({ ...files, tlsKeyFile: b.key })),
+    /tls_cert_file.* can not be used/,
+  );
+  await assert.rejects(loadCredentials(await config({ ...files, tlsKeyFile: "no key" })), /can not be used/);
+  await assert.rejects(loadCredentials(await config(files, 0o644)), /tls_key_file\) can be read or written by others/);
+  const http = { httpTlsCertFile: a.cert, httpTlsKeyFile: a.key };
+  assert.deepEqual(await loadHttpTls(await config(http)), { cert: a.cert, key: a.key });
+  assert.equal(await loadHttpTls(await config({})), null);
+  await assert.rejects(loadHttpTls(await config({ httpTlsCaFile: a.ca })), /must be set together/);
+  await assert.rejects(
+    loadHttpTls(await config({ ...http, httpTlsKeyFile: b.key })),
+    /http_tls_cert_file.* can not be used/,
+  );
+});
+
+test("a certificate that ends soon is warned of at the start, and then once a day", async () => {
+  const { cert, key, ca } = authority.issueFor(2, "DNS:a");
+  const current = { ...(await config({ tlsCertFile: cert, tlsKeyFile: key, tlsCaFile: ca })), raftPort: 7400 };
+  const said: string[] = [];
+  const nothing = () => undefined;
+  const files = new SecretFiles({
+    config: () => current,
+    log: new Logger((_level, text) => void said.push(text)),
+    onCredentials: nothing,
+    onHttpTls: nothing,
+    onOtherKind: nothing,
+  });
+  const startMs = Date.now();
+  await files.load();
+  files.warnOfExpiry(startMs + 3_600_000);
+  assert.equal(said.length, 1);
+  const day = new Date(files.certificateEndMs ?? 0).toISOString().slice(0, 10);
+  assert.match(said[0] ?? "", new RegExp(`tls_cert_file\\) expires on ${day}`));
+  files.warnOfExpiry(startMs + 3 * 86_400_000);
+  assert.match(said[1] ?? "", new RegExp(`has expired on ${day}`));
+});

@@ -1,0 +1,46 @@
+import assert from "node:assert/strict";
+import { readFile, stat, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { test } from "node:test";
+import { keepForStandIn, readForStandIn } from "../../../../src/agent/process/vote-only-config.js";
+import { witnessConfig } from "../../../../src/cli/service/witness.js";
+import type { AgentConfig } from "../../../../src/control/types.js";
+import { temporaryDir } from "../../storage/helpers.js";
+
+function configOf(stateDir: string): AgentConfig {
+  const flags = { nodeId: "b", peers: "a=h1:7400,b=h2:7400", raftPort: 7400, httpPort: 8008, listenAddresses: "*" };
+  const { kind: _, ...config } = witnessConfig({ ...flags, stateDir, logLevel: "info", maximumLagOnFailover: 1 });
+  return {
+    ...config,
+    advertiseDsn: "host=h2 password=hidden-1",
+    markerKey: "hidden-2",
+    onRoleChange: "tell --key hidden-3",
+    prePromote: "ask --key hidden-4",
+    secretFile: "secret",
+  };
+}
+
+test("a stand-in gets the node's configuration, with paths of secrets and no secrets", async (t) => {
+  const stateDir = await temporaryDir(t);
+  await keepForStandIn(configOf(stateDir));
+  const path = join(stateDir, "rejoin.agent");
+  assert.equal((await stat(path)).mode & 0o777, 0o600);
+  assert.doesNotMatch(await readFile(path, "utf8"), /hidden/);
+  const config = await readForStandIn(stateDir, "rejoin");
+  assert.deepEqual(
+    [config.nodeId, config.raftPort, config.httpPort, config.secretFile, config.standsInFor, config.bootstrap],
+    ["b", 7400, 8008, "secret", "rejoin", false],
+  );
+});
+
+test("a configuration that is missing or not understood is an error that names the file", async (t) => {
+  const stateDir = await temporaryDir(t);
+  await assert.rejects(readForStandIn(stateDir, "rejoin"), {
+    code: "no-configuration",
+    message: /rejoin\.agent can not be used/,
+  });
+  for (const text of ["{", "{}", '{"nodeId":1}']) {
+    await writeFile(join(stateDir, "rejoin.agent"), text);
+    await assert.rejects(readForStandIn(stateDir, "rejoin"), { code: "no-configuration" });
+  }
+});

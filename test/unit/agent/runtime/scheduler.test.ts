@@ -1,0 +1,37 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Recurring } from "../../../../src/agent/runtime/scheduler.js";
+
+test("each job has its turn with the nearest tick, as often as it asks for, and once after a standstill", () => {
+  let nowMs = 0;
+  const recurring = new Recurring(() => nowMs);
+  const runs: number[] = [];
+  recurring.every(150, () => runs.push(nowMs));
+  const ticks = (count: number) => {
+    for (let number = 0; number < count; number++) {
+      nowMs += 38;
+      recurring.tick(38);
+    }
+    return runs.splice(0);
+  };
+  assert.deepEqual(ticks(12), [152, 304, 456]);
+  assert.equal(ticks(1000).length, 250 + 3);
+  nowMs += 60_000;
+  assert.equal(ticks(3).length, 1);
+  recurring.clear();
+  assert.deepEqual(ticks(12), []);
+});
+
+test("one job is ended, the others go on", () => {
+  let nowMs = 0;
+  const recurring = new Recurring(() => nowMs);
+  const runs: string[] = [];
+  const end = recurring.every(100, () => runs.push("a"));
+  recurring.every(100, () => runs.push("b"));
+  nowMs = 100;
+  recurring.tick(100);
+  end();
+  nowMs = 200;
+  recurring.tick(100);
+  assert.deepEqual(runs, ["a", "b", "b"]);
+});

@@ -1,0 +1,177 @@
+import assert from "node:assert/strict";
+import { mkdtemp, readFile, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, before, test } from "node:test";
+import { runHook } from "../../../../src/agent/process/run-hook.js";
+import { Logger } from "../../../../src/agent/runtime/logger.js";
+import { Hooks, type ServerCondition } from "../../../../src/agent/server/hooks.js";
+import { configOf, nodeContext } from "../fakes.js";
+
+const token = { term: 4, index: 81 };
+let directory = "";
+before(async () => {
+  directory = await mkdtemp(join(tmpdir(), "pgr-hooks-"));
+});
+after(() => rm(directory, { recursive: true }));
+
+/** Long enough for a shell to start on a busy machine. */
+const hangMs = 3000;
+
+/** What hangs is given up soon; what ends is given all the time that a busy machine takes. */
+function hooks(commands: { prePromote?: string; onRoleChange?: string }, deadlineMs = 60_000) {
+  const warnings: string[] = [];
+  const made = new Hooks({
+    ...nodeContext,
+    selfName: "b",
+    log: new Logger((_level, text) => warnings.push(text), "warning"),
+    config: () => configOf({ ...commands, prePromoteTimeoutMs: deadlineMs }),
+    runHook,
+    roleChangeTimeoutMs: deadlineMs,
+  });
+  return { hooks: made, warnings };
+}
+
+async function until(what: string, isSo: () => Promise<boolean> | boolean): Promise<void> {
+  const untilMs = performance.now() + 20_000;
+  while (!(await isSo())) {
+    assert(performance.now() < untilMs, `waited in vain for ${what}`);
+    await new Promise((resolve) => setTimeout(resolve, 10));
+  }
+}
+
+const textOf = (path: string) => readFile(path, "utf8").catch(() => "");
+
+async function refusal(made: Hooks): Promise<string> {
+  const result = await made.prePromote(token);
+  assert(result.kind === "refused", result.kind);
+  return result.why;
+}
+
+const unknown: ServerCondition = { lease: null, inRecovery: false, mayResumeLease: true, lastToken: () => token };
+
+test("pre_promote approves with exit code 0, and a refusal includes its output", async () => {
+  assert.deepEqual(await hooks({}).hooks.prePromote(token), { kind: "approved" });
+  assert.deepEqual(await hooks({ prePromote: "true" }).hooks.prePromote(token), { kind: "approved" });
+  const why = await refusal(hooks({ prePromote: "sh -c 'echo backup runs on $1 $2 $3; exit 3' x" }).hooks);
+  assert.equal(why, "pg_replica.pre_promote exited with 3: backup runs on promoting b 4.81");
+});
+
+test("pre_promote refuses if it is missing, not executable or killed", async () => {
+  assert.match(await refusal(hooks({ prePromote: "/no/such/program" }).hooks), /could not be run \(exit code 127/);
+  assert.match(await refusal(hooks({ prePromote: directory }).hooks), /could not be run \(exit code 126/);
+  assert.match(await refusal(hooks({ prePromote: "kill -TERM $$; true" }).hooks), /terminated by SIGTERM/);
+});
+
+test("pre_promote is canceled only if the lease is lost", async () => {
+  for (const [prePromote, lease, kind] of [
+    ["sleep 600; true", null, "canceled"],
+    ["true", { token, open: false }, "approved"],
+  ] as const) {
+    const { hooks: made } = hooks({ prePromote });
+    const running = made.prePromote(token);
+    made.observe({ ...unknown, lease });
+    assert.deepEqual(await running, { kind });
+  }
+});
+
+test("a hook that cannot be spawned counts as failed", async () => {
+  // More than an argument may have: it is refused at once, as without memory.
+  const command = `true ${"x".repeat(200_000)}`;
+  const { hooks: made, warnings } = hooks({ prePromote: command, onRoleChange: command });
+  assert.match(await refusal(made), /could not be run.*E2BIG/);
+  made.roleChanged("primary", token);
+  await until("the warning", () => warnings.length === 1);
+  assert.match(warnings.join(), /on_role_change could not be run.*E2BIG/);
+});
+
+test("pre_promote that times out refuses, and its children are killed", async () => {
+  const pidFile = join(directory, "pid");
+  const { hooks: made } = hooks({ prePromote: `sh -c 'sleep 600 & echo $! > ${pidFile}; wait'` }, hangMs);
+  assert.match(await refusal(made), /timed out after 3000 ms/);
+  const pid = Number(await textOf(pidFile));
+  assert(pid > 0);
+  await until("the hook's own child to be gone", async () => {
+    const state = await textOf(`/proc/${pid}/stat`);
+    return state === "" || state.includes(") Z ");
+  });
+});
+
+test("a hook that can not be killed, as what runs by sudo, is left behind", async (t) => {
+  const pidFile = join(directory, "unkillable");
+  const hook = `sh -c 'echo $$ >> ${pidFile}; exec sleep 60' x`;
+  const { hooks: made, warnings } = hooks({ prePromote: hook, onRoleChange: hook }, 100);
+  const { kill } = process;
+  t.mock.method(process, "kill", () => {
+    throw Object.assign(new Error("kill EPERM"), { code: "EPERM" });
+  });
+  const started = async () => (await textOf(pidFile)).split("\n").filter((line) => line !== "");
+  try {
+    assert.match(await refusal(made), /timed out after 100 ms and could not be killed.*EPERM/);
+    made.roleChanged("primary", token);
+    made.roleChanged("standby", token);
+    await until("both changes to be logged", () => warnings.length === 2);
+  } finally {
+    await until("all three to have started", async () => (await started()).length === 3);
+    for (const pid of await started()) kill(Number(pid), "SIGKILL");
+  }
+});
+
+test("pre_promote that floods its output does not fill the agent", async () => {
+  const why = await refusal(hooks({ prePromote: "sh -c 'yes | head -c 5000000; exit 1' x" }).hooks);
+  assert(why.length < 1200, `${why.length}`);
+});
+
+test("on_role_change is told role, node and token, and each change in its order", async () => {
+  const file = join(directory, "roles");
+  const { hooks: made, warnings } = hooks({
+    onRoleChange: `sh -c '[ "$1" = primary ] && sleep 0.1; echo $1 $2 $3 $PG_REPLICA_ROLE >> ${file}' x`,
+  });
+  made.roleChanged("primary", token);
+  made.roleChanged("standby", { term: 5, index: 90 });
+  await until("both to be told", async () => (await textOf(file)).split("\n").length > 2);
+  assert.equal(await textOf(file), "primary b 4.81 primary\nstandby b 5.90 standby\n");
+  assert.deepEqual(warnings, []);
+});
+
+test("on_role_change that hangs or fails is logged, and the next one is told all the same", async () => {
+  const file = join(directory, "after");
+  const hook = `sh -c 'if [ "$1" = primary ]; then sleep 600; fi; echo told > ${file}; exit 2' x`;
+  const { hooks: made, warnings } = hooks({ onRoleChange: hook }, hangMs);
+  made.roleChanged("primary", token);
+  made.roleChanged("standby", token);
+  await until("both to be logged", () => warnings.length === 2);
+  assert.match(warnings[0] ?? "", /on_role_change timed out/);
+  assert.match(warnings[1] ?? "", /on_role_change exited with 2/);
+  assert.equal(await textOf(file), "told\n");
+});
+
+test("on_role_change is told once when a primary takes no more writes, and once when it does again", async () => {
+  const file = join(directory, "fenced");
+  const { hooks: made } = hooks({ onRoleChange: `echo >> ${file}` });
+  for (const now of [null, token, token, null, null, token, null])
+    made.observe({ ...unknown, lease: now && { token: now, open: true } });
+  made.roleChanged("standby", { term: 5, index: 90 });
+  await until("the last to be told", async () => (await textOf(file)).includes("standby"));
+  assert.equal(await textOf(file), `${"primary b 4.81\nfenced b 4.81\n".repeat(2)}standby b 5.90\n`);
+});
+
+const starts: ReadonlyArray<readonly [string, ReadonlyArray<Partial<ServerCondition>>, string]> = [
+  ["a standby", [{ inRecovery: true }, { inRecovery: true, mayResumeLease: false }], "standby"],
+  ["a healthy primary", [{ lease: { token, open: true } }], "primary"],
+  ["a primary without a majority", [{ mayResumeLease: false }, { mayResumeLease: false }], "fenced"],
+  ["a server in a long crash recovery", [{ mayResumeLease: false }, { inRecovery: true }], "fenced standby"],
+];
+for (const [index, [server, conditions, roles]] of starts.entries()) {
+  test(`an agent that starts beside ${server} announces: ${roles}`, async () => {
+    const file = join(directory, `start-${index}`);
+    const { hooks: made } = hooks({ onRoleChange: `echo >> ${file}` });
+    for (const condition of [{}, ...conditions]) made.observe({ ...unknown, ...condition });
+    made.roleChanged("standby", { term: 9, index: 99 });
+    await until("the last call", async () => (await textOf(file)).includes("9.99"));
+    assert.deepEqual(
+      (await textOf(file)).split("\n").slice(0, -2),
+      roles.split(" ").map((role) => `${role} b 4.81`),
+    );
+  });
+}

@@ -1,0 +1,108 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate as settle } from "node:timers/promises";
+import { ReadinessMonitor } from "../../../../src/agent/server/readiness.js";
+import { checkDefaultPriority, checkLatency } from "../../../../src/agent/server/readiness-inputs.js";
+import { type Finding, restartBlocker } from "../../../../src/control/findings.js";
+import { newMember, steadyCluster, tags } from "../../control/fixtures.js";
+
+const typo = restartBlocker("configuration", "work_men", "a typo", "Fix it.");
+
+async function start() {
+  const world = { nowMs: 0, transition: false, hbaRevision: 1, local: async (): Promise<Finding[]> => [] };
+  const calls: string[] = [];
+  const warnings: string[] = [];
+  const probe = (name: string) => async () => {
+    calls.push(name);
+    return [];
+  };
+  const monitor = new ReadinessMonitor({
+    probes: {
+      local: async (reparse) => {
+        calls.push(reparse ? "reparse" : "files");
+        return { findings: await world.local(), hbaText: "", hasPriorityTag: true };
+      },
+      copy: probe("copy"),
+      login: probe("login"),
+    },
+    observed: () => [],
+    peers: () => [{ member: { id: 2, ...newMember("b") }, hbaRevision: world.hbaRevision }],
+    transition: () => world.transition,
+    serverStopped: () => false,
+    now: () => world.nowMs,
+    log: { info: () => {}, warning: (text) => warnings.push(text) },
+  });
+  /** Returns the probes called since the last call. */
+  const advance = async (seconds: number) => {
+    for (let second = 0; second < seconds; second++) {
+      world.nowMs += 1000;
+      monitor.tick();
+      await settle();
+    }
+    return calls.splice(0);
+  };
+  assert.deepEqual(await advance(6), ["reparse", "copy", "login"]);
+  return { world, monitor, advance, warnings };
+}
+
+test("an idle node only reads files, and checks again after its own or a peer's reload", async () => {
+  const { world, monitor, advance } = await start();
+  assert.deepEqual(await advance(120), ["files", "files", "files", "files"]);
+  monitor.reloaded();
+  assert.deepEqual(await advance(1), ["reparse"]);
+  world.hbaRevision += 1;
+  assert.deepEqual(await advance(1), ["login"]);
+});
+
+test("no check runs during a failover unless it is stuck", async () => {
+  const { world, monitor, advance } = await start();
+  world.transition = true;
+  monitor.reloaded();
+  assert.equal((await monitor.check())[0]?.level, "unknown");
+  assert.deepEqual(await advance(29), []);
+  assert.deepEqual(await advance(5), ["reparse"]);
+});
+
+test("a problem is logged once, and again if it returns", async () => {
+  const { world, advance, warnings } = await start();
+  for (const findings of [[typo], [], [typo]]) {
+    world.local = async () => findings;
+    await advance(100);
+  }
+  assert.equal(warnings.length, 2);
+});
+
+test("a hanging check is reported as unknown and is not started again", async () => {
+  const { world, monitor, advance } = await start();
+  world.local = () => new Promise(() => {});
+  const requests = [monitor.check([]), monitor.check([])];
+  assert.deepEqual(await advance(100), ["reparse"]);
+  assert.deepEqual(
+    (await Promise.all(requests)).flat().map(({ level }) => level),
+    ["unknown", "unknown"],
+  );
+});
+
+test("a request does not reuse a run that began before it", async () => {
+  const { world, monitor } = await start();
+  void monitor.check([]);
+  world.local = async () => [typo];
+  assert.deepEqual(await monitor.check([]), [typo]);
+});
+
+test("latency beyond a quarter of the lease is a warning", () => {
+  const findings = checkLatency(steadyCluster().state, (id) => [null, 250, 251][id - 1] ?? null);
+  assert.deepEqual(
+    findings.map(({ level, subject }) => [level, subject]),
+    [["warning", "c"]],
+  );
+});
+
+test("an untagged node warns if it outranks a tagged node that may be promoted", () => {
+  const warnings = [0, 2, 200].map((failoverPriority) => {
+    const cluster = steadyCluster();
+    cluster.add(newMember("d", { tags: { ...tags, failoverPriority } }));
+    return checkDefaultPriority(cluster.state, 1).length;
+  });
+  assert.deepEqual(warnings, [0, 1, 0]);
+});

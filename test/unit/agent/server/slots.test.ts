@@ -1,0 +1,384 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { SlotKeeper } from "../../../../src/agent/server/slots.js";
+import type { Gossip, Token } from "../../../../src/control/types.js";
+import type { MemberSlots, SlotCopies } from "../../../../src/postgres/replication/slots.js";
+import type { LogicalSlotWish, ServerObservation } from "../../../../src/postgres/types.js";
+import { type Cluster, gossip, newCluster, quorumCluster, steadyCluster } from "../../control/fixtures.js";
+import { clockAt, LogLines, live, nodeContext, settle } from "../fakes.js";
+
+/** Node 2's keeper, over what its server and the others say. */
+class Keeper {
+  readonly slots: MemberSlots[] = [];
+  readonly copies: SlotCopies[] = [];
+  canCopy = true;
+  readonly logical: LogicalSlotWish[] = [];
+  readonly said = new Map<number, { readonly gossip: Gossip; readonly receivedAtMs: number }>();
+  readonly keeper: SlotKeeper;
+  seen: Partial<ServerObservation>;
+  /** Who has not been heard of for a lease. */
+  readonly gone = new Set([3]);
+  leaving = false;
+  isFull = false;
+  nowMs = 0;
+  readonly log = new LogLines();
+  problem: string | null = null;
+
+  constructor(cluster: Cluster, markerToken: Token | null, more: Partial<ServerObservation> = {}) {
+    this.seen = { reachable: true, inRecovery: true, markerToken, receiver: null, ...more };
+    const self = this;
+    this.keeper = new SlotKeeper({
+      ...nodeContext,
+      selfId: 2,
+      postmaster: { oldestWalLsn: async () => null, redoLsn: () => assert.fail("pg_control is unreadable") },
+      state: () => cluster.state,
+      gossip: this.said,
+      peerStatus: { isAlive: (id) => !this.gone.has(id) },
+      health: live(() => ({
+        walSpace: this.isFull ? { freeBytes: 0, reserveBytes: 1024, fillBytesPerSecond: 0 } : null,
+      })),
+      clock: clockAt(() => this.nowMs),
+      executor: {
+        get observation() {
+          return self.seen as ServerObservation;
+        },
+        get leaving() {
+          return self.leaving;
+        },
+      },
+      server: {
+        maintainSlots: async (wanted) => {
+          this.slots.push(wanted);
+          if (this.problem !== null) throw new Error(this.problem);
+        },
+        copySlots: async (copies) => {
+          this.copies.push(copies);
+          return this.canCopy;
+        },
+        keepLogicalSlots: async (wish) => {
+          this.logical.push(wish);
+          return { hasFailoverSlots: true, foreign: [] };
+        },
+      },
+      log: this.log.logger,
+    });
+  }
+
+  says(id: number, change: Partial<Gossip>): void {
+    this.said.set(id, { receivedAtMs: 0, gossip: gossip(id, change) });
+  }
+}
+
+function twoPromotions(): { cluster: Cluster; first: Token; second: Token } {
+  const cluster = newCluster(["a", "b", "c"]);
+  const first = cluster.failover(1, null, 2, "0/100");
+  const second = cluster.failover(2, first, 3, "0/200");
+  return { cluster, first, second };
+}
+
+test("a slot moves on only with what its member says in the same history", () => {
+  const { cluster, first, second } = twoPromotions();
+  const node = new Keeper(cluster, second);
+  node.says(1, { token: first, replayLsn: "0/250" });
+  node.says(3, { token: second, replayLsn: "0/240" });
+  node.gone.clear();
+  node.keeper.maintain();
+  assert.deepEqual(node.slots, [
+    {
+      token: second,
+      isChosen: false,
+      members: [
+        { id: 1, confirmedLsn: null, letGo: false, hasNoReaders: true, noReceiverForMs: undefined },
+        { id: 3, confirmedLsn: "0/240", letGo: false, hasNoReaders: true, noReceiverForMs: undefined },
+      ],
+    },
+  ]);
+  node.gone.add(3);
+  node.keeper.maintain();
+  assert.equal(node.slots[1]?.members[1]?.confirmedLsn, null, "nobody uses the slot of a node that is gone");
+});
+
+test("on a volume that runs full only members that are away lose their WAL", () => {
+  const cluster = newCluster(["a", "b", "c", "d"]);
+  const token = cluster.failover(1, null, 1, "0/100");
+  const node = new Keeper(cluster, token);
+  node.says(1, { token, role: "primary" });
+  node.says(3, { token, state: "streaming" });
+  node.says(4, { token, state: "rejoining" });
+  const letGo = () => {
+    node.keeper.maintain();
+    return node.slots.at(-1)?.members.flatMap((member) => (member.letGo === true ? [member.id] : []));
+  };
+  node.isFull = true;
+  assert.deepEqual(letGo(), [], "this agent has just been started: they may be about to come back");
+  node.nowMs += cluster.state.leaseMs + 1;
+  assert.deepEqual(letGo(), [3, 4], "3 has not been heard of for long");
+  node.says(4, { token, state: "streaming" });
+  assert.deepEqual(letGo(), [3]);
+  // The next look may come later than that.
+  node.nowMs += cluster.state.leaseMs + 1;
+  node.says(4, { token, state: "in recovery" });
+  assert.deepEqual(letGo(), [3], "4 turns to a new primary");
+  node.isFull = false;
+  node.nowMs += cluster.state.leaseMs + 1;
+  assert.deepEqual(letGo(), []);
+});
+
+test("rows are kept from VACUUM for the readers of the primary's standbys only, as long as those run", () => {
+  const cluster = newCluster(["a", "b", "c", "d"]);
+  const token = cluster.failover(2, null, 1, "0/100");
+  const node = new Keeper(cluster, token, { inRecovery: false });
+  node.says(1, { token, state: "in recovery" });
+  node.says(3, { token, state: "streaming" });
+  node.says(4, { token, role: "stopped", state: "rejoining" });
+  const withoutReaders = () => {
+    node.keeper.maintain();
+    return node.slots.at(-1)?.members.flatMap((member) => (member.hasNoReaders === true ? [member.id] : []));
+  };
+  assert.deepEqual(withoutReaders(), [], "they may be about to come back");
+  node.nowMs += cluster.state.leaseMs + 1;
+  assert.deepEqual(withoutReaders(), [3, 4], "3 has not been heard of for long");
+  node.seen = { ...node.seen, inRecovery: true };
+  assert.deepEqual(withoutReaders(), [1, 3, 4], "a former primary: nobody streams from a standby");
+});
+
+test("a slot is freed for a standby that runs and has received nothing for a lease, not for one that is being copied", () => {
+  const cluster = newCluster(["a", "b", "c", "d", "e"]);
+  const token = cluster.failover(1, null, 2, "0/100");
+  const node = new Keeper(cluster, token, { inRecovery: false });
+  node.says(1, { token, state: "in recovery" });
+  node.says(3, { token, state: "in recovery" });
+  node.says(4, { token, role: "stopped", state: "rejoining" });
+  node.says(5, { token, state: "streaming" });
+  const freed = () => {
+    node.keeper.maintain();
+    return node.slots
+      .at(-1)
+      ?.members.flatMap((member) =>
+        member.noReceiverForMs === undefined ? [] : [[member.id, member.noReceiverForMs]],
+      );
+  };
+  assert.deepEqual(freed(), [], "they may be about to come back");
+  node.nowMs += cluster.state.leaseMs + 1;
+  const olderThanMs = 2 * cluster.state.leaseMs;
+  assert.deepEqual(freed(), [[1, olderThanMs]], "3 is not heard of: it may be streaming all the same");
+});
+
+test("a standby leaves out two of three rounds only while all is well", async () => {
+  const disturbances: Record<string, (node: Keeper, token: Token) => void> = {
+    "a member is not heard of": (node) => node.gone.add(3),
+    "a member does not stream": (node, token) => node.says(3, { token, state: "in recovery" }),
+    "it does not stream itself": (node) => Object.assign(node.seen, { receiver: null }),
+    "the volume runs full": (node) => Object.assign(node, { isFull: true }),
+    "the primary has failover slots": (node, token) => node.says(1, { token, role: "primary", failoverSlots: true }),
+    "its rounds fail": (node) => Object.assign(node, { problem: "all slots are in use" }),
+  };
+  for (const [what, disturb] of Object.entries(disturbances)) {
+    const cluster = steadyCluster(["a", "b", "c"]);
+    const token = cluster.first;
+    const node = new Keeper(cluster, token, { receiver: { status: "streaming", latestEndLsn: null } });
+    node.gone.clear();
+    node.says(1, { token, role: "primary" });
+    node.says(3, { token, state: "streaming" });
+    const made = async (rounds: number) => {
+      for (let round = 0; round < rounds; round++) {
+        node.keeper.regularRound();
+        await settle();
+      }
+      return node.slots.splice(0).length;
+    };
+    assert.equal(await made(9), 3);
+    disturb(node, token);
+    assert.equal(await made(6), 6, what);
+  }
+});
+
+test("a standby that rests renames its slots with the next round after a switchover that fell between two", async () => {
+  const cluster = steadyCluster(["a", "b", "c"]);
+  const { first } = cluster;
+  const node = new Keeper(cluster, first, { receiver: { status: "streaming", latestEndLsn: null } });
+  node.gone.clear();
+  node.says(1, { token: first, role: "primary" });
+  node.says(3, { token: first, state: "streaming" });
+  node.keeper.regularRound();
+  await settle();
+  const second = cluster.failover(3, first, 3, "0/200");
+  node.says(1, { token: second, state: "streaming" });
+  node.says(3, { token: second, role: "primary" });
+  node.seen = { ...node.seen, markerToken: second };
+  node.keeper.regularRound();
+  assert.deepEqual(
+    node.slots.map(({ token }) => token),
+    [first, second],
+  );
+});
+
+test("the old primary, which says nothing any more, keeps what the rewind of it needs", () => {
+  const { cluster, first, second } = twoPromotions();
+  const node = new Keeper(cluster, second);
+  node.says(1, { token: first, role: "primary", replayLsn: null });
+  node.keeper.maintain();
+  assert.equal(node.slots[0]?.members.find(({ id }) => id === 1)?.confirmedLsn, null);
+});
+
+test("slots are named after the promotion that this node is about to make, and again after its marker when it comes to nothing", async () => {
+  const cluster = quorumCluster();
+  const { first } = cluster;
+  const node = new Keeper(cluster, first);
+  node.canCopy = false;
+  node.keeper.maintainIfPromoted();
+  cluster.begin();
+  node.keeper.maintainIfPromoted();
+  const second = cluster.promote(2, first);
+  node.keeper.maintainIfPromoted();
+  node.keeper.maintainIfPromoted();
+  await settle();
+  cluster.begin();
+  node.keeper.maintainIfPromoted();
+  assert.deepEqual(
+    node.slots.map(({ token }) => token),
+    [first, second, first],
+    "once for each change",
+  );
+});
+
+test("a node that has not made its slots yet makes them during its promotion", () => {
+  const cluster = newCluster(["a", "b", "c"]);
+  const first = cluster.failover(1, null, 2, "0/100");
+  const node = new Keeper(cluster, first);
+  cluster.begin();
+  const second = cluster.promote(2, first);
+  node.keeper.maintainIfPromoted();
+  assert.deepEqual(node.slots[0]?.token, second);
+});
+
+/** Node 2 is chosen after a primary whose slots it has; node 1 is down, node 3 a standby. */
+function chosenAfter(cluster: Cluster) {
+  const parent = cluster.state.current;
+  const node = new Keeper(cluster, parent);
+  node.gone.clear();
+  node.says(1, { role: "stopped" });
+  node.says(3, { role: "standby" });
+  node.keeper.maintainIfPromoted();
+  node.slots.length = 0;
+  cluster.begin();
+  const token = cluster.promote(2, parent);
+  node.keeper.maintainIfPromoted();
+  return { cluster, node, parent, token };
+}
+
+test("a promotion that waits for standbys shares the disk with their slots only; the rest follows once, when the server can be asked", async (context) => {
+  context.mock.timers.enable({ apis: ["setTimeout"] });
+  const { node, parent, token } = chosenAfter(quorumCluster());
+  await settle();
+  assert.deepEqual(node.copies, [{ parent, token, members: [3] }]);
+  node.seen = { reachable: false };
+  context.mock.timers.tick(1000);
+  assert.equal(node.slots.length, 0);
+  node.seen = { reachable: true, inRecovery: false, markerToken: token };
+  for (let turn = 0; turn < 3; turn++) context.mock.timers.tick(1000);
+  assert.deepEqual(
+    node.slots.map((wish) => [wish.token, wish.members.map(({ id }) => id)]),
+    [[token, [1, 3]]],
+  );
+});
+
+test("a promotion that waits for no standby has the disk to itself; their slots follow with its fork, then the rest", async (context) => {
+  context.mock.timers.enable({ apis: ["setTimeout"] });
+  const { cluster, node, parent, token } = chosenAfter(steadyCluster(["a", "b", "c"]));
+  cluster.grant();
+  node.keeper.maintainIfPromoted();
+  node.keeper.regularRound();
+  context.mock.timers.tick(cluster.state.leaseMs - 1);
+  assert.deepEqual([node.copies.length, node.slots.length], [0, 0]);
+  cluster.opened(3, "0/200");
+  node.keeper.maintainIfPromoted();
+  node.keeper.maintainIfPromoted();
+  await settle();
+  assert.deepEqual([node.copies, node.slots.length], [[{ parent, token, members: [3] }], 0]);
+  context.mock.timers.tick(1000);
+  node.keeper.regularRound();
+  assert.equal(node.slots.length, 2);
+});
+
+test("a promotion that is stuck, or comes to nothing, keeps the slots from being looked after for a lease at most", (context) => {
+  context.mock.timers.enable({ apis: ["setTimeout"] });
+  for (const isReplaced of [false, true]) {
+    const { cluster, node, parent, token } = chosenAfter(steadyCluster(["a", "b", "c"]));
+    if (isReplaced) cluster.begin();
+    node.keeper.maintainIfPromoted();
+    context.mock.timers.tick(cluster.state.leaseMs);
+    node.keeper.regularRound();
+    const named = isReplaced ? parent : token;
+    assert.deepEqual(
+      node.slots.map((wish) => wish.token),
+      [named, named],
+    );
+  }
+});
+
+test("a primary that is chosen again leaves nothing for later: members were pointed at it by the old slots", () => {
+  const cluster = newCluster(["a", "b", "c"]);
+  cluster.failover(2, null, 2, "0/100");
+  const { node, token } = chosenAfter(cluster);
+  assert.deepEqual(node.copies, []);
+  assert.deepEqual([node.slots[0]?.token, node.slots[0]?.isChosen], [token, true]);
+});
+
+test("nothing is dropped on the word of a log that is not applied to its end", () => {
+  const { cluster, second } = twoPromotions();
+  new Array(3).fill(null).forEach((_, at) => {
+    const node = new Keeper(at === 0 ? newCluster(["a"]) : cluster, { ...second, index: second.index + at });
+    node.leaving = at === 2;
+    node.keeper.maintain();
+    assert.equal(node.slots.length, 0, ["not a member yet", "its data know of a newer promotion", "leaving"][at]);
+  });
+});
+
+test("the standbys that subscribers wait for are those that are heard of as streaming in this history", async () => {
+  const { cluster, first, second } = twoPromotions();
+  const node = new Keeper(cluster, second, { inRecovery: false });
+  node.says(1, { token: second });
+  node.says(3, { token: second });
+  node.says(4, { token: first });
+  node.says(5, { token: second, state: "in recovery" });
+  node.keeper.maintain();
+  await settle();
+  assert.deepEqual(node.logical, [
+    { token: second, streaming: [1], following: false, upstreamHasFailoverSlots: false },
+  ]);
+  assert.equal(node.keeper.found.hasFailoverSlots, true);
+});
+
+test("a standby keeps its primary's failover slots, and what it has itself goes only once it follows", async () => {
+  const cluster = newCluster(["a", "b", "c"]);
+  const first = cluster.failover(1, null, 2, "0/100");
+  const node = new Keeper(cluster, first);
+  node.says(1, { token: first, role: "primary", failoverSlots: true });
+  node.keeper.maintain();
+  await settle();
+  node.seen = { ...node.seen, receiver: { status: "streaming", latestEndLsn: null } };
+  node.keeper.maintain();
+  await settle();
+  assert.deepEqual(
+    node.logical.map(({ following, upstreamHasFailoverSlots }) => [following, upstreamHasFailoverSlots]),
+    [
+      [false, true],
+      [true, true],
+    ],
+  );
+});
+
+test("what keeps slots from being made is told once, and again when it comes back", async () => {
+  const { cluster, second } = twoPromotions();
+  const node = new Keeper(cluster, second);
+  const maintain = async (problem: string | null) => {
+    node.problem = problem;
+    node.keeper.maintain();
+    await settle();
+  };
+  for (const problem of ["all slots are in use", "all slots are in use", null, "all slots are in use"]) {
+    await maintain(problem);
+  }
+  assert.equal(node.log.lines.filter((line) => line.includes("all slots are in use")).length, 2);
+});

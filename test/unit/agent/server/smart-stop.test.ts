@@ -1,0 +1,39 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate as settle } from "node:timers/promises";
+import { SmartStop } from "../../../../src/agent/server/smart-stop.js";
+import { LogLines } from "../fakes.js";
+
+test("a server that is stopping is stopped fast once no client is left, and not before", async () => {
+  const log = new LogLines();
+  let isStopping = false;
+  let clients: number | Error = 2;
+  let stops = 0;
+  const smartStop = new SmartStop({
+    log: log.logger,
+    isStopping: () => isStopping,
+    countClients: async () => {
+      if (clients instanceof Error) throw clients;
+      return clients;
+    },
+    stopFast: () => {
+      stops++;
+    },
+  });
+  const look = async () => {
+    smartStop.look();
+    await settle();
+  };
+  clients = 0;
+  await look();
+  assert.equal(stops, 0, "nobody has asked for its end");
+  isStopping = true;
+  for (const next of [2, new Error("the session is closed")]) {
+    clients = next;
+    await look();
+    assert.equal(stops, 0);
+  }
+  clients = 0;
+  await look();
+  assert.equal(stops, 1);
+});

@@ -1,0 +1,28 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { systemClock } from "../../../../src/agent/process/system-clock.js";
+import { SyncListKeeper } from "../../../../src/agent/server/sync-standbys.js";
+
+test("a proof that does not come switches to the next segment once, and again only when that failed", async () => {
+  const answers = [new Error("the connection was closed"), null];
+  let switches = 0;
+  const keeper = new SyncListKeeper(
+    {
+      setSyncList: async () => undefined,
+      writeRecord: async () => "0/100",
+      isFlushedBy: async () => false,
+      switchWal: async () => {
+        switches += 1;
+        const error = answers.shift();
+        if (error instanceof Error) throw error;
+      },
+    },
+    systemClock,
+  );
+  const list = { members: [2, 3], acks: 1 };
+  const prove = () => keeper.prove(list, () => true);
+  await assert.rejects(prove(), /was closed/);
+  assert.equal(await prove(), false);
+  assert.equal(await prove(), false);
+  assert.equal(switches, 2);
+});

@@ -1,0 +1,54 @@
+import assert from "node:assert/strict";
+import { describe, it } from "node:test";
+import {
+  type Cause,
+  clientDeadlineMs,
+  evaluate,
+  isHeld,
+  type Kind,
+  kindsOf,
+} from "../../../../bench/failover/result.js";
+import { summarize } from "../../../../bench/lib/statistics.js";
+
+const timeoutMs = 1000;
+
+function evaluated(medians: Partial<Record<Kind, number>>) {
+  const causes = Object.keys(medians) as Cause[];
+  const summaries = new Map(Object.entries(medians).map(([kind, value]) => [kind as Kind, summarize([value])]));
+  return evaluate({ rounds: 1, causes, nodes: 3, failoverTimeoutMs: timeoutMs, quorum: false }, summaries);
+}
+
+describe("bench/failover: result", () => {
+  it("holds each kind to a floor made of the bare limit of the same run", () => {
+    const bare = { barePromote: 100, bareSwitchover: 200 };
+    const kept = evaluated({ postmaster: 200, host: 1200, silent: 1200, switchover: 300, ...bare });
+    assert.equal(isHeld(kept), true);
+    assert.deepEqual(kept.floors, {
+      postmaster: { limitMs: 200, held: true },
+      host: { limitMs: 1200, held: true },
+      silent: { limitMs: 1200, held: true },
+      hung: null,
+      disk: null,
+      switchover: { limitMs: 300, held: true },
+    });
+    for (const over of [{ postmaster: 201 }, { host: 1201 }, { silent: 1201 }, { switchover: 301 }])
+      assert.equal(isHeld(evaluated({ ...over, ...bare })), false, JSON.stringify(over));
+  });
+
+  it("tells what was not measured as null, and holds it to nothing", () => {
+    const result = evaluated({ postmaster: 150, barePromote: 100 });
+    assert.equal(result.postmasterRatio, 1.5);
+    assert.deepEqual([result.hostKilledMs, result.switchoverRatio, result.floors.host], [null, null, null]);
+    assert.deepEqual(result.values, { postmaster: [150], barePromote: [100] });
+  });
+
+  it("measures the bare limits that the causes are compared with, and no others", () => {
+    assert.deepEqual(kindsOf(["silent"]), ["silent", "barePromote"]);
+    assert.deepEqual(kindsOf(["switchover"]), ["switchover", "bareSwitchover"]);
+    assert.deepEqual(kindsOf(["disk"]), []);
+  });
+
+  it("lets the client notice a silent host before any failover from it can be over", () => {
+    for (const timeout of [500, 1000, 2000, 3000, 60_000]) assert.ok(clientDeadlineMs(timeout) < timeout);
+  });
+});

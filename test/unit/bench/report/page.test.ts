@@ -1,0 +1,202 @@
+import assert from "node:assert/strict";
+import { existsSync, readFileSync } from "node:fs";
+import { describe, it } from "node:test";
+import { evaluate as evaluateFailover } from "../../../../bench/failover/result.js";
+import { evaluateSweep, flatness } from "../../../../bench/failover/sweep-result.js";
+import type { Machine } from "../../../../bench/lib/machine.js";
+import { summarize } from "../../../../bench/lib/statistics.js";
+import { type Results, report, resultNames } from "../../../../bench/report/page.js";
+import { barPlot, scaleOf } from "../../../../bench/report/plot.js";
+import type { OverheadResult } from "../../../../bench/report/throughput.js";
+import type { FootprintResult, NodeCost } from "../../../../bench/resources/footprint-result.js";
+import { isHeld } from "../../../../bench/resources/footprint-result.js";
+import { evaluate } from "../../../../bench/throughput/overhead-result.js";
+
+const machine: Machine = {
+  cores: 2,
+  cpu: "A <fast> one",
+  memoryBytes: 8 * 2 ** 30,
+  kernel: "6.1",
+  node: "20",
+  postgres: "15",
+  systemCallMicros: 0.1,
+  pageFaultMicros: 0.25,
+};
+
+function cost(agentCpuPercent: number, privateDirtyBytes: number): NodeCost {
+  const memory = { rssBytes: 60 * 2 ** 20, pssBytes: 30 * 2 ** 20, privateDirtyBytes };
+  const other = { cpuPercent: 0.1, memory };
+  return {
+    parts: {
+      agent: { cpuPercent: agentCpuPercent, memory },
+      supervisor: other,
+      sessions: other,
+      connections: { cpuPercent: 0.1, memory: null },
+    },
+    wakeupsPerSecond: 50,
+    transactionsPerSecond: 4,
+    walRecordsPerSecond: 3,
+  };
+}
+
+const small = cost(0.5, 20 * 2 ** 20);
+const footprint: FootprintResult = {
+  nodes: 3,
+  seconds: 30,
+  held: true,
+  idle: { primary: small, standby: small },
+  loaded: { primary: small, standby: small },
+  machine,
+  loadBefore: [0.1],
+};
+const slice = (perSecond: number) => ({ perSecond, cpuMicros: 100 });
+const runs = { pairs: 2, seconds: 2, clients: 2, scale: 20, fsync: "off", machine, loadBefore: [0.1] };
+const overhead: OverheadResult = {
+  ...runs,
+  floor: 0.99,
+  select: evaluate([{ stock: slice(1000), managed: slice(995), upkeepShare: 0.002 }], 0.99),
+};
+const kept = <T>(result: T) => ({ command: "bench/some.sh --json", measuredOn: "2026-01-02", result });
+
+describe("bench/report", () => {
+  it("tells each figure with its command, and leaves out what was never measured", () => {
+    const { page, plots } = report({ overhead: kept(overhead) });
+    assert.match(page, /\| pgbench -S -M prepared \| 1000 \| 995 \| \*\*0\.995\*\* \|/);
+    assert.match(page, /`bench\/some\.sh --json`, 2026-01-02; 2 cores/);
+    assert.doesNotMatch(page, /TPC-B|## Footprint/);
+    assert.deepEqual([...plots.keys()], ["overhead.svg"]);
+  });
+
+  it("tells what the bench says of two servers that are the same", () => {
+    assert.match(
+      report({ control: kept(overhead) }).page,
+      /on both sides.*\n0\.995 \(0\.995 to 0\.995\) for pgbench -S/,
+    );
+  });
+
+  it("takes no gain for a floor that is kept", () => {
+    const gains = Array.from({ length: 6 }, () => ({ stock: slice(1000), managed: slice(1040), upkeepShare: 0 }));
+    const tpcb = evaluate(gains, 0.98);
+    assert.match(report({ quorum: kept({ ...runs, floor: 0.98, tpcb }) }).page, /\*\*not shown\*\*/);
+  });
+
+  it("shows quorum mode beside stock PostgreSQL with synchronous standbys", () => {
+    const insert = evaluate([{ stock: slice(1000), managed: slice(970), upkeepShare: 0 }], 0.98);
+    const { page, plots } = report({ quorum: kept({ ...runs, floor: 0.98, insert }) });
+    assert.match(page, /\| single inserts -M prepared \| 1000 \| 970 \| \*\*0\.970\*\* \|/);
+    assert.deepEqual([...plots.keys()], ["quorum.svg"]);
+  });
+
+  it("sums what a node needs, and says whether the idle agent keeps its limits", () => {
+    const { page, plots } = report({ footprint: kept(footprint) });
+    assert.match(page, /\| agent \| 0\.50 % \| 0\.50 % \|/);
+    assert.match(plots.get("footprint.svg") ?? "", />0\.8 %</);
+    assert.equal(isHeld(footprint), true);
+    assert.equal(isHeld({ ...footprint, idle: { primary: small, standby: cost(1, 0) } }), false);
+    assert.equal(isHeld({ ...footprint, idle: { primary: cost(0.5, 25 * 2 ** 20), standby: small } }), false);
+  });
+
+  it("shows how long each cause of a failover keeps clients from writing", () => {
+    const failover = { failoverTimeoutMs: 2000, values: { postmaster: [200, 300, 210], other: [5] }, load: [0.5] };
+    const { page, plots } = report({ failover: kept(failover) });
+    assert.match(page, /\| postmaster killed \| 210 ms \| 200 to 300 ms \| 3 \|/);
+    assert.match(plots.get("failover.svg") ?? "", />5 ms</);
+  });
+
+  it("tells how much of the processors the host withheld, where a result has that", () => {
+    const failover = { failoverTimeoutMs: 2000, values: { postmaster: [200] }, load: [0.5] };
+    assert.doesNotMatch(report({ failover: kept(failover), overhead: kept(overhead) }).page, /steal time/);
+    const { page } = report({
+      failover: kept({ ...failover, stealPercent: 8 }),
+      overhead: kept({ ...overhead, machine: { ...machine, stealPercent: 0.5 } }),
+    });
+    assert.match(page, /steal time 8\.0 %/);
+    assert.match(page, /steal time 0\.5 %/);
+  });
+
+  it("shows failovers by size and by timeout", () => {
+    const at = (nodes: number, failoverTimeoutMs: number, postmaster: number, host: number) =>
+      evaluateFailover(
+        { rounds: 1, causes: ["postmaster", "host"], nodes, failoverTimeoutMs, quorum: false },
+        new Map([
+          ["postmaster", summarize([postmaster])],
+          ["host", summarize([host])],
+          ["barePromote", summarize([150])],
+        ]),
+      );
+    const points = [at(3, 3000, 200, 3200), at(9, 3000, 250, 3400), at(3, 500, 210, 700)];
+    const sweep = { ...evaluateSweep(points), machine, loadBefore: [0.1] };
+    const { page, plots } = report({ sweep: kept(sweep) });
+    assert.match(page, /\| 9 nodes \| 3000 ms \| 150 ms \| 250 ms \| 3400 ms \|/);
+    assert.match(page, /differ by a factor of 1\.25/);
+    assert.match(plots.get("failover-nodes.svg") ?? "", /9 nodes/);
+    assert.match(plots.get("failover-timeouts.svg") ?? "", />500 ms<.*>3000 ms</s);
+  });
+
+  it("shows sizes on shares of a processor without the floors that are meant for whole ones", () => {
+    const points = [1000, 1100].map((postmaster, at) =>
+      evaluateFailover(
+        { rounds: 1, causes: ["postmaster"], nodes: 3 + 6 * at, failoverTimeoutMs: 3000, quorum: false },
+        new Map([
+          ["postmaster", summarize([postmaster])],
+          ["barePromote", summarize([400])],
+        ]),
+      ),
+    );
+    const { page, plots } = report({
+      sizes: kept({ share: 0.2, points, flat: flatness(points), machine, loadBefore: [0.1] }),
+    });
+    assert.match(page, /\| 9 nodes \| 1100 ms \| 1100 to 1100 \| 400 ms \| 2\.75 x \|\n/);
+    assert.match(page, /differ by a factor of 1\.1/);
+    assert.match(plots.get("failover-sizes.svg") ?? "", /9 nodes/);
+  });
+
+  it("puts Patroni beside pg_replica, with what was set", () => {
+    const run = (name: string, settings: string, host: number) => ({ name, settings, values: { host: [host] } });
+    const runs = [run("pg_replica", "failover_timeout_ms 2000", 2100), run("Patroni, fastest", "ttl 20", 20_400)];
+    const { page, plots } = report({
+      patroni: kept({ rounds: 1, patroni: "patroni 3", runs, machine, loadBefore: [0.1] }),
+    });
+    assert.match(page, /\| settings \| failover_timeout_ms 2000 \| ttl 20 \|\n\| postmaster killed \| {2}\| {2}\|/);
+    assert.match(page, /\| host killed \| 2100 ms \| 20400 ms \|/);
+    assert.deepEqual([...plots.keys()], ["failover-patroni.svg"]);
+  });
+
+  it("tells what long runs have shown, and what grows", () => {
+    const trend = { median: 21.5, max: 22, perHour: 1, rise: 0.5, mayRise: 2, flat: true };
+    const finding = { ...trend, phase: "idle", node: "a", measure: "agentPrivateMb" } as const;
+    const standbys = [
+      { ...finding, node: "b", rise: -0.1 },
+      { ...finding, node: "c", rise: 3, flat: false },
+    ];
+    const hours = { minutes: 120, rate: 200, primary: "a", interruptions: 0, flat: false, machine, loadBefore: [0.1] };
+    const soak = report({ soak: kept({ ...hours, findings: [finding, ...standbys] }) }).page;
+    assert.match(
+      soak,
+      /\| agent: private memory, MB \| 21\.5 \(\+0\.5\) \| 21\.5 \(\+3\) \| {2}\| {2}\| \*\*grows\*\* \|/,
+    );
+    const quiet = { minutes: 30, failoverTimeoutMs: 1000, clients: 4, failovers: 0, leastLeaseMs: 700, tps: 900 };
+    const saturated = report({ saturated: kept({ ...quiet, held: true, machine, loadBefore: [0.1] }) }).page;
+    assert.match(saturated, /\*\*0 failovers\*\*, and the lease never had less than 700 ms left/);
+  });
+
+  it("draws around all values on round numbers, and escapes what it writes", () => {
+    assert.deepEqual(scaleOf([0, 7.2]), { from: 0, to: 8, step: 1 });
+    const { from, to, step } = scaleOf([0.971, 1.013]);
+    assert.deepEqual(
+      [from, to, step].map((one) => Number(one.toFixed(3))),
+      [0.97, 1.02, 0.01],
+    );
+    assert.match(barPlot("a < b", [{ label: "x", value: 0, text: "0" }]), /<title>a &lt; b<\/title>/);
+  });
+
+  it("has written docs/reference/performance.md from the results that are kept", () => {
+    const found = resultNames.flatMap((name) => {
+      const file = `bench/results/${name}.json`;
+      return existsSync(file) ? [[name, JSON.parse(readFileSync(file, "utf8")) as unknown]] : [];
+    });
+    const { page, plots } = report(Object.fromEntries(found) as Results);
+    assert.equal(readFileSync("docs/reference/performance.md", "utf8"), page, "run bench/report.sh");
+    for (const [name, plot] of plots) assert.equal(readFileSync(`docs/images/${name}`, "utf8"), plot, name);
+  });
+});

@@ -1,0 +1,37 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { describeLosses, refuseOthers, type Survivor } from "../../../../src/cli/manage/survivors.js";
+import { quorumCluster } from "../../control/fixtures.js";
+import { primaryView } from "../../http/fake-view.js";
+
+const { state } = quorumCluster();
+const [, own, other] = state.members;
+assert(own !== undefined && other !== undefined);
+
+function survivor(clusterId: string | null, receiveLsn = "0/9000"): Survivor {
+  const view = primaryView();
+  const { systemIdentifier } = state;
+  return {
+    member: other as Survivor["member"],
+    view: { ...view, clusterId, systemIdentifier, self: { ...view.self, receiveLsn } },
+  };
+}
+
+test("a survivor that was made a cluster already is the only one, however few answer", () => {
+  const voters = [1, 2, 3, 4, 5];
+  assert.throws(
+    () => refuseOthers(state, voters, [survivor("next")]),
+    /c is alive in cluster next, which was made of this one's data: another one would be a second primary/,
+  );
+  refuseOthers(state, voters, [survivor(state.clusterId)]);
+  refuseOthers(state, voters, [survivor(null)]);
+});
+
+test("an operator is told what may be lost, and who may have more", () => {
+  const control = { minRecoveryPoint: "0/8000", checkpointLsn: "0/7000" };
+  assert.deepEqual(describeLosses(state, own, control, [survivor(state.clusterId), { member: other, view: null }]), [
+    "Quorum mode was on: commits were acknowledged that 2 of 3 nodes had. Some may be on a, c only.",
+    "c is alive and has WAL up to 0/9000, b up to 0/8000 at least: if it has more, make the new cluster of that one.",
+    "c is alive: if it has more, make the new cluster of that one.",
+  ]);
+});

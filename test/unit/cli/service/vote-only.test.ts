@@ -1,0 +1,192 @@
+// The process beside `prepare`: it never outlives it, and never holds it up.
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { keepForStandIn } from "../../../../src/agent/process/vote-only-config.js";
+import { freePorts } from "../../../../src/cli/demo/free-ports.js";
+import { StandIn, voteWhileMissed } from "../../../../src/cli/service/vote-only.js";
+import { witnessConfig } from "../../../../src/cli/service/witness.js";
+import { encodeState } from "../../../../src/control/index.js";
+import { formatStateDir, openRaftStorage } from "../../../../src/storage/index.js";
+import { until } from "../../agent/fakes.js";
+import { newCluster } from "../../control/fixtures.js";
+import { votersOf } from "../../raft/network.js";
+
+interface Run {
+  readonly directory: string;
+  readonly standIn: StandIn;
+  readonly warnings: string[];
+  /** What each process has written down: its pid. */
+  readonly pids: () => number[];
+}
+
+/** `script` runs in place of pg_replica, with "stand-in" and the directory as arguments. */
+function start(t: TestContext, script: string): Run {
+  const directory = mkdtempSync(join(tmpdir(), "pgr-"));
+  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  const warnings: string[] = [];
+  const note = `require("fs").appendFileSync(process.argv[2] + "/pids", process.pid + "\\n");`;
+  const program = [process.execPath, "-e", `${note}${script}`];
+  const standIn = new StandIn({ stateDir: directory, program, warn: (text) => warnings.push(text) });
+  const pids = () => {
+    const file = join(directory, "pids");
+    return existsSync(file) ? readFileSync(file, "utf8").trim().split("\n").map(Number) : [];
+  };
+  return { directory, standIn, warnings, pids };
+}
+
+const main = fileURLToPath(new URL("../../../../src/cli/main.js", import.meta.url));
+
+const isGone = (pid: number) => !existsSync(`/proc/${pid}`);
+
+test("it is gone when end() is done, also when it does not listen", async (t) => {
+  for (const script of [
+    "setInterval(() => {}, 1000)",
+    'process.on("SIGTERM", () => {}); setInterval(() => {}, 1000)',
+  ]) {
+    const { standIn, warnings, pids } = start(t, script);
+    await until(() => pids().length === 1, "it runs");
+    await standIn.end();
+    assert.deepEqual([pids().map(isGone), warnings], [[true], []]);
+  }
+});
+
+test("it is told how far the copy is, and the one after it too", async (t) => {
+  const script = `process.stdin.once("data", (text) => {
+    require("fs").appendFileSync(process.argv[2] + "/told", String(text));
+    process.exit(1);
+  });`;
+  const { standIn, directory } = start(t, script);
+  const told = () => (existsSync(join(directory, "told")) ? readFileSync(join(directory, "told"), "utf8") : "");
+  standIn.tell({ doneBytes: 429, totalBytes: 1000 });
+  standIn.tell({ doneBytes: 421, totalBytes: 1000 });
+  await until(() => told() === "42\n42\n", "both to be told once");
+  await standIn.end();
+});
+
+test("it is told of a reload", async (t) => {
+  const script = `const say = (text) => require("fs").appendFileSync(process.argv[2] + "/said", text);
+    process.on("SIGHUP", () => say("reloaded")); setInterval(() => {}, 1000); say("runs ");`;
+  const { standIn, directory } = start(t, script);
+  const said = () => (existsSync(join(directory, "said")) ? readFileSync(join(directory, "said"), "utf8") : "");
+  await until(() => said() === "runs ", "it runs");
+  process.emit("SIGHUP", "SIGHUP");
+  await until(() => said() === "runs reloaded", "the reload");
+  await standIn.end();
+});
+
+test("one that fails is started again, and one that can never run is not", async (t) => {
+  const failing = start(t, "process.exit(1)");
+  await until(() => failing.pids().length === 2, "a second attempt");
+  assert.match(
+    failing.warnings[0] ?? "",
+    /^the agent that votes while the server is down has ended with 1; trying again/,
+  );
+  await failing.standIn.end();
+  const refusing = start(t, "process.exit(2)");
+  await until(() => refusing.pids().length === 1 && refusing.pids().every(isGone), "it to end");
+  await refusing.standIn.end();
+  assert.deepEqual(refusing.warnings, []);
+});
+
+test("one that votes before a start does so until it ends or its time is over, and is not started again", async (t) => {
+  const stateDir = mkdtempSync(join(tmpdir(), "pgr-"));
+  t.after(() => rmSync(stateDir, { recursive: true, force: true }));
+  const vote = async (script: string, failedAgoMs: number) => {
+    const note = 'require("fs").appendFileSync(process.argv[2] + "/runs", process.argv.slice(3) + "\\n");';
+    const program = [process.execPath, "-e", `${note}${script}`];
+    await voteWhileMissed({ stateDir, program, warn: (text) => assert.fail(text) }, failedAgoMs);
+  };
+  await vote("process.exit(0)", 0);
+  await vote("process.exit(1)", 0);
+  await vote("process.exit(0)", 20_000);
+  assert.equal(readFileSync(join(stateDir, "runs"), "utf8"), "--while-missed\n".repeat(2));
+});
+
+test("a program that can not be started costs a warning", async () => {
+  const program = ["/no/such/program"];
+  const warnings: string[] = [];
+  await new StandIn({ stateDir: "/", program, warn: () => assert.fail("it was ended before") }).end();
+  const standIn = new StandIn({ stateDir: "/", program, warn: (text) => warnings.push(text) });
+  await until(() => warnings.length === 1, "the warning");
+  assert.match(warnings[0] ?? "", /can not be started: .*ENOENT/);
+  await standIn.end();
+});
+
+test("its input ends with the process that started it, whatever ends that", async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), "pgr-"));
+  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  const file = join(directory, "pid");
+  const script = `require("fs").writeFileSync(${JSON.stringify(file)}, String(process.pid));
+    process.stdin.on("end", () => process.exit(0)).resume(); setInterval(() => {}, 1000);`;
+  const module = new URL("../../../../src/cli/service/vote-only.js", import.meta.url).href;
+  const parent = spawn(process.execPath, [
+    "--input-type=module",
+    "-e",
+    `const { StandIn } = await import(${JSON.stringify(module)});
+     new StandIn({ stateDir: "/", program: [process.execPath, "-e", ${JSON.stringify(script)}], warn: () => {} });`,
+  ]);
+  t.after(() => parent.kill("SIGKILL"));
+  await until(() => existsSync(file) && readFileSync(file, "utf8") !== "", "it runs");
+  const pid = Number(readFileSync(file, "utf8"));
+  const exit = once(parent, "exit");
+  parent.kill("SIGKILL");
+  await exit;
+  await until(() => isGone(pid), "it to end");
+});
+
+test("nobody votes for a node without a configuration, or that is no member; it is said once", async (t) => {
+  const stateDir = mkdtempSync(join(tmpdir(), "pgr-"));
+  t.after(() => rmSync(stateDir, { recursive: true, force: true }));
+  const run = async () => {
+    const child = spawn(process.execPath, [main, "stand-in", stateDir], { stdio: ["pipe", "ignore", "pipe"] });
+    let said = "";
+    child.stderr.on("data", (data: Buffer) => {
+      said += data.toString();
+    });
+    const [code] = await once(child, "close");
+    return `${code}: ${said}`;
+  };
+  assert.match(
+    await run(),
+    /^2: pg_replica: warning: this node does not vote while its server is down: .*rejoin\.agent can not/,
+  );
+  const flags = { nodeId: "b", peers: "a=h1:7400,b=h2:7400", raftPort: 7400, httpPort: 0, listenAddresses: "*" };
+  await keepForStandIn(witnessConfig({ ...flags, stateDir, logLevel: "info", maximumLagOnFailover: 1 }));
+  assert.match(await run(), /^2: .* belongs to no member of a cluster\n$/);
+});
+
+test("members that have all moved at once find each other by pg_replica.peers", async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), "pgr-"));
+  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  const { state } = newCluster();
+  // As the log has them: nobody is there any more.
+  const members = state.members.map((member) => ({ ...member, address: "127.0.0.1:1" }));
+  const data = encodeState({ ...state, members });
+  const ports = await freePorts(members.length);
+  const peers = members.map(({ name }, at) => `${name}=127.0.0.1:${ports[at]}`).join(",");
+  let said = "";
+  for (const [at, { id, name, incarnation }] of members.entries()) {
+    const stateDir = join(directory, name);
+    const identity = { nodeName: name, incarnation, clusterId: state.clusterId, systemIdentifier: "", raftId: id };
+    await formatStateDir(stateDir, { format: 1, ...identity });
+    const storage = await openRaftStorage(stateDir);
+    const snapshot = { index: 9, term: 1, config: votersOf(1, 2, 3), data };
+    await storage.persist({ snapshot, hardState: { term: 1, vote: 0, commit: 9 }, entries: [], mustSync: true });
+    await storage.close();
+    const flags = { nodeId: name, peers, raftPort: ports[at] ?? 0, httpPort: 0, listenAddresses: "127.0.0.1" };
+    await keepForStandIn(witnessConfig({ ...flags, stateDir, logLevel: "info", maximumLagOnFailover: 1 }));
+    const child = spawn(process.execPath, [main, "stand-in", stateDir], { stdio: ["pipe", "ignore", "pipe"] });
+    t.after(() => child.kill("SIGKILL"));
+    child.stderr.on("data", (text: Buffer) => {
+      said += text.toString();
+    });
+  }
+  // Three programs are started for it.
+  await until(() => /is the Raft leader of term/.test(said), "a leader", 60_000);
+});

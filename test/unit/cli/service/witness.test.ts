@@ -1,0 +1,42 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { CliError } from "../../../../src/cli/errors.js";
+import { type WitnessFlags, witnessConfig } from "../../../../src/cli/service/witness.js";
+
+const flags: WitnessFlags = {
+  stateDir: "/var/lib/w",
+  nodeId: "w",
+  peers: "a=10.0.0.1:7400,w=10.0.0.3:7400",
+  raftPort: 7400,
+  httpPort: 0,
+  listenAddresses: "*",
+  logLevel: "info",
+  maximumLagOnFailover: 1024,
+};
+
+test("a witness never makes a cluster, and is what it says", () => {
+  const config = witnessConfig(flags);
+  assert.deepEqual([config.kind, config.bootstrap, config.advertiseDsn], ["witness", false, ""]);
+  assert.equal(config.stateDir, "/var/lib/w");
+});
+
+test("options of a witness that can not work are refused with what to do", () => {
+  const refusal = (change: Partial<WitnessFlags>) => {
+    try {
+      witnessConfig({ ...flags, ...change });
+    } catch (error) {
+      const { exitCode, message, hint } = error as CliError;
+      return `${exitCode}: ${message}. ${hint}`;
+    }
+    return "accepted";
+  };
+  assert.equal(
+    refusal({ peers: "a=10.0.0.1:7400" }),
+    "2: --peers does not name w itself, so the other nodes would not know where to reach it. Add w=HOST:7400 to it.",
+  );
+  assert.equal(
+    refusal({ peers: "w=10.0.0.1:7400" }),
+    "2: --peers names no data node. Name the nodes of the cluster: a=HOST:7400,...",
+  );
+  assert.equal(refusal({ logLevel: "loud" }), '2: "loud" is no log level. Use one of: debug, info, warning, error.');
+});

@@ -1,0 +1,30 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ownPaths } from "../../../../src/cli/setup/copied-paths.js";
+
+const own = {
+  data_directory: "/data/b",
+  hba_file: "/data/b/pg_hba.conf",
+  ident_file: "/data/b/pg_ident.conf",
+  certificates: [
+    { name: "ssl_cert_file", file: "server.crt" },
+    { name: "ssl_ca_file", file: "" },
+  ],
+};
+const there = new Set(["/etc/pg/hba", "/data/a/PG_VERSION", "/data/a/pg_hba.conf", "/data/b/server.crt"]);
+const look = (change: Partial<typeof own>) => ownPaths("/data/b", { ...own, ...change }, (path) => there.has(path));
+
+test("a copy keeps the paths that lead to its own files, or to files that are there for it", () => {
+  assert.deepEqual(look({ hba_file: "/etc/pg/hba" }), { changes: {}, missing: [] });
+});
+
+test("a copy gets its own files in place of its primary's, whether those are within reach or not", () => {
+  const elsewhere = { data_directory: "/data/a", hba_file: "/data/a/pg_hba.conf", ident_file: "/far/away.conf" };
+  const changes = { data_directory: "/data/b", hba_file: "/data/b/pg_hba.conf", ident_file: "/data/b/away.conf" };
+  assert.deepEqual(look(elsewhere), { changes, missing: [] });
+});
+
+test("a certificate that is not there is named", () => {
+  const key = { name: "ssl_key_file", file: "/far/key" };
+  assert.deepEqual(look({ certificates: [...own.certificates, key] }).missing, [key]);
+});

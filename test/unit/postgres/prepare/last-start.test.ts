@@ -1,0 +1,29 @@
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { copyFileSync, mkdirSync, mkdtempSync, rmSync, utimesSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { failedStartAgoMs, noteStart } from "../../../../src/postgres/prepare/last-start.js";
+
+test("a start that failed before the clock was set back was a moment ago: the next one waits no longer for it", (t) => {
+  const pgdata = mkdtempSync(join(tmpdir(), "pg_replica_start_"));
+  t.after(() => rmSync(pgdata, { recursive: true }));
+  mkdirSync(join(pgdata, "global"));
+  writeFileSync(join(pgdata, "global", "pg_control"), "");
+  assert.equal(failedStartAgoMs(pgdata, pgdata), null);
+  noteStart(pgdata, pgdata);
+  const later = Date.now() / 1000 + 3600;
+  utimesSync(join(pgdata, "last-start"), later, later);
+  assert.equal(failedStartAgoMs(pgdata, pgdata), 0);
+  utimesSync(join(pgdata, "global", "pg_control"), later, later);
+  assert.equal(failedStartAgoMs(pgdata, pgdata), null, "it came up");
+  const program = join(pgdata, "postgres");
+  copyFileSync("/bin/cat", program);
+  const server = spawn(program, { cwd: pgdata });
+  t.after(() => server.kill());
+  writeFileSync(join(pgdata, "postmaster.pid"), `${server.pid}\n${pgdata}\n`);
+  noteStart(pgdata, pgdata);
+  rmSync(join(pgdata, "postmaster.pid"));
+  assert.equal(failedStartAgoMs(pgdata, pgdata), null, "it ran already");
+});
