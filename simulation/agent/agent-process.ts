@@ -34,19 +34,19 @@ export class AgentProcess extends Process implements ClusterAgent {
   #lastError = "";
 
   get state(): ControlState {
-    return this.agent.parts?.state() ?? emptyControlState();
+    return this.agent.components?.state() ?? emptyControlState();
   }
 
   get lastAction(): string {
-    return this.agent.parts?.executor.action ?? "starting";
+    return this.agent.components?.reconciler.action ?? "starting";
   }
 
   get leader(): ClusterAgent["leader"] {
-    return this.agent.parts?.leader ?? { waitingFor: "" };
+    return this.agent.components?.leader ?? { waitingFor: "" };
   }
 
   get isLeaseLive(): boolean {
-    return this.agent.parts?.lease.live ?? false;
+    return this.agent.components?.lease.live ?? false;
   }
 
   /** Delivers what the supervisor or `prepare` would tell this process about the server. */
@@ -88,7 +88,7 @@ export class AgentProcess extends Process implements ClusterAgent {
   }
 
   #propose(command: CommandBody): void {
-    this.later(0, command.type, () => void this.agent.parts?.submit(command));
+    this.later(0, command.type, () => void this.agent.components?.submit(command));
   }
 
   #command(name: string, args: Args): void {

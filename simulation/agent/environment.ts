@@ -49,8 +49,8 @@ export function modelSupervisor(process: Process, log: Environment["link"]["log"
       }),
     expire: () => change("expire the word", () => host.expireWord()),
     // Modelled clients do not wait for connections, and the modelled operator needs no permission to repair.
-    holdArrivals: () => undefined,
-    admitArrivals: () => undefined,
+    holdConnections: () => undefined,
+    admitConnections: () => undefined,
     allowRepair: () => undefined,
     stopServer: (mode) => void process.askSupervisor("stop", () => process.hasPostmaster && host.stop(mode)),
   };

@@ -170,7 +170,7 @@ export class AgentLayer extends ClusterLayer implements AgentRunner {
   }
 
   driverOf({ id }: Machine): ReturnType<AgentRunner["driverOf"]> {
-    return this.cluster.processes[id]?.agent.parts?.driver;
+    return this.cluster.processes[id]?.agent.components?.driver;
   }
 
   /** Agents talk over TCP, so messages can be lost with a connection but never overtake each other. */
@@ -188,13 +188,13 @@ export class AgentLayer extends ClusterLayer implements AgentRunner {
 
   inspect({ id }: Machine): void {
     const process = this.cluster.processes[id];
-    const parts = process?.agent.parts;
-    if (!parts) return;
+    const components = process?.agent.components;
+    if (!components) return;
     const { machine: node, host, world } = process;
-    if (node.core === null) this.#attach(node, parts.driver.core);
+    if (node.core === null) this.#attach(node, components.driver.core);
     world.observe(node);
     this.#noteApplied(node);
-    const { pledgedFor } = parts.executor.pledger;
+    const { pledgedFor } = components.reconciler.pledger;
     if (pledgedFor !== null && pledgedFor !== this.#pledges[id]) {
       this.#pledges[id] = pledgedFor;
       this.cluster.checker.reported(host, pledgedFor);
@@ -204,7 +204,7 @@ export class AgentLayer extends ClusterLayer implements AgentRunner {
         "reports a pledge that it has not recorded",
       );
     }
-    const wait = parts.executor.promotionWait;
+    const wait = components.reconciler.promotionWait;
     process.promotionWait = wait && { ...wait, sinceMs: process.promotionWait?.sinceMs ?? world.nowMs };
   }
 
@@ -274,7 +274,7 @@ export class AgentLayer extends ClusterLayer implements AgentRunner {
     this.#servedAtMs = world.nowMs;
     this.clients.repair(process);
     process.later(0, "resume", async () => {
-      const outcome = await process.agent.parts?.submit({ type: "pause", paused: false });
+      const outcome = await process.agent.components?.submit({ type: "pause", paused: false });
       if (outcome?.ok) world.acknowledged(process.machine, process.machine.applied);
     });
   }
@@ -289,7 +289,7 @@ export class AgentLayer extends ClusterLayer implements AgentRunner {
     for (const { id, kind } of truth.members) {
       const { announcedRole } = this.#host(id);
       const role = currentHolder(truth) === id ? "primary" : "standby";
-      const shown = processes[id]?.agent.parts?.view().self.role;
+      const shown = processes[id]?.agent.components?.view().self.role;
       if (kind === "witness" || (shown === role && announcedRole === role)) continue;
       return `node ${id} is a ${role}, but shows "${shown}" and last announced "${announcedRole}"`;
     }

@@ -79,7 +79,7 @@ export const agent: readonly Mutant[] = [
     "7",
     "The server is promoted before the promotion is on disk.",
     "src/agent/failover/promote.js",
-    { "await this.#parts.record.savePromotion": "void this.#parts.record.savePromotion" },
+    { "await this.#components.record.savePromotion": "void this.#components.record.savePromotion" },
   ),
   bug(
     "agent-marker-not-awaited",
@@ -96,7 +96,7 @@ export const agent: readonly Mutant[] = [
     "3a",
     "In quorum mode the switch point is never proposed, so no standby follows.",
     "src/agent/failover/promote.js",
-    { 'await this.#parts.executor.propose({ type: "marked", token, ...fork });': "" },
+    { 'await this.#components.reconciler.propose({ type: "marked", token, ...fork });': "" },
     quorum,
   ),
   bug(
@@ -146,7 +146,7 @@ export const agent: readonly Mutant[] = [
     "5",
     "A replaced primary is fenced but not stopped.",
     "src/agent/failover/reconciler.js",
-    { "return this.#departure.demote();": "return;" },
+    { "return this.#shutdown.demote();": "return;" },
     contested,
   ),
   bug(

@@ -7,13 +7,13 @@ import { agentVersion } from "./api/view.js";
 import type { CommandContext } from "./commands/context.js";
 import { changingCommands, handleCommand } from "./commands/dispatch.js";
 import { isPrimaryHealthy, isPrimaryStranded } from "./commands/primary-health.js";
-import { type Owner, Parts, type PersistedState } from "./components.js";
+import { Components, type Owner, type PersistedState } from "./components.js";
 import { ChangedSettings } from "./config/changed-settings.js";
-import { untilInformed } from "./consensus/startup-wait.js";
+import { waitForStartup } from "./consensus/startup-wait.js";
 import type { AgentHandle, Environment } from "./environment.js";
 import { CommandError, describeError } from "./errors.js";
 import { heedRejoinNote } from "./failover/rejoin-note.js";
-import { outliveServer } from "./failover/server-exit.js";
+import { handleServerExit } from "./failover/server-exit.js";
 import { establishIdentity, founderId, type Identity, requireReadableDsn } from "./membership/bootstrap.js";
 import { Invitation, type Invited } from "./membership/invitation.js";
 import { askMember } from "./peers/rpc.js";
@@ -38,7 +38,7 @@ export class Agent implements Owner {
   readonly #env: Environment;
   readonly #invitation = new Invitation();
   #config: AgentConfig;
-  #parts: Parts | null = null;
+  #components: Components | null = null;
   #lock: { readonly wanted: boolean } | null = null;
   #stopping = false;
   #ending = false;
@@ -59,8 +59,8 @@ export class Agent implements Owner {
   readonly config = (): AgentConfig => this.#config;
 
   /** Null until the node has joined its cluster. */
-  get parts(): Parts | null {
-    return this.#parts;
+  get components(): Components | null {
+    return this.#components;
   }
 
   get isEnding(): boolean {
@@ -81,21 +81,21 @@ export class Agent implements Owner {
     const ownMarker = () => this.#ownMarker();
     const identity = await establishIdentity({ env, config, log: this.log, ownMarker, invitation: this.#invitation });
     if (this.hasServer) await this.changed.resume(env.store, () => env.postmaster.runId());
-    const parts = new Parts(this, env, await this.#readPersistedState(identity));
-    await parts.transport.start();
-    parts.peerStatus.listening();
-    parts.connectPeers(identity.knownPeers);
-    await env.endpoints?.open(parts.periodic);
-    this.#parts = parts;
-    this.#keepForStandIn();
+    const components = new Components(this, env, await this.#readPersistedState(identity));
+    await components.transport.start();
+    components.peerStatus.listening();
+    components.connectPeers(identity.knownPeers);
+    await env.endpoints?.open(components.periodic);
+    this.#components = components;
+    this.#saveVoteOnlyConfig();
     const task = config.standsInFor === undefined ? "" : `, and votes until the ${config.standsInFor} is done`;
     this.log.info(
       `agent ${agentVersion} of node ${config.nodeId} (member ${identity.meta.raftId}) is up on port ${config.raftPort}${task}`,
     );
-    parts.start();
-    if (identity.meta.raftId === founderId && parts.state().members.length === 0) parts.driver.campaign();
+    components.start();
+    if (identity.meta.raftId === founderId && components.state().members.length === 0) components.driver.campaign();
     // The server may have exited while this agent was starting.
-    if (this.#ending) this.#outlive(parts);
+    if (this.#ending) this.#outlive(components);
   }
 
   /** Waits until the server is readable. Needed only before bootstrapping a cluster. */
@@ -130,8 +130,8 @@ export class Agent implements Owner {
     const config = this.#withReadableDsn(given);
     this.#config = config;
     this.log.level = config.logLevel;
-    if (this.changed.note(config)) this.#parts?.members.keepSettings();
-    if (this.#parts === null && JSON.stringify(config.peers) !== JSON.stringify(before.peers)) {
+    if (this.changed.note(config)) this.#components?.members.keepSettings();
+    if (this.#components === null && JSON.stringify(config.peers) !== JSON.stringify(before.peers)) {
       this.log.info("pg_replica.peers changed before this node has found its cluster: starting this agent again");
       this.terminate();
     }
@@ -144,11 +144,11 @@ export class Agent implements Owner {
       this.terminate();
     }
     this.filesMayHaveChanged();
-    if (this.#parts !== null) this.#keepForStandIn();
+    if (this.#components !== null) this.#saveVoteOnlyConfig();
   }
 
   /** Whoever votes for this node when its server is down has no other way to know. */
-  #keepForStandIn(): void {
+  #saveVoteOnlyConfig(): void {
     if (!this.hasServer) return;
     this.#keeping = this.#keeping
       .then(() => this.#env.store.saveVoteOnlyConfig(this.#config))
@@ -169,11 +169,11 @@ export class Agent implements Owner {
 
   filesMayHaveChanged(): void {
     this.#env.endpoints?.reloadCredentials();
-    this.#parts?.readiness.reloaded();
+    this.#components?.readiness.reloaded();
   }
 
   get isMissed(): boolean {
-    return this.#parts?.isMissed(0) ?? false;
+    return this.#components?.isMissed(0) ?? false;
   }
 
   /** The server stops in good order; this agent goes on until it is gone, to hand over. */
@@ -200,22 +200,22 @@ export class Agent implements Owner {
   postmasterGone(): void {
     if (this.#ending) return;
     this.#ending = true;
-    if (this.#parts === null) void this.#endUnlessStarted();
-    else this.#outlive(this.#parts);
+    if (this.#components === null) void this.#endUnlessStarted();
+    else this.#outlive(this.#components);
   }
 
   /** The agent before this one has already left its place to it: who ended now would leave this node without a vote. */
   async #endUnlessStarted(): Promise<void> {
-    await waitUntil(this.#env.clock, () => this.#parts !== null || this.#lock?.wanted === true, lockWaitMs);
-    if (this.#parts === null) this.#end(0, null);
+    await waitUntil(this.#env.clock, () => this.#components !== null || this.#lock?.wanted === true, lockWaitMs);
+    if (this.#components === null) this.#end(0, null);
   }
 
-  #outlive(parts: Parts): void {
-    parts.executor.serverDied();
-    if (parts.lease.token !== null) parts.tenureEnd.ended(parts.lease.token, null);
-    parts.noteRole();
-    outliveServer({
-      parts,
+  #outlive(components: Components): void {
+    components.reconciler.serverDied();
+    if (components.lease.token !== null) components.exitNotice.ended(components.lease.token, null);
+    components.noteRole();
+    handleServerExit({
+      components,
       lock: this.#lock,
       wasStopping: () => this.#stopping,
       backendsGone: () => this.#backendsGone,
@@ -241,7 +241,7 @@ export class Agent implements Owner {
   #end(code: 0 | 1, problem: string | null): void {
     this.#ending = true;
     if (problem !== null) this.log.error(problem);
-    this.#parts?.periodic.clear();
+    this.#components?.periodic.clear();
     this.#env.exit(code);
   }
 
@@ -249,7 +249,7 @@ export class Agent implements Owner {
   superseded(text: string): void {
     if (this.#ending) return;
     this.#ending = true;
-    this.#parts?.lease.forget();
+    this.#components?.lease.forget();
     this.#env.store.markSuperseded(text).then(
       () => this.#end(1, `${text}: this node does not go on`),
       (error: unknown) => this.#end(1, `${text}, and that could not be recorded: ${describeError(error)}`),
@@ -258,54 +258,59 @@ export class Agent implements Owner {
 
   async command(command: string, args: Readonly<Record<string, unknown>>): Promise<unknown> {
     if (command === "join") return this.#invitation.answer(this.#env.clock, args, () => this.#invited());
-    const parts = this.#parts;
-    if (parts === null) {
+    const components = this.#components;
+    if (components === null) {
       throw new CommandError(
         "starting",
         "this node has not joined its cluster yet",
         "See the server's log for what it waits for.",
       );
     }
-    if (changingCommands.has(command)) await untilInformed(parts);
+    if (changingCommands.has(command)) await waitForStartup(components);
     const context: CommandContext = {
-      clock: parts.clock,
+      clock: components.clock,
       view: () => this.view(),
-      state: () => parts.driver.state,
-      primaryHealthy: () => isPrimaryHealthy(parts),
+      state: () => components.driver.state,
+      primaryHealthy: () => isPrimaryHealthy(components),
       primaryStranded: () =>
         isPrimaryStranded(
-          parts.clock,
-          () => isStranded({ state: parts.driver.state, gossip: parts.peerStatus.gossip, now: this.#env.clock.now() }),
-          parts.leaseMs(),
+          components.clock,
+          () =>
+            isStranded({
+              state: components.driver.state,
+              gossip: components.peerStatus.gossip,
+              now: this.#env.clock.now(),
+            }),
+          components.leaseMs(),
         ),
-      submit: (body) => parts.submitter.submit(body),
-      voters: () => parts.driver.status().config.voters,
-      isAlive: (id) => parts.peerStatus.mayLive(id),
-      selfId: parts.selfId,
-      rejoining: () => parts.executor.rejoining,
-      whyNotCopyable: (source) => parts.executor.whyNotCopyable(source),
+      submit: (body) => components.proposer.submit(body),
+      voters: () => components.driver.status().config.voters,
+      isAlive: (id) => components.peerStatus.mayLive(id),
+      selfId: components.selfId,
+      rejoining: () => components.reconciler.rejoining,
+      whyNotCopyable: (source) => components.reconciler.whyNotCopyable(source),
       restartServer: () => {
         this.log.info("an operator asked for a restart of this server");
-        parts.executor.restartServer();
+        components.reconciler.restartServer();
       },
-      reloadServer: () => parts.postmaster.reload(),
+      reloadServer: () => components.postmaster.reload(),
       rebuildServer: () => {
         this.log.info("an operator asked for a new copy of this server");
-        parts.executor.rebuildServer();
+        components.reconciler.rebuildServer();
       },
-      checkReadiness: (loginsTo) => parts.readiness.check(loginsTo),
-      askMember: (member, name, memberArgs) => askMember(parts.network, member, name, memberArgs),
+      checkReadiness: (loginsTo) => components.readiness.check(loginsTo),
+      askMember: (member, name, memberArgs) => askMember(components.network, member, name, memberArgs),
     };
     return this.#env.hostCommands?.get(command)?.(context, args) ?? handleCommand(context, command, args);
   }
 
   #invited(): Invited {
-    const meta = this.#parts?.identity.meta;
+    const meta = this.#components?.identity.meta;
     return { node: this.#config.nodeId, clusterId: meta?.clusterId ?? null, memberId: meta?.raftId ?? null };
   }
 
   view(): NodeView {
-    if (this.#parts === null) throw new CommandError("starting", "this node has not joined its cluster yet");
-    return this.#parts.view();
+    if (this.#components === null) throw new CommandError("starting", "this node has not joined its cluster yet");
+    return this.#components.view();
   }
 }

@@ -19,21 +19,21 @@ import type { Millis, NodeId } from "../raft/types.js";
 import type { NodeState } from "../storage/types.js";
 import type { Transport } from "../transport/types.js";
 import { buildGossip, buildView } from "./api/view.js";
-import { Scheduler } from "./commands/schedule.js";
+import { ScheduledSwitchovers } from "./commands/schedule.js";
 import type { ChangedSettings } from "./config/changed-settings.js";
 import { refusalOf } from "./consensus/command-gate.js";
-import { Submitter } from "./consensus/proposer.js";
+import { Proposer } from "./consensus/proposer.js";
 import { RaftDriver } from "./consensus/raft-driver.js";
 import { raftSettings, reconnectDelays, tickIntervalMs } from "./consensus/raft-settings.js";
-import { Freshness } from "./consensus/read-barrier.js";
+import { ReadBarrier } from "./consensus/read-barrier.js";
 import { controlMachine } from "./consensus/state-machine.js";
 import type { NodeContext } from "./context.js";
 import type { AgentHandle, Environment, Network, Postmaster, StateStore } from "./environment.js";
 import { describeError } from "./errors.js";
-import { TenureEnd } from "./failover/exit-notice.js";
+import { ExitNotice } from "./failover/exit-notice.js";
 import { LeaderLoop } from "./failover/leader-loop.js";
 import { LeaseKeeper } from "./failover/lease.js";
-import { Executor } from "./failover/reconciler.js";
+import { Reconciler } from "./failover/reconciler.js";
 import type { Identity, KnownPeer } from "./membership/bootstrap.js";
 import { MemberKeeper } from "./membership/member-record.js";
 import { type Claim, SplitBrainDetector } from "./membership/split-brain.js";
@@ -42,17 +42,17 @@ import { GossipTable } from "./peers/gossip.js";
 import { answerGuest, type GuestContext } from "./peers/guests.js";
 import { Latency } from "./peers/latency.js";
 import { acceptPeer } from "./peers/peer-check.js";
-import { Standing } from "./peers/quorum-status.js";
+import { QuorumStatus } from "./peers/quorum-status.js";
 import { Router } from "./peers/router.js";
 import { askMember } from "./peers/rpc.js";
 import type { Clock } from "./runtime/clock.js";
 import { idleOf } from "./runtime/idle.js";
 import type { Logger } from "./runtime/logger.js";
 import { Problems } from "./runtime/logger.js";
-import { LoopClock } from "./runtime/loop-lag.js";
-import { Recurring } from "./runtime/scheduler.js";
-import { Arrivals } from "./server/connection-hold.js";
-import { HealthKeeper } from "./server/health.js";
+import { LoopLag } from "./runtime/loop-lag.js";
+import { Scheduler } from "./runtime/scheduler.js";
+import { ConnectionHold } from "./server/connection-hold.js";
+import { HealthMonitor } from "./server/health.js";
 import type { HistoryNotes } from "./server/history-notes.js";
 import { Hooks } from "./server/hooks.js";
 import { ReadinessMonitor } from "./server/readiness.js";
@@ -60,7 +60,7 @@ import { readinessInputs } from "./server/readiness-inputs.js";
 import { SlotKeeper } from "./server/slots.js";
 import { SmartStop } from "./server/smart-stop.js";
 
-export type PersistedState = Pick<Parts, "identity" | "nodeState" | "bootId" | "rejoinGivenUp">;
+export type PersistedState = Pick<Components, "identity" | "nodeState" | "bootId" | "rejoinGivenUp">;
 
 /** The agent process that owns the components. */
 export interface Owner extends AgentHandle {
@@ -76,7 +76,7 @@ export interface Owner extends AgentHandle {
 }
 
 /** Each component receives this object and calls the others directly, though never from its constructor. */
-export class Parts implements NodeContext {
+export class Components implements NodeContext {
   readonly clock: Clock;
   readonly network: Network;
   readonly store: StateStore;
@@ -93,29 +93,29 @@ export class Parts implements NodeContext {
   readonly log: Logger;
   readonly config: () => AgentConfig;
   readonly changed: ChangedSettings;
-  readonly loop: LoopClock;
-  readonly periodic: Recurring;
+  readonly loop: LoopLag;
+  readonly periodic: Scheduler;
   readonly driver: RaftDriver;
   readonly transport: Transport;
   readonly peerStatus: GossipTable;
   readonly gossip: HeardGossip;
-  readonly freshness: Freshness;
+  readonly readBarrier: ReadBarrier;
   readonly latency: Latency;
-  readonly submitter: Submitter;
+  readonly proposer: Proposer;
   readonly readiness: ReadinessMonitor;
   readonly router: Router;
-  readonly standing: Standing;
+  readonly quorumStatus: QuorumStatus;
   readonly leader: LeaderLoop;
   readonly lease: LeaseKeeper;
   readonly hooks: Hooks;
-  readonly arrivals: Arrivals;
-  readonly executor: Executor;
-  readonly tenureEnd: TenureEnd;
-  readonly health: HealthKeeper;
+  readonly connectionHold: ConnectionHold;
+  readonly reconciler: Reconciler;
+  readonly exitNotice: ExitNotice;
+  readonly health: HealthMonitor;
   readonly slots: SlotKeeper;
   readonly members: MemberKeeper;
   readonly #agent: Owner;
-  readonly #renewals: Recurring;
+  readonly #renewals: Scheduler;
   readonly #startedAtMs: number;
   #tickedAtMs: number;
   #stalledAtMs = 0;
@@ -151,14 +151,14 @@ export class Parts implements NodeContext {
     this.#startedAtMs = now();
     this.#tickedAtMs = now();
     this.#timedForMs = config().failoverTimeoutMs;
-    this.loop = new LoopClock((lagMs) => this.#noteLag(lagMs), now);
-    this.periodic = new Recurring(now);
-    this.#renewals = new Recurring(now);
+    this.loop = new LoopLag((lagMs) => this.#noteLag(lagMs), now);
+    this.periodic = new Scheduler(now);
+    this.#renewals = new Scheduler(now);
     this.driver = this.#createDriver(env.random);
     this.transport = this.#createTransport();
     this.peerStatus = new GossipTable(this.selfId, this.leaseMs, now);
     this.gossip = this.peerStatus.gossip;
-    this.freshness = new Freshness({
+    this.readBarrier = new ReadBarrier({
       leader: () => this.driver.status().leader,
       readIndex: () => this.driver.readIndex(),
       applied: () => this.driver.status().applied,
@@ -166,16 +166,16 @@ export class Parts implements NodeContext {
       patienceMs: () => this.leaseMs() / 10,
     });
     this.latency = new Latency({ state: this.state, roundTripMs, log });
-    this.submitter = new Submitter(env, this.selfName, this.driver, this.transport, () => this.latency.longestMs);
+    this.proposer = new Proposer(env, this.selfName, this.driver, this.transport, () => this.latency.longestMs);
     this.router = new Router(this);
-    this.standing = new Standing(this);
+    this.quorumStatus = new QuorumStatus(this);
     this.leader = new LeaderLoop(this);
     this.lease = new LeaseKeeper(this);
     this.hooks = new Hooks(this);
-    this.arrivals = new Arrivals(this);
-    this.executor = new Executor(this);
-    this.tenureEnd = new TenureEnd(this);
-    this.health = new HealthKeeper(this);
+    this.connectionHold = new ConnectionHold(this);
+    this.reconciler = new Reconciler(this);
+    this.exitNotice = new ExitNotice(this);
+    this.health = new HealthMonitor(this);
     this.slots = new SlotKeeper(this);
     this.members = new MemberKeeper(this);
     this.readiness = new ReadinessMonitor({ ...readinessInputs(this, roundTripMs), probes: env.probes, now, log });
@@ -187,7 +187,7 @@ export class Parts implements NodeContext {
   readonly leaseMs = (): number => (this.state().clusterId === "" ? this.#timedForMs : this.state().leaseMs);
 
   readonly submit = (command: CommandBody): Promise<Outcome> => {
-    const outcome = this.submitter.submit(command);
+    const outcome = this.proposer.submit(command);
     if (command.type === "release") this.leader.releaseProposed(command);
     return outcome;
   };
@@ -198,7 +198,7 @@ export class Parts implements NodeContext {
   };
 
   start(): void {
-    if (this.config().standsInFor === "start") this.executor.serverDied();
+    if (this.config().standsInFor === "start") this.reconciler.serverDied();
     this.#isStarted = true;
     this.driver.start();
     this.#scheduleLeaseJobs();
@@ -220,14 +220,14 @@ export class Parts implements NodeContext {
 
   /** Passes the server's current condition to the hooks. */
   noteRole(): void {
-    const { lease, executor, peerStatus } = this;
+    const { lease, reconciler, peerStatus } = this;
     const { pointedAt, promotedUnder } = this.nodeState;
-    const seen = executor.observation;
+    const seen = reconciler.observation;
     this.hooks.observe({
       lease:
-        lease.token !== null && lease.live && !executor.serverGone ? { token: lease.token, open: lease.open } : null,
+        lease.token !== null && lease.live && !reconciler.serverGone ? { token: lease.token, open: lease.open } : null,
       inRecovery: seen?.inRecovery === true,
-      mayResumeLease: peerStatus.isNew && !executor.serverGone,
+      mayResumeLease: peerStatus.isNew && !reconciler.serverGone,
       lastToken: () =>
         newerToken(newerToken(parseToken(pointedAt), parseToken(promotedUnder)), seen?.markerToken ?? null),
     });
@@ -252,10 +252,10 @@ export class Parts implements NodeContext {
   #runPeriodic(): void {
     const sinceMs = this.clock.now() - this.#tickedAtMs;
     this.#tickedAtMs += sinceMs;
-    this.standing.look();
+    this.quorumStatus.look();
     this.noteRole();
-    if (this.#votesOnly && this.standing.isRemoved) this.#agent.terminate();
-    this.freshness.ask();
+    if (this.#votesOnly && this.quorumStatus.isRemoved) this.#agent.terminate();
+    this.readBarrier.ask();
     this.leader.evaluate();
     this.periodic.tick(sinceMs);
   }
@@ -267,10 +267,10 @@ export class Parts implements NodeContext {
     this.connectPeers([]);
     this.#followLease();
     if (this.state().clusterId === "" && !this.#votesOnly) this.members.keepRecord();
-    this.arrivals.stateChanged();
+    this.connectionHold.stateChanged();
     this.slots.maintainIfPromoted();
     this.leader.evaluate();
-    this.executor.stateChanged();
+    this.reconciler.stateChanged();
   }
 
   get #votesOnly(): boolean {
@@ -301,9 +301,9 @@ export class Parts implements NodeContext {
         this.health.act();
         // Waiting for a stalled server is no reason to fail the liveness check.
         if (this.health.unresponsive() !== null) this.#stalledAtMs = this.clock.now();
-        this.executor.regularKick();
+        this.reconciler.regularKick();
         this.#sendGossip();
-        if (this.state().phase.kind === "recruit") this.executor.pledger.repeatReport();
+        if (this.state().phase.kind === "recruit") this.reconciler.pledger.repeatReport();
       }),
       this.periodic.every(timings.renewEveryMs, probe),
     ];
@@ -313,7 +313,7 @@ export class Parts implements NodeContext {
     const { periodic, clock, driver, submit, log } = this;
     const agent = this.#agent;
     const preflight = (target: string | null) => agent.command("preflight", { target });
-    const switchovers = new Scheduler({ clock, driver, submit, preflight, log });
+    const switchovers = new ScheduledSwitchovers({ clock, driver, submit, preflight, log });
     const splitBrain = new SplitBrainDetector({
       state: this.state,
       isLeader: () => driver.status().role === "leader",
@@ -321,11 +321,11 @@ export class Parts implements NodeContext {
       view: () => this.view(),
       ask: async ({ name, host, port }) =>
         (await askMember(this.network, { name, address: `${bracketed(host)}:${port}` }, "view", {})) as Claim,
-      giveWay: (why) => agent.superseded(why),
+      stepDown: (why) => agent.superseded(why),
     });
     const smartStop = new SmartStop({
       log,
-      isStopping: () => !this.executor.leaving && this.postmaster.isStopping(),
+      isStopping: () => !this.reconciler.leaving && this.postmaster.isStopping(),
       countClients: () => this.server.countClients(),
       stopFast: () => this.postmaster.stop("fast"),
     });
@@ -350,7 +350,7 @@ export class Parts implements NodeContext {
     const problems = new Problems(this.log, this.clock.now);
     return () => {
       try {
-        if (this.#agent.hasServer && !this.executor.serverGone) job();
+        if (this.#agent.hasServer && !this.reconciler.serverGone) job();
       } catch (error) {
         problems.tell(`could not check the local server: ${describeError(error)}`);
       }
@@ -373,7 +373,7 @@ export class Parts implements NodeContext {
       onApplied: () => this.#applied(),
       onReadState: (readState) => {
         this.leader.roundConfirmed(readState);
-        if (this.freshness.confirmed(readState)) this.executor.kick();
+        if (this.readBarrier.confirmed(readState)) this.reconciler.kick();
       },
       onFatal: (error) => this.#agent.fail(`the control plane of this node can not go on: ${describeError(error)}`),
       idle: () =>
@@ -382,7 +382,7 @@ export class Parts implements NodeContext {
           leaseMs: this.#timedForMs,
           role: this.driver.status().role,
           quietForMs: this.driver.quietForMs,
-          isBusy: this.#agent.isStopping || !this.freshness.caughtUp,
+          isBusy: this.#agent.isStopping || !this.readBarrier.caughtUp,
           lease: {
             holds: this.lease.token !== null,
             begun: this.#renewalBegun,
@@ -399,7 +399,7 @@ export class Parts implements NodeContext {
       listenAddresses: this.config().listenAddresses,
       port: this.config().raftPort,
       accepts: (peer) => acceptPeer(this.state().members, peer),
-      otherAddress: (id) => (this.standing.ledForMs > 0 ? null : this.#configuredAddress(id)),
+      otherAddress: (id) => (this.quorumStatus.ledForMs > 0 ? null : this.#configuredAddress(id)),
       hasSuperseded: (other) => this.state().superseded.includes(other),
       ...reconnectDelays(leaseTimings(this.leaseMs())),
       maxRoundTripMs: () => maxRoundTripMs(this.leaseMs()),
@@ -466,13 +466,13 @@ export class Parts implements NodeContext {
   }
 
   #sendGossip(): void {
-    const { promotionWait } = this.executor;
+    const { promotionWait } = this.reconciler;
     const gossip = buildGossip(this.#viewSources());
     const audience = audienceOf({
       state: this.state(),
       selfId: this.selfId,
       leader: this.driver.status().leader,
-      ended: this.tenureEnd.token,
+      ended: this.exitNotice.token,
     });
     this.router.sendGossip(Object.assign(gossip, this.health.gossip(), promotionWait && { promotionWait }), audience);
   }
@@ -484,26 +484,26 @@ export class Parts implements NodeContext {
       raft: this.driver.status(),
       state: this.state(),
       gossip: this.peerStatus.gossip,
-      observation: this.executor.observation,
-      lineage: this.executor.record,
+      observation: this.reconciler.observation,
+      lineage: this.reconciler.record,
       readiness: this.readiness.current,
       oldestLsn: this.slots.oldestLsn,
       slots: this.slots.found,
-      serverGone: this.executor.serverGone,
-      removed: this.standing.isRemoved,
-      leaving: this.executor.leaving,
-      rejoining: this.executor.rejoining,
-      rejoinGivenUp: this.executor.wasRejoinGivenUp,
+      serverGone: this.reconciler.serverGone,
+      removed: this.quorumStatus.isRemoved,
+      leaving: this.reconciler.leaving,
+      rejoining: this.reconciler.rejoining,
+      rejoinGivenUp: this.reconciler.wasRejoinGivenUp,
       rejoinPercent: this.#agent.rejoinPercent,
       waitingFor: this.leader.waitingFor,
       lease: { token: this.lease.token, remainingMs: this.lease.remainingMs(), open: this.lease.open },
-      leaderSeenAgoMs: this.standing.leaderSeenAgoMs,
-      loopAgeMs: this.clock.now() - Math.max(this.#stalledAtMs, this.executor.progressAtMs),
+      leaderSeenAgoMs: this.quorumStatus.leaderSeenAgoMs,
+      loopAgeMs: this.clock.now() - Math.max(this.#stalledAtMs, this.reconciler.progressAtMs),
       loopLagMs: this.loop.worstLagMs,
-      unfit: this.lease.token === null ? null : (this.executor.unfit() ?? this.health.unresponsive()),
+      unfit: this.lease.token === null ? null : (this.reconciler.unfit() ?? this.health.unresponsive()),
       walSpace: this.health.walSpace,
       certificateEndMs: this.network.certificateEndMs(),
-      tenureEnd: this.tenureEnd,
+      exitNotice: this.exitNotice,
       connectionFailure: (id) => this.transport.failure(id),
       startedAgoMs: this.clock.now() - this.#startedAtMs,
       nowMs: this.clock.now(),

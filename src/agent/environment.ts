@@ -9,7 +9,7 @@ import type { Args, CommandContext } from "./commands/context.js";
 import type { Link } from "./process/supervisor-link.js";
 import type { Clock } from "./runtime/clock.js";
 import type { Logger } from "./runtime/logger.js";
-import type { Recurring } from "./runtime/scheduler.js";
+import type { Scheduler } from "./runtime/scheduler.js";
 import type { ReadinessProbes } from "./server/readiness.js";
 
 export interface Environment {
@@ -126,6 +126,6 @@ export interface HookCall {
 export interface Endpoints {
   /** Called before the node joins a cluster. @throws if a port or a credential cannot be used */
   prepare(): Promise<void>;
-  open(scheduler: Recurring): Promise<void>;
+  open(scheduler: Scheduler): Promise<void>;
   reloadCredentials(): void;
 }

@@ -416,7 +416,7 @@ function addInternalCommands(program: Command): void {
     .description("votes for a node whose server is being rewound or copied, or does not start; started by prepare")
     .option("--while-missed", "end as soon as the others are a majority without this node")
     .action(async (stateDir: string, { whileMissed }: { whileMissed?: true }) => {
-      const { runStandIn } = await import("../agent/process/vote-only.js");
-      await runStandIn(stateDir, whileMissed ? "start" : "rejoin", exitCodes.refused);
+      const { runVoteOnlyAgent } = await import("../agent/process/vote-only.js");
+      await runVoteOnlyAgent(stateDir, whileMissed ? "start" : "rejoin", exitCodes.refused);
     });
 }

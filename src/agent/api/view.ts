@@ -62,7 +62,7 @@ export interface ViewSources {
   readonly walSpace: WalSpace | null;
   readonly certificateEndMs: number | null;
   /** `Gossip.endOf`, and where the own server ended. */
-  readonly tenureEnd: { readonly token: Token | null; readonly lsn: Lsn | null };
+  readonly exitNotice: { readonly token: Token | null; readonly lsn: Lsn | null };
   /** Why there is no connection to a member; null: there is one, or nothing is known. */
   readonly connectionFailure: (id: NodeId) => string | null;
   readonly startedAgoMs: number;
@@ -82,7 +82,7 @@ export function buildGossip(sources: ViewSources): Gossip {
     timeline: observation?.timeline ?? null,
     receiveLsn: observation?.receiveLsn ?? null,
     replayLsn: observation?.replayLsn ?? null,
-    writeLsn: sources.tenureEnd.lsn ?? observation?.writeLsn ?? null,
+    writeLsn: sources.exitNotice.lsn ?? observation?.writeLsn ?? null,
     oldestLsn: sources.oldestLsn,
     token: observation?.markerToken ?? null,
     upstream: observation?.receiver?.status === "streaming" ? holderName(state) : null,
@@ -92,7 +92,7 @@ export function buildGossip(sources: ViewSources): Gossip {
     applied: sources.raft.applied,
     lease:
       lease.token === null || lease.remainingMs === 0 ? null : { token: lease.token, remainingMs: lease.remainingMs },
-    endOf: sources.tenureEnd.token,
+    endOf: sources.exitNotice.token,
     failoverSlots: sources.slots.hasFailoverSlots,
     ...(sources.slots.foreign.length === 0 ? {} : { foreignSlots: sources.slots.foreign.slice(0, foreignSlotsTold) }),
     // An agent without a server knows what the setting was, not what it is.

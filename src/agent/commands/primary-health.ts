@@ -1,12 +1,12 @@
 /** Whether the cluster has a primary that works, as an operator's command wants to know it. */
 
-import type { Parts } from "../components.js";
+import type { Components } from "../components.js";
 import type { GossipTable } from "../peers/gossip.js";
 import { type Clock, waitUntil } from "../runtime/clock.js";
 
-export interface PrimaryHealthOptions extends Pick<Parts, "clock" | "selfId" | "leaseMs"> {
-  readonly driver: { readonly state: Pick<Parts["driver"]["state"], "phase" | "lastGranted"> };
-  readonly lease: Pick<Parts["lease"], "live">;
+export interface PrimaryHealthOptions extends Pick<Components, "clock" | "selfId" | "leaseMs"> {
+  readonly driver: { readonly state: Pick<Components["driver"]["state"], "phase" | "lastGranted"> };
+  readonly lease: Pick<Components["lease"], "live">;
   readonly peerStatus: Pick<GossipTable, "gossip" | "isAlive">;
 }
 

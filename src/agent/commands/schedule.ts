@@ -45,7 +45,7 @@ export async function unschedule(context: CommandContext): Promise<string> {
   return "scheduled switchover deleted";
 }
 
-export interface SchedulerOptions {
+export interface ScheduledSwitchoversOptions {
   readonly clock: Clock;
   readonly driver: Pick<RaftDriver, "state" | "status">;
   readonly submit: (command: CommandBody) => Promise<Outcome>;
@@ -55,11 +55,11 @@ export interface SchedulerOptions {
 }
 
 /** Runs on every node, but only the Raft leader starts a switchover. */
-export class Scheduler {
-  readonly #options: SchedulerOptions;
+export class ScheduledSwitchovers {
+  readonly #options: ScheduledSwitchoversOptions;
   #submitting = false;
 
-  constructor(options: SchedulerOptions) {
+  constructor(options: ScheduledSwitchoversOptions) {
     this.#options = options;
   }
 

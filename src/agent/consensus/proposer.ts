@@ -14,7 +14,7 @@ const undecided: ReadonlySet<string> = new Set(["no-leader", "not-leader", "tran
 const patienceMs = 2000;
 const retryMs = 20;
 
-export class Submitter {
+export class Proposer {
   readonly #waiting = new Map<number, (outcome: Outcome) => void>();
   #nextId: number;
 

@@ -78,7 +78,7 @@ export class RaftDriver<State = ControlState, Input = Command> {
   readonly #ticker: Ticker;
   #tickedAtMs: Millis = 0;
   #withinMs: Millis = 0;
-  #stirredAtMs: Millis = Number.NEGATIVE_INFINITY;
+  #activeAtMs: Millis = Number.NEGATIVE_INFINITY;
   /** The core's part of the last tick waits for the round that was near. */
   #isTickOwed = false;
   /** When this node's leader was last heard of, if nothing has happened since that could bring an election nearer. */
@@ -113,7 +113,7 @@ export class RaftDriver<State = ControlState, Input = Command> {
 
   /** Since anything but heartbeats and their answers came in, or was committed. */
   get quietForMs(): Millis {
-    return this.#options.clock.now() - this.#stirredAtMs;
+    return this.#options.clock.now() - this.#activeAtMs;
   }
 
   start(): void {
@@ -254,9 +254,9 @@ export class RaftDriver<State = ControlState, Input = Command> {
   }
 
   #stirred(): void {
-    this.#stirredAtMs = this.#options.clock.now();
+    this.#activeAtMs = this.#options.clock.now();
     if (this.#stopped || this.#withinMs <= this.#tickIntervalMs) return;
-    this.#withinMs = Math.min(this.#withinMs, this.#stirredAtMs - this.#tickedAtMs + this.#tickIntervalMs);
+    this.#withinMs = Math.min(this.#withinMs, this.#activeAtMs - this.#tickedAtMs + this.#tickIntervalMs);
     this.#ticker.within(this.#tickIntervalMs);
   }
 

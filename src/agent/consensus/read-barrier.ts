@@ -4,7 +4,7 @@
  */
 import type { LogIndex, NodeId, ReadState, ReadToken } from "../../raft/types.js";
 
-export interface FreshnessOptions {
+export interface ReadBarrierOptions {
   /** The Raft leader, or 0 if none is known. */
   readonly leader: () => NodeId;
   /** Requests the commit index, confirmed by a quorum. */
@@ -15,13 +15,13 @@ export interface FreshnessOptions {
   readonly patienceMs: () => number;
 }
 
-export class Freshness {
-  readonly #options: FreshnessOptions;
+export class ReadBarrier {
+  readonly #options: ReadBarrierOptions;
   #askedAtMs = Number.NEGATIVE_INFINITY;
   /** Covers every entry that was committed before this process started. */
   #index: LogIndex | null = null;
 
-  constructor(options: FreshnessOptions) {
+  constructor(options: ReadBarrierOptions) {
     this.#options = options;
   }
 

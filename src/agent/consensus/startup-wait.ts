@@ -4,10 +4,10 @@ import type { NodeId } from "../../raft/types.js";
 import type { GossipTable } from "../peers/gossip.js";
 import { type Clock, waitUntil } from "../runtime/clock.js";
 
-export interface InformedOptions {
+export interface StartupWaitOptions {
   readonly clock: Clock;
   readonly driver: { readonly state: { readonly members: ReadonlyArray<{ readonly id: NodeId }> } };
-  readonly freshness: { readonly caughtUp: boolean };
+  readonly readBarrier: { readonly caughtUp: boolean };
   readonly peerStatus: Pick<GossipTable, "isNew" | "isAlive">;
 }
 
@@ -19,7 +19,7 @@ const patienceMs = 5000;
  * may end in the midst of the last failover, and a primary that works is one that it has not heard of: it would refuse a
  * switchover, and make a failover of a wish that a switchover would have met without a loss.
  */
-export async function untilInformed({ clock, driver, freshness, peerStatus }: InformedOptions): Promise<void> {
-  const isInformed = () => freshness.caughtUp && driver.state.members.every(({ id }) => peerStatus.isAlive(id));
+export async function waitForStartup({ clock, driver, readBarrier, peerStatus }: StartupWaitOptions): Promise<void> {
+  const isInformed = () => readBarrier.caughtUp && driver.state.members.every(({ id }) => peerStatus.isAlive(id));
   await waitUntil(clock, () => !peerStatus.isNew || isInformed(), patienceMs);
 }

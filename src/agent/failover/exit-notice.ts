@@ -10,12 +10,12 @@ import type { NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
 import type { Pledger } from "./pledge.js";
 
-export interface TenureEndOptions extends NodeContext {
-  readonly executor: { readonly pledger: Pick<Pledger, "settled"> };
+export interface ExitNoticeOptions extends NodeContext {
+  readonly reconciler: { readonly pledger: Pick<Pledger, "settled"> };
 }
 
-export class TenureEnd {
-  readonly #options: TenureEndOptions;
+export class ExitNotice {
+  readonly #options: ExitNoticeOptions;
   /** `Gossip.endOf`. */
   token: Token | null = null;
   /** Where the own server ended, if it was shut down in good order. */
@@ -23,7 +23,7 @@ export class TenureEnd {
   #awaited: Token | null = null;
   #onHeard: (() => void) | null = null;
 
-  constructor(options: TenureEndOptions) {
+  constructor(options: ExitNoticeOptions) {
     this.#options = options;
   }
 
@@ -62,13 +62,13 @@ export class TenureEnd {
 
   /** The primary tells of its end: this node does as soon as it has replayed what came from there. */
   async heard(from: NodeId, { endOf = null, writeLsn }: Gossip): Promise<void> {
-    const { selfId, state, executor, announce } = this.#options;
+    const { selfId, state, reconciler, announce } = this.#options;
     this.#onHeard?.();
     if (endOf === null || from === selfId || currentHolder(state()) !== from) return;
     if (!tokensEqual(state().current, endOf) || tokensEqual(this.#awaited, endOf)) return;
     this.#awaited = endOf;
     const isCurrent = () => tokensEqual(state().lastGranted?.token ?? null, endOf);
-    if ((await executor.pledger.settled(writeLsn, isCurrent)) === null) {
+    if ((await reconciler.pledger.settled(writeLsn, isCurrent)) === null) {
       this.#awaited = null;
       return;
     }

@@ -10,7 +10,7 @@ import type { LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
 import type { Network } from "../environment.js";
 import type { GossipTable } from "../peers/gossip.js";
-import type { ServerWatch } from "../server/monitor.js";
+import type { ServerMonitor } from "../server/monitor.js";
 import type { NodeRecord } from "./node-record.js";
 
 export interface UpstreamOptions extends NodeContext {
@@ -40,11 +40,11 @@ interface Target {
 export class Upstream {
   readonly #options: UpstreamOptions;
   readonly #record: NodeRecord;
-  readonly #watch: ServerWatch;
+  readonly #watch: ServerMonitor;
   #target: Target | null = null;
   #lacksWalSinceMs: number | null = null;
 
-  constructor(options: UpstreamOptions, { record, watch }: { record: NodeRecord; watch: ServerWatch }) {
+  constructor(options: UpstreamOptions, { record, watch }: { record: NodeRecord; watch: ServerMonitor }) {
     this.#options = options;
     this.#record = record;
     this.#watch = watch;

@@ -18,7 +18,7 @@ import { Problems } from "../runtime/logger.js";
 export interface LeaseKeeperOptions extends NodeContext {
   readonly link: Pick<Link, "stamp" | "token" | "renew" | "open" | "expire">;
   readonly router: Pick<Outbox, "sendRenewal">;
-  readonly executor: { unfit(): string | null };
+  readonly reconciler: { unfit(): string | null };
 }
 
 /** How often somebody who waits for the lease looks at the clock; the word's own changes wake him at once. */
@@ -84,7 +84,7 @@ export class LeaseKeeper {
     this.#token = token;
     this.#holder.hold(token);
     this.#note(word, askedAt);
-    if (this.#options.executor.unfit() === null) this.#send(token, stampNs);
+    if (this.#options.reconciler.unfit() === null) this.#send(token, stampNs);
     else this.renew();
   }
 
@@ -113,7 +113,7 @@ export class LeaseKeeper {
   renew(): boolean {
     const token = this.#token;
     if (token === null || this.#renewing) return false;
-    const unfit = this.#options.executor.unfit();
+    const unfit = this.#options.reconciler.unfit();
     if (unfit !== null) {
       this.#problems.tell(`not renewing the lease: ${unfit}`);
       return false;

@@ -12,7 +12,7 @@ import type { LocalServer, PledgeResult, ServerObservation } from "../../postgre
 import type { NodeContext, Outbox } from "../context.js";
 import { describeError } from "../errors.js";
 import { sleep } from "../runtime/clock.js";
-import type { ServerWatch } from "../server/monitor.js";
+import type { ServerMonitor } from "../server/monitor.js";
 import type { NodeRecord } from "./node-record.js";
 
 export interface PledgerOptions extends NodeContext {
@@ -22,7 +22,7 @@ export interface PledgerOptions extends NodeContext {
 
 interface PledgerParts {
   readonly record: NodeRecord;
-  readonly watch: ServerWatch;
+  readonly watch: ServerMonitor;
   /** Waits for `work` until this node is to be promoted. */
   readonly unlessPromoted: (work: Promise<unknown>) => Promise<unknown>;
 }
@@ -41,16 +41,16 @@ type Pledge = Extract<NodeAction, { type: "pledge" }>;
 
 export class Pledger {
   readonly #options: PledgerOptions;
-  readonly #parts: PledgerParts;
+  readonly #components: PledgerParts;
   #pledgedFor: Token | null = null;
   #reportedFor: { readonly token: Token; readonly atMs: number } | null = null;
   #report: { readonly token: Token; readonly report: Report } | null = null;
   /** It has replayed all that came from a primary that has ended, and the leader was told. */
   #hasSettled = false;
 
-  constructor(options: PledgerOptions, parts: PledgerParts) {
+  constructor(options: PledgerOptions, components: PledgerParts) {
     this.#options = options;
-    this.#parts = parts;
+    this.#components = components;
   }
 
   /** `NodeInput.pledgedFor`. */
@@ -98,7 +98,7 @@ export class Pledger {
   }
 
   async #settle(waitLsn: Lsn | null, isWanted: () => boolean): Promise<ServerObservation | null> {
-    const { record, watch } = this.#parts;
+    const { record, watch } = this.#components;
     let last: Lsn | null = null;
     let still = 0;
     for (let look = 0; look < settleLooks && still < stillLooks && !watch.isGone; look += 1) {
@@ -119,7 +119,7 @@ export class Pledger {
 
   /** @returns false when there is no such position: then the receiver has to be ended for one */
   async #reportAsItStands({ token, waitLsn }: Pledge): Promise<boolean> {
-    const { record, unlessPromoted } = this.#parts;
+    const { record, unlessPromoted } = this.#components;
     // The leader knows already how this node stands and may choose it at once: its disk is kept free for the promotion.
     if (this.#hasSettled) await unlessPromoted(sleep(this.#options.clock, choiceMs));
     this.#hasSettled = false;
@@ -148,7 +148,7 @@ export class Pledger {
 
   async #pledge(action: Pledge): Promise<void> {
     const { token } = action;
-    const before = this.#parts.watch.last;
+    const before = this.#components.watch.last;
     if (!before?.reachable) {
       await this.#pledgeUnasked(token);
       return;
@@ -164,7 +164,7 @@ export class Pledger {
 
   /** Durable before anything is ended: an agent that restarts here follows nothing older (docs/internals/protocol.md section 7). */
   async #recordedPledge({ token, waitLsn, keepsDelay }: Pledge): Promise<PledgeResult> {
-    const { record, watch } = this.#parts;
+    const { record, watch } = this.#components;
     const recorded = record.savePledge(token, watch.last?.markerToken);
     // Its error comes out below, also when the server's own comes first.
     recorded.catch(() => undefined);
@@ -185,12 +185,12 @@ export class Pledger {
 
   /** By a server that lets nobody in. Pointed nowhere it gets no more, and its position is as good as any. */
   async #pledgeUnasked(token: Token): Promise<void> {
-    const seen = this.#parts.watch.last;
+    const seen = this.#components.watch.last;
     // Without a proof it is no position, but what comes from the old primary would have to be rewound.
     if (seen?.primaryConninfo) await this.#options.server.followUnasked(null);
     else if (seen?.inRecovery && seen.replayLsn !== null) {
       const { replayLsn: lsn, timeline, markerToken } = seen;
-      await this.#parts.record.savePledge(token);
+      await this.#components.record.savePledge(token);
       this.#pledgedFor = token;
       this.#reportPosition(token, { lsn, timeline: timeline ?? 0, markerToken, lastPrimaryLsn: null }, null);
       return;
@@ -209,7 +209,7 @@ export class Pledger {
   }
 
   #reportPosition(token: Token, result: PledgeResult, startedAt: string | null): void {
-    const { record, watch } = this.#parts;
+    const { record, watch } = this.#components;
     const state = this.#options.state();
     const from = state.phase.kind === "recruit" ? state.phase.from : null;
     const followable = from === null ? null : lastFollowable(state, from);
@@ -239,7 +239,7 @@ export class Pledger {
   }
 
   #branch({ markerToken, timeline }: Pick<ServerObservation, "markerToken" | "timeline">): Omit<Branch, "replayLsn"> {
-    const { pointedAt, promotedUnder } = this.#parts.record;
+    const { pointedAt, promotedUnder } = this.#components.record;
     return { marker: markerToken, pointedAt, promotedUnder, timeline };
   }
 

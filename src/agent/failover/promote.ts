@@ -14,11 +14,11 @@ import type { GossipTable } from "../peers/gossip.js";
 import type { Link } from "../process/supervisor-link.js";
 import { withTimeout } from "../runtime/clock.js";
 import { Problems } from "../runtime/logger.js";
-import type { Arrivals } from "../server/connection-hold.js";
+import type { ConnectionHold } from "../server/connection-hold.js";
 import type { Hooks } from "../server/hooks.js";
-import type { ServerWatch } from "../server/monitor.js";
+import type { ServerMonitor } from "../server/monitor.js";
 import type { SlotKeeper } from "../server/slots.js";
-import type { SyncListKeeper } from "../server/sync-standbys.js";
+import type { SyncStandbys } from "../server/sync-standbys.js";
 import { whyMarkerIsBlocked } from "./blocked-marker.js";
 import type { LeaseKeeper } from "./lease.js";
 import type { NodeRecord } from "./node-record.js";
@@ -28,16 +28,16 @@ export interface PromoterOptions extends NodeContext {
   readonly link: Pick<Link, "expire" | "allowRepair">;
   readonly lease: LeaseKeeper;
   readonly hooks: Hooks;
-  readonly arrivals: Pick<Arrivals, "promoting">;
+  readonly connectionHold: Pick<ConnectionHold, "promoting">;
   readonly peerStatus: Pick<GossipTable, "newestTimeline">;
   readonly slots: Pick<SlotKeeper, "maintain">;
 }
 
 interface PromoterParts {
   readonly record: NodeRecord;
-  readonly watch: ServerWatch;
-  readonly syncList: SyncListKeeper;
-  readonly executor: { unfit(): string | null; kick(): void; propose(command: CommandBody): Promise<void> };
+  readonly watch: ServerMonitor;
+  readonly syncList: SyncStandbys;
+  readonly reconciler: { unfit(): string | null; kick(): void; propose(command: CommandBody): Promise<void> };
 }
 
 /** Time allowed for disconnecting the standbys of a restarted primary, which takes tens of milliseconds each. */
@@ -53,23 +53,23 @@ interface Fork {
 
 export class Promoter {
   readonly #options: PromoterOptions;
-  readonly #parts: PromoterParts;
+  readonly #components: PromoterParts;
   readonly #problems: Problems;
   #wait: PromotionWait | null = null;
   #blockedAtMs = Number.NEGATIVE_INFINITY;
   /** The token for which `pre_promote` has succeeded. The hook is not repeated if a later step is retried. */
   #approved: Token | null = null;
 
-  constructor(options: PromoterOptions, parts: PromoterParts) {
+  constructor(options: PromoterOptions, components: PromoterParts) {
     this.#options = options;
-    this.#parts = parts;
+    this.#components = components;
     this.#problems = new Problems(options.log, options.clock.now);
   }
 
   /** The wait to report to the leader, which suspends its open timeout meanwhile. */
   get wait(): PromotionWait | null {
     const wait = this.#wait;
-    return wait !== null && this.#stillHolds(wait.token) && this.#parts.executor.unfit() === null ? wait : null;
+    return wait !== null && this.#stillHolds(wait.token) && this.#components.reconciler.unfit() === null ? wait : null;
   }
 
   /** Withdraws a reported wait when the promotion fails for another reason, so that the leader can replace this node. */
@@ -84,15 +84,15 @@ export class Promoter {
   async noteTimeline(): Promise<void> {
     const newest = this.#options.peerStatus.newestTimeline;
     if (this.#options.state().phase.kind !== "steady" || newest <= this.#knownTimeline) return;
-    // A full disk must not stop the executor here.
-    await this.#parts.record
+    // A full disk must not stop the reconciler here.
+    await this.#components.record
       .saveNewestTimeline(newest)
       .catch((error: unknown) => this.#problems.tell(`could not record timeline ${newest}: ${describeError(error)}`));
   }
 
   async promote({ token, parent, list }: Extract<NodeAction, { type: "promote" }>): Promise<void> {
     const { lease, hooks } = this.#options;
-    const { syncList, watch, executor } = this.#parts;
+    const { syncList, watch, reconciler } = this.#components;
     // End recovery while the lease is being acquired, unless a later step could still refuse the promotion.
     const isSure = !hooks.mayVeto && (list === null || syncList.isInForce(list));
     const early = isSure && watch.last?.inRecovery !== false ? this.#endRecovery(token, parent) : null;
@@ -114,7 +114,7 @@ export class Promoter {
       watch.doubt();
       // Standbys and clients are waiting for the marker, so write it without another observation.
       if (syncList.isInForce(list)) await this.#markAt(fork, token, parent);
-      else executor.kick();
+      else reconciler.kick();
       return;
     }
     if (!(await this.#writeMarker(token, parent))) return;
@@ -124,7 +124,7 @@ export class Promoter {
   /** @returns false when the lease was lost before. */
   async open({ token, timeline, forkLsn }: Fork & { readonly token: Token }): Promise<boolean> {
     const { lease, log, hooks } = this.#options;
-    const unfit = this.#parts.executor.unfit();
+    const unfit = this.#components.reconciler.unfit();
     if (unfit !== null) {
       this.#problems.tell(`not opening this server as primary: ${unfit}`);
       return false;
@@ -136,14 +136,14 @@ export class Promoter {
     log.info(`this server is the primary under token ${formatToken(token)}, timeline ${timeline}`);
     hooks.roleChanged("primary", token);
     this.#problems.forget();
-    this.#parts.watch.forget();
-    await this.#parts.executor.propose({ type: "opened", token, timeline, forkLsn });
+    this.#components.watch.forget();
+    await this.#components.reconciler.propose({ type: "opened", token, timeline, forkLsn });
     return true;
   }
 
   async setSyncList(list: SyncList): Promise<void> {
-    await this.#parts.syncList.set(list, this.#patienceMs);
-    this.#parts.executor.kick();
+    await this.#components.syncList.set(list, this.#patienceMs);
+    this.#components.reconciler.kick();
   }
 
   async mark(token: Token, parent: Token | null): Promise<void> {
@@ -154,7 +154,7 @@ export class Promoter {
   /** The marker commits locally, because no standby streams from this server until `marked` is in the Raft log. */
   async #markAt(fork: Fork, token: Token, parent: Token | null): Promise<void> {
     if (!(await this.#writeMarker(token, parent))) return;
-    await this.#parts.executor.propose({ type: "marked", token, ...fork });
+    await this.#components.reconciler.propose({ type: "marked", token, ...fork });
   }
 
   get #patienceMs(): number {
@@ -163,7 +163,7 @@ export class Promoter {
 
   get #knownTimeline(): number {
     const { promotions } = this.#options.state();
-    return Math.max(this.#parts.record.newestTimeline, ...promotions.map(({ timeline }) => timeline ?? 1));
+    return Math.max(this.#components.record.newestTimeline, ...promotions.map(({ timeline }) => timeline ?? 1));
   }
 
   #timelineOf(parent: Token | null): number | null {
@@ -190,7 +190,7 @@ export class Promoter {
       if (reason === null) throw error;
       this.#blockedAtMs = this.#options.clock.now();
       this.#problems.tell(`cannot open node "${selfName}" as primary: ${reason}`);
-      this.#parts.watch.doubt();
+      this.#components.watch.doubt();
       // The 0.1.0 library, which lacks this setting, would log the message as invalid.
       if (config().prePromoteTimeoutMs !== undefined) link.allowRepair();
       return false;
@@ -215,7 +215,7 @@ export class Promoter {
 
   /** Runs the hook and sets the synchronous standbys, so that the first commit already waits for them. Needs a live lease. */
   async #mayEndRecovery(token: Token, list: SyncList | null): Promise<boolean> {
-    const { syncList, watch } = this.#parts;
+    const { syncList, watch } = this.#components;
     if (watch.last?.inRecovery === false) return true;
     if (!(await this.#runPrePromote(token)) || !this.#stillHolds(token)) return false;
     // A server that rejects connections, or whose extension was dropped, cannot confirm the list until it is promoted. It
@@ -232,10 +232,10 @@ export class Promoter {
     lease.forget();
     // Durable: from here on this node only ever releases the token. Holding it again while the release may still be
     // committed would let another node be granted beside a live lease.
-    await this.#parts.record.renounce(token);
+    await this.#components.record.renounce(token);
     await link.expire();
     const text = `The pre_promote hook refused: ${veto}`;
-    await this.#parts.executor.propose({ type: "release", token, shutdownLsn: null, text });
+    await this.#components.reconciler.propose({ type: "release", token, shutdownLsn: null, text });
   }
 
   /**
@@ -243,12 +243,12 @@ export class Promoter {
    * here, in recovery or not. @returns null when the token was replaced meanwhile
    */
   async #endRecovery(token: Token, parent: Token | null): Promise<Fork | null> {
-    const { server, peerStatus, arrivals } = this.#options;
-    const isInRecovery = this.#parts.watch.last?.inRecovery !== false;
-    if (isInRecovery) arrivals.promoting(token);
+    const { server, peerStatus, connectionHold } = this.#options;
+    const isInRecovery = this.#components.watch.last?.inRecovery !== false;
+    if (isInRecovery) connectionHold.promoting(token);
     if (isInRecovery && this.#wasPrimaryOf(parent)) await this.#dismissStandbys();
     // Durable first: found in recovery afterwards, this node knows that the promotion did not hold, and releases.
-    if (isInRecovery) await this.#parts.record.savePromotion(token);
+    if (isInRecovery) await this.#components.record.savePromotion(token);
     if (!this.#isGranted(token)) return null;
     const parentTimeline = this.#timelineOf(parent);
     // A server that has its timeline already needs no other number.
@@ -283,7 +283,7 @@ export class Promoter {
    * leader may be out of reach; refused when another failover has begun.
    */
   #tellFork(token: Token, fork: Fork): void {
-    this.#parts.executor
+    this.#components.reconciler
       .propose({ type: "marked", token, ...fork })
       .catch((error: unknown) =>
         this.#problems.tell(`the fork of ${formatToken(token)} could not be told: ${describeError(error)}`),

@@ -12,23 +12,23 @@ import { isSlotOf } from "../../postgres/replication/slots.js";
 import type { LocalServer, ServerObservation } from "../../postgres/types.js";
 import type { LogIndex } from "../../raft/types.js";
 import { isFullDisk } from "../../storage/index.js";
-import type { Freshness } from "../consensus/read-barrier.js";
+import type { ReadBarrier } from "../consensus/read-barrier.js";
 import type { Network } from "../environment.js";
 import { describeError } from "../errors.js";
-import type { Standing } from "../peers/quorum-status.js";
+import type { QuorumStatus } from "../peers/quorum-status.js";
 import { Problems } from "../runtime/logger.js";
-import type { HealthKeeper } from "../server/health.js";
-import { ServerWatch } from "../server/monitor.js";
-import { Departure, type DepartureOptions } from "../server/shutdown.js";
-import { SyncListKeeper } from "../server/sync-standbys.js";
-import type { TenureEnd } from "./exit-notice.js";
+import type { HealthMonitor } from "../server/health.js";
+import { ServerMonitor } from "../server/monitor.js";
+import { Shutdown, type ShutdownOptions } from "../server/shutdown.js";
+import { SyncStandbys } from "../server/sync-standbys.js";
+import type { ExitNotice } from "./exit-notice.js";
 import { Upstream, type UpstreamOptions } from "./follow.js";
 import { NodeRecord, type NodeRecordOptions } from "./node-record.js";
 import { Pledger, type PledgerOptions } from "./pledge.js";
 import { Promoter, type PromoterOptions } from "./promote.js";
 import { prepareHandover } from "./switchover.js";
 
-export type ExecutorOptions = DepartureOptions &
+export type ReconcilerOptions = ShutdownOptions &
   NodeRecordOptions &
   PledgerOptions &
   PromoterOptions &
@@ -36,10 +36,10 @@ export type ExecutorOptions = DepartureOptions &
     readonly server: LocalServer;
     readonly network: Pick<Network, "whyNoPrimary" | "whyNotCopyable">;
     readonly driver: { status(): { readonly removedAt: LogIndex } };
-    readonly freshness: Pick<Freshness, "caughtUp">;
-    readonly standing: Pick<Standing, "ledForMs">;
-    readonly health: Pick<HealthKeeper, "unfit">;
-    readonly tenureEnd: Pick<TenureEnd, "ended" | "answered">;
+    readonly readBarrier: Pick<ReadBarrier, "caughtUp">;
+    readonly quorumStatus: Pick<QuorumStatus, "ledForMs">;
+    readonly health: Pick<HealthMonitor, "unfit">;
+    readonly exitNotice: Pick<ExitNotice, "ended" | "answered">;
     /** The token of the rejoin that `prepare` abandoned before this start, or "". */
     readonly rejoinGivenUp: string;
   };
@@ -60,15 +60,15 @@ const askAgainMs = 1000;
 
 type ActionOf<K extends NodeAction["type"]> = Extract<NodeAction, { type: K }>;
 
-export class Executor {
-  readonly #options: ExecutorOptions;
+export class Reconciler {
+  readonly #options: ReconcilerOptions;
   readonly record: NodeRecord;
-  readonly #watch: ServerWatch;
+  readonly #watch: ServerMonitor;
   readonly #upstream: Upstream;
   readonly pledger: Pledger;
   readonly #promoter: Promoter;
-  readonly #departure: Departure;
-  readonly #syncList: SyncListKeeper;
+  readonly #shutdown: Shutdown;
+  readonly #syncList: SyncStandbys;
   readonly #problems: Problems;
   readonly #current = new CurrentClock();
   readonly #startedAtMs: number;
@@ -86,14 +86,14 @@ export class Executor {
   /** Nothing comes of a regular look before (`againInMs` of an action). */
   #restsUntilMs = 0;
 
-  constructor(options: ExecutorOptions) {
+  constructor(options: ReconcilerOptions) {
     this.#options = options;
     this.#startedAtMs = options.clock.now();
     this.#problems = new Problems(options.log, options.clock.now);
-    this.#departure = new Departure(options);
+    this.#shutdown = new Shutdown(options);
     const record = new NodeRecord(options);
-    const watch = new ServerWatch(options, record);
-    const syncList = new SyncListKeeper(options.server, options.clock);
+    const watch = new ServerMonitor(options, record);
+    const syncList = new SyncStandbys(options.server, options.clock);
     this.record = record;
     this.#watch = watch;
     this.#syncList = syncList;
@@ -103,7 +103,7 @@ export class Executor {
       watch,
       unlessPromoted: (work) => this.#unlessUrgent(work, "promote"),
     });
-    this.#promoter = new Promoter(options, { record, watch, syncList, executor: this });
+    this.#promoter = new Promoter(options, { record, watch, syncList, reconciler: this });
   }
 
   /** When the server was last observed or a step last completed. */
@@ -130,12 +130,12 @@ export class Executor {
 
   /** True from the moment the server is told to stop for a rejoin, a demotion or a handover. */
   get leaving(): boolean {
-    return this.#departure.isUnderWay;
+    return this.#shutdown.isUnderWay;
   }
 
   /** The same, for a rejoin. */
   get rejoining(): boolean {
-    return this.#departure.isRejoining;
+    return this.#shutdown.isRejoining;
   }
 
   /** Looks at the server and acts; a call while one is running makes it look once more afterwards. */
@@ -191,7 +191,7 @@ export class Executor {
 
   /** Stops the server; whoever supervises it starts it again. */
   restartServer(): void {
-    if (!this.leaving && !this.serverGone) this.#departure.restart();
+    if (!this.leaving && !this.serverGone) this.#shutdown.restart();
   }
 
   /** True if the rejoin before this start of the server ended without changing the data. */
@@ -251,7 +251,7 @@ export class Executor {
     if (this.serverGone) {
       if (this.#rebuildAsked && !this.leaving) await this.#rebuildAtNextStart();
       this.pledger.reportNoPosition(
-        this.rejoining ? this.#departure.report() : { kind: "unable", why: "the server is down" },
+        this.rejoining ? this.#shutdown.report() : { kind: "unable", why: "the server is down" },
       );
       // An agent that has nothing to look at is no agent that hangs.
       this.#steppedAtMs = this.#options.clock.now();
@@ -336,7 +336,7 @@ export class Executor {
   }
 
   #decide(): NodeAction {
-    const { lease, selfId, driver, freshness, standing } = this.#options;
+    const { lease, selfId, driver, readBarrier, quorumStatus } = this.#options;
     const state = this.#options.state();
     const record = this.record;
     const seen = this.#watch.last;
@@ -346,11 +346,11 @@ export class Executor {
       selfId,
       state,
       removedAt: driver.status().removedAt,
-      caughtUp: freshness.caughtUp,
+      caughtUp: readBarrier.caughtUp,
       pledge: record.pledge,
       pointedAt: record.pointedAt,
       promotedUnder: record.promotedUnder,
-      promotedElsewhere: record.isPromotedInThisBoot ? null : { ledForMs: standing.ledForMs },
+      promotedElsewhere: record.isPromotedInThisBoot ? null : { ledForMs: quorumStatus.ledForMs },
       server: {
         reachable: seen?.reachable ?? false,
         rejectingForMs: this.#watch.rejectingForMs,
@@ -377,8 +377,8 @@ export class Executor {
 
   async #perform(action: NodeAction): Promise<void> {
     if (this.leaving) {
-      this.#departure.insist();
-      if (action.type === "pledge") this.#options.router.sendReport(action.token, this.#departure.report());
+      this.#shutdown.insist();
+      if (action.type === "pledge") this.#options.router.sendReport(action.token, this.#shutdown.report());
       return;
     }
     const isFailover = this.#options.state().phase.kind !== "steady";
@@ -402,7 +402,7 @@ export class Executor {
       case "leave":
         return this.#leave();
       case "demote":
-        return this.#departure.demote();
+        return this.#shutdown.demote();
       case "release":
         return this.#release(action);
       case "handover":
@@ -466,7 +466,7 @@ export class Executor {
     // Durable first: until the new marker is here, this node's WAL counts for nothing that it had acknowledged before.
     await this.record.saveRejoin(action.token);
     try {
-      await this.#departure.rejoin(action, unfinished);
+      await this.#shutdown.rejoin(action, unfinished);
     } catch (error) {
       // Nothing was written, and nothing is destroyed: the next primary may have to be this node.
       if (isFullDisk(error)) await this.record.saveRejoin(unfinished ?? { term: 0, index: 0 });
@@ -525,10 +525,10 @@ export class Executor {
     const others =
       this.#watch.last?.standbys.filter(({ slotName }) => !members.some(({ id }) => isSlotOf(id, slotName))) ?? [];
     if (!(await prepareHandover(this.#options, token))) return;
-    const shutdownLsn = await this.#departure.handOver(others.map(({ pid }) => pid));
+    const shutdownLsn = await this.#shutdown.handOver(others.map(({ pid }) => pid));
     if (shutdownLsn === null) return;
-    this.#options.tenureEnd.ended(token, shutdownLsn);
-    await this.#options.tenureEnd.answered();
+    this.#options.exitNotice.ended(token, shutdownLsn);
+    await this.#options.exitNotice.answered();
     const text = `${this.#options.selfName} shut down at ${shutdownLsn} for the switchover`;
     await this.propose({ type: "release", token, shutdownLsn, text });
   }

@@ -1,12 +1,12 @@
 /** After the server has exited, the agent releases the lease and keeps voting until the next agent takes over. */
 import { currentHolder, leaseTimings } from "../../control/index.js";
 import type { Token } from "../../control/types.js";
-import type { Parts } from "../components.js";
+import type { Components } from "../components.js";
 import { provenEnd } from "./exit-proof.js";
 import { passLeadership, stayOn } from "./leadership-transfer.js";
 
 export interface ServerExitOptions {
-  readonly parts: Parts;
+  readonly components: Components;
   readonly lock: { readonly wanted: boolean } | null;
   /** The server was told to stop, and did not crash by itself. */
   readonly wasStopping: () => boolean;
@@ -24,24 +24,24 @@ const voteOnMs = 10_000;
 const outliveMs = 60_000;
 
 /** Resolves when this agent may end. */
-export async function outliveServer(options: ServerExitOptions): Promise<void> {
-  const { parts, lock, onOnlyVotes } = options;
-  const { clock, postmaster, executor, driver, lease, selfId } = parts;
+export async function handleServerExit(options: ServerExitOptions): Promise<void> {
+  const { components, lock, onOnlyVotes } = options;
+  const { clock, postmaster, reconciler, driver, lease, selfId } = components;
   const endedAtMs = clock.now();
   if (lease.token !== null) await giveBack(options, lease.token);
   // During a rejoin there is a vote to give, for as long as nobody stands in.
   await stayOn(
     clock,
     lock,
-    executor.rejoining
+    reconciler.rejoining
       ? { isDone: () => false, patienceMs: voteOnMs }
-      : { isDone: () => isReplaced(parts), patienceMs: endedAtMs + lingerMs - clock.now() },
+      : { isDone: () => isReplaced(components), patienceMs: endedAtMs + lingerMs - clock.now() },
   );
   // What keeps one standby's server from starting may keep all of them, and would take the primary's majority along.
   const crashed = postmaster.hasCrashed();
   // Who removes the directory wants its ports for another node.
-  const isNeeded = () => (crashed || parts.isMissed(endedAtMs)) && postmaster.hasDataDirectory();
-  if (!executor.rejoining && isNeeded()) {
+  const isNeeded = () => (crashed || components.isMissed(endedAtMs)) && postmaster.hasDataDirectory();
+  if (!reconciler.rejoining && isNeeded()) {
     onOnlyVotes();
     await stayOn(clock, lock, { isDone: () => !isNeeded(), patienceMs: crashed ? outliveMs : voteOnMs });
   }
@@ -49,28 +49,28 @@ export async function outliveServer(options: ServerExitOptions): Promise<void> {
   await passLeadership(clock, driver, {
     selfId,
     primary: currentHolder(driver.state),
-    patienceMs: leaseTimings(parts.leaseMs()).electionTimeoutMs,
+    patienceMs: leaseTimings(components.leaseMs()).electionTimeoutMs,
   });
 }
 
 async function giveBack(options: ServerExitOptions, token: Token): Promise<void> {
-  const { parts } = options;
-  const { log } = parts;
-  const proof = await nobodyWrites(options, parts.lease.remainingMs());
+  const { components } = options;
+  const { log } = components;
+  const proof = await nobodyWrites(options, components.lease.remainingMs());
   // Forgotten before the release is sent: a confirmation that is still on its way moves nothing.
-  parts.lease.forget();
+  components.lease.forget();
   if (proof === null) {
     log.warning("not every backend of the dead server was seen to have ended: the lease has to run out");
     return;
   }
-  await parts.executor.record.renounce(token);
-  await parts.tenureEnd.answered();
-  const outcome = await parts.submit({ type: "release", token, ...proof });
+  await components.reconciler.record.renounce(token);
+  await components.exitNotice.answered();
+  const outcome = await components.submit({ type: "release", token, ...proof });
   if (!outcome.ok) log.warning(`the lease was not given back: ${outcome.message}; the others wait it out`);
 }
 
 /** The primary is another one, and so is the leader that the others need. */
-function isReplaced({ driver, selfId }: Parts): boolean {
+function isReplaced({ driver, selfId }: Components): boolean {
   const { phase, lastGranted } = driver.state;
   const isOther = lastGranted !== null && lastGranted.holder !== selfId && phase.kind === "steady";
   return driver.status().role !== "leader" && isOther;
@@ -78,10 +78,10 @@ function isReplaced({ driver, selfId }: Parts): boolean {
 
 /** How it is certain that no backend of the dead server acknowledges anything any more; null: it is not. */
 async function nobodyWrites(
-  { parts, wasStopping, backendsGone }: ServerExitOptions,
+  { components, wasStopping, backendsGone }: ServerExitOptions,
   leaseRemainingMs: number,
 ): Promise<{ readonly shutdownLsn: string | null; readonly text: string } | null> {
-  const { clock, postmaster, selfName: nodeName } = parts;
+  const { clock, postmaster, selfName: nodeName } = components;
   if (wasStopping()) {
     const shutdownLsn = await postmaster.waitForShutdownCheckpoint(200).catch(() => null);
     if (shutdownLsn !== null) {

@@ -13,7 +13,7 @@ export interface MemberKeeperOptions extends NodeContext {
   readonly identity: Identity;
   readonly network: Pick<Network, "hostname">;
   readonly driver: Pick<RaftDriver, "state" | "status">;
-  readonly freshness: { readonly caughtUp: boolean };
+  readonly readBarrier: { readonly caughtUp: boolean };
   readonly changed: Pick<ChangedSettings, "has" | "takenOver">;
   readonly lease: Pick<LeaseKeeper, "settlement">;
 }
@@ -71,7 +71,7 @@ export class MemberKeeper {
 
   /** What is set on one node and counts for all. */
   keepSettings(): void {
-    if (!this.#options.freshness.caughtUp) return;
+    if (!this.#options.readBarrier.caughtUp) return;
     this.#keepMode();
     this.#keepLease();
   }

@@ -3,7 +3,7 @@
  * one database. Neither has the other as a member: so the leader of such a cluster asks those who were given up, and of two such
  * clusters one does not go on.
  */
-import { isRival } from "../../control/index.js";
+import { isCompeting } from "../../control/index.js";
 import type { AgentConfig, ControlState, NodeView } from "../../control/types.js";
 
 export type Claim = Pick<NodeView, "clusterId" | "systemIdentifier"> & {
@@ -20,7 +20,7 @@ export interface SplitBrainOptions {
   readonly view: () => Claim;
   /** What that node knows; rejects when it does not tell. */
   readonly ask: (peer: Peer) => Promise<Claim>;
-  readonly giveWay: (text: string) => void;
+  readonly stepDown: (text: string) => void;
 }
 
 export class SplitBrainDetector {
@@ -49,10 +49,10 @@ export class SplitBrainDetector {
   }
 
   #compare({ name }: Peer, other: Claim): void {
-    const { state, view, giveWay } = this.#options;
+    const { state, view, stepDown } = this.#options;
     const { clusterId, superseded } = state();
     if (!goesOnInstead(other, view(), superseded)) return;
-    giveWay(
+    stepDown(
       `force-quorum has made two clusters of one, ${clusterId} of this node and ${other.clusterId} of ${name}, and only that one goes on`,
     );
   }
@@ -62,7 +62,7 @@ export class SplitBrainDetector {
 export function goesOnInstead(other: Claim, own: Claim, superseded: readonly string[]): boolean {
   const { clusterId } = other;
   // A node of the cluster that was given up is told so when it connects.
-  if (clusterId === null || own.clusterId === null || !isRival(other, own, superseded)) return false;
+  if (clusterId === null || own.clusterId === null || !isCompeting(other, own, superseded)) return false;
   const ahead = other.members.length - own.members.length || Number(other.self.writable) - Number(own.self.writable);
   return ahead === 0 ? clusterId < own.clusterId : ahead > 0;
 }

@@ -5,20 +5,20 @@ import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
 import type { GossipTable } from "./gossip.js";
 
-export interface StandingOptions extends NodeContext {
+export interface QuorumStatusOptions extends NodeContext {
   readonly driver: Pick<RaftDriver, "status" | "state">;
   readonly peerStatus: Pick<GossipTable, "isAlive">;
 }
 
-export class Standing {
-  readonly #options: StandingOptions;
+export class QuorumStatus {
+  readonly #options: QuorumStatusOptions;
   readonly #sinceMs: number;
   #leaderSeenAtMs = 0;
   #ledSinceMs: number | null = null;
   #isMajorityLost = false;
   #isRemovalSaid = false;
 
-  constructor(options: StandingOptions) {
+  constructor(options: QuorumStatusOptions) {
     this.#options = options;
     this.#sinceMs = options.clock.now();
   }

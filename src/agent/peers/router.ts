@@ -3,14 +3,14 @@
 import type { Gossip, Report, Token } from "../../control/types.js";
 import type { Millis, NodeId } from "../../raft/types.js";
 import type { AppMessage, Transport } from "../../transport/types.js";
-import type { Submitter } from "../consensus/proposer.js";
+import type { Proposer } from "../consensus/proposer.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext, Outbox } from "../context.js";
 import { describeError } from "../errors.js";
-import type { TenureEnd } from "../failover/exit-notice.js";
+import type { ExitNotice } from "../failover/exit-notice.js";
 import type { LeaderLoop } from "../failover/leader-loop.js";
 import type { LeaseKeeper } from "../failover/lease.js";
-import type { Arrivals } from "../server/connection-hold.js";
+import type { ConnectionHold } from "../server/connection-hold.js";
 import type { Audience } from "./audience.js";
 import type { GossipTable } from "./gossip.js";
 
@@ -18,11 +18,11 @@ export interface RouterOptions extends NodeContext {
   readonly transport: Pick<Transport, "connected" | "sendApp">;
   readonly driver: RaftDriver;
   readonly peerStatus: GossipTable;
-  readonly arrivals: Arrivals;
+  readonly connectionHold: ConnectionHold;
   readonly leader: LeaderLoop;
   readonly lease: LeaseKeeper;
-  readonly submitter: Submitter;
-  readonly tenureEnd: TenureEnd;
+  readonly proposer: Proposer;
+  readonly exitNotice: ExitNotice;
   readonly renewalSent: () => void;
 }
 
@@ -55,11 +55,11 @@ export class Router implements Outbox {
   }
 
   receive(from: NodeId, message: AppMessage): void {
-    const { peerStatus, arrivals, leader, lease, submitter, log } = this.#options;
+    const { peerStatus, connectionHold, leader, lease, proposer, log } = this.#options;
     switch (message.kind) {
       case "gossip":
         peerStatus.note(from, message.gossip);
-        arrivals.heard(from, message.gossip);
+        connectionHold.heard(from, message.gossip);
         if (message.gossip.endOf) this.#heardEnd(from, message.gossip);
         return;
       case "renew":
@@ -75,13 +75,13 @@ export class Router implements Outbox {
         leader.report(from, message.token, message.report);
         return;
       case "propose":
-        submitter
+        proposer
           .forward(from, message.requestId, message.command)
           .catch((error: unknown) => log.warning(`a forwarded command failed: ${describeError(error)}`));
         if (message.command.type === "release") leader.releaseProposed(message.command);
         return;
       case "proposed":
-        submitter.answered(message.requestId, message.outcome);
+        proposer.answered(message.requestId, message.outcome);
         return;
     }
   }
@@ -134,10 +134,10 @@ export class Router implements Outbox {
   }
 
   #heardEnd(from: NodeId, gossip: Gossip): void {
-    const { leader, tenureEnd, log } = this.#options;
+    const { leader, exitNotice, log } = this.#options;
     if (gossip.role === "standby") leader.positionHeard();
     else leader.evaluate();
-    tenureEnd
+    exitNotice
       .heard(from, gossip)
       .catch((error: unknown) => log.warning(`could not wait for the end of replay: ${describeError(error)}`));
   }

@@ -16,8 +16,8 @@ export const noSupervisor: Link = {
   expire: refuse,
   replay: refuse,
   status: refuse,
-  holdArrivals: () => undefined,
-  admitArrivals: () => undefined,
+  holdConnections: () => undefined,
+  admitConnections: () => undefined,
   allowRepair: () => undefined,
   stopServer: () => undefined,
 };

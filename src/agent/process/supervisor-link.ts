@@ -142,8 +142,8 @@ export type Link = Pick<
   | "expire"
   | "replay"
   | "status"
-  | "holdArrivals"
-  | "admitArrivals"
+  | "holdConnections"
+  | "admitConnections"
   | "allowRepair"
   | "stopServer"
 >;
@@ -214,7 +214,7 @@ export class SupervisorLink {
   }
 
   /** New connections wait until the word is opened, for `pg_replica.connection_wait` from now at most. */
-  holdArrivals(): void {
+  holdConnections(): void {
     this.#send({ type: "hold" });
   }
 
@@ -223,7 +223,7 @@ export class SupervisorLink {
     this.#send({ type: "repair" });
   }
 
-  admitArrivals(): void {
+  admitConnections(): void {
     this.#send({ type: "admit" });
   }
 

@@ -7,7 +7,7 @@ import * as storage from "../../storage/index.js";
 import { compactEvery } from "../consensus/raft-settings.js";
 import type { StateStore } from "../environment.js";
 import { AgentError } from "../errors.js";
-import { keepForStandIn } from "./vote-only-config.js";
+import { saveVoteOnlyConfig } from "./vote-only-config.js";
 
 export function systemStore({ stateDir, server }: AgentConfig): StateStore {
   return {
@@ -38,7 +38,7 @@ export function systemStore({ stateDir, server }: AgentConfig): StateStore {
         error.code === "ENOENT" ? null : Promise.reject(error),
       ),
     writeFile: (name, text) => storage.writeFileAtomically(join(stateDir, name), text, 0o600),
-    saveVoteOnlyConfig: keepForStandIn,
+    saveVoteOnlyConfig: saveVoteOnlyConfig,
     probeWrite: () => storage.probeWrite(stateDir),
     bootId: storage.bootId,
   };

@@ -6,13 +6,13 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import * as v from "valibot";
 import type { AgentConfig } from "../../control/types.js";
-import { standInFile } from "../../postgres/prepare/index.js";
+import { voteOnlyFile } from "../../postgres/prepare/index.js";
 import { writeFileAtomically } from "../../storage/index.js";
 import { AgentError, describeError } from "../errors.js";
 import { configSchema } from "./supervisor-link.js";
 
 /** Paths of secrets, no secrets; and nothing that has to do with the server. */
-export async function keepForStandIn(config: AgentConfig): Promise<void> {
+export async function saveVoteOnlyConfig(config: AgentConfig): Promise<void> {
   const kept: AgentConfig = {
     ...config,
     bootstrap: false,
@@ -23,18 +23,18 @@ export async function keepForStandIn(config: AgentConfig): Promise<void> {
     prePromote: "",
     server: { ...config.server, postmasterPid: 0 },
   };
-  const path = join(config.stateDir, standInFile);
+  const path = join(config.stateDir, voteOnlyFile);
   const text = `${JSON.stringify(kept)}\n`;
   // Mostly it is as it was, and on a full volume there is no room for another one.
   if ((await readFile(path, "utf8").catch(() => "")) !== text) await writeFileAtomically(path, text, 0o600);
 }
 
 /** @throws AgentError when there is nothing that can be used */
-export async function readForStandIn(
+export async function readVoteOnlyConfig(
   stateDir: string,
   standsInFor: NonNullable<AgentConfig["standsInFor"]>,
 ): Promise<AgentConfig> {
-  const path = join(stateDir, standInFile);
+  const path = join(stateDir, voteOnlyFile);
   try {
     const config = v.parse(configSchema, JSON.parse(await readFile(path, "utf8")));
     // The directory may have been moved, and is named anew for each run.

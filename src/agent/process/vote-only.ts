@@ -11,7 +11,7 @@ import { Agent } from "../agent.js";
 import { AgentError, describeError } from "../errors.js";
 import { noSupervisor as link } from "./no-supervisor.js";
 import { systemEnvironment } from "./system-environment.js";
-import { readForStandIn } from "./vote-only-config.js";
+import { readVoteOnlyConfig } from "./vote-only-config.js";
 
 type Task = NonNullable<AgentConfig["standsInFor"]>;
 
@@ -23,7 +23,7 @@ const firstWordMs = 1000;
 const lookEveryMs = 200;
 
 /** Ends the process: with 0 when it is told to or is not needed, with `refused` when it never can run, else with 1. */
-export async function runStandIn(stateDir: string, task: Task, refused: number): Promise<void> {
+export async function runVoteOnlyAgent(stateDir: string, task: Task, refused: number): Promise<void> {
   // Whoever has started this is gone, however it ended: the next one, or the server, needs the state directory.
   for (const event of ["end", "close", "error"]) process.stdin.on(event, () => process.exit(0));
   const input = createInterface({ input: process.stdin });
@@ -52,7 +52,7 @@ function endUnlessMissed(agent: Agent): void {
 }
 
 async function memberConfig(stateDir: string, task: Task): Promise<AgentConfig> {
-  const config = await readForStandIn(stateDir, task);
+  const config = await readVoteOnlyConfig(stateDir, task);
   const meta = await readMeta(stateDir);
   if (meta !== null && meta.raftId !== 0) return config;
   throw new AgentError("no-member", `${stateDir} belongs to no member of a cluster`);

@@ -1,7 +1,7 @@
 /** How long the worst lag is remembered. */
 const memoryMs = 10_000;
 
-export class LoopClock {
+export class LoopLag {
   readonly #now: () => number;
   /** How often `tick()` is called when nothing is late. */
   tickMs = 50;

@@ -5,7 +5,7 @@ interface Job {
   dueMs: number;
 }
 
-export class Recurring {
+export class Scheduler {
   readonly #now: () => number;
   readonly #jobs = new Set<Job>();
 

@@ -11,18 +11,18 @@ import type { NodeContext } from "../context.js";
 import type { Link } from "../process/supervisor-link.js";
 import type { Hooks } from "./hooks.js";
 
-export interface ArrivalsOptions extends NodeContext {
-  readonly link: Pick<Link, "holdArrivals" | "admitArrivals">;
+export interface ConnectionHoldOptions extends NodeContext {
+  readonly link: Pick<Link, "holdConnections" | "admitConnections">;
   readonly hooks: Pick<Hooks, "mayVeto">;
 }
 
-export class Arrivals {
-  readonly #options: ArrivalsOptions;
+export class ConnectionHold {
+  readonly #options: ConnectionHoldOptions;
   /** Under which the last hold was begun: one for each, so that a failover that is stuck does not keep readers waiting. */
   #heldUnder: Token | null = null;
   #isHolding = false;
 
-  constructor(options: ArrivalsOptions) {
+  constructor(options: ConnectionHoldOptions) {
     this.#options = options;
   }
 
@@ -48,7 +48,7 @@ export class Arrivals {
     const holder = currentHolder(state);
     if (holder === null || holder === selfId || tokensEqual(state.current, this.#heldUnder)) return;
     this.#isHolding = false;
-    link.admitArrivals();
+    link.admitConnections();
   }
 
   #hold(token: Token | null): void {
@@ -56,6 +56,6 @@ export class Arrivals {
     if (!this.#options.config().connectionWaitMs || tokensEqual(token, this.#heldUnder)) return;
     this.#heldUnder = token;
     this.#isHolding = true;
-    this.#options.link.holdArrivals();
+    this.#options.link.holdConnections();
   }
 }

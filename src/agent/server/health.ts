@@ -25,14 +25,14 @@ import { Problems } from "../runtime/logger.js";
 import { singleFlight } from "../runtime/single-flight.js";
 import { StorageCheck } from "./storage-check.js";
 
-export interface HealthKeeperOptions extends NodeContext {
+export interface HealthMonitorOptions extends NodeContext {
   readonly loop: { readonly activeMs: number };
   readonly server: Pick<LocalServer, "probeCommit" | "probeConnection" | "checkpoint">;
   readonly postmaster: Pick<Postmaster, "isAsleep" | "walFreeBytes" | "readControlFile" | "probeWalWrite">;
   readonly store: Pick<StateStore, "probeWrite">;
   readonly lease: Pick<LeaseKeeper, "token" | "open" | "live" | "expire">;
   readonly driver: { status(): { readonly config: { readonly voters: readonly NodeId[] } } };
-  readonly executor: { readonly observation: ServerObservation | null };
+  readonly reconciler: { readonly observation: ServerObservation | null };
 }
 
 /** Minimum interval between two switchover requests. */
@@ -54,14 +54,14 @@ const failures = /^(57P|53100|58|XX)/;
 /** A repeated request to the server. Tracks how long it has gone without success, and logs its failures. */
 class Probe {
   readonly #name: string;
-  readonly #clock: HealthKeeperOptions["loop"];
+  readonly #clock: HealthMonitorOptions["loop"];
   readonly #problems: Problems;
   #sinceMs: number | null = null;
   #isPending = false;
   /** True if the last attempt ended with an error from the server, as opposed to a timeout. */
   isFailing = false;
 
-  constructor(name: string, { loop, log }: HealthKeeperOptions) {
+  constructor(name: string, { loop, log }: HealthMonitorOptions) {
     this.#name = name;
     this.#clock = loop;
     this.#problems = new Problems(log, () => loop.activeMs);
@@ -96,8 +96,8 @@ class Probe {
   }
 }
 
-export class HealthKeeper {
-  readonly #options: HealthKeeperOptions;
+export class HealthMonitor {
+  readonly #options: HealthMonitorOptions;
   readonly #commit: Probe;
   readonly #connection: Probe;
   readonly #lateCheckpoint: Probe;
@@ -113,7 +113,7 @@ export class HealthKeeper {
   #checkpoint: { readonly redoLsn: Lsn; readonly sinceMs: number } | null = null;
   #unreadableSinceMs: number | null = null;
 
-  constructor(options: HealthKeeperOptions) {
+  constructor(options: HealthMonitorOptions) {
     this.#options = options;
     this.#commit = new Probe("the commit probe", options);
     this.#connection = new Probe("the connection probe", options);
@@ -171,7 +171,7 @@ export class HealthKeeper {
   /** Measures free WAL space and, on a primary, checkpoint progress. */
   measure(): void {
     this.#measureWalVolume();
-    if (this.#options.executor.observation?.inRecovery === false) {
+    if (this.#options.reconciler.observation?.inRecovery === false) {
       this.#measureCheckpoint();
       return;
     }
@@ -180,10 +180,10 @@ export class HealthKeeper {
   }
 
   readonly #measureWalVolume = singleFlight(async () => {
-    const { postmaster, loop, executor, log } = this.#options;
+    const { postmaster, loop, reconciler, log } = this.#options;
     try {
       const freeBytes = await postmaster.walFreeBytes();
-      const sample = { atMs: loop.activeMs, freeBytes, writeLsn: executor.observation?.writeLsn ?? null };
+      const sample = { atMs: loop.activeMs, freeBytes, writeLsn: reconciler.observation?.writeLsn ?? null };
       this.#walSamples = [...this.#walSamples.filter(({ atMs }) => sample.atMs - atMs <= walSamplesMs), sample];
       this.#walSegmentBytes ??= (await postmaster.readControlFile())?.walSegmentBytes ?? null;
     } catch (error) {
@@ -212,7 +212,7 @@ export class HealthKeeper {
   }
 
   #checkpointAge(): HealthInput["checkpoint"] {
-    const timeoutMs = this.#options.executor.observation?.checkpointTimeoutMs ?? null;
+    const timeoutMs = this.#options.reconciler.observation?.checkpointTimeoutMs ?? null;
     if (this.#checkpoint === null || timeoutMs === null) return null;
     return { unchangedMs: this.#options.loop.activeMs - this.#checkpoint.sinceMs, timeoutMs };
   }
@@ -281,11 +281,11 @@ export class HealthKeeper {
 
   /** The gossip fields that decide whether an unresponsive primary is replaced. */
   gossip(): Pick<Gossip, "unresponsive" | "storageVerified" | "paused"> {
-    const { state, executor } = this.#options;
+    const { state, reconciler } = this.#options;
     return {
       paused: state().paused,
       ...(this.unresponsive() === null ? {} : { unresponsive: true }),
-      ...(executor.observation?.reachable === true ? { storageVerified: this.#storage.isVerified } : {}),
+      ...(reconciler.observation?.reachable === true ? { storageVerified: this.#storage.isVerified } : {}),
     };
   }
 

@@ -9,15 +9,15 @@ import type { NodeContext } from "../context.js";
 import type { NodeRecord } from "../failover/node-record.js";
 import { Problems } from "../runtime/logger.js";
 
-export interface ServerWatchOptions extends NodeContext {
+export interface ServerMonitorOptions extends NodeContext {
   readonly server: Pick<LocalServer, "observe">;
 }
 
 /** A standby is looked at each time while more than this comes in between two looks: its position is asked for. */
 const quietBytes = 1024 * 1024;
 
-export class ServerWatch {
-  readonly #options: ServerWatchOptions;
+export class ServerMonitor {
+  readonly #options: ServerMonitorOptions;
   readonly #record: NodeRecord;
   readonly #problems: Problems;
   #last: ServerObservation | null = null;
@@ -37,7 +37,7 @@ export class ServerWatch {
   #lastPrimaryLsn: Lsn | null = null;
   #streamedFrom: { readonly token: Token; readonly startedAt: string | null } | null = null;
 
-  constructor(options: ServerWatchOptions, record: NodeRecord) {
+  constructor(options: ServerMonitorOptions, record: NodeRecord) {
     this.#options = options;
     this.#record = record;
     this.#problems = new Problems(options.log, options.clock.now);

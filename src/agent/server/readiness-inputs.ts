@@ -6,7 +6,7 @@ import { isElectable, isReleased, memberById } from "../../control/membership.js
 import type { ControlState, ServerState } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
-import type { Executor } from "../failover/reconciler.js";
+import type { Reconciler } from "../failover/reconciler.js";
 import type { GossipTable } from "../peers/gossip.js";
 import type { ReadinessOptions } from "./readiness.js";
 
@@ -31,15 +31,15 @@ export function readinessInputs(
     selfId,
     driver,
     peerStatus,
-    executor,
-  }: { selfId: NodeId; driver: RaftDriver; peerStatus: GossipTable; executor: Executor },
+    reconciler,
+  }: { selfId: NodeId; driver: RaftDriver; peerStatus: GossipTable; reconciler: Reconciler },
   roundTripMs: RoundTrip,
 ): Pick<ReadinessOptions, "observed" | "peers" | "transition" | "serverStopped"> {
   return {
     observed: (hasPriorityTag) => [
       ...checkLatency(driver.state, roundTripMs),
       ...(hasPriorityTag ? [] : checkDefaultPriority(driver.state, selfId)),
-      ...(executor.observation?.usesLogin ? [loginFallback] : []),
+      ...(reconciler.observation?.usesLogin ? [loginFallback] : []),
     ],
     peers: () =>
       driver.state.members.flatMap((member) => {
@@ -51,7 +51,7 @@ export function readinessInputs(
       const { state } = driver;
       return state.phase.kind !== "steady" || state.handover !== null || isReleased(state);
     },
-    serverStopped: () => executor.leaving || executor.serverGone,
+    serverStopped: () => reconciler.leaving || reconciler.serverGone,
   };
 }
 

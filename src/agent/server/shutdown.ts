@@ -11,7 +11,7 @@ import type { LeaseKeeper } from "../failover/lease.js";
 import type { Link } from "../process/supervisor-link.js";
 import { sleep } from "../runtime/clock.js";
 
-export interface DepartureOptions extends NodeContext {
+export interface ShutdownOptions extends NodeContext {
   readonly lease: Pick<LeaseKeeper, "forget">;
   readonly link: Pick<Link, "expire">;
   readonly store: Pick<StateStore, "writeFile">;
@@ -25,14 +25,14 @@ const handoverPatienceMs = 10_000;
 const receiverPatienceMs = 2000;
 const insistEveryMs = 500;
 
-export class Departure {
-  readonly #options: DepartureOptions;
+export class Shutdown {
+  readonly #options: ShutdownOptions;
   #underWay: boolean;
   #rejoining: boolean;
   #isRestart = false;
   #stopAskedAtMs = 0;
 
-  constructor(options: DepartureOptions) {
+  constructor(options: ShutdownOptions) {
     this.#options = options;
     this.#rejoining = options.config().standsInFor === "rejoin";
     this.#underWay = this.#rejoining;
@@ -109,7 +109,7 @@ export class Departure {
       await link.expire();
     } finally {
       this.#stop("fast");
-      // The next primary lets clients wait from here on (`Arrivals`).
+      // The next primary lets clients wait from here on (`ConnectionHold`).
       announce();
       void this.#endLate(receivers);
     }

@@ -12,14 +12,14 @@ import { describeError } from "../errors.js";
 import type { GossipTable } from "../peers/gossip.js";
 import { Problems } from "../runtime/logger.js";
 import { singleFlight } from "../runtime/single-flight.js";
-import type { HealthKeeper } from "./health.js";
+import type { HealthMonitor } from "./health.js";
 
 export interface SlotKeeperOptions extends NodeContext {
   readonly server: Pick<LocalServer, "maintainSlots" | "copySlots" | "keepLogicalSlots">;
   readonly postmaster: Pick<Postmaster, "oldestWalLsn" | "redoLsn">;
   readonly peerStatus: Pick<GossipTable, "isAlive">;
-  readonly health: Pick<HealthKeeper, "walSpace">;
-  readonly executor: { readonly observation: ServerObservation | null; readonly leaving: boolean };
+  readonly health: Pick<HealthMonitor, "walSpace">;
+  readonly reconciler: { readonly observation: ServerObservation | null; readonly leaving: boolean };
 }
 
 /** Of the regular rounds of a standby that has nothing to do but to move its slots on: they keep some seconds of WAL more. */
@@ -68,10 +68,10 @@ export class SlotKeeper {
 
   /** A standby in a cluster where all stream, with room for WAL, and without failover slots to keep in step. */
   #isSettled(): boolean {
-    const { executor, selfId, state, gossip } = this.#options;
+    const { reconciler, selfId, state, gossip } = this.#options;
     const { phase, members } = state();
     const holder = currentHolder(state());
-    if (phase.kind !== "steady" || holder === null || executor.observation?.receiver?.status !== "streaming")
+    if (phase.kind !== "steady" || holder === null || reconciler.observation?.receiver?.status !== "streaming")
       return false;
     // A whole switchover may fall between two rounds.
     if (!tokensEqual(this.#token(), this.#lastToken)) return false;
@@ -128,11 +128,11 @@ export class SlotKeeper {
    * later, since this is no promotion, or members may have been pointed here under the older token and must not be served.
    */
   #neededFirst(token: Token): SlotCopies | null {
-    const { executor, selfId, state, gossip, peerStatus } = this.#options;
-    const parent = executor.observation?.markerToken ?? null;
+    const { reconciler, selfId, state, gossip, peerStatus } = this.#options;
+    const parent = reconciler.observation?.markerToken ?? null;
     if (parent === null || !this.#isChosen(token) || !tokensEqual(parent, this.#lastToken)) return null;
     const replaced = promotionOf(state(), parent)?.holder ?? selfId;
-    if (replaced === selfId || executor.leaving) return null;
+    if (replaced === selfId || reconciler.leaving) return null;
     const comesAtOnce = (id: NodeId) =>
       peerStatus.isAlive(id) && (id !== replaced || gossip.get(id)?.gossip.role === "standby");
     return { parent, token, members: this.#others().filter(comesAtOnce) };
@@ -161,16 +161,16 @@ export class SlotKeeper {
 
   /** Never rejects: what goes wrong is logged, and tried again in the next round. */
   async maintain(): Promise<void> {
-    const { executor, state, server, gossip, peerStatus } = this.#options;
+    const { reconciler, state, server, gossip, peerStatus } = this.#options;
     const token = this.#token();
-    if (!executor.observation?.reachable || executor.leaving || token === null) return;
+    if (!reconciler.observation?.reachable || reconciler.leaving || token === null) return;
     this.#stopTimer?.();
     this.#afterFork = null;
     this.#lastToken = token;
     this.#wasSettled = false;
     const isSettled = this.#isSettled();
     const isFull = this.#isVolumeFull();
-    const isStandby = executor.observation.inRecovery === true;
+    const isStandby = reconciler.observation.inRecovery === true;
     const members = this.#others().map((id) => {
       const isAway = this.#isAway(id);
       const said = peerStatus.isAlive(id) ? gossip.get(id)?.gossip : undefined;
@@ -206,15 +206,15 @@ export class SlotKeeper {
 
   /** `MemberSlots.isChosen`. */
   #isChosen(token: Token): boolean {
-    const { executor, selfId, state } = this.#options;
-    const seen = executor.observation;
+    const { reconciler, selfId, state } = this.#options;
+    const seen = reconciler.observation;
     return seen?.inRecovery === true && currentHolder(state()) === selfId && !tokensEqual(seen.markerToken, token);
   }
 
   /** What the slots are named after: the newest marker in the data, or the promotion that is about to write its own. */
   #token(): Token | null {
     const state = this.#options.state();
-    const marker = this.#options.executor.observation?.markerToken ?? null;
+    const marker = this.#options.reconciler.observation?.markerToken ?? null;
     // A log that is not applied to its end knows of too few members, and their slots would be dropped.
     if (memberById(state, this.#options.selfId) === undefined) return null;
     if (newerToken(state.current, marker) !== state.current) return null;
@@ -240,9 +240,9 @@ export class SlotKeeper {
   }
 
   async #keepLogical(token: Token): Promise<void> {
-    const { executor, state, gossip, peerStatus, server } = this.#options;
+    const { reconciler, state, gossip, peerStatus, server } = this.#options;
     const holder = currentHolder(state());
-    const { observation } = executor;
+    const { observation } = reconciler;
     const streaming = [...gossip].flatMap(([id, { gossip: said }]) =>
       said.state === "streaming" && tokensEqual(said.token, token) && peerStatus.isAlive(id) ? [id] : [],
     );

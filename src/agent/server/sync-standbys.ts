@@ -12,7 +12,7 @@ const proofSliceMs = 200;
 /** The clients of a new primary wait for it. */
 const proofPollMs = 2;
 
-export class SyncListKeeper {
+export class SyncStandbys {
   readonly #server: Pick<LocalServer, "setSyncList" | "writeRecord" | "switchWal" | "isFlushedBy">;
   readonly #clock: Clock;
   #list: SyncList | null = null;

@@ -87,7 +87,7 @@ async function socketOfServer(pgdata: string): Promise<string> {
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === "ENOENT") {
       await requireDirectory(pgdata);
-      const standIn = await socketOfStandIn(join(pgdata, "pg_replica"));
+      const standIn = await voteOnlySocket(join(pgdata, "pg_replica"));
       if (standIn !== null) return standIn;
       throw new CliError(
         "not-running",
@@ -113,14 +113,14 @@ async function socketOfServer(pgdata: string): Promise<string> {
 }
 
 /** While a server is rewound or copied, or does not start, its agent runs beside `prepare`. Null: none does. */
-async function socketOfStandIn(stateDir: string): Promise<string | null> {
+async function voteOnlySocket(stateDir: string): Promise<string | null> {
   const { isLocked } = await import("../../storage/index.js");
   if (!(await isLocked(stateDir))) return null;
-  const [{ readForStandIn }, { localSocketPath }] = await Promise.all([
+  const [{ readVoteOnlyConfig }, { localSocketPath }] = await Promise.all([
     import("../../agent/process/vote-only-config.js"),
     import("../../agent/api/local-socket.js"),
   ]);
-  const { server } = await readForStandIn(stateDir, "rejoin");
+  const { server } = await readVoteOnlyConfig(stateDir, "rejoin");
   return localSocketPath(server.socketDirectory, server.port);
 }
 

@@ -1,6 +1,13 @@
 /** Who else of a cluster answers while its majority is thought to be lost: asked before one node is made a new cluster. */
 import { resolve } from "node:path";
-import { compareLsn, isRival, majorityOf, mayLackAcknowledged, nodeName, splitAddress } from "../../control/index.js";
+import {
+  compareLsn,
+  isCompeting,
+  majorityOf,
+  mayLackAcknowledged,
+  nodeName,
+  splitAddress,
+} from "../../control/index.js";
 import type { ControlState, Member, NodeView } from "../../control/types.js";
 import { type Configured, readOwnSetting } from "../../postgres/config/settings.js";
 import type { ControlFileDetails } from "../../postgres/server/control-file.js";
@@ -50,7 +57,7 @@ async function nodeCredentials(place: Configured): Promise<CliCredentials> {
 
 /** @throws CliError when the old cluster can go on by itself, as far as can be seen from here, or has a successor already */
 export function refuseOthers(state: ControlState, voters: readonly NodeId[], survivors: readonly Survivor[]): void {
-  const successor = survivors.find(({ view }) => view !== null && isRival(view, state, state.superseded));
+  const successor = survivors.find(({ view }) => view !== null && isCompeting(view, state, state.superseded));
   if (successor !== undefined) {
     throw new CliError(
       "superseded",

@@ -11,7 +11,7 @@ import type { Terminal } from "../output/terminal.js";
 import type { PrepareFlags } from "../program.js";
 import { findBindir } from "../setup/bindir.js";
 import { configuredRate } from "../setup/rate.js";
-import { StandIn, type StandInOptions, voteWhileMissed } from "./vote-only.js";
+import { VoteOnlyAgent, type VoteOnlyAgentOptions, voteWhileMissed } from "./vote-only.js";
 
 /** Another run can not mend these. */
 const refusals: ReadonlySet<string> = new Set([
@@ -60,7 +60,7 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
       configFile,
       log: (level, message) => terminal.note(`${level}: ${message}`),
       onProgress: (step, progress) => bar.update(step, progress),
-      assist: (directory) => new StandIn({ stateDir: directory, warn }),
+      assist: (directory) => new VoteOnlyAgent({ stateDir: directory, warn }),
     });
     bar.end();
     if (libraries !== null && keepOutWithoutLibrary(pgdata, stateDir, libraries)) {
@@ -88,7 +88,7 @@ function describeOutcome({ action, sourceNode, why }: PrepareOutcome): string {
 }
 
 /** Right before a start, which is put off when the last one has failed and the others need this node's vote. */
-async function voteAfterFailure(pgdata: string, options: StandInOptions): Promise<void> {
+async function voteAfterFailure(pgdata: string, options: VoteOnlyAgentOptions): Promise<void> {
   const { failedStartAgoMs, noteStart } = await import("../../postgres/prepare/index.js");
   try {
     const failedAgoMs = failedStartAgoMs(pgdata, options.stateDir);
@@ -100,10 +100,10 @@ async function voteAfterFailure(pgdata: string, options: StandInOptions): Promis
   }
 }
 
-async function vote(options: StandInOptions, failedAgoMs: number): Promise<void> {
-  const { standInFile } = await import("../../postgres/prepare/index.js");
+async function vote(options: VoteOnlyAgentOptions, failedAgoMs: number): Promise<void> {
+  const { voteOnlyFile } = await import("../../postgres/prepare/index.js");
   // Else this is no member yet.
-  if (existsSync(join(options.stateDir, standInFile))) await voteWhileMissed(options, failedAgoMs);
+  if (existsSync(join(options.stateDir, voteOnlyFile))) await voteWhileMissed(options, failedAgoMs);
 }
 
 /** What the configuration says; null: there is none to start with. */

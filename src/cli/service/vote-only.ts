@@ -5,7 +5,7 @@ import { exitCodes } from "../errors.js";
 import type { CopyProgress } from "../output/progress.js";
 import { ownProgram } from "../run.js";
 
-export interface StandInOptions {
+export interface VoteOnlyAgentOptions {
   readonly stateDir: string;
   /** Before a start: it ends by itself when the others can do without its vote, and has one attempt. */
   readonly whileMissed?: boolean;
@@ -19,8 +19,8 @@ const endPatienceMs = 2000;
 const firstRetryMs = 1000;
 const longestRetryMs = 60_000;
 
-export class StandIn implements Assistant {
-  readonly #options: StandInOptions;
+export class VoteOnlyAgent implements Assistant {
+  readonly #options: VoteOnlyAgentOptions;
   #child: ChildProcess | null = null;
   #timer: NodeJS.Timeout | null = null;
   #retryMs = firstRetryMs;
@@ -31,7 +31,7 @@ export class StandIn implements Assistant {
   /** Its process is gone, and there will be no other one. */
   readonly finished: Promise<void>;
 
-  constructor(options: StandInOptions) {
+  constructor(options: VoteOnlyAgentOptions) {
     this.#options = options;
     this.finished = new Promise((resolve) => {
       this.#finish = resolve;
@@ -104,12 +104,12 @@ const mostPauseMs = 20_000;
  * another attempt.
  */
 export async function voteWhileMissed(
-  options: Omit<StandInOptions, "whileMissed">,
+  options: Omit<VoteOnlyAgentOptions, "whileMissed">,
   failedAgoMs: number,
 ): Promise<void> {
   const pauseMs = leastPauseMs + Math.random() * (mostPauseMs - leastPauseMs) - failedAgoMs;
   if (pauseMs <= 0) return;
-  const standIn = new StandIn({ ...options, whileMissed: true });
+  const standIn = new VoteOnlyAgent({ ...options, whileMissed: true });
   const timer = setTimeout(() => void standIn.end(), pauseMs);
   await standIn.finished;
   clearTimeout(timer);

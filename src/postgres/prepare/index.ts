@@ -3,4 +3,4 @@ export { failedStartAgoMs, noteStart } from "./last-start.js";
 export { type Assistant, type PrepareOutcome, prepare } from "./prepare.js";
 export { majorVersionOf } from "./rejoin.js";
 export { whyNoPrimary } from "./source.js";
-export { forgetRejoinNote, type RejoinNote, readRejoinNote, standInFile } from "./state.js";
+export { forgetRejoinNote, type RejoinNote, readRejoinNote, voteOnlyFile } from "./state.js";

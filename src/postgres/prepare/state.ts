@@ -80,7 +80,7 @@ const journalFile = "rejoin.rewind";
 const postponedFile = "rejoin.postponed";
 const noteFile = (ending: Ending) => `rejoin.${ending}`;
 /** Written by each agent for the one that votes while the server is down (src/agent/process/vote-only-config.ts). */
-export const standInFile = "rejoin.agent";
+export const voteOnlyFile = "rejoin.agent";
 
 /** Null: no rejoin is asked for. @throws PrepareError when the file is there but cannot be understood. */
 export function readIntent(stateDir: string): RejoinIntent | null {

@@ -89,7 +89,7 @@ export async function readWritten(client: pg.Client, { name, next, size, end }: 
   const isWritten = async () =>
     (await oneRow<{ written: boolean }>(client, "SELECT pg_current_wal_flush_lsn() >= $1 AS written", [end])).written;
   if (!(await isWritten())) {
-    // One that is not open yet refuses, and does so by itself (`SyncListKeeper`).
+    // One that is not open yet refuses, and does so by itself (`SyncStandbys`).
     const refusal = await client.query("SELECT pg_switch_wal()").then(() => "", messageOf);
     if (!(await isWritten())) throw new Error(`the primary has not written it to its end. ${refusal}`.trim());
   }

@@ -9,7 +9,7 @@ import { messageOf } from "../../../src/postgres/errors.js";
 import { serversIn, titleOf } from "../../../src/postgres/prepare/processes.js";
 import { isStopping } from "../../../src/postgres/server/postmaster.js";
 import { own, user } from "../prepare/servers.js";
-import { ask, expectOnePromotion, names, type Standing, settle, standing } from "./checks.js";
+import { ask, expectOnePromotion, names, type QuorumStatus, settle, standing } from "./checks.js";
 import { pgReplica } from "./commands.js";
 import { backendPid, freeze } from "./freeze.js";
 import type { Load } from "./load.js";
@@ -21,8 +21,8 @@ const { scenario, underLoad } = useCluster();
 async function switchOver(
   cluster: DemoCluster,
   load: Load,
-  start: (before: Standing) => Promise<unknown>,
-): Promise<Standing> {
+  start: (before: QuorumStatus) => Promise<unknown>,
+): Promise<QuorumStatus> {
   const before = await standing(cluster);
   const log = await watchLog(cluster, before.primary);
   const sinceMs = performance.now();
@@ -37,7 +37,7 @@ async function switchOver(
   return after;
 }
 
-function standbyOf(cluster: DemoCluster, { primary }: Standing): string {
+function standbyOf(cluster: DemoCluster, { primary }: QuorumStatus): string {
   const standby = names(cluster).find((name) => name !== primary);
   assert(standby !== undefined);
   return standby;

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, test } from "node:test";
-import { keepForStandIn } from "../../../src/agent/process/vote-only-config.js";
+import { saveVoteOnlyConfig } from "../../../src/agent/process/vote-only-config.js";
 import { askSocket, findAgent, readView, splitHostPort } from "../../../src/cli/client/agent-client.js";
 import { CliError, errorLines } from "../../../src/cli/errors.js";
 import { runFailover, runPause } from "../../../src/cli/manage/failover.js";
@@ -222,7 +222,7 @@ test("the data directory leads to the agent that runs while its server is rewoun
   await mkdir(stateDir, { recursive: true, mode: 0o700 });
   const flags = { nodeId: "b", peers: "a=h1:7400,b=h2:7400", raftPort: 7400, httpPort: 0, listenAddresses: "*" };
   const config = witnessConfig({ ...flags, stateDir, logLevel: "info", maximumLagOnFailover: 1 });
-  await keepForStandIn({ ...config, server: { ...config.server, port: 6543, socketDirectory: own.directory } });
+  await saveVoteOnlyConfig({ ...config, server: { ...config.server, port: 6543, socketDirectory: own.directory } });
   // Another node's agent may have that socket by now.
   await assert.rejects(findAgent({ pgdata }), /no PostgreSQL server runs in/);
   const lock = await lockStateDir(stateDir, 0);

@@ -15,7 +15,7 @@ function told(change: Partial<ViewSources>) {
     wallMs: 1,
     slots: { hasFailoverSlots: false, foreign: [] },
     lease: { token: null, remainingMs: 0, open: false },
-    tenureEnd: { token: null, lsn: null },
+    exitNotice: { token: null, lsn: null },
     walSpace: null,
     rejoinPercent: null,
     rejoining: false,

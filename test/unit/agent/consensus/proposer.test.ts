@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Submitter } from "../../../../src/agent/consensus/proposer.js";
+import { Proposer } from "../../../../src/agent/consensus/proposer.js";
 import type { RaftDriver } from "../../../../src/agent/consensus/raft-driver.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import type { Command, CommandBody, Outcome } from "../../../../src/control/types.js";
@@ -10,7 +10,7 @@ import { accepted, settle, until } from "../fakes.js";
 const release: CommandBody = { type: "release", token: { term: 2, index: 7 }, shutdownLsn: null, text: "t" };
 const tooNew: Outcome = { ok: false, code: "old-member", message: "b does not know it" };
 
-function submitter(answers: Outcome[]) {
+function proposer(answers: Outcome[]) {
   const status = { role: "leader", leader: 1 };
   const sent: Array<{ to: number; message: AppMessage }> = [];
   const proposed: unknown[] = [];
@@ -23,7 +23,7 @@ function submitter(answers: Outcome[]) {
     },
   };
   const transport = { sendApp: (to: number, message: AppMessage) => sent.push({ to, message }) };
-  const made = new Submitter(
+  const made = new Proposer(
     { clock: systemClock, random: Math.random },
     "a",
     driver as unknown as RaftDriver,
@@ -33,7 +33,7 @@ function submitter(answers: Outcome[]) {
 }
 
 test("a release that comes while leadership is being handed over is brought in afterwards", async () => {
-  const { made, proposed } = submitter([
+  const { made, proposed } = proposer([
     { ok: false, code: "transferring", message: "leadership is being transferred" },
     { ok: false, code: "not-leader", message: "this node does not lead" },
   ]);
@@ -43,13 +43,13 @@ test("a release that comes while leadership is being handed over is brought in a
 
 test("a command that was decided against is not submitted again", async () => {
   const refused: Outcome = { ok: false, code: "stale-token", message: "no" };
-  const { made, proposed } = submitter([refused]);
+  const { made, proposed } = proposer([refused]);
   assert.deepEqual(await made.submit(release), refused);
   assert.equal(proposed.length, 1);
 });
 
 test("a command waits for a leader to be elected, and goes to it", async () => {
-  const { made, status, sent } = submitter([]);
+  const { made, status, sent } = proposer([]);
   Object.assign(status, { role: "follower", leader: 0 });
   const outcome = made.submit(release);
   await settle();
@@ -66,13 +66,13 @@ test("a command waits for a leader to be elected, and goes to it", async () => {
 });
 
 test("a command that a member does not know yet is not sent to the leader, which may be that member", async () => {
-  const { made, status, sent } = submitter([]);
+  const { made, status, sent } = proposer([]);
   Object.assign(status, { role: "follower", leader: 2 });
   assert.deepEqual(await made.submit({ type: "pause", paused: true }), tooNew);
   assert.deepEqual(sent, []);
 });
 
 test("an answer nobody waits for any more is dropped", () => {
-  const { made } = submitter([]);
+  const { made } = proposer([]);
   made.answered(99, accepted);
 });

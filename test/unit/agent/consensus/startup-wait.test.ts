@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { untilInformed } from "../../../../src/agent/consensus/startup-wait.js";
+import { waitForStartup } from "../../../../src/agent/consensus/startup-wait.js";
 import { GossipTable } from "../../../../src/agent/peers/gossip.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import { gossip } from "../../control/fixtures.js";
@@ -18,28 +18,28 @@ function started() {
   const agent = {
     clock: systemClock,
     driver: { state: { members: [{ id: 1 }, { id: 2 }] } },
-    freshness: { caughtUp: false },
+    readBarrier: { caughtUp: false },
     peerStatus,
   };
   const waits = async () =>
-    (await Promise.race([untilInformed(agent), Promise.resolve().then(() => "waits")])) === "waits";
+    (await Promise.race([waitForStartup(agent), Promise.resolve().then(() => "waits")])) === "waits";
   return { agent, clock, waits };
 }
 
 test("a command waits until a new agent has caught up with the log and has heard of every member", async () => {
   const { agent, waits } = started();
-  agent.freshness.caughtUp = true;
+  agent.readBarrier.caughtUp = true;
   assert.equal(await waits(), true, "2 was not heard of");
   agent.peerStatus.note(2, gossip(2));
   assert.equal(await waits(), false);
-  agent.freshness.caughtUp = false;
+  agent.readBarrier.caughtUp = false;
   assert.equal(await waits(), true, "its log may be behind");
-  agent.freshness.caughtUp = true;
+  agent.readBarrier.caughtUp = true;
 });
 
 test("who is silent for a lease keeps no command waiting, nor does a cluster without a leader", async () => {
   const { agent, clock, waits } = started();
-  const before = untilInformed(agent);
+  const before = waitForStartup(agent);
   clock.nowMs = 1000;
   assert.equal(await waits(), false);
   await before;

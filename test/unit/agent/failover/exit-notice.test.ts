@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
-import { TenureEnd } from "../../../../src/agent/failover/exit-notice.js";
+import { ExitNotice } from "../../../../src/agent/failover/exit-notice.js";
 import { GossipTable } from "../../../../src/agent/peers/gossip.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import { answerPatienceMs } from "../../../../src/control/tenure-end.js";
@@ -16,11 +16,11 @@ function standby() {
   const asked: Array<Lsn | null> = [];
   const answers: Array<ServerObservation | null> = [];
   let told = 0;
-  const end = new TenureEnd({
+  const end = new ExitNotice({
     ...nodeContext,
     selfId: 2,
     state: () => cluster.state,
-    executor: {
+    reconciler: {
       pledger: {
         settled: async (waitLsn) => {
           asked.push(waitLsn);
@@ -87,11 +87,11 @@ function endedPrimary({ target, dead }: { target?: number | null; dead?: number 
   if (dead !== undefined) peerStatus.note(dead, follows(dead));
   nowMs += state.leaseMs + 1;
   for (const id of [2, 3]) if (id !== dead) peerStatus.note(id, follows(id));
-  const end = new TenureEnd({
+  const end = new ExitNotice({
     ...nodeContext,
     selfId: 1,
     state: () => ({ ...state, handover }),
-    executor: { pledger: { settled: () => assert.fail("a primary has nothing to replay") } },
+    reconciler: { pledger: { settled: () => assert.fail("a primary has nothing to replay") } },
     gossip: peerStatus.gossip,
     clock: { ...systemClock, now: () => nowMs },
     announce: () => {},

@@ -26,7 +26,7 @@ function keeper(supervisor = new FakeSupervisor()) {
     link: supervisor.link,
     log: log.logger,
     leaseMs: () => made.leaseMs,
-    executor: { unfit: () => made.unfit },
+    reconciler: { unfit: () => made.unfit },
     clock: { ...systemClock, now: () => clocks.monotonicMs, bootMs: () => clocks.bootMs, wallMs: () => clocks.wallMs },
     router: {
       sendRenewal: (of, stampNs) => {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LeaseKeeper } from "../../../../src/agent/failover/lease.js";
-import { Executor, type ExecutorOptions } from "../../../../src/agent/failover/reconciler.js";
+import { Reconciler, type ReconcilerOptions } from "../../../../src/agent/failover/reconciler.js";
 import { heedRejoinNote } from "../../../../src/agent/failover/rejoin-note.js";
 import type { Hooks } from "../../../../src/agent/server/hooks.js";
 import { formatLsn } from "../../../../src/control/lsn.js";
@@ -58,7 +58,7 @@ class Node {
   readonly gossip = new Map<number, { receivedAtMs: number; gossip: Gossip }>();
   readonly server: { -readonly [K in keyof LocalServer]: LocalServer[K] };
   readonly lease: LeaseKeeper;
-  readonly executor: Executor;
+  readonly reconciler: Reconciler;
   /** Renewals that were sent and not yet answered. */
   readonly renewals: Array<{ token: Token; stampNs: string }> = [];
   state: ControlState;
@@ -153,7 +153,7 @@ class Node {
       link: this.supervisor.link,
       log: this.log.logger,
       leaseMs: () => leaseMs,
-      executor: { unfit: () => this.executor.unfit() },
+      reconciler: { unfit: () => this.reconciler.unfit() },
       router: {
         sendRenewal: (token, stampNs) => {
           this.renewals.push({ token, stampNs });
@@ -172,7 +172,7 @@ class Node {
       },
       roleChanged: () => undefined,
     };
-    const options: ExecutorOptions = {
+    const options: ReconcilerOptions = {
       ...nodeContext,
       selfId,
       selfName: "n",
@@ -180,12 +180,12 @@ class Node {
       server: this.server,
       lease: this.lease,
       hooks: hooks as Hooks,
-      arrivals: { promoting: (token) => this.holds.push(token) },
+      connectionHold: { promoting: (token) => this.holds.push(token) },
       state: () => this.state,
       driver: { status: () => ({ removedAt: 0 }) },
-      freshness: { caughtUp: true },
+      readBarrier: { caughtUp: true },
       bootId: "",
-      standing: { ledForMs: 0 },
+      quorumStatus: { ledForMs: 0 },
       gossip: this.gossip,
       network: {
         whyNotCopyable: async () => null,
@@ -198,7 +198,7 @@ class Node {
       slots: { maintain: () => this.maintainSlots() },
       peerStatus: live(() => ({ newestTimeline: this.heardTimeline, oldestLsn: () => this.oldestLsn })),
       health: { unfit: () => this.unhealthy },
-      tenureEnd: { ended: (_token, lsn) => this.ends.push(String(lsn)), answered: async () => undefined },
+      exitNotice: { ended: (_token, lsn) => this.ends.push(String(lsn)), answered: async () => undefined },
       submit: async (command) => {
         this.events.push(command.type);
         this.submitted.push(command);
@@ -238,7 +238,7 @@ class Node {
         },
       },
     };
-    this.executor = new Executor(options);
+    this.reconciler = new Reconciler(options);
   }
 
   apply(change: (cluster: Cluster) => void): void {
@@ -273,7 +273,7 @@ async function primary(): Promise<{ node: Node; token: Token; text: string }> {
   const made = granted();
   const { node } = made;
   node.seen.markerToken = made.token;
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.renewals.length > 0, "it renews");
   node.confirmAll();
   await until(() => bodyOfType(node.submitted, "opened") !== undefined, "it opens");
@@ -286,7 +286,7 @@ async function primary(): Promise<{ node: Node; token: Token; text: string }> {
 
 test("a granted node writes and opens only with a live lease, and is durable about its promotion before", async () => {
   const { node, text } = granted();
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.renewals.length > 0, "it renews");
   await settle();
   assert.deepEqual(
@@ -311,13 +311,13 @@ test("a node that is chosen while its disk records the pledge does not wait for 
   node.disk = new Promise((resolve) => {
     onDisk = resolve;
   });
-  node.executor.kick();
+  node.reconciler.kick();
   await settle();
   node.apply(() => {
     cluster.promote(2, first);
     cluster.grant();
   });
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.renewals.length > 0, "it renews");
   assert.equal(node.events.length, 0, "and is not promoted before it is durable");
   assert.equal(node.reports.length, 0, "nor is a position told that a pledge on disk does not stand behind");
@@ -332,21 +332,21 @@ test("where a standby has settled is what it tells, also when an older look ends
   const cluster = newCluster(["a", "b", "c"], leaseMs);
   const first = cluster.failover(1, null, 2, "0/100");
   const node = new Node(cluster, 2, {}, { markerToken: first, receiveLsn: "0/300" });
-  node.executor.kick();
-  await until(() => node.executor.observation !== null, "it has looked");
+  node.reconciler.kick();
+  await until(() => node.reconciler.observation !== null, "it has looked");
   const look = node.server.observe;
   let answer = (): void => undefined;
   node.server.observe = () =>
     new Promise((resolve) => {
       answer = () => resolve({ ...node.seen, replayLsn: "0/300" });
     });
-  const settled = node.executor.pledger.settled(null, () => true);
+  const settled = node.reconciler.pledger.settled(null, () => true);
   node.server.observe = look;
-  node.executor.kick();
+  node.reconciler.kick();
   await settle();
   answer();
   assert.equal((await settled)?.replayLsn, "0/300");
-  assert.equal(node.executor.observation?.replayLsn, "0/300");
+  assert.equal(node.reconciler.observation?.replayLsn, "0/300");
 });
 
 test("no look whose position may decide a failover is a routine one", async () => {
@@ -360,13 +360,13 @@ test("no look whose position may decide a failover is a routine one", async () =
     routine.push(isRoutine);
     return observe();
   };
-  node.executor.kick();
+  node.reconciler.kick();
   await settle();
   assert.deepEqual(routine.splice(0), [true]);
-  await node.executor.pledger.settled("0/100", () => true);
+  await node.reconciler.pledger.settled("0/100", () => true);
   assert.deepEqual(routine.splice(0), [false]);
   node.apply(() => cluster.apply({ type: "handover", from: cluster.first, target: null }));
-  node.executor.kick();
+  node.reconciler.kick();
   await settle();
   assert.deepEqual(new Set(routine), new Set([false]));
 });
@@ -380,7 +380,7 @@ test("a promotion that takes longer than a lease is waited for, and not taken fo
     if (turns < 3) throw new ServerError("PROMOTION_NOT_DONE", "still in recovery");
     return promote(deadlineMs, parentTimeline);
   };
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.renewals.length > 0, "it renews");
   node.confirmAll();
   await until(() => node.submitted.length > 0, "it opens");
@@ -406,7 +406,7 @@ test("the server is asked where it left the timeline of the parent, which others
     node.seen.inRecovery = false;
     return { timeline: 9, forkLsn: "0/100" };
   };
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.renewals.length > 0, "it renews");
   node.confirmAll();
   await until(() => node.submitted.length > 0, "it opens");
@@ -419,7 +419,7 @@ test("a timeline that somebody has begun by hand is remembered, and its number n
   const parent = cluster.failover(1, null, 7, "0/100");
   const standby = new Node(cluster, 2, { pointedAt: formatToken(parent) }, { markerToken: parent });
   standby.heardTimeline = 8;
-  standby.executor.kick();
+  standby.reconciler.kick();
   await until(() => standby.saved.newestTimeline === 8, "it writes it down");
   cluster.begin();
   cluster.promote(2, parent);
@@ -431,7 +431,7 @@ test("a timeline that somebody has begun by hand is remembered, and its number n
     restarted.seen.inRecovery = false;
     return { timeline: 9, forkLsn: "0/100" };
   };
-  restarted.executor.kick();
+  restarted.reconciler.kick();
   await until(() => above !== undefined, "it promotes");
   assert.equal(above, 8);
   restarted.lease.forget();
@@ -463,7 +463,7 @@ for (const [name, holder, slots, expected] of [
       node.seen.inRecovery = false;
       return { timeline: 8, forkLsn: "0/100" };
     };
-    node.executor.kick();
+    node.reconciler.kick();
     await until(() => steps.includes("promote"), "it promotes");
     node.lease.forget();
     assert.deepEqual(steps, expected);
@@ -477,7 +477,7 @@ test("a full disk that can not take the number of a timeline keeps a standby fro
   node.heardTimeline = 8;
   node.disk = Promise.reject(new Error("no space left on device"));
   node.disk.catch(() => undefined);
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.events.includes("follow"), "it is pointed at its primary");
   assert.ok(node.log.has("could not record timeline 8: no space left on device"));
 });
@@ -489,7 +489,7 @@ test("a promotion that loses its lease before it is open tells its fork all the 
     node.lease.forget();
     return writeMarker(marker);
   };
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.renewals.length > 0, "it renews");
   node.confirmAll();
   await until(() => node.submitted.length > 0, "it tells");
@@ -503,7 +503,7 @@ test("a promotion that loses its lease before it is open tells its fork all the 
 test("a veto forgets the token, is durable, and expires the word before the lease is given back", async () => {
   const { node, text } = granted();
   node.veto = "no";
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.renewals.length > 0, "it renews");
   node.confirmAll();
   // A confirmation that comes in while the word is being expired.
@@ -520,16 +520,16 @@ test("a node whose release may still be committed never takes the token up again
   const { node, text } = granted();
   node.veto = "no";
   node.outcome = { ok: false, code: "timeout", message: "it may still be committed" };
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.renewals.length > 0, "it renews");
   node.confirmAll();
   await until(() => node.events.includes("release"), "it releases");
   node.veto = null;
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.events.filter((event) => event === "release").length === 2, "it releases again");
   assert.equal(node.lease.token, null);
   const next = new Node(node.cluster, 2, node.saved);
-  next.executor.kick();
+  next.reconciler.kick();
   await until(() => next.events.includes("release"), "the next life releases, too");
   assert.equal(next.supervisor.names().includes("token"), false, "and does not even take the token");
   assert.equal(next.saved.promotedUnder, text);
@@ -537,11 +537,11 @@ test("a node whose release may still be committed never takes the token up again
 
 test("a server that dies between grant and promotion renounces the token for its next life", async () => {
   const { node, token, text } = granted();
-  node.executor.serverDied();
-  await node.executor.record.renounce(token);
+  node.reconciler.serverDied();
+  await node.reconciler.record.renounce(token);
   assert.equal(node.saved.promotedUnder, text);
   const next = new Node(node.cluster, 2, node.saved);
-  next.executor.kick();
+  next.reconciler.kick();
   await until(() => next.submitted.length > 0, "the next life acts");
   assert.equal(next.submitted[0]?.type, "release");
   assert.equal(next.lease.token, null);
@@ -553,7 +553,7 @@ test("who has pledged knows in its next life what its data belong to, also when 
   cluster.begin();
   // It was copied from a primary that had been promoted anew since the copy was asked for.
   const node = new Node(cluster, 2, { pointedAt: formatToken(cluster.first) }, { markerToken: second, timeline: 3 });
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.reports.length > 0, "it has pledged");
   assert.equal(node.saved.pointedAt, formatToken(second));
 });
@@ -561,9 +561,9 @@ test("who has pledged knows in its next life what its data belong to, also when 
 test("two changes of the node's durable state at once both stay", async () => {
   const { node, token, text } = granted();
   node.apply((cluster) => cluster.begin());
-  node.executor.kick();
+  node.reconciler.kick();
   await settle();
-  await node.executor.record.renounce(token);
+  await node.reconciler.record.renounce(token);
   await until(() => node.reports.length > 0, "it has pledged");
   const current = node.state.current as Token;
   assert.equal(node.saved.pledge, `${current.term}.${current.index}`);
@@ -578,14 +578,14 @@ for (const [sqlState, reason] of [
     const { node, token } = granted();
     const { writeMarker } = node.server;
     node.server.writeMarker = () => Promise.reject(new ServerError("SERVER_STATEMENT", "failed", { sqlState }));
-    await retryUntil(node, () => node.executor.promotionWait !== null);
-    assert.deepEqual(node.executor.promotionWait?.token, token);
-    assert.match(node.executor.promotionWait?.reason ?? "", reason);
+    await retryUntil(node, () => node.reconciler.promotionWait !== null);
+    assert.deepEqual(node.reconciler.promotionWait?.token, token);
+    assert.match(node.reconciler.promotionWait?.reason ?? "", reason);
     assert.ok(node.events.includes("repair allowed"));
     assert.equal(node.supervisor.writable, false);
     node.server.writeMarker = writeMarker;
     await retryUntil(node, () => node.supervisor.writable);
-    assert.equal(node.executor.promotionWait, null);
+    assert.equal(node.reconciler.promotionWait, null);
   });
 }
 
@@ -593,9 +593,9 @@ test("a blocked holder stops reporting its wait when its own server fails", asyn
   const { node } = granted();
   let sqlState = "54000";
   node.server.writeMarker = () => Promise.reject(new ServerError("SERVER_STATEMENT", "failed", { sqlState }));
-  await retryUntil(node, () => node.executor.promotionWait !== null);
+  await retryUntil(node, () => node.reconciler.promotionWait !== null);
   sqlState = "53100";
-  await retryUntil(node, () => node.executor.promotionWait === null);
+  await retryUntil(node, () => node.reconciler.promotionWait === null);
   assert.equal(node.events.filter((event) => event === "repair allowed").length, 1);
 });
 
@@ -603,7 +603,7 @@ async function retryUntil(node: Node, condition: () => boolean): Promise<void> {
   await until(() => {
     if (condition()) return true;
     node.confirmAll();
-    node.executor.kick();
+    node.reconciler.kick();
     return false;
   }, String(condition));
 }
@@ -614,7 +614,7 @@ test("a failover that begins while the pre_promote hook runs leaves the server i
     node.apply((cluster) => cluster.begin());
     node.lease.forget();
   };
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.renewals.length > 0, "it renews");
   node.confirmAll();
   await until(() => node.state.phase.kind === "recruit", "the hook ran");
@@ -627,7 +627,7 @@ test("a primary that is to stop is stopped also when its supervisor does not ans
   const { node } = await primary();
   node.apply((cluster) => cluster.failover(1, null, 3, "0/400"));
   node.supervisor.failNext.set("expire", new Error("the supervisor did not answer"));
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.stops.length > 0, "the server is stopped");
   assert.deepEqual(node.stops, ["immediate"]);
   assert.equal(node.lease.token, null);
@@ -638,7 +638,7 @@ test("a switchover stops the server also when its supervisor does not answer, an
   node.hear(1, "0/280");
   node.apply((cluster) => cluster.apply({ type: "handover", from: token, target: 1 }));
   node.supervisor.failNext.set("expire", new Error("the supervisor did not answer"));
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.stops.length > 0, "the server is stopped");
   await settle();
   assert.deepEqual(node.stops, ["fast"]);
@@ -649,7 +649,7 @@ test("a switchover forgets the token and expires the word before it stops the se
   const { node, token } = await primary();
   node.hear(1, "0/280");
   node.apply((cluster) => cluster.apply({ type: "handover", from: token, target: 1 }));
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.events.includes("release"), "it releases");
   assert.deepEqual(node.events, ["expired", "release"]);
   assert.deepEqual(node.ends, ["0/300"], "the standbys are told how far to replay");
@@ -666,7 +666,7 @@ test("a switchover that was given up while the checkpoint was written does not s
     node.apply((cluster) => cluster.apply({ type: "cancelHandover", from: token, text: "given up" }));
     return "0/280";
   };
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.log.has("was given up before"), "it notices");
   await settle();
   assert.deepEqual(node.stops, []);
@@ -682,7 +682,7 @@ test("a primary whose checkpoint takes long goes on with its work when the switc
     isWriting = true;
     return new Promise(() => undefined);
   };
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => isWriting, "it writes its checkpoint");
   node.apply((cluster) => cluster.apply({ type: "cancelHandover", from: token, text: "given up" }));
   await until(() => node.log.has("was given up before the checkpoint before it was written"), "it notices");
@@ -698,7 +698,7 @@ test("a primary ends its agent's sessions before it fences itself, and notices t
     assert.ok(node.supervisor.writable, "it still serves");
     node.apply((cluster) => cluster.apply({ type: "cancelHandover", from: token, text: "given up" }));
   };
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.log.has("was given up before"), "it notices");
   await settle();
   assert.deepEqual(node.stops, []);
@@ -716,7 +716,7 @@ test("a subscriber that does not receive any more holds up no switchover, and th
   node.hear(1, "0/280");
   node.apply((cluster) => cluster.apply({ type: "handover", from: token, target: 1 }));
   const { now } = performance;
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.stops.length > 0, "it stops");
   try {
     const base = now.call(performance);
@@ -738,7 +738,7 @@ test("a primary does not stop for a candidate that has not replayed its checkpoi
     const base = now.call(performance);
     let aheadMs = 0;
     performance.now = () => base + aheadMs;
-    node.executor.kick();
+    node.reconciler.kick();
     await settle();
     assert.deepEqual(node.submitted.slice(1), [], "it waits a while");
     aheadMs = 6000;
@@ -761,11 +761,11 @@ test("a standby says that it has followed, also when the promotion that is repla
   const text = `${cluster.first.term}.${cluster.first.index}`;
   const receiver = { status: "streaming", latestEndLsn: "0/100" } as ServerObservation["receiver"];
   const node = new Node(cluster, 3, { pointedAt: text }, { receiver, markerToken: cluster.first });
-  node.executor.kick();
+  node.reconciler.kick();
   await settle();
   const begin = () => {
     node.apply(() => cluster.begin());
-    node.executor.kick();
+    node.reconciler.kick();
     return until(() => node.reports.length > 0, "it has pledged").then(() => node.reports.splice(0)[0]);
   };
   const followed = (report: Report | undefined) => report?.kind === "position" && report.followedSinceStart;
@@ -789,7 +789,7 @@ test("a server that is found hung between its promotion and its opening is not o
     node.unhealthy = "no new connection was answered within 15000 ms";
     return { timeline: 2, forkLsn: "0/100" };
   };
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.renewals.length > 0, "it renews");
   node.confirmAll();
   await until(() => node.log.has("not opening this server as primary: no new connection"), "it says why");
@@ -797,7 +797,7 @@ test("a server that is found hung between its promotion and its opening is not o
   node.seen.markerToken = parseToken(text);
   node.server.promote = promote;
   node.unhealthy = null;
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => bodyOfType(node.submitted, "opened") !== undefined, "it opens");
   node.lease.forget();
 });
@@ -839,7 +839,7 @@ test("the position under a primary that has ended is reported as soon as all tha
     { receiveLsn: "0/200", replayDone: false },
     { replayLsn: "0/200", receiveLsn: "0/200" },
   );
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.reports.length > 0, "it reports");
   assert.deepEqual(reportedLsns(node), ["0/200"]);
   assert.deepEqual(node.events, [`saved ${text} 0.0 0.0`], "durable first, and its receiver is left as it is");
@@ -857,10 +857,10 @@ test("a standby to which the old primary's server has sent more, on the way to t
     Object.assign(node.seen, { primaryConninfo: "", receiveLsn: "0/180", replayLsn: "0/180" });
     throw new ServerError("NOT_POINTED", "more came");
   };
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.log.has("more came"), "it does not follow");
-  node.executor.kick();
-  await until(() => node.executor.rejoining, "it is rewound");
+  node.reconciler.kick();
+  await until(() => node.reconciler.rejoining, "it is rewound");
   assert.equal(node.saved.pointedAt, pointedAt);
   assert.ok(node.log.has("past 0/100 where"));
 });
@@ -880,7 +880,7 @@ test("a standby that follows is told of all forks on its way, but not when the p
     node.server.follow = async ({ forks }) => {
       told = forks?.map(({ lsn, from, to }) => `${from} to ${to} at ${lsn}`);
     };
-    node.executor.kick();
+    node.reconciler.kick();
     await until(() => told !== undefined, "it follows");
     assert.deepEqual(told, expected);
   }
@@ -888,7 +888,7 @@ test("a standby that follows is told of all forks on its way, but not when the p
 
 test("a standby whose replay stands still is not waited for: the pledge ends what is in its way", async () => {
   const { node } = orphaned(null, { replayLsn: "0/100", receiveLsn: "0/200", replayDone: false });
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.reports.length > 0, "it reports");
   assert.deepEqual(reportedLsns(node), ["0/300"]);
 });
@@ -896,14 +896,14 @@ test("a standby whose replay stands still is not waited for: the pledge ends wha
 test("a standby that has replayed the old primary's shutdown checkpoint waits for nothing else", async () => {
   const receiver = { status: "streaming", latestEndLsn: null };
   const { node } = orphaned("0/200", { replayLsn: "0/200", receiveLsn: "0/280", receiver });
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.reports.length > 0, "it reports");
   assert.deepEqual(reportedLsns(node), ["0/200"]);
 });
 
 test("what ends inside a record is never replayed: the receiver is ended, and the proof decides", async () => {
   const { node, text } = orphaned(null, { replayLsn: "0/100", receiveLsn: "0/200", replayDone: true });
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.reports.length > 0, "it reports");
   assert.deepEqual(reportedLsns(node), ["0/300"]);
   assert.ok(node.events.includes(`saved ${text} 0.0 0.0`) && node.events.includes("receiver ended"));
@@ -915,7 +915,7 @@ test("a pledge that can not be proven is told, so that the others need not wait 
   cluster.begin();
   const node = new Node(cluster, 2);
   node.server.pledge = () => Promise.reject(new ServerError("PLEDGE_NOT_PROVEN", "the receiver did not end"));
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.reports.length > 0, "it reports");
   const [report] = node.reports;
   assert.equal(report?.kind, "unable");
@@ -928,14 +928,14 @@ test("of a server that was promoted by hand the position counts at which it left
   cluster.begin();
   const node = new Node(cluster, 2, { pointedAt: `${first.term}.${first.index}` }, { markerToken: first });
   node.server.pledge = async () => ({ lsn: "0/900", timeline: 3, markerToken: first, lastPrimaryLsn: null });
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.reports.length > 0, "it reports");
   const [report] = node.reports;
   assert.match(report?.kind === "unable" ? report.why : "", /on timeline 3, .* promoted by hand/, "it can not be told");
   const told = new Node(cluster, 2, { pointedAt: formatToken(first) }, { markerToken: first });
   Object.assign(told.server, { pledge: node.server.pledge });
   told.server.leftTimelineAt = (timeline, earlier) => (timeline === 3 && earlier === 2 ? "0/800" : null);
-  told.executor.kick();
+  told.reconciler.kick();
   await until(() => told.reports.length > 0, "it reports its position");
   const [position] = told.reports;
   assert.deepEqual(position?.kind === "position" && [position.lsn, position.timeline], ["0/800", 2]);
@@ -947,25 +947,25 @@ test("nor does such a server tell that it has replayed all of its primary", asyn
   const node = new Node(cluster, 2, { pointedAt: `${first.term}.${first.index}` }, { markerToken: first });
   const all = { replayLsn: "0/200", receiveLsn: "0/200" };
   script(node, { ...all, timeline: 2 });
-  assert.equal((await node.executor.pledger.settled(null, () => true))?.replayLsn, "0/200");
+  assert.equal((await node.reconciler.pledger.settled(null, () => true))?.replayLsn, "0/200");
   script(node, { ...all, timeline: 3 });
-  assert.equal(await node.executor.pledger.settled(null, () => true), null);
+  assert.equal(await node.reconciler.pledger.settled(null, () => true), null);
 });
 
 test("a server that left recovery after it was seen in it is looked at again, and stopped", async () => {
   const cluster = newCluster(["a", "b", "c"], leaseMs);
   cluster.failover(1, null, 2, "0/100");
   const node = new Node(cluster, 2);
-  node.executor.kick();
+  node.reconciler.kick();
   await settle();
   // A promotion that was given up ends after all, and the next failover begins at the same time.
   node.apply(() => cluster.begin());
   node.seen.inRecovery = false;
   node.server.pledge = () => Promise.reject(new ServerError("SERVER_STATE", "the server is not in recovery"));
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.reports.length > 0, "it reports");
   await settle();
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.stops.length > 0, "it stops the server");
   assert.deepEqual(node.stops, ["immediate"]);
 });
@@ -975,11 +975,11 @@ test("the agent of a dead server does not repeat the position that it reported b
   cluster.failover(1, null, 2, "0/100");
   cluster.begin();
   const node = new Node(cluster, 2);
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.reports.length > 0, "it reports");
-  node.executor.serverDied();
+  node.reconciler.serverDied();
   await settle();
-  node.executor.pledger.repeatReport();
+  node.reconciler.pledger.repeatReport();
   assert.deepEqual(
     node.reports.map(({ kind }) => kind),
     ["position", "unable"],
@@ -991,7 +991,7 @@ test("an agent started again beside its healthy primary takes up the renewals an
   node.lease.forget();
   const again = new Node(node.cluster, 2, node.saved, { inRecovery: false, timeline: 2 });
   Object.assign(again.supervisor, { token, deadlineMs: 61_000, open: true });
-  again.executor.kick();
+  again.reconciler.kick();
   await until(() => again.renewals.length > 0, "it renews");
   await settle();
   assert.deepEqual(again.events, []);
@@ -1015,7 +1015,7 @@ async function quorumGranted() {
     looksAfter.push(node.events.at(-1));
     return observe();
   };
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.renewals.length > 0, "it renews");
   node.confirmAll();
   await until(() => bodyOfType(node.submitted, "marked") !== undefined, "it tells its fork");
@@ -1036,13 +1036,13 @@ test("in quorum mode a server opens only when the standbys have a record that wa
   node.apply((cluster) => cluster.apply({ type: "marked", token, timeline: 3, forkLsn: "0/100" }));
   node.seen.markerToken = token;
   node.events.length = 0;
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.events.includes("record"), "it writes a record");
   await settle();
   assert.deepEqual(node.events, ["record"]);
   assert.equal(node.supervisor.writable, false);
   node.flushed = true;
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => bodyOfType(node.submitted, "opened") !== undefined, "it opens");
   assert.deepEqual(node.events, ["record", "opened"], "one record is enough");
   assert.ok(node.supervisor.writable);
@@ -1053,7 +1053,7 @@ test("in quorum mode a server opens only when the standbys have a record that wa
     node.events.length = 0;
     Object.assign(node.seen, lost);
     for (const _ of [1, 2]) {
-      node.executor.kick();
+      node.reconciler.kick();
       await settle();
     }
     await until(() => node.events.length > 0, "it sets its list again");
@@ -1071,11 +1071,11 @@ test("the opening follows its proof without another look, and when it has failed
     node.unhealthy = "it hangs";
     return true;
   };
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.log.has("not opening this server"), "it tries to open");
   assert.ok(!looksAfter.includes("proven"));
   node.unhealthy = null;
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => bodyOfType(node.submitted, "opened") !== undefined, "it opens");
   assert.ok(looksAfter.includes("proven"));
   node.lease.forget();
@@ -1088,7 +1088,7 @@ test("a list that could not be proven promotes nothing", async () => {
   cluster.grant();
   const node = new Node(cluster, 2, {}, { markerToken: cluster.first });
   node.server.setSyncList = () => Promise.reject(new ServerError("SYNC_LIST_NOT_PROVEN", "the checkpointer is frozen"));
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.renewals.length > 0, "it renews");
   node.confirmAll();
   await until(() => node.log.lines.some((line) => line.includes("the checkpointer is frozen")), "it says why");
@@ -1107,7 +1107,7 @@ test("in quorum mode a server whose extension was dropped is promoted before its
     if (node.seen.inRecovery) throw new ServerError("SERVER_STATEMENT", "there is no such function");
     await setSyncList(list, deadlineMs);
   };
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.renewals.length > 0, "it renews");
   node.confirmAll();
   await until(() => node.events.includes("list 1 of 1 3"), "it sets its list");
@@ -1122,14 +1122,14 @@ test("a set change is settled with the position of a record that the new set has
   node.flushed = true;
   node.apply((cluster) => cluster.apply({ type: "marked", token, timeline: 3, forkLsn: "0/100" }));
   node.seen.markerToken = token;
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => bodyOfType(node.submitted, "opened") !== undefined, "it opens");
   node.apply((cluster) => {
     cluster.opened(3, "0/100");
     beginSet(cluster, [2, 3], 1);
   });
   node.events.length = 0;
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => bodyOfType(node.submitted, "settleSetChange") !== undefined, "it settles");
   assert.deepEqual(node.events.slice(0, 3), ["list 1 of 3", "record", "settleSetChange"]);
   const { version, lsn } = bodyOfType(node.submitted, "settleSetChange") ?? {};
@@ -1141,7 +1141,7 @@ test("a list that is left over in asynchronous mode is taken out by the primary"
   for (const left of [{ synchronousStandbyNames: "ANY 1 (pg_replica_1)" }, { requiredStandbys: 1 }]) {
     const { node } = await primary();
     Object.assign(node.seen, left);
-    node.executor.kick();
+    node.reconciler.kick();
     await until(() => node.events.length > 0, "it acts");
     assert.deepEqual(node.events, ["list 0 of "]);
     node.lease.forget();
@@ -1153,12 +1153,12 @@ test("a node whose rejoin is not complete says so instead of its position", asyn
   const current = cluster.begin();
   const rejoin = `${current.term}.${current.index - 1}`;
   const older = new Node(cluster, 3, { rejoin }, { markerToken: cluster.first });
-  older.executor.kick();
+  older.reconciler.kick();
   await until(() => older.reports.length > 0, "it reports");
   assert.deepEqual(older.reports, [{ kind: "rejoining" }]);
   const { first } = cluster;
   const complete = new Node(cluster, 3, { rejoin: `${first.term}.${first.index}` }, { markerToken: first });
-  complete.executor.kick();
+  complete.reconciler.kick();
   await until(() => complete.reports.length > 0, "it reports");
   assert.equal(complete.reports[0]?.kind, "position");
   assert.equal(complete.saved.rejoin, "0.0", "written down for a time when its server can not be asked");
@@ -1171,12 +1171,12 @@ test("a node that lets nobody in answers with the end of its WAL, once nothing c
   const rests = { inRecovery: true, replayDone: true, replayLsn: "0/150", timeline: 2, markerToken: null };
   const closed = { reachable: false, rejecting: true, why: "starting", ...rests };
   const node = new Node(cluster, 2, { pointedAt }, { ...closed, primaryConninfo: "host=a" });
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.reports.length > 0, "it answers");
   assert.deepEqual([node.events, node.reports[0]?.kind], [["follow nobody by file"], "unable"]);
   node.seen.primaryConninfo = "";
   await settle();
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.reports.length > 1, "it answers again");
   const [, report] = node.reports;
   assert.ok(report?.kind === "position");
@@ -1194,7 +1194,7 @@ test("a standby whose receiver waits at the fork for long is stopped, to start w
   const look = async (laterMs: number) => {
     const nowMs = performance.now() + laterMs;
     t.mock.method(performance, "now", () => nowMs);
-    node.executor.kick();
+    node.reconciler.kick();
     await settle();
     t.mock.restoreAll();
   };
@@ -1214,12 +1214,12 @@ test("a standby that has passed the fork of its primary, and stays there, is sto
   const seen = { primaryConninfo: "host=c", timeline: 2, replayLsn: "0/300" };
   const node = new Node(cluster, 2, { pointedAt: formatToken(token) }, seen);
   node.server.follow = async () => undefined;
-  node.executor.kick();
+  node.reconciler.kick();
   await settle();
   assert.deepEqual(node.stops, []);
   const laterMs = performance.now() + 3001;
   t.mock.method(performance, "now", () => laterMs);
-  node.executor.kick();
+  node.reconciler.kick();
   await settle();
   t.mock.restoreAll();
   await until(() => node.stops.length > 0, "it stops its server");
@@ -1235,7 +1235,7 @@ test("a standby whose primary lacks the WAL that it needs is not copied as long 
   t.mock.method(performance, "now", () => nowMs);
   const lookAt = async (replayLsn: string) => {
     node.seen.replayLsn = replayLsn;
-    node.executor.kick();
+    node.reconciler.kick();
     await settle();
     nowMs += 3000;
   };
@@ -1259,11 +1259,11 @@ test("a standby whose primary lacks the WAL that it needs is not copied as long 
 test("a copy that is asked for while the server ends at each start is made before the next one", async () => {
   const cluster = steadyCluster();
   const node = new Node(cluster, 2, { pointedAt: formatToken(cluster.first) });
-  node.executor.serverDied();
-  node.executor.rebuildServer();
+  node.reconciler.serverDied();
+  node.reconciler.rebuildServer();
   await until(() => node.intents.length > 0, "it asks for the copy");
   assert.equal(node.intents[0]?.method, "rebuild");
-  assert.equal(node.executor.rejoining, true);
+  assert.equal(node.reconciler.rejoining, true);
 });
 
 test("a lease that was held in another boot of the machine is not given back before it must be over", async () => {
@@ -1271,7 +1271,7 @@ test("a lease that was held in another boot of the machine is not given back bef
   const promotedUnder = formatToken(cluster.first);
   for (const promotedIn of ["another", ""]) {
     const node = new Node(cluster, 1, { promotedUnder, promotedIn }, { markerToken: cluster.first });
-    node.executor.kick();
+    node.reconciler.kick();
     await settle();
     assert.equal(node.events.includes("release"), promotedIn === "", promotedIn);
   }
@@ -1281,18 +1281,18 @@ test("who stands in for a server that is being copied answers a recruit without 
   const cluster = quorumCluster();
   const node = new Node(cluster, 3, {}, { markerToken: cluster.first }, "", true);
   node.server.observe = () => Promise.reject(new Error("there is no server"));
-  node.executor.kick();
+  node.reconciler.kick();
   await settle();
   assert.deepEqual(node.reports, [], "nobody asks");
   node.apply((one) => one.begin());
-  for (const kick of [() => node.executor.kick(), () => node.executor.regularKick()]) {
+  for (const kick of [() => node.reconciler.kick(), () => node.reconciler.regularKick()]) {
     node.reports.length = 0;
     kick();
     await until(() => node.reports.length > 0, "it answers");
     assert.deepEqual(node.reports, [{ kind: "rejoining" }]);
   }
   assert.deepEqual([node.events, node.stops, node.log.lines], [[], [], []]);
-  assert.equal(node.executor.unfit(), "the local server is gone");
+  assert.equal(node.reconciler.unfit(), "the local server is gone");
 });
 
 test("a new identity beside a server that streams as the old one leaves that upstream first, then follows as itself", async () => {
@@ -1306,11 +1306,11 @@ test("a new identity beside a server that streams as the old one leaves that ups
     Object.assign(node.seen, left);
     return { lsn: "0/100", timeline: 2, markerToken: first, lastPrimaryLsn: null };
   };
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.events.includes("pledge"), "it leaves");
   assert.ok(!node.events.includes("follow"));
   await settle();
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.events.includes("follow"), "it follows");
 });
 
@@ -1323,10 +1323,10 @@ test("a standby that lets nobody in is pointed at its primary by its file, and l
     { pointedAt: formatToken(cluster.first) },
     { ...closed, primaryConninfo: "host=a" },
   );
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.events.length > 0, "it is pointed at the primary");
   node.apply((one) => one.begin());
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.reports.length > 0, "it answers the recruit");
   const { term, index } = cluster.first;
   assert.deepEqual(node.events, [`follow pg_replica_2_${term}_${index} by file`, "follow nobody by file"]);
@@ -1347,7 +1347,7 @@ test("a standby is pointed at its primary again when that is reached in another 
     node.seen.primarySlotName = target.slotName;
   };
   const look = async () => {
-    node.executor.kick();
+    node.reconciler.kick();
     await settle();
     await settle();
   };
@@ -1383,7 +1383,7 @@ test("a standby has the primary's addresses, and new ones as soon as it streams 
     told.length = 0;
     Object.assign(node.seen, { receiver });
     node.addresses = addresses.length === 0 ? null : addresses;
-    node.executor.kick();
+    node.reconciler.kick();
     await settle();
     await settle();
     return told;
@@ -1406,7 +1406,7 @@ test("a standby reads its archive only while nobody else has its WAL", async () 
   node.server.follow = async ({ archive }) => void archives.push(archive);
   const look = async () => {
     archives.length = 0;
-    node.executor.kick();
+    node.reconciler.kick();
     await settle();
     await settle();
     return archives;
@@ -1432,7 +1432,7 @@ test("a server whose replay hangs in a command of an archive that it has left is
     const node = new Node(steadyCluster(), 2, {}, { waitsForArchive: true, readsArchive: true });
     const look = async () => {
       aheadMs += 6000;
-      node.executor.kick();
+      node.reconciler.kick();
       await settle();
       return node.stops;
     };
@@ -1475,7 +1475,7 @@ test("a rejoin says whether an earlier one was not complete, so that giving it u
       { rejoin: before, pledge: text },
       { replayLsn: "0/200", timeline: 2, markerToken },
     );
-    node.executor.kick();
+    node.reconciler.kick();
     await until(() => node.stops.length > 0, "it stops for the rejoin");
     assert.equal(node.intents[0]?.token, text);
     assert.equal(node.intents[0]?.unfinished, unfinished, before);
@@ -1493,10 +1493,10 @@ test("a node that counts what was lost answers the next failover, and keeps its 
     isCounting = true;
     return new Promise(() => undefined);
   };
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => isCounting, "it counts");
   node.apply(() => cluster.begin());
-  node.executor.stateChanged();
+  node.reconciler.stateChanged();
   await until(() => node.reports.length > 0, "it answers");
   assert.deepEqual([node.reports[0]?.kind, node.stops], ["position", []]);
 });
@@ -1509,7 +1509,7 @@ test("a node that may not have been promoted lets its stopped server tell", asyn
   const pledge = formatToken(cluster.failover(3, cluster.first, 3, "0/200"));
   const seen = { replayLsn: "0/150", timeline: 2, markerToken: cluster.first };
   const node = new Node(cluster, 2, { promotedUnder: formatToken(chosen), pledge }, seen);
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.stops.length > 0, "it stops for the rejoin");
   assert.equal(node.intents[0]?.unpromotedOn, 2);
 });
@@ -1538,7 +1538,7 @@ test("a node whose rejoin was just given up does not stop its server for the sam
   const { cluster, text } = diverged();
   const seen = { replayLsn: "0/200", timeline: 2, markerToken: { term: 1, index: 3 } };
   const node = new Node(cluster, 1, { pledge: text }, seen, text);
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.log.has("waiting before the next"), "it waits");
   assert.deepEqual(node.stops, []);
   assert.equal(node.saved.rejoin, "0.0", "its position counts");
@@ -1549,15 +1549,15 @@ test("a server is not stopped for a rejoin before there is a primary to rejoin f
   const seen = { replayLsn: "0/200", timeline: 2, markerToken: { term: 1, index: 3 } };
   const node = new Node(cluster, 1, { pledge: text }, seen);
   node.whyNoPrimary = "connection refused";
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.log.has("goes on until b can be rejoined from: connection refused"), "it waits");
   assert.deepEqual([node.stops, node.saved.rejoin], [[], "0.0"]);
   await settle();
-  node.executor.regularKick();
+  node.reconciler.regularKick();
   await settle();
   assert.equal(node.timesAskedForPrimary, 1, "not with each look");
   node.whyNoPrimary = null;
-  node.executor.kick();
+  node.reconciler.kick();
   await until(() => node.stops.length > 0, "it stops for the rejoin");
 });
 
@@ -1572,18 +1572,18 @@ test("an open primary with nothing to do is looked at less often, and again at o
   const regular = async (times: number) => {
     looks = 0;
     for (let count = 0; count < times; count++) {
-      node.executor.regularKick();
+      node.reconciler.regularKick();
       await settle();
     }
     return looks;
   };
-  node.executor.kick();
-  await until(() => looks > 0 && node.executor.action === "none", "it has nothing to do");
+  node.reconciler.kick();
+  await until(() => looks > 0 && node.reconciler.action === "none", "it has nothing to do");
   await settle();
   assert.equal(await regular(10), 5);
   node.lease.forget();
   node.renewals.length = 0;
-  node.executor.regularKick();
+  node.reconciler.regularKick();
   await until(() => node.renewals.length > 0, "it takes its lease up again");
   node.lease.forget();
 });
@@ -1609,13 +1609,13 @@ test("a quiet standby is looked at less often: not one that much comes to, nor w
   const regular = async (times: number) => {
     looks = 0;
     for (let count = 0; count < times; count++) {
-      node.executor.regularKick();
+      node.reconciler.regularKick();
       await settle();
     }
     return looks;
   };
   await regular(7);
-  assert.equal(node.executor.action, "none");
+  assert.equal(node.reconciler.action, "none");
   assert.equal(await regular(10), 5);
   bytesPerLook = 2 ** 21;
   await regular(5);
@@ -1638,15 +1638,15 @@ test("a change of the committed state asks no server that was just looked at and
   };
   const change = async (by: () => void) => {
     node.apply(by);
-    node.executor.stateChanged();
+    node.reconciler.stateChanged();
     await settle();
     return looks;
   };
   assert.equal(await change(() => undefined), 1, "nothing is known of it yet");
   assert.equal(await change(() => cluster.apply({ type: "pause", paused: true })), 1);
-  node.executor.regularKick();
+  node.reconciler.regularKick();
   await settle();
-  node.executor.regularKick();
+  node.reconciler.regularKick();
   await settle();
   const before = looks;
   assert.ok(before > 1);

@@ -18,7 +18,7 @@ function keeper({ state }: { readonly state: ControlState } = steadyCluster()) {
   const members = new MemberKeeper({
     ...nodeContext,
     changed,
-    freshness: live(() => ({ caughtUp })),
+    readBarrier: live(() => ({ caughtUp })),
     network: { hostname: () => "a" },
     identity: { meta: { raftId: 1 }, knownPeers: [] } as never,
     config: () => ({ failoverTimeoutMs, synchronous }) as AgentConfig,

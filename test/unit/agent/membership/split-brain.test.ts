@@ -43,7 +43,7 @@ test("the leader of a cluster made by force-quorum asks those who were given up,
       if (name === "a") throw new Error("off");
       return claim("another", 2);
     },
-    giveWay: (text) => said.push(text),
+    stepDown: (text) => said.push(text),
   });
   splitBrain.look();
   await settle();

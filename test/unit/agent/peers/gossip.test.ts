@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { GossipTable } from "../../../../src/agent/peers/gossip.js";
 import { acceptPeer } from "../../../../src/agent/peers/peer-check.js";
-import { Standing } from "../../../../src/agent/peers/quorum-status.js";
+import { QuorumStatus } from "../../../../src/agent/peers/quorum-status.js";
 import { Logger } from "../../../../src/agent/runtime/logger.js";
 import { gossip, steadyCluster } from "../../control/fixtures.js";
 import { clockAt, nodeContext } from "../fakes.js";
@@ -52,7 +52,7 @@ test("a lost majority, its return and a removal are logged once each, with who i
   const time = clock();
   const status = { leader: 0, removedAt: 0 };
   const { state } = steadyCluster();
-  const standing = new Standing({
+  const quorumStatus = new QuorumStatus({
     ...nodeContext,
     selfId: 1,
     // The rest of the status is not looked at.
@@ -65,22 +65,22 @@ test("a lost majority, its return and a removal are logged once each, with who i
   const look = (leader: number, afterMs: number) => {
     time.nowMs += afterMs;
     status.leader = leader;
-    standing.look();
+    quorumStatus.look();
     return lines.splice(0).join("\n");
   };
   assert.equal(look(0, 1000), "");
   assert.match(look(0, 1), /^warning: no majority of the members was reached for 1000 ms \(not heard of: c\)/);
   assert.equal(look(0, 5000), "");
   assert.equal(look(2, 1), "info: a majority of the members is reached again");
-  assert.equal(standing.leaderSeenAgoMs, 0);
+  assert.equal(quorumStatus.leaderSeenAgoMs, 0);
   status.removedAt = 7;
   assert.match(look(2, 1), /^error: this node was removed from the cluster: .* remove its state directory \/state/);
   assert.equal(look(2, 1), "");
-  assert.equal(standing.ledForMs, 2);
+  assert.equal(quorumStatus.ledForMs, 2);
   look(0, 1);
-  assert.equal(standing.ledForMs, 0);
+  assert.equal(quorumStatus.ledForMs, 0);
   look(2, 1);
-  assert.equal(standing.ledForMs, 0, "from now on");
+  assert.equal(quorumStatus.ledForMs, 0, "from now on");
 });
 
 test("a peer has to be the member that it says, with that member's state directory", () => {

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { keepForStandIn, readForStandIn } from "../../../../src/agent/process/vote-only-config.js";
+import { readVoteOnlyConfig, saveVoteOnlyConfig } from "../../../../src/agent/process/vote-only-config.js";
 import { witnessConfig } from "../../../../src/cli/service/witness.js";
 import type { AgentConfig } from "../../../../src/control/types.js";
 import { temporaryDir } from "../../storage/helpers.js";
@@ -22,11 +22,11 @@ function configOf(stateDir: string): AgentConfig {
 
 test("a stand-in gets the node's configuration, with paths of secrets and no secrets", async (t) => {
   const stateDir = await temporaryDir(t);
-  await keepForStandIn(configOf(stateDir));
+  await saveVoteOnlyConfig(configOf(stateDir));
   const path = join(stateDir, "rejoin.agent");
   assert.equal((await stat(path)).mode & 0o777, 0o600);
   assert.doesNotMatch(await readFile(path, "utf8"), /hidden/);
-  const config = await readForStandIn(stateDir, "rejoin");
+  const config = await readVoteOnlyConfig(stateDir, "rejoin");
   assert.deepEqual(
     [config.nodeId, config.raftPort, config.httpPort, config.secretFile, config.standsInFor, config.bootstrap],
     ["b", 7400, 8008, "secret", "rejoin", false],
@@ -35,12 +35,12 @@ test("a stand-in gets the node's configuration, with paths of secrets and no sec
 
 test("a configuration that is missing or not understood is an error that names the file", async (t) => {
   const stateDir = await temporaryDir(t);
-  await assert.rejects(readForStandIn(stateDir, "rejoin"), {
+  await assert.rejects(readVoteOnlyConfig(stateDir, "rejoin"), {
     code: "no-configuration",
     message: /rejoin\.agent can not be used/,
   });
   for (const text of ["{", "{}", '{"nodeId":1}']) {
     await writeFile(join(stateDir, "rejoin.agent"), text);
-    await assert.rejects(readForStandIn(stateDir, "rejoin"), { code: "no-configuration" });
+    await assert.rejects(readVoteOnlyConfig(stateDir, "rejoin"), { code: "no-configuration" });
   }
 });

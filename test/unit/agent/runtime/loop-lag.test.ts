@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { LoopClock } from "../../../../src/agent/runtime/loop-lag.js";
+import { LoopLag } from "../../../../src/agent/runtime/loop-lag.js";
 
 function clock() {
   const time = { nowMs: 0 };
   const lags: number[] = [];
-  const loop = new LoopClock(
+  const loop = new LoopLag(
     (lagMs) => lags.push(lagMs),
     () => time.nowMs,
   );
@@ -45,7 +45,7 @@ test("a lag is forgotten after a while", () => {
 
 test("a tick that was not to come sooner is not late", () => {
   const time = { nowMs: 0 };
-  const loop = new LoopClock(
+  const loop = new LoopLag(
     () => undefined,
     () => time.nowMs,
   );

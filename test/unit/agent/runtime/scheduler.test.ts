@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Recurring } from "../../../../src/agent/runtime/scheduler.js";
+import { Scheduler } from "../../../../src/agent/runtime/scheduler.js";
 
 test("each job has its turn with the nearest tick, as often as it asks for, and once after a standstill", () => {
   let nowMs = 0;
-  const recurring = new Recurring(() => nowMs);
+  const recurring = new Scheduler(() => nowMs);
   const runs: number[] = [];
   recurring.every(150, () => runs.push(nowMs));
   const ticks = (count: number) => {
@@ -24,7 +24,7 @@ test("each job has its turn with the nearest tick, as often as it asks for, and 
 
 test("one job is ended, the others go on", () => {
   let nowMs = 0;
-  const recurring = new Recurring(() => nowMs);
+  const recurring = new Scheduler(() => nowMs);
   const runs: string[] = [];
   const end = recurring.every(100, () => runs.push("a"));
   recurring.every(100, () => runs.push("b"));

@@ -2,22 +2,22 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Arrivals, type ArrivalsOptions } from "../../../../src/agent/server/connection-hold.js";
+import { ConnectionHold, type ConnectionHoldOptions } from "../../../../src/agent/server/connection-hold.js";
 import { gossip, steadyCluster } from "../../control/fixtures.js";
 import { clockAt, configOf, nodeContext } from "../fakes.js";
 
 /** One of the standbys 2 and 3 of node 1. */
-function standby(selfId: number, more: Partial<ArrivalsOptions> = {}) {
+function standby(selfId: number, more: Partial<ConnectionHoldOptions> = {}) {
   const cluster = steadyCluster();
   const said: string[] = [];
   const follows = (id: number) => ({
     receivedAtMs: 0,
     gossip: gossip(id, { token: cluster.first, replayLsn: "0/300" }),
   });
-  const arrivals = new Arrivals({
+  const connectionHold = new ConnectionHold({
     ...nodeContext,
     selfId,
-    link: { holdArrivals: () => said.push("hold"), admitArrivals: () => said.push("admit") },
+    link: { holdConnections: () => said.push("hold"), admitConnections: () => said.push("admit") },
     state: () => cluster.state,
     gossip: new Map([2, 3].map((id) => [id, follows(id)])),
     clock: clockAt(() => 0),
@@ -25,18 +25,18 @@ function standby(selfId: number, more: Partial<ArrivalsOptions> = {}) {
     hooks: { mayVeto: false },
     ...more,
   });
-  const primarySays = (state: "running" | "stopping" | "stopped") => arrivals.heard(1, gossip(1, { state }));
-  return { cluster, arrivals, said, primarySays };
+  const primarySays = (state: "running" | "stopping" | "stopped") => connectionHold.heard(1, gossip(1, { state }));
+  return { cluster, connectionHold, said, primarySays };
 }
 
 test("the expected successor holds from the moment that the primary stops, and once only", () => {
-  const { arrivals, said, primarySays } = standby(2);
+  const { connectionHold, said, primarySays } = standby(2);
   primarySays("running");
-  arrivals.heard(3, gossip(3, { state: "stopping" }));
+  connectionHold.heard(3, gossip(3, { state: "stopping" }));
   assert.deepEqual(said, []);
   primarySays("stopping");
   primarySays("stopped");
-  arrivals.stateChanged();
+  connectionHold.stateChanged();
   assert.deepEqual(said, ["hold"]);
 });
 
@@ -47,25 +47,25 @@ test("readers of the other standbys do not wait", () => {
 });
 
 test("when another node is chosen, who waits is let in", () => {
-  const { cluster, arrivals, said, primarySays } = standby(2);
+  const { cluster, connectionHold, said, primarySays } = standby(2);
   primarySays("stopped");
   cluster.begin();
-  arrivals.stateChanged();
+  connectionHold.stateChanged();
   assert.deepEqual(said, ["hold"]);
   cluster.promote(3, cluster.first);
-  arrivals.stateChanged();
-  arrivals.stateChanged();
+  connectionHold.stateChanged();
+  connectionHold.stateChanged();
   assert.deepEqual(said, ["hold", "admit"]);
 });
 
 test("the chosen one holds anew for its promotion, and not again when that is repeated", () => {
-  const { cluster, arrivals, said, primarySays } = standby(2);
+  const { cluster, connectionHold, said, primarySays } = standby(2);
   primarySays("stopped");
   cluster.begin();
   const token = cluster.promote(2, cluster.first);
-  arrivals.stateChanged();
-  arrivals.promoting(token);
-  arrivals.promoting(token);
+  connectionHold.stateChanged();
+  connectionHold.promoting(token);
+  connectionHold.promoting(token);
   assert.deepEqual(said, ["hold", "hold"]);
 });
 
@@ -77,11 +77,11 @@ test("nobody waits while a pre_promote hook runs, which may connect itself", () 
 
 test("nothing is said to a server where it is switched off, or that does not know of holds", () => {
   for (const waitMs of [0, undefined]) {
-    const { cluster, arrivals, said, primarySays } = standby(2, {
+    const { cluster, connectionHold, said, primarySays } = standby(2, {
       config: () => configOf(waitMs === undefined ? {} : { connectionWaitMs: waitMs }),
     });
     primarySays("stopping");
-    arrivals.promoting(cluster.first);
+    connectionHold.promoting(cluster.first);
     assert.deepEqual(said, []);
   }
 });

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { HealthKeeper } from "../../../../src/agent/server/health.js";
+import { HealthMonitor } from "../../../../src/agent/server/health.js";
 import type { CommandBody, Outcome, Token } from "../../../../src/control/types.js";
 import { ServerError } from "../../../../src/postgres/errors.js";
 import type { ServerObservation } from "../../../../src/postgres/types.js";
@@ -37,7 +37,7 @@ class Holder {
   checkpointsAsked = 0;
   checkpointerHangs = true;
   seen: Partial<ServerObservation> = { inRecovery: false, writeLsn: "0/100", checkpointTimeoutMs: 300_000 };
-  readonly keeper = new HealthKeeper({
+  readonly keeper = new HealthMonitor({
     ...nodeContext,
     selfId: 1,
     log: this.log.logger,
@@ -75,7 +75,7 @@ class Holder {
         },
       ],
     ]),
-    executor: live(() => ({ observation: this.seen as ServerObservation })),
+    reconciler: live(() => ({ observation: this.seen as ServerObservation })),
     leaseMs: () => leaseMs,
     config: () => configOf({ unresponsiveTimeoutMs: timeoutMs, walSpaceReserve: 64 * megabyte }),
     submit: async (command) => {

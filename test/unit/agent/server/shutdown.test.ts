@@ -1,15 +1,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Departure } from "../../../../src/agent/server/shutdown.js";
+import { Shutdown } from "../../../../src/agent/server/shutdown.js";
 import { steadyCluster } from "../../control/fixtures.js";
 import { FakeSupervisor, LogLines, nodeContext } from "../fakes.js";
 
 test("a slow shutdown is aborted in a switchover, but not in a restart", async (t) => {
   let nowMs = 0;
   t.mock.method(performance, "now", () => nowMs);
-  async function stopsAfter(begin: (departure: Departure) => unknown): Promise<string[]> {
+  async function stopsAfter(begin: (shutdown: Shutdown) => unknown): Promise<string[]> {
     const stops: string[] = [];
-    const departure = new Departure({
+    const shutdown = new Shutdown({
       ...nodeContext,
       selfId: 1,
       log: new LogLines().logger,
@@ -23,11 +23,11 @@ test("a slow shutdown is aborted in a switchover, but not in a restart", async (
         endBackends: () => 0,
       },
     });
-    await begin(departure);
+    await begin(shutdown);
     nowMs += 61_000;
-    departure.insist();
+    shutdown.insist();
     return stops;
   }
-  assert.deepEqual(await stopsAfter((departure) => departure.handOver([])), ["fast", "immediate"]);
-  assert.deepEqual(await stopsAfter((departure) => departure.restart()), ["fast", "fast"]);
+  assert.deepEqual(await stopsAfter((shutdown) => shutdown.handOver([])), ["fast", "immediate"]);
+  assert.deepEqual(await stopsAfter((shutdown) => shutdown.restart()), ["fast", "fast"]);
 });

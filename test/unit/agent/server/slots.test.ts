@@ -38,7 +38,7 @@ class Keeper {
         walSpace: this.isFull ? { freeBytes: 0, reserveBytes: 1024, fillBytesPerSecond: 0 } : null,
       })),
       clock: clockAt(() => this.nowMs),
-      executor: {
+      reconciler: {
         get observation() {
           return self.seen as ServerObservation;
         },

@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
-import { SyncListKeeper } from "../../../../src/agent/server/sync-standbys.js";
+import { SyncStandbys } from "../../../../src/agent/server/sync-standbys.js";
 
 test("a proof that does not come switches to the next segment once, and again only when that failed", async () => {
   const answers = [new Error("the connection was closed"), null];
   let switches = 0;
-  const keeper = new SyncListKeeper(
+  const keeper = new SyncStandbys(
     {
       setSyncList: async () => undefined,
       writeRecord: async () => "0/100",

@@ -7,9 +7,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { keepForStandIn } from "../../../../src/agent/process/vote-only-config.js";
+import { saveVoteOnlyConfig } from "../../../../src/agent/process/vote-only-config.js";
 import { freePorts } from "../../../../src/cli/demo/free-ports.js";
-import { StandIn, voteWhileMissed } from "../../../../src/cli/service/vote-only.js";
+import { VoteOnlyAgent, voteWhileMissed } from "../../../../src/cli/service/vote-only.js";
 import { witnessConfig } from "../../../../src/cli/service/witness.js";
 import { encodeState } from "../../../../src/control/index.js";
 import { formatStateDir, openRaftStorage } from "../../../../src/storage/index.js";
@@ -19,7 +19,7 @@ import { votersOf } from "../../raft/network.js";
 
 interface Run {
   readonly directory: string;
-  readonly standIn: StandIn;
+  readonly standIn: VoteOnlyAgent;
   readonly warnings: string[];
   /** What each process has written down: its pid. */
   readonly pids: () => number[];
@@ -32,7 +32,7 @@ function start(t: TestContext, script: string): Run {
   const warnings: string[] = [];
   const note = `require("fs").appendFileSync(process.argv[2] + "/pids", process.pid + "\\n");`;
   const program = [process.execPath, "-e", `${note}${script}`];
-  const standIn = new StandIn({ stateDir: directory, program, warn: (text) => warnings.push(text) });
+  const standIn = new VoteOnlyAgent({ stateDir: directory, program, warn: (text) => warnings.push(text) });
   const pids = () => {
     const file = join(directory, "pids");
     return existsSync(file) ? readFileSync(file, "utf8").trim().split("\n").map(Number) : [];
@@ -111,8 +111,8 @@ test("one that votes before a start does so until it ends or its time is over, a
 test("a program that can not be started costs a warning", async () => {
   const program = ["/no/such/program"];
   const warnings: string[] = [];
-  await new StandIn({ stateDir: "/", program, warn: () => assert.fail("it was ended before") }).end();
-  const standIn = new StandIn({ stateDir: "/", program, warn: (text) => warnings.push(text) });
+  await new VoteOnlyAgent({ stateDir: "/", program, warn: () => assert.fail("it was ended before") }).end();
+  const standIn = new VoteOnlyAgent({ stateDir: "/", program, warn: (text) => warnings.push(text) });
   await until(() => warnings.length === 1, "the warning");
   assert.match(warnings[0] ?? "", /can not be started: .*ENOENT/);
   await standIn.end();
@@ -128,8 +128,8 @@ test("its input ends with the process that started it, whatever ends that", asyn
   const parent = spawn(process.execPath, [
     "--input-type=module",
     "-e",
-    `const { StandIn } = await import(${JSON.stringify(module)});
-     new StandIn({ stateDir: "/", program: [process.execPath, "-e", ${JSON.stringify(script)}], warn: () => {} });`,
+    `const { VoteOnlyAgent } = await import(${JSON.stringify(module)});
+     new VoteOnlyAgent({ stateDir: "/", program: [process.execPath, "-e", ${JSON.stringify(script)}], warn: () => {} });`,
   ]);
   t.after(() => parent.kill("SIGKILL"));
   await until(() => existsSync(file) && readFileSync(file, "utf8") !== "", "it runs");
@@ -157,7 +157,7 @@ test("nobody votes for a node without a configuration, or that is no member; it 
     /^2: pg_replica: warning: this node does not vote while its server is down: .*rejoin\.agent can not/,
   );
   const flags = { nodeId: "b", peers: "a=h1:7400,b=h2:7400", raftPort: 7400, httpPort: 0, listenAddresses: "*" };
-  await keepForStandIn(witnessConfig({ ...flags, stateDir, logLevel: "info", maximumLagOnFailover: 1 }));
+  await saveVoteOnlyConfig(witnessConfig({ ...flags, stateDir, logLevel: "info", maximumLagOnFailover: 1 }));
   assert.match(await run(), /^2: .* belongs to no member of a cluster\n$/);
 });
 
@@ -180,7 +180,7 @@ test("members that have all moved at once find each other by pg_replica.peers", 
     await storage.persist({ snapshot, hardState: { term: 1, vote: 0, commit: 9 }, entries: [], mustSync: true });
     await storage.close();
     const flags = { nodeId: name, peers, raftPort: ports[at] ?? 0, httpPort: 0, listenAddresses: "127.0.0.1" };
-    await keepForStandIn(witnessConfig({ ...flags, stateDir, logLevel: "info", maximumLagOnFailover: 1 }));
+    await saveVoteOnlyConfig(witnessConfig({ ...flags, stateDir, logLevel: "info", maximumLagOnFailover: 1 }));
     const child = spawn(process.execPath, [main, "stand-in", stateDir], { stdio: ["pipe", "ignore", "pipe"] });
     t.after(() => child.kill("SIGKILL"));
     child.stderr.on("data", (text: Buffer) => {
