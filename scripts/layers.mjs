@@ -7,7 +7,7 @@ import { fileURLToPath } from "node:url";
 const rules = {
   raft: { folders: [], outside: false },
   control: { folders: ["raft"], outside: false },
-  storage: { folders: ["raft"], outside: true },
+  storage: { folders: ["raft", "control"], outside: true },
   transport: { folders: ["raft", "control"], outside: true },
   postgres: { folders: ["control", "storage"], outside: true },
   http: { folders: ["control", "raft", "transport"], outside: true },

@@ -2,9 +2,10 @@
  * Hosts on one machine that do not take each other's processor: each gets the same share of one, however many there are, by a
  * control group of its own (the kernel's Documentation/scheduler/sched-bwc.rst). Version 1 or 2 of them; it needs root.
  */
+
 import { accessSync, constants, existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { describeError } from "../../src/cli/errors.js";
+import { describeError } from "../../src/control/errors.js";
 
 /** The least that the kernel hands out at a time: the shorter it is, the more a share is like a slow processor. */
 const quotaMicros = 1000;

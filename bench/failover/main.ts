@@ -2,8 +2,9 @@
  * How long a multi-host client can not write when its primary fails or is switched over, beside what bare PostgreSQL
  * needs on the same machine in the same run.
  */
+
 import { loadavg } from "node:os";
-import { describeError } from "../../src/cli/errors.js";
+import { describeError } from "../../src/control/errors.js";
 import { round } from "../lib/statistics.js";
 import { stealPercentSoFar } from "../lib/steal.js";
 import { measureFullDisk } from "./disk.js";

@@ -2,6 +2,7 @@
  * Three servers that Patroni manages, with one etcd, all on the loopback address: the same client and the same faults as for a
  * cluster of pg_replica. Only for comparison, where the machine has both programs.
  */
+
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { accessSync, closeSync, constants, openSync } from "node:fs";
@@ -12,7 +13,7 @@ import { missingAfter, type Predicate } from "../../src/cli/client/wait-until.js
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
 import { type Account, serverAccount } from "../../src/cli/demo/demo-cluster.js";
 import { freePorts } from "../../src/cli/demo/free-ports.js";
-import { describeError } from "../../src/cli/errors.js";
+import { describeError } from "../../src/control/errors.js";
 import { signal } from "../../test/signal.js";
 import { serverProcesses } from "../resources/processes.js";
 import type { PatroniTimes } from "./patroni-result.js";

@@ -1,10 +1,11 @@
 /** What a Raft group costs by its size: the product's core, log, driver and transport, each node in its own process. */
+
 import { rmSync } from "node:fs";
 import { mkdir, mkdtemp, readFile, writeFile } from "node:fs/promises";
 import { cpus, loadavg, tmpdir, totalmem } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { describeError } from "../../src/cli/errors.js";
+import { describeError } from "../../src/control/errors.js";
 import { leaseTimings } from "../../src/control/index.js";
 import { note, unlessStopped } from "../lib/run.js";
 import { percentile, round } from "../lib/statistics.js";

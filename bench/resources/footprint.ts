@@ -2,6 +2,7 @@
  * What a node of pg_replica needs beside PostgreSQL: processor time and memory of the agent, of the worker that supervises
  * it, and of what it makes its server do, on a primary and on a standby, idle and under load.
  */
+
 import { chmod, mkdtemp, rm } from "node:fs/promises";
 import { loadavg, tmpdir } from "node:os";
 import { join } from "node:path";
@@ -11,8 +12,8 @@ import Table from "cli-table3";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
 import { createDemoCluster, type DemoCluster, type DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
-import { describeError } from "../../src/cli/errors.js";
 import { findBindir } from "../../src/cli/setup/bindir.js";
+import { describeError } from "../../src/control/errors.js";
 import { machine } from "../lib/machine.js";
 import { round } from "../lib/statistics.js";
 import { runTool } from "../throughput/pgbench.js";

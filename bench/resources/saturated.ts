@@ -2,6 +2,7 @@
  * False failovers: three nodes on one machine whose processors pgbench keeps busy all the time. Nothing fails, so each
  * failover is one too many, and so is a lease that ran out before a renewal brought it back.
  */
+
 import { cpus, loadavg } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
@@ -9,8 +10,8 @@ import { parseArgs } from "node:util";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
 import { createDemoCluster, type DemoCluster, type DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
-import { describeError } from "../../src/cli/errors.js";
 import { findBindir } from "../../src/cli/setup/bindir.js";
+import { describeError } from "../../src/control/errors.js";
 import { machine } from "../lib/machine.js";
 import { inDirectory, note, unlessStopped, wholeNumber } from "../lib/run.js";
 import { round } from "../lib/statistics.js";

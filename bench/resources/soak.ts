@@ -2,6 +2,7 @@
  * What three nodes use while nothing happens, and while clients write: memory, processor time, open files, state and
  * history. Sampled all the time, and judged at the end: a slope that is not flat is a leak, or will fill a disk.
  */
+
 import { type ChildProcess, spawn } from "node:child_process";
 import { chmod, mkdtemp, rm } from "node:fs/promises";
 import { loadavg, tmpdir } from "node:os";
@@ -12,8 +13,8 @@ import Table from "cli-table3";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
 import { createDemoCluster, type DemoCluster, type DemoNode, serverAccount } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
-import { describeError } from "../../src/cli/errors.js";
 import { findBindir } from "../../src/cli/setup/bindir.js";
+import { describeError } from "../../src/control/errors.js";
 import { machine } from "../lib/machine.js";
 import { round } from "../lib/statistics.js";
 import { parentOf, sizeKb, type Usage, usageOf } from "./process-usage.js";

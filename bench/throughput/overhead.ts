@@ -2,10 +2,11 @@
  * What pg_replica costs a primary that holds a valid lease: two servers run side by side, one with the library and its real
  * agent, one without, and take turns (`turns.ts`). For each pair both start anew with their parts exchanged.
  */
+
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { describeError } from "../../src/cli/errors.js";
+import { describeError } from "../../src/control/errors.js";
 import { inDirectory, note, unlessStopped } from "../lib/run.js";
 import { floor, type Kind, kindNames, type Pair } from "./overhead-result.js";
 import { OverheadServer } from "./overhead-server.js";

@@ -2,11 +2,12 @@
  * What quorum mode costs beside stock PostgreSQL that waits for as many standbys: a cluster of three, and three servers
  * without pg_replica that are copies of its primary, measured in turns.
  */
+
 import { chmod, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { createDemoCluster } from "../../src/cli/demo/demo-cluster.js";
-import { describeError } from "../../src/cli/errors.js";
+import { describeError } from "../../src/control/errors.js";
 import { inDirectory, note, unlessStopped } from "../lib/run.js";
 import type { Pair } from "./overhead-result.js";
 import { type Load, serverSettings } from "./pgbench.js";

@@ -1,5 +1,6 @@
 /** The lifecycle of an agent process: start, reloads, commands and exit. All of its I/O goes through an `Environment`. */
 
+import { describeError } from "../control/errors.js";
 import { isStranded } from "../control/index.js";
 import type { AgentConfig, NodeView, Token } from "../control/types.js";
 import type { DisabledLine } from "../postgres/config/rejected-lines.js";
@@ -11,7 +12,7 @@ import { Components, type Owner, type PersistedState } from "./components.js";
 import { ChangedSettings } from "./config/changed-settings.js";
 import { waitForStartup } from "./consensus/startup-wait.js";
 import type { AgentHandle, Environment } from "./environment.js";
-import { CommandError, describeError } from "./errors.js";
+import { CommandError } from "./errors.js";
 import { heedRejoinNote } from "./failover/rejoin-note.js";
 import { handleServerExit } from "./failover/server-exit.js";
 import { establishIdentity, founderId, type Identity, requireReadableDsn } from "./membership/bootstrap.js";

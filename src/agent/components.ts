@@ -1,5 +1,6 @@
 /** A running node: its components, and the two events that drive them, the Raft driver's tick and a newly applied state. */
 
+import { describeError } from "../control/errors.js";
 import type { HeardGossip } from "../control/heard.js";
 import {
   bracketed,
@@ -29,7 +30,6 @@ import { ReadBarrier } from "./consensus/read-barrier.js";
 import { controlMachine } from "./consensus/state-machine.js";
 import type { NodeContext } from "./context.js";
 import type { AgentHandle, Environment, Network, Postmaster, StateStore } from "./environment.js";
-import { describeError } from "./errors.js";
 import { ExitNotice } from "./failover/exit-notice.js";
 import { LeaderLoop } from "./failover/leader-loop.js";
 import { LeaseKeeper } from "./failover/lease.js";

@@ -1,3 +1,5 @@
+import { describeError } from "../control/errors.js";
+
 /** Why the agent can not start or go on; the message says what was wrong, where, and what to do. */
 export class AgentError extends Error {
   override readonly name = "AgentError";
@@ -23,10 +25,6 @@ export class CommandError extends Error {
   ) {
     super(message);
   }
-}
-
-export function describeError(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }
 
 /** What to do about it, if the error says so. */

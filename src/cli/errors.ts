@@ -1,4 +1,5 @@
-import { describeError, hintOf } from "../agent/errors.js";
+import { hintOf } from "../agent/errors.js";
+import { describeError } from "../control/errors.js";
 
 export { describeError, hintOf };
 

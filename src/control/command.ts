@@ -2,9 +2,10 @@
  * Commands and the replicated state as bytes: JSON, checked strictly both ways. What is encoded is checked too: an
  * entry that can not be decoded would stop every node that applies it.
  */
+
 import * as c from "./check.js";
 import { noDurability } from "./durability.js";
-import { ControlError } from "./errors.js";
+import { ControlError, describeError } from "./errors.js";
 import { parseLsn } from "./lsn.js";
 import type { CommandOf } from "./outcome.js";
 import type {
@@ -255,7 +256,7 @@ function fromBytes(data: Uint8Array, code: "bad-command" | "bad-state"): unknown
   try {
     return JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(data));
   } catch (error) {
-    const why = error instanceof Error ? error.message : String(error);
+    const why = describeError(error);
     throw new ControlError(code, `${data.length} bytes are not JSON: ${why}`);
   }
 }

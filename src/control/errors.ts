@@ -8,3 +8,10 @@ export class ControlError extends Error {
     this.code = code;
   }
 }
+
+/** The message of anything that was thrown. A failed connection to several addresses has only its inner errors. */
+export function describeError(error: unknown): string {
+  if (!(error instanceof Error)) return String(error);
+  if (error.message === "" && error instanceof AggregateError) return error.errors.map(describeError).join("; ");
+  return error.message || error.name;
+}

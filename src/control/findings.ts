@@ -1,5 +1,7 @@
 /** Results of the readiness checks. They are shown to unauthenticated readers and must never contain a secret. */
+
 import type { NodeId } from "../raft/types.js";
+import { describeError } from "./errors.js";
 
 export interface Finding {
   /** Name of the check, such as "hba" or "login". */
@@ -33,7 +35,7 @@ export function warning(check: string, subject: string, problem: string, fix: st
 }
 
 export function skipped(check: string, cause: unknown, fix = "Try again later."): Finding {
-  const problem = `not checked: ${cause instanceof Error ? cause.message : String(cause)}`;
+  const problem = `not checked: ${describeError(cause)}`;
   return { check, level: "unknown", subject: check, blocks: [], problem, fix };
 }
 

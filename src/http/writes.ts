@@ -2,7 +2,7 @@
  * The requests that change the cluster, with Patroni's paths, bodies and codes. Successful answers are a line of text, as
  * its tools print it; refusals are JSON. Every one needs the token (auth.ts).
  */
-import { setTimeout as delay } from "node:timers/promises";
+import { setTimeout as sleep } from "node:timers/promises";
 import * as v from "valibot";
 import { cancellation, hasNewPrimary } from "../control/progress.js";
 import type { NodeView } from "../control/types.js";
@@ -184,7 +184,7 @@ async function result(
   before: NodeView,
   { view, resultTimeoutMs }: WriteOptions,
 ): Promise<Response> {
-  for (const untilMs = performance.now() + (resultTimeoutMs ?? defaultResultTimeoutMs); ; await delay(pollMs)) {
+  for (const untilMs = performance.now() + (resultTimeoutMs ?? defaultResultTimeoutMs); ; await sleep(pollMs)) {
     const now = view();
     const cancelled = cancellation(before, now);
     if (cancelled !== undefined) return text(503, `the ${kind} was given up: ${cancelled.text}`);

@@ -34,10 +34,6 @@ export class ServerError extends Error {
   }
 }
 
-export function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
-}
-
 /** cannot_connect_now: the server is starting up or shutting down. */
 export const rejectingState = "57P03";
 

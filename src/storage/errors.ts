@@ -1,3 +1,5 @@
+import { describeError } from "../control/errors.js";
+
 export type StorageErrorCode =
   /** The operating system refused a read, write, rename or sync. Final for the storage that met it. */
   | "STORAGE_IO"
@@ -44,7 +46,7 @@ export function misuse(path: string, what: string): StorageError {
 export function ioError(path: string, doing: string, cause: unknown): StorageError {
   if (cause instanceof StorageError) return cause;
   const code = errorCode(cause);
-  const text = cause instanceof Error ? cause.message : String(cause);
+  const text = describeError(cause);
   const hint = isFullDisk(cause)
     ? "Free space on this file system, then restart the node."
     : code === "EACCES" || code === "EPERM"

@@ -13,7 +13,7 @@ import { readFileSync } from "node:fs";
 import { readFile, stat, unlink } from "node:fs/promises";
 import { createConnection, createServer, type Server } from "node:net";
 import { join } from "node:path";
-import { setTimeout as delay } from "node:timers/promises";
+import { setTimeout as sleep } from "node:timers/promises";
 import * as v from "valibot";
 import { writeFileAtomically } from "./disk.js";
 import { attempt, errorCode, ioError, StorageError } from "./errors.js";
@@ -56,7 +56,7 @@ export async function lockStateDir(dir: string, waitMs: number): Promise<StateDi
     if (server === null) await knock(name);
     else await close(server);
     if (performance.now() >= deadline) throw inUse(path, holder);
-    await delay(pollMs);
+    await sleep(pollMs);
   }
 }
 

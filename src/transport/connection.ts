@@ -1,6 +1,7 @@
 /** One socket that carries frames: takes them apart, bounds what waits to be sent, and ends exactly once. */
+
 import type { Socket } from "node:net";
-import { errorText } from "./errors.js";
+import { describeError } from "../control/errors.js";
 import { encodeFrame, FrameError, FrameReader } from "./frames.js";
 import { HandshakeError } from "./handshake.js";
 
@@ -167,6 +168,6 @@ export class Connection {
 
 export function describeEnding(ending: Ending): string {
   if (ending.kind === "problem") return ending.text;
-  if (ending.kind === "lost" && ending.error !== null) return errorText(ending.error);
+  if (ending.kind === "lost" && ending.error !== null) return describeError(ending.error);
   return "the connection was closed";
 }

@@ -1,8 +1,9 @@
 /** What a new connection passes before it may say anything: the lobby, then TLS where it is on. */
+
 import type { Socket } from "node:net";
 import { createServer as createTls, type Server as TlsServer } from "node:tls";
+import { describeError } from "../control/errors.js";
 import type { TlsFiles } from "./credentials.js";
-import { errorText } from "./errors.js";
 import type { Lobby, Seat } from "./lobby.js";
 import { TlsQueue } from "./tls-queue.js";
 
@@ -73,7 +74,7 @@ export class Entrance {
       },
     );
     server.on("tlsClientError", (error, socket) => {
-      onTlsProblem(socket.remoteAddress ?? "an unknown address", errorText(error));
+      onTlsProblem(socket.remoteAddress ?? "an unknown address", describeError(error));
       socket.destroy();
     });
     return server;

@@ -1,5 +1,5 @@
 /** Frames: 4 bytes length (big-endian), then that many bytes of JSON. The length is checked before any allocation. */
-import { errorText } from "./errors.js";
+import { describeError } from "../control/errors.js";
 
 export const maxFrameBytes = 16 * 1024 * 1024;
 /** Until a peer has proved who it is, it gets no more of our memory than this. */
@@ -16,7 +16,7 @@ export function wellFormed<T>(what: string, parse: () => T): T {
   try {
     return parse();
   } catch (error) {
-    throw new FrameError(`sent a malformed ${what}: ${errorText(error)}`);
+    throw new FrameError(`sent a malformed ${what}: ${describeError(error)}`);
   }
 }
 

@@ -1,9 +1,10 @@
 /** A connection that somebody opened to this node: handshake, then either a member that only sends, or a guest. */
+
 import type { Socket } from "node:net";
+import { describeError } from "../control/errors.js";
 import type { Message, NodeId } from "../raft/types.js";
 import { Connection, type Ending } from "./connection.js";
 import { certifies, isAccepted } from "./credentials.js";
-import { errorText } from "./errors.js";
 import { FrameError, maxFrameBytes, wellFormed } from "./frames.js";
 import { Acceptor, describePeer, PeerRefusal } from "./handshake.js";
 import type { Seat } from "./lobby.js";
@@ -211,7 +212,7 @@ export class IncomingLink {
     });
     this.#closeAfter(this.#tuning.guestTimeoutMs);
     answer
-      .catch((error: unknown): GuestResponse => ({ ok: false, code: "internal", message: errorText(error) }))
+      .catch((error: unknown): GuestResponse => ({ ok: false, code: "internal", message: describeError(error) }))
       .then((response) => this.#connection.close(response));
   }
 

@@ -1,6 +1,8 @@
 /** Listens on the addresses of pg_replica.listen_addresses, read as PostgreSQL reads its own. */
+
 import { createServer, type Server, type Socket } from "node:net";
-import { errorCode, errorText, TransportError } from "./errors.js";
+import { describeError } from "../control/errors.js";
+import { errorCode, TransportError } from "./errors.js";
 
 export interface Port {
   /** "*": all; "": none; or a comma-separated list. */
@@ -64,7 +66,7 @@ function listenError({ port, setting }: Port, host: string, error: unknown): Tra
   }
   return new TransportError(
     "TRANSPORT_LISTEN",
-    `cannot listen on "${host}", port ${port}: ${errorText(error)}; check pg_replica.listen_addresses and ${setting}`,
+    `cannot listen on "${host}", port ${port}: ${describeError(error)}; check pg_replica.listen_addresses and ${setting}`,
     error,
   );
 }

@@ -1,12 +1,13 @@
 // What happens to a node, and what heals it again. Every fault ends by itself; nobody helps a node come back, except
 // that the operator makes a node with an empty disk anew.
+
 import { readdirSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { Random } from "../../simulation/engine/random.js";
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
-import { describeError } from "../../src/cli/errors.js";
+import { describeError } from "../../src/control/errors.js";
 import { writeNodeConfiguration } from "../../src/postgres/config/settings.js";
 import { ask, names } from "../integration/cluster/checks.js";
 import { freeze, freezeHost } from "../integration/cluster/freeze.js";

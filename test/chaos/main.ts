@@ -6,9 +6,10 @@
  * acknowledged at once, and what clients saw must fit together. The first failure ends the run; the servers' folder
  * stays, and the message says the round. docs/contributing/testing.md has the faults and the checks.
  */
+
 import assert from "node:assert/strict";
 import { Random } from "../../simulation/engine/random.js";
-import { describeError } from "../../src/cli/errors.js";
+import { describeError } from "../../src/control/errors.js";
 import {
   expectIdentical,
   expectOneWriterAtATime,

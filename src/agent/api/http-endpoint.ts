@@ -1,7 +1,7 @@
 /** This node's HTTP port, and the token that changes need there. */
+import { describeError } from "../../control/errors.js";
 import type { AgentConfig, NodeView } from "../../control/types.js";
 import { createHttpServer, type HttpServer, type HttpTls } from "../../http/server.js";
-import { describeError } from "../errors.js";
 import { loadHttpToken } from "../process/credentials.js";
 import type { Logger } from "../runtime/logger.js";
 

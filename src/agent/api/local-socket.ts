@@ -2,12 +2,14 @@
  * The local socket beside PostgreSQL's own: one JSON line in, one JSON line out. The SQL functions and the CLI use it.
  * Only the server's own user may connect (mode 0600).
  */
+
 import { existsSync } from "node:fs";
 import { chmod, lstat, unlink } from "node:fs/promises";
 import { createConnection, createServer, type Server, type Socket } from "node:net";
 import { join } from "node:path";
 import * as v from "valibot";
-import { AgentError, CommandError, describeError } from "../errors.js";
+import { describeError } from "../../control/errors.js";
+import { AgentError, CommandError } from "../errors.js";
 
 export type CommandHandler = (command: string, args: Readonly<Record<string, unknown>>) => Promise<unknown>;
 

@@ -1,6 +1,7 @@
 /** `add`: a server that runs with the library and belongs to no cluster yet becomes a member of this one. */
 
 import * as v from "valibot";
+import { describeError } from "../../control/errors.js";
 import type { ControlState } from "../../control/types.js";
 import {
   ConninfoError,
@@ -14,7 +15,7 @@ import {
   askCandidate as realAsk,
   inspectCandidate as realInspect,
 } from "../../postgres/client/remote-server.js";
-import { CommandError, describeError, hintOf } from "../errors.js";
+import { CommandError, hintOf } from "../errors.js";
 import { serverMajor } from "../membership/bootstrap.js";
 import { waitUntil } from "../runtime/clock.js";
 import { type Args, type CommandContext, noMajority } from "./context.js";

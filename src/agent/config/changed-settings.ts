@@ -5,9 +5,9 @@
  */
 
 import * as v from "valibot";
+import { describeError } from "../../control/errors.js";
 import type { AgentConfig } from "../../control/types.js";
 import type { StateStore } from "../environment.js";
-import { describeError } from "../errors.js";
 import type { Logger } from "../runtime/logger.js";
 
 const file = "changed-settings";

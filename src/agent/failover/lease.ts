@@ -7,10 +7,10 @@
  * A late or repeated answer is harmless: the deadline counts from the stamp, never from the answer.
  */
 
+import { describeError } from "../../control/errors.js";
 import { LeaseHolder, leaseTimings, tokensEqual } from "../../control/index.js";
 import type { CommandBody, ControlState, Token } from "../../control/types.js";
 import type { NodeContext, Outbox } from "../context.js";
-import { describeError } from "../errors.js";
 import type { LeaseWord, Link } from "../process/supervisor-link.js";
 import { type ClockReadings, fastestElapsedMs, readClocks, withTimeout } from "../runtime/clock.js";
 import { Problems } from "../runtime/logger.js";

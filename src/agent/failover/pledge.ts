@@ -4,13 +4,13 @@
  */
 
 import type { NodeAction } from "../../control/decisions.js";
+import { describeError } from "../../control/errors.js";
 import { lastFollowable, tokensEqual } from "../../control/index.js";
 import { type Branch, strayed, strayedFrom } from "../../control/lineage.js";
 import type { Lsn, Report, Token } from "../../control/types.js";
 import { replayedAll } from "../../postgres/server/observe.js";
 import type { LocalServer, PledgeResult, ServerObservation } from "../../postgres/types.js";
 import type { NodeContext, Outbox } from "../context.js";
-import { describeError } from "../errors.js";
 import { sleep } from "../runtime/clock.js";
 import type { ServerMonitor } from "../server/monitor.js";
 import type { NodeRecord } from "./node-record.js";

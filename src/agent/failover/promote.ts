@@ -4,12 +4,12 @@
  */
 
 import type { NodeAction } from "../../control/decisions.js";
+import { describeError } from "../../control/errors.js";
 import { formatToken, promotionOf, tokensEqual } from "../../control/index.js";
 import type { CommandBody, Lsn, PromotionWait, SyncList, Token } from "../../control/types.js";
 import { ServerError } from "../../postgres/errors.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
-import { describeError } from "../errors.js";
 import type { GossipTable } from "../peers/gossip.js";
 import type { Link } from "../process/supervisor-link.js";
 import { withTimeout } from "../runtime/clock.js";

@@ -4,6 +4,7 @@
  */
 
 import type { LossClaim, NodeAction } from "../../control/decisions.js";
+import { describeError } from "../../control/errors.js";
 import { CurrentClock, compareLsn, decideNode, formatToken, isUrgent, tokensEqual } from "../../control/index.js";
 import { isTurnToRestart } from "../../control/restart-turn.js";
 import type { CommandBody, Member, PromotionWait, Token } from "../../control/types.js";
@@ -14,7 +15,6 @@ import type { LogIndex } from "../../raft/types.js";
 import { isFullDisk } from "../../storage/index.js";
 import type { ReadBarrier } from "../consensus/read-barrier.js";
 import type { Network } from "../environment.js";
-import { describeError } from "../errors.js";
 import type { QuorumStatus } from "../peers/quorum-status.js";
 import { Problems } from "../runtime/logger.js";
 import type { HealthMonitor } from "../server/health.js";

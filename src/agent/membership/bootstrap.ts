@@ -8,6 +8,7 @@
  */
 
 import * as v from "valibot";
+import { describeError } from "../../control/errors.js";
 import { bracketed, formatToken } from "../../control/index.js";
 import type { AgentConfig, Member, Token } from "../../control/types.js";
 import { parseConninfo, secretsIn, withoutSecrets, withParameters } from "../../postgres/client/conninfo.js";
@@ -15,7 +16,7 @@ import { checkMeta } from "../../storage/index.js";
 import type { Meta, RaftStorage } from "../../storage/types.js";
 import type { GuestRequest } from "../../transport/types.js";
 import type { Environment, Network } from "../environment.js";
-import { AgentError, describeError } from "../errors.js";
+import { AgentError } from "../errors.js";
 import { sleep } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
 import type { Invitation } from "./invitation.js";

@@ -1,12 +1,12 @@
 /** Routes non-Raft peer messages: gossip, lease renewals, position reports and forwarded proposals. */
 
+import { describeError } from "../../control/errors.js";
 import type { Gossip, Report, Token } from "../../control/types.js";
 import type { Millis, NodeId } from "../../raft/types.js";
 import type { AppMessage, Transport } from "../../transport/types.js";
 import type { Proposer } from "../consensus/proposer.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext, Outbox } from "../context.js";
-import { describeError } from "../errors.js";
 import type { ExitNotice } from "../failover/exit-notice.js";
 import type { LeaderLoop } from "../failover/leader-loop.js";
 import type { LeaseKeeper } from "../failover/lease.js";

@@ -1,10 +1,11 @@
 /** A command that another member's agent has to carry out: asked over its peer port, with this node's own credentials. */
 
+import { describeError } from "../../control/errors.js";
 import type { Member } from "../../control/types.js";
 import type { GuestResponse } from "../../transport/types.js";
 import type { Args } from "../commands/context.js";
 import type { Network } from "../environment.js";
-import { CommandError, describeError } from "../errors.js";
+import { CommandError } from "../errors.js";
 
 const askTimeoutMs = 10_000;
 

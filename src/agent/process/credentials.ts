@@ -1,12 +1,14 @@
 /** Secrets and certificates, read from files whose owner and mode are checked; they never leave the process. */
+
 import { open, readFile } from "node:fs/promises";
 import { isAbsolute, join } from "node:path";
 import { createSecureContext } from "node:tls";
+import { describeError } from "../../control/errors.js";
 import type { AgentConfig } from "../../control/types.js";
 import type { HttpTls } from "../../http/server.js";
 import type { PeerCredentials } from "../../transport/index.js";
 import { parseSecretFile, parseTokenFile, SecretTextError } from "../../transport/secret-text.js";
-import { AgentError, describeError } from "../errors.js";
+import { AgentError } from "../errors.js";
 
 export interface Credentials extends PeerCredentials {
   /** Describes lines of the secret file that are usable but may be a mistake. */

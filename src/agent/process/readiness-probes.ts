@@ -1,4 +1,5 @@
 /** The readiness checks that touch the real server, its files and its peers. */
+import { describeError } from "../../control/errors.js";
 import { type Finding, restartBlocker, skipped, warning } from "../../control/findings.js";
 import type { AgentConfig, Member } from "../../control/types.js";
 import { findUncopyable } from "../../postgres/bootstrap/copyable.js";
@@ -7,7 +8,7 @@ import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { checkPeerLogin } from "../../postgres/client/peer-login.js";
 import type { LocalServer } from "../../postgres/types.js";
 import { certificateEndMs, describeExpiry } from "../../transport/index.js";
-import { describeError, hintOf } from "../errors.js";
+import { hintOf } from "../errors.js";
 import type { ReadinessProbes } from "../server/readiness.js";
 import { loadCredentials, loadHttpTls, loadHttpToken } from "./credentials.js";
 

@@ -1,8 +1,9 @@
 /** Runs a hook through the shell. A hook that times out or is canceled is killed with its process group. */
+
 import { type ChildProcess, spawn } from "node:child_process";
+import { describeError } from "../../control/errors.js";
 import { formatToken } from "../../control/index.js";
 import type { HookCall } from "../environment.js";
-import { describeError } from "../errors.js";
 
 /** How long to wait for a killed hook to exit. */
 const killWaitMs = 500;

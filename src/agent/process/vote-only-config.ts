@@ -2,13 +2,15 @@
  * What the stand-in needs to know, which votes for this node while it has no server: it has no supervisor to ask. Each agent
  * keeps it for the next start.
  */
+
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import * as v from "valibot";
+import { describeError } from "../../control/errors.js";
 import type { AgentConfig } from "../../control/types.js";
 import { voteOnlyFile } from "../../postgres/prepare/index.js";
 import { writeFileAtomically } from "../../storage/index.js";
-import { AgentError, describeError } from "../errors.js";
+import { AgentError } from "../errors.js";
 import { configSchema } from "./supervisor-link.js";
 
 /** Paths of secrets, no secrets; and nothing that has to do with the server. */

@@ -5,10 +5,11 @@
  */
 
 import { createInterface } from "node:readline";
+import { describeError } from "../../control/errors.js";
 import type { AgentConfig } from "../../control/types.js";
 import { readMeta } from "../../storage/index.js";
 import { Agent } from "../agent.js";
-import { AgentError, describeError } from "../errors.js";
+import { AgentError } from "../errors.js";
 import { noSupervisor as link } from "./no-supervisor.js";
 import { systemEnvironment } from "./system-environment.js";
 import { readVoteOnlyConfig } from "./vote-only-config.js";

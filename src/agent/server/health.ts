@@ -1,4 +1,5 @@
 /** Probes the local server and carries out the verdict of `decideHealth`: keep the lease, give it up, or switch over. */
+import { describeError } from "../../control/errors.js";
 import {
   currentHolder,
   decideHealth,
@@ -19,7 +20,6 @@ import type { LocalServer, ServerObservation } from "../../postgres/types.js";
 import type { NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
 import type { Postmaster, StateStore } from "../environment.js";
-import { describeError } from "../errors.js";
 import type { LeaseKeeper } from "../failover/lease.js";
 import { Problems } from "../runtime/logger.js";
 import { singleFlight } from "../runtime/single-flight.js";

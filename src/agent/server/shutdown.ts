@@ -1,12 +1,12 @@
 /** Leaving: every way in which this agent has its own server stopped. From the first of them on nothing else is done. */
 
 import type { NodeAction } from "../../control/decisions.js";
+import { describeError } from "../../control/errors.js";
 import { formatToken } from "../../control/index.js";
 import type { Lsn, Report, Token } from "../../control/types.js";
 import type { RejoinIntent } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
 import type { Postmaster, StateStore } from "../environment.js";
-import { describeError } from "../errors.js";
 import type { LeaseKeeper } from "../failover/lease.js";
 import type { Link } from "../process/supervisor-link.js";
 import { sleep } from "../runtime/clock.js";

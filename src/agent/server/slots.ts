@@ -1,6 +1,7 @@
 /** Keeps a slot for every other data node, so that this server still has the WAL that they need next; and logical slots. */
 
 import { hasSet } from "../../control/durability.js";
+import { describeError } from "../../control/errors.js";
 import { currentHolder, memberById, mustLetGo, newerToken, promotionOf, tokensEqual } from "../../control/index.js";
 import type { Lsn, Token } from "../../control/types.js";
 import type { SlotCopies } from "../../postgres/replication/slots.js";
@@ -8,7 +9,6 @@ import type { LocalServer, ServerObservation, SlotsFound } from "../../postgres/
 import type { Millis, NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
 import type { Postmaster } from "../environment.js";
-import { describeError } from "../errors.js";
 import type { GossipTable } from "../peers/gossip.js";
 import { Problems } from "../runtime/logger.js";
 import { singleFlight } from "../runtime/single-flight.js";

@@ -2,7 +2,7 @@
  * A smart shutdown ends when the last client has left, and to PostgreSQL the agent's own sessions are clients: it would never
  * end, while nobody can connect any more and no other node takes over. So the agent asks for a fast one in their place.
  */
-import { describeError } from "../errors.js";
+import { describeError } from "../../control/errors.js";
 import type { Logger } from "../runtime/logger.js";
 
 export interface SmartStopOptions {

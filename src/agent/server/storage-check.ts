@@ -2,7 +2,7 @@
  * Tests this node's storage while the primary is unresponsive. A standby receives no WAL then, so only a write of its own
  * can tell whether it shares the primary's stall.
  */
-import { describeError } from "../errors.js";
+import { describeError } from "../../control/errors.js";
 import { type Logger, Problems } from "../runtime/logger.js";
 import { singleFlight } from "../runtime/single-flight.js";
 

@@ -1,10 +1,12 @@
 /** Finds an agent and asks it: the local one through its socket, any other through its peer port. */
+
 import { lstat, readdir, readFile, stat } from "node:fs/promises";
 import { createConnection } from "node:net";
 import { join } from "node:path";
 import * as v from "valibot";
+import { describeError } from "../../control/errors.js";
 import type { NodeView } from "../../control/types.js";
-import { CliError, describeError, exitCodes, hintOf } from "../errors.js";
+import { CliError, exitCodes, hintOf } from "../errors.js";
 import { type CredentialFlags, readCredentials } from "./credentials.js";
 
 export interface TargetOptions extends CredentialFlags {

@@ -1,8 +1,10 @@
 /** Credentials of the command-line tool. They are read from files, never from arguments. */
+
 import { readFile, stat } from "node:fs/promises";
+import { describeError } from "../../control/errors.js";
 import { isMissing } from "../../storage/durable-file.js";
 import { parseSecretFile, SecretTextError, significantLines, utf16ByteOrder } from "../../transport/secret-text.js";
-import { CliError, describeError, exitCodes } from "../errors.js";
+import { CliError, exitCodes } from "../errors.js";
 
 export interface CredentialFlags {
   readonly secretFile?: string | undefined;

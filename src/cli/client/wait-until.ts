@@ -1,6 +1,7 @@
 /** Waiting for something that can say what it lacks. */
-import { setTimeout as delay } from "node:timers/promises";
-import { describeError } from "../errors.js";
+
+import { setTimeout as sleep } from "node:timers/promises";
+import { describeError } from "../../control/errors.js";
 
 /** Gives false or, better, a sentence that says what is missing; an error counts as such. */
 export type Predicate = () => boolean | string | Promise<boolean | string>;
@@ -14,6 +15,6 @@ export async function missingAfter(deadlineMs: number, pollMs: number, predicate
       .catch((error: unknown) => describeError(error));
     if (outcome === true) return null;
     if (performance.now() >= untilMs) return outcome === false ? "" : outcome;
-    await delay(pollMs);
+    await sleep(pollMs);
   }
 }

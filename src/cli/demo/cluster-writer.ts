@@ -2,9 +2,11 @@
  * A client as applications are: knows all hosts, takes the one that lets it write, inserts one row after the other and
  * remembers which were acknowledged. For the demo, the tests and the benches.
  */
+
 import { connect, type Socket } from "node:net";
-import { setTimeout as delay } from "node:timers/promises";
+import { setTimeout as sleep } from "node:timers/promises";
 import pg from "pg";
+import { describeError } from "../../control/errors.js";
 import { sslRequest } from "../../postgres/client/connection-probe.js";
 
 export interface WriterOptions {
@@ -99,7 +101,7 @@ export class ClusterWriter {
         if (!this.#silent.has(server.name)) await this.#useServer(server);
       }
       // Nobody took the write: a moment later the cluster may have a primary again.
-      if (!this.#stopping) await delay(this.#options.retryMs ?? 2);
+      if (!this.#stopping) await sleep(this.#options.retryMs ?? 2);
     }
   }
 
@@ -134,7 +136,7 @@ export class ClusterWriter {
       // A timer may be a moment early by this clock.
       const isSilent = performance.now() - askedMs > 0.9 * timeoutMs;
       if (this.#options.leavesSilent && isSilent) this.#askAside(server);
-      this.problems.set(server.name, error instanceof Error ? error.message : String(error));
+      this.problems.set(server.name, describeError(error));
     } finally {
       // A server that does not answer would not take leave either.
       const stream = (client as unknown as { connection: { stream: { destroy(): void } } }).connection.stream;
@@ -164,7 +166,7 @@ export class ClusterWriter {
       throw error;
     }
     this.acknowledged.push({ id, server, sentMs, ackedMs: performance.now(), returned });
-    if (this.#options.pauseMs) await delay(this.#options.pauseMs);
+    if (this.#options.pauseMs) await sleep(this.#options.pauseMs);
   }
 
   readonly #insert = async (client: pg.Client, id: number): Promise<string | null> => {

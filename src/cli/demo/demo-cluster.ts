@@ -2,17 +2,19 @@
  * A real cluster on this machine: servers, agents and supervisors as processes on free ports, everything in one folder.
  * For `pg_replica demo` and for tests. Linux only: it finds processes through /proc.
  */
+
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { appendFile, chown, mkdir, readFile, realpath, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { describeError } from "../../control/errors.js";
 import type { MemberView, NodeView } from "../../control/types.js";
 import { endAtOnce, runningPids } from "../../postgres/prepare/processes.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { findAgent, readView } from "../client/agent-client.js";
 import { missingAfter, type Predicate } from "../client/wait-until.js";
-import { CliError, describeError, exitCodes } from "../errors.js";
+import { CliError, exitCodes } from "../errors.js";
 import { ownProgram, standalone } from "../run.js";
 import { findBindir } from "../setup/bindir.js";
 import { freePorts } from "./free-ports.js";

@@ -1,9 +1,10 @@
 /** `demo`: a real cluster on this machine, shown live until Ctrl-C. */
+
 import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { setTimeout as delay } from "node:timers/promises";
-import { describeError } from "../errors.js";
+import { setTimeout as sleep } from "node:timers/promises";
+import { describeError } from "../../control/errors.js";
 import { showCluster } from "../output/cluster-output.js";
 import type { Terminal } from "../output/terminal.js";
 import { createDemoCluster, type DemoCluster } from "./demo-cluster.js";
@@ -41,7 +42,7 @@ export async function runDemo(flags: DemoFlags, terminal: Terminal): Promise<voi
       const text = await describe(cluster, terminal);
       terminal.clear();
       terminal.print(text);
-      await delay(refreshMs, undefined, { signal: stop.signal }).catch(() => undefined);
+      await sleep(refreshMs, undefined, { signal: stop.signal }).catch(() => undefined);
     }
   } finally {
     terminal.note("stopping the servers");

@@ -1,6 +1,8 @@
 /** `pg_replica config check`: the readiness checks of one node, plus advice on its settings. The server need not be running. */
+
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { isAbsolute, join, resolve } from "node:path";
+import { describeError } from "../../control/errors.js";
 import { bySeverity, type Finding as ReadinessFinding } from "../../control/findings.js";
 import { LocalChecks } from "../../postgres/checks/local-checks.js";
 import { type Installation, parseBoolean, parseInteger, parseList } from "../../postgres/checks/settings.js";
@@ -10,7 +12,7 @@ import { ToolError } from "../../postgres/server/tools.js";
 import { certificateEndMs, describeExpiry } from "../../transport/credentials.js";
 import { parseSecretFile, parseTokenFile } from "../../transport/secret-text.js";
 import { findAgent } from "../client/agent-client.js";
-import { CliError, describeError, exitCodes, hintOf } from "../errors.js";
+import { CliError, exitCodes, hintOf } from "../errors.js";
 import { formatted, parseFormat, prettyTable, type Rows } from "../output/formats.js";
 import type { Terminal } from "../output/terminal.js";
 import { findBindir } from "../setup/bindir.js";

@@ -1,9 +1,11 @@
 /** `pg_replica events`: the cluster's history as a stream, one line an event, for programs that act on it. */
-import { setTimeout as delay } from "node:timers/promises";
+
+import { setTimeout as sleep } from "node:timers/promises";
 import { historyRow } from "../../agent/api/history-row.js";
+import { describeError } from "../../control/errors.js";
 import type { HistoryEntry, NodeView } from "../../control/types.js";
 import { findAgent, readView, type TargetOptions } from "../client/agent-client.js";
-import { CliError, describeError } from "../errors.js";
+import { CliError } from "../errors.js";
 import { printable } from "../output/formats.js";
 import type { Terminal } from "../output/terminal.js";
 
@@ -24,7 +26,7 @@ export async function runEvents(flags: TargetOptions, options: EventOptions, ter
   let seen = print(first, start, show, terminal);
   if (!options.follow) return;
   // Ends with SIGINT. The agent ends with its server; what happened meanwhile is in the log, and told when it is back.
-  for (let problem = ""; ; await delay(pollMs)) {
+  for (let problem = ""; ; await sleep(pollMs)) {
     try {
       seen = print(await read(), seen, show, terminal);
       problem = "";

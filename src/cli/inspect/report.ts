@@ -2,6 +2,7 @@
  * `pg_replica report`: everything that somebody who helps needs to see of a node, in one file, without its secrets. What
  * can not be collected leaves a note in its place: a report is made when things are broken.
  */
+
 import { execFile } from "node:child_process";
 import {
   accessSync,
@@ -20,11 +21,12 @@ import { arch, cpus, freemem, loadavg, release, tmpdir, totalmem } from "node:os
 import { basename, dirname, isAbsolute, join, resolve } from "node:path";
 import { promisify } from "node:util";
 import colors from "picocolors";
+import { describeError } from "../../control/errors.js";
 import type { NodeView } from "../../control/types.js";
 import { lastConfigFile } from "../../postgres/config/settings.js";
 import { runTool } from "../../postgres/server/tools.js";
 import { type AgentClient, findAgent, readView } from "../client/agent-client.js";
-import { CliError, describeError, exitCodes } from "../errors.js";
+import { CliError, exitCodes } from "../errors.js";
 import { showCluster, showHistory } from "../output/cluster-output.js";
 import type { Terminal } from "../output/terminal.js";
 import { version } from "../run.js";

@@ -1,5 +1,5 @@
 /** `list`, `topology`, `watch`, `history`, `uri`. */
-import { setTimeout as delay } from "node:timers/promises";
+import { setTimeout as sleep } from "node:timers/promises";
 import { findAgent, readView, type TargetOptions } from "../client/agent-client.js";
 import { errorLines } from "../errors.js";
 import { clientUri, showCluster, showHistory, type UriOptions } from "../output/cluster-output.js";
@@ -32,7 +32,7 @@ export async function runList(flags: Flags, options: ListOptions, terminal: Term
     const text = await show().catch((error: unknown) => errorLines(error).trimEnd());
     terminal.clear();
     terminal.print(text);
-    await delay(options.watchSeconds * 1000);
+    await sleep(options.watchSeconds * 1000);
   }
 }
 

@@ -1,5 +1,7 @@
 /** `switchover`, `failover`, `pause`, `resume`: what changes the cluster, and watching it happen. */
-import { setTimeout as delay } from "node:timers/promises";
+
+import { setTimeout as sleep } from "node:timers/promises";
+import { describeError } from "../../control/errors.js";
 import {
   cancellation,
   candidateHint,
@@ -11,7 +13,7 @@ import {
 import type { ForeignSlot, HistoryEntry, MemberView, NodeView } from "../../control/types.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
 import { missingAfter } from "../client/wait-until.js";
-import { CliError, describeError, exitCodes } from "../errors.js";
+import { CliError, exitCodes } from "../errors.js";
 import { tokenText } from "../output/cluster-output.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
 import { preflight } from "./preflight.js";
@@ -89,7 +91,7 @@ export async function propose(
   { deadlineMs, terminal, isDone }: Patience,
 ): Promise<unknown> {
   let isRepeated = false;
-  for (const untilMs = performance.now() + deadlineMs; ; await delay(pollMs)) {
+  for (const untilMs = performance.now() + deadlineMs; ; await sleep(pollMs)) {
     try {
       return await agent.call(command, args);
     } catch (error) {

@@ -1,7 +1,8 @@
 /** `reload` and `reinit`: what is asked of single servers. */
+import { describeError } from "../../control/errors.js";
 import type { MemberView, NodeView } from "../../control/types.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
-import { CliError, describeError, exitCodes } from "../errors.js";
+import { CliError, exitCodes } from "../errors.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
 import { preflight } from "./preflight.js";
 import { serverNamed, startTime, waitForRestart } from "./restart.js";

@@ -1,11 +1,13 @@
 /** `prepare`: brings the data directory back onto the primary's history before a start, when that was asked for. */
+
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
+import { describeError } from "../../control/errors.js";
 import { type Configured, lastConfigFile, readOwnSetting, readStateDirectory } from "../../postgres/config/settings.js";
 import { keepOutWithoutLibrary } from "../../postgres/config/standby-signal.js";
 import type { PrepareOutcome } from "../../postgres/prepare/index.js";
 import { errorCode } from "../../storage/errors.js";
-import { CliError, describeError, exitCodes } from "../errors.js";
+import { CliError, exitCodes } from "../errors.js";
 import { ProgressBar } from "../output/progress.js";
 import type { Terminal } from "../output/terminal.js";
 import type { PrepareFlags } from "../program.js";

@@ -1,8 +1,9 @@
 /** Checks the role in --advertise-dsn against a running server before that server is adopted. */
+import { describeError } from "../../control/errors.js";
 import { oneRow, withConnection } from "../../postgres/client/connection.js";
 import { databaseOf, parseConninfo, withParameters } from "../../postgres/client/conninfo.js";
 import { LoginError } from "../../postgres/client/login-error.js";
-import { CliError, describeError } from "../errors.js";
+import { CliError } from "../errors.js";
 import type { NodeFlags } from "./node-options.js";
 
 interface RoleRow {

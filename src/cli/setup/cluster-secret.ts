@@ -2,11 +2,13 @@
  * The secret that a cluster has unless the operator says otherwise: `init` makes it beside the data directory, and `join`
  * looks for a copy of it in the same place. Not inside, where every base backup would take it along.
  */
+
 import { randomBytes } from "node:crypto";
 import { closeSync, existsSync, fsyncSync, mkdirSync, openSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
+import { describeError } from "../../control/errors.js";
 import { fsyncDirectory } from "../../storage/durable-file.js";
-import { CliError, describeError } from "../errors.js";
+import { CliError } from "../errors.js";
 import type { NodeFlags } from "./node-options.js";
 
 export function secretBeside(pgdata: string): string {

@@ -1,9 +1,11 @@
 /** `join`: an empty directory becomes another node of a cluster: a copy of the primary that registers when it starts. */
+
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
-import { setTimeout as delay } from "node:timers/promises";
+import { setTimeout as sleep } from "node:timers/promises";
 import * as v from "valibot";
+import { describeError } from "../../control/errors.js";
 import { splitAddress } from "../../control/view.js";
 import type { CloneCommand } from "../../postgres/bootstrap/restored-copy.js";
 import { describeConninfo, parseConninfo } from "../../postgres/client/conninfo.js";
@@ -12,7 +14,7 @@ import { lowLimits } from "../../postgres/config/standby-limits.js";
 import { readControlFile } from "../../postgres/server/control-file.js";
 import { splitHostPort } from "../client/agent-client.js";
 import { isMissingFile, readCredentials } from "../client/credentials.js";
-import { CliError, describeError, exitCodeOf, exitCodes } from "../errors.js";
+import { CliError, exitCodeOf, exitCodes } from "../errors.js";
 import { describeClosedNodes, findClosedNodes } from "../inspect/hba-check.js";
 import { ProgressBar } from "../output/progress.js";
 import type { Terminal } from "../output/terminal.js";
@@ -58,7 +60,7 @@ const retryMs = 500;
 /** Again and again while only trying again is needed: whoever starts several nodes at once need not wait in between. */
 export async function runJoin(flags: JoinFlags, terminal: Terminal): Promise<void> {
   const untilMs = performance.now() + (flags.wait ?? 0) * 1000;
-  for (let said = ""; ; await delay(retryMs)) {
+  for (let said = ""; ; await sleep(retryMs)) {
     try {
       await joinOnce(flags, terminal);
       return;

@@ -1,10 +1,12 @@
 /** The options that `init` and `join` share: this node's settings. */
+
 import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
 import { resolve } from "node:path";
 import { type Command, InvalidArgumentError, Option } from "commander";
+import { describeError } from "../../control/errors.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
-import { CliError, describeError } from "../errors.js";
+import { CliError } from "../errors.js";
 
 export interface NodeFlags {
   readonly pgdata: string;

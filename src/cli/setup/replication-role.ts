@@ -1,12 +1,13 @@
 /** `init --replication-user`: the role of that name is made, or given what it lacks. */
 
+import { describeError } from "../../control/errors.js";
 import { replicationRoleSql } from "../../postgres/bootstrap/replication-role.js";
 import { withConnection } from "../../postgres/client/connection.js";
 import { databaseOf, findPassword, withParameters } from "../../postgres/client/conninfo.js";
 import type { Configured } from "../../postgres/config/settings.js";
 import { majorVersionOf } from "../../postgres/prepare/index.js";
 import { runSingleUserSql } from "../../postgres/server/tools.js";
-import { CliError, describeError } from "../errors.js";
+import { CliError } from "../errors.js";
 import { needsPassword } from "./init.js";
 import type { NodeFlags } from "./node-options.js";
 

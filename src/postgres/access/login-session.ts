@@ -2,10 +2,12 @@
  * A connection to the local server that is made when it is needed, runs one task at a time, and never makes its user
  * wait longer than a deadline: a server that is stopped, frozen or stuck on its disk must not hang the agent with it.
  */
+
 import { Socket } from "node:net";
 import pg from "pg";
+import { describeError } from "../../control/errors.js";
 import { databaseOf, formatConninfo, parseConninfo, toClientConfig } from "../client/conninfo.js";
-import { messageOf, ServerError } from "../errors.js";
+import { ServerError } from "../errors.js";
 import { Queue } from "./queue.js";
 import { applicationName, newerSessionSettings, roleOf, sessionSettings } from "./session-settings.js";
 import type { Row, Session, Statements } from "./types.js";
@@ -123,7 +125,7 @@ export class LoginSession implements Session {
     } catch (error) {
       socket.destroy();
       if (error instanceof ServerError) throw error;
-      throw new ServerError("SERVER_UNREACHABLE", `${this.#where()}: ${messageOf(error)}`, {
+      throw new ServerError("SERVER_UNREACHABLE", `${this.#where()}: ${describeError(error)}`, {
         sqlState: sqlStateOf(error),
         cause: error,
       });
@@ -147,7 +149,7 @@ export class LoginSession implements Session {
       if (error instanceof ServerError) throw error;
       throw new ServerError(
         sqlState === null ? "SERVER_UNREACHABLE" : "SERVER_STATEMENT",
-        `${this.#where()}: ${firstWords(text)}: ${messageOf(error)}`,
+        `${this.#where()}: ${firstWords(text)}: ${describeError(error)}`,
         { sqlState, cause: error },
       );
     }

@@ -3,9 +3,11 @@
  * postmaster must accept, fork and hand over for that, but nobody logs in, so that neither a full server nor
  * authentication decides, and nothing is left behind. Costs one short-lived process.
  */
+
 import { connect } from "node:net";
 import { join } from "node:path";
-import { messageOf, ServerError } from "../errors.js";
+import { describeError } from "../../control/errors.js";
+import { ServerError } from "../errors.js";
 
 /** SSLRequest: length 8, code 80877103. Answered with one byte by every version, on Unix sockets with "N". */
 export const sslRequest = Buffer.from([0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f]);
@@ -29,7 +31,7 @@ export function probeConnection(socketDirectory: string, port: number, deadlineM
       resolve();
     });
     // A full queue of a postmaster that accepts nothing is an error at once (EAGAIN), and no answer either.
-    socket.once("error", (error) => fail("SERVER_UNREACHABLE", messageOf(error)));
+    socket.once("error", (error) => fail("SERVER_UNREACHABLE", describeError(error)));
     socket.once("close", () => {
       clearTimeout(timer);
       fail("SERVER_UNREACHABLE", "the connection was closed without an answer");

@@ -1,7 +1,8 @@
 /** Checks in advance that this node could stream from a peer and rewind from it. */
+
 import type pg from "pg";
+import { describeError } from "../../control/errors.js";
 import { rewindFunctions } from "../bootstrap/replication-role.js";
-import { messageOf } from "../errors.js";
 import { oneRow, withConnection } from "./connection.js";
 import { databaseOf, parseConninfo } from "./conninfo.js";
 import { LoginError, type LoginFailure } from "./login-error.js";
@@ -62,12 +63,12 @@ async function checkPrivileges(client: pg.Client): Promise<PeerLoginProblem[]> {
 }
 
 function queryProblem(error: unknown): PeerLoginProblem[] {
-  const cause = `could not check privileges: ${messageOf(error)}`;
+  const cause = `could not check privileges: ${describeError(error)}`;
   return [{ login: "rewind", kind: "unreachable", cause, fix: "Check the peer's server log and its catalog locks." }];
 }
 
 function loginProblem(login: Login, dsn: string, error: unknown): PeerLoginProblem {
-  const cause = messageOf(error);
+  const cause = describeError(error);
   if (!(error instanceof LoginError)) {
     return { login, kind: "refused", cause, fix: "Correct pg_replica.advertise_dsn on the peer." };
   }

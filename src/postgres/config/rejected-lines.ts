@@ -2,10 +2,12 @@
  * Disables the configuration lines that make PostgreSQL discard a reload: syntax errors, unknown parameter names and unreadable
  * includes. A standby can change its upstream only through a reload, so one such line would otherwise prevent a failover.
  */
+
 import { readFileSync, realpathSync } from "node:fs";
+import { describeError } from "../../control/errors.js";
 import { replaceFileDurably } from "../../storage/durable-file.js";
 import type { FileSetting, ServerAccess } from "../access/types.js";
-import { messageOf, ServerError } from "../errors.js";
+import { ServerError } from "../errors.js";
 import { quoteSetting } from "./parser.js";
 
 /** Never contains the text of the line, which may hold a password. */
@@ -66,7 +68,10 @@ class Editor {
       return { file, line, error, backup };
     } catch (cause) {
       const problem = `PostgreSQL discards every reload because of line ${line} of "${file}" (${error})`;
-      throw new ServerError("SERVER_STATE", `${problem}; correct it, as it could not be disabled: ${messageOf(cause)}`);
+      throw new ServerError(
+        "SERVER_STATE",
+        `${problem}; correct it, as it could not be disabled: ${describeError(cause)}`,
+      );
     }
   }
 

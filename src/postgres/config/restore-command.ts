@@ -3,9 +3,10 @@
  * whenever streaming ends, and does nothing else until it exits. An archive that is slow, or that was on the failed host, would
  * therefore block promotion.
  */
+
 import { dirname } from "node:path";
+import { describeError } from "../../control/errors.js";
 import type { FileSetting, SettingChanges } from "../access/types.js";
-import { messageOf } from "../errors.js";
 import { type ServerContext, valueInAutoConf, valueInFiles } from "./configure.js";
 import { quoteSetting } from "./parser.js";
 import { writeIncludedSettings } from "./settings.js";
@@ -31,7 +32,7 @@ export function leaveArchive(
     if (command !== "") writeIncludedSettings({ restore_command: command }, dirname(configFile));
   } catch (error) {
     const setting = `restore_command = ${quoteSetting(command)}`;
-    log("warning", `could not write pg_replica.conf (${messageOf(error)}); add this line to it: ${setting}`);
+    log("warning", `could not write pg_replica.conf (${describeError(error)}); add this line to it: ${setting}`);
   }
   return isArchiveConfigured(files) ? { restore_command: "" } : {};
 }

@@ -1,11 +1,12 @@
 /** Checks that a base backup of a server can succeed. */
+
 import { randomBytes } from "node:crypto";
 import type pg from "pg";
+import { describeError } from "../../control/errors.js";
 import { errorCode } from "../../storage/errors.js";
 import { withConnection } from "../client/connection.js";
 import { withParameters } from "../client/conninfo.js";
 import { runTool, ToolError, type ToolOptions, toolConnection } from "../server/tools.js";
-import { messageOf } from "./errors.js";
 import { findExtraFiles } from "./source-files.js";
 
 const sqlOptions = { application_name: "pg_replica prepare", query_timeout: 5000 };
@@ -29,7 +30,7 @@ export async function whyNotCopyable(dsn: string, check: CopyCheck): Promise<str
     const names = unreadable.slice(0, 5).map((path) => JSON.stringify(path));
     return `its server cannot read ${names.join(", ")} in its data directory`;
   } catch (error) {
-    return messageOf(error);
+    return describeError(error);
   }
 }
 

@@ -21,7 +21,3 @@ export class PrepareError extends Error {
     super(message, options);
   }
 }
-
-export function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message || error.name : String(error);
-}

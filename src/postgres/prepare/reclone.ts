@@ -2,16 +2,18 @@
  * Replaces the node's data with a full copy of the primary. Usable data is deleted only after a base backup of the source
  * has succeeded: the copy itself if it fits beside the old data, and otherwise a trial backup that is discarded.
  */
+
 import { existsSync, statfsSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
+import { describeError } from "../../control/errors.js";
 import { errorCode } from "../../storage/errors.js";
 import { runBaseBackup, ToolError } from "../server/tools.js";
 import type { RejoinIntent } from "../types.js";
 import { leaveCopiedWalToItsSource } from "../wal/archive-status.js";
 import { runTrialBackup, whyNotCopyable } from "./copy-check.js";
 import { deleteEntries, moveIn, ownEntries } from "./entries.js";
-import { messageOf, PrepareError } from "./errors.js";
+import { PrepareError } from "./errors.js";
 import type { PrepareOutcome } from "./prepare.js";
 import type { Rejoin } from "./rejoin.js";
 import { connected, type Source } from "./source.js";
@@ -40,11 +42,11 @@ export async function reclone(rejoin: Rejoin, intent: RejoinIntent, reason: stri
     // Continue in this run after a switchover: exiting would also stop the vote-only agent, which the election may need.
     const next = await rejoin.findSource(intent);
     if (next.node !== source.node || next.timeline !== source.timeline) {
-      return reclone(rejoin, intent, `${source.node} is not the primary any more: ${messageOf(error)}`);
+      return reclone(rejoin, intent, `${source.node} is not the primary any more: ${describeError(error)}`);
     }
     if (!rejoin.isIntact()) throw error;
     notePostponed(rejoin.stateDir, intent.token, "copy-failed");
-    const message = `could not copy ${source.node}, so this node keeps its data: ${messageOf(error)}`;
+    const message = `could not copy ${source.node}, so this node keeps its data: ${describeError(error)}`;
     throw new PrepareError("PREPARE_SOURCE_NOT_READY", message, { cause: error });
   }
   settleSpaces(rejoin.pgdata, rejoin.stagingNew, source.tablespaces.keys(), layout.tablespaces);

@@ -5,12 +5,14 @@
  *
  * The source is reached as everywhere else (TLS, password files); pg_rewind connects to a socket that only this user can open.
  */
+
 import { createHash } from "node:crypto";
 import { lstatSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { createServer, type Server, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
+import { describeError } from "../../control/errors.js";
 import { openSession } from "../client/connection.js";
 import { protocolMessage as frame } from "../client/libpq.js";
 
@@ -48,7 +50,7 @@ export class RewindRelay {
     server.on("connection", (client) => {
       relay.#keep(client);
       relay.#serve(client, sourceDsn, rewrite).catch((error: unknown) => {
-        relay.#problem ??= error instanceof Error ? error.message : String(error);
+        relay.#problem ??= describeError(error);
         client.end(errorResponse(relay.#problem));
       });
     });

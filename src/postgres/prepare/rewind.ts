@@ -1,7 +1,9 @@
 /** Rewinds the staged data directory with pg_rewind. */
+
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { describeError } from "../../control/errors.js";
 import { formatLsn, parseLsn } from "../../control/lsn.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { errorCode, isFullDisk } from "../../storage/errors.js";
@@ -11,7 +13,7 @@ import type { RejoinIntent } from "../types.js";
 import { withoutUnreached } from "../wal/timeline-history.js";
 import { findDivergence, type Lineage } from "./divergence.js";
 import { isThere } from "./entries.js";
-import { messageOf, PrepareError } from "./errors.js";
+import { PrepareError } from "./errors.js";
 import type { PrepareOutcome } from "./prepare.js";
 import type { Rejoin } from "./rejoin.js";
 import { RewindRelay } from "./rewind-relay.js";
@@ -48,7 +50,7 @@ export async function rewind(rejoin: Rejoin, intent: RejoinIntent): Promise<Prep
     } catch (error) {
       if (error instanceof PrepareError || errorCode(error) === "TOOL_NOT_FOUND") throw error;
       isPermanent &&= !mayBeTemporary(error);
-      const message = `the rewind failed: ${messageOf(error)}`;
+      const message = `the rewind failed: ${describeError(error)}`;
       if (attempt === maxAttempts && isPermanent) return message;
       if (attempt === maxAttempts) throw new PrepareError("PREPARE_SOURCE_NOT_READY", message, { cause: error });
       rejoin.options.log("warning", `retrying because ${message}`);
@@ -196,7 +198,7 @@ async function openRelay(rejoin: Rejoin, source: Source): Promise<RewindRelay | 
   try {
     return await RewindRelay.open(source.dsn, rejoin.pgdata, replaceFileList(readable));
   } catch (error) {
-    rejoin.options.log("warning", `pg_rewind will copy all WAL of ${source.node}: ${messageOf(error)}`);
+    rejoin.options.log("warning", `pg_rewind will copy all WAL of ${source.node}: ${describeError(error)}`);
     return null;
   }
 }

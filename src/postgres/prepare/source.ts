@@ -1,6 +1,8 @@
 /** Finding the server to rewind against or to copy from, and being sure that it is the right one. */
+
 import { setTimeout as sleep } from "node:timers/promises";
 import type pg from "pg";
+import { describeError } from "../../control/errors.js";
 import { unfitSource } from "../../control/lineage.js";
 import { parseLsn } from "../../control/lsn.js";
 import { parseToken } from "../../control/token.js";
@@ -8,7 +10,7 @@ import type { Token } from "../../control/types.js";
 import { oneRow, withConnection } from "../client/connection.js";
 import { ConninfoError, describeConninfo, expandHosts } from "../client/conninfo.js";
 import type { RejoinIntent } from "../types.js";
-import { messageOf, PrepareError } from "./errors.js";
+import { PrepareError } from "./errors.js";
 import { timelineName } from "./wal-chain.js";
 
 /** A primary of the right cluster, as it was when it was asked. */
@@ -89,7 +91,7 @@ export async function whyNoPrimary(dsn: string): Promise<string | null> {
       if (!recovery) return null;
       why = inRecovery;
     } catch (error) {
-      why = messageOf(error);
+      why = describeError(error);
     }
   }
   return why;
@@ -103,7 +105,7 @@ async function examine(node: string, dsn: string, wish: SourceWish): Promise<Sou
     return typeof found === "string" ? found : ((await wish.check?.(found)) ?? found);
   } catch (error) {
     if (error instanceof ConninfoError) throw error;
-    return messageOf(error);
+    return describeError(error);
   }
 }
 

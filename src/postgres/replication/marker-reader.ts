@@ -5,10 +5,11 @@
  * expected marker has been read, it cannot change until the timeline does. While the catalog is locked, the expected marker
  * stands in for it.
  */
+import { describeError } from "../../control/errors.js";
 import { tokensEqual } from "../../control/token.js";
 import type { Token } from "../../control/types.js";
 import type { ServerStatus, Statements } from "../access/types.js";
-import { messageOf, ServerError } from "../errors.js";
+import { ServerError } from "../errors.js";
 import { readMarker } from "./marker.js";
 
 /** The marker that belongs to a timeline according to the Raft log; undefined if the log does not tell. */
@@ -47,7 +48,7 @@ export class MarkerReader {
     }
     return this.#read(timeline).catch((cause: unknown) => {
       if (fallback !== undefined || !inRecovery) return fallback ?? null;
-      throw new ServerError("SERVER_STATE", `could not read the promotion marker: ${messageOf(cause)}`, { cause });
+      throw new ServerError("SERVER_STATE", `could not read the promotion marker: ${describeError(cause)}`, { cause });
     });
   }
 
@@ -65,7 +66,8 @@ export class MarkerReader {
       this.#hasFailed = false;
       return token;
     } catch (error) {
-      if (!this.#hasFailed) this.#warn(`could not read the promotion marker, using the Raft log: ${messageOf(error)}`);
+      if (!this.#hasFailed)
+        this.#warn(`could not read the promotion marker, using the Raft log: ${describeError(error)}`);
       this.#hasFailed = true;
       throw error;
     } finally {

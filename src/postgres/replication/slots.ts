@@ -6,11 +6,13 @@
  * what it had then it may have lost in a rejoin, and its WAL may be another branch of the same timeline number, which
  * PostgreSQL does not notice. The slots of the promotion before become the new ones and keep what they hold.
  */
+
 import { setTimeout as sleep } from "node:timers/promises";
+import { describeError } from "../../control/errors.js";
 import type { Lsn, Member, Token } from "../../control/types.js";
 import type { Row, Session, Statements } from "../access/types.js";
 import { Deadline } from "../deadline.js";
-import { messageOf, ServerError } from "../errors.js";
+import { ServerError } from "../errors.js";
 
 type NodeId = Member["id"];
 
@@ -217,7 +219,7 @@ class Keeper {
         // Without a slot to spare the old one makes room: the WAL that it held is still here, and its member comes for it now.
         const isReplaced = isFull(error) && (await this.drop(from));
         if (!isReplaced && !hasLostWal(error)) throw error;
-        this.#log("debug", `slot ${from.slot_name} could not be copied: ${messageOf(error)}`);
+        this.#log("debug", `slot ${from.slot_name} could not be copied: ${describeError(error)}`);
       }
     }
     await this.#statements.query("SELECT pg_create_physical_replication_slot($1, true)", [name]);

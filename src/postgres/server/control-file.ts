@@ -1,8 +1,10 @@
 /** Reads global/pg_control of PostgreSQL 13 to 18 while the server is down. Source: src/include/catalog/pg_control.h. */
+
 import { readFileSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { endianness } from "node:os";
 import { join } from "node:path";
+import { describeError } from "../../control/errors.js";
 import { compareLsn, formatLsn } from "../../control/lsn.js";
 import type { Lsn } from "../../control/types.js";
 import { crc32c } from "../../storage/crc32c.js";
@@ -75,7 +77,7 @@ export function readControlFile(pgdata: string): ControlFileDetails {
   try {
     bytes = readFileSync(path);
   } catch (error) {
-    const why = error instanceof Error ? error.message : String(error);
+    const why = describeError(error);
     throw new ControlFileError("CONTROL_FILE_UNREADABLE", `cannot read ${path}: ${why}`, { cause: error });
   }
   return parseControlFile(bytes, path);

@@ -1,11 +1,12 @@
 /** Observes the local server, whether it is a standby or a primary. */
+import { describeError } from "../../control/errors.js";
 import { compareLsn } from "../../control/lsn.js";
 import type { Lsn, Token } from "../../control/types.js";
 import type { ServerAccess, ServerStatus } from "../access/types.js";
 import { firstWithReloadableArchive } from "../config/restore-command.js";
 import { writtenSetting } from "../config/settings.js";
 import { lowerThanRecorded } from "../config/standby-limits.js";
-import { messageOf, rejectingState, ServerError } from "../errors.js";
+import { rejectingState, ServerError } from "../errors.js";
 import type { ExpectedMarker, MarkerReader } from "../replication/marker-reader.js";
 import { archiveWaitEvent } from "../replication/pledge-proof.js";
 import type { ServerObservation } from "../types.js";
@@ -40,7 +41,7 @@ export class Observer {
   async observe(isRoutine: boolean, expectedMarker?: ExpectedMarker): Promise<ServerObservation> {
     const { pgdata, replayEnd } = this.#options;
     const seen = await this.#read(isRoutine, expectedMarker).catch((error: unknown) =>
-      unreachable(messageOf(error), error instanceof ServerError ? error.sqlState : null),
+      unreachable(describeError(error), error instanceof ServerError ? error.sqlState : null),
     );
     if (seen.receiver?.status === "streaming" && seen.primarySlotName !== this.#streamedBy) {
       // A primary sends its timeline history files before its WAL.

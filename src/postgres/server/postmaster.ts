@@ -13,10 +13,11 @@ import {
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { describeError } from "../../control/errors.js";
 import { formatLsn, parseLsn } from "../../control/lsn.js";
 import type { Lsn } from "../../control/types.js";
 import { Deadline } from "../deadline.js";
-import { messageOf, ServerError } from "../errors.js";
+import { ServerError } from "../errors.js";
 import { serversIn, signalUnlessGone, titleOf } from "../prepare/processes.js";
 import { segmentName } from "../prepare/wal-chain.js";
 import { ControlFileError, readControlFile } from "./control-file.js";
@@ -58,7 +59,7 @@ function signalServer(pgdata: string, what: keyof typeof signals, expectedPid?: 
     if ((error as NodeJS.ErrnoException).code === "ESRCH") return false;
     throw new ServerError(
       "SERVER_PROCESS",
-      `the server ${pid} in ${pgdata} could not be signalled: ${messageOf(error)}`,
+      `the server ${pid} in ${pgdata} could not be signalled: ${describeError(error)}`,
     );
   }
 }
@@ -121,7 +122,7 @@ function readPidFile(pgdata: string): string | null {
     return readFileSync(join(pgdata, "postmaster.pid"), "utf8");
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === "ENOENT") return null;
-    throw new ServerError("SERVER_PROCESS", `postmaster.pid in ${pgdata} can not be read: ${messageOf(error)}`);
+    throw new ServerError("SERVER_PROCESS", `postmaster.pid in ${pgdata} can not be read: ${describeError(error)}`);
   }
 }
 
@@ -150,7 +151,7 @@ function runsIn(pid: number, pgdata: string): boolean {
   } catch (error) {
     const code = (error as NodeJS.ErrnoException).code;
     if (code === "ENOENT" || code === "ESRCH") return false;
-    throw new ServerError("SERVER_PROCESS", `process ${pid} can not be checked: ${messageOf(error)}`);
+    throw new ServerError("SERVER_PROCESS", `process ${pid} can not be checked: ${describeError(error)}`);
   }
 }
 

@@ -1,7 +1,9 @@
 /** What a standby lacks of the WAL segment in which its new primary's timeline begins, when PostgreSQL would not ask for it. */
+
 import { closeSync, existsSync, openSync } from "node:fs";
 import { basename, join } from "node:path";
 import type pg from "pg";
+import { describeError } from "../../control/errors.js";
 import type { Fork } from "../../control/lineage.js";
 import { formatLsn, parseLsn } from "../../control/lsn.js";
 import type { Lsn } from "../../control/types.js";
@@ -9,7 +11,7 @@ import { replaceFileDurably } from "../../storage/durable-file.js";
 import { oneRow, withConnection } from "../client/connection.js";
 import { expandHosts } from "../client/conninfo.js";
 import { type Configured, lastConfigFile, readSetting } from "../config/settings.js";
-import { messageOf, ServerError } from "../errors.js";
+import { ServerError } from "../errors.js";
 import { readSegmentOf } from "../prepare/source.js";
 import { segmentName } from "../prepare/wal-chain.js";
 import { readControlFile } from "../server/control-file.js";
@@ -46,7 +48,7 @@ export async function bringForkSegment(server: Configured, forks: readonly Fork[
       if (whole !== null) await place(server, wanted.name, whole);
       return;
     } catch (error) {
-      why = messageOf(error);
+      why = describeError(error);
     }
   }
   throw new ServerError("NOT_POINTED", `WAL segment ${wanted.name} is not here yet: ${why}`);
@@ -90,7 +92,7 @@ export async function readWritten(client: pg.Client, { name, next, size, end }: 
     (await oneRow<{ written: boolean }>(client, "SELECT pg_current_wal_flush_lsn() >= $1 AS written", [end])).written;
   if (!(await isWritten())) {
     // One that is not open yet refuses, and does so by itself (`SyncStandbys`).
-    const refusal = await client.query("SELECT pg_switch_wal()").then(() => "", messageOf);
+    const refusal = await client.query("SELECT pg_switch_wal()").then(() => "", describeError);
     if (!(await isWritten())) throw new Error(`the primary has not written it to its end. ${refusal}`.trim());
   }
   const pieces: Buffer[] = [];

@@ -1,11 +1,12 @@
 // Planned switchovers under load, by SQL and by the command line, and what is refused.
+
 import assert from "node:assert/strict";
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { messageOf } from "../../../src/postgres/errors.js";
+import { describeError } from "../../../src/control/errors.js";
 import { serversIn, titleOf } from "../../../src/postgres/prepare/processes.js";
 import { isStopping } from "../../../src/postgres/server/postmaster.js";
 import { own, user } from "../prepare/servers.js";
@@ -139,7 +140,7 @@ scenario("so does one that comes while the old primary shuts down", async (clust
     const tryUntilOneWaits = () => {
       if (isUnderWay) return isWaitedFor(cluster, target);
       isUnderWay = true;
-      writing = tryAllHostsOnce(cluster).catch(messageOf);
+      writing = tryAllHostsOnce(cluster).catch(describeError);
       void writing.then(() => {
         isUnderWay = false;
       });
