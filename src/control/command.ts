@@ -78,7 +78,7 @@ const memberFields = {
   tags,
   maintenance: c.optional(maintenance),
 };
-const newMember = c.object<Omit<Member, "id">>(memberFields);
+export const checkNewMember = c.object<Omit<Member, "id">>(memberFields);
 const member = c.object<Member>({ id: nodeId, ...memberFields });
 const reason: c.Check<FailoverReason> = c.oneOf(
   "bootstrap",
@@ -106,12 +106,12 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
     systemIdentifier: c.name,
     serverMajor: c.integer(1),
     leaseMs: c.integer(1),
-    member: newMember,
+    member: checkNewMember,
   }),
   addMember: kind("addMember", {
     systemIdentifier: c.nullable(c.text),
     serverMajor: c.optional(c.nullable(c.integer(1))),
-    member: newMember,
+    member: checkNewMember,
   }),
   updateMember: kind("updateMember", { member }),
   removeMember: kind("removeMember", { id: nodeId }),
@@ -165,7 +165,7 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
   settleSetChange: kind("settleSetChange", { token, version: counter, lsn }),
 };
 
-const checkCommand: c.Check<Command> = c.tagged<Command>("type", commands);
+export const checkCommand: c.Check<Command> = c.tagged<Command>("type", commands);
 
 type PhaseOf<K extends Phase["kind"]> = Extract<Phase, { kind: K }>;
 const phases: { readonly [K in Phase["kind"]]: c.Check<Phase> } = {

@@ -1,7 +1,9 @@
-/** Checks of everything but Raft messages at the border (rule 61). */
+/** Validates incoming peer messages other than those of Raft (rule 61). */
 import * as v from "valibot";
+import { type Check, Mismatch } from "../control/check.js";
+import { checkCommand, checkNewMember } from "../control/command.js";
 import type { Finding } from "../control/findings.js";
-import type { Command, Gossip, Loss, Member, Outcome, Report, Tags, Token } from "../control/types.js";
+import type { Gossip, Member, Outcome, Report, Token } from "../control/types.js";
 import type { AppMessage, GuestRequest, GuestResponse } from "./types.js";
 
 type Schema<T> = v.GenericSchema<unknown, T>;
@@ -14,142 +16,33 @@ const lsn = v.pipe(v.string(), v.regex(/^[0-9A-Fa-f]{1,8}\/[0-9A-Fa-f]{1,8}$/));
 const stampNs = v.pipe(v.string(), v.regex(/^\d{1,20}$/));
 
 const token: Schema<Token> = v.object({ term: integer, index: integer });
-const tags: Schema<Tags> = v.object({
-  nofailover: v.boolean(),
-  failoverPriority: v.pipe(v.number(), v.finite()),
-  nosync: v.boolean(),
-  noloadbalance: v.boolean(),
-});
-const newMemberEntries = {
-  // As the server checks pg_replica.node_id: it goes into logs, tables and pages of all nodes.
-  name: v.pipe(text, v.regex(/^[a-z0-9_.-]{1,63}$/)),
-  incarnation: text,
-  address: text,
-  dsn: text,
-  httpAddress: v.nullable(text),
-  kind: v.picklist(["data", "witness"]),
-  tags,
-};
-const newMember: Schema<Omit<Member, "id">> = v.object(newMemberEntries);
-const member: Schema<Member> = v.object({ id: nodeId, ...newMemberEntries });
 
-const reason = v.picklist([
-  "bootstrap",
-  "lease-expired",
-  "released",
-  "switchover",
-  "operator",
-  "open-timeout",
-  "not-renewed",
-]);
-const loss: Schema<Loss> = v.object({
-  bytes: v.nullable(integer),
-  transactions: v.nullable(integer),
-  exact: v.boolean(),
-});
-const said = { atMs: millis, by: text };
-/** Strict: a field that this version does not know may change what a command means. */
-const command = v.variant("type", [
-  v.strictObject({
-    ...said,
-    type: v.literal("bootstrap"),
-    clusterId: text,
-    systemIdentifier: text,
-    serverMajor: integer,
-    leaseMs: millis,
-    member: newMember,
-  }),
-  v.strictObject({
-    ...said,
-    type: v.literal("addMember"),
-    systemIdentifier: v.nullable(text),
-    serverMajor: v.exactOptional(v.nullable(integer)),
-    member: newMember,
-  }),
-  v.strictObject({ ...said, type: v.literal("updateMember"), member }),
-  v.strictObject({ ...said, type: v.literal("removeMember"), id: nodeId }),
-  v.strictObject({
-    ...said,
-    type: v.literal("begin"),
-    from: v.nullable(token),
-    reason,
-    target: v.nullable(nodeId),
-    waitLsn: v.nullable(lsn),
-    allowDataLoss: v.boolean(),
-    text,
-  }),
-  v.strictObject({
-    ...said,
-    type: v.literal("promote"),
-    token,
-    node: nodeId,
-    parent: v.nullable(token),
-    lsn,
-    loss: v.exactOptional(loss),
-    text,
-  }),
-  v.strictObject({ ...said, type: v.literal("grant"), token }),
-  v.strictObject({ ...said, type: v.literal("marked"), token, timeline: integer, forkLsn: lsn }),
-  v.strictObject({ ...said, type: v.literal("opened"), token, timeline: integer, forkLsn: lsn }),
-  v.strictObject({ ...said, type: v.literal("release"), token, shutdownLsn: v.nullable(lsn), text }),
-  v.strictObject({
-    ...said,
-    type: v.literal("loss"),
-    token,
-    lost: token,
-    node: nodeId,
-    fromLsn: lsn,
-    endLsn: lsn,
-    transactions: v.nullable(integer),
-  }),
-  v.strictObject({
-    ...said,
-    type: v.literal("handover"),
-    from: token,
-    target: v.nullable(nodeId),
-    why: v.exactOptional(text),
-  }),
-  v.strictObject({ ...said, type: v.literal("cancelHandover"), from: token, text }),
-  v.strictObject({
-    ...said,
-    type: v.literal("schedule"),
-    from: token,
-    target: v.nullable(nodeId),
-    dueMs: millis,
-    due: text,
-  }),
-  v.strictObject({ ...said, type: v.literal("unschedule") }),
-  v.strictObject({ ...said, type: v.literal("notice"), text }),
-  v.strictObject({ ...said, type: v.literal("startScheduled"), from: token, missed: v.boolean() }),
-  v.strictObject({ ...said, type: v.literal("pause"), paused: v.boolean() }),
-  v.strictObject({ ...said, type: v.literal("maintenance"), id: nodeId, on: v.boolean() }),
-  v.strictObject({ ...said, type: v.literal("settings"), leaseMs: millis }),
-  v.strictObject({ ...said, type: v.literal("settleLease"), token, setAt: integer }),
-  v.strictObject({
-    ...said,
-    type: v.literal("amendRecruit"),
-    token,
-    target: v.nullable(nodeId),
-    allowDataLoss: v.boolean(),
-    text,
-  }),
-  v.strictObject({ ...said, type: v.literal("durabilityMode"), mode: v.picklist(["async", "quorum"]) }),
-  v.strictObject({
-    ...said,
-    type: v.literal("beginSetChange"),
-    token,
-    version: integer,
-    members: v.array(nodeId),
-    acks: integer,
-    text,
-  }),
-  v.strictObject({ ...said, type: v.literal("settleSetChange"), token, version: integer, lsn }),
-]);
+/** Adapts a check of the control layer, which defines everything that can enter the Raft log. */
+function checkedBy<T>(check: Check<T>): Schema<T> {
+  return v.pipe(
+    v.unknown(),
+    v.rawTransform(({ dataset, addIssue, NEVER }) => {
+      try {
+        return check(dataset.value, "");
+      } catch (error) {
+        if (!(error instanceof Mismatch)) throw error;
+        addIssue({ message: error.message });
+        return NEVER;
+      }
+    }),
+  );
+}
 
-/** "command.field" for every field: one that the contract has and the check above lacks does not compile. */
-type FieldNames<T> = T extends { readonly type: infer K extends string } ? `${K}.${keyof T & string}` : never;
-type Unchecked = Exclude<FieldNames<Command>, FieldNames<v.InferOutput<typeof command>>>;
-const checkedCommand: [Unchecked] extends [never] ? Schema<Command> : Unchecked = command;
+/** Applies the server's rule for pg_replica.node_id, because names appear in the logs and pages of all nodes. */
+const hasValidName = ({ name }: Pick<Member, "name">): boolean => /^[a-z0-9_.-]{1,63}$/.test(name);
+const newMember = v.pipe(
+  checkedBy(checkNewMember),
+  v.check((member) => hasValidName(member), "invalid node name"),
+);
+const command = v.pipe(
+  checkedBy(checkCommand),
+  v.check((body) => !("member" in body) || hasValidName(body.member), "invalid node name"),
+);
 
 const outcome: Schema<Outcome> = v.variant("ok", [
   v.object({ ok: v.literal(true), nodeId: v.exactOptional(nodeId), token: v.exactOptional(token) }),
@@ -238,7 +131,7 @@ const appMessage: Schema<AppMessage> = v.variant("kind", [
   v.object({ kind: v.literal("renewed"), token, stampNs }),
   v.object({ kind: v.literal("renewRefused"), token, why: text }),
   v.object({ kind: v.literal("report"), token, report }),
-  v.object({ kind: v.literal("propose"), requestId: integer, command: checkedCommand }),
+  v.object({ kind: v.literal("propose"), requestId: integer, command }),
   v.object({ kind: v.literal("proposed"), requestId: integer, outcome }),
 ]);
 
