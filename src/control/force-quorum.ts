@@ -51,7 +51,7 @@ export interface ClusterIdentity {
 }
 
 /** Whether the other cluster was made of the same data, and is neither this one nor one that this one came from. */
-export function isRival(other: ClusterIdentity, own: ClusterIdentity, superseded: readonly string[]): boolean {
+export function isCompeting(other: ClusterIdentity, own: ClusterIdentity, superseded: readonly string[]): boolean {
   const { clusterId, systemIdentifier } = other;
   if (clusterId === null || systemIdentifier !== own.systemIdentifier) return false;
   return clusterId !== own.clusterId && !superseded.includes(clusterId);
