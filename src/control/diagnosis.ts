@@ -13,7 +13,7 @@ export interface Diagnosis extends Omit<Finding, "peer"> {
 const noResults = skipped(
   "node",
   "the node has reported no results",
-  "Wait a few seconds, or upgrade the node if it is older than 0.2.0.",
+  "Wait a few seconds, or upgrade the node if it is older than 0.3.0.",
 );
 
 /** Returns all findings, the most severe first. */

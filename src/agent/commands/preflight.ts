@@ -10,7 +10,7 @@ import { parseFindings } from "../../transport/schemas.js";
 import { CommandError } from "../errors.js";
 import { type Args, type CommandContext, namedMember, primaryId, requireCandidate, resolveTarget } from "./context.js";
 
-const tooOld = skipped("node", "the node is older than 0.2.0", "Upgrade pg_replica on this node.");
+const tooOld = skipped("node", "the node is older than 0.3.0", "Upgrade pg_replica on this node.");
 
 /** The "check" command. Without `node` it checks this node; `logins` is as for `ReadinessMonitor.check`. */
 export function checkNode(context: CommandContext, { node, logins }: Args): Promise<readonly Finding[]> {

@@ -56,7 +56,7 @@ export async function freshFindings(agent: AgentClient, node?: string): Promise<
     return parseFindings(await agent.call("check", { node }));
   } catch (error) {
     if (!isUnknownCommand(error)) return [skipped("node", error)];
-    return [skipped("node", "the agent that was asked is older than 0.2.0", "Run this command on an upgraded node.")];
+    return [skipped("node", "the agent that was asked is older than 0.3.0", "Run this command on an upgraded node.")];
   }
 }
 

@@ -12,7 +12,7 @@ export async function preflight(agent: AgentClient, operation: Operation, termin
     await agent.call("preflight", operation);
   } catch (error) {
     if (!isUnknownCommand(error)) throw error;
-    terminal.note(`readiness was not checked: the agent at ${agent.where} is older than 0.2.0`);
+    terminal.note(`readiness was not checked: the agent at ${agent.where} is older than 0.3.0`);
   }
 }
 

@@ -1,5 +1,5 @@
 -- Complain if the script is sourced in psql rather than run by ALTER EXTENSION.
-\echo Use "ALTER EXTENSION pg_replica UPDATE TO '0.2.0'" to load this file. \quit
+\echo Use "ALTER EXTENSION pg_replica UPDATE TO '0.3.0'" to load this file. \quit
 
 -- Existing objects are left alone, so grants and dependent views survive the update.
 
