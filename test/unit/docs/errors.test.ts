@@ -14,7 +14,7 @@ const internal = new Set([
 const refusals = /(?:new CommandError\(|refusal\(|refuse\(\s*\w+,|ok: false,\s*code:)\s*"([a-z-]+)"/g;
 
 function codesIn(folder: string): string[] {
-  const files = readdirSync(folder).filter((name) => name.endsWith(".ts"));
+  const files = readdirSync(folder, { recursive: true, encoding: "utf8" }).filter((name) => name.endsWith(".ts"));
   return files.flatMap((name) =>
     [...readFileSync(join(folder, name), "utf8").matchAll(refusals)].map(([, code]) => code ?? ""),
   );
