@@ -4,16 +4,12 @@
 # with the points of fault_points.h compiled in, in a directory of its own. A server loads it with
 #   dynamic_library_path = '$libdir/pg_replica_fault_injection:$libdir'
 # The library that is shipped never has them.
-#
-# fence_functions comes last: its large table would spread what each statement reads over three pages of memory.
 SOURCES = pg_replica guc lease sync_list fence marker_guard sessions repair worker_wait arrivals sync_wait member_names walsenders \
 	log_throttle log_relay supervisor agent_process agent_message socket_call \
 	status worker worker_control worker_sql config_files json_writer fence_functions
 
 # Without the folder's name in the debug information the same sources give the same library wherever they are built.
 PG_CFLAGS = -Wall -Werror -fdebug-prefix-map="$(CURDIR)"=.
-# Two more pages that each statement would touch: see HOT_PATH in pg_replica.h.
-PG_CFLAGS += -fno-plt -fno-jump-tables
 PG_CONFIG ?= pg_config
 PGXS := $(shell $(PG_CONFIG) --pgxs)
 

@@ -62,8 +62,8 @@ typedef enum FenceState
 	FENCE_NOT_OPEN
 } FenceState;
 
-static HOT_DATA ExecutorStart_hook_type previous_executor_start = NULL;
-static HOT_DATA ProcessUtility_hook_type previous_process_utility = NULL;
+static ExecutorStart_hook_type previous_executor_start = NULL;
+static ProcessUtility_hook_type previous_process_utility = NULL;
 
 /* What is known about the transaction at hand; emptied at its end. */
 typedef struct TransactionFacts
@@ -78,10 +78,10 @@ typedef struct TransactionFacts
 	bool		became_read_only;	/* by the fence, not by its own wish */
 } TransactionFacts;
 
-static HOT_DATA TransactionFacts transaction = {0};
+static TransactionFacts transaction = {0};
 
 /* The key alone decides nothing: setting it needs a superuser, and so does using it. Other sessions have none to read. */
-HOT_PATH bool
+bool
 pg_replica_is_marker_session(void)
 {
 	return pg_replica_marker_key != NULL && pg_replica_marker_key[0] != '\0' &&
@@ -89,7 +89,7 @@ pg_replica_is_marker_session(void)
 }
 
 /* The clock first, recovery last: RecoveryInProgress() reads shared memory as long as recovery lasts. */
-static HOT_PATH FenceState
+static FenceState
 fence_state(bool marker)
 {
 	bool		open;
@@ -107,7 +107,7 @@ fence_state(bool marker)
 }
 
 /* As fence_state, but looks for the marker key only when that could make a difference. Needs a transaction. */
-static HOT_PATH FenceState
+static FenceState
 session_fence_state(void)
 {
 	FenceState	state = fence_state(false);
@@ -143,7 +143,7 @@ state_detail(FenceState state)
 		: "This node has been promoted but is not open for writing yet.";
 }
 
-static COLD_PATH void
+static void
 refuse(FenceState state, const char *what)
 {
 	ereport(ERROR,
@@ -158,7 +158,7 @@ refuse(FenceState state, const char *what)
 
 /* ---- statements ---- */
 
-static COLD_PATH void
+static void
 become_read_only(void)
 {
 	transaction.became_read_only |= !XactReadOnly;
@@ -166,7 +166,7 @@ become_read_only(void)
 }
 
 /* Each statement passes here first. */
-static HOT_PATH FenceState
+static FenceState
 check_statement(void)
 {
 	FenceState	state = pg_replica_lease_open_for_statement() ? FENCE_CLEAR : session_fence_state();
@@ -235,7 +235,7 @@ persistence_of_targets(const PlannedStmt *statement)
 	return longest;
 }
 
-static HOT_PATH void
+static void
 check_change(const QueryDesc *query, FenceState state)
 {
 	char		persistence = persistence_of_targets(query->plannedstmt);
@@ -248,7 +248,7 @@ check_change(const QueryDesc *query, FenceState state)
 	transaction.changes_rows = persistence == RELPERSISTENCE_PERMANENT;
 }
 
-static HOT_PATH void
+static void
 executor_start(QueryDesc *query, int eflags)
 {
 	FenceState	state = check_statement();
@@ -265,14 +265,14 @@ executor_start(QueryDesc *query, int eflags)
 		standard_ExecutorStart(query, eflags);
 }
 
-HOT_PATH bool
+bool
 pg_replica_changes_rows(void)
 {
 	return transaction.changes_rows;
 }
 
 /* A function of PostgreSQL that writes is about to be called (fence_functions.c). */
-HOT_PATH void
+void
 pg_replica_check_function(const char *name, bool minds_read_only)
 {
 	FenceState	state = check_statement();
@@ -285,7 +285,7 @@ pg_replica_check_function(const char *name, bool minds_read_only)
 		refuse(state, name);
 }
 
-HOT_PATH bool
+bool
 pg_replica_finishes_prepared(const Node *statement)
 {
 	return IsA(statement, TransactionStmt) &&
@@ -381,7 +381,7 @@ check_utility(const Node *statement)
 }
 
 /* It has ended with its work done, perhaps under another transaction's id, or under none. */
-static COLD_PATH void
+static void
 look_afterwards(bool is_repair)
 {
 	FAULT_POINT("after_commit");
@@ -390,7 +390,7 @@ look_afterwards(bool is_repair)
 	FAULT_POINT("before_answer");
 }
 
-static HOT_PATH void
+static void
 process_utility(UTILITY_PARAMETERS)
 {
 	/* The standard function may free the tree of a transaction statement. */
@@ -433,7 +433,7 @@ end_leader_of_subscription(void)
 void
 pg_replica_suppress_acknowledgement(const char *reason)
 {
-	if (is_subscription_worker())
+	if (IsLogicalWorker())
 	{
 		XactLastCommitEnd = PG_UINT64_MAX;
 		end_leader_of_subscription();
@@ -463,11 +463,11 @@ changed_only_temporary(void)
 static bool
 has_finished_prepared(void)
 {
-	return is_subscription_worker() && !TransactionIdIsValid(GetTopTransactionIdIfAny()) &&
+	return IsLogicalWorker() && !TransactionIdIsValid(GetTopTransactionIdIfAny()) &&
 		XactLastRecEnd != InvalidXLogRecPtr;
 }
 
-static HOT_PATH void
+static void
 check_commit(const char *what)
 {
 	FenceState	state;
@@ -548,7 +548,7 @@ fence_event(XactEvent event)
  * The library's only one: each call from the server into it costs a short statement more than all that is done here. The
  * fence comes last, so that it looks at the answer after the wait for standbys.
  */
-static HOT_PATH void
+static void
 transaction_callback(XactEvent event, void *arg)
 {
 	if (am_walsender)

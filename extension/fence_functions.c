@@ -67,9 +67,9 @@ static const WritingFunction writing_functions[] = {
 /* One more than the position above; 0: not among them. Asked for each function of each statement. */
 static uint8 position_of[FirstGenbkiObjectId];
 
-static HOT_DATA object_access_hook_type previous_object_access = NULL;
+static object_access_hook_type previous_object_access = NULL;
 
-static HOT_PATH void
+static void
 object_access(ObjectAccessType access, Oid class_id, Oid object_id, int sub_id, void *arg)
 {
 	if (previous_object_access)

@@ -21,7 +21,7 @@ int			pg_replica_raft_port = 7400;
 char	   *pg_replica_listen_addresses = NULL;
 int			pg_replica_http_port = 8008;
 bool		pg_replica_bootstrap = false;
-HOT_DATA int pg_replica_synchronous = 0;
+int pg_replica_synchronous = 0;
 int			pg_replica_failover_timeout_ms = 3000;
 char	   *pg_replica_advertise_dsn = NULL;
 char	   *pg_replica_replication_user = NULL;
@@ -46,9 +46,9 @@ int			pg_replica_unresponsive_timeout_ms = 15000;
 int			pg_replica_pre_promote_timeout_ms = 30000;
 char	   *pg_replica_on_role_change = NULL;
 char	   *pg_replica_pre_promote = NULL;
-HOT_DATA char *pg_replica_marker_key = NULL;
+char *pg_replica_marker_key = NULL;
 int			pg_replica_reload_generation = 0;
-HOT_DATA int pg_replica_required_standbys = -1;
+int pg_replica_required_standbys = -1;
 
 #define SYNCHRONOUS_ASYNC 0
 #define SYNCHRONOUS_QUORUM 1
@@ -632,7 +632,7 @@ pg_replica_synchronous_name(void)
 }
 
 /* The published promise: a long statement may have begun before this session could read of it. */
-HOT_PATH bool
+bool
 pg_replica_quorum_mode(void)
 {
 	return pg_replica_promised_standbys() > 0 || pg_replica_synchronous == SYNCHRONOUS_QUORUM ||

@@ -55,7 +55,7 @@ typedef struct PgReplicaShared
 
 #define LOOK_SERVES_MS 10
 
-static HOT_DATA PgReplicaShared *shared = NULL;
+static PgReplicaShared *shared = NULL;
 static shmem_startup_hook_type previous_shmem_startup = NULL;
 #if PG_VERSION_NUM >= 150000
 static shmem_request_hook_type previous_shmem_request = NULL;
@@ -169,7 +169,7 @@ time_left(uint64 deadline_ns, uint64 now_ns)
 }
 
 /* The deadline and the open bit as they stood together at one time. When they change under us again and again: expired. */
-static HOT_PATH PgReplicaTimes
+static PgReplicaTimes
 read_deadline(bool *open)
 {
 	PgReplicaTimes deadline = {0, 0, 0};
@@ -202,7 +202,7 @@ read_deadline(bool *open)
 }
 
 /* Is no clock within `margin_ns` of its deadline? That is read first: a clock read before it would say less than is true. */
-static HOT_PATH bool
+static bool
 lasts(uint64 margin_ns, bool *open)
 {
 	PgReplicaTimes deadline = read_deadline(open);
@@ -215,7 +215,7 @@ lasts(uint64 margin_ns, bool *open)
 		time_left(deadline.realtime_ns, read_clock(CLOCK_REALTIME)) > margin_ns;
 }
 
-HOT_PATH bool
+bool
 pg_replica_lease_valid(bool *open)
 {
 	return lasts(0, open);
@@ -227,12 +227,12 @@ pg_replica_lease_valid(bool *open)
  * after it, by the time that PostgreSQL has read for each. What runs inside of a statement has no time of its own, and is looked at anew;
  * so is all after a wall clock that went back, and after a change of the word.
  */
-HOT_PATH bool
+bool
 pg_replica_lease_open_for_statement(void)
 {
-	static HOT_DATA uint64 looked_at_word = 0;
-	static HOT_DATA TimestampTz looked_at = 0;
-	static HOT_DATA TimestampTz last_statement = 0;
+	static uint64 looked_at_word = 0;
+	static TimestampTz looked_at = 0;
+	static TimestampTz last_statement = 0;
 	TimestampTz received = GetCurrentStatementStartTimestamp();
 	bool		is_next = received > last_statement;
 	uint64		word = shared != NULL ? pg_atomic_read_u64(&shared->word) : 0;
@@ -413,7 +413,7 @@ pg_replica_publish_promise(int required_standbys)
 		pg_atomic_write_u64(&shared->promise, ((promise >> 32) + 1) << 32 | (uint32) required_standbys);
 }
 
-HOT_PATH uint64
+uint64
 pg_replica_published_promise(void)
 {
 	return shared != NULL ? pg_atomic_read_u64(&shared->promise) : 0;

@@ -154,7 +154,7 @@ check_alter_role(const AlterRoleStmt *alter)
 		refuse_role("lock out");
 }
 
-HOT_PATH void
+void
 pg_replica_guard_marker(const Node *statement)
 {
 	if (IsA(statement, CommentStmt))

@@ -44,22 +44,6 @@
 #define PG_REPLICA_VERSION "0.3.0"
 #define NANOS_PER_MILLI INT64CONST(1000000)
 
-/*
- * Marks what every statement or transaction passes, so that the linker puts it side by side. A backend that has waited for
- * its client finds the caches filled by others: a short statement pays for each page that it touches here, and hardly for
- * the instructions (bench/overhead.sh).
- */
-#define HOT_PATH __attribute__((hot))
-
-/* What such a function calls seldom: kept out of it, together with the branch that leads there. */
-#define COLD_PATH __attribute__((cold, noinline))
-
-/* The variables that such a function reads: a few cache lines hold them all. */
-#define HOT_DATA __attribute__((section(".data.hot")))
-
-/* For the same reason a client's backend does not ask. */
-#define is_subscription_worker() (MyProcPort == NULL && IsLogicalWorker())
-
 /* PostgreSQL finds these by name. All that follows is the library's own, and is reached without a table of addresses. */
 extern PGDLLEXPORT void pg_replica_supervisor_main(Datum arg);
 extern PGDLLEXPORT void pg_replica_worker_main(Datum arg);
@@ -319,9 +303,6 @@ extern void pg_replica_check_member_name(XactEvent event);
 /* ---- the walsenders of standbys (walsenders.c) ---- */
 
 extern void pg_replica_install_walsenders(void);
-
-/* Only after the postmaster was told to stop: it can not be taken back. */
-extern void pg_replica_prepare_walsenders_to_stop(void);
 
 /* ---- the supervisor (supervisor.c) ---- */
 

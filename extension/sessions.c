@@ -33,7 +33,7 @@ typedef enum SessionView
 } SessionView;
 
 /* What the client of this session was last told about the server. */
-static HOT_DATA SessionView told = VIEW_UNKNOWN;
+static SessionView told = VIEW_UNKNOWN;
 
 static struct config_bool *default_read_only = NULL;
 
@@ -78,7 +78,7 @@ show_in_hot_standby(void)
 }
 
 /* Settings are reported before the server is ready for the next query, and only if what they show has changed. */
-static COLD_PATH void
+static void
 report_again(void)
 {
 	struct config_generic *setting = &default_read_only->gen;
@@ -100,7 +100,7 @@ report_again(void)
 #endif
 
 /* At the start of each statement. */
-HOT_PATH void
+void
 pg_replica_session_sees(bool fenced)
 {
 	SessionView view = RecoveryInProgress() ? VIEW_STANDBY : fenced ? VIEW_FENCED : VIEW_WRITABLE;

@@ -266,8 +266,6 @@ stop_server(bool immediate)
 	if (kill(PostmasterPid, immediate ? SIGQUIT : SIGINT) != 0)
 		ereport(WARNING,
 				(errmsg("pg_replica: could not signal the postmaster: %m")));
-	else if (!immediate)
-		pg_replica_prepare_walsenders_to_stop();
 }
 
 static void
@@ -581,7 +579,7 @@ postmaster_died(Supervisor *supervisor)
 	gone = have_ended_within(&writers, Min(wait_ms, ORPHAN_WAIT_MAX_MS));
 	agent_process_send(&supervisor->agent, agent_message_released(lease.token, killed, gone));
 	flush_within(&supervisor->agent, ORPHAN_WAIT_MS);
-	/* So that the data directory is free for the next start. Not sooner: walsenders put their end off by themselves (walsenders.c). */
+	/* The remaining processes cannot commit, but they would block the next start. */
 	others = kill_orphans(false);
 	(void) have_ended_within(&others, ORPHAN_WAIT_MS);
 	hang_up_gently(&supervisor->agent, ORPHAN_WAIT_MS);

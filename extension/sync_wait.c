@@ -9,7 +9,7 @@
  *
  *	- Before: synchronous_commit is raised to `on` for this transaction, and a list of standbys that asks for fewer
  *	  than the cluster has promised is refused while the transaction can still be rolled back.
- *	- During: SIGINT is only noted. Query cancel, statement_timeout and lock_timeout all come as that signal. The wait
+ *	- During: SIGINT is blocked. Query cancel, statement_timeout and lock_timeout all come as that signal. The wait
  *	  goes on; termination, shutdown and the postmaster's death end it, and PostgreSQL closes the connection then.
  *	- After: what was confirmed is read from shared memory. A commit that is not confirmed, whatever the reason, is
  *	  not acknowledged: the connection closes, and the client must treat the outcome as unknown.
@@ -61,20 +61,19 @@
 /* How long a list that this backend has read may take to be in force. */
 #define LIST_PATIENCE_MS 2000
 
-static HOT_DATA ProcessUtility_hook_type previous_process_utility = NULL;
+static ProcessUtility_hook_type previous_process_utility = NULL;
 
 /* The commit that is under way. */
-static HOT_DATA bool must_be_confirmed = false;
-static HOT_DATA int required_at_start = 0;
+static bool must_be_confirmed = false;
+static int required_at_start = 0;
 
 /* It began in asynchronous mode, which may end before its record is written: it may queue behind another NOTIFY. */
-static HOT_DATA bool may_be_promised = false;
+static bool may_be_promised = false;
 
-/* Query cancel: whether it is only noted now, and whether one has been. Blocking it would cost three system calls a commit. */
-static HOT_DATA volatile sig_atomic_t cancel_is_held = false;
-static HOT_DATA volatile sig_atomic_t cancel_came = false;
-static HOT_DATA bool cancel_is_watched = false;
-static struct sigaction cancel_before;
+/* Whether cancels are held back, whether this module blocked SIGINT to do so, and whether one was already pending. */
+static bool cancel_is_held = false;
+static bool unblock_cancel = false;
+static bool cancel_came_before = false;
 
 /* One line a session: an application that lowers it does so in each transaction. */
 static bool raise_was_logged = false;
@@ -104,7 +103,7 @@ pg_replica_assign_required_standbys(int value, void *extra)
  * How many standbys the cluster has promised. The agent always says a number, 0 too; when there is none, somebody has
  * written the files anew without it, and that ends no promise.
  */
-HOT_PATH int
+int
 pg_replica_promised_standbys(void)
 {
 	return pg_replica_required_standbys >= 0 ? pg_replica_required_standbys
@@ -122,32 +121,23 @@ promise_has_ended(void)
 
 /* ---- before the commit ---- */
 
-/* A client's backend does not ask whether it is autovacuum: see HOT_PATH. */
 static bool
 answers_somebody(void)
 {
-	return (MyProcPort != NULL || !is_autovacuum_worker()) && !pg_replica_is_marker_session();
+	return !is_autovacuum_worker() && !pg_replica_is_marker_session();
 }
 
-static HOT_PATH bool
+static bool
 concerns_this_session(void)
 {
 	return pg_replica_quorum_mode() && answers_somebody();
 }
 
-/* By the list as this backend has read it. That changes only with a reload, and lies on a page that nothing else needs. */
+/* According to this backend's copy of synchronous_standby_names. */
 static int
 standbys_asked_for(void)
 {
-	static HOT_DATA TimestampTz counted_for = -1;
-	static HOT_DATA int count = 0;
-
-	if (counted_for != PgReloadTime)
-	{
-		count = SyncRepConfig != NULL ? SyncRepConfig->num_sync : 0;
-		counted_for = PgReloadTime;
-	}
-	return count;
+	return SyncRepConfig != NULL ? SyncRepConfig->num_sync : 0;
 }
 
 /* Files can be edited by hand; ALTER SYSTEM is refused below. */
@@ -168,7 +158,7 @@ check_standby_list(void)
 }
 
 /* For this transaction only, so that SHOW stays true. */
-static COLD_PATH void
+static void
 set_synchronous_commit(const char *value)
 {
 	(void) set_config_option("synchronous_commit", value, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, ERROR,
@@ -176,7 +166,7 @@ set_synchronous_commit(const char *value)
 }
 
 /* A role, a database, a function or the client asked for less. */
-static COLD_PATH void
+static void
 raise_synchronous_commit(void)
 {
 	if (!raise_was_logged)
@@ -192,51 +182,30 @@ raise_synchronous_commit(void)
 }
 
 static void
-note_cancel(int signal_number)
+only_interrupt(sigset_t *set)
 {
-	if (cancel_is_held)
-		cancel_came = true;
-	else
-		cancel_before.sa_handler(signal_number);
-}
-
-/*
- * Puts the note in front of this process's own handler, once. A process that ignores SIGINT is not cancelled by it. A
- * library that takes the signal for itself later loses its client the answer, not more: see insist().
- */
-static COLD_PATH void
-watch_cancel(void)
-{
-	struct sigaction noting;
-
-	cancel_is_watched = true;
-	if (sigaction(SIGINT, NULL, &cancel_before) != 0)
-		elog(ERROR, "the handler of SIGINT can not be read: %m");
-	if ((cancel_before.sa_flags & SA_SIGINFO) != 0 || cancel_before.sa_handler == SIG_IGN ||
-		cancel_before.sa_handler == SIG_DFL)
-		return;
-	noting = cancel_before;
-	noting.sa_handler = note_cancel;
-	if (sigaction(SIGINT, &noting, NULL) != 0)
-		elog(ERROR, "the handler of SIGINT can not be set: %m");
+	sigemptyset(set);
+	sigaddset(set, SIGINT);
 }
 
 /* A cancel that has come already still ends the transaction here: nothing is committed yet. */
 static void
 hold_cancel(void)
 {
-	if (!cancel_is_watched)
-		watch_cancel();
-	cancel_came = false;
+	sigset_t	interrupt;
+	sigset_t	before;
+
+	only_interrupt(&interrupt);
+	sigprocmask(SIG_BLOCK, &interrupt, &before);
+	unblock_cancel = !sigismember(&before, SIGINT);
 	cancel_is_held = true;
 	CHECK_FOR_INTERRUPTS();
 	/* Where interrupts are held off that did nothing, and the wait would see the flag. */
-	if (QueryCancelPending)
-		cancel_came = true;
+	cancel_came_before = QueryCancelPending;
 	QueryCancelPending = false;
 }
 
-static HOT_PATH void
+static void
 begin(void)
 {
 	check_standby_list();
@@ -254,25 +223,40 @@ begin(void)
 static bool
 release_cancel(bool statement_is_done)
 {
+	struct timespec now = {0, 0};
+	sigset_t	interrupt;
+	sigset_t	pending;
+	bool		came = cancel_came_before;
+	bool		drop;
+
 	if (!cancel_is_held)
 		return false;
-	/* In this order: one that comes between is noted still, or it finds PostgreSQL's own handler. */
-	cancel_is_held = false;
-	if (!cancel_came)
-		return false;
-	if (!statement_is_done)
+	only_interrupt(&interrupt);
+	sigpending(&pending);
+	came = came || sigismember(&pending, SIGINT);
+	drop = came && statement_is_done;
+	if (drop)
 	{
-		(void) raise(SIGINT);
-		return false;
+		/*
+		 * It was aimed at a statement that has succeeded. Let through, it could still replace that statement's result by
+		 * an error (writing a log line checks for interrupts), and the client would repeat what is done.
+		 */
+		if (unblock_cancel)
+			(void) sigtimedwait(&interrupt, NULL, &now);
+		(void) get_timeout_indicator(LOCK_TIMEOUT, true);
+		(void) get_timeout_indicator(STATEMENT_TIMEOUT, true);
 	}
-
-	/*
-	 * It was aimed at a statement that has succeeded. Let through, it could still replace that statement's result by an
-	 * error (writing a log line checks for interrupts), and the client would repeat what is done.
-	 */
-	(void) get_timeout_indicator(LOCK_TIMEOUT, true);
-	(void) get_timeout_indicator(STATEMENT_TIMEOUT, true);
-	return true;
+	else if (cancel_came_before)
+	{
+		QueryCancelPending = true;
+		InterruptPending = true;
+	}
+	cancel_is_held = false;
+	cancel_came_before = false;
+	/* What is pending and not dropped reaches PostgreSQL's own handler here. */
+	if (unblock_cancel)
+		sigprocmask(SIG_UNBLOCK, &interrupt, NULL);
+	return drop;
 }
 
 /* The position only grows, and who has waited for it has seen it: mostly nobody has to be kept from writing it. */
@@ -313,7 +297,7 @@ wait_again(XLogRecPtr lsn)
  * PostgreSQL's wait is over, and not because of a confirmation of this. The lsn of a PREPARE is not told, so it may lie past
  * the one that PostgreSQL waited for; and a recovery conflict's late cancel comes by another signal.
  */
-static COLD_PATH void
+static void
 insist(XLogRecPtr lsn)
 {
 	wait_again(lsn);
@@ -332,7 +316,7 @@ insist(XLogRecPtr lsn)
 	pg_replica_suppress_acknowledgement("a commit was not confirmed by the standbys");
 }
 
-static COLD_PATH void
+static void
 warn_of_late_cancel(void)
 {
 	ereport(WARNING,
@@ -343,7 +327,7 @@ warn_of_late_cancel(void)
 }
 
 /* Interrupts are held off. `lsn` is not read when nobody has to confirm. */
-static HOT_PATH void
+static void
 finish(XLogRecPtr lsn, bool statement_is_done)
 {
 	bool		dropped;
@@ -371,7 +355,7 @@ end_of_finished(void)
 }
 
 /* A prepared transaction has been finished: by this backend, but not as its own. */
-static COLD_PATH void
+static void
 finish_prepared(bool statement_is_done)
 {
 	HOLD_INTERRUPTS();
@@ -387,7 +371,7 @@ finish_prepared(bool statement_is_done)
  * The first thing that it tells is how far the workers before it have come, and one of them may have been ended while it
  * waited. So its first commit, before it connects, waits for all that is there.
  */
-static COLD_PATH void
+static void
 confirm_work_of_subscription(void)
 {
 	static bool has_begun = false;
@@ -412,7 +396,7 @@ confirm_what_was_found(void)
 	RESUME_INTERRUPTS();
 }
 
-HOT_PATH void
+void
 pg_replica_sync_wait_event(XactEvent event)
 {
 	switch (event)
@@ -422,7 +406,7 @@ pg_replica_sync_wait_event(XactEvent event)
 			must_be_confirmed = may_be_promised = false;
 			if (!TransactionIdIsValid(GetTopTransactionIdIfAny()))
 			{
-				if (is_subscription_worker())
+				if (IsLogicalWorker())
 					confirm_work_of_subscription();
 				else if (pg_replica_changes_rows() && !proc_exit_inprogress && !RecoveryInProgress() && concerns_this_session())
 				{
@@ -498,7 +482,7 @@ names_this_library(char *value)
 }
 
 /* After the next start this server would have no fence: a primary that was replaced meanwhile would be a second one. */
-static COLD_PATH void
+static void
 keep_library(VariableSetStmt *set)
 {
 	if (set->kind != VAR_SET_VALUE || pg_strcasecmp(set->name, "shared_preload_libraries") != 0 ||
@@ -512,7 +496,7 @@ keep_library(VariableSetStmt *set)
 }
 
 /* Emptying the list acknowledges all who wait; who may do that is the cluster, by its committed durability set. */
-static COLD_PATH void
+static void
 check_alter_system(const AlterSystemStmt *statement)
 {
 	const char *name = statement->setstmt->name;
@@ -541,7 +525,7 @@ check_alter_system(const AlterSystemStmt *statement)
  * Finishes a prepared transaction while the marker is blocked (repair.c). PostgreSQL would wait for the standbys before it
  * releases the transaction's locks and ID, but no standby streams until the marker is written. So the wait comes afterwards.
  */
-static COLD_PATH void
+static void
 finish_prepared_as_repair(UTILITY_PARAMETERS)
 {
 	int			nest_level = NewGUCNestLevel();
@@ -560,7 +544,7 @@ finish_prepared_as_repair(UTILITY_PARAMETERS)
 	finish_prepared(true);
 }
 
-static HOT_PATH void
+static void
 process_utility(UTILITY_PARAMETERS)
 {
 	/* The standard function may free the tree of a transaction statement. */

@@ -28,7 +28,7 @@ expects_writable_server(const BackgroundWorker *worker)
 	if (worker == NULL || worker->bgw_start_time != BgWorkerStart_RecoveryFinished)
 		return false;
 	if (strcmp(worker->bgw_library_name, "postgres") == 0)
-		return is_subscription_worker();
+		return IsLogicalWorker();
 	return strcmp(worker->bgw_library_name, "pg_replica") != 0;
 }
 

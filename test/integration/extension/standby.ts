@@ -145,7 +145,7 @@ export async function waitsForStandby(server: Server, pid: number, more = "true"
 /** The signal has arrived, and changed nothing. */
 export async function cancelWhileWaiting(server: Server, pid: number): Promise<void> {
   assert.equal(await server.value(`SELECT pg_cancel_backend(${pid})`), true);
-  await until("the cancel has arrived", () => !cancelIsPending(pid));
+  await until("the cancel has arrived", () => cancelIsPending(pid));
   await waitsForStandby(server, pid);
 }
 
