@@ -37,7 +37,6 @@ import { Reconciler } from "./failover/reconciler.js";
 import type { Identity, KnownPeer } from "./membership/bootstrap.js";
 import { MemberKeeper } from "./membership/member-record.js";
 import { type Claim, SplitBrainDetector } from "./membership/split-brain.js";
-import { audienceOf } from "./peers/audience.js";
 import { GossipTable } from "./peers/gossip.js";
 import { answerGuest, type GuestContext } from "./peers/guests.js";
 import { Latency } from "./peers/latency.js";
@@ -115,13 +114,12 @@ export class Components implements NodeContext {
   readonly slots: SlotKeeper;
   readonly members: MemberKeeper;
   readonly #agent: Owner;
-  readonly #renewals: Scheduler;
   readonly #startedAtMs: number;
   #tickedAtMs: number;
   #stalledAtMs = 0;
   #peersKey = "";
   #isStarted = false;
-  /** True if the current tick started a lease renewal and the supervisor has not yet returned its timestamp. */
+  /** True if the current tick started a lease renewal, whose quorum round replaces the heartbeat. */
   #renewalBegun = false;
   /** The lease duration from which the current intervals are derived. */
   #timedForMs: number;
@@ -153,7 +151,6 @@ export class Components implements NodeContext {
     this.#timedForMs = config().failoverTimeoutMs;
     this.loop = new LoopLag((lagMs) => this.#noteLag(lagMs), now);
     this.periodic = new Scheduler(now);
-    this.#renewals = new Scheduler(now);
     this.driver = this.#createDriver(env.random);
     this.transport = this.#createTransport();
     this.peerStatus = new GossipTable(this.selfId, this.leaseMs, now);
@@ -237,19 +234,6 @@ export class Components implements NodeContext {
     this.loop.tick(withinMs);
     if (!this.#isStarted) return;
     this.#renewalBegun = false;
-    this.#renewals.tick(this.loop.tickMs);
-    this.lease.renewIfLow();
-    // Periodic work waits for the renewal's timestamp, so that their messages leave together and wake each peer once.
-    if (!this.#renewalBegun) this.#runPeriodic();
-  }
-
-  renewalSent(): void {
-    // Deferred so that the renewal does not catch errors of the periodic work.
-    if (this.#renewalBegun) queueMicrotask(() => this.#runPeriodic());
-    this.#renewalBegun = false;
-  }
-
-  #runPeriodic(): void {
     const sinceMs = this.clock.now() - this.#tickedAtMs;
     this.#tickedAtMs += sinceMs;
     this.quorumStatus.look();
@@ -258,6 +242,7 @@ export class Components implements NodeContext {
     this.readBarrier.ask();
     this.leader.evaluate();
     this.periodic.tick(sinceMs);
+    this.lease.renewIfLow();
   }
 
   #applied(): void {
@@ -294,7 +279,7 @@ export class Components implements NodeContext {
     this.loop.tickMs = tickIntervalMs(timings);
     for (const stop of this.#stopLeaseJobs) stop();
     this.#stopLeaseJobs = [
-      this.#renewals.every(timings.renewEveryMs, () => {
+      this.periodic.every(timings.renewEveryMs, () => {
         this.#renewalBegun = this.lease.renew();
       }),
       this.periodic.every(Math.max(50, timings.gossipEveryMs), () => {
@@ -468,13 +453,7 @@ export class Components implements NodeContext {
   #sendGossip(): void {
     const { promotionWait } = this.reconciler;
     const gossip = buildGossip(this.#viewSources());
-    const audience = audienceOf({
-      state: this.state(),
-      selfId: this.selfId,
-      leader: this.driver.status().leader,
-      ended: this.exitNotice.token,
-    });
-    this.router.sendGossip(Object.assign(gossip, this.health.gossip(), promotionWait && { promotionWait }), audience);
+    this.router.sendGossip(Object.assign(gossip, this.health.gossip(), promotionWait && { promotionWait }));
   }
 
   #viewSources(): Parameters<typeof buildView>[0] {

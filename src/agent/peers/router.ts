@@ -2,7 +2,7 @@
 
 import { describeError } from "../../control/errors.js";
 import type { Gossip, Report, Token } from "../../control/types.js";
-import type { Millis, NodeId } from "../../raft/types.js";
+import type { NodeId } from "../../raft/types.js";
 import type { AppMessage, Transport } from "../../transport/types.js";
 import type { Proposer } from "../consensus/proposer.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
@@ -11,7 +11,6 @@ import type { ExitNotice } from "../failover/exit-notice.js";
 import type { LeaderLoop } from "../failover/leader-loop.js";
 import type { LeaseKeeper } from "../failover/lease.js";
 import type { ConnectionHold } from "../server/connection-hold.js";
-import type { Audience } from "./audience.js";
 import type { GossipTable } from "./gossip.js";
 
 export interface RouterOptions extends NodeContext {
@@ -23,32 +22,12 @@ export interface RouterOptions extends NodeContext {
   readonly lease: LeaseKeeper;
   readonly proposer: Proposer;
   readonly exitNotice: ExitNotice;
-  readonly renewalSent: () => void;
-}
-
-/**
- * Of the regular gossip: what says nothing new, or only to those whom it does not concern, is left out, but for every fourth: a
- * fifth of a lease after the last, four fifths on an idle node. If all told everybody all at once, a failover would cost each node of
- * nine the work of all.
- */
-const repeatEvery = 4;
-/**
- * The others count a lease down from what they were told, which is four fifths of it on an idle node. So its holder tells them again
- * when this share of it has passed: they would show a healthy primary as one that takes no writes.
- */
-const leaseRetoldAfter = 1 / 3;
-
-interface Told {
-  /** What was sent last. */
-  readonly news: string;
-  readonly leftOut: number;
-  readonly atMs: Millis;
 }
 
 export class Router implements Outbox {
   readonly #options: RouterOptions;
-  /** The last gossip sent to each connected member. */
-  #told = new Map<NodeId, Told>();
+  /** Members that have received gossip on their current connection. */
+  readonly #greeted = new Set<NodeId>();
 
   constructor(options: RouterOptions) {
     this.#options = options;
@@ -87,9 +66,7 @@ export class Router implements Outbox {
   }
 
   sendRenewal(token: Token, stampNs: string): boolean {
-    const isSent = this.#sendToLeader({ kind: "renew", token, stampNs });
-    this.#options.renewalSent();
-    return isSent;
+    return this.#sendToLeader({ kind: "renew", token, stampNs });
   }
 
   answerRenewal(to: NodeId, token: Token, stampNs: string, why: string | null): void {
@@ -100,37 +77,19 @@ export class Router implements Outbox {
     this.#sendToLeader({ kind: "report", token, report });
   }
 
-  /** One agent may take another's place between two rounds of gossip, and has heard nothing. */
   connected(id: NodeId): void {
-    this.#told.delete(id);
+    this.#greeted.delete(id);
   }
 
-  /**
-   * To be called regularly. A member that has connected since the last call is told at once.
-   * @param audience null: everybody hears news at once
-   */
-  sendGossip(gossip: Gossip, audience: Audience | null = null): void {
-    const { peerStatus, selfId, transport, clock } = this.#options;
+  /** The first message on a connection also tells the member its last known position, so that it can detect a rollback. */
+  sendGossip(gossip: Gossip): void {
+    const { peerStatus, selfId, transport } = this.#options;
     peerStatus.note(selfId, gossip);
-    const news = newsOf(gossip);
-    const nowMs = clock.now();
-    const silenceMs = (gossip.lease?.remainingMs ?? Number.POSITIVE_INFINITY) * leaseRetoldAfter;
-    const told = new Map<NodeId, Told>();
     for (const id of transport.connected()) {
-      const before = this.#told.get(id);
-      const isConcerned = audience === null || audience.concerned.has(id);
-      const isNews = before?.news !== news && isConcerned;
-      const quietMs = isConcerned ? 0 : audience.othersAfterMs;
-      if (before !== undefined && !isNews && !isDueAgain(before, nowMs, { quietMs, silenceMs })) {
-        told.set(id, { ...before, leftOut: before.leftOut + 1 });
-        continue;
-      }
-      told.set(id, { news, leftOut: 0, atMs: nowMs });
-      const youReached = before === undefined ? peerStatus.gossip.get(id)?.reached : undefined;
-      const message = youReached === undefined ? gossip : { ...gossip, youReached };
-      transport.sendApp(id, { kind: "gossip", gossip: message });
+      const youReached = this.#greeted.has(id) ? undefined : peerStatus.gossip.get(id)?.reached;
+      this.#greeted.add(id);
+      transport.sendApp(id, { kind: "gossip", gossip: youReached === undefined ? gossip : { ...gossip, youReached } });
     }
-    this.#told = told;
   }
 
   #heardEnd(from: NodeId, gossip: Gossip): void {
@@ -152,19 +111,4 @@ export class Router implements Outbox {
     if (to === this.#options.selfId) this.receive(to, message);
     else this.#options.transport.sendApp(to, message);
   }
-}
-
-/** By the count of rounds, but not before `quietMs` have passed; at the latest after `silenceMs`. */
-function isDueAgain(
-  { leftOut, atMs }: Told,
-  nowMs: Millis,
-  { quietMs, silenceMs }: { quietMs: Millis; silenceMs: Millis },
-): boolean {
-  const sinceMs = nowMs - atMs;
-  return (leftOut >= repeatEvery - 1 && sinceMs >= quietMs) || sinceMs >= silenceMs;
-}
-
-/** What changes by itself is no news: the time, what is left of a lease and of a volume. */
-function newsOf({ atMs: _at, walRoomBytes: _room, lease, ...rest }: Gossip): string {
-  return JSON.stringify([rest, lease?.token]);
 }
