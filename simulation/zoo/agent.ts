@@ -114,15 +114,15 @@ export const agent: readonly Mutant[] = [
     "agent-upstream-not-awaited",
     "7",
     "A standby is repointed before its new upstream is on disk.",
-    "src/agent/failover/reconciler.js",
-    { "await this.record.savePointedAt(token)": "void this.record.savePointedAt(token)" },
+    "src/agent/failover/follow.js",
+    { "await this.#record.savePointedAt(token)": "void this.#record.savePointedAt(token)" },
   ),
   bug(
     "agent-rejoin-not-recorded",
     "7",
     "A rejoin starts without a record that the node's WAL no longer counts.",
-    "src/agent/failover/reconciler.js",
-    { "await this.record.saveRejoin(action.token);": "" },
+    "src/agent/failover/rejoin.js",
+    { "await record.saveRejoin(action.token);": "" },
     quorum,
   ),
   bug(
@@ -130,7 +130,7 @@ export const agent: readonly Mutant[] = [
     "5",
     "A diverged node follows the new primary without a rewind.",
     "src/agent/failover/reconciler.js",
-    { "return this.#rejoin(action);": "return this.#follow(action);" },
+    { "return this.#rejoiner.rejoin(action);": "return this.#follow(action);" },
     quorum,
   ),
   bug(

@@ -8,10 +8,11 @@ import { answerPatienceMs, countUnanswered } from "../../control/tenure-end.js";
 import type { Gossip, Lsn, Token } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
+import type { Cancellation } from "../runtime/cancellation.js";
 import type { Pledger } from "./pledge.js";
 
 export interface ExitNoticeOptions extends NodeContext {
-  readonly reconciler: { readonly pledger: Pick<Pledger, "settled"> };
+  readonly reconciler: { readonly pledger: Pick<Pledger, "settled">; readonly cancellation: Cancellation };
 }
 
 export class ExitNotice {
@@ -67,8 +68,11 @@ export class ExitNotice {
     if (endOf === null || from === selfId || currentHolder(state()) !== from) return;
     if (!tokensEqual(state().current, endOf) || tokensEqual(this.#awaited, endOf)) return;
     this.#awaited = endOf;
-    const isCurrent = () => tokensEqual(state().lastGranted?.token ?? null, endOf);
-    if ((await reconciler.pledger.settled(writeLsn, isCurrent)) === null) {
+    const isReplaced = () => !tokensEqual(state().lastGranted?.token ?? null, endOf);
+    const seen = await reconciler.cancellation.run(isReplaced, (signal) =>
+      reconciler.pledger.settled(writeLsn, signal),
+    );
+    if (seen === null) {
       this.#awaited = null;
       return;
     }

@@ -4,17 +4,20 @@ import { compareLsn, memberById, promotionOf, tokensEqual } from "../../control/
 import { type Fork, forksTo } from "../../control/lineage.js";
 import type { Lsn, Token } from "../../control/types.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
+import { ServerError } from "../../postgres/errors.js";
 import { receiverConninfo } from "../../postgres/replication/follow.js";
 import { memberName, memberSlotName } from "../../postgres/replication/slots.js";
 import type { LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
 import type { Network } from "../environment.js";
 import type { GossipTable } from "../peers/gossip.js";
+import type { Hooks } from "../server/hooks.js";
 import type { ServerMonitor } from "../server/monitor.js";
 import type { NodeRecord } from "./node-record.js";
 
 export interface UpstreamOptions extends NodeContext {
   readonly server: Pick<LocalServer, "follow" | "followUnasked">;
+  readonly hooks: Pick<Hooks, "roleChanged">;
   readonly network: Pick<Network, "addressesOf">;
   readonly peerStatus: Pick<GossipTable, "oldestLsn">;
 }
@@ -101,6 +104,22 @@ export class Upstream {
       );
     }
     await this.pointAt(token, primary.dsn);
+  }
+
+  /** Records the new upstream durably before any of its WAL can arrive. */
+  async follow(token: Token, dsn: string): Promise<void> {
+    const { pointedAt } = this.#record;
+    if (tokensEqual(pointedAt, token)) return this.pointAt(token, dsn);
+    const receivedLsn = this.token === null ? undefined : this.#watch.last?.receiveLsn;
+    await this.#record.savePointedAt(token);
+    try {
+      await this.pointAt(token, dsn, receivedLsn);
+    } catch (error) {
+      const isAsBefore = error instanceof ServerError && error.code === "NOT_POINTED";
+      if (isAsBefore && pointedAt !== null) await this.#record.savePointedAt(pointedAt);
+      throw error;
+    }
+    this.#options.hooks.roleChanged("standby", token);
   }
 
   /** @param receivedLsn `FollowTarget.receivedLsn` */

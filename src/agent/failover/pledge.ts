@@ -11,6 +11,7 @@ import type { Lsn, Report, Token } from "../../control/types.js";
 import { replayedAll } from "../../postgres/server/observe.js";
 import type { LocalServer, PledgeResult, ServerObservation } from "../../postgres/types.js";
 import type { NodeContext, Outbox } from "../context.js";
+import type { Cancellation } from "../runtime/cancellation.js";
 import { sleep } from "../runtime/clock.js";
 import type { ServerMonitor } from "../server/monitor.js";
 import type { NodeRecord } from "./node-record.js";
@@ -23,8 +24,10 @@ export interface PledgerOptions extends NodeContext {
 interface PledgerParts {
   readonly record: NodeRecord;
   readonly watch: ServerMonitor;
-  /** Waits for `work` until this node is to be promoted. */
-  readonly unlessPromoted: (work: Promise<unknown>) => Promise<unknown>;
+  readonly reconciler: {
+    readonly cancellation: Cancellation;
+    unlessUrgent(work: Promise<unknown>, only: "promote"): Promise<unknown>;
+  };
 }
 
 /**
@@ -91,13 +94,13 @@ export class Pledger {
    * Waits until this standby has replayed all that came from a primary that has ended: its receiver ends by itself, and
    * replay soon after. @returns how it stands then; null when it does not come to that soon
    */
-  async settled(waitLsn: Lsn | null, isWanted: () => boolean): Promise<ServerObservation | null> {
-    const seen = await this.#settle(waitLsn, isWanted);
+  async settled(waitLsn: Lsn | null, signal: AbortSignal): Promise<ServerObservation | null> {
+    const seen = await this.#settle(waitLsn, signal);
     this.#hasSettled = seen !== null;
     return seen;
   }
 
-  async #settle(waitLsn: Lsn | null, isWanted: () => boolean): Promise<ServerObservation | null> {
+  async #settle(waitLsn: Lsn | null, signal: AbortSignal): Promise<ServerObservation | null> {
     const { record, watch } = this.#components;
     let last: Lsn | null = null;
     let still = 0;
@@ -109,7 +112,7 @@ export class Pledger {
         watch.insist(seen);
         return seen;
       }
-      if (replayed === "never" || !isWanted()) return null;
+      if (replayed === "never" || signal.aborted) return null;
       still = seen.replayLsn === last && seen.receiver?.status !== "streaming" ? still + 1 : 0;
       last = seen.replayLsn;
       await sleep(this.#options.clock, settlePollMs);
@@ -119,17 +122,20 @@ export class Pledger {
 
   /** @returns false when there is no such position: then the receiver has to be ended for one */
   async #reportAsItStands({ token, waitLsn }: Pledge): Promise<boolean> {
-    const { record, unlessPromoted } = this.#components;
+    const { record, reconciler } = this.#components;
     // The leader knows already how this node stands and may choose it at once: its disk is kept free for the promotion.
-    if (this.#hasSettled) await unlessPromoted(sleep(this.#options.clock, choiceMs));
+    if (this.#hasSettled) await reconciler.unlessUrgent(sleep(this.#options.clock, choiceMs), "promote");
     this.#hasSettled = false;
     if (!this.#isRecruiting(token)) return true;
     const recorded = record.savePledge(token);
     // Its error comes out below.
     recorded.catch(() => undefined);
-    const seen = await this.#settle(waitLsn, () => this.#isRecruiting(token));
+    const seen = await reconciler.cancellation.run(
+      () => !this.#isRecruiting(token),
+      (signal) => this.#settle(waitLsn, signal),
+    );
     // Who is chosen meanwhile has something better to do.
-    if (this.#isRecruiting(token)) await unlessPromoted(recorded);
+    if (this.#isRecruiting(token)) await reconciler.unlessUrgent(recorded, "promote");
     if (seen === null || seen.replayLsn === null || !this.#isRecruiting(token)) return false;
     const { replayLsn: lsn, timeline, markerToken, postmasterStartTime } = seen;
     this.#reportedFor = { token, atMs: this.#options.clock.now() };

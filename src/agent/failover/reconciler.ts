@@ -3,19 +3,17 @@
  * a time, each idempotent, so that an agent that restarts in the middle just goes on.
  */
 
-import type { LossClaim, NodeAction } from "../../control/decisions.js";
+import type { NodeAction } from "../../control/decisions.js";
 import { describeError } from "../../control/errors.js";
-import { CurrentClock, compareLsn, decideNode, formatToken, isUrgent, tokensEqual } from "../../control/index.js";
+import { CurrentClock, decideNode, isUrgent } from "../../control/index.js";
 import { isTurnToRestart } from "../../control/restart-turn.js";
 import type { CommandBody, Member, PromotionWait, Token } from "../../control/types.js";
-import { ServerError } from "../../postgres/errors.js";
 import { isSlotOf } from "../../postgres/replication/slots.js";
 import type { LocalServer, ServerObservation } from "../../postgres/types.js";
 import type { LogIndex } from "../../raft/types.js";
-import { isFullDisk } from "../../storage/index.js";
 import type { ReadBarrier } from "../consensus/read-barrier.js";
-import type { Network } from "../environment.js";
 import type { QuorumStatus } from "../peers/quorum-status.js";
+import { Cancellation, unlessAborted } from "../runtime/cancellation.js";
 import { Problems } from "../runtime/logger.js";
 import type { HealthMonitor } from "../server/health.js";
 import { ServerMonitor } from "../server/monitor.js";
@@ -26,26 +24,23 @@ import { Upstream, type UpstreamOptions } from "./follow.js";
 import { NodeRecord, type NodeRecordOptions } from "./node-record.js";
 import { Pledger, type PledgerOptions } from "./pledge.js";
 import { Promoter, type PromoterOptions } from "./promote.js";
+import { Rejoiner, type RejoinerOptions } from "./rejoin.js";
 import { prepareHandover } from "./switchover.js";
 
 export type ReconcilerOptions = ShutdownOptions &
   NodeRecordOptions &
   PledgerOptions &
   PromoterOptions &
+  RejoinerOptions &
   UpstreamOptions & {
     readonly server: LocalServer;
-    readonly network: Pick<Network, "whyNoPrimary" | "whyNotCopyable">;
     readonly driver: { status(): { readonly removedAt: LogIndex } };
     readonly readBarrier: Pick<ReadBarrier, "caughtUp">;
     readonly quorumStatus: Pick<QuorumStatus, "ledForMs">;
     readonly health: Pick<HealthMonitor, "unfit">;
     readonly exitNotice: Pick<ExitNotice, "ended" | "answered">;
-    /** The token of the rejoin that `prepare` abandoned before this start, or "". */
-    readonly rejoinGivenUp: string;
   };
 
-/** How long the lost transactions may be counted: a rejoin waits for it. */
-const countMs = 10_000;
 /**
  * Of the regular looks at a server that has nothing to be done: its processor time is its clients'. They come with the
  * renewals then, and what a primary has written is known to the others as of the last one (`maximum_lag_on_failover`).
@@ -53,10 +48,6 @@ const countMs = 10_000;
 const settledLookEvery = 2;
 /** The archive may have been on the host that has died, and its command hang for ever. */
 const archivePatienceMs = 5000;
-/** After a rejoin for which no source was found; each one stops the server. */
-const retryRejoinMs = 10_000;
-/** Whether there is a primary to rejoin from: one that refuses this node writes a line into its log each time. */
-const askAgainMs = 1000;
 
 type ActionOf<K extends NodeAction["type"]> = Extract<NodeAction, { type: K }>;
 
@@ -71,7 +62,8 @@ export class Reconciler {
   readonly #syncList: SyncStandbys;
   readonly #problems: Problems;
   readonly #current = new CurrentClock();
-  readonly #startedAtMs: number;
+  readonly #rejoiner: Rejoiner;
+  readonly cancellation = new Cancellation();
   #steppedAtMs = 0;
   #action: NodeAction["type"] = "none";
   #lastText = "";
@@ -79,16 +71,12 @@ export class Reconciler {
   #again = false;
   /** The committed state has changed while something was under way. */
   #hasNewState = false;
-  #rebuildAsked = false;
-  /** Told of what is urgent while something else is under way. */
-  #stopWaiting: ((urgent: NodeAction) => void) | null = null;
   #looksLeftOut = 0;
   /** Nothing comes of a regular look before (`againInMs` of an action). */
   #restsUntilMs = 0;
 
   constructor(options: ReconcilerOptions) {
     this.#options = options;
-    this.#startedAtMs = options.clock.now();
     this.#problems = new Problems(options.log, options.clock.now);
     this.#shutdown = new Shutdown(options);
     const record = new NodeRecord(options);
@@ -98,11 +86,8 @@ export class Reconciler {
     this.#watch = watch;
     this.#syncList = syncList;
     this.#upstream = new Upstream(options, { record, watch });
-    this.pledger = new Pledger(options, {
-      record,
-      watch,
-      unlessPromoted: (work) => this.#unlessUrgent(work, "promote"),
-    });
+    this.pledger = new Pledger(options, { record, watch, reconciler: this });
+    this.#rejoiner = new Rejoiner(options, { record, watch, shutdown: this.#shutdown, reconciler: this });
     this.#promoter = new Promoter(options, { record, watch, syncList, reconciler: this });
   }
 
@@ -142,7 +127,7 @@ export class Reconciler {
   kick(): void {
     if (this.#running) {
       this.#again = true;
-      this.#tellUrgent();
+      this.cancellation.check();
       return;
     }
     this.#running = true;
@@ -175,13 +160,10 @@ export class Reconciler {
    * failover is a row of such changes, and most nodes only wait for the end of it.
    */
   stateChanged(): void {
-    if (this.#running) {
-      this.#hasNewState = true;
-      this.#tellUrgent();
-      return;
-    }
-    this.#hasNewState = false;
-    if (this.#watch.isFresh && !this.#rebuildAsked) {
+    this.#hasNewState = this.#running;
+    this.cancellation.check();
+    if (this.#running) return;
+    if (this.#watch.isFresh && !this.#rejoiner.rebuildAsked) {
       const action = this.#decide();
       this.#noteRest(action);
       if (action.type === "none") return;
@@ -205,7 +187,7 @@ export class Reconciler {
 
   /** The next decision that leaves this standby as it is becomes a full copy of its primary. */
   rebuildServer(): void {
-    this.#rebuildAsked = true;
+    this.#rejoiner.rebuildAsked = true;
     this.kick();
   }
 
@@ -236,20 +218,18 @@ export class Reconciler {
   }
 
   #noteRest(action: NodeAction): void {
-    const restMs = action.type === "none" ? (action.againInMs ?? 0) : 0;
-    this.#restsUntilMs = this.#options.clock.now() + restMs;
+    this.postponePoll(action.type === "none" ? (action.againInMs ?? 0) : 0);
   }
 
-  #tellUrgent(): void {
-    const urgent = this.#stopWaiting === null ? null : this.#urgent();
-    if (urgent !== null) this.#stopWaiting?.(urgent);
+  postponePoll(ms: number): void {
+    this.#restsUntilMs = this.#options.clock.now() + ms;
   }
 
   async #run(): Promise<void> {
     this.#again = false;
     this.#hasNewState = false;
     if (this.serverGone) {
-      if (this.#rebuildAsked && !this.leaving) await this.#rebuildAtNextStart();
+      if (this.#rejoiner.rebuildAsked && !this.leaving) await this.#rebuildAtNextStart();
       this.pledger.reportNoPosition(
         this.rejoining ? this.#shutdown.report() : { kind: "unable", why: "the server is down" },
       );
@@ -264,7 +244,7 @@ export class Reconciler {
     const action = this.#urgent() ?? this.#decide();
     this.#action = action.type;
     this.#noteRest(action);
-    if (this.#rebuildAsked && action.type !== "rejoin") this.#refuseRebuild();
+    if (this.#rejoiner.rebuildAsked && action.type !== "rejoin") this.#rejoiner.cancelRebuild();
     await this.#perform(action);
     this.#steppedAtMs = this.#options.clock.now();
   }
@@ -295,12 +275,7 @@ export class Reconciler {
   async #rebuildAtNextStart(): Promise<void> {
     const action = this.#decide();
     if (action.type === "rejoin") await this.#perform(action);
-    else this.#refuseRebuild();
-  }
-
-  #refuseRebuild(): void {
-    this.#rebuildAsked = false;
-    this.#options.log.warning("the new copy that was asked for is not made: this is no standby of an open primary now");
+    else this.#rejoiner.cancelRebuild();
   }
 
   /** What is to be done by the last look, if it does not wait for another one. */
@@ -315,24 +290,24 @@ export class Reconciler {
     const { phase, handover } = this.#options.state();
     const isRoutine = phase.kind === "steady" && handover === null && this.#action === "none";
     try {
-      await this.#unlessUrgent(this.#watch.look(isRoutine));
+      await this.unlessUrgent(this.#watch.look(isRoutine));
     } finally {
       this.#watch.dropPending();
     }
   }
 
-  /** Waits for `work` until something urgent is due, one of `types` if they are named. @returns undefined when it came first */
-  async #unlessUrgent<T>(work: Promise<T>, ...types: ReadonlyArray<NodeAction["type"]>): Promise<T | undefined> {
-    const stopped = new Promise<undefined>((resolve) => {
-      this.#stopWaiting = ({ type }) => {
-        if (types.length === 0 || types.includes(type)) resolve(undefined);
-      };
-    });
-    try {
-      return await Promise.race([work, stopped]);
-    } finally {
-      this.#stopWaiting = null;
-    }
+  /** Waits for `work`, or returns undefined as soon as an urgent action is due; if `only` is given, one of that type. */
+  unlessUrgent<T>(work: Promise<T>, only?: NodeAction["type"]): Promise<T | undefined> {
+    const isDue = () => {
+      const urgent = this.#hasNews ? this.#urgent() : null;
+      return urgent !== null && urgent.type === (only ?? urgent.type);
+    };
+    return this.cancellation.run(isDue, (signal) => unlessAborted(work, signal));
+  }
+
+  /** True if the inputs of the decision have changed since the current pass began. */
+  get #hasNews(): boolean {
+    return this.#again || this.#hasNewState;
   }
 
   #decide(): NodeAction {
@@ -341,7 +316,7 @@ export class Reconciler {
     const record = this.record;
     const seen = this.#watch.last;
     return decideNode({
-      rebuildAsked: this.#rebuildAsked,
+      rebuildAsked: this.#rejoiner.rebuildAsked,
       now: this.#options.clock.now(),
       selfId,
       state,
@@ -398,7 +373,7 @@ export class Reconciler {
       case "follow":
         return this.#follow(action);
       case "rejoin":
-        return this.#rejoin(action);
+        return this.#rejoiner.rejoin(action);
       case "leave":
         return this.#leave();
       case "demote":
@@ -429,7 +404,11 @@ export class Reconciler {
   }
 
   async #proveSyncList({ token, list }: ActionOf<"proveSyncList">): Promise<void> {
-    const prove = () => this.#syncList.prove(list, () => !this.#again && !this.#hasNewState);
+    const prove = () =>
+      this.cancellation.run(
+        () => this.#hasNews,
+        (signal) => this.#syncList.prove(list, signal),
+      );
     if (await this.#promoter.unlessBlocked(token, prove)) this.#again = true;
   }
 
@@ -446,78 +425,11 @@ export class Reconciler {
     await this.propose({ type: "release", token, shutdownLsn: null, text });
   }
 
-  async #rejoin(action: ActionOf<"rejoin">): Promise<void> {
-    const { rejoinGivenUp, log } = this.#options;
-    const isRetry = rejoinGivenUp === formatToken(action.token) && !this.#rebuildAsked;
-    if (isRetry && this.#options.clock.now() - this.#startedAtMs < retryRejoinMs) {
-      log.debug(
-        "the rejoin was given up a moment ago, since no server to rejoin from was found; waiting before the next",
-      );
-      return;
-    }
-    if (!(await this.#canRejoinFrom(action.primary, this.#options.network.whyNoPrimary))) return;
-    // After a failed copy, keep serving readers until its cause is gone.
-    const hasCopyFailed = action.method === "rebuild" && isRetry;
-    if (hasCopyFailed && !(await this.#canRejoinFrom(action.primary, this.#options.network.whyNotCopyable))) return;
-    const unfinished = this.record.rejoinUnder(this.#watch.last?.markerToken ?? null);
-    // First of all, while the WAL that is lost is still here. It may take long, and the next failover may need this position.
-    await this.#unlessUrgent(this.#tellLoss(action.loss ?? null));
-    if (!tokensEqual(this.#options.state().current, action.token)) return;
-    // Durable first: until the new marker is here, this node's WAL counts for nothing that it had acknowledged before.
-    await this.record.saveRejoin(action.token);
-    try {
-      await this.#shutdown.rejoin(action, unfinished);
-    } catch (error) {
-      // Nothing was written, and nothing is destroyed: the next primary may have to be this node.
-      if (isFullDisk(error)) await this.record.saveRejoin(unfinished ?? { term: 0, index: 0 });
-      throw error;
-    }
-    this.#rebuildAsked = false;
-  }
-
-  /** A primary may be gone and no other one chosen, for want of a majority or by a pause: readers would be cut off for nothing. */
-  async #canRejoinFrom({ name, dsn }: Member, whyNot: (dsn: string) => Promise<string | null>): Promise<boolean> {
-    const why = await this.#unlessUrgent(whyNot(dsn));
-    if (typeof why === "string") {
-      this.#problems.tell(`this server goes on until ${name} can be rejoined from: ${why}`);
-      this.#restsUntilMs = this.#options.clock.now() + askAgainMs;
-    }
-    return why === null;
-  }
-
-  /** What of this node's own tenure is lost. Nothing waits for it but a rejoin, which destroys what is counted. */
-  async #tellLoss(claim: LossClaim | null): Promise<void> {
-    if (claim === null) return;
-    const { server, log, selfId } = this.#options;
-    const { token, lost, fromLsn, endLsn } = claim;
-    const isNothing = compareLsn(fromLsn, endLsn) === 0;
-    const transactions = isNothing
-      ? 0
-      : await server.countCommits(claim, countMs).catch((error: unknown) => {
-          log.warning(`the transactions that were lost could not be counted: ${describeError(error)}`);
-          return null;
-        });
-    await this.propose({ type: "loss", token, lost, node: selfId, fromLsn, endLsn, transactions });
-  }
-
   async #follow({ token, primary, loss }: ActionOf<"follow">): Promise<void> {
-    if (loss !== null && loss !== undefined) {
-      this.#tellLoss(loss).catch((error: unknown) =>
-        this.#problems.tell(`what was lost could not be told: ${describeError(error)}`),
-      );
-    }
-    const { pointedAt } = this.record;
-    if (tokensEqual(pointedAt, token)) return this.#upstream.pointAt(token, primary.dsn);
-    const receivedLsn = this.#upstream.token === null ? undefined : this.#watch.last?.receiveLsn;
-    await this.record.savePointedAt(token);
-    try {
-      await this.#upstream.pointAt(token, primary.dsn, receivedLsn);
-    } catch (error) {
-      const isAsBefore = error instanceof ServerError && error.code === "NOT_POINTED";
-      if (isAsBefore && pointedAt !== null) await this.record.savePointedAt(pointedAt);
-      throw error;
-    }
-    this.#options.hooks.roleChanged("standby", token);
+    this.#rejoiner
+      .reportLoss(loss ?? null)
+      .catch((error: unknown) => this.#problems.tell(`could not report lost transactions: ${describeError(error)}`));
+    await this.#upstream.follow(token, primary.dsn);
   }
 
   async #handOver(token: Token): Promise<void> {

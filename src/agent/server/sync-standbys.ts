@@ -69,12 +69,12 @@ export class SyncStandbys {
    * Looks for a while, then lets others have their turn: it may take as long as a standby needs to come back.
    * @returns whether the proof is there
    */
-  async prove(list: SyncList, isWanted: () => boolean): Promise<boolean> {
+  async prove(list: SyncList, signal: AbortSignal): Promise<boolean> {
     const lsn = this.#proof?.lsn ?? (await this.#server.writeRecord());
     this.#proof ??= { lsn, done: false };
     const untilMs = this.#clock.now() + proofSliceMs;
     while (!(await this.#server.isFlushedBy(list, lsn))) {
-      if (!isWanted()) return false;
+      if (signal.aborted) return false;
       if (this.#clock.now() > untilMs) {
         await this.#switchOnce();
         return false;

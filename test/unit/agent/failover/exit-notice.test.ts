@@ -4,6 +4,7 @@ import { setImmediate as turn } from "node:timers/promises";
 import { ExitNotice } from "../../../../src/agent/failover/exit-notice.js";
 import { GossipTable } from "../../../../src/agent/peers/gossip.js";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
+import { Cancellation } from "../../../../src/agent/runtime/cancellation.js";
 import { answerPatienceMs } from "../../../../src/control/tenure-end.js";
 import type { ControlState, Lsn } from "../../../../src/control/types.js";
 import type { ServerObservation } from "../../../../src/postgres/types.js";
@@ -21,6 +22,7 @@ function standby() {
     selfId: 2,
     state: () => cluster.state,
     reconciler: {
+      cancellation: new Cancellation(),
       pledger: {
         settled: async (waitLsn) => {
           asked.push(waitLsn);
@@ -91,7 +93,10 @@ function endedPrimary({ target, dead }: { target?: number | null; dead?: number 
     ...nodeContext,
     selfId: 1,
     state: () => ({ ...state, handover }),
-    reconciler: { pledger: { settled: () => assert.fail("a primary has nothing to replay") } },
+    reconciler: {
+      cancellation: new Cancellation(),
+      pledger: { settled: () => assert.fail("a primary has nothing to replay") },
+    },
     gossip: peerStatus.gossip,
     clock: { ...systemClock, now: () => nowMs },
     announce: () => {},

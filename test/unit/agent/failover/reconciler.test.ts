@@ -340,7 +340,7 @@ test("where a standby has settled is what it tells, also when an older look ends
     new Promise((resolve) => {
       answer = () => resolve({ ...node.seen, replayLsn: "0/300" });
     });
-  const settled = node.reconciler.pledger.settled(null, () => true);
+  const settled = node.reconciler.pledger.settled(null, new AbortController().signal);
   node.server.observe = look;
   node.reconciler.kick();
   await settle();
@@ -363,7 +363,7 @@ test("no look whose position may decide a failover is a routine one", async () =
   node.reconciler.kick();
   await settle();
   assert.deepEqual(routine.splice(0), [true]);
-  await node.reconciler.pledger.settled("0/100", () => true);
+  await node.reconciler.pledger.settled("0/100", new AbortController().signal);
   assert.deepEqual(routine.splice(0), [false]);
   node.apply(() => cluster.apply({ type: "handover", from: cluster.first, target: null }));
   node.reconciler.kick();
@@ -947,9 +947,9 @@ test("nor does such a server tell that it has replayed all of its primary", asyn
   const node = new Node(cluster, 2, { pointedAt: `${first.term}.${first.index}` }, { markerToken: first });
   const all = { replayLsn: "0/200", receiveLsn: "0/200" };
   script(node, { ...all, timeline: 2 });
-  assert.equal((await node.reconciler.pledger.settled(null, () => true))?.replayLsn, "0/200");
+  assert.equal((await node.reconciler.pledger.settled(null, new AbortController().signal))?.replayLsn, "0/200");
   script(node, { ...all, timeline: 3 });
-  assert.equal(await node.reconciler.pledger.settled(null, () => true), null);
+  assert.equal(await node.reconciler.pledger.settled(null, new AbortController().signal), null);
 });
 
 test("a server that left recovery after it was seen in it is looked at again, and stopped", async () => {
@@ -1550,7 +1550,7 @@ test("a server is not stopped for a rejoin before there is a primary to rejoin f
   const node = new Node(cluster, 1, { pledge: text }, seen);
   node.whyNoPrimary = "connection refused";
   node.reconciler.kick();
-  await until(() => node.log.has("goes on until b can be rejoined from: connection refused"), "it waits");
+  await until(() => node.log.has('cannot rejoin from node "b" yet: connection refused'), "it waits");
   assert.deepEqual([node.stops, node.saved.rejoin], [[], "0.0"]);
   await settle();
   node.reconciler.regularKick();

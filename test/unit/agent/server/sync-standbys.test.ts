@@ -20,7 +20,7 @@ test("a proof that does not come switches to the next segment once, and again on
     systemClock,
   );
   const list = { members: [2, 3], acks: 1 };
-  const prove = () => keeper.prove(list, () => true);
+  const prove = () => keeper.prove(list, new AbortController().signal);
   await assert.rejects(prove(), /was closed/);
   assert.equal(await prove(), false);
   assert.equal(await prove(), false);

@@ -1,0 +1,113 @@
+/** Stops a server that cannot follow the primary, so that `prepare` rewinds or re-clones it, and reports the commits it loses. */
+import type { LossClaim, NodeAction } from "../../control/decisions.js";
+import { describeError } from "../../control/errors.js";
+import { compareLsn, formatToken, tokensEqual } from "../../control/index.js";
+import type { CommandBody, Member } from "../../control/types.js";
+import type { LocalServer } from "../../postgres/types.js";
+import { isFullDisk } from "../../storage/index.js";
+import type { NodeContext } from "../context.js";
+import type { Network } from "../environment.js";
+import { Problems } from "../runtime/logger.js";
+import type { ServerMonitor } from "../server/monitor.js";
+import type { Shutdown } from "../server/shutdown.js";
+import type { NodeRecord } from "./node-record.js";
+
+export interface RejoinerOptions extends NodeContext {
+  readonly server: Pick<LocalServer, "countCommits">;
+  readonly network: Pick<Network, "whyNoPrimary" | "whyNotCopyable">;
+  /** The token of the rejoin that `prepare` abandoned before this start, or "". */
+  readonly rejoinGivenUp: string;
+}
+
+interface RejoinerComponents {
+  readonly record: NodeRecord;
+  readonly watch: ServerMonitor;
+  readonly shutdown: Shutdown;
+  readonly reconciler: {
+    unlessUrgent<T>(work: Promise<T>): Promise<T | undefined>;
+    postponePoll(ms: number): void;
+    propose(command: CommandBody): Promise<void>;
+  };
+}
+
+/** Time allowed for counting the lost transactions, which delays the rejoin. */
+const countMs = 10_000;
+/** Delay after a rejoin that found no source, because each attempt stops the server. */
+const retryRejoinMs = 10_000;
+/** Interval between checks of the source, which logs each rejected login. */
+const askAgainMs = 1000;
+
+export class Rejoiner {
+  /** True from an operator's `reinit` until the server is stopped for it or the request is canceled. */
+  rebuildAsked = false;
+  readonly #options: RejoinerOptions;
+  readonly #components: RejoinerComponents;
+  readonly #problems: Problems;
+  readonly #startedAtMs: number;
+
+  constructor(options: RejoinerOptions, components: RejoinerComponents) {
+    this.#options = options;
+    this.#components = components;
+    this.#problems = new Problems(options.log, options.clock.now);
+    this.#startedAtMs = options.clock.now();
+  }
+
+  async rejoin(action: Extract<NodeAction, { type: "rejoin" }>): Promise<void> {
+    const { rejoinGivenUp, log, clock, network, state } = this.#options;
+    const { record, watch, shutdown, reconciler } = this.#components;
+    const isRetry = rejoinGivenUp === formatToken(action.token) && !this.rebuildAsked;
+    if (isRetry && clock.now() - this.#startedAtMs < retryRejoinMs) {
+      log.debug("the last rejoin found no source; waiting before the next attempt");
+      return;
+    }
+    if (!(await this.#canRejoinFrom(action.primary, network.whyNoPrimary))) return;
+    // After a failed copy, keep serving readers until its cause is gone.
+    const hasCopyFailed = action.method === "rebuild" && isRetry;
+    if (hasCopyFailed && !(await this.#canRejoinFrom(action.primary, network.whyNotCopyable))) return;
+    const unfinished = record.rejoinUnder(watch.last?.markerToken ?? null);
+    // Count while the lost WAL still exists, but yield to a failover that needs this node's position.
+    await reconciler.unlessUrgent(this.reportLoss(action.loss ?? null));
+    if (!tokensEqual(state().current, action.token)) return;
+    // Record the rejoin first: until the new marker arrives, this node no longer vouches for WAL that it has acknowledged.
+    await record.saveRejoin(action.token);
+    try {
+      await shutdown.rejoin(action, unfinished);
+    } catch (error) {
+      // The data is intact, and this node may be the only candidate in the next failover.
+      if (isFullDisk(error)) await record.saveRejoin(unfinished ?? { term: 0, index: 0 });
+      throw error;
+    }
+    this.rebuildAsked = false;
+  }
+
+  cancelRebuild(): void {
+    this.rebuildAsked = false;
+    this.#options.log.warning("reinit canceled: this node is not a standby of a writable primary");
+  }
+
+  /** Records in the history how many of the transactions that this node committed as primary are lost. */
+  async reportLoss(claim: LossClaim | null): Promise<void> {
+    if (claim === null) return;
+    const { server, log, selfId: node } = this.#options;
+    const { token, lost, fromLsn, endLsn } = claim;
+    const transactions =
+      compareLsn(fromLsn, endLsn) === 0
+        ? 0
+        : await server.countCommits(claim, countMs).catch((error: unknown) => {
+            log.warning(`could not count the lost transactions: ${describeError(error)}`);
+            return null;
+          });
+    await this.#components.reconciler.propose({ type: "loss", token, lost, node, fromLsn, endLsn, transactions });
+  }
+
+  /** Without a source, stopping the server would only disconnect its readers. */
+  async #canRejoinFrom({ name, dsn }: Member, whyNot: (dsn: string) => Promise<string | null>): Promise<boolean> {
+    const { reconciler } = this.#components;
+    const why = await reconciler.unlessUrgent(whyNot(dsn));
+    if (typeof why === "string") {
+      this.#problems.tell(`cannot rejoin from node "${name}" yet: ${why}`);
+      reconciler.postponePoll(askAgainMs);
+    }
+    return why === null;
+  }
+}
