@@ -1,4 +1,4 @@
-// The wall between layers: which folder of src/ may import which. Run by `npm run lint`.
+// Checks which folders of src/ import which, and that there are no import cycles. Run by `npm run lint`.
 import { readdirSync, readFileSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -56,6 +56,8 @@ function bypasses(file, text) {
 
 const root = fileURLToPath(new URL("../src", import.meta.url));
 const problems = [];
+/** File -> the files of src/ that it imports, including those it takes only types from. */
+const imports = new Map();
 for (const file of readdirSync(root, { recursive: true })) {
   if (!file.endsWith(".ts")) continue;
   const folder = file.split("/")[0];
@@ -64,6 +66,7 @@ for (const file of readdirSync(root, { recursive: true })) {
     problems.push(`src/${file}: no layer rule for folder "${folder}"`);
     continue;
   }
+  imports.set(file, []);
   const text = readFileSync(join(root, file), "utf8");
   for (const name of folder === "agent" && !isAdapter(file) ? bypasses(file, text) : []) {
     problems.push(`src/${file}: uses "${name}"; only entry points and adapters may bypass the agent's Environment`);
@@ -73,11 +76,23 @@ for (const file of readdirSync(root, { recursive: true })) {
       if (!rule.outside) problems.push(`src/${file}: imports "${target}"; ${folder} imports nothing outside itself`);
       continue;
     }
-    const reached = relative(root, resolve(root, dirname(file), target)).split("/")[0];
+    const path = relative(root, resolve(root, dirname(file), target)).replace(/\.js$/, ".ts");
+    imports.get(file).push(path);
+    const reached = path.split("/")[0];
     if (reached !== folder && !rule.folders.includes(reached)) {
       problems.push(`src/${file}: ${folder} may not import from ${reached} ("${target}")`);
     }
   }
 }
+
+const visited = new Set();
+function findCycles(file, trail) {
+  if (trail.includes(file)) problems.push(`import cycle: ${[...trail.slice(trail.indexOf(file)), file].join(" -> ")}`);
+  if (visited.has(file)) return;
+  visited.add(file);
+  for (const next of imports.get(file) ?? []) findCycles(next, [...trail, file]);
+}
+for (const file of imports.keys()) findCycles(file, []);
+
 for (const problem of problems) console.error(problem);
 process.exit(problems.length === 0 ? 0 : 1);

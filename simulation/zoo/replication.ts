@@ -34,7 +34,7 @@ export const replication: readonly Mutant[] = [
     "commit-beyond-match",
     "R13",
     "A follower commits up to the end of its log, and not of what the append proved equal; leaders probe lower than need be.",
-    "replication",
+    "send",
     `log.commitTo(Math.min(m.commit, matched));`,
     `log.commitTo(Math.min(m.commit, log.lastIndex));`,
     // A first append that begins exactly where the logs part cuts the tail off itself: alone the bug would not show.

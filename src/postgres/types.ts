@@ -4,7 +4,6 @@ import type { Fork } from "../control/lineage.js";
 import type { CollationVersions, ForeignSlot, Lsn, Member, SyncList, Token } from "../control/types.js";
 import type { Marker } from "./replication/marker.js";
 import type { ExpectedMarker } from "./replication/marker-reader.js";
-import type { PledgeOptions } from "./replication/pledge.js";
 import type { MemberSlots, SlotCopies } from "./replication/slots.js";
 import type { WalPiece } from "./wal/lost-commits.js";
 
@@ -173,23 +172,6 @@ export interface LocalServer {
   close(): Promise<void>;
 }
 
-/** Read straight from global/pg_control; works while the server is down. */
-export interface ControlFile {
-  readonly systemIdentifier: string;
-  readonly state:
-    | "starting up"
-    | "shut down"
-    | "shut down in recovery"
-    | "shutting down"
-    | "in crash recovery"
-    | "in archive recovery"
-    | "in production";
-  readonly checkpointLsn: Lsn;
-  readonly timeline: number;
-  readonly redoLsn: Lsn;
-  readonly dataChecksums: boolean;
-}
-
 /** Written (fsynced) by the agent before it stops the server; read by `pg_replica prepare`. `rejoin.json`. */
 export interface RejoinIntent {
   readonly format: 1;
@@ -211,4 +193,15 @@ export interface RejoinIntent {
   /** The newest timeline that is known to be in the history of both this node and the source. */
   readonly sharedTimeline?: number;
   readonly systemIdentifier: string;
+}
+
+export interface PledgeOptions {
+  readonly waitLsn: Lsn | null;
+  readonly waitMs: number;
+  readonly deadlineMs: number;
+  /** Resolves when the pledge is on disk. The configuration is written meanwhile, but not reloaded. */
+  readonly recorded?: Promise<void>;
+  /** Keep recovery_min_apply_delay. A delayed standby then only stops its receiver, and its position is not final. */
+  readonly keepsDelay?: boolean;
+  readonly expectedMarker?: ExpectedMarker;
 }

@@ -12,15 +12,11 @@
  * whoever finds itself behind them stops. A node that stops counts as crashed: what it acknowledged before is one of the
  * failures that a majority outlives.
  */
+
 import { membersOf } from "./configuration.js";
 import { RolledBackError } from "./errors.js";
-import type { NodeState } from "./state.js";
+import type { NodeState, PeerMemory } from "./state.js";
 import type { Holding, LogIndex, Message, NodeId, Term } from "./types.js";
-
-export interface PeerMemory {
-  term: Term;
-  index: LogIndex;
-}
 
 /** What vote requests and their answers tell the receiver about itself; nothing when nothing is known. */
 export function memoryOf(s: NodeState, id: NodeId): { reachedTerm?: Term; heldIndex?: LogIndex } {

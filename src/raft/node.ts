@@ -1,4 +1,6 @@
 /** One Raft node: the surface of the core. Dispatches every input to the file that knows the rule. */
+
+import { appendEntry } from "./append.js";
 import {
   electionTimeout,
   inRestartGrace,
@@ -12,14 +14,13 @@ import {
   tellIfRemoved,
 } from "./election.js";
 import { RaftOptionsError } from "./errors.js";
-import { forgetOverdueDepartures, proposeConfChange } from "./membership.js";
+import { proposeConfChange } from "./membership.js";
 import { checkOwnDisk, noteDurableTerm } from "./memory.js";
+import { forgetOverdueDepartures } from "./peers.js";
 import { onReadIndex, onReadIndexResponse, readIndex } from "./read-index.js";
 import { advance, hasReady, takeReady, takeUnblocked } from "./ready.js";
 import {
   answerStaleLeader,
-  appendEntry,
-  broadcastHeartbeat,
   noteLeaderContact,
   onAppendEntries,
   onAppendResponse,
@@ -28,6 +29,7 @@ import {
   quorumContactMs,
 } from "./replication.js";
 import { becomeFollower } from "./roles.js";
+import { broadcastHeartbeat } from "./send.js";
 import { onInstallSnapshot, onInstallSnapshotResponse, reportSnapshot } from "./snapshot.js";
 import { type MessageOf, NodeState } from "./state.js";
 import { statusOf } from "./status.js";

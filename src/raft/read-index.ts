@@ -7,7 +7,7 @@
  */
 import type { Progress } from "./progress.js";
 import { committedIndex } from "./quorum.js";
-import { broadcastHeartbeat } from "./replication.js";
+import { broadcastHeartbeat } from "./send.js";
 import type { MessageOf, NodeState, PendingRead } from "./state.js";
 import type { NodeId, ReadToken } from "./types.js";
 

@@ -1,7 +1,8 @@
 /** What the core hands out and takes back: one Ready at a time, so that one write batch is in flight (R7). */
 import { countSelfVote } from "./election.js";
 import { invariant } from "./errors.js";
-import { advanceCommit, broadcastAppend } from "./replication.js";
+import { advanceCommit } from "./replication.js";
+import { broadcastAppend } from "./send.js";
 import type { NodeState } from "./state.js";
 import type { Entry, HardState, Message, Ready, Unblocked } from "./types.js";
 

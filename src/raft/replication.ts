@@ -1,78 +1,21 @@
 /** Log replication: appends, their answers, heartbeats and the commit rule (paper 5.3, 5.4.2). */
-import { freezeEntry, payloadBytes } from "./entry.js";
+
+import { appendEntry } from "./append.js";
+import { isJoint, isVoter, leaveJoint } from "./configuration.js";
+import { payloadBytes } from "./entry.js";
 import { invariant } from "./errors.js";
-import { afterCommit, afterConfigAppended, forgetDeparted } from "./membership.js";
-import { holdingsOf, noteHoldings } from "./memory.js";
+import { noteHoldings } from "./memory.js";
+import { forgetDeparted } from "./peers.js";
 import type { Progress } from "./progress.js";
 import { type Acknowledgements, committedIndex } from "./quorum.js";
 import { onRoundAcked, releaseReads } from "./read-index.js";
-import { sendSnapshot } from "./snapshot.js";
+import { becomeFollower } from "./roles.js";
+import { broadcastAppend, replicateTo } from "./send.js";
 import type { MessageOf, NodeState } from "./state.js";
-import { onTargetAdvanced } from "./transfer.js";
-import type { Entry, NodeId } from "./types.js";
+import { nudgeSuccessor, onTargetAdvanced } from "./transfer.js";
+import type { NodeId } from "./types.js";
 
 // ---------------------------------------------------------------------------------------------------------- leader
-
-/** Appends to the leader's own log; the caller broadcasts. A configuration is in force from here on (R33). */
-export function appendEntry(s: NodeState, entry: Entry): void {
-  invariant(s.role === "leader" && entry.term === s.term, "only a leader appends, in its own term (R29)");
-  const frozen = freezeEntry(entry);
-  s.log.append(frozen);
-  s.uncommittedBytes += payloadBytes(frozen);
-  if (frozen.type === "config") afterConfigAppended(s);
-}
-
-export function broadcastAppend(s: NodeState): void {
-  for (const peer of s.peers) replicateTo(s, peer, false);
-}
-
-/**
- * Sends what the follower lacks, as far as its window goes. With `evenEmpty` at least one message goes out (unless it
- * is paused): it carries a new commit index, or it finds out whether what is in flight was lost (R16).
- */
-export function replicateTo(s: NodeState, peer: Progress, evenEmpty: boolean): void {
-  let sendEmpty = evenEmpty;
-  while (sendAppend(s, peer, sendEmpty)) {
-    sendEmpty = false;
-    if (peer.state !== "replicate") return;
-  }
-}
-
-function sendAppend(s: NodeState, peer: Progress, evenEmpty: boolean): boolean {
-  if (peer.state === "snapshot" || (peer.state === "probe" && peer.probePaused)) return false;
-  const prevIndex = peer.next - 1;
-  const prevTerm = s.log.term(prevIndex);
-  if (prevTerm === undefined) {
-    sendSnapshot(s, peer);
-    return false;
-  }
-  const entries = peer.windowFull ? [] : s.log.slice(peer.next, s.options.maxBytesPerAppend);
-  if (entries.length === 0 && !evenEmpty) return false;
-  const { commit } = s.log;
-  s.send({ type: "AppendEntries", from: s.id, to: peer.id, term: s.term, prevIndex, prevTerm, entries, commit });
-  peer.sentAppend(entries.length, Math.min(commit, prevIndex + entries.length));
-  return true;
-}
-
-/** Heartbeats carry no more commit index than the follower is known to match (R13), and the newest read round. */
-export function broadcastHeartbeat(s: NodeState): void {
-  s.heartbeatDeadlineMs = s.now + s.options.heartbeatIntervalMs;
-  s.heartbeatQueued = true;
-  const holdings = holdingsOf(s);
-  for (const peer of s.peers) {
-    s.send({
-      type: "Heartbeat",
-      from: s.id,
-      to: peer.id,
-      term: s.term,
-      commit: Math.min(peer.match, s.log.commit),
-      round: s.readSequence,
-      reachedTerm: s.remembered.get(peer.id)?.term ?? 0,
-      heldIndex: peer.match,
-      holdings,
-    });
-  }
-}
 
 export function onAppendResponse(s: NodeState, m: MessageOf<"AppendEntriesResponse">): void {
   const peer = answeringPeer(s, m.from);
@@ -244,4 +187,22 @@ export function noteLeaderContact(s: NodeState, from: NodeId): void {
   s.stickinessWaived = false;
   s.shortTimersLeft = 0;
   s.electionDeadlineMs = s.now + s.electionTimeoutMs;
+}
+
+/** The leader's commit index moved: leave a joint configuration, or the office when the change removed this node. */
+function afterCommit(s: NodeState): void {
+  const { log } = s;
+  if (!s.termCommitted() || log.configIndex > log.commit) return;
+  if (isJoint(log.config) && log.config.autoLeave) {
+    const config = leaveJoint(log.config);
+    appendEntry(s, { term: s.term, index: log.lastIndex + 1, type: "config", config });
+    broadcastAppend(s);
+    // A smaller quorum may be complete already.
+    advanceCommit(s);
+    return;
+  }
+  if (!isVoter(log.config, s.id)) {
+    nudgeSuccessor(s);
+    becomeFollower(s, s.term, 0);
+  }
 }

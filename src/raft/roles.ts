@@ -1,9 +1,11 @@
 /** The transitions between roles; every other file changes role and term through these. */
+
+import { appendEntry } from "./append.js";
 import { payloadBytes } from "./entry.js";
 import { invariant } from "./errors.js";
-import { rebuildPeers } from "./membership.js";
 import { holdingsOf, noteHoldings } from "./memory.js";
-import { appendEntry, broadcastAppend } from "./replication.js";
+import { rebuildPeers } from "./peers.js";
+import { broadcastAppend } from "./send.js";
 import type { NodeState } from "./state.js";
 import type { NodeId, Term } from "./types.js";
 

@@ -1,14 +1,7 @@
-/** Snapshots for followers whose entries are compacted away (paper 7, R41 to R45). */
-import type { Progress } from "./progress.js";
-import { acknowledge, answeringPeer, replicateTo } from "./replication.js";
+import { acknowledge, answeringPeer } from "./replication.js";
+import { replicateTo } from "./send.js";
 import type { MessageOf, NodeState } from "./state.js";
 import type { NodeId } from "./types.js";
-
-export function sendSnapshot(s: NodeState, peer: Progress): void {
-  const { snapshot } = s.log;
-  s.send({ type: "InstallSnapshot", from: s.id, to: peer.id, term: s.term, snapshot });
-  peer.sentSnapshot(snapshot.index, s.now);
-}
 
 export function onInstallSnapshot(s: NodeState, m: MessageOf<"InstallSnapshot">): void {
   const { log } = s;

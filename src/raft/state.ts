@@ -5,7 +5,6 @@
 import { isVoter } from "./configuration.js";
 import { invariant } from "./errors.js";
 import { RaftLog } from "./log.js";
-import type { PeerMemory } from "./memory.js";
 import type { Progress } from "./progress.js";
 import type {
   HardState,
@@ -186,4 +185,9 @@ export class NodeState {
   sendAfterPersist(message: Message): void {
     this.messagesAfterPersist.push(message);
   }
+}
+
+export interface PeerMemory {
+  term: Term;
+  index: LogIndex;
 }

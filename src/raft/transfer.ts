@@ -1,8 +1,9 @@
 /** Leadership transfer (dissertation 3.10): catch the target up, refuse proposals meanwhile, then let it campaign. */
+import { abortTransferTo } from "./append.js";
 import { isVoter } from "./configuration.js";
 import { campaign } from "./election.js";
 import type { Progress } from "./progress.js";
-import { appendEntry, broadcastAppend, replicateTo } from "./replication.js";
+import { replicateTo } from "./send.js";
 import type { MessageOf, NodeState } from "./state.js";
 import type { NodeId } from "./types.js";
 
@@ -26,17 +27,6 @@ export function onTargetAdvanced(s: NodeState, peer: Progress): void {
 /** The target did not take over in time: serve again. */
 export function abortOverdueTransfer(s: NodeState): void {
   if (s.transferTarget !== 0 && s.now >= s.transferDeadlineMs) abortTransferTo(s, s.transferTarget);
-}
-
-/** A TimeoutNow that is still on its way finds another end of the log and is dropped (R56). */
-export function abortTransferTo(s: NodeState, target: NodeId): void {
-  if (s.transferTarget !== target) return;
-  const sent = s.transferSent;
-  s.transferTarget = 0;
-  s.transferSent = false;
-  if (!sent || s.role !== "leader") return;
-  appendEntry(s, { term: s.term, index: s.log.lastIndex + 1, type: "noop" });
-  broadcastAppend(s);
 }
 
 /** A removed or stalled leader hands over to a voter that has the whole log, to save an election timeout (R27, R28). */

@@ -16,15 +16,10 @@
  * An acceptor may take several secrets while one is replaced: the knock tells which one this connection is about. Without
  * TLS the frames after the handshake are not authenticated: on a network that others can write to, use TLS.
  */
+
 import { createHmac, randomBytes, timingSafeEqual } from "node:crypto";
 import * as v from "valibot";
-import type { PeerIdentity } from "./types.js";
-
-/** Versions of the peer protocol: everything that members and guests send each other, commands of the log included. */
-export interface ProtocolRange {
-  readonly oldest: number;
-  readonly newest: number;
-}
+import type { PeerIdentity, ProtocolRange } from "./types.js";
 
 /** Of this program; the tests make builds that announce another one. */
 export const spokenProtocol: ProtocolRange = (globalThis as { PG_REPLICA_PROTOCOL?: ProtocolRange })

@@ -2,7 +2,6 @@
 import type { Command, Gossip, Outcome, Report, Token } from "../control/types.js";
 import type { Message, NodeId } from "../raft/types.js";
 import type { PeerCredentials } from "./credentials.js";
-import type { ProtocolRange } from "./handshake.js";
 
 /** Everything members tell each other beside Raft, on the same connections. */
 export type AppMessage =
@@ -102,4 +101,10 @@ export interface Transport {
   /** `credentials()` gives others now. Connections made with what is no longer accepted end, and are made again. */
   credentialsChanged(): void;
   stop(): Promise<void>;
+}
+
+/** Versions of the peer protocol: everything that members and guests send each other, commands of the log included. */
+export interface ProtocolRange {
+  readonly oldest: number;
+  readonly newest: number;
 }

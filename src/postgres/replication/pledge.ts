@@ -1,4 +1,5 @@
 /** Stops streaming, proves that it cannot resume, and reports the final replay position. */
+
 import { setTimeout as sleep } from "node:timers/promises";
 import { compareLsn } from "../../control/lsn.js";
 import type { Lsn } from "../../control/types.js";
@@ -9,8 +10,8 @@ import { Deadline } from "../deadline.js";
 import { ServerError } from "../errors.js";
 import { signalUnlessGone } from "../prepare/processes.js";
 import { parkedWaitEvent } from "../server/observe.js";
-import type { PledgeResult } from "../types.js";
-import type { ExpectedMarker, MarkerReader } from "./marker-reader.js";
+import type { PledgeOptions, PledgeResult } from "../types.js";
+import type { MarkerReader } from "./marker-reader.js";
 import {
   describeMissing,
   nextPledgeStage,
@@ -18,17 +19,6 @@ import {
   type PledgeRules,
   type PledgeStage,
 } from "./pledge-proof.js";
-
-export interface PledgeOptions {
-  readonly waitLsn: Lsn | null;
-  readonly waitMs: number;
-  readonly deadlineMs: number;
-  /** Resolves when the pledge is on disk. The configuration is written meanwhile, but not reloaded. */
-  readonly recorded?: Promise<void>;
-  /** Keep recovery_min_apply_delay. A delayed standby then only stops its receiver, and its position is not final. */
-  readonly keepsDelay?: boolean;
-  readonly expectedMarker?: ExpectedMarker;
-}
 
 /** How long replay may take before the readers that could block it are terminated. */
 const readerGraceMs = 200;

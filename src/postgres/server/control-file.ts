@@ -8,7 +8,6 @@ import { describeError } from "../../control/errors.js";
 import { compareLsn, formatLsn } from "../../control/lsn.js";
 import type { Lsn } from "../../control/types.js";
 import { crc32c } from "../../storage/crc32c.js";
-import type { ControlFile } from "../types.js";
 
 export class ControlFileError extends Error {
   override readonly name = "ControlFileError";
@@ -187,4 +186,21 @@ function readWhileRunning(pgdata: string): ControlFileDetails | null {
     if (error instanceof ControlFileError && error.code === "CONTROL_FILE_DAMAGED") return null;
     throw error;
   }
+}
+
+/** Read straight from global/pg_control; works while the server is down. */
+export interface ControlFile {
+  readonly systemIdentifier: string;
+  readonly state:
+    | "starting up"
+    | "shut down"
+    | "shut down in recovery"
+    | "shutting down"
+    | "in crash recovery"
+    | "in archive recovery"
+    | "in production";
+  readonly checkpointLsn: Lsn;
+  readonly timeline: number;
+  readonly redoLsn: Lsn;
+  readonly dataChecksums: boolean;
 }

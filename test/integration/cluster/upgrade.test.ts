@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { chmod, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import type { ProtocolRange } from "../../../src/transport/handshake.js";
+import type { ProtocolRange } from "../../../src/transport/types.js";
 import { ask, expectOnePromotion, names, settle, standing } from "./checks.js";
 import { pgReplica } from "./commands.js";
 import { useCluster, watchLog } from "./scenario.js";
