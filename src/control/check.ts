@@ -70,6 +70,15 @@ export function list<T>(check: Check<T>): Check<readonly T[]> {
   };
 }
 
+/** Any keys, rebuilt in sorted order. */
+export function record<T>(check: Check<T>): Check<Readonly<Record<string, T>>> {
+  return (value, path) => {
+    if (typeof value !== "object" || value === null || Array.isArray(value)) throw new Mismatch(path, "an object");
+    const entries = Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1));
+    return Object.fromEntries(entries.map(([key, item]) => [key, check(item, join(path, key))]));
+  };
+}
+
 export type Shape<T> = { readonly [K in keyof T]-?: Check<T[K]> };
 
 /** Exactly these fields, rebuilt in the order of the shape, so that equal values have equal bytes on every node. */

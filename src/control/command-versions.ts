@@ -44,6 +44,7 @@ export const commandVersions: CommandVersions = {
   durabilityMode: 1,
   beginSetChange: 1,
   settleSetChange: 1,
+  configure: 2,
   notice: 2,
 };
 

@@ -4,6 +4,7 @@
  */
 
 import * as c from "./check.js";
+import { checkClusterConfig, checkDocument } from "./cluster-config/document.js";
 import { noDurability } from "./durability.js";
 import { ControlError, describeError } from "./errors.js";
 import { parseLsn } from "./lsn.js";
@@ -151,6 +152,7 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
   startScheduled: kind("startScheduled", { from: token, missed: c.boolean }),
   pause: kind("pause", { paused: c.boolean }),
   maintenance: kind("maintenance", { id: nodeId, on: c.boolean }),
+  configure: kind("configure", { base: counter, document: checkDocument, summary: c.text }),
   settings: kind("settings", { leaseMs: c.integer(1) }),
   settleLease: kind("settleLease", { token, setAt: counter }),
   amendRecruit: kind("amendRecruit", { token, target: c.nullable(nodeId), allowDataLoss: c.boolean, text: c.text }),
@@ -226,6 +228,7 @@ const checkState = c.object<ControlState>({
   durability: c.orElse(durability, noDurability),
   leaving: c.orElse(c.list(nodeId), []),
   superseded: c.orElse(c.list(c.name), []),
+  config: c.optional(checkClusterConfig),
   history: c.list(
     c.object<HistoryEntry>({
       index: counter,

@@ -2,6 +2,7 @@
  * The replicated state and how each committed command changes it. Every command is a compare-and-set: a late or
  * repeated one is refused at apply, the same way on every node. Refusals change nothing.
  */
+import { configure } from "./cluster-config/revisions.js";
 import {
   beginSetChange,
   durabilityMode,
@@ -111,6 +112,8 @@ export function applyCommand(state: ControlState, command: Command, place: Place
       return pause(state, command, place);
     case "maintenance":
       return maintenance(state, command, place);
+    case "configure":
+      return configure(state, command, place);
     case "settings":
       return settings(state, command, place);
     case "settleLease":

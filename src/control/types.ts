@@ -3,6 +3,7 @@
  * surfaces (SQL, CLI, HTTP) show. Plain data only; every type here crosses a process or network border as JSON.
  */
 import type { LogIndex, Millis, NodeId, Term } from "../raft/types.js";
+import type { ClusterConfig, ConfigDocument } from "./cluster-config/document.js";
 import type { Finding, Readiness } from "./findings.js";
 
 /** A WAL position in PostgreSQL's notation, e.g. "0/3000148". Compare with `compareLsn`, never as text. */
@@ -192,6 +193,8 @@ export interface ControlState {
   readonly leaving: readonly NodeId[];
   /** Ids of the clusters that an operator gave up and made this one of (force-quorum): their nodes may not go on. */
   readonly superseded: readonly string[];
+  /** Absent until the cluster configuration is first changed. */
+  readonly config?: ClusterConfig;
   readonly history: readonly HistoryEntry[];
 }
 
@@ -299,6 +302,8 @@ export type CommandBody =
   | { readonly type: "startScheduled"; readonly from: Token; readonly missed: boolean }
   | { readonly type: "pause"; readonly paused: boolean }
   | { readonly type: "maintenance"; readonly id: NodeId; readonly on: boolean }
+  /** Replaces the cluster configuration if it is still at version `base`. */
+  | { readonly type: "configure"; readonly base: number; readonly document: ConfigDocument; readonly summary: string }
   | { readonly type: "settings"; readonly leaseMs: Millis }
   /** From the holder of `token`: its lease runs no longer than what entry `setAt` allows, and will not again. */
   | { readonly type: "settleLease"; readonly token: Token; readonly setAt: LogIndex }
