@@ -10,7 +10,7 @@ import { errorCode } from "../../storage/errors.js";
 import { CliError, exitCodes } from "../errors.js";
 import { ProgressBar } from "../output/progress.js";
 import type { Terminal } from "../output/terminal.js";
-import type { PrepareFlags } from "../program.js";
+import type { PrepareFlags } from "../program/options.js";
 import { findBindir } from "../setup/bindir.js";
 import { configuredRate } from "../setup/rate.js";
 import { VoteOnlyAgent, type VoteOnlyAgentOptions, voteWhileMissed } from "./vote-only.js";

@@ -2,11 +2,12 @@
 
 import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
-import { resolve } from "node:path";
-import { type Command, InvalidArgumentError, Option } from "commander";
+import { type Command, InvalidArgumentError } from "commander";
 import { describeError } from "../../control/errors.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { CliError } from "../errors.js";
+import { configFileOption } from "../program/options.js";
+import { milliseconds, wholeNumber } from "../program/values.js";
 
 export interface NodeFlags {
   readonly pgdata: string;
@@ -34,64 +35,44 @@ export interface NodeFlags {
   readonly dryRun?: boolean;
 }
 
-/** Absolute, since PostgreSQL's programs run in the data directory. */
-export const configFileOption = new Option(
-  "--config-file <file>",
-  "postgresql.conf of an existing server, when it is not in the data directory",
-).argParser((file: string) => resolve(file));
-
 /** Understood by postgres, prepare and supervise alike. */
 export function configOption(configFile: string): string {
   return `--config-file=${configFile}`;
 }
 
-/** Required, unless PGDATA says it. An empty one would be the current directory. */
-export function withDataDirectory(command: Command): Command {
-  return command
-    .option("--bindir <directory>", "PostgreSQL's programs (default: found beside pg_config)")
-    .requiredOption("-D, --pgdata <directory>", "the data directory", process.env.PGDATA || undefined);
-}
-
 export function addNodeOptions(command: Command): Command {
   return command
-    .requiredOption("--node-id <name>", "stable name of this node: a-z, 0-9, _ . - (db1)", nodeId)
-    .option("--port <port>", "the server's port", wholeNumber(1, 65535), 5432)
-    .option("--raft-port <port>", "port on which the nodes' agents talk", wholeNumber(1, 65535), 7400)
-    .option("--http-port <port>", "port of health checks and metrics, 0: off", wholeNumber(0, 65535), 8008)
-    .option("--listen-addresses <list>", "addresses on which the server listens", "*")
-    .option("--advertise-dsn <dsn>", "how the other nodes reach this server: host=... port=... user=...", dsn)
+    .requiredOption("--node-id <name>", "permanent name of this node, such as db1 (a-z, 0-9, _, . and -)", nodeId)
+    .option("--port <port>", "PostgreSQL port", wholeNumber(1, 65535), 5432)
+    .option("--raft-port <port>", "port for connections between agents", wholeNumber(1, 65535), 7400)
+    .option(
+      "--http-port <port>",
+      "port for health checks, metrics and the HTTP API; 0 disables it",
+      wholeNumber(0, 65535),
+      8008,
+    )
+    .option("--listen-addresses <list>", "addresses to listen on", "*")
+    .option("--advertise-dsn <dsn>", "connection string that other nodes use to reach this server", dsn)
     .option(
       "--replication-user <role>",
-      "the role by which the other nodes stream and copy, no superuser (default: the user of --advertise-dsn)",
+      "non-superuser role for streaming and cloning (default: the user in --advertise-dsn)",
       roleName,
     )
-    .option("--peers <list>", "all nodes: name=host:raftport,...", peers)
+    .option("--peers <list>", "all nodes, including this one: name=host[:raftport],...", peers)
     .option(
       "--failover-timeout-ms <ms>",
       "how long the primary may write without a majority",
-      wholeNumber(500, 600_000),
+      milliseconds(500, 600_000),
       3000,
     )
-    .option(
-      "--secret-file <file>",
-      "file with the secret that all nodes share (default: PGDATA.secret, which init makes)",
-    )
-    .option("--tls-cert-file <file>", "this node's certificate for the agents' connections (SAN: its name)")
-    .option("--tls-key-file <file>", "its private key")
-    .option("--tls-ca-file <file>", "who signs the nodes' certificates")
+    .option("--secret-file <file>", "file containing the cluster secret (default: PGDATA.secret, created by init)")
+    .option("--tls-cert-file <file>", "certificate for connections between agents, with the node name as a SAN")
+    .option("--tls-key-file <file>", "private key for --tls-cert-file")
+    .option("--tls-ca-file <file>", "CA certificate that signed the node certificates")
     .addOption(configFileOption)
-    .option("--yes", "do not ask before an existing server's configuration is changed")
-    .option("--dry-run", "only say what would be done")
-    .option("--set <name=value>", "another setting of postgresql.conf (may be repeated)", setting, {});
-}
-
-/** @throws InvalidArgumentError naming what was expected */
-export function wholeNumber(min: number, max: number): (text: string) => number {
-  return (text) => {
-    const value = /^\d{1,10}$/.test(text) ? Number(text) : Number.NaN;
-    if (!(value >= min && value <= max)) throw new InvalidArgumentError(`Expected a number from ${min} to ${max}.`);
-    return value;
-  };
+    .option("-y, --yes", "do not prompt before changing an existing server's configuration")
+    .option("--dry-run", "run the checks and show the plan, but change nothing")
+    .option("--set <name=value>", "set a server parameter on this node (can be repeated)", setting, {});
 }
 
 export function nodeId(text: string): string {

@@ -1,0 +1,13 @@
+/** The `config` command and its subcommands. */
+import type { Command } from "commander";
+import type { ConfigFlags } from "../inspect/config-check.js";
+import type { Terminal } from "../output/terminal.js";
+import { configFileOption, withDataDirectory, withFormat } from "./options.js";
+
+export function addConfigCommands(program: Command, terminal: Terminal): void {
+  const config = program.command("config").description("inspect and change the configuration");
+  const check = config.command("check").description("check this node's configuration files and suggest fixes");
+  withDataDirectory(withFormat(check))
+    .addOption(configFileOption)
+    .action(async (flags: ConfigFlags) => (await import("../inspect/config-check.js")).runConfigCheck(flags, terminal));
+}

@@ -1,0 +1,75 @@
+/** Commands that show the state of the cluster. */
+import type { Command } from "commander";
+import type { TargetOptions } from "../client/agent-client.js";
+import type { DoctorFlags } from "../inspect/doctor.js";
+import type { Terminal } from "../output/terminal.js";
+import { type TargetFlags, withFormat, withTarget } from "./options.js";
+import { seconds, wholeNumber } from "./values.js";
+
+export function addInspectCommands(program: Command, terminal: Terminal): void {
+  addShowCommands(program, terminal);
+  addExplainCommands(program, terminal);
+}
+
+const watchSeconds = seconds(1, 3600);
+
+interface ListFlags extends TargetFlags {
+  readonly watch?: number | true;
+}
+
+function addShowCommands(program: Command, terminal: Terminal): void {
+  const list = (name: string, description: string, topology: boolean) =>
+    withTarget(withFormat(program.command(name).description(description)))
+      .option("-w, --watch [seconds]", "refresh at this interval (default: 2)", watchSeconds)
+      .action(async (flags: ListFlags) => {
+        const { runList } = await import("../inspect/show.js");
+        await runList(flags, { topology, watchSeconds: flags.watch === true ? 2 : (flags.watch ?? null) }, terminal);
+      });
+  list("list", "show the cluster members and their state", false).alias("status");
+  list("topology", "show the members as a replication tree", true);
+  withTarget(withFormat(program.command("watch").description("show the member list and keep refreshing it")))
+    .argument("[seconds]", "refresh interval", watchSeconds, 2)
+    .action(async (interval: number, flags: TargetFlags) => {
+      const { runList } = await import("../inspect/show.js");
+      await runList(flags, { topology: false, watchSeconds: interval }, terminal);
+    });
+  withTarget(
+    withFormat(program.command("history").description("show past failovers, switchovers and membership changes")),
+  ).action(async (flags: TargetFlags) => (await import("../inspect/show.js")).runHistory(flags, terminal));
+  withTarget(program.command("uri").description("print a connection URI that always reaches the primary"))
+    .option("-d, --dbname <name>", "database name to include in the URI", "postgres")
+    .option("-U, --user <name>", "user name to include in the URI")
+    .action(async (flags: TargetFlags & { readonly dbname: string; readonly user?: string }) =>
+      (await import("../inspect/show.js")).runUri(flags, { dbname: flags.dbname, user: flags.user ?? null }, terminal),
+    );
+}
+
+function addExplainCommands(program: Command, terminal: Terminal): void {
+  withTarget(
+    withFormat(
+      program.command("explain").description("explain the cluster's state and why it did or did not fail over"),
+    ),
+  ).action(async (flags: TargetFlags) => (await import("../inspect/explain.js")).runExplain(flags, terminal));
+  withTarget(withFormat(program.command("doctor").description("check on every node whether a failover would work")))
+    .option("--strict", "also fail on warnings and on checks that could not run")
+    .addHelpText("after", "\nExits with status 2 if it finds an error.\nExample: pg_replica doctor -D $PGDATA -f json")
+    .action(async (flags: DoctorFlags) => (await import("../inspect/doctor.js")).runDoctor(flags, terminal));
+  withTarget(program.command("events").description("print the cluster's events, one per line"))
+    .option("-f, --format <format>", "output format: pretty or json", "pretty")
+    .option("--follow", "wait for new events; without --since, skip past events")
+    .option("--since <index>", "show only events after this index", wholeNumber(0, Number.MAX_SAFE_INTEGER))
+    .addHelpText(
+      "after",
+      "\nExample: pg_replica events -D $PGDATA --follow -f json | while read -r event; do ...; done",
+    )
+    .action(async (flags: TargetOptions & EventFlags) => {
+      const options = { format: flags.format, follow: flags.follow === true, since: flags.since ?? null };
+      await (await import("../inspect/events.js")).runEvents(flags, options, terminal);
+    });
+}
+
+interface EventFlags {
+  readonly format: string;
+  readonly follow?: boolean;
+  readonly since?: number;
+}

@@ -1,0 +1,94 @@
+/** Commands that add, remove, restart and maintain nodes. */
+import { Argument, type Command } from "commander";
+import type { Terminal } from "../output/terminal.js";
+import {
+  agentOf,
+  type ChangeFlags,
+  changeOf,
+  type TargetFlags,
+  type TimedFlags,
+  withChange,
+  withTarget,
+} from "./options.js";
+import { seconds } from "./values.js";
+
+interface ReinitFlags extends TimedFlags {
+  readonly wait?: boolean;
+}
+
+interface RestartFlags extends TimedFlags {
+  readonly rolling?: boolean;
+  readonly pending?: boolean;
+  readonly candidate?: string;
+}
+
+interface RemoveFlags extends TimedFlags {
+  readonly force?: boolean;
+}
+
+export function addManageCommands(program: Command, terminal: Terminal): void {
+  const onOff = new Argument("<on|off>").choices(["on", "off"]);
+  withChange(
+    withTarget(
+      program
+        .command("maintenance")
+        .description("take a node out of service temporarily, or bring it back")
+        .addArgument(onOff)
+        .argument("<node>"),
+    ),
+  ).action(async (wanted: "on" | "off", node: string, flags: ChangeFlags) => {
+    const { runMaintenance } = await import("../manage/maintenance.js");
+    await runMaintenance(await agentOf(flags), node, wanted === "on", changeOf(flags), terminal);
+  });
+  withChange(withTarget(program.command("add <dsn>").description("add a running standby that has pg_replica loaded")))
+    .option("--timeout <seconds>", "how long to wait for the node to become a voter", seconds(1, 86_400), 600)
+    .action(async (dsn: string, flags: TimedFlags) => {
+      const { runAdd } = await import("../manage/add.js");
+      const options = { ...changeOf(flags), deadlineMs: flags.timeout * 1000 };
+      await runAdd(await agentOf(flags), dsn, options, terminal);
+    });
+  withChange(withTarget(program.command("remove <node>").description("remove a node from the cluster permanently")))
+    .option("--force", "allow removing the primary, after promoting another node")
+    .option("--timeout <seconds>", "how long to wait for the removal", seconds(1, 3600), 60)
+    .action(async (node: string, flags: RemoveFlags) => {
+      const { runRemove } = await import("../manage/remove.js");
+      const options = { ...changeOf(flags), force: flags.force === true, deadlineMs: flags.timeout * 1000 };
+      await runRemove(await agentOf(flags), node, options, terminal);
+    });
+  withChange(withTarget(program.command("flush").description("cancel the scheduled switchover"))).action(
+    async (flags: ChangeFlags) => {
+      await (await import("../manage/schedule.js")).runFlush(await agentOf(flags), changeOf(flags), terminal);
+    },
+  );
+  withTarget(
+    program.command("reload [node]").description("reload the configuration files of one node or all nodes"),
+  ).action(async (node: string | undefined, flags: TargetFlags) => {
+    await (await import("../manage/node-change.js")).runReload(await agentOf(flags), node ?? null, terminal);
+  });
+  withChange(
+    withTarget(program.command("reinit <node>").description("replace a standby's data with a new copy of the primary")),
+  )
+    .option("--wait", "wait until the standby is streaming again")
+    .option("--timeout <seconds>", "with --wait: how long to wait", seconds(1, 604_800), 86_400)
+    .action(async (node: string, flags: ReinitFlags) => {
+      const options = { ...changeOf(flags), wait: flags.wait === true, deadlineMs: flags.timeout * 1000 };
+      await (await import("../manage/node-change.js")).runReinit(await agentOf(flags), node, options, terminal);
+    });
+  withChange(withTarget(program.command("restart [node]").description("restart one node, or all nodes in turn")))
+    .option("--rolling", "restart each standby in turn, then switch over and restart the old primary")
+    .option("--pending", "with --rolling: skip nodes that have no pending restart")
+    .option("--candidate <node>", "with --rolling: standby to promote")
+    .option("--timeout <seconds>", "how long to wait for each server", seconds(1, 3600), 120)
+    .action(async (node: string | undefined, flags: RestartFlags) => {
+      const { runRestart } = await import("../manage/restart.js");
+      const options = {
+        ...changeOf(flags),
+        node: node ?? null,
+        rolling: flags.rolling === true,
+        pendingOnly: flags.pending === true,
+        candidate: flags.candidate ?? null,
+        deadlineMs: flags.timeout * 1000,
+      };
+      await runRestart(await agentOf(flags), options, terminal);
+    });
+}

@@ -1,0 +1,19 @@
+/** Commands that configure proxies for the cluster. */
+import type { Command } from "commander";
+import type { TargetOptions } from "../client/agent-client.js";
+import type { Terminal } from "../output/terminal.js";
+import type { HaproxyOptions } from "../routing/haproxy.js";
+import { withTarget } from "./options.js";
+import { wholeNumber } from "./values.js";
+
+export function addRoutingCommands(program: Command, terminal: Terminal): void {
+  withTarget(program.command("haproxy").description("print an HAProxy configuration for this cluster"))
+    .option("--bind <address>", "address on which HAProxy listens", "*")
+    .option("--port <port>", "port for connections to the primary", wholeNumber(1, 65535), 5000)
+    .option("--replica-port <port>", "port for connections to the standbys", wholeNumber(1, 65535), 5001)
+    .option("--cacert <file>", "CA certificate for HTTPS health checks, as a path on the HAProxy host")
+    .addHelpText("after", "\nExample: pg_replica haproxy > /etc/haproxy/haproxy.cfg && systemctl reload haproxy")
+    .action(async (flags: TargetOptions & HaproxyOptions) =>
+      (await import("../routing/haproxy.js")).runHaproxy(flags, flags, terminal),
+    );
+}

@@ -1,0 +1,144 @@
+/** Commands that run or recover a node on its own host. */
+import { type Command, Option } from "commander";
+import { exitCodes } from "../errors.js";
+import type { ForceQuorumFlags } from "../manage/force-quorum.js";
+import type { Terminal } from "../output/terminal.js";
+import { ownProgram } from "../run.js";
+import type { WitnessFlags } from "../service/witness.js";
+import { nodeId, peers } from "../setup/node-options.js";
+import { configFileOption, type PrepareFlags, withChange, withDataDirectory } from "./options.js";
+import { bytes, copyRate, milliseconds, wholeNumber } from "./values.js";
+
+export function addServiceCommands(program: Command, terminal: Terminal): void {
+  withDataDirectory(
+    program.command("prepare").description("prepare a stopped node to start, rewinding or re-cloning it if needed"),
+  )
+    .addOption(configFileOption)
+    .option("--state-dir <directory>", "state directory (default: pg_replica.state_dir)")
+    .option("--max-rate <rate>", "maximum transfer rate per second (default: pg_replica.rebuild_max_rate)", copyRate)
+    .addHelpText(
+      "after",
+      "\nExits with status 0 if the server can start, 1 if prepare should be run again," +
+        "\nand 2 if an operator must fix the reported problem first.",
+    )
+    .action(async (flags: PrepareFlags) => (await import("../service/prepare.js")).runPrepare(flags, terminal));
+  withDataDirectory(
+    program.command("supervise").description("run the server in the foreground and restart it when it exits"),
+  )
+    .addOption(configFileOption)
+    .option("--restart-delay-ms <ms>", "delay before each restart", milliseconds(0, 60_000), defaultRestartDelayMs)
+    .option("--log <file>", "append the server's output to this file")
+    .action(superviseNode);
+  addWitness(program);
+  withChange(
+    withDataDirectory(
+      program
+        .command("force-quorum")
+        .description("make this stopped node the only member after permanent loss of the majority"),
+    ),
+  )
+    .addOption(configFileOption)
+    .option("--state-dir <directory>", "state directory (default: pg_replica.state_dir)")
+    .action(async (flags: ForceQuorumFlags) =>
+      (await import("../manage/force-quorum.js")).runForceQuorum(flags, terminal),
+    );
+}
+
+export async function superviseNode(flags: {
+  readonly pgdata: string;
+  readonly bindir?: string;
+  readonly configFile?: string;
+  readonly restartDelayMs?: number;
+  readonly log?: string;
+}): Promise<void> {
+  const [{ supervise }, { findBindir }] = await Promise.all([
+    import("../service/supervise.js"),
+    import("../setup/bindir.js"),
+  ]);
+  process.exitCode = await supervise({
+    pgdata: flags.pgdata,
+    bindir: findBindir(flags.bindir),
+    configFile: flags.configFile,
+    restartDelayMs: flags.restartDelayMs ?? defaultRestartDelayMs,
+    logFile: flags.log ?? null,
+    self: ownProgram(),
+  });
+}
+
+const defaultRestartDelayMs = 500;
+
+/** Every option can also be set in the environment, so that a systemd EnvironmentFile can configure the witness. */
+function addWitness(program: Command): void {
+  const option = (flags: string, description: string, name: string) =>
+    new Option(flags, description).env(`PG_REPLICA_${name}`);
+  program
+    .command("witness")
+    .description("run a voting member that holds no data and needs no PostgreSQL")
+    .addOption(
+      option("--state-dir <directory>", "directory for the witness's Raft state", "STATE_DIR").makeOptionMandatory(),
+    )
+    .addOption(
+      option("--node-id <name>", "permanent name of this node", "NODE_ID").argParser(nodeId).makeOptionMandatory(),
+    )
+    .addOption(
+      option("--peers <list>", "all nodes, including this one: name=host[:raftport],...", "PEERS")
+        .argParser(peers)
+        .makeOptionMandatory(),
+    )
+    .addOption(
+      option("--raft-port <port>", "port for connections between agents", "RAFT_PORT")
+        .argParser(wholeNumber(1, 65535))
+        .default(7400),
+    )
+    .addOption(
+      option("--http-port <port>", "port for health checks, metrics and the HTTP API; 0 disables it", "HTTP_PORT")
+        .argParser(wholeNumber(0, 65535))
+        .default(8008),
+    )
+    .addOption(option("--listen-addresses <list>", "addresses to listen on", "LISTEN_ADDRESSES").default("*"))
+    .addOption(option("--secret-file <file>", "file containing the cluster secret", "SECRET_FILE"))
+    .addOption(
+      option("--http-token-file <file>", "file containing the token that authorizes HTTP requests", "HTTP_TOKEN_FILE"),
+    )
+    .addOption(option("--http-tls-cert-file <file>", "server certificate for HTTPS", "HTTP_TLS_CERT_FILE"))
+    .addOption(option("--http-tls-key-file <file>", "private key for --http-tls-cert-file", "HTTP_TLS_KEY_FILE"))
+    .addOption(option("--http-tls-ca-file <file>", "CA certificate for verifying HTTPS clients", "HTTP_TLS_CA_FILE"))
+    .addOption(
+      option(
+        "--http-protect-reads",
+        "require authentication for HTTP reads other than health checks",
+        "HTTP_PROTECT_READS",
+      ),
+    )
+    .addOption(
+      option("--tls-cert-file <file>", "this node's certificate for connections between agents", "TLS_CERT_FILE"),
+    )
+    .addOption(option("--tls-key-file <file>", "private key for --tls-cert-file", "TLS_KEY_FILE"))
+    .addOption(option("--tls-ca-file <file>", "CA certificate that signed the node certificates", "TLS_CA_FILE"))
+    .addOption(option("--log-level <level>", "debug, info, warning or error", "LOG_LEVEL").default("info"))
+    .addOption(
+      option(
+        "--maximum-lag-on-failover <bytes>",
+        "maximum lag of a standby that is promoted automatically",
+        "MAXIMUM_LAG_ON_FAILOVER",
+      )
+        .argParser(bytes(0, 2_147_483_647))
+        .default(1024 * 1024),
+    )
+    .action(async (flags: WitnessFlags) => (await import("../service/witness.js")).runWitnessCommand(flags));
+}
+
+export function addInternalCommands(program: Command): void {
+  program
+    .command("agent", { hidden: true })
+    .description("run the agent (started by the background worker)")
+    .action(async () => (await import("../../agent/process/main.js")).runAgent());
+  program
+    .command("stand-in <state-directory>", { hidden: true })
+    .description("vote for a node while its server cannot run (started by prepare)")
+    .option("--while-missed", "exit once the other nodes form a majority without this one")
+    .action(async (stateDir: string, { whileMissed }: { whileMissed?: true }) => {
+      const { runVoteOnlyAgent } = await import("../../agent/process/vote-only.js");
+      await runVoteOnlyAgent(stateDir, whileMissed ? "start" : "rejoin", exitCodes.refused);
+    });
+}

@@ -1,0 +1,58 @@
+/** Commands that create a node. */
+import { resolve } from "node:path";
+import type { Command } from "commander";
+import type { Terminal } from "../output/terminal.js";
+import type { JoinFlags } from "../setup/join.js";
+import { addNodeOptions, type NodeFlags } from "../setup/node-options.js";
+import { withDataDirectory } from "./options.js";
+import { superviseNode } from "./service.js";
+import { copyRate, seconds } from "./values.js";
+
+export function addSetupCommands(program: Command, terminal: Terminal): void {
+  addNodeOptions(
+    withDataDirectory(
+      program.command("init").description("create a cluster from an empty directory or an existing primary"),
+    ),
+  )
+    .option("--superuser <name>", "name of the database superuser", "postgres")
+    .option("--auth <method>", "authentication method for pg_hba.conf", "scram-sha-256")
+    .option("--pwfile <file>", "file containing the superuser's password")
+    .option(superviseFlag, superviseText)
+    .action(async (flags: NodeFlags & SuperviseFlag) => {
+      await (await import("../setup/init.js")).runInit(flags, terminal);
+      if (startsAfterwards(flags)) await superviseNode({ ...flags, log: defaultLog(flags) });
+    });
+  addNodeOptions(
+    withDataDirectory(
+      program.command("join").description("join a cluster by cloning the primary or adopting an existing standby"),
+    ),
+  )
+    .requiredOption("--from <host[:raftport]>", "Raft address of any cluster member (default port: 7400)")
+    .option("--max-rate <rate>", "maximum transfer rate per second, such as 50MB (default: no limit)", copyRate)
+    .option(
+      "--clone-command <command>",
+      "shell command that restores a backup into $PG_REPLICA_TARGET (default: use pg_basebackup)",
+    )
+    .option("--clone-fallback", "use pg_basebackup if --clone-command does not produce a usable copy")
+    .option("--wait <seconds>", "how long to retry if the cluster is not available yet", seconds(0, 86_400), 0)
+    .option(superviseFlag, superviseText)
+    .action(async (flags: JoinFlags & SuperviseFlag) => {
+      await (await import("../setup/join.js")).runJoin(flags, terminal);
+      if (startsAfterwards(flags)) await superviseNode({ ...flags, log: defaultLog(flags) });
+    });
+}
+
+const superviseFlag = "--supervise";
+const superviseText = "then run the node as supervise does, logging to PGDATA.log";
+
+interface SuperviseFlag {
+  readonly supervise?: boolean;
+}
+
+function startsAfterwards(flags: NodeFlags & SuperviseFlag): boolean {
+  return flags.supervise === true && flags.dryRun !== true;
+}
+
+function defaultLog({ pgdata }: NodeFlags): string {
+  return `${resolve(pgdata)}.log`;
+}

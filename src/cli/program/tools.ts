@@ -1,0 +1,33 @@
+/** The demo, the support report and shell completion. */
+import type { Command } from "commander";
+import type { DemoFlags } from "../demo/demo.js";
+import type { ReportFlags } from "../inspect/report.js";
+import type { Terminal } from "../output/terminal.js";
+import { configFileOption, withDataDirectory } from "./options.js";
+import { collect } from "./values.js";
+
+export function addToolCommands(program: Command, terminal: Terminal): void {
+  program
+    .command("demo")
+    .description("run a three-node cluster on this machine until Ctrl-C")
+    .option("--directory <directory>", "empty or new directory for the cluster (default: a temporary directory)")
+    .option("--bindir <directory>", "directory of the PostgreSQL executables")
+    .option("--failover", "kill the primary twice, verify the guarantees, print a timeline and exit")
+    .option("--quorum", "use quorum mode, which loses no acknowledged commit")
+    .action(async (flags: DemoFlags) => (await import("../demo/demo.js")).runDemo(flags, terminal));
+  withDataDirectory(program.command("report"))
+    .description("collect this node's state, configuration and logs for support, without secrets")
+    .addOption(configFileOption)
+    .option("--output <file>", "output file (default: ./pg_replica-report-TIME.tar.gz)")
+    .option("--log <file>", "server log to include besides the logging collector's (can be repeated)", collect, [])
+    .addHelpText("after", "\nExample: pg_replica report -D $PGDATA --log /var/log/postgresql/postgresql-15-main.log")
+    .action(async (flags: ReportFlags) => (await import("../inspect/report.js")).runReport(flags, terminal));
+  program
+    .command("completion <shell>")
+    .description("print a completion script for bash, zsh or fish")
+    .addHelpText("after", "\nExample: source <(pg_replica completion bash)")
+    .action(async (shell: string) => {
+      const { completionScript } = await import("../output/completion.js");
+      terminal.print(completionScript(program, shell));
+    });
+}

@@ -1,0 +1,44 @@
+/** Parsers for option values. Each throws an InvalidArgumentError that says what it expects. */
+import { InvalidArgumentError } from "commander";
+import { parseBytes, parseDurationMs } from "../../control/quantity.js";
+import { parseRate, rateAdvice } from "../setup/rate.js";
+
+type NumberParser = (text: string) => number;
+
+export function wholeNumber(min: number, max: number): NumberParser {
+  const expected = `a number from ${min} to ${max}`;
+  return (text) => inRange(/^\s*\d+\s*$/.test(text) ? Number(text) : null, min, max, expected);
+}
+
+/** Parses a duration into seconds, which is also the default unit. */
+export function seconds(min: number, max: number): NumberParser {
+  const expected = `a duration from ${min} to ${max} seconds, such as 30, 30s or 2min`;
+  return (text) => inRange(parseDurationMs(text, "s"), min * 1000, max * 1000, expected) / 1000;
+}
+
+/** Parses a duration into milliseconds, which is also the default unit. */
+export function milliseconds(min: number, max: number): NumberParser {
+  const expected = `a duration from ${min} to ${max} milliseconds, such as 3000 or 3s`;
+  return (text) => inRange(parseDurationMs(text, "ms"), min, max, expected);
+}
+
+export function bytes(min: number, max: number): NumberParser {
+  return (text) => inRange(parseBytes(text, "B"), min, max, `a size from ${min} to ${max} bytes, such as 16MB`);
+}
+
+/** Parses a transfer rate into kilobytes per second. */
+export function copyRate(text: string): number {
+  const rate = parseRate(text);
+  if (rate !== null) return rate;
+  throw new InvalidArgumentError(`Expected ${rateAdvice}.`);
+}
+
+/** Accumulates the values of a repeated option. */
+export function collect(value: string, before: readonly string[]): readonly string[] {
+  return [...before, value];
+}
+
+function inRange(value: number | null, min: number, max: number, expected: string): number {
+  if (value !== null && value >= min && value <= max) return value;
+  throw new InvalidArgumentError(`Expected ${expected}.`);
+}
