@@ -34,7 +34,7 @@ export const replication: readonly Mutant[] = [
     "commit-beyond-match",
     "R13",
     "A follower commits up to the end of its log, and not of what the append proved equal; leaders probe lower than need be.",
-    "send",
+    "replication",
     `log.commitTo(Math.min(m.commit, matched));`,
     `log.commitTo(Math.min(m.commit, log.lastIndex));`,
     // A first append that begins exactly where the logs part cuts the tail off itself: alone the bug would not show.
@@ -48,7 +48,7 @@ export const replication: readonly Mutant[] = [
     "commit-unproven",
     "R13",
     "Heartbeats carry the leader's commit index, and followers take as much of it as they have log.",
-    "replication",
+    "send",
     `commit: Math.min(peer.match, s.log.commit),`,
     `commit: s.log.commit,`,
     alsoRaft("replication", `s.log.commitTo(m.commit);`, `s.log.commitTo(Math.min(m.commit, s.log.lastIndex));`),
