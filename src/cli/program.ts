@@ -6,6 +6,7 @@ import { addConfigCommands } from "./program/config.js";
 import { addFailoverCommands } from "./program/failover.js";
 import { addInspectCommands } from "./program/inspect.js";
 import { addManageCommands } from "./program/manage.js";
+import { normalizePaths } from "./program/paths.js";
 import { addRoutingCommands } from "./program/routing.js";
 import { addInternalCommands, addServiceCommands } from "./program/service.js";
 import { addSetupCommands } from "./program/setup.js";
@@ -20,6 +21,7 @@ export function buildProgram(terminal: Terminal): Command {
     .showHelpAfterError('Try "pg_replica COMMAND --help" for more information.')
     .showSuggestionAfterError(true)
     .configureHelp({ subcommandTerm })
+    .hook("preAction", (_, command) => normalizePaths(command))
     .addHelpText("afterAll", exitCodesHelp)
     .addHelpCommand(
       new Command("help").argument("[command]").description("show the options of a command").helpGroup("Tools:"),

@@ -7,6 +7,7 @@ import * as v from "valibot";
 import { describeError } from "../../control/errors.js";
 import type { NodeView } from "../../control/types.js";
 import { CliError, exitCodes, hintOf } from "../errors.js";
+import { splitHostPort } from "./address.js";
 import { type CredentialFlags, readCredentials } from "./credentials.js";
 
 export interface TargetOptions extends CredentialFlags {
@@ -232,23 +233,6 @@ export function misunderstood(where: string, why: string): CliError {
     "Are the command and the agent of different versions?",
     exitCodes.failed,
   );
-}
-
-/** What pg_replica.raft_port is where nobody has set it. */
-const defaultRaftPort = 7400;
-
-export function splitHostPort(text: string, what: string): { readonly host: string; readonly port: number } {
-  const match = /^(?:\[([^\]]+)\]|([^:[\]\s]+))(?::(\d{1,5}))?$/.exec(text);
-  const host = match?.[1] ?? match?.[2];
-  const port = Number(match?.[3] ?? defaultRaftPort);
-  if (host === undefined || !(port >= 1 && port <= 65535)) {
-    throw new CliError(
-      "bad-address",
-      `${what} "${text}" is not HOST:PORT`,
-      `The port is the node's pg_replica.raft_port, ${defaultRaftPort} when it is left out; IPv6 stands in brackets.`,
-    );
-  }
-  return { host, port };
 }
 
 async function remoteAgent(address: string, options: TargetOptions): Promise<AgentClient> {

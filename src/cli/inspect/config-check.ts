@@ -16,7 +16,7 @@ import { CliError, exitCodes, hintOf } from "../errors.js";
 import { formatted, parseFormat, prettyTable, type Rows } from "../output/formats.js";
 import type { Terminal } from "../output/terminal.js";
 import { findBindir } from "../setup/bindir.js";
-import { isLoopback, nodeId, type Peer, parsePeers } from "../setup/node-options.js";
+import { isLoopback, nodeId, type Peer, parsePeers } from "../setup/peers.js";
 import { freshFindings } from "./doctor.js";
 
 export interface Finding {

@@ -1,8 +1,9 @@
 /** Options that several commands share. */
-import { resolve } from "node:path";
+
 import { type Command, Option } from "commander";
 import type { AgentClient, TargetOptions } from "../client/agent-client.js";
 import type { ChangeOptions } from "../output/terminal.js";
+import { absolutePath } from "./paths.js";
 
 export type TargetFlags = TargetOptions & { readonly format?: string };
 export type ChangeFlags = TargetFlags & { readonly yes?: boolean; readonly dryRun?: boolean };
@@ -52,7 +53,7 @@ export async function agentOf(flags: TargetOptions): Promise<AgentClient> {
 export const configFileOption = new Option(
   "--config-file <file>",
   "path of postgresql.conf, if it is outside the data directory",
-).argParser((file: string) => resolve(file));
+).argParser(absolutePath);
 
 /** Adds -D, which defaults to PGDATA. An empty PGDATA is ignored because it would mean the current directory. */
 export function withDataDirectory(command: Command): Command {

@@ -5,9 +5,9 @@ import type { ForceQuorumFlags } from "../manage/force-quorum.js";
 import type { Terminal } from "../output/terminal.js";
 import { ownProgram } from "../run.js";
 import type { WitnessFlags } from "../service/witness.js";
-import { nodeId, peers } from "../setup/node-options.js";
+import { nodeId, normalizePeers } from "../setup/peers.js";
 import { configFileOption, type PrepareFlags, withChange, withDataDirectory } from "./options.js";
-import { bytes, copyRate, milliseconds, wholeNumber } from "./values.js";
+import { bytes, copyRate, isEnabledInEnvironment, keyword, milliseconds, wholeNumber } from "./values.js";
 
 export function addServiceCommands(program: Command, terminal: Terminal): void {
   withDataDirectory(
@@ -81,9 +81,11 @@ function addWitness(program: Command): void {
       option("--node-id <name>", "permanent name of this node", "NODE_ID").argParser(nodeId).makeOptionMandatory(),
     )
     .addOption(
-      option("--peers <list>", "all nodes, including this one: name=host[:raftport],...", "PEERS")
-        .argParser(peers)
-        .makeOptionMandatory(),
+      option(
+        "--peers <list>",
+        "all nodes, including this one: name=host[:raftport],...",
+        "PEERS",
+      ).makeOptionMandatory(),
     )
     .addOption(
       option("--raft-port <port>", "port for connections between agents", "RAFT_PORT")
@@ -115,7 +117,9 @@ function addWitness(program: Command): void {
     )
     .addOption(option("--tls-key-file <file>", "private key for --tls-cert-file", "TLS_KEY_FILE"))
     .addOption(option("--tls-ca-file <file>", "CA certificate that signed the node certificates", "TLS_CA_FILE"))
-    .addOption(option("--log-level <level>", "debug, info, warning or error", "LOG_LEVEL").default("info"))
+    .addOption(
+      option("--log-level <level>", "debug, info, warning or error", "LOG_LEVEL").argParser(keyword).default("info"),
+    )
     .addOption(
       option(
         "--maximum-lag-on-failover <bytes>",
@@ -125,7 +129,14 @@ function addWitness(program: Command): void {
         .argParser(bytes(0, 2_147_483_647))
         .default(1024 * 1024),
     )
-    .action(async (flags: WitnessFlags) => (await import("../service/witness.js")).runWitnessCommand(flags));
+    .action(async (flags: WitnessFlags, command: Command) => {
+      // Commander enables a switch whenever its variable exists, even if the value is "off".
+      const httpProtectReads =
+        command.getOptionValueSource("httpProtectReads") === "cli" ||
+        isEnabledInEnvironment("PG_REPLICA_HTTP_PROTECT_READS");
+      const peers = normalizePeers(flags.peers, flags.raftPort);
+      await (await import("../service/witness.js")).runWitnessCommand({ ...flags, peers, httpProtectReads });
+    });
 }
 
 export function addInternalCommands(program: Command): void {

@@ -1,6 +1,8 @@
 /** Parsers for option values. Each throws an InvalidArgumentError that says what it expects. */
 import { InvalidArgumentError } from "commander";
 import { parseBytes, parseDurationMs } from "../../control/quantity.js";
+import { parseBoolean } from "../../postgres/checks/settings.js";
+import { CliError } from "../errors.js";
 import { parseRate, rateAdvice } from "../setup/rate.js";
 
 type NumberParser = (text: string) => number;
@@ -31,6 +33,19 @@ export function copyRate(text: string): number {
   const rate = parseRate(text);
   if (rate !== null) return rate;
   throw new InvalidArgumentError(`Expected ${rateAdvice}.`);
+}
+
+/** Folds the case of a keyword, such as a format or a log level. */
+export function keyword(text: string): string {
+  return text.trim().toLowerCase();
+}
+
+/** Reads a Boolean environment variable. One that is defined but empty counts as enabled. @throws CliError */
+export function isEnabledInEnvironment(name: string): boolean {
+  const text = process.env[name]?.trim() ?? "off";
+  const value = text === "" || parseBoolean(text);
+  if (value !== null) return value;
+  throw new CliError("bad-usage", `invalid value for ${name}: "${text}"`, 'Use "on" or "off".');
 }
 
 /** Accumulates the values of a repeated option. */

@@ -1,49 +1,55 @@
 /**
- * Data directories that exist already: a database becomes the first node (`init`), a standby of the cluster's database
- * becomes another one (`join`). Everything is looked at and said before anything is changed.
+ * Adopts an existing data directory: a primary becomes the first node (`init`), and a standby becomes another node (`join`).
+ * The whole plan is checked and shown before anything is changed.
  */
-import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
+import { describeError } from "../../control/errors.js";
+import { commandLineSettings, parseList } from "../../postgres/checks/settings.js";
+import { readRawFile } from "../../postgres/config/parser.js";
 import {
   type Configured,
   checkedSettings,
   checkServerSettings,
   ensureHbaLines,
   lastConfigFile,
+  readOwnSetting,
   readSetting,
   useOwnArchive,
+  withHbaLines,
   writeNodeConfiguration,
 } from "../../postgres/config/settings.js";
 import { lowLimits } from "../../postgres/config/standby-limits.js";
 import { serversIn } from "../../postgres/prepare/processes.js";
 import { readControlFile } from "../../postgres/server/control-file.js";
 import { runSingleUserRecovery, runTool } from "../../postgres/server/tools.js";
+import { readFileIfThere } from "../../storage/durable-file.js";
 import { readMeta } from "../../storage/index.js";
 import { CliError } from "../errors.js";
 import { confirm, type Terminal } from "../output/terminal.js";
 import { checkAdvertisedRole, socketDsn } from "./adopt-role.js";
 import { describeSecret, makeSecret } from "./cluster-secret.js";
-import { serverMajor } from "./init.js";
-import { hbaLines, type NodeFlags, nodeSettings, stateDirectory } from "./node-options.js";
-import { addReplicationRole, describeReplicationRole, makeReplicationRole } from "./replication-role.js";
+import { hbaLines, type NodeFlags, nodeSettings, requireSocketDirectory, stateDirectory } from "./node-options.js";
+import { requireValidSettings, requireWritableFile, serverMajor } from "./preconditions.js";
+import { addReplicationRole, makeReplicationRole, planReplicationRole } from "./replication-role.js";
 
 export interface Adoption {
   readonly settings: Readonly<Record<string, string>>;
-  /** What is changed, a line each, in words. */
+  /** One line of description for each change. */
   readonly changes: readonly string[];
   readonly hba: { readonly file: string; readonly lines: readonly string[] };
   readonly place: Configured;
   readonly isRunning: boolean;
-  /** What could not be checked, a line each. */
+  /** Warnings, and checks that could not be run. */
   readonly remarks: readonly string[];
-  /** Recovery refuses WAL of wal_level = minimal: one start in between has to record the new level. */
+  /** Recovery rejects WAL written with wal_level = minimal, so a single-user start must first record the new level. */
   readonly mustRecord: boolean;
-  /** The role of --replication-user, and the secret of the cluster. */
+  /** Creates the replication role and the cluster secret. */
   readonly makeWhatIsMissing: () => Promise<void>;
 }
 
-/** `init` on a database: the first node of a cluster. Works on a server that runs; it has to be restarted then. */
+/** Makes an existing primary the first node of a cluster. A running server must be restarted afterwards. */
 export async function adoptDatabase(flags: NodeFlags, bindir: string, terminal: Terminal): Promise<boolean> {
   await refuseNode(flags);
   if (isStandby(flags.pgdata)) {
@@ -53,11 +59,11 @@ export async function adoptDatabase(flags: NodeFlags, bindir: string, terminal: 
       "Run init on its primary, and join on this one; or promote it first (pg_ctl promote).",
     );
   }
-  const adoption = await planAdoption(flags, bindir, true);
+  const adoption = await planAdoption(flags, bindir, true, terminal);
   return carryOut(flags, adoption, [], terminal);
 }
 
-/** `join` on a stopped standby of the cluster's database: it follows from where it is. */
+/** Makes a stopped standby of the cluster's database a member, without copying any data. */
 export async function adoptStandby(
   flags: NodeFlags,
   bindir: string,
@@ -69,64 +75,150 @@ export async function adoptStandby(
   if (systemIdentifier !== cluster.systemIdentifier) {
     throw new CliError(
       "wrong-system",
-      `${pgdata} has system identifier ${systemIdentifier}, the cluster ${cluster.systemIdentifier}: it is no copy of the cluster's database`,
-      "Name an empty directory: join copies the primary into it.",
+      `"${pgdata}" is not a copy of the cluster's database: its system identifier is ${systemIdentifier}, not ${cluster.systemIdentifier}`,
+      "Specify an empty directory to clone the primary.",
     );
   }
   if (serversIn(pgdata).length > 0) {
-    throw new CliError("running", `a server runs in ${pgdata}`, "Stop it first; then run this again.");
+    throw new CliError("running", `a server is running in "${pgdata}"`, "Stop it first.");
   }
   if (!isStandby(pgdata)) {
     throw new CliError(
       "not-a-standby",
-      `${pgdata} is not a standby: what it has of its own would be thrown away`,
-      "Name an empty directory: join copies the primary into it.",
+      `"${pgdata}" is not a standby, so joining could discard its transactions`,
+      "Specify an empty directory to clone the primary.",
     );
   }
-  const planned = await planAdoption(flags, bindir, false);
+  const planned = await planAdoption(flags, bindir, false, terminal);
   const settings = { ...planned.settings, "pg_replica.failover_timeout_ms": String(cluster.leaseMs) };
   return carryOut(flags, { ...planned, settings }, await formerState(flags), terminal);
 }
 
-/** What has to change for this server to be a member. @throws CliError when it can not be one as it is */
-async function planAdoption(flags: NodeFlags, bindir: string, bootstrap: boolean): Promise<Adoption> {
+/**
+ * Completes the options with the configuration file and the state directory that the server already uses.
+ * @throws CliError if PostgreSQL cannot read the configuration
+ */
+export async function withExistingPaths<T extends NodeFlags>(flags: T, bindir: string): Promise<T> {
   const { pgdata } = flags;
   const place = { pgdata, bindir, configFile: flags.configFile ?? lastConfigFile(pgdata) };
   await requireMajor(place);
-  const current = await currentSettings(place);
-  requirePort(flags, current);
-  requireSocketDirectory(flags, current);
-  const problems = checkServerSettings({ ...current, ...flags.set });
-  const limits = await lowLimits(place);
-  const needed: Record<string, string> = {};
-  const changes: string[] = [];
-  const change = (name: string, value: string, why: string) => {
-    needed[name] = value;
-    changes.push(`${name}: ${shown(current[name])} -> ${shown(value)} (${why})`);
-  };
-  for (const { name, wanted, why } of problems) change(name, wanted, why);
-  for (const { name, configured, recorded: least } of limits) {
-    if (name in needed && Number(needed[name]) >= least) continue;
-    needed[name] = String(least);
-    changes.push(`${name}: ${configured} -> ${least} (the server has run with it; a lower value has no effect)`);
+  const file = configFileOf(place);
+  await readSetting({ ...place, name: "port" }).catch((error: unknown) => {
+    throw unreadableConfiguration(file, error);
+  });
+  const stateDir = await readOwnSetting({ ...place, name: "pg_replica.state_dir" });
+  const set = stateDir === "" ? flags.set : { "pg_replica.state_dir": stateDir, ...flags.set };
+  return { ...flags, configFile: place.configFile, set };
+}
+
+function configFileOf({ pgdata, configFile }: Configured): string {
+  return configFile ?? join(pgdata, "postgresql.conf");
+}
+
+function unreadableConfiguration(file: string, error: unknown): CliError {
+  const problem = `PostgreSQL cannot load "${file}"`;
+  if (!statSync(file, { throwIfNoEntry: false })?.isFile()) {
+    return new CliError("bad-config", `${problem}: no such file`, "Specify postgresql.conf with --config-file.");
+  }
+  if (/^(?:\xEF\xBB\xBF|\xFF\xFE|\xFE\xFF)/.test(readRawFile(file) ?? "")) {
+    return new CliError("bad-config", `${problem}: it begins with a byte order mark`, "Save it as UTF-8 without one.");
+  }
+  return new CliError("bad-config", `${problem}: ${describeError(error)}`, "Correct the file and try again.");
+}
+
+/** Returns the settings to write, and a description of each. Settings that already suit a member are left alone. */
+async function planSettings(
+  flags: NodeFlags,
+  place: Configured,
+  current: Readonly<Record<string, string>>,
+  bootstrap: boolean,
+) {
+  const own = ownSettings(flags, bootstrap);
+  const needed = new Map(checkServerSettings(current).map((problem) => [problem.name, problem]));
+  for (const { name, configured, recorded } of await lowLimits(place)) {
+    if (Number(needed.get(name)?.wanted) >= recorded) continue;
+    needed.set(name, {
+      name,
+      value: String(configured),
+      wanted: String(recorded),
+      why: "recovery requires the value that the server last used",
+    });
   }
   if (Number(current.wal_keep_size) < 512) {
-    change("wal_keep_size", "512MB", "a node that joins has no slot between its copy and its start");
+    const [name, why] = ["wal_keep_size", "a joining node has no slot until it starts"];
+    needed.set(name, { name, value: `${current.wal_keep_size}MB`, wanted: "512MB", why });
   }
-  const settings = { ...needed, ...ownSettings(flags, bootstrap) };
-  changes.push(
-    ...Object.entries(settings)
-      .filter(([name]) => !(name in needed))
-      .map(([name, value]) => `${name} = ${shown(value)}`),
+  const required = [...needed.values()].filter(({ name }) => !(name in own));
+  const describe = ([name, value]: [string, string]) =>
+    (current[name] ?? value) === value
+      ? `${name} = ${shown(value)}`
+      : `${name}: ${shown(current[name])} -> ${shown(value)}`;
+  return {
+    settings: { ...Object.fromEntries(required.map(({ name, wanted }) => [name, wanted])), ...own },
+    changes: [
+      ...required.map(({ name, value, wanted, why }) => `${name}: ${shown(value)} -> ${shown(wanted)} (${why})`),
+      ...Object.entries(own).map(describe),
+    ],
+  };
+}
+
+/** Warns about settings that the server had only on its last command line, which the new service will not repeat. */
+async function commandLineWarnings(place: Configured, settings: Readonly<Record<string, string>>): Promise<string[]> {
+  const warnings: string[] = [];
+  for (const [name, value] of commandLineSettings(readFileIfThere(join(place.pgdata, "postmaster.opts")) ?? "")) {
+    if (name in settings || name === "config_file" || (await readOwnSetting({ ...place, name })) === value) continue;
+    warnings.push(`warning: ${name} was set on the server's command line; repeat it with --set to keep it`);
+  }
+  return warnings;
+}
+
+/** Returns the entries that the file lacks. @throws CliError if they cannot be added */
+async function newHbaLines(file: string, lines: readonly string[]): Promise<string[]> {
+  await requireWritableFile(file);
+  try {
+    const text = readFileIfThere(file) ?? "";
+    withHbaLines(text, lines);
+    const present = text.split(/\r?\n/);
+    return lines.filter((line) => !present.includes(line));
+  } catch (error) {
+    throw new CliError(
+      "bad-config",
+      `cannot update "${file}": ${describeError(error)}`,
+      "Correct the file and try again.",
+    );
+  }
+}
+
+/** @throws CliError if the server cannot become a member */
+async function planAdoption(
+  flags: NodeFlags,
+  bindir: string,
+  bootstrap: boolean,
+  terminal: Terminal,
+): Promise<Adoption> {
+  const { pgdata, configFile } = flags;
+  const place = { pgdata, bindir, configFile };
+  const current = await currentSettings(place);
+  requirePort(flags, current);
+  requireSocketDirectory(flags.set.unix_socket_directories ?? current.unix_socket_directories ?? "", pgdata);
+  const { settings, changes } = await planSettings(flags, place, current, bootstrap);
+  const baseFiles = [configFileOf(place), join(pgdata, "postgresql.auto.conf")];
+  for (const file of [...baseFiles, join(dirname(configFileOf(place)), "pg_replica.conf")])
+    await requireWritableFile(file);
+  await requireValidSettings(
+    flags,
+    { bindir, settings: { port: current.port ?? "", ...settings }, baseFiles },
+    terminal,
   );
   const isRunning = serversIn(pgdata).length > 0;
   const local = {
     port: current.port ?? "",
-    socketDirectory: current.unix_socket_directories?.split(",")[0]?.trim() ?? "",
+    socketDirectory: parseList(current.unix_socket_directories ?? "")[0] ?? "",
   };
   const remarks = bootstrap ? await checkAdvertisedRole(flags, isRunning, local) : [];
+  remarks.push(...(await commandLineWarnings(place, settings)));
   // A standby has the roles of its primary.
-  const role = bootstrap ? describeReplicationRole(flags) : null;
+  const role = bootstrap ? planReplicationRole(flags) : null;
   const secret = bootstrap ? describeSecret(flags) : null;
   changes.push(...[role, secret].filter((change) => change !== null));
   const makeWhatIsMissing = async (): Promise<void> => {
@@ -136,10 +228,9 @@ async function planAdoption(flags: NodeFlags, bindir: string, bootstrap: boolean
     if (isRunning) await addReplicationRole(flags, [dsn, socketDsn(dsn, local)]);
     else await makeReplicationRole(flags, place);
   };
-  const hbaFile = resolve(pgdata, current.hba_file ?? "pg_hba.conf");
+  const hbaFile = resolve(pgdata, settings.hba_file ?? current.hba_file ?? "pg_hba.conf");
   const lines = await hbaLines(flags);
-  const present = existsSync(hbaFile) ? readFileSync(hbaFile, "utf8").split("\n") : [];
-  changes.push(...lines.filter((line) => !present.includes(line)).map((line) => `${hbaFile}: + ${line}`));
+  changes.push(...(await newHbaLines(hbaFile, lines)).map((line) => `${hbaFile}: + ${line}`));
   return {
     settings,
     changes,
@@ -163,33 +254,32 @@ async function carryOut(
   if (isRunning && mustRecord) {
     throw new CliError(
       "minimal-wal",
-      `the server in ${pgdata} runs with wal_level = minimal, and a standby start refuses such WAL`,
-      "Stop it first: then this also makes the start in between that records the new level.",
+      `cannot adopt "${pgdata}" while it is running with wal_level = minimal`,
+      "Stop the server and try again.",
     );
   }
-  terminal.print(`${pgdata} can be node ${nodeId}. What changes in its configuration:`);
+  terminal.print(`Adopting ${pgdata} as node ${nodeId} makes these changes:`);
   for (const line of [...adoption.changes, ...removals]) terminal.print(`  ${line}`);
-  const configDirectory = place.configFile === undefined ? pgdata : dirname(place.configFile);
-  const main = join(configDirectory, "postgresql.conf");
-  terminal.print(`  The settings go into pg_replica.conf beside ${main}, which includes it at its end.`);
-  terminal.print("  Every later start is a standby start (standby.signal); pg_replica promotes it.");
+  terminal.print(`  The settings go into pg_replica.conf, which is included at the end of ${configFileOf(place)}.`);
+  terminal.print("  From its next start, the server accepts writes only while pg_replica makes it the primary.");
   for (const line of adoption.remarks) terminal.print(`  ${line}`);
   if (flags.dryRun === true) return false;
-  await confirm(terminal, `make ${pgdata} node ${nodeId}`, flags.yes === true);
+  await confirm(terminal, `adopt ${pgdata} as node ${nodeId}`, flags.yes === true);
   await adoption.makeWhatIsMissing();
   if (removals.length > 0) await rm(stateDirectory(flags), { recursive: true });
-  writeNodeConfiguration(pgdata, adoption.settings, configDirectory);
+  writeNodeConfiguration(pgdata, adoption.settings, place.configFile);
   useOwnArchive(pgdata);
   ensureHbaLines(adoption.hba.file, adoption.hba.lines);
   if (mustRecord) {
-    terminal.note("recording wal_level by a start in single-user mode");
+    terminal.note("starting the server in single-user mode to record wal_level");
     await runSingleUserRecovery(place);
   }
-  if (isRunning) terminal.print("The server runs still as it was: stop it, and start it as below.");
+  if (isRunning)
+    terminal.print("The server is still running with its old settings. Stop it, then start it as shown below.");
   return true;
 }
 
-/** A former member's primary has the file, too, for its next start; a copy that was never started has its primary's state. */
+/** standby.signal is not enough, because a former member has it even as a primary. An unstarted backup has its source's state. */
 function isStandby(pgdata: string): boolean {
   if (!existsSync(join(pgdata, "standby.signal"))) return false;
   return existsSync(join(pgdata, "backup_label")) || readControlFile(pgdata).state.endsWith("recovery");
@@ -200,12 +290,12 @@ async function refuseNode(flags: NodeFlags): Promise<void> {
   if (meta === null) return;
   throw new CliError(
     "is-node",
-    `${flags.pgdata} is node ${meta.nodeName} of cluster ${meta.clusterId} already`,
-    'See pg_replica list. To make a new cluster of these data, see "Point-in-time recovery" in docs/operating/backups.md.',
+    `"${flags.pgdata}" is already node "${meta.nodeName}" of cluster ${meta.clusterId}`,
+    'See pg_replica list. To create a new cluster from its data, see "Point-in-time recovery" in docs/operating/backups.md.',
   );
 }
 
-/** A former member comes back as a new one: what it voted and pledged may not come along. */
+/** A former member rejoins with a new identity, so its votes and pledges must be discarded. */
 async function formerState(flags: NodeFlags): Promise<string[]> {
   const directory = stateDirectory(flags);
   if (!existsSync(directory)) return [];
@@ -213,13 +303,13 @@ async function formerState(flags: NodeFlags): Promise<string[]> {
   if (existsSync(staging) && readdirSync(staging).length > 0) {
     throw new CliError(
       "half-rejoined",
-      `a rejoin in ${flags.pgdata} is half done`,
-      "Let pg_replica prepare finish it first, or name an empty directory.",
+      `"${flags.pgdata}" has an unfinished rejoin`,
+      "Run pg_replica prepare to finish it, or specify an empty directory.",
     );
   }
   const meta = await readMeta(directory);
   const whose = meta === null ? "" : ` (of node ${meta.nodeName}, member ${meta.raftId})`;
-  return [`${directory}${whose} is removed: this node comes as a new member`];
+  return [`${directory}${whose} is removed: this node joins as a new member`];
 }
 
 async function requireMajor({ pgdata, bindir }: Configured): Promise<void> {
@@ -228,8 +318,8 @@ async function requireMajor({ pgdata, bindir }: Configured): Promise<void> {
   if (data === program) return;
   throw new CliError(
     "wrong-major",
-    `${pgdata} is of PostgreSQL ${data}, ${bindir} of ${program}`,
-    "Name its programs with --bindir.",
+    `"${pgdata}" was initialized by PostgreSQL ${data}, but "${bindir}" contains version ${program}`,
+    `Specify the executables of version ${data} with --bindir.`,
   );
 }
 
@@ -238,47 +328,37 @@ const alsoRead = ["port", "hba_file", "unix_socket_directories", "wal_keep_size"
 async function currentSettings(place: Configured): Promise<Record<string, string>> {
   const current: Record<string, string> = {};
   for (const name of [...checkedSettings, ...alsoRead]) {
-    // A server that runs does not let this one be computed; the control file has it.
+    // postgres -C cannot report data_checksums while the server is running.
     if (name === "data_checksums") current[name] = readControlFile(place.pgdata).dataChecksums ? "on" : "off";
     else current[name] = await readSetting({ ...place, name });
   }
   return current;
 }
 
-/** The port of a server with clients stays what it is. */
+/** Changing the port would cut off existing clients, so it must be requested with --set. */
 function requirePort(flags: NodeFlags, current: Readonly<Record<string, string>>): void {
-  if (flags.port === defaultPort || String(flags.port) === current.port) return;
+  if (flags.port === defaultPort || [current.port, flags.set.port].includes(String(flags.port))) return;
   throw new CliError(
     "other-port",
     `the server's port is ${current.port}, not ${flags.port}`,
-    "Leave --port out; to change it too, add --set port=N.",
+    "Omit --port, or use --set port=N to change it.",
   );
 }
 
 const defaultPort = 5432;
-
-function requireSocketDirectory(flags: NodeFlags, current: Readonly<Record<string, string>>): void {
-  const named = flags.set.unix_socket_directories ?? current.unix_socket_directories ?? "";
-  const first = named.split(",")[0]?.trim() ?? "";
-  if (first.startsWith("/") && !`${resolve(first)}/`.startsWith(`${flags.pgdata}/`)) return;
-  throw new CliError(
-    "socket-directory",
-    `unix_socket_directories is ${shown(named)}: its first entry must be a directory outside of the data directory`,
-    "Add --set unix_socket_directories=/var/run/postgresql.",
-  );
-}
 
 async function hasMinimalWal({ pgdata, bindir }: Configured): Promise<boolean> {
   const lines = await runTool({ bindir, tool: "pg_controldata", args: ["-D", pgdata] });
   return lines.some((line) => /^wal_level setting:\s+minimal/.test(line));
 }
 
-/** Only what is pg_replica's own; what PostgreSQL has stays unless it has to change. */
+/** Returns pg_replica's own settings and those that the operator specified. */
 function ownSettings(flags: NodeFlags, bootstrap: boolean): Record<string, string> {
   const own = Object.entries(nodeSettings(flags, bootstrap)).filter(
     ([name, value]) => flags.set[name] !== undefined || (name.startsWith("pg_replica.") && value !== ""),
   );
-  return Object.fromEntries(own);
+  const listen = flags.listenAddresses === "*" ? {} : { listen_addresses: flags.listenAddresses };
+  return { ...listen, ...Object.fromEntries(own) };
 }
 
 function shown(value: string | undefined): string {

@@ -1,13 +1,13 @@
-/** Where PostgreSQL's programs are. */
+/** Locates the PostgreSQL executables. */
 import { accessSync, constants, readdirSync, realpathSync } from "node:fs";
-import { delimiter, dirname, join } from "node:path";
+import { delimiter, dirname, join, resolve } from "node:path";
 import { useLibpqOf } from "../../postgres/client/libpq.js";
 import { CliError } from "../errors.js";
 
 const debianRoot = "/usr/lib/postgresql";
 
 /**
- * The directory given; else that of `postgres` in PATH; else Debian's newest. Later connections use its libpq.
+ * Returns the given directory, that of `postgres` in PATH, or Debian's newest, in that order. Later connections use its libpq.
  * @throws CliError
  */
 export function findBindir(given: string | undefined): string {
@@ -18,13 +18,18 @@ export function findBindir(given: string | undefined): string {
 
 function searchBindir(given: string | undefined): string {
   if (given !== undefined) {
-    if (isBindir(given)) return given;
-    throw new CliError("no-bindir", `there is no program "postgres" in ${given}`, "Check --bindir.");
+    const found = [resolve(given), resolve(given, "bin")].find(isBindir);
+    if (found !== undefined) return found;
+    throw new CliError("no-bindir", `could not find "postgres" in directory "${given}"`, "Check --bindir.");
   }
   for (const directory of [...(process.env.PATH ?? "").split(delimiter), ...debianDirectories()]) {
     if (directory !== "" && isBindir(directory)) return dirname(realpathSync(join(directory, "postgres")));
   }
-  throw new CliError("no-bindir", "PostgreSQL's programs were not found", "Name their directory with --bindir.");
+  throw new CliError(
+    "no-bindir",
+    "could not find the PostgreSQL executables",
+    "Specify their directory with --bindir.",
+  );
 }
 
 function isBindir(directory: string): boolean {

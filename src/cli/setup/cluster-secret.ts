@@ -1,6 +1,6 @@
 /**
- * The secret that a cluster has unless the operator says otherwise: `init` makes it beside the data directory, and `join`
- * looks for a copy of it in the same place. Not inside, where every base backup would take it along.
+ * The default cluster secret. `init` creates it beside the data directory, and `join` looks for a copy in the same place.
+ * It is not inside the data directory, because every base backup would then contain it.
  */
 
 import { randomBytes } from "node:crypto";
@@ -15,35 +15,35 @@ export function secretBeside(pgdata: string): string {
   return `${pgdata}.secret`;
 }
 
-/** A file is named, or explicitly none (""), or certificates do the same. */
+/** Whether the operator has specified a secret file (possibly "" for none) or certificates. */
 function isDecided({ secretFile, tlsCertFile, tlsKeyFile, tlsCaFile, set }: NodeFlags): boolean {
   const named = [secretFile, tlsCertFile, tlsKeyFile, tlsCaFile, set["pg_replica.secret_file"]];
   return named.some((file) => file !== undefined) || set["pg_replica.tls_cert_file"] !== undefined;
 }
 
-/** For `init`. */
+/** Applies the default for `init`. */
 export function withOwnSecret<T extends NodeFlags>(flags: T): T {
   return isDecided(flags) ? flags : { ...flags, secretFile: secretBeside(flags.pgdata) };
 }
 
-/** For `join`: the cluster may have none. */
+/** Applies the default for `join` only if the file exists, because the cluster may have no secret. */
 export function withCopiedSecret<T extends NodeFlags>(flags: T): T {
   return existsSync(secretBeside(flags.pgdata)) ? withOwnSecret(flags) : flags;
 }
 
-/** What `makeSecret` will do, in words; null: nothing. */
+/** Describes what `makeSecret` will do, or returns null if it has nothing to do. */
 export function describeSecret({ secretFile }: NodeFlags): string | null {
   if (secretFile === undefined || secretFile === "" || existsSync(secretFile)) return null;
-  return `${secretFile}: made, the secret of the cluster; every other node needs a copy of it`;
+  return `${secretFile}: new cluster secret; copy it to every other node`;
 }
 
-/** Where the operator says, or beside the data directory; never anew. @throws CliError */
+/** Creates the secret file unless it exists. @throws CliError */
 export function makeSecret(flags: NodeFlags): void {
   const { secretFile } = flags;
   if (secretFile === undefined || describeSecret(flags) === null) return;
   try {
     mkdirSync(dirname(secretFile), { recursive: true, mode: 0o700 });
-    // Exclusively: whoever may write there too can not have it written into a file of theirs.
+    // Exclusive creation prevents another user from redirecting the secret with a link.
     const fd = openSync(secretFile, "wx", 0o600);
     try {
       writeFileSync(fd, `${randomBytes(32).toString("hex")}\n`);
@@ -53,7 +53,7 @@ export function makeSecret(flags: NodeFlags): void {
     }
     fsyncDirectory(dirname(secretFile));
   } catch (error) {
-    const hint = "Make one elsewhere (umask 077; openssl rand -hex 32 > FILE) and name it with --secret-file.";
-    throw new CliError("no-secret", `the secret of the cluster can not be made: ${describeError(error)}`, hint);
+    const hint = "Create one elsewhere (umask 077; openssl rand -hex 32 > FILE) and specify it with --secret-file.";
+    throw new CliError("no-secret", `could not create the cluster secret: ${describeError(error)}`, hint);
   }
 }

@@ -1,30 +1,29 @@
 /**
- * A copy's postgresql.conf names files of its primary by their paths. Where they are not on this machine the server would not
- * start, or, with data_directory, the primary's own would.
+ * Corrects the paths in a clone's configuration. A path that exists only on the primary would prevent the server from
+ * starting, and a copied data_directory would start the wrong server.
  */
 import { existsSync, rmSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
-import { changeSettingsFile } from "../../postgres/config/parser.js";
 import { hasHbaLines, readSetting, writeNodeConfiguration } from "../../postgres/config/settings.js";
 import type { Terminal } from "../output/terminal.js";
 
-/** What is in these can not be made up, and the server does not start without them. */
+/** With ssl on, the server needs these files, and only the operator can provide them. */
 const neededWithSsl = ["ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file", "ssl_dh_params_file"] as const;
 type PathSettings = Readonly<
   Record<"data_directory" | "hba_file" | "ident_file", string> & {
-    /** Empty: without `ssl`. */
+    /** Empty if ssl is off. */
     readonly certificates: ReadonlyArray<{ readonly name: string; readonly file: string }>;
   }
 >;
 
 export interface OwnPaths {
-  /** What this node needs instead. */
+  /** The corrected settings. */
   readonly changes: Readonly<Record<string, string>>;
-  /** Settings whose files the operator has to bring. */
+  /** Settings whose files the operator must provide. */
   readonly missing: ReadonlyArray<{ readonly name: string; readonly file: string }>;
 }
 
-/** A file that is there is the operator's, unless it lies in the data directory of another server. */
+/** Keeps the path of an existing file, unless the file is in another server's data directory. */
 export function ownPaths(pgdata: string, settings: PathSettings, isThere: (path: string) => boolean): OwnPaths {
   const changes: Record<string, string> = {};
   if (resolve(pgdata, settings.data_directory) !== pgdata) changes.data_directory = pgdata;
@@ -43,23 +42,18 @@ export async function useOwnPaths(pgdata: string, bindir: string, terminal: Term
   const settings = await readPaths(pgdata, bindir);
   const { changes, missing } = ownPaths(pgdata, settings, existsSync);
   writeNodeConfiguration(pgdata, changes);
-  // Behind the line that includes ours they would win.
-  changeSettingsFile(
-    join(pgdata, "postgresql.conf"),
-    Object.fromEntries(Object.keys(changes).map((name) => [name, null])),
-  );
   for (const [name, path] of Object.entries(changes)) {
-    terminal.note(`${name} = ${path}, instead of the primary's that the copied configuration names`);
+    terminal.note(`${name} = ${path} (the copied configuration had the primary's path)`);
   }
-  // It was not what the primary let its clients in by, if we have no lines in it, and initdb's lets in anybody on this machine.
+  // A file without a managed block is one that the primary did not use. It may be initdb's, which trusts local users.
   if (changes.hba_file !== undefined && !hasHbaLines(changes.hba_file)) rmSync(changes.hba_file, { force: true });
   for (const { name, file } of missing) {
-    terminal.note(`warning: the server does not start before ${file} is there (${name}, as on the primary)`);
+    terminal.note(`warning: the server cannot start until "${file}" exists (${name}, copied from the primary)`);
   }
   return resolve(pgdata, changes.hba_file ?? settings.hba_file);
 }
 
-/** Each is asked for by a process of its own. */
+/** Reading a setting costs a process, so the certificate paths are read only if ssl is on. */
 async function readPaths(pgdata: string, bindir: string): Promise<PathSettings> {
   const value = (name: string) => readSetting({ pgdata, bindir, name });
   const certificates = [];

@@ -1,18 +1,18 @@
-/** `join`: an empty directory becomes another node of a cluster: a copy of the primary that registers when it starts. */
+/** `join`: adds a node to a cluster by cloning the primary or adopting a standby. The node registers when it starts. */
 
 import { randomBytes } from "node:crypto";
-import { existsSync } from "node:fs";
-import { resolve } from "node:path";
+import { chmodSync, existsSync, statSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import * as v from "valibot";
 import { describeError } from "../../control/errors.js";
 import { splitAddress } from "../../control/view.js";
 import type { CloneCommand } from "../../postgres/bootstrap/restored-copy.js";
-import { describeConninfo, parseConninfo } from "../../postgres/client/conninfo.js";
+import { withConnection } from "../../postgres/client/connection.js";
+import { describeConninfo, parseConninfo, withParameters } from "../../postgres/client/conninfo.js";
 import { ensureHbaLines, writeNodeConfiguration } from "../../postgres/config/settings.js";
 import { lowLimits } from "../../postgres/config/standby-limits.js";
 import { readControlFile } from "../../postgres/server/control-file.js";
-import { splitHostPort } from "../client/agent-client.js";
+import { splitHostPort } from "../client/address.js";
 import { isMissingFile, readCredentials } from "../client/credentials.js";
 import { CliError, exitCodeOf, exitCodes } from "../errors.js";
 import { describeClosedNodes, findClosedNodes } from "../inspect/hba-check.js";
@@ -21,20 +21,23 @@ import type { Terminal } from "../output/terminal.js";
 import { findBindir } from "./bindir.js";
 import { secretBeside, withCopiedSecret } from "./cluster-secret.js";
 import { useOwnPaths } from "./copied-paths.js";
-import { holdsServer, nextSteps, refuseRoot, requireEmpty, serverMajor } from "./init.js";
+import { inheritedSettings } from "./inherited-settings.js";
+import { nextSteps } from "./init.js";
 import {
   hbaLines,
   type NodeFlags,
   nodeSettings,
-  parsePeers,
+  normalizeFlags,
   requireReachable,
   stateDirectory,
 } from "./node-options.js";
+import { parsePeers } from "./peers.js";
+import { holdsServer, refuseRoot, requireEmpty, requireValidSettings, serverMajor } from "./preconditions.js";
 
 export type JoinFlags = NodeFlags & {
   readonly from: string;
   readonly maxRate?: number;
-  /** Seconds. */
+  /** How long to retry, in seconds. */
   readonly wait?: number;
   readonly cloneCommand?: string;
   readonly cloneFallback?: boolean;
@@ -46,7 +49,7 @@ const clusterInfoSchema = v.object({
   serverMajor: v.number(),
   leaseMs: v.number(),
   primary: v.nullable(v.object({ name: v.string(), dsn: v.string() })),
-  /** Of the open primary; an older release does not tell it. */
+  /** The token of the writable primary. Older releases do not send it. */
   token: v.optional(v.nullable(v.string()), null),
   members: v.array(
     v.object({ id: v.number(), name: v.string(), address: v.string(), dsn: v.string(), alive: v.boolean() }),
@@ -57,7 +60,7 @@ export type ClusterInfo = v.InferOutput<typeof clusterInfoSchema>;
 const askTimeoutMs = 10_000;
 const retryMs = 500;
 
-/** Again and again while only trying again is needed: whoever starts several nodes at once need not wait in between. */
+/** Retries temporary failures for `--wait` seconds, so that several nodes can be set up at the same time. */
 export async function runJoin(flags: JoinFlags, terminal: Terminal): Promise<void> {
   const untilMs = performance.now() + (flags.wait ?? 0) * 1000;
   for (let said = ""; ; await sleep(retryMs)) {
@@ -65,7 +68,7 @@ export async function runJoin(flags: JoinFlags, terminal: Terminal): Promise<voi
       await joinOnce(flags, terminal);
       return;
     } catch (error) {
-      // The first node may be about to make the secret.
+      // The first node may be about to create the secret.
       const isFinal = exitCodeOf(error) === exitCodes.refused && !isMissingFile(error);
       if (isFinal || performance.now() >= untilMs) throw error;
       const why = describeError(error);
@@ -77,27 +80,28 @@ export async function runJoin(flags: JoinFlags, terminal: Terminal): Promise<voi
 
 /** Everything is checked before anything is written. */
 async function joinOnce(given: JoinFlags, terminal: Terminal): Promise<void> {
-  const asked = withCopiedSecret({ ...given, pgdata: resolve(given.pgdata) });
+  const asked = withCopiedSecret(normalizeFlags(given));
   const bindir = findBindir(asked.bindir);
   refuseRoot();
   requireReachable(asked);
   const { clone, isHalfClone } = await import("../../postgres/bootstrap/clone.js");
-  // One that was interrupted goes on.
+  // An interrupted clone is resumed.
   const isAdoption = !isHalfClone(asked.pgdata) && holdsServer(asked.pgdata);
-  if (!isHalfClone(asked.pgdata) && !isAdoption) requireEmpty(asked);
+  if (!isHalfClone(asked.pgdata) && !isAdoption) await requireEmpty(asked);
   const info = await askCluster(asked);
   const { primary } = info;
   const flags = withReplicationUser(asked, primary?.dsn ?? "", terminal);
   checkJoin(flags, info, await serverMajor(bindir));
   if (flags.cloneFallback === true && flags.cloneCommand === undefined) {
-    throw new CliError("bad-usage", "--clone-fallback belongs to --clone-command", "");
+    throw new CliError("bad-usage", "--clone-fallback requires --clone-command");
   }
   await checkAdmission(info, terminal);
   if (isAdoption) {
     refuseCommand(flags);
-    const { adoptStandby } = await import("./adopt.js");
-    if (await adoptStandby(flags, bindir, info, terminal)) {
-      await formatState(flags, info);
+    const { adoptStandby, withExistingPaths } = await import("./adopt.js");
+    const existing = await withExistingPaths(flags, bindir);
+    if (await adoptStandby(existing, bindir, info, terminal)) {
+      await formatState(existing, info);
       terminal.print(nextSteps(flags, bindir));
     }
     return;
@@ -105,22 +109,27 @@ async function joinOnce(given: JoinFlags, terminal: Terminal): Promise<void> {
   if (primary === null) {
     throw new CliError(
       "no-primary",
-      "the cluster has no primary to copy from",
-      "Try again when it has.",
+      "the cluster has no primary to clone",
+      "Try again later, or use --wait.",
       exitCodes.failed,
     );
   }
-  const how = flags.cloneCommand === undefined ? "" : ` by the command "${flags.cloneCommand}"`;
+  const settings = nodeSettings(flags, false);
+  await requireValidSettings(flags, { bindir, settings }, terminal);
+  await requireUnusedState(flags);
+  const how = flags.cloneCommand === undefined ? "" : ` with the command "${flags.cloneCommand}"`;
   if (flags.dryRun === true) {
+    if (flags.cloneCommand === undefined) await requireReplicationLogin(primary);
     terminal.print(`would do: clone ${primary.name} of cluster ${info.clusterId} into ${flags.pgdata}${how}`);
     return;
   }
-  // What an interrupted run has copied may be of an earlier primary.
+  // An interrupted run may have copied an earlier primary.
   const isNewCopy = flags.cloneCommand === undefined && !isHalfClone(flags.pgdata);
   terminal.note(`cloning ${primary.name} of cluster ${info.clusterId} into ${flags.pgdata}${how}`);
   const bar = new ProgressBar(terminal);
-  const settings = nodeSettings(flags, false);
-  let left: readonly string[] = [];
+  let primarySettings: ReadonlyMap<string, string> = new Map();
+  // A directory created with mkdir usually has a mode that PostgreSQL refuses.
+  if (existsSync(flags.pgdata) && (statSync(flags.pgdata).mode & 0o027) !== 0) chmodSync(flags.pgdata, 0o700);
   const control = await clone({
     pgdata: flags.pgdata,
     bindir,
@@ -131,22 +140,24 @@ async function joinOnce(given: JoinFlags, terminal: Terminal): Promise<void> {
       : { command: cloneCommand(flags, flags.cloneCommand, info, primary), fallback: flags.cloneFallback === true }),
     onProgress: (progress) => bar.update("clone", progress),
     log: (message) => terminal.note(message),
-    onLeftSettings: (names) => {
-      left = names.filter((name) => !(name in settings) && isForEachNode(name));
+    onLeftSettings: (found) => {
+      primarySettings = found;
     },
   }).finally(() => bar.end());
   checkSystem(control.systemIdentifier, info, primary.dsn);
   writeNodeConfiguration(flags.pgdata, {
     ...settings,
-    // With more than the others have it would stop their replay once it is the primary.
+    ...(await inheritedSettings(flags, bindir, primarySettings, terminal)),
+    // A higher value than the other nodes have would stop their replay if this node were promoted.
     max_wal_senders: flags.set.max_wal_senders ?? String(readControlFile(flags.pgdata).limits.max_wal_senders),
-    // The value of the cluster, fixed when it was made, counts.
+    // All nodes use the cluster's value.
     "pg_replica.failover_timeout_ms": String(info.leaseMs),
   });
   await makeMissingHbaFile(flags, await useOwnPaths(flags.pgdata, bindir, terminal), terminal);
+  const left = [...primarySettings.keys()].filter((name) => !(name in settings) && isForEachNode(name));
   if (left.length > 0) {
     terminal.note(
-      `warning: pg_replica.conf of ${primary.name} is not copied. It sets ${left.join(", ")}: add to pg_replica.conf in ${flags.pgdata} what this node needs, too`,
+      `warning: pg_replica.conf on node "${primary.name}" sets ${left.join(", ")}, but is not cloned; add the settings that this node needs to ${flags.pgdata}/pg_replica.conf`,
     );
   }
   await raiseLimits(flags.pgdata, bindir, [...left, ...Object.keys(flags.set)], terminal);
@@ -155,7 +166,30 @@ async function joinOnce(given: JoinFlags, terminal: Terminal): Promise<void> {
   terminal.print(nextSteps(flags, bindir));
 }
 
-/** The copy has the primary's pg_hba.conf, which may let in nobody else: what others use there, they use here too. */
+async function requireUnusedState(flags: NodeFlags): Promise<void> {
+  const { readMeta } = await import("../../storage/index.js");
+  const meta = await readMeta(stateDirectory(flags));
+  if (meta === null) return;
+  const message = `state directory "${stateDirectory(flags)}" belongs to node "${meta.nodeName}"`;
+  throw new CliError(
+    "is-node",
+    message,
+    "Use another pg_replica.state_dir, or remove the directory if that node is gone.",
+  );
+}
+
+/** Makes the connection that pg_basebackup would make. */
+async function requireReplicationLogin({ name, dsn }: NonNullable<ClusterInfo["primary"]>): Promise<void> {
+  try {
+    await withConnection(withParameters(dsn, { dbname: "replication" }), { replication: "true" }, async () => {});
+  } catch (error) {
+    const message = `could not open a replication connection to node "${name}": ${describeError(error)}`;
+    const hint = "Check this host's password file and the primary's pg_replica.advertise_dsn.";
+    throw new CliError("no-login", message, hint, exitCodes.failed);
+  }
+}
+
+/** Defaults to the primary's replication role, because the cloned pg_hba.conf may admit no other. */
 function withReplicationUser<T extends NodeFlags>(flags: T, primaryDsn: string, terminal: Terminal): T {
   const own = parseConninfo(flags.advertiseDsn ?? "").get("user");
   const theirs = parseConninfo(primaryDsn).get("user");
@@ -166,17 +200,17 @@ function withReplicationUser<T extends NodeFlags>(flags: T, primaryDsn: string, 
   return { ...flags, replicationUser: theirs };
 }
 
-/** @throws CliError when the primary's pg_hba.conf keeps this machine out; another node's may wait, but not for long */
+/** Warns if a standby's pg_hba.conf rejects this host. @throws CliError if the primary's does */
 async function checkAdmission({ members, primary }: ClusterInfo, terminal: Terminal): Promise<void> {
   const closed = await findClosedNodes(members.filter(({ alive }) => alive));
   if (closed.length === 0) return;
   const names = closed.map(({ name }) => name).join(", ");
-  const problem = `this machine is not let in by the server${closed.length === 1 ? "" : "s"} of ${names}`;
-  const lines = `These lines are missing\n${describeClosedNodes(closed)}`;
+  const problem = `pg_hba.conf on ${names} rejects this host`;
+  const lines = `Add these entries\n${describeClosedNodes(closed)}`;
   if (closed.some(({ name }) => name === primary?.name)) {
     throw new CliError("not-let-in", problem, lines, exitCodes.failed);
   }
-  terminal.note(`warning: ${problem}: this node could not follow there after a switchover. ${lines}`);
+  terminal.note(`warning: ${problem}, so this node could stop replicating after a switchover. ${lines}`);
 }
 
 function cloneCommand(
@@ -196,26 +230,26 @@ function cloneCommand(
   };
 }
 
-/** It would restore over data that are there. */
+/** The command would overwrite the existing data. */
 function refuseCommand({ pgdata, cloneCommand: text }: JoinFlags): void {
   if (text === undefined) return;
   throw new CliError(
     "not-empty",
-    `${pgdata} holds a server, which is adopted as it is: --clone-command is for an empty directory`,
-    "Leave --clone-command out, or empty the directory.",
+    `--clone-command requires an empty directory, but "${pgdata}" contains a database`,
+    "Omit --clone-command to adopt the database, or empty the directory.",
   );
 }
 
-/** A primary that has its configuration outside of its data directory (Debian) gives none of it along. */
+/** A clone has no pg_hba.conf if the primary keeps it outside the data directory, as on Debian. */
 async function makeMissingHbaFile(flags: JoinFlags, file: string, terminal: Terminal): Promise<void> {
   if (existsSync(file)) return;
   ensureHbaLines(file, ["local all all scram-sha-256", ...(await hbaLines(flags))]);
   terminal.note(
-    `the primary's configuration is outside of its data directory and was not copied: ${file} lets in the nodes only. Add your clients' lines there, and your settings to postgresql.conf beside it`,
+    `the primary's configuration files are outside its data directory and were not cloned; ${file} admits only the nodes, so add your clients' entries to it and your settings to postgresql.conf`,
   );
 }
 
-/** Null: the primary was replaced while it was copied, or nobody says that it was not. */
+/** Returns the primary's token, or null if the primary may have changed during the clone. */
 async function tokenSince(flags: JoinFlags, { token }: ClusterInfo): Promise<string | null> {
   if (token === null) return null;
   const now = await askCluster(flags).catch(() => null);
@@ -223,8 +257,9 @@ async function tokenSince(flags: JoinFlags, { token }: ClusterInfo): Promise<str
 }
 
 /**
- * With this the node registers when it is started. `copiedUnder`: the token of the primary whose copy it is. The node may follow
- * that one without being asked: a server lets nobody in at first when a transaction with many subtransactions was open.
+ * Creates the state with which the node registers when it starts.
+ * @param copiedUnder the token of the cloned primary. The node may follow that primary without a query to its own server, which
+ * rejects connections at first if a transaction with many subtransactions was open during the clone.
  */
 async function formatState(flags: JoinFlags, info: ClusterInfo, copiedUnder: string | null = null): Promise<void> {
   const { emptyNodeState, formatStateDir, writeNodeState } = await import("../../storage/index.js");
@@ -240,12 +275,12 @@ async function formatState(flags: JoinFlags, info: ClusterInfo, copiedUnder: str
   if (copiedUnder !== null) await writeNodeState(stateDir, { ...emptyNodeState, pointedAt: copiedUnder });
 }
 
-/** Not what names one node, its files and its ports. */
+/** Whether every node is likely to need the setting, unlike a node's name, files and ports. */
 function isForEachNode(setting: string): boolean {
   return !setting.startsWith("pg_replica.") || setting === "pg_replica.synchronous";
 }
 
-/** The primary's own settings are not copied with the rest; lower ones would have no effect. */
+/** Raises the limits that a standby may not set lower than its primary does. */
 async function raiseLimits(
   pgdata: string,
   bindir: string,
@@ -268,25 +303,24 @@ async function askCluster(flags: JoinFlags): Promise<ClusterInfo> {
     { host, port, ...credentials, timeoutMs: askTimeoutMs, name: flags.nodeId },
     { kind: "clusterInfo" },
   ).catch((error: unknown) => {
-    const hint = `Name host and raft_port of a node that runs. A cluster has a secret: copy it to ${secretBeside(flags.pgdata)}, or name it with --secret-file.`;
+    const hint = `Specify the host and Raft port of a running node. If the cluster has a secret, copy it to ${secretBeside(flags.pgdata)} or use --secret-file.`;
     throw new CliError("no-answer", describeError(error), hint, exitCodes.failed, { cause: error });
   });
   if (!response.ok) throw new CliError(response.code, response.message, response.hint, exitCodes.failed);
   if (response.result === null) {
-    const hint = "Wait until its first node is the primary, then run this again.";
-    throw new CliError("no-cluster", `${flags.from} belongs to no cluster yet`, hint, exitCodes.failed);
+    const hint = "Try again once the first node is the primary, or use --wait.";
+    throw new CliError("no-cluster", `the node at ${flags.from} is not in a cluster yet`, hint, exitCodes.failed);
   }
   const info = v.safeParse(clusterInfoSchema, response.result);
   if (info.success) return info.output;
-  const why = v.summarize(info.issues).replaceAll("\n", " ");
   throw new CliError(
     "not-understood",
-    `the answer of ${flags.from} is not understood: ${why}`,
-    "Use the same version.",
+    `invalid response from ${flags.from}`,
+    "Use the same version of pg_replica on both hosts.",
   );
 }
 
-/** @throws CliError when this node can not be a member; nothing has been written */
+/** @throws CliError if this node cannot become a member */
 export function checkJoin(
   flags: Pick<JoinFlags, "nodeId" | "peers" | "advertiseDsn">,
   info: ClusterInfo,
@@ -295,15 +329,15 @@ export function checkJoin(
   if (major !== info.serverMajor) {
     throw new CliError(
       "wrong-major",
-      `PostgreSQL here is version ${major}, the cluster runs ${info.serverMajor}`,
-      "Physical replication needs the same major version: name its programs with --bindir.",
+      `this host has PostgreSQL ${major}, but the cluster runs ${info.serverMajor}`,
+      "Physical replication needs the same major version. Specify its executables with --bindir.",
     );
   }
-  const namesake = info.members.find((member) => member.name === flags.nodeId && member.alive);
-  if (namesake !== undefined) {
+  const duplicate = info.members.find((member) => member.name === flags.nodeId && member.alive);
+  if (duplicate !== undefined) {
     throw new CliError(
       "duplicate-node",
-      `the cluster has a node "${flags.nodeId}" already, and it is alive at ${namesake.address}`,
+      `node "${flags.nodeId}" is already running at ${duplicate.address}`,
       "Choose another --node-id.",
     );
   }
@@ -311,18 +345,18 @@ export function checkJoin(
   checkPlace(flags, info);
 }
 
-/** Clusters may share their secret. */
+/** Detects a --from that points to another cluster with the same secret. */
 function checkPeers({ nodeId, peers }: Parameters<typeof checkJoin>[0], { members }: ClusterInfo): void {
   const asked = parsePeers(peers ?? "").flatMap(({ name }) => (name === nodeId ? [] : [name]));
   if (asked.length === 0 || members.some(({ name }) => asked.includes(name))) return;
   throw new CliError(
     "other-cluster",
-    `the cluster that answers has the nodes ${members.map(({ name }) => name).join(", ")}, and --peers names ${asked.join(", ")}`,
-    "Name a node of the right cluster with --from, or its nodes with --peers.",
+    `the cluster has nodes ${members.map(({ name }) => name).join(", ")}, but --peers lists ${asked.join(", ")}`,
+    "Check that --from and --peers refer to the same cluster.",
   );
 }
 
-/** The others would take the one for the other: a primary that they look for elsewhere gets no standbys. */
+/** Rejects another member's address, because connections meant for this node would reach that member. */
 function checkPlace({ nodeId, peers, advertiseDsn }: Parameters<typeof checkJoin>[0], { members }: ClusterInfo): void {
   const own = parsePeers(peers ?? "").find(({ name }) => name === nodeId);
   const server = serverPlace(advertiseDsn ?? "");
@@ -333,26 +367,26 @@ function checkPlace({ nodeId, peers, advertiseDsn }: Parameters<typeof checkJoin
     const isSameServer = server !== null && serverPlace(dsn) === server;
     if (!isSameAgent && !isSameServer) continue;
     const said = isSameAgent
-      ? `--peers has ${nodeId} where ${name} is, ${address}`
-      : `--advertise-dsn leads where ${name} is, ${server}`;
-    const hint = `Name the address of ${nodeId}. If ${name} is gone for good: pg_replica remove ${name}.`;
+      ? `--peers lists node "${nodeId}" at ${address}, the address of node "${name}"`
+      : `--advertise-dsn specifies ${server}, the address of node "${name}"`;
+    const hint = `Use this node's own address. If node "${name}" no longer exists, run "pg_replica remove ${name}".`;
     throw new CliError("duplicate-address", said, hint);
   }
 }
 
-/** Null: it names no host. */
+/** Returns null if the connection string has no host. */
 function serverPlace(dsn: string): string | null {
   const parameters = parseConninfo(dsn);
   const host = parameters.get("hostaddr") ?? parameters.get("host");
   return host === undefined ? null : `${host}:${parameters.get("port") ?? "5432"}`;
 }
 
-/** The dsn that the primary advertises leads to another server than its agent's: the copy is of no use. */
+/** Detects a primary whose advertised connection string leads to a different server. */
 function checkSystem(systemIdentifier: string, info: ClusterInfo, dsn: string): void {
   if (systemIdentifier === info.systemIdentifier) return;
   throw new CliError(
     "wrong-system",
-    `the server at ${describeConninfo(dsn)} has system identifier ${systemIdentifier}, the cluster ${info.systemIdentifier}`,
+    `the server at ${describeConninfo(dsn)} has system identifier ${systemIdentifier}, but the cluster has ${info.systemIdentifier}`,
     "Correct pg_replica.advertise_dsn on the primary, empty this directory and join again.",
   );
 }

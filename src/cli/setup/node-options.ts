@@ -1,13 +1,20 @@
-/** The options that `init` and `join` share: this node's settings. */
+/** The options that `init` and `join` share, and the settings and pg_hba.conf entries that follow from them. */
 
 import { lookup } from "node:dns/promises";
+import { existsSync } from "node:fs";
 import { isIP } from "node:net";
+import { resolve } from "node:path";
 import { type Command, InvalidArgumentError } from "commander";
 import { describeError } from "../../control/errors.js";
-import { parseConninfo } from "../../postgres/client/conninfo.js";
+import { parseInteger, parseList } from "../../postgres/checks/settings.js";
+import { parseConninfo, withParameters } from "../../postgres/client/conninfo.js";
+import { isSettingName, unquoteSetting } from "../../postgres/config/parser.js";
+import { withOwnLibrary } from "../../postgres/config/settings.js";
 import { CliError } from "../errors.js";
 import { configFileOption } from "../program/options.js";
+import { absolutePath, expandHome } from "../program/paths.js";
 import { milliseconds, wholeNumber } from "../program/values.js";
+import { isLoopback, nodeId, normalizePeers, parsePeers } from "./peers.js";
 
 export interface NodeFlags {
   readonly pgdata: string;
@@ -29,13 +36,13 @@ export interface NodeFlags {
   readonly superuser?: string;
   readonly auth?: string;
   readonly pwfile?: string;
-  /** postgresql.conf of a server that exists, when it is elsewhere than in its data directory. */
+  /** The configuration file of an existing server, if it is outside the data directory. */
   readonly configFile?: string;
   readonly yes?: boolean;
   readonly dryRun?: boolean;
 }
 
-/** Understood by postgres, prepare and supervise alike. */
+/** Returns an option that postgres, prepare and supervise all accept. */
 export function configOption(configFile: string): string {
   return `--config-file=${configFile}`;
 }
@@ -52,13 +59,13 @@ export function addNodeOptions(command: Command): Command {
       8008,
     )
     .option("--listen-addresses <list>", "addresses to listen on", "*")
-    .option("--advertise-dsn <dsn>", "connection string that other nodes use to reach this server", dsn)
+    .option("--advertise-dsn <dsn>", "connection string that other nodes use to reach this server")
     .option(
       "--replication-user <role>",
       "non-superuser role for streaming and cloning (default: the user in --advertise-dsn)",
       roleName,
     )
-    .option("--peers <list>", "all nodes, including this one: name=host[:raftport],...", peers)
+    .option("--peers <list>", "all nodes, including this one: name=host[:raftport],...")
     .option(
       "--failover-timeout-ms <ms>",
       "how long the primary may write without a majority",
@@ -75,65 +82,86 @@ export function addNodeOptions(command: Command): Command {
     .option("--set <name=value>", "set a server parameter on this node (can be repeated)", setting, {});
 }
 
-export function nodeId(text: string): string {
-  if (/^[a-z0-9_.-]{1,63}$/.test(text)) return text;
-  throw new InvalidArgumentError('Use 1 to 63 of the characters a-z, 0-9, "_", "." and "-".');
+/**
+ * Brings the options into canonical form. A parameter that has its own option means the same when given with --set.
+ * @throws CliError
+ */
+export function normalizeFlags<T extends NodeFlags>(given: T): T {
+  const pgdata = resolve(given.pgdata);
+  const set = { ...given.set };
+  const take = (name: string): string | undefined => {
+    const value = set[`pg_replica.${name}`];
+    delete set[`pg_replica.${name}`];
+    return value;
+  };
+  // An option's path is relative to the current directory, and a parameter's to the data directory.
+  const file = (name: string, option: string | undefined): string | undefined => {
+    const value = take(name);
+    return value === undefined ? option && resolve(option) : value && resolve(pgdata, value);
+  };
+  if (set.hba_file !== undefined) set.hba_file = resolve(pgdata, set.hba_file);
+  if (set.unix_socket_directories !== undefined) requireSocketDirectory(set.unix_socket_directories, pgdata);
+  const raftPort = parseInteger(set["pg_replica.raft_port"] ?? "") || given.raftPort;
+  const dsn = take("advertise_dsn") ?? given.advertiseDsn;
+  return {
+    ...given,
+    pgdata,
+    raftPort,
+    nodeId: take("node_id") ?? given.nodeId,
+    peers: normalizePeers(take("peers") ?? given.peers ?? "", raftPort),
+    advertiseDsn: dsn ? normalizeDsn(dsn) : undefined,
+    replicationUser: take("replication_user") || given.replicationUser,
+    secretFile: file("secret_file", given.secretFile),
+    tlsCertFile: file("tls_cert_file", given.tlsCertFile),
+    tlsKeyFile: file("tls_key_file", given.tlsKeyFile),
+    tlsCaFile: file("tls_ca_file", given.tlsCaFile),
+    set,
+  };
 }
 
-function dsn(text: string): string {
+/** This is not an option parser, because Commander's error message would repeat a password. */
+function normalizeDsn(dsn: string): string {
   try {
-    const parameters = parseConninfo(text);
-    if (parameters.has("password")) throw new Error("it holds a password: use passfile=FILE instead");
-    return text;
+    const parameters = parseConninfo(dsn);
+    if (parameters.has("password")) throw new Error("it contains a password; use passfile=FILE instead");
+    // The server runs in the data directory, where a path relative to the current directory would not work.
+    const paths = ["passfile", "sslcert", "sslkey", "sslrootcert", "sslcrl"].flatMap((keyword) => {
+      const path = parameters.get(keyword) ?? "";
+      const isLocal = path.startsWith("~/") || (!path.startsWith("/") && path !== "system" && existsSync(path));
+      return isLocal ? [[keyword, absolutePath(path)]] : [];
+    });
+    return paths.length === 0 ? dsn : withParameters(dsn, Object.fromEntries(paths));
   } catch (error) {
-    throw new InvalidArgumentError(describeError(error));
+    const hint = 'Use a connection string such as "host=10.0.0.1 port=5432 user=postgres".';
+    throw new CliError("bad-dsn", `invalid --advertise-dsn: ${describeError(error)}`, hint);
   }
 }
 
-/** One that pg_hba.conf can name, and that means nothing else there. */
-function roleName(text: string): string {
-  if (/^[^"\p{C}]{1,63}$/u.test(text) && !/^(?:pg_|[+/@]|all$|replication$)/.test(text)) return text;
-  throw new InvalidArgumentError(
-    "Use 1 to 63 characters, no quotes; not all, replication, or one that begins with pg_.",
+/** Returns the directory that will hold the agent's socket. @throws CliError */
+export function requireSocketDirectory(directories: string, pgdata: string): string {
+  const [first = ""] = parseList(directories);
+  if (first.startsWith("/") && !`${resolve(first)}/`.startsWith(`${pgdata}/`)) return first;
+  throw new CliError(
+    "socket-directory",
+    `unix_socket_directories is "${directories}", but its first entry must be an absolute path outside the data directory`,
+    "Use --set unix_socket_directories=/var/run/postgresql.",
   );
 }
 
-/** Like the server's own check of pg_replica.peers, before anything is written. */
-export function peers(text: string): string {
-  parsePeers(text);
-  return text;
+export function needsPassword(auth: string): boolean {
+  return auth === "scram-sha-256" || auth === "md5" || auth === "password";
 }
 
-export interface Peer {
-  readonly name: string;
-  readonly host: string;
-  readonly port: number;
-}
-
-export function parsePeers(text: string): Peer[] {
-  if (text.trim() === "") return [];
-  const found = text.split(",").map((entry) => {
-    const match = /^\s*([a-z0-9_.-]{1,63})\s*=\s*(?:\[([^\]\s]+)\]|([^\s:[\]=,"'/\\]+)):(\d{1,5})\s*$/.exec(entry);
-    const port = Number(match?.[4]);
-    const host = match?.[2] ?? match?.[3];
-    if (match?.[1] === undefined || host === undefined || !(port >= 1 && port <= 65535)) {
-      throw new InvalidArgumentError(
-        `"${entry.trim()}" is not name=host:port, as in a=10.0.0.1:7400 or b=[fd00::2]:7400.`,
-      );
-    }
-    return { name: match[1], host, port };
-  });
-  const twice = found.find((peer, index) => found.findIndex(({ name }) => name === peer.name) !== index);
-  if (twice !== undefined) throw new InvalidArgumentError(`The node name "${twice.name}" stands there twice.`);
-  return found;
-}
-
-export function isLoopback(host: string): boolean {
-  return /^(?:localhost|127\.|::1$)/.test(host);
+/** Accepts only names that have no special meaning in pg_hba.conf. */
+function roleName(text: string): string {
+  if (/^[^"\p{C}]{1,63}$/u.test(text) && !/^(?:pg_|[+/@]|all$|replication$)/.test(text)) return text;
+  throw new InvalidArgumentError(
+    'Use 1 to 63 characters without double quotes. "all", "replication" and the prefixes pg_, +, / and @ are reserved.',
+  );
 }
 
 /**
- * All on one machine is a trial, and works. Elsewhere the others would look for this node on their own machines.
+ * Rejects loopback addresses, unless all nodes run on one host.
  * @throws CliError
  */
 export function requireReachable({ peers: text = "", advertiseDsn = "" }: Pick<NodeFlags, "peers" | "advertiseDsn">) {
@@ -142,23 +170,27 @@ export function requireReachable({ peers: text = "", advertiseDsn = "" }: Pick<N
   if (places.every(({ host }) => isLoopback(host) || host === places[0]?.host)) return;
   const server = parseConninfo(advertiseDsn).get("host") ?? "";
   if (wrong === undefined && !isLoopback(server)) return;
-  const said = wrong === undefined ? `--advertise-dsn names ${server}` : `--peers has ${wrong.name} at ${wrong.host}`;
+  const subject =
+    wrong === undefined ? `--advertise-dsn specifies ${server}` : `--peers lists node "${wrong.name}" at ${wrong.host}`;
   throw new CliError(
     "loopback",
-    `${said}, which is another machine on each of them`,
-    "Name the address by which the other machines reach that node.",
+    `${subject}, a loopback address that the other hosts cannot reach`,
+    "Use the node's network address.",
   );
 }
 
+/** Accepts the spellings of postgresql.conf (name = 'value') and of `postgres -c` (dashes in the name). */
 function setting(text: string, before: Readonly<Record<string, string>>): Record<string, string> {
-  const match = /^\s*([A-Za-z_][\w.]*)\s*=(.*)$/s.exec(text);
-  if (match?.[1] === undefined || match[2] === undefined) {
-    throw new InvalidArgumentError(`"${text}" is not name=value.`);
-  }
-  return { ...before, [match[1].toLowerCase()]: match[2].trim() };
+  const [, written, rest = ""] = /^\s*([^=]*?)\s*=(.*)$/s.exec(text) ?? [];
+  if (written === undefined) throw new InvalidArgumentError("Expected name=value.");
+  const name = written.toLowerCase().replaceAll("-", "_");
+  if (!isSettingName(name)) throw new InvalidArgumentError(`"${written}" is not a parameter name.`);
+  const value = unquoteSetting(rest.trim());
+  if (name === "shared_preload_libraries") return { ...before, [name]: withOwnLibrary(value) };
+  return { ...before, [name]: /_(?:file|path|dir|directory|directories)$/.test(name) ? expandHome(value) : value };
 }
 
-/** What goes into pg_replica.conf. `bootstrap` is on for the first node only. */
+/** Returns the contents of pg_replica.conf. `bootstrap` is true only for the first node. */
 export function nodeSettings(flags: NodeFlags, bootstrap: boolean): Record<string, string> {
   return {
     shared_preload_libraries: "pg_replica",
@@ -167,7 +199,7 @@ export function nodeSettings(flags: NodeFlags, bootstrap: boolean): Record<strin
     wal_level: "replica",
     max_wal_senders: "16",
     max_replication_slots: "16",
-    // A joining node gets its slot when it registers, which is after its clone: until then this keeps its WAL.
+    // A joining node gets a slot only after it is cloned and started. This retains its WAL in the meantime.
     wal_keep_size: "512MB",
     hot_standby: "on",
     wal_log_hints: "on",
@@ -195,15 +227,15 @@ function tlsSettings({ tlsCertFile, tlsKeyFile, tlsCaFile }: NodeFlags): Record<
   };
 }
 
-/** The server looks in PATH and the usual places itself. */
+/** The setting is needed only if Node.js is not in a directory that the server always searches. */
 function nodePath(): Record<string, string> {
   const usual = ["/usr/bin/node", "/usr/local/bin/node"].includes(process.execPath);
   return usual ? {} : { "pg_replica.node_path": process.execPath };
 }
 
 /**
- * Lines for pg_hba.conf that let the nodes' agents and receivers in, and nobody else. A node that has a name is let in by its present
- * address first: PostgreSQL asks the DNS for each name that it comes to, and would let nobody in while that is down.
+ * Returns the pg_hba.conf entries that admit the other nodes. Current IP addresses come before host names, because
+ * PostgreSQL resolves each name that it reaches, and would reject the nodes during a DNS outage.
  */
 export async function hbaLines(flags: NodeFlags, find = findAddresses): Promise<string[]> {
   const user =
@@ -219,14 +251,16 @@ export async function hbaLines(flags: NodeFlags, find = findAddresses): Promise<
   );
 }
 
-/** None for a host that is not there yet. */
+/** Returns no addresses for a host that does not exist yet. */
 async function findAddresses(host: string): Promise<string[]> {
   const found = await lookup(host, { all: true }).catch(() => []);
   return found.map(({ address }) => address);
 }
 
 export function hbaLine(database: string, user: string, host: string, method = "scram-sha-256"): string {
-  return `host ${database} ${hbaQuoted(user)} ${hbaAddress(host)} ${method}`;
+  // PostgreSQL refuses to start if "cert" appears in any other type of entry.
+  const type = method === "cert" ? "hostssl" : "host";
+  return `${type} ${database} ${hbaQuoted(user)} ${hbaAddress(host)} ${method}`;
 }
 
 function hbaAddress(host: string): string {
@@ -236,11 +270,11 @@ function hbaAddress(host: string): string {
 }
 
 function hbaQuoted(text: string): string {
-  if (/["\n\r]/.test(text)) throw new CliError("bad-name", `${JSON.stringify(text)} can not stand in pg_hba.conf`);
+  if (/["\n\r]/.test(text)) throw new CliError("bad-name", `${JSON.stringify(text)} cannot be used in pg_hba.conf`);
   return text === "all" || text === "samenet" ? text : `"${text}"`;
 }
 
-/** pg_replica.state_dir, absolute. */
+/** Returns the absolute path of the state directory. */
 export function stateDirectory(flags: NodeFlags): string {
   const named = flags.set["pg_replica.state_dir"] ?? "";
   if (named === "") return `${flags.pgdata}/pg_replica`;

@@ -1,21 +1,25 @@
-/** How fast a copy may go: `--max-rate` and `pg_replica.rebuild_max_rate`. */
+/** Parses transfer rates: `--max-rate` and `pg_replica.rebuild_max_rate`. */
+import { parseBytes } from "../../control/quantity.js";
 import { CliError } from "../errors.js";
 
-export const rateAdvice = "0 (no limit) or 32kB to 1GB a second, as in 50MB";
+export const rateAdvice = "0 (no limit) or a rate from 32kB to 1GB per second, such as 50MB";
 
-const kilobytes: Readonly<Record<string, number>> = { B: 1 / 1024, kB: 1, MB: 1024, GB: 1024 * 1024 };
-
-/** Kilobytes a second, as pg_basebackup takes them; null when it is none. Units and the unit left away as PostgreSQL reads them. */
+/** Returns kilobytes per second, or null if the text is not a rate in pg_basebackup's range. */
 export function parseRate(text: string): number | null {
-  const match = /^\s*(\d{1,12}(?:\.\d{1,6})?)\s*(B|kB|MB|GB)?\s*$/.exec(text);
-  if (match === null) return null;
-  const rate = Math.round(Number(match[1]) * (kilobytes[match[2] ?? "kB"] ?? 1));
-  return rate === 0 || (rate >= 32 && rate <= 1_048_576) ? rate : null;
+  // "Mb/s" usually means megabits, so it is not accepted.
+  const bytes = parseBytes(text.trim().replace(/(?<!b)\/s$/, ""), "kB");
+  if (bytes === null) return null;
+  const rate = Math.round(bytes / 1024);
+  return bytes === 0 || (rate >= 32 && rate <= 1_048_576) ? rate : null;
 }
 
 /** @throws CliError naming the setting */
 export function configuredRate(text: string): number {
   const rate = text === "" ? 0 : parseRate(text);
   if (rate !== null) return rate;
-  throw new CliError("bad-setting", `pg_replica.rebuild_max_rate is "${text}"`, `Set ${rateAdvice}.`);
+  throw new CliError(
+    "bad-setting",
+    `invalid value for parameter "pg_replica.rebuild_max_rate": "${text}"`,
+    `Use ${rateAdvice}.`,
+  );
 }

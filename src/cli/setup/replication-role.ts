@@ -1,4 +1,4 @@
-/** `init --replication-user`: the role of that name is made, or given what it lacks. */
+/** `init --replication-user`: creates the role, or grants an existing role the privileges that it lacks. */
 
 import { describeError } from "../../control/errors.js";
 import { replicationRoleSql } from "../../postgres/bootstrap/replication-role.js";
@@ -8,14 +8,17 @@ import type { Configured } from "../../postgres/config/settings.js";
 import { majorVersionOf } from "../../postgres/prepare/index.js";
 import { runSingleUserSql } from "../../postgres/server/tools.js";
 import { CliError } from "../errors.js";
-import { needsPassword } from "./init.js";
-import type { NodeFlags } from "./node-options.js";
+import { type NodeFlags, needsPassword } from "./node-options.js";
 
-/** What is to be said before it is done; null: there is no such role. */
-export function describeReplicationRole({ replicationUser: role }: NodeFlags): string | null {
-  return role === undefined
-    ? null
-    : `role ${role}: made if it is not there, with LOGIN, REPLICATION and what pg_rewind needs of its source`;
+/**
+ * Describes the change, or returns null without --replication-user.
+ * @throws CliError if the role's password cannot be found
+ */
+export function planReplicationRole(flags: NodeFlags): string | null {
+  const role = flags.replicationUser;
+  if (role === undefined) return null;
+  passwordOf(flags, role);
+  return `role ${role}: created if missing, with LOGIN, REPLICATION and the privileges that pg_rewind needs`;
 }
 
 /** Creates the role on a stopped server. @throws CliError, ToolError */
@@ -42,8 +45,8 @@ export async function addReplicationRole(flags: NodeFlags, dsns: readonly string
   }
   throw new CliError(
     "no-role",
-    `role ${flags.replicationUser} could not be made: ${problems.join("; ")}`,
-    "Let --advertise-dsn lead to this server as a superuser, or stop the server and run this again.",
+    `could not create role "${flags.replicationUser}": ${problems.join("; ")}`,
+    "Make --advertise-dsn connect to this server as a superuser, or stop the server and try again.",
   );
 }
 
@@ -53,10 +56,10 @@ function statementsFor(flags: NodeFlags): string[] {
   return replicationRoleSql({ name, password: passwordOf(flags, name), major: majorVersionOf(pgdata) ?? 0 });
 }
 
-/** The one by which the other nodes will log in: there is no other place that it could be in. */
+/** Takes the password from the password file, because that is where the other nodes will look for it. */
 function passwordOf(flags: NodeFlags, user: string): string | null {
   if (!needsPassword(flags.auth ?? "scram-sha-256")) return null;
-  // Receivers look for a database of this name in the password file, the others for the one that they use.
+  // WAL receivers look up the database "replication" in the password file; other connections use their real database.
   const found = ["replication", databaseOf(flags.advertiseDsn ?? "")].map((dbname) =>
     findPassword(withParameters(flags.advertiseDsn ?? "", { user, dbname })),
   );
@@ -64,7 +67,7 @@ function passwordOf(flags: NodeFlags, user: string): string | null {
   if (typeof password === "string" && found.every((one) => one === password)) return password;
   throw new CliError(
     "no-password",
-    `the password of role ${user} is not to be found: the other nodes could not log in`,
-    `Put it as *:*:*:${user}:PASSWORD into a file of mode 600, the same on all nodes, and name it in --advertise-dsn: passfile=FILE.`,
+    `could not find a password for role "${user}"`,
+    `Add the line *:*:*:${user}:PASSWORD to a file with mode 0600 on every node, and add passfile=FILE to --advertise-dsn.`,
   );
 }

@@ -7,7 +7,7 @@
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { fsyncDirectory, readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
-import { clearPrimaryConninfo, nodeSettingNames } from "../config/settings.js";
+import { clearPrimaryConninfo, readNodeSettings } from "../config/settings.js";
 import { emptyDirectory, isThere, moveIn, ownEntries } from "../prepare/entries.js";
 import { acquireToolLock, type ToolLock } from "../prepare/lock.js";
 import { stagingPlace } from "../prepare/mounts.js";
@@ -41,7 +41,7 @@ export interface CloneOptions {
   /** When the command's copy is of no use, pg_basebackup makes one. */
   readonly fallback?: boolean;
   /** What the source's `pg_replica.conf` sets, by lower-case name: that file is not taken over. */
-  readonly onLeftSettings?: (names: readonly string[]) => void;
+  readonly onLeftSettings?: (settings: ReadonlyMap<string, string>) => void;
   /** Called after each durable step, by name; tests end the process here. */
   readonly onStep?: (name: string) => void;
 }
@@ -79,7 +79,7 @@ export async function clone(options: CloneOptions): Promise<ControlFileDetails> 
       writeClonePhase(pgdata, "move-in");
       step("phase:move-in");
     }
-    options.onLeftSettings?.(nodeSettingNames(join(stagingPlace(pgdata), "staging")));
+    options.onLeftSettings?.(readNodeSettings(join(stagingPlace(pgdata), "staging")));
     takeOver(pgdata, step);
     return readControlFile(pgdata);
   } finally {

@@ -91,7 +91,7 @@ const shortOptions: Readonly<Record<string, string>> = {
 };
 
 /** The service manager is assumed to repeat the last command line, which overrides the files. */
-function commandLineSettings(commandLine: string): Array<[string, string]> {
+export function commandLineSettings(commandLine: string): Array<[string, string]> {
   const args = /"(.*)"/s.exec(commandLine)?.[1]?.split('" "') ?? [];
   return args.flatMap((argument, index): Array<[string, string]> => {
     if (argument === "-l") return [["ssl", "on"]];

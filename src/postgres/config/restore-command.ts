@@ -4,7 +4,6 @@
  * therefore block promotion.
  */
 
-import { dirname } from "node:path";
 import { describeError } from "../../control/errors.js";
 import type { FileSetting, SettingChanges } from "../access/types.js";
 import { type ServerContext, valueInAutoConf, valueInFiles } from "./configure.js";
@@ -29,7 +28,7 @@ export function leaveArchive(
 ): SettingChanges {
   const command = valueInAutoConf(files, "restore_command") ?? "";
   try {
-    if (command !== "") writeIncludedSettings({ restore_command: command }, dirname(configFile));
+    if (command !== "") writeIncludedSettings({ restore_command: command }, configFile);
   } catch (error) {
     const setting = `restore_command = ${quoteSetting(command)}`;
     log("warning", `could not write pg_replica.conf (${describeError(error)}); add this line to it: ${setting}`);

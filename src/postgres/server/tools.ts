@@ -53,6 +53,8 @@ interface ToolRun extends ToolOptions {
   readonly cwd?: string;
   /** For its standard input. */
   readonly input?: string;
+  /** Receives each line of standard output. */
+  readonly onOutput?: (line: string) => void;
   /** After so long it is killed with everything that it started. */
   readonly limitMs?: number;
 }
@@ -108,7 +110,11 @@ export async function runTool(run: ToolRun): Promise<string[]> {
   // A fork of the tool may outlive it and hold the pipes open, so the tool's exit is what counts, not their end; the
   // short wait after it only lets lines that are already in the pipes arrive.
   const outputs = [child.stdout as Readable, child.stderr as Readable];
-  const ended = Promise.all(outputs.map((output) => readLines(output, take)));
+  const takeOutput = (line: string) => {
+    run.onOutput?.(line);
+    take(line);
+  };
+  const ended = Promise.all(outputs.map((output) => readLines(output, output === child.stdout ? takeOutput : take)));
   const [status, signal] = await new Promise<[number | null, NodeJS.Signals | null]>((resolve, reject) => {
     child.on("error", reject);
     child.on("exit", (code, killedBy) => resolve([code, killedBy]));
