@@ -3,15 +3,17 @@ import { describeError } from "../control/errors.js";
 
 export { describeError, hintOf };
 
-/** What every command ends with. */
+/** The exit statuses of all commands. */
 export const exitCodes = { done: 0, failed: 1, refused: 2 } as const;
 export type ExitCode = (typeof exitCodes)[keyof typeof exitCodes];
 
 export const exitCodesHelp = `
-Exit codes: 0 done; 1 failed or not finished in time, trying again may help;
-            2 refused: wrong usage, or somebody has to change something first.`;
+Exit status:
+  0  success
+  1  failure or timeout; retrying may help
+  2  rejected; correct the usage or the reported problem first`;
 
-/** A command that can not go on: one line what, one line what to do. */
+/** An error for the operator. The message says what happened, and the hint says what to do. */
 export class CliError extends Error {
   override readonly name = "CliError";
   constructor(
@@ -25,14 +27,14 @@ export class CliError extends Error {
   }
 }
 
-/** The two lines for standard error. */
+/** Formats the message and the hint for standard error. */
 export function errorLines(error: unknown): string {
   const [message, hint] = [describeError(error), hintOf(error)];
-  // Some errors have their hint at the end of the message already.
+  // Some errors already include their hint in the message.
   return message.includes(hint) ? `error: ${message}\n` : `error: ${message}\nhint: ${hint}\n`;
 }
 
-/** What a program that ends with this error exits with. */
+/** Returns the exit status for an error. */
 export function exitCodeOf(error: unknown): number {
   const code = error !== null && typeof error === "object" && "exitCode" in error ? error.exitCode : undefined;
   return typeof code === "number" ? code : exitCodes.failed;

@@ -1,4 +1,4 @@
-/** Runs a command line to its exit code. */
+/** Runs a command line and turns its outcome into an exit status. */
 import { type Command, CommanderError } from "commander";
 import { errorLines, exitCodeOf, exitCodes } from "./errors.js";
 
@@ -8,9 +8,9 @@ export const version: string = (globalThis as { PG_REPLICA_VERSION?: string }).P
 /** Whether this is the self-contained program (scripts/standalone.sh): Node.js and the script are one file. */
 export const standalone = (globalThis as { PG_REPLICA_STANDALONE?: boolean }).PG_REPLICA_STANDALONE === true;
 
-/** Program and first arguments that run this command again. */
+/** Returns the executable and the leading arguments that start another pg_replica process. */
 export function ownProgram(): string[] {
-  // Node.js puts what it was called by where a script's path would stand.
+  // In the self-contained program, argv[1] is the command name, not a script.
   return standalone ? [process.execPath] : [process.execPath, ...process.execArgv, process.argv[1] ?? ""];
 }
 
@@ -26,20 +26,22 @@ export async function runProgram(program: Command, argv: readonly string[]): Pro
   }
 }
 
-/** Runs a command line as the program's only work: its exit code is the process's. */
+/** Runs a command line and sets the exit status of the process. */
 export function runToEnd(program: Command, argv: readonly string[]): void {
   const unfinished = () => {
-    process.stderr.write("error: the command came to no end\nhint: This is a fault in pg_replica, please report it.\n");
+    process.stderr.write(
+      "error: the command ended unexpectedly\nhint: This is a bug in pg_replica. Please report it.\n",
+    );
     process.exitCode = exitCodes.failed;
   };
-  // With nothing left to wait for Node.js would say that all went well.
+  // If the event loop empties before the command finishes, Node.js would otherwise exit with status 0.
   process.once("beforeExit", unfinished);
-  // Whoever reads has seen enough (`| head`). There is nobody to tell, and `watch` would go on for ever.
+  // Exit quietly when the reader closes the pipe, as `head` does. Otherwise `watch` would run forever.
   process.stdout.on("error", (error: NodeJS.ErrnoException) => {
-    if (error.code !== "EPIPE") process.stderr.write(`error: the output could not be written: ${error.message}\n`);
+    if (error.code !== "EPIPE") process.stderr.write(`error: could not write to standard output: ${error.message}\n`);
     process.exit(exitCodes.failed);
   });
-  // Only remarks and logs go there: a rejoin and a witness go on without.
+  // A rejoin or a witness must keep running even if its log cannot be written.
   process.stderr.on("error", () => undefined);
   void runProgram(program, argv).then((code) => {
     process.off("beforeExit", unfinished);

@@ -3,17 +3,17 @@ import { formatToken, lsnDifference, tokensEqual } from "../control/index.js";
 import type { Lsn, MemberView, NodeView, ServerState, Token } from "../control/types.js";
 import { isWritablePrimary, ownMember, patroniTags, replicationState } from "./health.js";
 
-/** The same view for those who have proved nothing: the versions of the programs are for attackers to find out. */
+/** Hides software versions from unauthenticated callers. */
 export function withoutVersions(view: NodeView): NodeView {
   return { ...view, version: "", self: { ...view.self, serverVersionNum: null, serverVersion: null } };
 }
 
-/** What one node says about itself. `token` is the fencing token of the promotion that it last saw. */
+/** Describes this node. `token` is the fencing token of the latest promotion that it has seen. */
 export function nodeBody(view: NodeView): Record<string, unknown> {
   const { self } = view;
   const state = replicationState(view);
   return {
-    // Of a standby Patroni tells here that it runs; how it gets its WAL is `replication_state`.
+    // Patroni reports a standby as "running", and its WAL source in `replication_state`.
     state: state === null ? patroniState(self.state) : "running",
     role: patroniRole(self.role),
     ...(view.version === "" ? {} : { server_version: self.serverVersionNum }),
@@ -48,12 +48,12 @@ function xlog(view: NodeView): Record<string, unknown> {
   };
 }
 
-/** Nobody is known to hold the lease. */
+/** True if no node is known to hold the lease. */
 export function isUnlocked(view: NodeView): boolean {
   return view.primary === null || view.phase === "recruit" || !view.quorum;
 }
 
-/** `nowMs`: the wall clock, which turns ages into times. */
+/** @param nowMs the wall-clock time, used to convert ages to timestamps */
 export function clusterBody(view: NodeView, nowMs: number = Date.now()): Record<string, unknown> {
   return {
     members: view.members.map((member) => clusterMember(member, view, nowMs)),
@@ -79,7 +79,7 @@ function clusterMember(member: MemberView, view: NodeView, nowMs: number): Recor
     port: member.port,
     ...(member.timeline === null ? {} : { timeline: member.timeline }),
     ...(seen ? { lsn: member.lsn } : {}),
-    // Patroni writes "unknown" for a member whose position nobody has heard of.
+    // Patroni writes "unknown" for a member that has not reported its position.
     ...(leader ? {} : { lag: member.lagBytes ?? "unknown" }),
     ...(leader || member.role === "witness" ? {} : positions(member)),
     ...(member.pendingRestart ? { pending_restart: true } : {}),
@@ -107,8 +107,8 @@ function memberRole(member: MemberView): string {
 }
 
 /**
- * Rows [timeline, LSN, reason, time, new leader], as Patroni reads them out of PostgreSQL's history files: the timeline
- * that ended and where. Null of promotions that are too long ago.
+ * Returns Patroni's rows: [ended timeline, switch LSN, reason, time, new leader]. The first two are null for promotions whose
+ * switch point is no longer retained.
  */
 export function historyBody(view: NodeView): ReadonlyArray<readonly unknown[]> {
   const forkOf = (token: Token | null) => view.forks.find((fork) => token !== null && tokensEqual(fork.token, token));
@@ -147,7 +147,7 @@ function patroniRole(role: NodeView["self"]["role"]): string {
   }
 }
 
-/** Patroni's words for the states that it knows too. */
+/** Translates a state to Patroni's name for it, if there is one. */
 function patroniState(state: ServerState): string {
   switch (state) {
     case "in recovery":
@@ -162,7 +162,7 @@ function patroniState(state: ServerState): string {
   }
 }
 
-/** A WAL position as the number of bytes since the beginning, as Patroni gives it. */
+/** Converts an LSN to a byte offset, as Patroni reports it. */
 export function toBytes(lsn: Lsn | null | undefined): number | null {
   return lsn === null || lsn === undefined ? null : lsnDifference(lsn, "0/0");
 }

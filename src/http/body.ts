@@ -1,12 +1,27 @@
-/** The body of a request that changes something: one small JSON object. */
+/** Reads and validates the JSON body of a request. */
 import * as v from "valibot";
+import { decodeText } from "../control/text.js";
 import { BodyError } from "./errors.js";
 
 const maxBodyBytes = 8 * 1024;
 const bodyTimeoutMs = 5_000;
 
+/** A Boolean that defaults to false. Templates often produce "true" or "yes", which Patroni accepts. */
+export const flagField = v.pipe(
+  v.nullish(v.union([v.boolean(), v.string(), v.number()], "true or false"), false),
+  v.transform((value) => String(value).toLowerCase()),
+  v.regex(/^(?:true|false|on|off|yes|no|1|0|)$/, "true or false"),
+  v.transform((text) => ["true", "on", "yes", "1"].includes(text)),
+);
+
+/** An optional string. As in Patroni, an empty one counts as absent. */
+export const textField = v.pipe(
+  v.nullish(v.string(), ""),
+  v.transform((text) => text.trim() || undefined),
+);
+
 /**
- * No body is an empty object.
+ * An empty body counts as an empty object. A custom message in the schema must complete "field x must be ...".
  * @throws BodyError
  */
 export async function readBody<T extends v.GenericSchema>(request: Request, schema: T): Promise<v.InferOutput<T>> {
@@ -15,13 +30,53 @@ export async function readBody<T extends v.GenericSchema>(request: Request, sche
   try {
     parsed = text.trim() === "" ? {} : JSON.parse(text);
   } catch {
-    throw new BodyError(400, "the body is not JSON");
+    throw new BodyError(400, `the request body is not valid JSON${syntaxAdvice(text)}`);
   }
-  const result = v.safeParse(schema, parsed);
+  if (parsed === null || typeof parsed !== "object" || Array.isArray(parsed)) {
+    throw new BodyError(400, "the request body must be a JSON object");
+  }
+  const result = v.safeParse(schema, parsed, { message: expectation });
   if (result.success) return result.output;
-  const [issue] = result.issues;
-  const where = issue === undefined ? "" : (v.getDotPath(issue) ?? "");
-  throw new BodyError(400, `the body does not fit: ${where === "" ? "" : `${where}: `}${issue?.message ?? ""}`);
+  // A misspelled field is also reported as a missing one, which would hide the cause.
+  throw new BodyError(400, describeIssue(result.issues.find(isUnknownField) ?? result.issues[0], schema));
+}
+
+function syntaxAdvice(text: string): string {
+  if (/^\w+=/.test(text)) return "; form data is not accepted";
+  if (/^\s*'?\{\s*['\w\u201c]/.test(text))
+    return "; put names and strings in double quotes, and check the shell's quoting";
+  return /,\s*[}\]]\s*$/.test(text) ? "; remove the trailing comma" : "";
+}
+
+type Issue = v.BaseIssue<unknown>;
+
+const typeNames: Readonly<Record<string, string>> = {
+  string: "a string",
+  number: "a number",
+  boolean: "true or false",
+  Object: "an object",
+  Array: "an array",
+};
+
+function expectation({ kind, expected }: Issue): string {
+  if (kind !== "schema" || expected === null) return "";
+  const alternatives = expected.replace(/^\(|\)$/g, "").split(" | ");
+  return alternatives.map((name) => typeNames[name] ?? name).join(" or ");
+}
+
+function isUnknownField({ expected }: Issue): boolean {
+  return expected === "never";
+}
+
+/** Never repeats a value, because it could be a secret. */
+function describeIssue(issue: Issue, schema: v.GenericSchema): string {
+  const field = `field "${(v.getDotPath(issue) ?? "").slice(0, 80)}"`;
+  if (isUnknownField(issue)) {
+    if (!("entries" in schema) || issue.path?.length !== 1) return `unrecognized ${field}`;
+    return `unrecognized ${field}; this request takes ${Object.keys(schema.entries ?? {}).join(", ") || "no fields"}`;
+  }
+  if (issue.input === undefined) return `${field} is required`;
+  return issue.message === "" ? `invalid value for ${field}` : `${field} must be ${issue.message}`;
 }
 
 async function readText(request: Request): Promise<string> {
@@ -33,14 +88,14 @@ async function readText(request: Request): Promise<string> {
   let timer: NodeJS.Timeout | undefined;
   const late = new Promise<never>((_, reject) => {
     timer = setTimeout(
-      () => reject(new BodyError(408, `the body did not come within ${bodyTimeoutMs} ms`)),
+      () => reject(new BodyError(408, `the request body did not arrive within ${bodyTimeoutMs} ms`)),
       bodyTimeoutMs,
     );
   });
   try {
     for (;;) {
       const { done, value } = await Promise.race([reader.read(), late]);
-      if (done) return Buffer.concat(chunks).toString("utf8");
+      if (done) return decode(Buffer.concat(chunks));
       size += value.byteLength;
       if (size > maxBodyBytes) throw tooLarge();
       chunks.push(value);
@@ -51,6 +106,12 @@ async function readText(request: Request): Promise<string> {
   }
 }
 
+function decode(bytes: Uint8Array): string {
+  const text = decodeText(bytes);
+  if (text === null) throw new BodyError(400, "the request body is not valid UTF-8");
+  return text;
+}
+
 function tooLarge(): BodyError {
-  return new BodyError(413, `a body is at most ${maxBodyBytes} bytes`);
+  return new BodyError(413, `the request body exceeds ${maxBodyBytes} bytes`);
 }

@@ -1,7 +1,7 @@
 /** What is asked of this node alone: Patroni's POST /restart, /reload and /reinitialize. */
 import * as v from "valibot";
 import type { NodeView } from "../control/types.js";
-import { readBody } from "./body.js";
+import { flagField, readBody } from "./body.js";
 import { json, text } from "./responses.js";
 
 export interface NodeWrite {
@@ -16,7 +16,8 @@ const restartSchema = v.strictObject({
   schedule: v.nullish(v.string()),
 });
 const emptySchema = v.strictObject({});
-const reinitializeSchema = v.strictObject({ force: v.optional(v.boolean(), false) });
+/** Patroni's options are accepted but have no effect: the copy always comes from the primary. */
+const reinitializeSchema = v.strictObject({ force: flagField, from_leader: flagField, "from-leader": flagField });
 
 /** 202: the agent that answers here ends with its server. */
 export async function restart(request: Request, { view, command }: NodeWrite): Promise<Response> {

@@ -1,50 +1,34 @@
 /** Query parameters of the health checks, with Patroni's names. */
+import { parseBytes } from "../control/quantity.js";
 import { QueryError } from "./errors.js";
 
 export interface HealthQuery {
-  /** Most bytes of WAL that a replica may be behind; null: no limit. */
+  /** The maximum lag of a replica, or null for no limit. */
   readonly lagBytes: number | null;
-  /** Only a replica in this state passes; null: any. */
+  /** The state that a replica must be in, or null for any. */
   readonly replicationState: "streaming" | "in archive recovery" | null;
-  /** Readiness: which position counts for the lag; null: apply. */
+  /** The position from which /readiness measures lag. Null means "apply". */
   readonly mode: "apply" | "write" | null;
   /** Tags that must have these values. */
   readonly tags: ReadonlyArray<{ readonly name: string; readonly value: string }>;
 }
 
-const units: Readonly<Record<string, number>> = {
-  "": 1,
-  b: 1,
-  kb: 1024,
-  mb: 1024 ** 2,
-  gb: 1024 ** 3,
-  tb: 1024 ** 4,
-};
-
-/**
- * Reads a size as PostgreSQL writes it: "16777216", "10MB", "1.5 GB".
- * @returns bytes, rounded down
- * @throws QueryError
- */
-function parseSize(parameter: string, text: string): number {
-  const match = /^\s*(\d{1,15}(?:\.\d{1,6})?)\s*([a-z]*)\s*$/i.exec(text);
-  const unit = match === null ? undefined : units[(match[2] ?? "").toLowerCase()];
-  const bytes = Math.floor(Number(match?.[1]) * (unit ?? Number.NaN));
-  if (!Number.isSafeInteger(bytes)) {
-    throw new QueryError(
-      parameter,
-      `${parameter}=${excerpt(text)} is not a size; write bytes, or a number with B, kB, MB, GB or TB, as in ${parameter}=10MB`,
-    );
-  }
-  return bytes;
+function parseSize(name: string, text: string): number {
+  const bytes = parseBytes(text, "B");
+  if (bytes !== null && Number.isSafeInteger(bytes)) return bytes;
+  throw invalidValue(name, text, "a number of bytes or a size such as 10MB");
 }
 
-/** @throws QueryError for a parameter that is not known, stands there twice or has a bad value. */
+function invalidValue(name: string, value: string, expected: string): QueryError {
+  return new QueryError(name, `invalid value for parameter "${name}": "${excerpt(value)}"; expected ${expected}`);
+}
+
+/** @throws QueryError for an unknown, repeated or invalid parameter */
 export function parseHealthQuery(parameters: URLSearchParams): HealthQuery {
   const seen = new Set<string>();
   let query: HealthQuery = { lagBytes: null, replicationState: null, mode: null, tags: [] };
   for (const [name, value] of parameters) {
-    if (seen.has(name)) throw new QueryError(excerpt(name), `the parameter ${excerpt(name)} stands there twice`);
+    if (seen.has(name)) throw new QueryError(excerpt(name), `parameter "${excerpt(name)}" is specified twice`);
     seen.add(name);
     query = { ...query, ...parseParameter(name, value, query.tags) };
   }
@@ -53,18 +37,19 @@ export function parseHealthQuery(parameters: URLSearchParams): HealthQuery {
 
 function parseParameter(name: string, value: string, tags: HealthQuery["tags"]): Partial<HealthQuery> {
   if (name === "lag") return { lagBytes: parseSize(name, value) };
+  const keyword = value.trim().toLowerCase();
   if (name === "replication_state") {
-    if (value === "streaming" || value === "in archive recovery") return { replicationState: value };
-    throw new QueryError(name, `replication_state=${excerpt(value)} is not one of: streaming, in archive recovery`);
+    if (keyword === "streaming" || keyword === "in archive recovery") return { replicationState: keyword };
+    throw invalidValue(name, value, '"streaming" or "in archive recovery"');
   }
   if (name === "mode") {
-    if (value === "apply" || value === "write") return { mode: value };
-    throw new QueryError(name, `mode=${excerpt(value)} is not one of: apply, write`);
+    if (keyword === "apply" || keyword === "write") return { mode: keyword };
+    throw invalidValue(name, value, '"apply" or "write"');
   }
   if (/^tag_[A-Za-z0-9_]{1,63}$/.test(name)) return { tags: [...tags, { name: name.slice(4), value }] };
   throw new QueryError(
     excerpt(name),
-    `the parameter ${excerpt(name)} is not known; a health check takes lag, replication_state, mode and tag_NAME`,
+    `unrecognized parameter "${excerpt(name)}"; a health check takes lag, replication_state, mode and tag_NAME`,
   );
 }
 

@@ -1,6 +1,6 @@
 /**
- * The requests that change the cluster, with Patroni's paths, bodies and codes. Successful answers are a line of text, as
- * its tools print it; refusals are JSON. Every one needs the token (auth.ts).
+ * The requests that change the cluster, with Patroni's paths, bodies and status codes. A success is a line of text, which
+ * Patroni's tools print, and an error is JSON. Every request must be authenticated (auth.ts).
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import * as v from "valibot";
@@ -8,7 +8,7 @@ import { cancellation, hasNewPrimary } from "../control/progress.js";
 import type { NodeView } from "../control/types.js";
 import { authorize, type Caller, type Denial, type TokenSource } from "./auth.js";
 import { configBody } from "./bodies.js";
-import { readBody } from "./body.js";
+import { flagField, readBody, textField } from "./body.js";
 import { BodyError } from "./errors.js";
 import { reinitialize, reload, restart } from "./node-writes.js";
 import { json, text } from "./responses.js";
@@ -27,21 +27,25 @@ const pollMs = 50;
 
 type Handler = (request: Request, options: WriteOptions) => Promise<Response>;
 
-const name = v.pipe(v.string(), v.minLength(1), v.maxLength(63));
-const optionalName = v.nullish(name);
+const nameField = v.pipe(
+  textField,
+  v.check((name = "") => name.length <= 63, "at most 63 characters long"),
+);
 const switchoverSchema = v.strictObject({
-  leader: optionalName,
-  candidate: optionalName,
-  scheduled_at: v.nullish(v.string()),
+  leader: nameField,
+  candidate: nameField,
+  /** Patroni's older name for `candidate`. */
+  member: nameField,
+  scheduled_at: textField,
 });
 const failoverSchema = v.strictObject({
   ...switchoverSchema.entries,
-  allow_data_loss: v.optional(v.boolean(), false),
+  allow_data_loss: flagField,
 });
 const emptySchema = v.strictObject({});
 const configSchema = v.strictObject({ pause: v.nullable(v.boolean()) });
 
-/** "METHOD path". */
+/** Keyed by "METHOD path". */
 const handlers: Readonly<Record<string, Handler>> = {
   "POST /switchover": switchover,
   "DELETE /switchover": commanding("unschedule"),
@@ -51,10 +55,10 @@ const handlers: Readonly<Record<string, Handler>> = {
   "POST /reinitialize": reinitialize,
   "POST /pause": commanding("pause"),
   "POST /resume": commanding("resume"),
-  // The page asks whether its token fits before it offers anything.
+  // The status page verifies its token before it enables any action.
   "POST /ui/token": async (request) => {
     await readBody(request, emptySchema);
-    return text(200, "the token fits");
+    return text(200, "the token is valid");
   },
   // What patronictl pause and resume send.
   "PATCH /config": async (request, options) => {
@@ -64,7 +68,7 @@ const handlers: Readonly<Record<string, Handler>> = {
   },
 };
 
-/** Methods by path, for answers to the wrong one. */
+/** The allowed methods of each path, for 405 responses. */
 export const writeMethods: ReadonlyMap<string, string> = Object.keys(handlers).reduce((methods, key) => {
   const [method = "", path = ""] = key.split(" ");
   const others = methods.get(path);
@@ -107,40 +111,32 @@ export function denied(denial: Denial | null): Response {
     message: "this endpoint only answers reads",
     hint: "",
   };
-  // Not Basic: a browser would ask for it in a window of its own and send it along unasked ever after.
+  // A Basic challenge would make browsers prompt for the token and then send it with every request.
   return json(status, body, status === 401 ? { "WWW-Authenticate": 'Bearer realm="pg_replica"' } : {});
 }
 
-/** A page of another site has no business here, whatever it carries. */
+/** Rejects cross-origin requests, even with valid credentials. */
 function foreignOrigin(request: Request): Denial | null {
   const origin = request.headers.get("origin");
   if (origin === null || origin.replace(/^https?:\/\//, "") === request.headers.get("host")) return null;
   return {
     status: 403,
     error: "foreign-origin",
-    message: "a request that changes the cluster is not taken from a page of another site",
-    hint: "Use this node's own page, or a program.",
+    message: "cross-origin requests cannot change the cluster",
+    hint: "Use this node's own status page, or a client other than a browser.",
   };
 }
 
 async function switchover(request: Request, options: WriteOptions): Promise<Response> {
-  const { scheduled_at: at, ...wish } = await readBody(request, switchoverSchema);
-  const { leader } = wish;
-  if (leader === undefined || leader === null) {
-    return badBody('a switchover names the primary that hands over: {"leader": "a"}');
-  }
-  if (leader === wish.candidate) return badBody(`${leader} is named as the old and as the new primary`);
-  return at === undefined || at === null
-    ? handOver("switchover", wish, options)
-    : schedule({ ...wish, leader }, at, options);
-}
-
-async function schedule(wish: Wish, at: string, options: WriteOptions): Promise<Response> {
-  await options.command("schedule", { target: wish.candidate, from: wish.leader, at });
+  const body = await readBody(request, switchoverSchema);
+  const { leader, candidate } = nodesOf(body);
+  if (leader === undefined) throw new BodyError(400, 'field "leader" is required; set it to the current primary');
+  if (body.scheduled_at === undefined) return handOver("switchover", { leader, candidate }, options);
+  await options.command("schedule", { target: candidate, from: leader, at: body.scheduled_at });
   return text(202, "Switchover scheduled");
 }
 
-/** A command that takes nothing. */
+/** Returns the handler of a command without arguments. */
 function commanding(command: string): Handler {
   return async (request, options) => {
     await readBody(request, emptySchema);
@@ -150,32 +146,39 @@ function commanding(command: string): Handler {
 
 async function failover(request: Request, options: WriteOptions): Promise<Response> {
   const body = await readBody(request, failoverSchema);
-  if (body.candidate === undefined || body.candidate === null) {
-    return badBody('a failover names the node that takes over: {"candidate": "b"}');
-  }
-  const { scheduled_at: at, ...wish } = body;
-  if (at !== undefined && at !== null) return badBody("a failover can not be scheduled for later");
-  if (wish.leader === wish.candidate) return badBody(`${wish.candidate} is named as the old and as the new primary`);
-  return handOver("failover", wish, options);
+  const { leader, candidate } = nodesOf(body);
+  if (candidate === undefined) throw new BodyError(400, 'field "candidate" is required; set it to the node to promote');
+  if (body.scheduled_at !== undefined) throw new BodyError(400, "a failover cannot be scheduled; use /switchover");
+  return handOver("failover", { leader, candidate, allow_data_loss: body.allow_data_loss }, options);
 }
 
-interface Wish {
-  readonly leader?: string | null | undefined;
-  readonly candidate?: string | null | undefined;
+interface RoleChange {
+  readonly leader: string | undefined;
+  readonly candidate: string | undefined;
   readonly allow_data_loss?: boolean;
 }
 
-async function handOver(kind: "switchover" | "failover", wish: Wish, options: WriteOptions): Promise<Response> {
+function nodesOf({ leader, member, candidate = member }: v.InferOutput<typeof switchoverSchema>): RoleChange {
+  if (member !== undefined && member !== candidate) {
+    throw new BodyError(400, 'fields "candidate" and "member" name different nodes');
+  }
+  if (leader !== undefined && leader === candidate) {
+    throw new BodyError(400, `node "${leader}" cannot be both the leader and the candidate`);
+  }
+  return { leader, candidate };
+}
+
+async function handOver(kind: "switchover" | "failover", change: RoleChange, options: WriteOptions): Promise<Response> {
   const before = options.view();
   const started = await options.command("failover", {
-    target: wish.candidate,
-    from: wish.leader,
+    target: change.candidate,
+    from: change.leader,
     planned: kind === "switchover",
-    allow_data_loss: wish.allow_data_loss === true,
+    allow_data_loss: change.allow_data_loss === true,
   });
-  // The agent that answers here ends with its server.
-  if (before.self.name === before.primary) return text(202, `${String(started)}; ask another node how it went`);
-  return result(kind, wish.candidate ?? null, before, options);
+  // This agent exits with its server, so it cannot wait for the result.
+  if (before.self.name === before.primary) return text(202, `${String(started)}; ask another node for the result`);
+  return result(kind, change.candidate ?? null, before, options);
 }
 
 async function result(
@@ -187,7 +190,7 @@ async function result(
   for (const untilMs = performance.now() + (resultTimeoutMs ?? defaultResultTimeoutMs); ; await sleep(pollMs)) {
     const now = view();
     const cancelled = cancellation(before, now);
-    if (cancelled !== undefined) return text(503, `the ${kind} was given up: ${cancelled.text}`);
+    if (cancelled !== undefined) return text(503, `the ${kind} was canceled: ${cancelled.text}`);
     if (hasNewPrimary(before, now)) {
       const verb = kind === "switchover" ? "switched" : "failed";
       const instead = candidate !== null && candidate !== now.primary ? ` instead of "${candidate}"` : "";
@@ -196,14 +199,10 @@ async function result(
     if (performance.now() >= untilMs) {
       return text(
         503,
-        `the ${kind} is not over yet: phase ${now.phase}, primary ${now.primary ?? "none"}; see /history`,
+        `the ${kind} has not finished: phase ${now.phase}, primary ${now.primary ?? "none"}; see /history`,
       );
     }
   }
-}
-
-function badBody(message: string): Response {
-  return json(400, { error: "bad-body", message });
 }
 
 interface Refusal {
@@ -216,7 +215,7 @@ function isRefusal(error: unknown): error is Refusal {
   return error instanceof Error && error.name === "CommandError" && "code" in error && "hint" in error;
 }
 
-/** Patroni's 412: what was asked for does not fit the cluster as it is. */
+/** Patroni answers 412 if the cluster's state does not allow the request. */
 const precondition: ReadonlySet<string> = new Set([
   "unknown-node",
   "not-electable",
@@ -236,7 +235,7 @@ const unavailable: ReadonlySet<string> = new Set([
   "lost",
 ]);
 
-/** Patroni answers 503 whatever keeps a node from being restarted or copied again. */
+/** Patroni answers 503 to any failure of these requests. */
 const ofNode: ReadonlySet<string> = new Set(["/restart", "/reload", "/reinitialize"]);
 
 export function statusOf(code: string, path: string): number {

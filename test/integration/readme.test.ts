@@ -118,7 +118,7 @@ test("the first node of three machines is made by the quick start's command", ()
   const here = `P=a=10.0.0.1:7400; ${command.replace("/data/pg", join(directory, "pg"))} --dry-run`;
   const env = { PATH: `${bindir}:${process.env.PATH ?? ""}`, HOME: directory };
   const said = execFileSync("bash", ["-c", here], { ...user, cwd: directory, env, encoding: "utf8" });
-  assert.match(said, /would do: make a database cluster/);
+  assert.match(said, /would do: initialize/);
 });
 
 test("the quick start's ten commands lead from nothing to a killed primary and back", async () => {

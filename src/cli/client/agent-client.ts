@@ -1,5 +1,6 @@
-/** Finds an agent and asks it: the local one through its socket, any other through its peer port. */
+/** Sends commands to an agent: a local one through its Unix socket, or a remote one through its Raft port. */
 
+import { existsSync } from "node:fs";
 import { lstat, readdir, readFile, stat } from "node:fs/promises";
 import { createConnection } from "node:net";
 import { join } from "node:path";
@@ -8,7 +9,7 @@ import { describeError } from "../../control/errors.js";
 import type { NodeView } from "../../control/types.js";
 import { CliError, exitCodes, hintOf } from "../errors.js";
 import { splitHostPort } from "./address.js";
-import { type CredentialFlags, readCredentials } from "./credentials.js";
+import { type CredentialFlags, readCredentials, unreadable } from "./credentials.js";
 
 export interface TargetOptions extends CredentialFlags {
   readonly pgdata?: string | undefined;
@@ -18,15 +19,15 @@ export interface TargetOptions extends CredentialFlags {
 }
 
 export interface AgentClient {
-  /** Who is asked, for people. */
+  /** The socket path or address, for messages. */
   readonly where: string;
-  /** Whether another machine may be asked: then the answer should say who gave it. */
+  /** True with --host, in which case the output should name the node that answered. */
   readonly remote: boolean;
-  /** @throws CliError with the agent's own message, or why it could not be asked. */
+  /** @throws CliError with the agent's error, or the reason why it could not be reached */
   call(command: string, args?: Readonly<Record<string, unknown>>): Promise<unknown>;
 }
 
-/** A change waits for the cluster's agreement, an election included. */
+/** Long enough for a change to be committed, even if an election comes first. */
 const answerTimeoutMs = 30_000;
 const maxAnswerBytes = 32 * 1024 * 1024;
 const defaultSocketDirectory = "/var/run/postgresql";
@@ -39,10 +40,10 @@ const answerSchema = v.variant("ok", [
   }),
 ]);
 
-/** @throws CliError when there is no agent to ask, or no single one. */
+/** @throws CliError unless the options identify exactly one agent */
 export async function findAgent(options: TargetOptions): Promise<AgentClient> {
   if (options.host !== undefined) return remoteAgent(options.host, options);
-  const path = options.socket ?? (await findSocket(options.pgdata));
+  const path = options.socket === undefined ? await findSocket(options.pgdata) : await namedSocket(options.socket);
   return {
     where: path,
     remote: false,
@@ -53,23 +54,29 @@ export async function findAgent(options: TargetOptions): Promise<AgentClient> {
   };
 }
 
+/** Also accepts the socket's directory, as psql does, and the server's own socket. */
+async function namedSocket(path: string): Promise<string> {
+  if ((await stat(path).catch(() => null))?.isDirectory()) return onlySocket(path);
+  return path.replace(/\.s\.PGSQL(\.\d+)$/, ".s.pg_replica$1");
+}
+
 /**
- * Where others may make files (/tmp), anybody can take the socket's name while no agent runs. An agent's own is for its user
- * and root; root, who may ask any, knows by the data directory whose it has to be.
+ * In a shared directory such as /tmp, another user could create the socket while no agent is running. The socket must therefore
+ * belong to root or to the server's user, which for a root caller is the owner of the data directory.
  */
 async function refuseForeign(path: string, pgdata: string | undefined): Promise<void> {
-  // One that is not there, or may not be looked at, is told of by the attempt to connect.
+  // A missing or inaccessible socket is reported by the connection attempt.
   const owner = (await lstat(path).catch(() => null))?.uid;
   const expected = await ownerOfAgents(pgdata);
   if (owner === undefined || owner === 0 || expected === null || owner === expected) return;
   throw new CliError(
     "foreign-socket",
     `${path} belongs to another operating system user (${owner}, not ${expected})`,
-    "Run this as the server's user. If you do, somebody has taken the place of the agent's socket: remove that one.",
+    "Run this as the server's user. If you already are, another user has replaced the agent's socket: remove it.",
   );
 }
 
-/** Null: root has named no data directory. */
+/** Returns null if root did not specify a data directory. */
 async function ownerOfAgents(pgdata: string | undefined): Promise<number | null> {
   const self = process.geteuid?.() ?? 0;
   if (self !== 0) return self;
@@ -81,7 +88,7 @@ async function findSocket(pgdata: string | undefined): Promise<string> {
   return onlySocket(defaultSocketDirectory);
 }
 
-/** postmaster.pid: pid, data directory, start time, port, first socket directory. */
+/** Lines 4 and 5 of postmaster.pid hold the port and the first socket directory. */
 async function socketOfServer(pgdata: string): Promise<string> {
   const file = join(pgdata, "postmaster.pid");
   let text: string;
@@ -90,16 +97,19 @@ async function socketOfServer(pgdata: string): Promise<string> {
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === "ENOENT") {
       await requireDirectory(pgdata);
-      const standIn = await voteOnlySocket(join(pgdata, "pg_replica"));
-      if (standIn !== null) return standIn;
+      const voteOnly = await voteOnlySocket(join(pgdata, "pg_replica"));
+      if (voteOnly !== null) return voteOnly;
+      const isDataDirectory = ["PG_VERSION", "pg_replica"].some((name) => existsSync(join(pgdata, name)));
       throw new CliError(
         "not-running",
-        `no PostgreSQL server runs in ${pgdata}`,
-        "Start it, or ask another node with --host HOST:RAFTPORT.",
+        `no PostgreSQL server is running in ${pgdata}`,
+        isDataDirectory
+          ? "Start it, or ask another node with --host HOST:RAFTPORT."
+          : "This is not a data directory. Check -D and PGDATA.",
         exitCodes.failed,
       );
     }
-    throw new CliError("unreadable", describeError(error), "Run this as the server's user.", exitCodes.refused);
+    return unreadable(error, file, "-D, and run this as the server's user");
   }
   const lines = text.split("\n");
   const port = Number(lines[3]);
@@ -107,15 +117,15 @@ async function socketOfServer(pgdata: string): Promise<string> {
   if (!Number.isInteger(port) || port < 1 || directory === "") {
     throw new CliError(
       "no-socket",
-      `${file} names no port and socket directory (yet)`,
-      "The server may be starting: try again. It needs unix_socket_directories.",
+      `file "${file}" does not contain a port and a socket directory`,
+      "Try again if the server is starting. Otherwise set unix_socket_directories.",
       exitCodes.failed,
     );
   }
   return join(directory, `.s.pg_replica.${port}`);
 }
 
-/** While a server is rewound or copied, or does not start, its agent runs beside `prepare`. Null: none does. */
+/** Returns the socket of the vote-only agent that runs while the server cannot, or null if there is none. */
 async function voteOnlySocket(stateDir: string): Promise<string | null> {
   const { isLocked } = await import("../../storage/index.js");
   if (!(await isLocked(stateDir))) return null;
@@ -130,26 +140,26 @@ async function voteOnlySocket(stateDir: string): Promise<string | null> {
 export async function requireDirectory(pgdata: string): Promise<void> {
   const found = await stat(pgdata).catch((error: NodeJS.ErrnoException) => error);
   if (!(found instanceof Error)) return;
-  const why = found.code === "ENOENT" ? `there is no directory ${pgdata}` : describeError(found);
+  const why = found.code === "ENOENT" ? `directory "${pgdata}" does not exist` : describeError(found);
   throw new CliError("no-pgdata", why, "Check -D and PGDATA.");
 }
 
-/** @throws CliError when there is none, or more than one */
+/** Returns the only agent socket in a directory. @throws CliError if there is none or more than one */
 export async function onlySocket(directory: string): Promise<string> {
   const names = await readdir(directory).catch((error: NodeJS.ErrnoException) => {
     if (error.code === "ENOENT") return [];
     throw error;
   });
   const named = names.filter((name) => /^\.s\.pg_replica\.\d+$/.test(name)).map((name) => join(directory, name));
-  // A server that was killed and came back on another port has left its old one.
+  // A server that was killed and restarted on another port leaves its old socket behind.
   const sockets = named.length <= 1 ? named : await listening(named);
   const [first] = sockets;
   if (first !== undefined && sockets.length === 1) return first;
-  const found = sockets.length === 0 ? "there is no agent's socket" : `there are ${sockets.length} agents' sockets`;
+  const found = sockets.length === 0 ? "found no agent socket" : `found ${sockets.length} agent sockets`;
   throw new CliError(
     "no-agent",
     `${found} in ${directory}`,
-    "Say which node is meant: -D PGDATA, --socket PATH or --host HOST:RAFTPORT.",
+    "Specify the node with -D PGDATA, --socket PATH or --host HOST:RAFTPORT.",
   );
 }
 
@@ -161,14 +171,14 @@ async function listening(paths: readonly string[]): Promise<string[]> {
           socket.destroy();
           resolve([path]);
         });
-        // One that this user may not use has an agent all the same.
+        // A socket that this user cannot access may still have an agent.
         socket.on("error", ({ code }: NodeJS.ErrnoException) => resolve(code === "ECONNREFUSED" ? [] : [path]));
       }),
   );
   return (await Promise.all(tried)).flat();
 }
 
-/** One JSON line there, one back. */
+/** Sends one line of JSON and returns the one-line response. */
 export function askSocket(path: string, line: string, timeoutMs = answerTimeoutMs): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = createConnection(path);
@@ -179,49 +189,54 @@ export function askSocket(path: string, line: string, timeoutMs = answerTimeoutM
     };
     socket.setEncoding("utf8");
     socket.setTimeout(timeoutMs, () =>
-      fail("no-answer", `the agent at ${path} gave no answer for ${timeoutMs} ms`, "See the server's log."),
+      fail("no-answer", `the agent at ${path} did not respond within ${timeoutMs} ms`, "See the server's log."),
     );
     socket.on("error", (error: NodeJS.ErrnoException) => fail("no-agent", ...connectProblem(error, path)));
     socket.on("connect", () => socket.write(`${line}\n`));
     socket.on("data", (part: string) => {
       text += part;
-      if (text.length > maxAnswerBytes) fail("too-large", `the answer from ${path} is too large`, "");
+      if (text.length > maxAnswerBytes) fail("too-large", `the response from ${path} is too large`, "");
     });
     socket.on("end", () => {
       socket.destroy();
       const [answer = ""] = text.split("\n");
       if (answer !== "") resolve(answer);
-      else fail("no-answer", `the agent at ${path} hung up without an answer`, "See the server's log.");
+      else fail("no-answer", `the agent at ${path} closed the connection without responding`, "See the server's log.");
     });
   });
 }
 
 function connectProblem(error: NodeJS.ErrnoException, path: string): [string, string] {
-  if (error.code === "EACCES") return [`${path} may not be used by this user`, "Run this as the server's user."];
+  if (error.code === "EACCES") return [`permission denied for socket ${path}`, "Run this as the server's user."];
   if (error.code === "ENOENT" || error.code === "ECONNREFUSED") {
     return [
-      `no agent answers at ${path}`,
-      "Is the server running with shared_preload_libraries = 'pg_replica'? Its log says why the agent does not run.",
+      `no agent is listening at ${path}`,
+      "Is the server running with shared_preload_libraries = 'pg_replica'? If so, see its log.",
     ];
   }
-  return [`${path}: ${error.message}`, "See the server's log."];
+  return [`could not communicate with the agent at ${path}: ${error.message}`, "See the server's log."];
 }
 
 function unwrap(line: string, where: string): unknown {
   let parsed: unknown;
   try {
     parsed = JSON.parse(line);
-  } catch (error) {
-    throw misunderstood(where, describeError(error));
+  } catch {
+    throw misunderstood(where, "it is not JSON");
   }
   const answer = v.safeParse(answerSchema, parsed);
-  if (!answer.success) throw misunderstood(where, v.summarize(answer.issues).replaceAll("\n", " "));
+  if (!answer.success) throw misunderstood(where, describeMismatch(answer.issues));
   if (answer.output.ok) return answer.output.result;
   const { code, message, hint } = answer.output.error;
   throw new CliError(code, message, hint, refusalExitCode(code));
 }
 
-/** What may be different in a moment, and what may not. */
+export function describeMismatch([issue]: readonly v.BaseIssue<unknown>[]): string {
+  const path = issue === undefined ? null : v.getDotPath(issue);
+  return path === null ? "it has an unexpected structure" : `field "${path}" is missing or invalid`;
+}
+
+/** Returns 1 for temporary conditions and 2 for those that need an operator. */
 export function refusalExitCode(code: string): 1 | 2 {
   return ["starting", "in-progress", "no-leader", "lost", "timeout", "no-primary", "internal"].includes(code) ? 1 : 2;
 }
@@ -229,8 +244,8 @@ export function refusalExitCode(code: string): 1 | 2 {
 export function misunderstood(where: string, why: string): CliError {
   return new CliError(
     "not-understood",
-    `the answer from ${where} is not understood: ${why}`,
-    "Are the command and the agent of different versions?",
+    `invalid response from ${where}: ${why}`,
+    "Check that the command and the agent have the same version.",
     exitCodes.failed,
   );
 }
@@ -257,9 +272,9 @@ async function remoteAgent(address: string, options: TargetOptions): Promise<Age
 
 function hintFor(error: unknown): string {
   if (/secret/.test(describeError(error))) {
-    return "Name the cluster's secret with --secret-file, and --tls-cert-file, --tls-key-file and --tls-ca-file if it has TLS.";
+    return "Specify the cluster secret with --secret-file. For TLS, add --tls-cert-file, --tls-key-file and --tls-ca-file.";
   }
-  return hintOf(error) || "pg_replica list -D PGDATA on that machine tells more.";
+  return hintOf(error) || "Run pg_replica list -D PGDATA on that host for details.";
 }
 
 const viewSchema = v.looseObject({
@@ -277,6 +292,6 @@ export async function readView(agent: AgentClient): Promise<NodeView> {
 /** @throws CliError */
 export function parseView(agent: AgentClient, result: unknown): NodeView {
   const checked = v.safeParse(viewSchema, result);
-  if (!checked.success) throw misunderstood(agent.where, v.summarize(checked.issues).replaceAll("\n", " "));
+  if (!checked.success) throw misunderstood(agent.where, describeMismatch(checked.issues));
   return result as NodeView;
 }

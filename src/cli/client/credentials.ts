@@ -40,7 +40,7 @@ async function readSecret(file: string | undefined): Promise<Uint8Array | null> 
  */
 export async function checkPasswordFile(file: string | undefined): Promise<void> {
   if (isAbsent(file)) return;
-  const found = await stat(file).catch((error: unknown) => unreadable(error, "--pwfile"));
+  const found = await stat(file).catch((error: unknown) => unreadable(error, file, "--pwfile"));
   // A pipe can be read only once.
   if (found.isFIFO() || found.isCharacterDevice()) return;
   const problem = passwordFileProblem(await read(file, "--pwfile"));
@@ -63,8 +63,8 @@ async function readTls({ tlsCertFile, tlsKeyFile, tlsCaFile }: CredentialFlags):
   if (isAbsent(tlsCertFile) || isAbsent(tlsKeyFile) || isAbsent(tlsCaFile)) {
     throw new CliError(
       "incomplete-tls",
-      "--tls-cert-file, --tls-key-file and --tls-ca-file belong together",
-      "The nodes of a cluster with TLS ask for a certificate too: name all three.",
+      "--tls-cert-file, --tls-key-file and --tls-ca-file must be specified together",
+      "With TLS, both sides of a connection present a certificate.",
     );
   }
   return {
@@ -79,22 +79,30 @@ function isAbsent(file: string | undefined): file is undefined {
 }
 
 async function readPrivate(file: string, option: string): Promise<Buffer> {
-  const found = await stat(file).catch((error: unknown) => unreadable(error, option));
+  const found = await stat(file).catch((error: unknown) => unreadable(error, file, option));
   if ((found.mode & 0o007) !== 0) {
-    throw new CliError("open-file", `${file} can be read or written by everybody`, `Run: chmod 600 ${file}`);
+    throw new CliError(
+      "open-file",
+      `file "${file}" (${option}) is accessible to other users`,
+      `Run: chmod 600 ${file}`,
+    );
   }
   return read(file, option);
 }
 
 function read(file: string, option: string): Promise<Buffer> {
-  return readFile(file).catch((error: unknown) => unreadable(error, option));
+  return readFile(file).catch((error: unknown) => unreadable(error, file, option));
 }
 
-function unreadable(error: unknown, option: string): never {
-  throw new CliError("unreadable", describeError(error), `Check ${option}.`, exitCodes.refused, { cause: error });
+/** Reports a failure to read a file, without Node.js's error code and system call. */
+export function unreadable(error: unknown, file: string, option: string): never {
+  const cause = describeError(error).replace(/^E[A-Z]+: ([^,]*),.*/s, "$1");
+  throw new CliError("unreadable", `could not read file "${file}": ${cause}`, `Check ${option}.`, exitCodes.refused, {
+    cause: error,
+  });
 }
 
-/** A file that an option names is not there (yet). */
+/** Whether the error is about a credential file that does not exist. */
 export function isMissingFile(error: unknown): boolean {
   return error instanceof CliError && error.code === "unreadable" && isMissing(error.cause);
 }

@@ -1,12 +1,12 @@
-/** Waiting for something that can say what it lacks. */
+/** Polls a condition until it holds or a deadline passes. */
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { describeError } from "../../control/errors.js";
 
-/** Gives false or, better, a sentence that says what is missing; an error counts as such. */
+/** Returns true if the condition holds. Otherwise returns false, or returns or throws the reason. */
 export type Predicate = () => boolean | string | Promise<boolean | string>;
 
-/** @returns null when `predicate` has given true; otherwise what was missing last, "" when it did not say */
+/** @returns null if the condition held in time, otherwise the last reason ("" if there was none) */
 export async function missingAfter(deadlineMs: number, pollMs: number, predicate: Predicate): Promise<string | null> {
   const untilMs = performance.now() + deadlineMs;
   for (;;) {

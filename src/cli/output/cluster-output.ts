@@ -1,4 +1,4 @@
-/** The cluster as `list`, `topology`, `history` and `uri` show it. Pure. */
+/** Formats the output of `list`, `topology`, `history` and `uri`. */
 import type { Colors } from "picocolors/types.js";
 import { historyRow } from "../../agent/api/history-row.js";
 import { describeOutlook, failoverOutlook } from "../../control/outlook.js";
@@ -11,11 +11,11 @@ import { type Cell, type Format, formatBytes, formatted, prettyTable, printable,
 export interface ShowOptions {
   readonly format: Format;
   readonly colors: Colors;
-  /** Standbys below their primary, as in patronictl topology. */
+  /** Indents the standbys below their primary, as in patronictl topology. */
   readonly topology?: boolean;
 }
 
-/** The primary first, then by name. */
+/** Sorts the primary first, then by name. */
 function sorted(view: NodeView): MemberView[] {
   const rank = (member: MemberView) => (member.role === "primary" ? 0 : 1);
   return [...view.members].sort((a, b) => rank(a) - rank(b) || (a.name < b.name ? -1 : 1));
@@ -118,7 +118,7 @@ function stateText({ state, rejoinPercent }: MemberView): string {
   return rejoinPercent === undefined ? state : `${state}, ${rejoinPercent} %`;
 }
 
-/** The primary's written position stands where the others' received ones do. */
+/** The primary's write position is shown in the Receive LSN column. */
 function positions(member: MemberView): Record<string, Cell> {
   const { role, lsn, receiveLsn, lagBytes, receiveLagBytes } = member;
   if (role === "witness") return { receiveLsn: "", receiveLag: "", replayLsn: "", replayLag: "" };
@@ -135,7 +135,7 @@ function lagText(bytes: number | null): string {
   return bytes === null ? "unknown" : formatBytes(bytes);
 }
 
-/** `*` of an agent that does not say which settings wait. */
+/** Returns "*" if the agent does not report which settings are pending. */
 function pendingText(member: MemberView): string {
   if (!member.pendingRestart) return "";
   return member.pendingSettings.length === 0 ? "*" : member.pendingSettings.join(", ");
@@ -181,10 +181,12 @@ function memberColor(member: MemberView | undefined, colors: Colors): (text: str
 function footer(view: NodeView, colors: Colors): string[] {
   const lines: string[] = [];
   if (view.self.state === "removed") {
-    lines.push(colors.red(` ${printable(view.self.name)} was removed from this cluster: this is what it knew then`));
+    lines.push(colors.red(` ${printable(view.self.name)} was removed from this cluster; this is its last known state`));
   }
   if (!view.quorum) {
-    lines.push(colors.red(` No majority of the members is reached from ${printable(view.self.name)}: this may be old`));
+    lines.push(
+      colors.red(` ${printable(view.self.name)} cannot reach a majority of the members; this list may be out of date`),
+    );
   }
   if (view.phase !== "steady" && view.phase !== "empty") {
     lines.push(colors.yellow(` A failover is in progress (${view.phase})`));
@@ -194,7 +196,7 @@ function footer(view: NodeView, colors: Colors): string[] {
   for (const { name, problem, maintenance } of view.members) {
     if (problem) lines.push(colors.yellow(` ${printable(name)} ${printable(problem)}`));
     if (maintenance === undefined) continue;
-    const text = `${name} is in maintenance since ${isoTime(maintenance.sinceMs)}: pg_replica maintenance off ${name} ends it`;
+    const text = `${name} has been in maintenance since ${isoTime(maintenance.sinceMs)}; end it with "pg_replica maintenance off ${name}"`;
     lines.push(colors.yellow(` ${printable(text)}`));
   }
   if (view.paused) lines.push(colors.red(" Paused: no automatic failover"));
@@ -241,11 +243,11 @@ export interface UriOptions {
   readonly user: string | null;
 }
 
-/** Without one, libpq waits some two minutes for a host that is gone before it tries the next. */
+/** Without a timeout, libpq waits about two minutes for a dead host before it tries the next. */
 const connectTimeoutSeconds = 3;
 
 /**
- * One URL that always leads to the primary: libpq tries the hosts in turn.
+ * Returns a URI that always reaches the primary, because libpq tries the hosts in turn.
  * @throws CliError when the cluster has no data node.
  */
 export function clientUri(view: NodeView, options: UriOptions): string {

@@ -1,28 +1,30 @@
-/** `pg_replica completion`: what a shell needs to complete commands and options, made of the commands themselves. */
+/** `pg_replica completion`: generates shell completion scripts from the command definitions. */
 import type { Command } from "commander";
 import { CliError } from "../errors.js";
+import { takesPath } from "../program/paths.js";
 
 interface Entry {
   readonly name: string;
   readonly description: string;
-  /** Words that its arguments may be. */
+  /** The permitted values of its arguments. */
   readonly choices: readonly string[];
   readonly options: ReadonlyArray<{ readonly flag: string; readonly description: string; readonly takesFile: boolean }>;
 }
 
 const shells = ["bash", "zsh", "fish"] as const;
 
-/** @throws CliError for a shell that is not known */
+/** @throws CliError for an unsupported shell */
 export function completionScript(program: Command, shell: string): string {
-  const known = shells.find((name) => name === shell);
+  // A path is accepted for `pg_replica completion $SHELL`.
+  const known = shells.find((name) => name === shell.split("/").at(-1));
   if (known === undefined) {
-    throw new CliError("bad-shell", `"${shell}" is not a shell that is known`, `Use one of: ${shells.join(", ")}.`);
+    throw new CliError("bad-shell", `unsupported shell "${shell}"`, `Use one of: ${shells.join(", ")}.`);
   }
   const entries = entriesOf(program, "");
   return known === "bash" ? bash(entries) : known === "zsh" ? zsh(entries) : fish(entries);
 }
 
-/** Also commands of commands ("config check"). */
+/** Includes subcommands, such as "config check". */
 function entriesOf(command: Command, prefix: string): Entry[] {
   const help = command.createHelp();
   return help.visibleCommands(command).flatMap((child) => {
@@ -31,7 +33,7 @@ function entriesOf(command: Command, prefix: string): Entry[] {
     const options = help.visibleOptions(child).flatMap((option) => {
       const flag = option.long ?? option.short;
       if (flag === undefined || flag === null) return [];
-      return [{ flag, description: option.description, takesFile: /<(file|directory|path)>/.test(option.flags) }];
+      return [{ flag, description: option.description, takesFile: takesPath(option) }];
     });
     const choices = child.registeredArguments.flatMap(({ argChoices }) => argChoices ?? []);
     return [{ name, description: child.description(), choices, options }, ...entriesOf(child, `${name} `)];
@@ -78,7 +80,7 @@ function fileFlags({ options }: Entry): string[] {
 }
 
 function zsh(entries: readonly Entry[]): string {
-  // zsh runs bash's completions; one description of the commands is enough.
+  // zsh can run the bash script.
   return ["#compdef pg_replica", "autoload -U +X bashcompinit && bashcompinit", bash(entries)].join("\n");
 }
 

@@ -1,6 +1,7 @@
-/** How results are written: tables for people, JSON, YAML and TSV for programs. */
+/** Output formats: tables for people, and JSON, YAML and TSV for programs. */
 import Table from "cli-table3";
 import { CliError } from "../errors.js";
+import { yaml } from "./yaml.js";
 
 export type Format = "pretty" | "json" | "yaml" | "tsv";
 const formats: readonly Format[] = ["pretty", "json", "yaml", "tsv"];
@@ -14,12 +15,13 @@ export interface Rows {
 
 /** @throws CliError */
 export function parseFormat(text: string): Format {
-  const format = formats.find((known) => known === text);
+  const name = text.toLowerCase().replace(/^yml$/, "yaml");
+  const format = formats.find((known) => known === name);
   if (format !== undefined) return format;
-  throw new CliError("bad-format", `"${text}" is not a format`, `Use one of: ${formats.join(", ")}.`);
+  throw new CliError("bad-format", `unrecognized output format "${text}"`, `Use one of: ${formats.join(", ")}.`);
 }
 
-/** `data` for programs, of which TSV has the `rows` with these keys; for people what `pretty` gives. */
+/** Formats a result: JSON and YAML show `data`, TSV shows `rows`, and the default format calls `pretty`. */
 export function formatted(
   format: Format,
   data: unknown,
@@ -38,7 +40,7 @@ export function formatted(
   }
 }
 
-/** A table with ASCII borders; `title` stands in the upper border, as in patronictl. */
+/** Draws an ASCII table with `title` in its top border, as in patronictl. */
 export function prettyTable(title: string, table: Rows, paint: (row: number, text: string) => string): string {
   const line = { top: "-", mid: "-", bottom: "-", left: "|", right: "|", middle: "|" };
   const output = new Table({
@@ -72,13 +74,12 @@ export function prettyTable(title: string, table: Rows, paint: (row: number, tex
 function withTitle(table: string, title: string): string {
   if (title === "") return table;
   const [border = "", ...rest] = table.split("\n");
-  // cli-table3 puts the line below the head in every table, so the upper border is always the first one.
   const head = `+ ${title} `;
   const upper = head.length < border.length ? `${head}${border.slice(head.length).replace(/^[-+]/, "+")}` : `${head}+`;
   return [upper, ...rest].join("\n");
 }
 
-/** Control characters never reach the terminal: names and texts come from other machines. */
+/** Escapes control characters, because text from other hosts must not control the terminal. */
 export function printable(text: string): string {
   return text.replace(/\p{Cc}/gu, (character) => `\\x${character.charCodeAt(0).toString(16).padStart(2, "0")}`);
 }
@@ -87,7 +88,7 @@ function cellText(cell: Cell): string {
   return cell === null ? "" : String(cell);
 }
 
-/** A header line of keys, then a line a row; tabs, line ends and backslashes escaped as PostgreSQL's COPY does. */
+/** Writes a header and one line per row. Tabs, line breaks and backslashes are escaped as in PostgreSQL's COPY. */
 function tsv(keys: readonly string[], rows: readonly Row[]): string {
   const escaped = (cell: Cell) =>
     cellText(cell).replace(
@@ -98,34 +99,7 @@ function tsv(keys: readonly string[], rows: readonly Row[]): string {
   return [keys.join("\t"), ...lines].join("\n");
 }
 
-/** Plain data as YAML 1.2 (block style). */
-export function yaml(value: unknown, indent = ""): string {
-  if (Array.isArray(value)) {
-    if (value.length === 0) return `${indent}[]`;
-    return value.map((item) => `${indent}- ${yaml(item, `${indent}  `).trimStart()}`).join("\n");
-  }
-  if (value !== null && typeof value === "object") {
-    const entries = Object.entries(value).filter(([, item]) => item !== undefined);
-    if (entries.length === 0) return `${indent}{}`;
-    return entries.map(([key, item]) => `${indent}${yamlScalar(key)}:${yamlValue(item, indent)}`).join("\n");
-  }
-  return `${indent}${yamlScalar(value)}`;
-}
-
-function yamlValue(item: unknown, indent: string): string {
-  const nested = item !== null && typeof item === "object" && Object.keys(item).length > 0;
-  return nested ? `\n${yaml(item, `${indent}  `)}` : ` ${yaml(item).trimStart()}`;
-}
-
-/** Text that YAML could read as something else is quoted; a JSON string is a YAML string. */
-function yamlScalar(value: unknown): string {
-  if (typeof value !== "string") return JSON.stringify(value ?? null);
-  const plain = /^[A-Za-z][A-Za-z0-9_ ./()-]*$/.test(value) && !value.endsWith(" ");
-  const reserved = /^(?:null|true|false|yes|no|on|off|y|n)$/i.test(value);
-  return plain && !reserved ? value : JSON.stringify(value);
-}
-
-/** "16 B", "1.5 MB". */
+/** Formats a size, as in "16 B" or "1.5 MB". */
 export function formatBytes(bytes: number): string {
   const units = ["B", "kB", "MB", "GB", "TB"];
   let value = bytes;

@@ -1,4 +1,4 @@
-/** The progress of a copy: a bar on a terminal, a line each 10 % elsewhere. */
+/** Shows the progress of a copy: a bar on a terminal, otherwise one line for every 10%. */
 import cliProgress from "cli-progress";
 import { formatBytes } from "./formats.js";
 import type { Terminal } from "./terminal.js";

@@ -1,4 +1,4 @@
-/** What is said to people: standard output, colours, questions. Replaced in tests. */
+/** Output, colors and prompts. Tests substitute their own Terminal. */
 import { once } from "node:events";
 import { createInterface } from "node:readline/promises";
 import colors from "picocolors";
@@ -9,7 +9,7 @@ export interface Terminal {
   readonly interactive: boolean;
   readonly colors: Colors;
   print(text: string): void;
-  /** For remarks that must not get into what programs read. */
+  /** Writes to standard error, so that programs can parse standard output. */
   note(text: string): void;
   ask(question: string): Promise<string>;
   clear(): void;
@@ -25,7 +25,7 @@ export function realTerminal(): Terminal {
     ask: async (question) => {
       const reader = createInterface({ input: process.stdin, output: process.stdout });
       try {
-        // Ctrl-D and Ctrl-C end the input: that is no answer, and no question waits for ever.
+        // Ctrl-D and Ctrl-C close the input, which counts as an empty answer.
         return await Promise.race([reader.question(question), once(reader, "close").then(() => "")]);
       } finally {
         reader.close();
@@ -43,8 +43,8 @@ export interface ChangeOptions {
 }
 
 /**
- * Before a change of the cluster, by `confirm`. False: it is only to be said, with `more`.
- * @throws CliError when nobody agrees
+ * Asks for confirmation of a change. In a dry run, prints the change followed by `more` and returns false.
+ * @throws CliError if the change is not confirmed
  */
 export async function isAgreed(
   terminal: Terminal,
@@ -58,14 +58,14 @@ export async function isAgreed(
 }
 
 /**
- * Lets a change of the cluster pass when --yes was given or a person agrees.
- * @throws CliError otherwise; without a terminal nobody can agree.
+ * Prompts for confirmation, unless --yes was given.
+ * @throws CliError if the answer is not yes, or if there is no terminal
  */
 export async function confirm(terminal: Terminal, what: string, yes: boolean): Promise<void> {
   if (yes) return;
   if (!terminal.interactive) {
-    throw new CliError("not-confirmed", `${what}: not done, since nobody can be asked here`, "Add --yes.");
+    throw new CliError("not-confirmed", `cannot ask for confirmation without a terminal: ${what}`, "Add --yes.");
   }
   const answer = await terminal.ask(`${what}? [y/N] `);
-  if (!/^y(es)?$/i.test(answer.trim())) throw new CliError("not-confirmed", "not done", "");
+  if (!/^y(es)?$/i.test(answer.trim())) throw new CliError("not-confirmed", "canceled");
 }

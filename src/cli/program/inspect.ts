@@ -4,7 +4,7 @@ import type { TargetOptions } from "../client/agent-client.js";
 import type { DoctorFlags } from "../inspect/doctor.js";
 import type { Terminal } from "../output/terminal.js";
 import { type TargetFlags, withFormat, withTarget } from "./options.js";
-import { seconds, wholeNumber } from "./values.js";
+import { keyword, seconds, wholeNumber } from "./values.js";
 
 export function addInspectCommands(program: Command, terminal: Terminal): void {
   addShowCommands(program, terminal);
@@ -55,7 +55,7 @@ function addExplainCommands(program: Command, terminal: Terminal): void {
     .addHelpText("after", "\nExits with status 2 if it finds an error.\nExample: pg_replica doctor -D $PGDATA -f json")
     .action(async (flags: DoctorFlags) => (await import("../inspect/doctor.js")).runDoctor(flags, terminal));
   withTarget(program.command("events").description("print the cluster's events, one per line"))
-    .option("-f, --format <format>", "output format: pretty or json", "pretty")
+    .option("-f, --format <format>", "output format: pretty or json", keyword, "pretty")
     .option("--follow", "wait for new events; without --since, skip past events")
     .option("--since <index>", "show only events after this index", wholeNumber(0, Number.MAX_SAFE_INTEGER))
     .addHelpText(

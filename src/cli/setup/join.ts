@@ -63,7 +63,7 @@ const retryMs = 500;
 /** Retries temporary failures for `--wait` seconds, so that several nodes can be set up at the same time. */
 export async function runJoin(flags: JoinFlags, terminal: Terminal): Promise<void> {
   const untilMs = performance.now() + (flags.wait ?? 0) * 1000;
-  for (let said = ""; ; await sleep(retryMs)) {
+  for (let message = ""; ; await sleep(retryMs)) {
     try {
       await joinOnce(flags, terminal);
       return;
@@ -72,8 +72,8 @@ export async function runJoin(flags: JoinFlags, terminal: Terminal): Promise<voi
       const isFinal = exitCodeOf(error) === exitCodes.refused && !isMissingFile(error);
       if (isFinal || performance.now() >= untilMs) throw error;
       const why = describeError(error);
-      if (why !== said) terminal.note(`${why}; trying again`);
-      said = why;
+      if (why !== message) terminal.note(`${why}; trying again`);
+      message = why;
     }
   }
 }
@@ -366,11 +366,11 @@ function checkPlace({ nodeId, peers, advertiseDsn }: Parameters<typeof checkJoin
     const isSameAgent = own?.host === host && own.port === port;
     const isSameServer = server !== null && serverPlace(dsn) === server;
     if (!isSameAgent && !isSameServer) continue;
-    const said = isSameAgent
+    const message = isSameAgent
       ? `--peers lists node "${nodeId}" at ${address}, the address of node "${name}"`
       : `--advertise-dsn specifies ${server}, the address of node "${name}"`;
     const hint = `Use this node's own address. If node "${name}" no longer exists, run "pg_replica remove ${name}".`;
-    throw new CliError("duplicate-address", said, hint);
+    throw new CliError("duplicate-address", message, hint);
   }
 }
 

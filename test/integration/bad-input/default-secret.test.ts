@@ -49,7 +49,7 @@ test("init makes the secret, without which nobody joins, and join finds a copy",
   assert.equal(existsSync(secret), false);
   const made = await first.pgReplica("init", ...withoutSecret(first), "--auth", "trust");
   assert.equal(made.code, 0, made.text);
-  assert(made.text.includes(`${secret}: made, the secret of the cluster`), made.text);
+  assert(made.text.includes(`${secret}: new cluster secret`), made.text);
   assert.match(readFileSync(secret, "utf8"), /^[0-9a-f]{64}\n$/);
   assert.equal(statSync(secret).mode & 0o777, 0o600);
   assert(readFileSync(join(first.pgdata, "pg_replica.conf"), "utf8").includes(`pg_replica.secret_file = '${secret}'`));

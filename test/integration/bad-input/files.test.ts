@@ -221,8 +221,8 @@ describe("bad input: files and ports of a node", () => {
       assert.deepEqual(identityOf(node), before);
       const ran = await node.pgReplica("list", "-D", node.pgdata);
       assert.equal(ran.code, 1, ran.text);
-      assert.match(ran.text, /no agent answers at \S+/);
-      assert.match(ran.text, /hint: .*Its log says why the agent does not run/);
+      assert.match(ran.text, /no agent is listening at \S+/);
+      assert.match(ran.text, /hint: .*see its log/);
     } finally {
       await node.stop();
       node.set({ "pg_replica.node_path": process.execPath });

@@ -38,7 +38,7 @@ describe("bad input: who a node is", () => {
     const node = await BadNode.create(cluster, "peers");
     const made = await node.pgReplica("init", ...node.options(), "--peers", "b@10.0.0.1:7400", "--auth", "trust");
     assert.equal(made.code, 2, made.text);
-    assert.match(made.text, /"b@10\.0\.0\.1:7400" is not name=host:port, as in a=10\.0\.0\.1:7400/);
+    assert.match(made.text, /"b@10\.0\.0\.1:7400": expected name=host:port/);
     const joined = await node.pgReplica("join", ...node.options(), "--from", "127.0.0.1:1", "--peers", "a=:7400");
     assert.equal(joined.code, 2, joined.text);
     assert.equal(existsSync(node.pgdata), false);
@@ -59,7 +59,7 @@ describe("bad input: who a node is", () => {
     const twin = join(cluster.directory, "twin");
     const joined = await node.pgReplica("join", ...node.options(), "--from", `127.0.0.1:${raftPortOfA()}`, "-D", twin);
     assert.equal(joined.code, 2, joined.text);
-    assert.match(joined.text, /the cluster has a node "a" already, and it is alive at 127\.0\.0\.1:\d+/);
+    assert.match(joined.text, /node "a" is already running at 127\.0\.0\.1:\d+/);
     assert.match(joined.text, /hint: Choose another --node-id/);
     assert.equal(existsSync(twin), false);
     assert.deepEqual(await members(), before);
@@ -156,7 +156,7 @@ describe("bad input: who a node is", () => {
         ...["join", ...joining.options(), "--secret-file", "", "--from", `127.0.0.1:${port}`],
       );
       assert.equal(ran.code, 2, ran.text);
-      assert.match(ran.text, /PostgreSQL here is version \d+, the cluster runs 99/);
+      assert.match(ran.text, /this host has PostgreSQL \d+, but the cluster runs 99/);
       assert.match(ran.text, /hint: Physical replication needs the same major version/);
       assert.equal(existsSync(joining.pgdata), false);
     } finally {
@@ -181,7 +181,7 @@ describe("bad input: who a node is", () => {
       const ran = await joining.pgReplica("join", ...joining.options(), "--from", `127.0.0.1:${port}`);
       assert.equal(ran.code, 1, ran.text);
       assert.match(ran.text, /the peer at 127\.0\.0\.1:\d+ speaks another protocol: this looks like HTTP/);
-      assert.match(ran.text, /hint: Name host and raft_port of a node that runs/);
+      assert.match(ran.text, /hint: Specify the host and Raft port of a running node/);
       assert.equal(existsSync(joining.pgdata), false);
     } finally {
       http.closeAllConnections();
@@ -220,11 +220,11 @@ describe("bad input: who a node is", () => {
     const ran = await node.pgReplica("list", "--host", `127.0.0.1:${raftPortOfA()}`, "--secret-file", secret);
     assert.equal(ran.code, 1, ran.text);
     assert.match(ran.text, /another secret/);
-    assert.match(ran.text, /hint: Name the cluster's secret with --secret-file/);
+    assert.match(ran.text, /hint: Specify the cluster secret with --secret-file/);
     const without = await node.pgReplica("list", "--host", `127.0.0.1:${raftPortOfA()}`);
     // Strangers are told nothing: what to do is said on this side.
     assert.match(without.text, /closed the connection during the handshake.*another secret/);
-    assert.match(without.text, /hint: Name the cluster's secret with --secret-file/);
+    assert.match(without.text, /hint: Specify the cluster secret with --secret-file/);
   });
 
   it("a node that does not name its limits takes the primary's, since lower ones would have no effect", async () => {
@@ -254,7 +254,7 @@ describe("bad input: who a node is", () => {
     assert.match(joined.text, /max_connections = 30, as on the primary: 20 would have no effect/);
     const settings = readFileSync(join(high.pgdata, "pg_replica.conf"), "utf8");
     assert.match(settings, /^max_wal_senders = '12'$/m, "more would stop the others' replay once it is the primary");
-    assert.match(joined.text, /warning: pg_replica\.conf of low is not copied. It sets max_worker_processes: add to/);
+    assert.match(joined.text, /warning: pg_replica\.conf on node "low" sets max_worker_processes, but is not cloned/);
     high.set({ "pg_replica.peers": `low=127.0.0.1:${low.raftPort}` });
     high.start();
     await cluster.waitFor("the joined node to stream", () => asksFor(high, "state: streaming"), 30_000);

@@ -98,7 +98,7 @@ underLoad(
     assert.match(dry.out, /^would do: add node c \(host=127\.0\.0\.1 .*\) to cluster [0-9a-f-]+$/, dry.err);
     const unasked = await pgReplica(cluster, "b", "add", dsn("c"));
     assert.equal(unasked.code, 2, unasked.out);
-    assert.match(unasked.err, /not done, since nobody can be asked here/);
+    assert.match(unasked.err, /cannot ask for confirmation/);
     assert.deepEqual(await members(cluster), ["a 1", "b 2"]);
     const done = await pgReplica(cluster, "b", "add", dsn("c"), "--yes");
     assert.deepEqual([done.code, done.out], [0, "c is a voter of the cluster"], done.err);

@@ -33,7 +33,7 @@ scenario("join and explain name the nodes that keep this one out, and the missin
   await setFirstLine(cluster, "b", noReplication);
   const refused = await join();
   assert.equal(refused.code, 1, refused.err);
-  assert.match(refused.err, /^error: this machine is not let in by the servers of a, b$/m);
+  assert.match(refused.err, /^error: pg_hba\.conf on a, b rejects this host$/m);
   assert.match(
     refused.err,
     /pg_hba\.conf of a, .*reload a":\n {2}host all "postgres" 127\.0\.0\.1\/32 scram-sha-256\nin/,
@@ -43,7 +43,7 @@ scenario("join and explain name the nodes that keep this one out, and the missin
   await setFirstLine(cluster, "a", null);
   const warned = await join();
   assert.equal(warned.code, 0, warned.err);
-  assert.match(warned.err, /warning: this machine is not let in by the server of b: this node could not follow there/);
+  assert.match(warned.err, /warning: pg_hba\.conf on b rejects this host, so this node could stop replicating/);
   c.startHost();
   await cluster.waitForHealthy();
 

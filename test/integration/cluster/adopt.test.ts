@@ -1,4 +1,4 @@
-// A database with a standby, as it exists before anybody heard of pg_replica, becomes a cluster in place.
+// Adopts an existing primary and standby in place.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { appendFileSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
@@ -48,11 +48,11 @@ async function plainServers(cluster: DemoCluster, a: DemoNode, b: DemoNode): Pro
   run("pg_basebackup", ["-D", b.pgdata, "-R", "-c", "fast", "-d", source]);
   appendFileSync(join(b.pgdata, "postgresql.conf"), `port = ${b.port}\n`);
   start(b);
-  // As a manager before this one has left it.
+  // A previous failover manager would leave this setting behind.
   appendFileSync(join(a.pgdata, "postgresql.conf"), "synchronous_standby_names = 'walreceiver'\n");
 }
 
-/** What is put behind the connection string, and why it will not do. */
+/** Suffixes that make the connection string unusable, with the expected errors. */
 const roles: ReadonlyArray<readonly [string, RegExp]> = [
   ["user=nobody", /role "nobody" in --advertise-dsn cannot log in: .*\nhint: The role must exist/],
   [
@@ -77,7 +77,7 @@ async function expectNoLocalLoginNeeded(cluster: DemoCluster, node: DemoNode): P
 
 const unchanged = (node: DemoNode) => listing(node.pgdata, (path) => !/\.conf$|^pg_replica|\.signal$/.test(path));
 
-test("a running database and its standby are adopted in place, after everything was said and nothing was changed unasked", async () => {
+test("a running database and its standby are adopted in place, and only after confirmation", async () => {
   const directory = await mkdtemp(join(tmpdir(), "pgr-"));
   const cluster = await createDemoCluster({ directory, names: ["a", "b"], failoverTimeoutMs, replicationUser: role });
   made = cluster;
@@ -87,23 +87,23 @@ test("a running database and its standby are adopted in place, after everything 
   const before = unchanged(a);
   const dry = await pgReplica(cluster, "init", ...cluster.nodeArguments(a), "--dry-run");
   assert.equal(dry.code, 0, dry.text);
-  assert.match(dry.text, /can be node a\. What changes in its configuration:/);
-  assert.match(dry.text, /listen_addresses: localhost -> \* \(the other members must reach this server\)/);
+  assert.match(dry.text, /as node a makes these changes:/);
+  assert.match(dry.text, /listen_addresses: localhost -> 127\.0\.0\.1/);
   assert.match(dry.text, /shared_preload_libraries: \(empty\) -> pg_replica \(the extension must be loaded/);
-  assert.match(dry.text, /synchronous_standby_names: walreceiver -> \(empty\) \(no member streams under such a name/);
-  assert.match(dry.text, /wal_log_hints: off -> on \(without it or data checksums pg_rewind cannot be used\)/);
+  assert.match(dry.text, /synchronous_standby_names: walreceiver -> \(empty\) \(no member uses these names/);
+  assert.match(dry.text, /wal_log_hints: off -> on \(pg_rewind requires it or data checksums\)/);
   assert.match(dry.text, /pg_hba\.conf: \+ host replication "postgres" 127\.0\.0\.1\/32 scram-sha-256/);
   assert.doesNotMatch(dry.text, /wal_level|max_wal_senders|port:/);
   const secret = join(directory, "named");
   const named = await pgReplica(cluster, "init", ...cluster.nodeArguments(a), "--secret-file", secret, "--dry-run");
-  assert(named.text.includes(`${secret}: made, the secret of the cluster`), named.text);
+  assert(named.text.includes(`${secret}: new cluster secret`), named.text);
   const tls = ["cert", "key", "ca"].flatMap((file) => [`--tls-${file}-file`, "/nowhere"]);
   const unreadable = await pgReplica(cluster, "init", ...cluster.nodeArguments(a), ...tls, "--yes");
   assert.equal(unreadable.code, 2, unreadable.text);
-  assert.match(unreadable.text, /no such file .*\/nowhere.*\nhint: Check --tls-cert-file/);
+  assert.match(unreadable.text, /"\/nowhere": no such file.*\nhint: Check --tls-cert-file/);
   const unasked = await pgReplica(cluster, "init", ...cluster.nodeArguments(a));
   assert.equal(unasked.code, 2, unasked.text);
-  assert.match(unasked.text, /not done, since nobody can be asked here/);
+  assert.match(unasked.text, /cannot ask for confirmation/);
   const other = await pgReplica(cluster, "init", ...cluster.nodeArguments(a), "--port", String(b.port), "--yes");
   assert.equal(other.code, 2, other.text);
   assert.match(other.text, new RegExp(`the server's port is ${a.port}, not ${b.port}`));
@@ -124,20 +124,20 @@ test("a running database and its standby are adopted in place, after everything 
     ...["init", ...cluster.nodeArguments(a), "--replication-user", role, "--yes"],
   );
   assert.equal(adopted.code, 0, adopted.text);
-  assert.match(adopted.text, /role replicator: made if it is not there/);
+  assert.match(adopted.text, /role replicator: created if missing/);
   assert.match(adopted.text, /pg_hba\.conf: \+ host replication "replicator" 127\.0\.0\.1\/32 scram-sha-256/);
-  assert.match(adopted.text, /The server runs still as it was: stop it, and start it as below/);
+  assert.match(adopted.text, /The server is still running with its old settings/);
   stop(a);
   a.startHost();
   await cluster.waitForPrimary(["a"]);
   const again = await pgReplica(cluster, "init", ...cluster.nodeArguments(a), "--yes");
   assert.equal(again.code, 2, again.text);
-  assert.match(again.text, /is node a of cluster [0-9a-f-]+ already\nhint: See pg_replica list/);
+  assert.match(again.text, /is already node "a" of cluster [0-9a-f-]+\nhint: See pg_replica list/);
 
   const from = ["--from", `127.0.0.1:${a.raftPort}`];
   const running = await pgReplica(cluster, "join", ...cluster.nodeArguments(b), ...from, "--yes");
   assert.equal(running.code, 2, running.text);
-  assert.match(running.text, /a server runs in .*\nhint: Stop it first/);
+  assert.match(running.text, /a server is running in .*\nhint: Stop it first/);
   stop(b);
   const asked = unchanged(b);
   const told = await pgReplica(cluster, "join", ...cluster.nodeArguments(b), ...from, "--dry-run");
@@ -156,16 +156,16 @@ test("a running database and its standby are adopted in place, after everything 
     "a",
     `SELECT current_setting('wal_level') AS level, current_setting('synchronous_standby_names') AS "waitsFor"`,
   );
-  assert.deepEqual(settings, { level: "logical", waitsFor: "" }, "what was good stays, and no commit waits for ever");
+  assert.deepEqual(settings, { level: "logical", waitsFor: "" }, "only unsuitable settings change");
   const streaming = await ask<{ role: string }>(cluster, "a", "SELECT usename::text AS role FROM pg_stat_replication");
   assert.deepEqual(streaming, [{ role }]);
 
-  // Out, and back in place: its old identity stays behind.
+  // A removed node can be adopted again, with a new identity.
   await cluster.run(["remove", "b", "--yes", "--socket", a.socketPath]);
   await b.stopHost();
   const back = await pgReplica(cluster, "join", ...cluster.nodeArguments(b), ...from, "--yes");
   assert.equal(back.code, 0, back.text);
-  assert.match(back.text, /pg_replica \(of node b, member 2\) is removed: this node comes as a new member/);
+  assert.match(back.text, /pg_replica \(of node b, member 2\) is removed: this node joins as a new member/);
   b.startHost();
   await cluster.waitForHealthy();
   const { members } = await a.view();
@@ -175,7 +175,7 @@ test("a running database and its standby are adopted in place, after everything 
   );
 });
 
-test("data of another database, and data that are no standby's, are not adopted", async () => {
+test("join does not adopt another database or a copy that is not a standby", async () => {
   const cluster = made as DemoCluster;
   const [a] = cluster.nodes;
   assert(a !== undefined);
@@ -186,7 +186,7 @@ test("data of another database, and data that are no standby's, are not adopted"
   const from = ["--from", `127.0.0.1:${a.raftPort}`, "--yes"];
   const wrong = await pgReplica(cluster, "join", ...args, ...from);
   assert.equal(wrong.code, 2, wrong.text);
-  assert.match(wrong.text, /has system identifier \d+, the cluster \d+: it is no copy of the cluster's database/);
+  assert.match(wrong.text, /is not a copy of the cluster's database: its system identifier is \d+, not \d+/);
   const copy = join(cluster.directory, "copy");
   const source = `host=127.0.0.1 port=${a.port} user=${cluster.user} passfile=${cluster.passfile}`;
   run("pg_basebackup", ["-D", copy, "-c", "fast", "-d", source]);
@@ -194,11 +194,11 @@ test("data of another database, and data that are no standby's, are not adopted"
   const copied = args.map((one) => (one === stranger ? copy : one));
   const own = await pgReplica(cluster, "join", ...copied, ...from);
   assert.equal(own.code, 2, own.text);
-  assert.match(own.text, /is not a standby: what it has of its own would be thrown away/);
+  assert.match(own.text, /is not a standby, so joining could discard its transactions/);
   assert.equal(existsSync(join(copy, "pg_replica.conf")), true, "the primary's own");
 });
 
-/** As Debian has it: postgresql.conf and pg_hba.conf in a directory of their own. @returns the former's path */
+/** Moves the configuration files to their own directory, as on Debian. @returns the path of postgresql.conf */
 function moveConfiguration(cluster: DemoCluster, node: DemoNode): string {
   const directory = join(cluster.directory, `etc-${node.name}`);
   mkdirSync(directory);
@@ -217,7 +217,7 @@ function moveConfiguration(cluster: DemoCluster, node: DemoNode): string {
   return file;
 }
 
-test("a database whose postgresql.conf is elsewhere is started by what init prints, and the packaged unit's lines", async () => {
+test("with an external postgresql.conf, both the printed command and the systemd unit start the server", async () => {
   const directory = await mkdtemp(join(tmpdir(), "pgr-"));
   const cluster = await createDemoCluster({ directory, names: ["a", "b"], failoverTimeoutMs });
   elsewhere = cluster;
@@ -226,7 +226,7 @@ test("a database whose postgresql.conf is elsewhere is started by what init prin
   const password = join(cluster.directory, "password");
   run("initdb", ["-D", a.pgdata, "-U", cluster.user, "-A", "scram-sha-256", "--pwfile", password, "--no-sync"]);
   const file = moveConfiguration(cluster, a);
-  // It has never run: nothing but the option tells where the file is.
+  // The server has never run, so only the option can locate the file.
   const adopted = await pgReplica(cluster, "init", ...cluster.nodeArguments(a), "--config-file", file, "--yes");
   assert.equal(adopted.code, 0, adopted.text);
 
@@ -248,7 +248,7 @@ test("a database whose postgresql.conf is elsewhere is started by what init prin
   assert.equal(prepared.code, 0, prepared.text);
   assert.equal(run("postgres", [...lineOf("ExecStart"), "-C", "port"]).trim(), String(a.port));
 
-  // From now on the server's last start tells it.
+  // From now on, postmaster.opts locates the file.
   a.startHost();
   await cluster.waitForPrimary(["a"]);
 

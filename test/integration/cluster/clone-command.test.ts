@@ -96,14 +96,14 @@ scenario("a node is restored by a command, whose result is judged before it is a
     /needs WAL from [0-9A-F]+\/[0-9A-F]+ on, and the segment [0-9A-F]{24} is neither in its pg_wal, nor on a, nor brought/,
   );
   const wrong = await joinB(cluster, "--clone-fallback");
-  assert.deepEqual([wrong.code, /--clone-fallback belongs to --clone-command/.test(wrong.text)], [2, true], wrong.text);
+  assert.deepEqual([wrong.code, /--clone-fallback requires --clone-command/.test(wrong.text)], [2, true], wrong.text);
 
   const fallback = await joinB(cluster, "--clone-command", "exit 1", "--clone-fallback");
   assert.equal(fallback.code, 0, fallback.text);
   assert.match(fallback.text, /the clone command failed: .*; copying the primary with pg_basebackup instead/s);
   const over = await joinB(cluster, "--clone-command", "true", "--yes");
   assert.equal(over.code, 2, over.text);
-  assert.match(over.text, /holds a server, which is adopted as it is: --clone-command is for an empty directory/);
+  assert.match(over.text, /--clone-command requires an empty directory/);
   await b.wipe();
 
   // As WAL-G leaves it: no WAL, and the configuration of a member, where an empty restore_command wins over the operator's own. The
@@ -111,7 +111,7 @@ scenario("a node is restored by a command, whose result is judged before it is a
   const seen = `echo "$PG_REPLICA_NODE $PG_REPLICA_SOURCE_NODE $PG_REPLICA_MAJOR $PG_REPLICA_SOURCE_DSN" > ${place("seen")}`;
   const fetches = `cd "$PG_REPLICA_TARGET"; echo "restore_command = 'cp ${archive}/%f %p'" >> postgresql.conf; echo "restore_command = ''" >> postgresql.auto.conf`;
   const dry = await joinB(cluster, "--clone-command", `${bare}; ${fetches}`, "--dry-run");
-  assert.match(dry.text, /would do: clone a of cluster \S+ into \S+ by the command "cp -a /);
+  assert.match(dry.text, /would do: clone a of cluster \S+ into \S+ with the command "cp -a /);
   // It was to end at a point of which this WAL has nothing.
   const target = `echo "recovery_target_name = 'x'" >> "$PG_REPLICA_TARGET/postgresql.conf"; touch "$PG_REPLICA_TARGET/recovery.signal"`;
   // Its configuration names the primary's own places, and one that only the primary's machine has.

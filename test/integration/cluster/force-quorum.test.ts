@@ -110,7 +110,7 @@ underLoad(
     assert.match(dry.text, new RegExp(`${survivor} becomes a new cluster of its own, and will be its primary`));
     const unasked = await forceQuorum(cluster, survivor);
     assert.equal(unasked.code, 2, unasked.text);
-    assert.match(unasked.text, /not done, since nobody can be asked here/);
+    assert.match(unasked.text, /cannot ask for confirmation/);
     assert.equal(existsSync(join(node.pgdata, "pg_replica", former)), false);
 
     const oldCluster = (await readMeta(join(node.pgdata, "pg_replica")))?.clusterId ?? "";

@@ -98,7 +98,7 @@ underLoad(
     assert.match(dry.out, /^would do: remove e, which streams and will follow no primary any more, from cluster /);
     const unasked = await pgReplica(cluster, "c", "remove", "e");
     assert.equal(unasked.code, 2, unasked.err);
-    assert.match(unasked.err, /not done, since nobody can be asked here/);
+    assert.match(unasked.err, /cannot ask for confirmation/);
     assert.deepEqual(await members(cluster, "a"), ["a", "b", "c", "d", "e"]);
 
     await cluster.node("d").killHost();

@@ -3,7 +3,8 @@ import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, test } from "node:test";
 import { saveVoteOnlyConfig } from "../../../src/agent/process/vote-only-config.js";
-import { askSocket, findAgent, readView, splitHostPort } from "../../../src/cli/client/agent-client.js";
+import { splitHostPort } from "../../../src/cli/client/address.js";
+import { askSocket, findAgent, readView } from "../../../src/cli/client/agent-client.js";
 import { CliError, errorLines } from "../../../src/cli/errors.js";
 import { runFailover, runPause } from "../../../src/cli/manage/failover.js";
 import { runReload } from "../../../src/cli/manage/node-change.js";
@@ -136,7 +137,7 @@ test("without a terminal a change needs --yes; on one it needs a yes", async () 
   await assert.rejects(runFailover(client, { ...options, yes: false }, fakeTerminal()), (error: unknown) => {
     assert.ok(error instanceof CliError);
     assert.equal(error.exitCode, 2);
-    assert.match(errorLines(error), /^error: .*nobody can be asked here\nhint: Add --yes\.\n$/);
+    assert.match(errorLines(error), /^error: cannot ask for confirmation.*\nhint: Add --yes\.\n$/);
     return true;
   });
   await assert.rejects(runFailover(client, { ...options, yes: false }, fakeTerminal("n")), /not done/);
@@ -205,13 +206,16 @@ test("the data directory leads to the socket through postmaster.pid", async () =
   agent = await startFakeAgent(() => primaryView(), ".s.pg_replica.6543");
   const pgdata = join(agent.directory, "data");
   await mkdir(pgdata);
-  await assert.rejects(findAgent({ pgdata }), /no PostgreSQL server runs in/);
+  await assert.rejects(findAgent({ pgdata }), /no PostgreSQL server is running in/);
   await writeFile(join(pgdata, "postmaster.pid"), `123\n${pgdata}\n1700000000\n6543\n${agent.directory}\n*\n`);
   const view = await readView(await findAgent({ pgdata }));
   assert.equal(view.self.name, "a");
   await writeFile(join(pgdata, "postmaster.pid"), `123\n${pgdata}\n`);
-  await assert.rejects(findAgent({ pgdata }), /names no port and socket directory/);
-  await assert.rejects(findAgent({ pgdata: join(agent.directory, "nowhere") }), /there is no directory .*nowhere$/);
+  await assert.rejects(findAgent({ pgdata }), /does not contain a port and a socket directory/);
+  await assert.rejects(
+    findAgent({ pgdata: join(agent.directory, "nowhere") }),
+    /directory ".*nowhere" does not exist$/,
+  );
 });
 
 test("the data directory leads to the agent that runs while its server is rewound or copied", async (t) => {
@@ -224,7 +228,7 @@ test("the data directory leads to the agent that runs while its server is rewoun
   const config = witnessConfig({ ...flags, stateDir, logLevel: "info", maximumLagOnFailover: 1 });
   await saveVoteOnlyConfig({ ...config, server: { ...config.server, port: 6543, socketDirectory: own.directory } });
   // Another node's agent may have that socket by now.
-  await assert.rejects(findAgent({ pgdata }), /no PostgreSQL server runs in/);
+  await assert.rejects(findAgent({ pgdata }), /no PostgreSQL server is running in/);
   const lock = await lockStateDir(stateDir, 0);
   t.after(() => lock.release());
   assert.equal((await findAgent({ pgdata })).where, own.path);
@@ -232,15 +236,15 @@ test("the data directory leads to the agent that runs while its server is rewoun
 
 test("a socket without an agent, and an answer that is none, are told apart", async () => {
   agent = await startFakeAgent(() => ({ unexpected: true }));
-  await assert.rejects(askSocket(`${agent.path}x`, "{}"), /no agent answers at/);
-  await assert.rejects(readView(await findAgent({ socket: agent.path })), /is not understood/);
+  await assert.rejects(askSocket(`${agent.path}x`, "{}"), /no agent is listening at/);
+  await assert.rejects(readView(await findAgent({ socket: agent.path })), /invalid response/);
 });
 
 test("addresses are HOST:PORT, IPv6 in brackets", () => {
   assert.deepEqual(splitHostPort("[fd00::1]:7400", "--from"), { host: "fd00::1", port: 7400 });
   assert.deepEqual(splitHostPort("db1", "--host"), { host: "db1", port: 7400 });
   for (const bad of ["db1:", "db1:0", "db1:70000", "fd00::1:7400", ":7400"]) {
-    assert.throws(() => splitHostPort(bad, "--from"), /--from .* is not HOST:PORT/);
+    assert.throws(() => splitHostPort(bad, "--from"), /invalid address in --from/);
   }
 });
 

@@ -76,7 +76,7 @@ test("an agent that takes a request and says nothing is not waited for without e
   const path = join(agent.directory, "silent");
   const server = createServer(() => undefined);
   await new Promise<void>((resolve) => server.listen(path, resolve));
-  await refuses(askSocket(path, "{}", 20), 1, /gave no answer for 20 ms\nhint: See the server's log/);
+  await refuses(askSocket(path, "{}", 20), 1, /did not respond within 20 ms\nhint: See the server's log/);
   server.close();
 });
 
@@ -90,7 +90,7 @@ test("flush has nothing to take back", async () => {
 });
 
 test("a data directory that is not there is named as such", async () => {
-  const missing = /^error: there is no directory \/nowhere\nhint: Check -D and PGDATA\.\n$/;
+  const missing = /^error: directory "\/nowhere" does not exist\nhint: Check -D and PGDATA\.\n$/;
   await refuses(findAgent({ pgdata: "/nowhere" }), 2, missing);
   await refuses(runForceQuorum({ pgdata: "/nowhere", yes: true }, fakeTerminal()), 2, missing);
 });
@@ -118,7 +118,7 @@ test("what a server has left at its former port is not taken for a second agent"
   assert.equal(await onlySocket(agent.directory), agent.path);
   await rm(agent.path);
   await writeFile(agent.path, "");
-  await assert.rejects(onlySocket(agent.directory), /there is no agent's socket in/);
+  await assert.rejects(onlySocket(agent.directory), /found no agent socket in/);
 });
 
 test("a socket of another user is not taken for the agent's", { skip: process.getuid?.() !== 0 }, async () => {
@@ -177,5 +177,5 @@ test("a command that stops short of its end says so, and is no success", () => {
   const code = runsToEnd("() => new Promise(() => {})");
   const ended = spawnSync(process.execPath, ["--input-type=module", "-e", code], { encoding: "utf8" });
   assert.equal(ended.status, 1);
-  assert.match(ended.stderr, /^error: the command came to no end\n/);
+  assert.match(ended.stderr, /^error: the command ended unexpectedly\n/);
 });

@@ -165,5 +165,5 @@ test("bash completes commands, options and formats", () => {
 test("zsh and fish get a script, another shell an error", () => {
   assert.match(completionScript(buildProgram(terminal), "zsh"), /^#compdef pg_replica\n/);
   assert.match(completionScript(buildProgram(terminal), "fish"), /-a 'switchover' -d 'hand over/);
-  assert.throws(() => completionScript(buildProgram(terminal), "csh"), /not a shell that is known/);
+  assert.throws(() => completionScript(buildProgram(terminal), "csh"), /unsupported shell/);
 });

@@ -190,15 +190,15 @@ test("HEAD and OPTIONS give the status without a body", async () => {
 test("a bad parameter is refused with 400 and says what is wrong", async () => {
   const app = createApp({ view: () => standbyView(), onRequestError: assert.fail });
   for (const [query, words] of [
-    ["lag=ten", /lag=ten is not a size.*lag=10MB/],
-    ["lag=", /is not a size/],
-    ["lag=-1", /is not a size/],
-    ["lag=10XB", /is not a size/],
-    ["lag=999999999999999TB", /is not a size/],
-    ["lag=1&lag=2", /lag stands there twice/],
-    ["lagg=10MB", /lagg is not known/],
-    ["replication_state=up", /not one of: streaming/],
-    ["mode=fast", /not one of: apply, write/],
+    ["lag=ten", /"lag": "ten"; expected .* 10MB/],
+    ["lag=", /expected a number of bytes/],
+    ["lag=-1", /expected a number of bytes/],
+    ["lag=10XB", /expected a number of bytes/],
+    ["lag=999999999999999TB", /expected a number of bytes/],
+    ["lag=1&lag=2", /"lag" is specified twice/],
+    ["lagg=10MB", /unrecognized parameter "lagg"/],
+    ["replication_state=up", /expected "streaming"/],
+    ["mode=fast", /expected "apply" or "write"/],
   ] as const) {
     const response = await app.request(`/replica?${query}`);
     assert.equal(response.status, 400, query);

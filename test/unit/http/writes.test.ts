@@ -161,7 +161,7 @@ test("a switchover that is given up or does not end is a 503 with the reason", a
   const { send } = setup({ view: () => now });
   const late = await send("/switchover", { leader: "a" });
   assert.equal(late.status, 503);
-  assert.match(late.text, /not over yet/);
+  assert.match(late.text, /has not finished/);
   const cancelled = setup({
     view: () => now,
     command: async () => {
@@ -171,7 +171,7 @@ test("a switchover that is given up or does not end is a 503 with the reason", a
     },
   });
   const given = await cancelled.send("/switchover", { leader: "a" });
-  assert.deepEqual([given.status, given.text], [503, "the switchover was given up: It took too long."]);
+  assert.deepEqual([given.status, given.text], [503, "the switchover was canceled: It took too long."]);
 });
 
 test("the cluster's refusals have Patroni's codes", async () => {

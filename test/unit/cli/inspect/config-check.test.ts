@@ -47,7 +47,7 @@ test("a good configuration has nothing to complain of", () => {
 test("each mistake is found, named and mended", () => {
   const mistakes: Array<[Record<string, string>, "error" | "warning", string, RegExp]> = [
     [{ shared_preload_libraries: "" }, "error", "shared_preload_libraries", /loaded at server start/],
-    [{ wal_level: "minimal" }, "error", "wal_level", /standbys need it/],
+    [{ wal_level: "minimal" }, "error", "wal_level", /standbys require/],
     [{ listen_addresses: "localhost" }, "error", "listen_addresses", /must reach/],
     [{ "pg_replica.node_id": "" }, "error", "pg_replica.node_id", /not set/],
     [{ "pg_replica.node_id": "Node" }, "error", "pg_replica.node_id", /a-z/],

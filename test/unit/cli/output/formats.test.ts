@@ -2,7 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import colors from "picocolors";
 import { clientUri, showCluster, showHistory } from "../../../../src/cli/output/cluster-output.js";
-import { formatBytes, parseFormat, printable, yaml } from "../../../../src/cli/output/formats.js";
+import { formatBytes, parseFormat, printable } from "../../../../src/cli/output/formats.js";
+import { yaml } from "../../../../src/cli/output/yaml.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";
 
 const plain = colors.createColors(false);
@@ -32,7 +33,7 @@ test("what needs attention stands below the table", () => {
   const show = (changes: Parameters<typeof primaryView>[0]) =>
     showCluster(primaryView(changes), { format: "pretty", colors: plain });
   assert.match(show({ paused: true }), /Paused: no automatic failover$/);
-  assert.match(show({ quorum: false }), /No majority of the members is reached from a/);
+  assert.match(show({ quorum: false }), /a cannot reach a majority of the members/);
   assert.match(show({ phase: "recruit" }), /A failover is in progress \(recruit\)/);
   const members = [fakeMember(1, "a"), fakeMember(2, "b", { problem: "sorts text by libc 2.31" })];
   assert.match(show({ members }), /\n b sorts text by libc 2\.31$/);
@@ -54,7 +55,10 @@ test("a node in maintenance is marked, and the table says since when and how to 
   const members = [fakeMember(1, "a"), fakeMember(2, "b", { maintenance: { sinceMs: 1_700_000_000_000 } })];
   const text = showCluster(primaryView({ members }), { format: "pretty", colors: plain });
   assert.match(text, /\| b .* maintenance +\|/);
-  assert.match(text, /\n b is in maintenance since 2023-11-14T22:13:20\.000Z: pg_replica maintenance off b ends it$/);
+  assert.match(
+    text,
+    /\n b has been in maintenance since 2023-11-14T22:13:20\.000Z; end it with "pg_replica maintenance off b"$/,
+  );
 });
 
 test("a node in rejoin is shown with how far it is", () => {
@@ -141,5 +145,5 @@ test("sizes are for people, formats are checked", () => {
     "150 MB",
     "5120 TB",
   ]);
-  assert.throws(() => parseFormat("xml"), /"xml" is not a format/);
+  assert.throws(() => parseFormat("xml"), /unrecognized output format "xml"/);
 });

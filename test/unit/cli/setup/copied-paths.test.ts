@@ -14,17 +14,17 @@ const own = {
 const there = new Set(["/etc/pg/hba", "/data/a/PG_VERSION", "/data/a/pg_hba.conf", "/data/b/server.crt"]);
 const look = (change: Partial<typeof own>) => ownPaths("/data/b", { ...own, ...change }, (path) => there.has(path));
 
-test("a copy keeps the paths that lead to its own files, or to files that are there for it", () => {
+test("a clone keeps paths in its data directory and paths of existing files", () => {
   assert.deepEqual(look({ hba_file: "/etc/pg/hba" }), { changes: {}, missing: [] });
 });
 
-test("a copy gets its own files in place of its primary's, whether those are within reach or not", () => {
+test("a clone replaces the primary's paths, even if they exist on this host", () => {
   const elsewhere = { data_directory: "/data/a", hba_file: "/data/a/pg_hba.conf", ident_file: "/far/away.conf" };
   const changes = { data_directory: "/data/b", hba_file: "/data/b/pg_hba.conf", ident_file: "/data/b/away.conf" };
   assert.deepEqual(look(elsewhere), { changes, missing: [] });
 });
 
-test("a certificate that is not there is named", () => {
+test("a missing certificate is reported", () => {
   const key = { name: "ssl_key_file", file: "/far/key" };
   assert.deepEqual(look({ certificates: [...own.certificates, key] }).missing, [key]);
 });

@@ -4,12 +4,11 @@ import { type ClusterInfo, checkJoin } from "../../../../src/cli/setup/join.js";
 import {
   hbaLines,
   type NodeFlags,
-  nodeId,
   nodeSettings,
-  parsePeers,
   requireReachable,
   stateDirectory,
 } from "../../../../src/cli/setup/node-options.js";
+import { nodeId, parsePeers } from "../../../../src/cli/setup/peers.js";
 
 const flags: NodeFlags = {
   pgdata: "/data",
@@ -37,12 +36,12 @@ test("peers are name=host:port, each name once", () => {
     { name: "b", host: "fd00::2", port: 7401 },
   ]);
   for (const bad of ["a", "a=h", "a=h:0", "a=h:1,", "A=h:1", "a=fd00::2:7400", "a=h:1,a=i:2"]) {
-    assert.throws(() => parsePeers(bad), /name=host:port|stands there twice/, bad);
+    assert.throws(() => parsePeers(bad), /invalid entry/, bad);
   }
   assert.throws(() => nodeId("Bad Name"), /1 to 63/);
 });
 
-test("pg_hba lets only the nodes in, as the replication user", async () => {
+test("pg_hba.conf admits only the nodes, as the replication user", async () => {
   const flagsWithName = {
     ...flags,
     peers: "a=10.0.0.1:7400,b=db2.example:7400",
@@ -82,38 +81,47 @@ const info: ClusterInfo = {
   ],
 };
 
-test("join refuses another major version and the name of a living node", () => {
-  assert.throws(() => checkJoin({ nodeId: "c" }, info, 16), /version 16, the cluster runs 15/);
-  assert.throws(
-    () => checkJoin({ nodeId: "a" }, info, 15),
-    /has a node "a" already, and it is alive at 10\.0\.0\.1:7400/,
-  );
+test("join refuses another major version and the name of a running node", () => {
+  assert.throws(() => checkJoin({ nodeId: "c" }, info, 16), /PostgreSQL 16, but the cluster runs 15/);
+  assert.throws(() => checkJoin({ nodeId: "a" }, info, 15), /node "a" is already running at 10\.0\.0\.1:7400/);
   checkJoin({ nodeId: "b" }, info, 15);
   checkJoin({ nodeId: "c" }, info, 15);
 });
 
-test("join refuses a cluster of which --peers names no node", () => {
+test("join refuses a cluster that has none of the nodes in --peers", () => {
   const join = (peers: string) => checkJoin({ nodeId: "c", peers }, info, 15);
-  assert.throws(() => join("x=10.0.0.8:7400,c=10.0.0.3:7400"), /has the nodes a, b, and --peers names x/);
+  assert.throws(() => join("x=10.0.0.8:7400,c=10.0.0.3:7400"), /has nodes a, b, but --peers lists x/);
   join("b=10.0.0.2:7400,x=10.0.0.8:7400");
   join("c=10.0.0.3:7400");
 });
 
-test("join refuses a place where another member is", () => {
+test("join refuses another member's address", () => {
   const [a, b] = info.members;
   assert.ok(a && b);
   const known = { ...info, members: [{ ...a, dsn: "host=10.0.0.1 user=x" }, b] };
   const join = (peers: string, advertiseDsn: string) => checkJoin({ nodeId: "c", peers, advertiseDsn }, known, 15);
-  assert.throws(() => join("a=10.0.0.1:7400,c=10.0.0.2:7400", ""), /--peers has c where b is, 10\.0\.0\.2:7400/);
-  assert.throws(() => join("", "host=10.0.0.1 port=5432"), /--advertise-dsn leads where a is, 10\.0\.0\.1:5432/);
+  assert.throws(
+    () => join("a=10.0.0.1:7400,c=10.0.0.2:7400", ""),
+    /--peers lists node "c" at 10\.0\.0\.2:7400, the address of node "b"/,
+  );
+  assert.throws(
+    () => join("", "host=10.0.0.1 port=5432"),
+    /--advertise-dsn specifies 10\.0\.0\.1:5432, the address of node "a"/,
+  );
   join("c=10.0.0.1:7401", "host=10.0.0.1 port=5433");
   checkJoin({ nodeId: "b", peers: "b=10.0.0.2:7400" }, known, 15);
 });
 
-test("a node of several machines is not at localhost", () => {
+test("loopback addresses are rejected in a cluster with several hosts", () => {
   const peers = "a=10.0.0.1:7400,b=10.0.0.2:7400";
-  assert.throws(() => requireReachable({ peers, advertiseDsn: "host=localhost" }), /--advertise-dsn names localhost/);
-  assert.throws(() => requireReachable({ peers: `${peers},c=127.0.0.1:7400` }), /--peers has c at 127\.0\.0\.1/);
+  assert.throws(
+    () => requireReachable({ peers, advertiseDsn: "host=localhost" }),
+    /--advertise-dsn specifies localhost/,
+  );
+  assert.throws(
+    () => requireReachable({ peers: `${peers},c=127.0.0.1:7400` }),
+    /--peers lists node "c" at 127\.0\.0\.1/,
+  );
   requireReachable({ peers, advertiseDsn: "host=10.0.0.1" });
   requireReachable({ peers: "a=127.0.0.1:7400,b=127.0.0.1:7401", advertiseDsn: "host=localhost" });
   requireReachable({ advertiseDsn: "host=localhost" });

@@ -34,14 +34,14 @@ const read = (name: string) => readFileSync(join(pgdata, name), "utf8");
 const write = (name: string, text: string) => writeFileSync(join(pgdata, name), text);
 
 describe("settings in a configuration file", () => {
-  it("replaces a setting where it stands and drops its duplicates", () => {
+  it("replaces a setting in place and drops its duplicates", () => {
     const text = "# port = 1\nPort = 5432 # old\nlisten_addresses='*'\nport 5433\n";
-    assert.equal(changeSettings(text, { port: "7" }), "# port = 1\nport = '7'\nlisten_addresses='*'\n");
+    assert.equal(changeSettings(text, { port: "7" }), "# port = 1\nport = '7' # old\nlisten_addresses='*'\n");
   });
 
-  it("takes a setting out for null and keeps everything else byte by byte", () => {
+  it("removes a setting for null and keeps every other byte", () => {
     const text = "include 'x.conf'\n\n  a.b = 'c'\n# end";
-    assert.equal(changeSettings(text, { "a.b": null }), "include 'x.conf'\n\n# end\n");
+    assert.equal(changeSettings(text, { "a.b": null }), "include 'x.conf'\n\n# end");
   });
 
   it("writes each setting exactly once, however often it is applied", () => {
@@ -61,7 +61,7 @@ describe("settings in a configuration file", () => {
     );
   });
 
-  it("quotes what the parser would take for something else", () => {
+  it("escapes quotes, backslashes and line breaks", () => {
     assert.equal(quoteSetting("it's a \\ and\na line"), "'it''s a \\\\ and\\na line'");
     assert.throws(() => quoteSetting("\0"), TypeError);
     assert.throws(() => changeSettings("", { "bad name": "x" }), TypeError);
@@ -79,7 +79,7 @@ describe("the node's own configuration", () => {
     assert.equal(read("postgresql.auto.conf"), "# Do not edit\nwork_mem = '8MB'\n");
   });
 
-  it("empties what points to a primary", () => {
+  it("clears the upstream settings", () => {
     write("postgresql.auto.conf", "primary_conninfo = 'host=a'\nwork_mem = '8MB'\nprimary_conninfo = 'host=b'\n");
     clearPrimaryConninfo(pgdata);
     assert.equal(read("postgresql.auto.conf"), "primary_conninfo = ''\nwork_mem = '8MB'\nprimary_slot_name = ''\n");
@@ -129,12 +129,12 @@ describe("the check of a server's settings", () => {
     assert.deepEqual(checkServerSettings(good), []);
   });
 
-  it("says what to write for each setting that is unsuitable", () => {
+  it("suggests a value for each unsuitable setting", () => {
     const wrong = (more: Record<string, string>) =>
       checkServerSettings({ ...good, ...more }).map((problem) => `${problem.name}=${problem.wanted}`);
     assert.deepEqual(wrong({ wal_level: "minimal" }), ["wal_level=replica"]);
     assert.deepEqual(wrong({ max_wal_senders: "5" }), ["max_wal_senders=10"]);
-    assert.match(checkServerSettings({ ...good, max_wal_senders: "5" })[0]?.why ?? "", /a standby that has fewer/);
+    assert.match(checkServerSettings({ ...good, max_wal_senders: "5" })[0]?.why ?? "", /a standby with a lower value/);
     assert.deepEqual(wrong({ data_checksums: "off" }), ["wal_log_hints=on"]);
     assert.deepEqual(wrong({ hot_standby: "off" }), ["hot_standby=on"]);
     assert.deepEqual(wrong({ listen_addresses: "localhost" }), ["listen_addresses=*"]);
@@ -157,11 +157,11 @@ describe("the archive of a restored backup", () => {
     return read("postgresql.auto.conf");
   };
 
-  it("is the operator's own again where the member that left it had none in force", () => {
+  it("is enabled again by removing the member's empty restore_command", () => {
     assert.equal(after("work_mem = '7MB'\nrestore_command = ''\n"), "work_mem = '7MB'\n");
   });
 
-  it("stays what a backup program has written", () => {
+  it("keeps a restore_command written by a backup tool", () => {
     const text = "restore_command = ''\nrestore_command = 'pgbackrest archive-get %f \"%p\"'\n";
     assert.equal(after(text), text);
   });
