@@ -168,12 +168,6 @@ export function modelServer(process: Process, onLineDisabled: (line: DisabledLin
           else host.slots.add(name);
         }
       }),
-    copySlots: ({ parent, token, members }) =>
-      query("slots", () => {
-        const copied = members.filter((id) => host.slots.has(memberSlotName(id, parent)) && !host.downstreams.has(id));
-        for (const id of copied) host.slots.add(memberSlotName(id, token));
-        return copied.length === members.length;
-      }),
     keepLogicalSlots: async () => ({ hasFailoverSlots: false, foreign: [] }),
     probeConnection: () => process.askSupervisor("connect", () => undefined),
     countCommits: (piece) => step("count commits", () => fromLsn(piece.endLsn) - fromLsn(piece.fromLsn)),

@@ -14,7 +14,7 @@ import { writeMarker } from "./replication/marker.js";
 import { MarkerReader } from "./replication/marker-reader.js";
 import { pledge } from "./replication/pledge.js";
 import { promote } from "./replication/promotion.js";
-import { copySlots, maintainSlots } from "./replication/slots.js";
+import { maintainSlots } from "./replication/slots.js";
 import { isFlushedBy, setSyncList } from "./replication/sync-standbys.js";
 import { Observer } from "./server/observe.js";
 import { type ReplayEnd, StartupProcess } from "./server/startup-process.js";
@@ -100,7 +100,6 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
     maintainSlots: async (wanted) => {
       if (await maintainSlots(access.sql, wanted, log)) await access.checkpoint();
     },
-    copySlots: (copies) => copySlots(access.sql, copies),
     keepLogicalSlots: (wish) => keepLogicalSlots(context, wish),
     probeCommit: async () => {
       await access.flushRecord();

@@ -5,7 +5,7 @@ import type { CollationVersions, ForeignSlot, Lsn, Member, SyncList, Token } fro
 import type { Marker } from "./replication/marker.js";
 import type { ExpectedMarker } from "./replication/marker-reader.js";
 import type { PledgeOptions } from "./replication/pledge.js";
-import type { MemberSlots, SlotCopies } from "./replication/slots.js";
+import type { MemberSlots } from "./replication/slots.js";
 import type { WalPiece } from "./wal/lost-commits.js";
 
 /**
@@ -149,8 +149,6 @@ export interface LocalServer {
   writeMarker(marker: Marker & { readonly markerKey: string }): Promise<void>;
   /** Member slots: create missing, advance to what members confirmed, drop those of former members and lost ones. */
   maintainSlots(wanted: MemberSlots): Promise<void>;
-  /** Makes these slots and does nothing else. @returns false when it takes `maintainSlots` to make them all */
-  copySlots(copies: SlotCopies): Promise<boolean>;
   /** Does what PostgreSQL 17 asks for to keep logical slots in step. */
   keepLogicalSlots(wish: LogicalSlotWish): Promise<SlotsFound>;
   /** Writes and flushes a WAL record, as a commit does. */

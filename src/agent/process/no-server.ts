@@ -23,7 +23,6 @@ export const noServer: LocalServer = {
   writeMarker: refuse,
   // It keeps no slots: there are none to keep.
   maintainSlots: async () => undefined,
-  copySlots: async () => true,
   keepLogicalSlots: refuse,
   probeCommit: refuse,
   probeConnection: refuse,

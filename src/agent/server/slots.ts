@@ -1,10 +1,8 @@
 /** Keeps a slot for every other data node, so that this server still has the WAL that they need next; and logical slots. */
 
-import { hasSet } from "../../control/durability.js";
 import { describeError } from "../../control/errors.js";
-import { currentHolder, memberById, mustLetGo, newerToken, promotionOf, tokensEqual } from "../../control/index.js";
+import { currentHolder, memberById, mustLetGo, newerToken, tokensEqual } from "../../control/index.js";
 import type { Lsn, Token } from "../../control/types.js";
-import type { SlotCopies } from "../../postgres/replication/slots.js";
 import type { LocalServer, ServerObservation, SlotsFound } from "../../postgres/types.js";
 import type { Millis, NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
@@ -15,7 +13,7 @@ import { singleFlight } from "../runtime/single-flight.js";
 import type { HealthMonitor } from "./health.js";
 
 export interface SlotKeeperOptions extends NodeContext {
-  readonly server: Pick<LocalServer, "maintainSlots" | "copySlots" | "keepLogicalSlots">;
+  readonly server: Pick<LocalServer, "maintainSlots" | "keepLogicalSlots">;
   readonly postmaster: Pick<Postmaster, "oldestWalLsn" | "redoLsn">;
   readonly peerStatus: Pick<GossipTable, "isAlive">;
   readonly health: Pick<HealthMonitor, "walSpace">;
@@ -24,8 +22,6 @@ export interface SlotKeeperOptions extends NodeContext {
 
 /** Of the regular rounds of a standby that has nothing to do but to move its slots on: they keep some seconds of WAL more. */
 const settledRoundEvery = 3;
-/** From the standbys' slots to the rest: longer than a promotion and their arrival take, shorter than the start of a member. */
-const putOffMs = 250;
 
 export class SlotKeeper {
   readonly #options: SlotKeeperOptions;
@@ -38,9 +34,6 @@ export class SlotKeeper {
   /** All was well when the last round began, and it has succeeded. */
   #wasSettled = false;
   #roundsLeftOut = 0;
-  #stopTimer: (() => void) | undefined;
-  /** Of a promotion here that is under way, and does not need them. */
-  #afterFork: SlotCopies | null = null;
 
   constructor(options: SlotKeeperOptions) {
     this.#options = options;
@@ -59,7 +52,6 @@ export class SlotKeeper {
 
   /** Every few seconds. */
   regularRound(): void {
-    if (this.#afterFork !== null) return;
     if (this.#wasSettled && this.#isSettled() && ++this.#roundsLeftOut < settledRoundEvery) return;
     this.#roundsLeftOut = 0;
     this.#noteOldestWal();
@@ -102,61 +94,7 @@ export class SlotKeeper {
   /** A new primary's standbys can not stream before their slots are there: it does not wait for the next round. */
   maintainIfPromoted(): void {
     const token = this.#token();
-    if (token === null || tokensEqual(token, this.#lastToken)) return;
-    const state = this.#options.state();
-    if (this.#afterFork !== null && tokensEqual(this.#afterFork.token, token)) {
-      if (promotionOf(state, token)?.forkLsn) void this.#copyOnly(this.#afterFork);
-      return;
-    }
-    const copies = this.#neededFirst(token);
-    if (copies === null) void this.maintain();
-    else if (hasSet(state.durability)) void this.#copyOnly(copies);
-    else this.#copyAfterFork(copies);
-  }
-
-  /**
-   * An opening that waits for no standby would only be slowed down, the more so the more there are. None comes before the fork is in the
-   * log, and one that is faster than its slot then waits for it (extension/walsenders.c).
-   */
-  #copyAfterFork(copies: SlotCopies): void {
-    this.#afterFork = copies;
-    this.#maintainIn(this.#options.state().leaseMs);
-  }
-
-  /**
-   * Each slot that is made or dropped takes several syncs, of the disk that the promotion waits for. Null: nothing can be left for
-   * later, since this is no promotion, or members may have been pointed here under the older token and must not be served.
-   */
-  #neededFirst(token: Token): SlotCopies | null {
-    const { reconciler, selfId, state, gossip, peerStatus } = this.#options;
-    const parent = reconciler.observation?.markerToken ?? null;
-    if (parent === null || !this.#isChosen(token) || !tokensEqual(parent, this.#lastToken)) return null;
-    const replaced = promotionOf(state(), parent)?.holder ?? selfId;
-    if (replaced === selfId || reconciler.leaving) return null;
-    const comesAtOnce = (id: NodeId) =>
-      peerStatus.isAlive(id) && (id !== replaced || gossip.get(id)?.gossip.role === "standby");
-    return { parent, token, members: this.#others().filter(comesAtOnce) };
-  }
-
-  async #copyOnly(copies: SlotCopies): Promise<void> {
-    this.#afterFork = null;
-    this.#lastToken = copies.token;
-    this.#wasSettled = false;
-    this.#maintainIn(putOffMs);
-    const isDone = await this.#options.server.copySlots(copies).catch((error: unknown) => {
-      this.#tell(error);
-      return false;
-    });
-    if (!isDone) await this.maintain();
-  }
-
-  /** Again and again until a round has begun: just after its opening the server has not been looked at. */
-  #maintainIn(ms: Millis): void {
-    this.#stopTimer?.();
-    this.#stopTimer = this.#options.clock.after(ms, () => {
-      this.#maintainIn(putOffMs);
-      void this.maintain();
-    });
+    if (token !== null && !tokensEqual(token, this.#lastToken)) void this.maintain();
   }
 
   /** Never rejects: what goes wrong is logged, and tried again in the next round. */
@@ -164,8 +102,6 @@ export class SlotKeeper {
     const { reconciler, state, server, gossip, peerStatus } = this.#options;
     const token = this.#token();
     if (!reconciler.observation?.reachable || reconciler.leaving || token === null) return;
-    this.#stopTimer?.();
-    this.#afterFork = null;
     this.#lastToken = token;
     this.#wasSettled = false;
     const isSettled = this.#isSettled();

@@ -124,32 +124,6 @@ export async function maintainSlots(session: Session, wish: MemberSlots, log: Lo
   });
 }
 
-/** The slots that standbys will ask for under `token`, in a server that has them under `parent`. */
-export interface SlotCopies {
-  readonly parent: Token;
-  readonly token: Token;
-  readonly members: readonly NodeId[];
-}
-
-/**
- * The part of `maintainSlots` that a promotion can not leave for later, in one statement.
- * @returns false when there is more to do for one of them: its slot is missing, is of no use, or there is none to spare
- */
-export async function copySlots(session: Session, { parent, token, members }: SlotCopies): Promise<boolean> {
-  const sql = `
-SELECT pg_copy_physical_replication_slot(s.slot_name, w.copy) FROM pg_replication_slots s
-  JOIN unnest($1::name[], $2::name[]) AS w(name, copy) ON w.name = s.slot_name
-  WHERE NOT s.active AND s.restart_lsn IS NOT NULL AND s.wal_status IS DISTINCT FROM 'lost'
-    AND NOT EXISTS (SELECT FROM pg_replication_slots made WHERE made.slot_name = w.copy)`;
-  const names = [parent, token].map((under) => members.map((id) => memberSlotName(id, under)));
-  try {
-    return (await session.query(sql, names)).length === members.length;
-  } catch (error) {
-    if (isFull(error) || hasLostWal(error)) return false;
-    throw error;
-  }
-}
-
 /** object_not_in_prerequisite_state: the WAL of a slot went between the look and the act. */
 function hasLostWal(error: unknown): boolean {
   return error instanceof ServerError && error.sqlState === "55000";

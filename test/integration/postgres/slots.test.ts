@@ -70,17 +70,6 @@ describe("member slots", () => {
     assert.deepEqual(await standby.sql<SlotRow>(slotsSql), before);
   });
 
-  it("are copied for some members ahead of the others, which is told when it is not enough", async () => {
-    const before = await standby.sql<SlotRow>(slotsSql);
-    const next = { parent: token, token: { term: 5, index: 1 } };
-    assert.equal(await onStandby.copySlots({ ...next, members: [3] }), true);
-    const copy = { ...before[1], slot_name: "pg_replica_3_5_1" };
-    assert.deepEqual(await standby.sql<SlotRow>(slotsSql), [...before, copy]);
-    assert.equal(await onStandby.copySlots({ ...next, members: [7] }), false, "it has no slot to copy");
-    await onStandby.maintainSlots(wish({ 1: null, 3: null }));
-    assert.deepEqual(await standby.sql<SlotRow>(slotsSql), before);
-  });
-
   it("are dropped with their member, other slots are left alone", async () => {
     await standby.sql("SELECT pg_create_physical_replication_slot('backup_tool', true)");
     await onStandby.maintainSlots(wish({ 3: null }));
@@ -122,7 +111,6 @@ describe("member slots", () => {
     const spare = "current_setting('max_replication_slots')::int - (SELECT count(*) FROM pg_replication_slots)";
     await standby.sql(`SELECT pg_create_physical_replication_slot('own_' || i) FROM generate_series(1, ${spare}) i`);
     const next = { term: 6, index: 1 };
-    assert.equal(await onStandby.copySlots({ parent: token, token: next, members: [3] }), false);
     await onStandby.maintainSlots(wish({ 1: null, 3: null }, next));
     const isMembers = (name: string) => name.startsWith("pg_replica_");
     assert.deepEqual((await slotsOf(standby)).filter(isMembers), ["pg_replica_1_6_1", "pg_replica_3_6_1"]);

@@ -137,7 +137,6 @@ class Node {
       },
       isFlushedBy: async () => this.flushed,
       maintainSlots: unexpected,
-      copySlots: unexpected,
       keepLogicalSlots: unexpected,
       probeCommit: unexpected,
       probeConnection: unexpected,

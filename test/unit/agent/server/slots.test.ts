@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SlotKeeper } from "../../../../src/agent/server/slots.js";
 import type { Gossip, Token } from "../../../../src/control/types.js";
-import type { MemberSlots, SlotCopies } from "../../../../src/postgres/replication/slots.js";
+import type { MemberSlots } from "../../../../src/postgres/replication/slots.js";
 import type { LogicalSlotWish, ServerObservation } from "../../../../src/postgres/types.js";
 import { type Cluster, gossip, newCluster, quorumCluster, steadyCluster } from "../../control/fixtures.js";
 import { clockAt, LogLines, live, nodeContext, settle } from "../fakes.js";
@@ -10,8 +10,6 @@ import { clockAt, LogLines, live, nodeContext, settle } from "../fakes.js";
 /** Node 2's keeper, over what its server and the others say. */
 class Keeper {
   readonly slots: MemberSlots[] = [];
-  readonly copies: SlotCopies[] = [];
-  canCopy = true;
   readonly logical: LogicalSlotWish[] = [];
   readonly said = new Map<number, { readonly gossip: Gossip; readonly receivedAtMs: number }>();
   readonly keeper: SlotKeeper;
@@ -50,10 +48,6 @@ class Keeper {
         maintainSlots: async (wanted) => {
           this.slots.push(wanted);
           if (this.problem !== null) throw new Error(this.problem);
-        },
-        copySlots: async (copies) => {
-          this.copies.push(copies);
-          return this.canCopy;
         },
         keepLogicalSlots: async (wish) => {
           this.logical.push(wish);
@@ -225,7 +219,6 @@ test("slots are named after the promotion that this node is about to make, and a
   const cluster = quorumCluster();
   const { first } = cluster;
   const node = new Keeper(cluster, first);
-  node.canCopy = false;
   node.keeper.maintainIfPromoted();
   cluster.begin();
   node.keeper.maintainIfPromoted();
@@ -249,80 +242,7 @@ test("a node that has not made its slots yet makes them during its promotion", (
   cluster.begin();
   const second = cluster.promote(2, first);
   node.keeper.maintainIfPromoted();
-  assert.deepEqual(node.slots[0]?.token, second);
-});
-
-/** Node 2 is chosen after a primary whose slots it has; node 1 is down, node 3 a standby. */
-function chosenAfter(cluster: Cluster) {
-  const parent = cluster.state.current;
-  const node = new Keeper(cluster, parent);
-  node.gone.clear();
-  node.says(1, { role: "stopped" });
-  node.says(3, { role: "standby" });
-  node.keeper.maintainIfPromoted();
-  node.slots.length = 0;
-  cluster.begin();
-  const token = cluster.promote(2, parent);
-  node.keeper.maintainIfPromoted();
-  return { cluster, node, parent, token };
-}
-
-test("a promotion that waits for standbys shares the disk with their slots only; the rest follows once, when the server can be asked", async (context) => {
-  context.mock.timers.enable({ apis: ["setTimeout"] });
-  const { node, parent, token } = chosenAfter(quorumCluster());
-  await settle();
-  assert.deepEqual(node.copies, [{ parent, token, members: [3] }]);
-  node.seen = { reachable: false };
-  context.mock.timers.tick(1000);
-  assert.equal(node.slots.length, 0);
-  node.seen = { reachable: true, inRecovery: false, markerToken: token };
-  for (let turn = 0; turn < 3; turn++) context.mock.timers.tick(1000);
-  assert.deepEqual(
-    node.slots.map((wish) => [wish.token, wish.members.map(({ id }) => id)]),
-    [[token, [1, 3]]],
-  );
-});
-
-test("a promotion that waits for no standby has the disk to itself; their slots follow with its fork, then the rest", async (context) => {
-  context.mock.timers.enable({ apis: ["setTimeout"] });
-  const { cluster, node, parent, token } = chosenAfter(steadyCluster(["a", "b", "c"]));
-  cluster.grant();
-  node.keeper.maintainIfPromoted();
-  node.keeper.regularRound();
-  context.mock.timers.tick(cluster.state.leaseMs - 1);
-  assert.deepEqual([node.copies.length, node.slots.length], [0, 0]);
-  cluster.opened(3, "0/200");
-  node.keeper.maintainIfPromoted();
-  node.keeper.maintainIfPromoted();
-  await settle();
-  assert.deepEqual([node.copies, node.slots.length], [[{ parent, token, members: [3] }], 0]);
-  context.mock.timers.tick(1000);
-  node.keeper.regularRound();
-  assert.equal(node.slots.length, 2);
-});
-
-test("a promotion that is stuck, or comes to nothing, keeps the slots from being looked after for a lease at most", (context) => {
-  context.mock.timers.enable({ apis: ["setTimeout"] });
-  for (const isReplaced of [false, true]) {
-    const { cluster, node, parent, token } = chosenAfter(steadyCluster(["a", "b", "c"]));
-    if (isReplaced) cluster.begin();
-    node.keeper.maintainIfPromoted();
-    context.mock.timers.tick(cluster.state.leaseMs);
-    node.keeper.regularRound();
-    const named = isReplaced ? parent : token;
-    assert.deepEqual(
-      node.slots.map((wish) => wish.token),
-      [named, named],
-    );
-  }
-});
-
-test("a primary that is chosen again leaves nothing for later: members were pointed at it by the old slots", () => {
-  const cluster = newCluster(["a", "b", "c"]);
-  cluster.failover(2, null, 2, "0/100");
-  const { node, token } = chosenAfter(cluster);
-  assert.deepEqual(node.copies, []);
-  assert.deepEqual([node.slots[0]?.token, node.slots[0]?.isChosen], [token, true]);
+  assert.deepEqual([node.slots[0]?.token, node.slots[0]?.isChosen], [second, true]);
 });
 
 test("nothing is dropped on the word of a log that is not applied to its end", () => {
