@@ -2,10 +2,9 @@
 # Time from a fault to the first acknowledged write of a client, beside what bare PostgreSQL needs in the same run.
 #   bench/failover.sh [--json] [--rounds N] [--cause postmaster|host|silent|hung|disk|switchover|all] [--nodes N]
 #                     [--failover-timeout-ms N]
-#   bench/failover.sh --sweep [--resume] [--json] [--rounds N]      several sizes and timeouts, one after the other
 #   bench/failover.sh --sizes [--json] [--rounds N]      3 to 9 nodes, each with the same share of a processor (root)
 #   bench/failover.sh --with-patroni [--resume] [--json] [--rounds N]   three nodes beside three that Patroni manages
-# Exit code 0: every floor kept; 1: one did not; 2: it could not be measured.
+# Exit code 0: within budget; 1: over budget; 2: it could not be measured.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/../scripts/lib.sh"
 

@@ -132,7 +132,7 @@ async function main(): Promise<number> {
   try {
     const result = await measure(options, cluster);
     console.log(
-      `a node of ${result.clusterMB} MB: ${result.addSeconds} s until it votes (pg_replica join: ${result.joinSeconds} s), beside ${result.plainSeconds} s of plain pg_basebackup, ratio ${result.ratio} (floor ${floor})`,
+      `a node of ${result.clusterMB} MB: ${result.addSeconds} s until it votes (pg_replica join: ${result.joinSeconds} s), beside ${result.plainSeconds} s of plain pg_basebackup, ratio ${result.ratio} (target ${floor})`,
     );
     if (options.json) console.log(JSON.stringify(result));
     const held = Object.values(result.floors as Readonly<Record<string, { readonly held: boolean }>>);

@@ -180,8 +180,8 @@ async function main(): Promise<number> {
   try {
     const result = await measure(options, directory);
     console.log(
-      `full copy: ${result.rebuildSeconds} s beside ${result.plainSeconds} s of plain pg_basebackup, speed ratio ${result.rebuildSpeedRatio} (floor ${floors.rebuildSpeed})\n` +
-        `rewind: ${result.rewindMovedMB} MB of ${result.clusterMB} MB moved, ${round(Number(result.rewindMovedShare) * 100, 2)} % (floor ${floors.rewindShare * 100} %), ${result.rewindSeconds} s`,
+      `full copy: ${result.rebuildSeconds} s beside ${result.plainSeconds} s of plain pg_basebackup, speed ratio ${result.rebuildSpeedRatio} (target ${floors.rebuildSpeed})\n` +
+        `rewind: ${result.rewindMovedMB} MB of ${result.clusterMB} MB moved, ${round(Number(result.rewindMovedShare) * 100, 2)} % (target ${floors.rewindShare * 100} %), ${result.rewindSeconds} s`,
     );
     if (options.json) console.log(JSON.stringify(result));
     const held = Object.values(result.floors as Readonly<Record<string, { readonly held: boolean }>>);

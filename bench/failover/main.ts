@@ -14,7 +14,6 @@ import { evaluate, isHeld } from "./result.js";
 import { measure } from "./run.js";
 import { show } from "./show.js";
 import { compareSizes } from "./sizes.js";
-import { sweep } from "./sweep.js";
 
 async function runOnce(options: FailoverOptions): Promise<number> {
   const summaries = new Map([...(await measureFullDisk(options)), ...(await measure(options, options))]);
@@ -27,7 +26,6 @@ async function runOnce(options: FailoverOptions): Promise<number> {
 
 async function main(): Promise<number> {
   const options = readOptions(process.argv.slice(2));
-  if (options.sweep) return sweep(options);
   if (options.sizes) return compareSizes(options);
   if (!options.withPatroni) return runOnce(options);
   await compareWithPatroni(options);

@@ -6,8 +6,6 @@ import type { Programs } from "./run.js";
 
 export interface FailoverOptions extends Conditions, Programs {
   readonly json: boolean;
-  /** Several sizes and timeouts instead of one. */
-  readonly sweep: boolean;
   /** Several sizes in turns, each server with the same share of a processor. */
   readonly sizes: boolean;
   /** The same on a cluster that Patroni manages. */
@@ -24,10 +22,9 @@ const usage = `failover.sh [--json] [--rounds N] [--cause ${causes.join("|")}|al
   --failover-timeout-ms  pg_replica.failover_timeout_ms, from 500 (default 2000)
   --bundle   measure this pg_replica.mjs instead of the installed one
   --quorum   with pg_replica.synchronous = quorum
-  --sweep    clusters of 3, 5, 7 and 9 nodes, and timeouts of 500, 1000 and 3000 ms; causes: postmaster,host
   --sizes    3, 5, 7 and 9 nodes as on hosts of their own, each with the same share of a processor (root); cause: postmaster
   --with-patroni  the same faults on three nodes under Patroni, which has to be installed: postmaster,host,switchover
-  --resume   go on with a sweep, or a comparison with Patroni, that broke off
+  --resume   continue an interrupted comparison with Patroni
   --keep     leave the servers' folder (with their logs) where it is`;
 
 /** @throws Error that names the option */
@@ -40,7 +37,6 @@ export function readOptions(args: readonly string[]): FailoverOptions {
       cause: { type: "string" },
       nodes: { type: "string" },
       "failover-timeout-ms": { type: "string" },
-      sweep: { type: "boolean", default: false },
       sizes: { type: "boolean", default: false },
       "with-patroni": { type: "boolean", default: false },
       resume: { type: "boolean", default: false },
@@ -55,18 +51,18 @@ export function readOptions(args: readonly string[]): FailoverOptions {
     console.log(usage);
     process.exit(0);
   }
-  const { json, keep, quorum, sweep, sizes, resume, nodes, "failover-timeout-ms": timeout } = values;
+  const { json, keep, quorum, sizes, resume, nodes, "failover-timeout-ms": timeout } = values;
   const withPatroni = values["with-patroni"];
   if (withPatroni && nodes !== undefined) throw new Error("--with-patroni compares clusters of three nodes");
-  const [run, other] = (["sweep", "sizes", "with-patroni"] as const).filter((name) => values[name]);
+  const [run, other] = (["sizes", "with-patroni"] as const).filter((name) => values[name]);
   if (other !== undefined) throw new Error(`--${run} and --${other} are two runs`);
-  if ((sweep || sizes) && (nodes ?? timeout) !== undefined) throw new Error(`--${run} has its own sizes and timeouts`);
+  if (sizes && (nodes ?? timeout) !== undefined) throw new Error(`--${run} has its own sizes and timeouts`);
   if (run !== undefined && values.cause?.split(",").includes("disk"))
     throw new Error(`--cause disk is measured without --${run}`);
   return {
-    ...{ json, keep, quorum, sweep, sizes, resume, withPatroni },
+    ...{ json, keep, quorum, sizes, resume, withPatroni },
     rounds: numberIn("--rounds", values.rounds, 1, 1000),
-    causes: readCauses(values.cause ?? (sweep ? "postmaster,host" : sizes ? "postmaster" : "all")),
+    causes: readCauses(values.cause ?? (sizes ? "postmaster" : "all")),
     nodes: numberIn("--nodes", nodes ?? "3", 3, 9),
     failoverTimeoutMs: numberIn("--failover-timeout-ms", timeout ?? "2000", 500, 600_000),
     bindir: findBindir(values.bindir),

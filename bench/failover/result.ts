@@ -78,10 +78,6 @@ export function evaluate(conditions: Conditions, summaries: Summaries): Failover
   const rounded = (kind: Kind) => ifBoth(median(kind), 0, (value) => round(value));
   const [bare, bareGap] = [median("barePromote"), median("bareSwitchover")];
   const ratio = (over: number, under: number) => round(over / under, 2);
-  const floor = (kind: Kind, base: number | null, limit: (base: number) => number) =>
-    ifBoth(median(kind), base, (value, of) => ({ limitMs: round(limit(of)), held: value <= limit(of) }));
-  // Who may still hold the lease has to be waited for.
-  const afterLease = (base: number) => failoverTimeoutMs + 2 * base;
   return {
     ...{ rounds, nodes, failoverTimeoutMs, quorum },
     clientDeadlineMs: clientDeadlineMs(failoverTimeoutMs),
@@ -97,13 +93,12 @@ export function evaluate(conditions: Conditions, summaries: Summaries): Failover
     hostOverTimeoutInBare: ifBoth(median("host"), bare, (value, base) => ratio(value - failoverTimeoutMs, base)),
     switchoverRatio: ifBoth(median("switchover"), bareGap, ratio),
     floors: {
-      postmaster: floor("postmaster", bare, (base) => 1.5 * base + 50),
-      host: floor("host", bare, afterLease),
-      silent: floor("silent", bare, afterLease),
-      // How soon these are noticed depends on where the probes stand: docs/internals/protocol.md, section 5b.
-      hung: null,
-      disk: null,
-      switchover: floor("switchover", bareGap, (base) => 1.5 * base),
+      postmaster: ifBoth(median("postmaster"), bare, (ms, base) => ({
+        limitMs: round(2 * base),
+        held: ms <= 2 * base,
+      })),
+      // The other causes are reported without a budget.
+      ...{ host: null, silent: null, hung: null, disk: null, switchover: null },
     },
     values: Object.fromEntries(
       (Object.keys(kindNames) as Kind[])

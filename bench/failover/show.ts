@@ -2,16 +2,16 @@
 import Table from "cli-table3";
 import { summarize } from "../lib/statistics.js";
 import { type FailoverResult, type Floor, type Kind, kindNames } from "./result.js";
-import type { Flatness } from "./sweep-result.js";
+import type { Flatness } from "./sizes-result.js";
 
 export function show(result: FailoverResult): void {
   console.log(`${result.nodes} nodes, failover_timeout_ms = ${result.failoverTimeoutMs}`);
-  const lines = new Table({ head: ["", "median ms", "min", "max", "floor ms", ""], style: { head: [], border: [] } });
+  const lines = new Table({ head: ["", "median ms", "min", "max", "budget ms", ""], style: { head: [], border: [] } });
   const floors: Readonly<Record<string, Floor | null>> = result.floors;
   for (const [kind, values] of Object.entries(result.values)) {
     const { median, min, max } = summarize(values);
     const floor = floors[kind] ?? null;
-    const verdict = floor === null ? ["", ""] : [floor.limitMs.toFixed(0), floor.held ? "kept" : "NOT KEPT"];
+    const verdict = floor === null ? ["", ""] : [floor.limitMs.toFixed(0), floor.held ? "met" : "MISSED"];
     lines.push([kindNames[kind as Kind], median.toFixed(0), min.toFixed(0), max.toFixed(0), ...verdict]);
   }
   console.log(lines.toString());
@@ -31,6 +31,6 @@ export function showSizes(points: readonly FailoverResult[], share: number): voi
 
 export function showFlatness(flat: Flatness | null): void {
   if (flat === null) return;
-  const verdict = flat.held ? "kept" : "NOT KEPT";
+  const verdict = flat.held ? "met" : "MISSED";
   console.log(`postmaster killed, 3 to 9 nodes: medians differ by x ${flat.ratio}, at most ${flat.limit}: ${verdict}`);
 }

@@ -12,7 +12,7 @@ import type { FailoverOptions } from "./options.js";
 import { evaluate, type FailoverResult } from "./result.js";
 import { Stage } from "./run.js";
 import { showFlatness, showSizes } from "./show.js";
-import { flatness, type MeasuredSizes, shareOfHost, sizes } from "./sweep-result.js";
+import { flatness, type MeasuredSizes, shareOfHost, sizes } from "./sizes-result.js";
 
 /** @returns the exit code */
 export async function compareSizes(options: FailoverOptions): Promise<number> {

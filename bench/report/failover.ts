@@ -2,7 +2,7 @@
 
 import { type Comparison, comparedCauses, type ManagerRun } from "../failover/patroni-result.js";
 import type { Cause, FailoverResult as Measured } from "../failover/result.js";
-import { bySize, byTimeout, type Flatness, type MeasuredSizes, type MeasuredSweep } from "../failover/sweep-result.js";
+import type { Flatness, MeasuredSizes } from "../failover/sizes-result.js";
 import { medianInterval, percentile } from "../lib/statistics.js";
 import { describeMachine, type Kept, stealClause, table } from "./parts.js";
 import { barPlot } from "./plot.js";
@@ -70,34 +70,6 @@ function causeTable({ command, measuredOn, result }: Kept<FailoverResult>): stri
 \`${command}\`, ${measuredOn}; load ${result.load[0] ?? "?"} at the end${stealClause(result.stealPercent)}.`;
 }
 
-export function sweepSection({ command, measuredOn, result }: Kept<MeasuredSweep>, plots: Map<string, string>): string {
-  const { points, flat } = result;
-  const sizes = "Postmaster killed, by the number of nodes: median, ms";
-  const timeouts = "Host killed, by failover_timeout_ms: median, ms";
-  plots.set("failover-nodes.svg", barPlot(sizes, bySize(points).map(barOf("postmasterKilledMs", nodesOf))));
-  plots.set("failover-timeouts.svg", barPlot(timeouts, byTimeout(points).map(barOf("hostKilledMs", timeoutOf))));
-  const cells = points.map((point) => [
-    nodesOf(point),
-    timeoutOf(point),
-    milliseconds(point.barePromoteMs),
-    milliseconds(point.postmasterKilledMs),
-    milliseconds(point.hostKilledMs),
-  ]);
-  const head = ["", "`failover_timeout_ms`", "bare", "postmaster killed", "host killed"];
-  return `## Failover by size and timeout
-
-The same client on clusters of other sizes and timeouts, medians of ${points[0]?.rounds ?? 0} rounds. All nodes share one machine, so
-larger clusters also compete for CPU.${flatnessText(flat)}
-
-![${sizes}](../images/failover-nodes.svg)
-
-![${timeouts}](../images/failover-timeouts.svg)
-
-${table([head, ...cells])}
-
-\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
-}
-
 function flatnessText(flat: Flatness | null): string {
   if (flat === null) return "";
   return ` From 3 to 9 nodes the medians of a killed postmaster differ by a factor of ${flat.ratio}.`;
@@ -161,7 +133,6 @@ ${table([head, settings, ...cells])}
 }
 
 const nodesOf = ({ nodes }: Measured) => `${nodes} nodes`;
-const timeoutOf = ({ failoverTimeoutMs }: Measured) => `${failoverTimeoutMs} ms`;
 const milliseconds = (value: number | null) => (value === null ? "" : `${value.toFixed(0)} ms`);
 
 function barOf(key: "postmasterKilledMs" | "hostKilledMs", label: (point: Measured) => string) {

@@ -8,25 +8,22 @@ import type { Kept } from "./parts.js";
 
 const usage = `report.sh [--measure [${names.join(",")}]] [--resume]
   --measure  runs these benches first (default: all but ${[...namedOnly].join(", ")}) and keeps what they say in bench/results/
-  --resume   a sweep, or a comparison with Patroni, that broke off goes on where it was`;
+  --resume   continues an interrupted comparison with Patroni`;
 
 /** What stands behind each figure of the page. */
 const commands: Readonly<Record<keyof Results, string>> = {
   overhead: "bench/overhead.sh --json",
   control: "bench/overhead.sh --control --json",
   quorum: "bench/quorum.sh --json",
-  "quorum-control": "bench/quorum.sh --control --json",
-  "quorum-fsync": "bench/quorum.sh --fsync on --json",
   footprint: "bench/footprint.sh --json",
   failover: "bench/failover.sh --rounds 31 --json",
   "failover-quorum": "bench/failover.sh --quorum --rounds 31 --cause postmaster,host,switchover --json",
-  sweep: "bench/failover.sh --sweep --json",
   sizes: "bench/failover.sh --sizes --rounds 61 --json",
   patroni: "bench/failover.sh --with-patroni --json",
   saturated: "bench/saturated.sh --json",
   soak: "bench/soak.sh --minutes 120 --json",
 };
-const resumable: ReadonlySet<string> = new Set(["sweep", "patroni"]);
+const resumable: ReadonlySet<string> = new Set(["patroni"]);
 const directory = "bench/results";
 const fileOf = (name: keyof Results) => join(directory, `${name}.json`);
 

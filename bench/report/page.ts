@@ -1,7 +1,7 @@
 /** docs/reference/performance.md and its plots, out of results that were kept. */
 
 import type { Comparison } from "../failover/patroni-result.js";
-import type { MeasuredSizes, MeasuredSweep } from "../failover/sweep-result.js";
+import type { MeasuredSizes } from "../failover/sizes-result.js";
 import type { FootprintResult } from "../resources/footprint-result.js";
 import { partNames, parts } from "../resources/footprint-result.js";
 import type { SaturatedResult, SoakResult } from "../resources/soak-result.js";
@@ -11,7 +11,6 @@ import {
   failoverSection,
   patroniSection,
   sizesSection,
-  sweepSection,
 } from "./failover.js";
 import { saturatedSection, soakSection } from "./long.js";
 import { describeMachine, type Kept, megabytes, table } from "./parts.js";
@@ -21,8 +20,6 @@ import {
   overheadControlParagraph,
   overheadSection,
   type QuorumResult,
-  quorumControlParagraph,
-  quorumFsyncParagraph,
   quorumSection,
 } from "./throughput.js";
 
@@ -33,11 +30,8 @@ export interface Results {
   readonly footprint?: Kept<FootprintResult>;
   readonly failover?: Kept<FailoverResult>;
   readonly "failover-quorum"?: Kept<FailoverResult>;
-  readonly sweep?: Kept<MeasuredSweep>;
   readonly sizes?: Kept<MeasuredSizes>;
   readonly quorum?: Kept<QuorumResult>;
-  readonly "quorum-control"?: Kept<QuorumResult>;
-  readonly "quorum-fsync"?: Kept<QuorumResult>;
   readonly patroni?: Kept<Comparison>;
   readonly saturated?: Kept<SaturatedResult>;
   readonly soak?: Kept<SoakResult>;
@@ -48,12 +42,9 @@ export const resultNames = [
   "overhead",
   "control",
   "quorum",
-  "quorum-control",
-  "quorum-fsync",
   "footprint",
   "failover",
   "failover-quorum",
-  "sweep",
   "sizes",
   "patroni",
   "saturated",
@@ -76,12 +67,9 @@ export function report(results: Results): Report {
     ...(results.overhead === undefined ? [] : [overheadSection(results.overhead, plots)]),
     ...(results.control === undefined ? [] : [overheadControlParagraph(results.control)]),
     ...(results.quorum === undefined ? [] : [quorumSection(results.quorum, plots)]),
-    ...(results["quorum-control"] === undefined ? [] : [quorumControlParagraph(results["quorum-control"])]),
-    ...(results["quorum-fsync"] === undefined ? [] : [quorumFsyncParagraph(results["quorum-fsync"])]),
     ...(results.footprint === undefined ? [] : [footprintSection(results.footprint, plots)]),
     ...(results.failover === undefined ? [] : [failoverSection(results.failover, plots)]),
     ...(results["failover-quorum"] === undefined ? [] : [failoverQuorumParagraph(results["failover-quorum"])]),
-    ...(results.sweep === undefined ? [] : [sweepSection(results.sweep, plots)]),
     ...(results.sizes === undefined ? [] : [sizesSection(results.sizes, plots)]),
     ...(results.patroni === undefined ? [] : [patroniSection(results.patroni, plots)]),
     ...(results.saturated === undefined ? [] : [saturatedSection(results.saturated)]),
@@ -99,7 +87,7 @@ This page is written by \`bench/report.sh\` from the results in \`bench/results/
 
 const again = `## Repeating the measurements
 
-\`bench/report.sh --measure\` runs the benchmarks and regenerates this page, which takes about two hours on an idle machine. Add a
+\`bench/report.sh --measure\` runs the benchmarks and regenerates this page, which takes about an hour on an idle machine. Add a
 name to run only that benchmark. \`patroni\`, \`sizes\`, \`saturated\` and \`soak\` run only when named.`;
 
 function footprintSection({ command, measuredOn, result }: Kept<FootprintResult>, plots: Map<string, string>): string {

@@ -41,10 +41,6 @@ export function overheadControlParagraph(kept: Kept<OverheadResult>): string {
   return controlParagraph(kept, measured(kept.result, kinds, kindNames));
 }
 
-export function quorumControlParagraph(kept: Kept<QuorumResult>): string {
-  return controlParagraph(kept, measured(kept.result, quorumKinds, quorumKindNames));
-}
-
 function controlParagraph({ command, measuredOn, result }: Kept<ThroughputConditions>, rows: readonly Row[]): string {
   const ratios = rows.map(([label, one]) => `${one.medianRatio.toFixed(3)} (${range(one.interval)}) for ${label}`);
   return `With stock PostgreSQL on both sides, the expected ratio is 1. This control measured, in runs of ${result.seconds} s,
@@ -63,14 +59,6 @@ A cluster of three whose commits wait for one of two standbys, compared with thr
 ![${title}](../images/quorum.svg)
 
 ${throughputTable(rows)}
-
-\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
-}
-
-export function quorumFsyncParagraph({ command, measuredOn, result }: Kept<QuorumResult>): string {
-  return `The same with fsync ${result.fsync}, in runs of ${result.seconds} s; here all servers share one disk:
-
-${throughputTable(measured(result, quorumKinds, quorumKindNames))}
 
 \`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
 }

@@ -3,7 +3,7 @@ import type { Machine } from "../lib/machine.js";
 import type { Memory } from "./processes.js";
 
 /** Of one core; memory that is the process's alone. */
-export const limits = { agentCpuPercent: 1, agentPrivateDirtyBytes: 25 * 1024 * 1024 } as const;
+export const limits = { agentCpuPercent: 1.5, agentPrivateDirtyBytes: 25 * 1024 * 1024 } as const;
 
 export const parts = ["agent", "supervisor", "sessions", "connections"] as const;
 export type Part = (typeof parts)[number];

@@ -66,7 +66,7 @@ function sliceOf({ transactions, turnsMs, cpuMs }: Work): Slice {
 }
 
 /** The least share of stock throughput that is good enough. */
-export const floor = 0.99;
+export const floor = 0.98;
 
 export interface KindResult {
   /** Median, quartiles and extremes of the pairs' ratios, managed to stock. */

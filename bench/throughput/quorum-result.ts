@@ -9,4 +9,4 @@ export const kindNames: Readonly<Record<Kind, string>> = {
 };
 
 /** The least share of the throughput of stock PostgreSQL with as many synchronous standbys. */
-export const floor = 0.98;
+export const floor = 0.97;

@@ -23,7 +23,7 @@ const usage = `quorum.sh [--json] [--control] [--pairs N] [--seconds N] [--clien
   --seconds  length of a run, all its turns together (default 20: with 3 a pair is uncertain by more than all that is lost)
   --clients  connections of pgbench (default 8)
   --scale    of pgbench's tables (default 20: 300 MB)
-  --fsync    default off, so that one disk for three servers does not hide what the processor does`;
+  --fsync    default on`;
 
 /** Until the agents have collected the garbage of their start (see `footprint.ts`), which on a busy machine V8 puts off past 30 s. */
 const settleMs = 45_000;
@@ -71,7 +71,7 @@ async function runPairs(
 }
 
 async function main(): Promise<number> {
-  const options = readThroughputOptions(usage, { pairs: 12, seconds: 20, clients: 8, scale: 20 });
+  const options = readThroughputOptions(usage, { pairs: 12, seconds: 20, clients: 8, scale: 20, fsync: "on" });
   const measure = (managedFirst: boolean) =>
     inDirectory(false, (directory) => runPairs(options, join(directory, "c"), managedFirst));
   return compareThroughput(options, kindNames, floor, () => collectPairs(options.pairs, measure));

@@ -27,7 +27,7 @@ export interface ThroughputConditions extends Numbers {
   readonly loadBefore: readonly number[];
 }
 
-export function readThroughputOptions(usage: string, defaults: Numbers): ThroughputOptions {
+export function readThroughputOptions(usage: string, defaults: Numbers & { readonly fsync?: "on" }): ThroughputOptions {
   const number = (name: keyof Numbers) => ({ type: "string", default: String(defaults[name]) }) as const;
   const { values } = parseArgs({
     options: {
@@ -37,7 +37,7 @@ export function readThroughputOptions(usage: string, defaults: Numbers): Through
       seconds: number("seconds"),
       clients: number("clients"),
       scale: number("scale"),
-      fsync: { type: "string", default: "off" },
+      fsync: { type: "string", default: defaults.fsync ?? "off" },
       bindir: { type: "string" },
       help: { type: "boolean", default: false },
     },

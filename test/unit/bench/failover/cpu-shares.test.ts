@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, describe, it } from "node:test";
 import { findCpuController, ProcessorShares } from "../../../../bench/failover/cpu-shares.js";
-import { shareOfHost } from "../../../../bench/failover/sweep-result.js";
+import { shareOfHost } from "../../../../bench/failover/sizes-result.js";
 
 const root = mkdtempSync(join(tmpdir(), "pg_replica-shares-"));
 after(() => rmSync(root, { recursive: true }));

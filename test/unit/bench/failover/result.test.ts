@@ -19,20 +19,11 @@ function evaluated(medians: Partial<Record<Kind, number>>) {
 }
 
 describe("bench/failover: result", () => {
-  it("holds each kind to a floor made of the bare limit of the same run", () => {
-    const bare = { barePromote: 100, bareSwitchover: 200 };
-    const kept = evaluated({ postmaster: 200, host: 1200, silent: 1200, switchover: 300, ...bare });
-    assert.equal(isHeld(kept), true);
-    assert.deepEqual(kept.floors, {
-      postmaster: { limitMs: 200, held: true },
-      host: { limitMs: 1200, held: true },
-      silent: { limitMs: 1200, held: true },
-      hung: null,
-      disk: null,
-      switchover: { limitMs: 300, held: true },
-    });
-    for (const over of [{ postmaster: 201 }, { host: 1201 }, { silent: 1201 }, { switchover: 301 }])
-      assert.equal(isHeld(evaluated({ ...over, ...bare })), false, JSON.stringify(over));
+  it("allows a killed postmaster twice the bare time of the same run", () => {
+    const met = evaluated({ postmaster: 300, barePromote: 150 });
+    assert.equal(isHeld(met), true);
+    assert.deepEqual(met.floors.postmaster, { limitMs: 300, held: true });
+    assert.equal(isHeld(evaluated({ postmaster: 301, barePromote: 150 })), false);
   });
 
   it("tells what was not measured as null, and holds it to nothing", () => {

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { existsSync, readFileSync } from "node:fs";
 import { describe, it } from "node:test";
 import { evaluate as evaluateFailover } from "../../../../bench/failover/result.js";
-import { evaluateSweep, flatness } from "../../../../bench/failover/sweep-result.js";
+import { flatness } from "../../../../bench/failover/sizes-result.js";
 import type { Machine } from "../../../../bench/lib/machine.js";
 import { summarize } from "../../../../bench/lib/statistics.js";
 import { type Results, report, resultNames } from "../../../../bench/report/page.js";
@@ -112,25 +112,6 @@ describe("bench/report", () => {
     });
     assert.match(page, /steal time 8\.0 %/);
     assert.match(page, /steal time 0\.5 %/);
-  });
-
-  it("shows failovers by size and by timeout", () => {
-    const at = (nodes: number, failoverTimeoutMs: number, postmaster: number, host: number) =>
-      evaluateFailover(
-        { rounds: 1, causes: ["postmaster", "host"], nodes, failoverTimeoutMs, quorum: false },
-        new Map([
-          ["postmaster", summarize([postmaster])],
-          ["host", summarize([host])],
-          ["barePromote", summarize([150])],
-        ]),
-      );
-    const points = [at(3, 3000, 200, 3200), at(9, 3000, 250, 3400), at(3, 500, 210, 700)];
-    const sweep = { ...evaluateSweep(points), machine, loadBefore: [0.1] };
-    const { page, plots } = report({ sweep: kept(sweep) });
-    assert.match(page, /\| 9 nodes \| 3000 ms \| 150 ms \| 250 ms \| 3400 ms \|/);
-    assert.match(page, /differ by a factor of 1\.25/);
-    assert.match(plots.get("failover-nodes.svg") ?? "", /9 nodes/);
-    assert.match(plots.get("failover-timeouts.svg") ?? "", />500 ms<.*>3000 ms</s);
   });
 
   it("shows sizes on shares of a processor without the floors that are meant for whole ones", () => {
