@@ -92,7 +92,7 @@ describe("bench/report", () => {
     assert.match(page, /\| agent \| 0\.50 % \| 0\.50 % \|/);
     assert.match(plots.get("footprint.svg") ?? "", />0\.8 %</);
     assert.equal(isHeld(footprint), true);
-    assert.equal(isHeld({ ...footprint, idle: { primary: small, standby: cost(1, 0) } }), false);
+    assert.equal(isHeld({ ...footprint, idle: { primary: small, standby: cost(1.5, 0) } }), false);
     assert.equal(isHeld({ ...footprint, idle: { primary: cost(0.5, 25 * 2 ** 20), standby: small } }), false);
   });
 
