@@ -1,8 +1,9 @@
-/** The live page: shows what the events tell, and says so when they stop. */
+/** Entry point of the status page: renders the event stream and reports a lost connection. */
 import type { PageEvent, PageMember, PageState } from "../http/page-model.js";
 import { Actions } from "./actions.js";
 import { Connection } from "./connection.js";
 import { byId, element, setText, setTone } from "./dom.js";
+import { lastChangeText } from "./last-change.js";
 import { eventTone, headline, lagText, pill, roleText, secondsText } from "./layout.js";
 import { Plots } from "./plots.js";
 import { showReadiness } from "./readiness.js";
@@ -17,7 +18,7 @@ const connection = new Connection({
   onState: (state) => {
     byId("banner").hidden = true;
     const home = connection.origin === location.origin;
-    setText(byId("from"), home ? `as ${state.node} sees it` : `as ${state.node} sees it; this page's own node is gone`);
+    setText(byId("from"), `reported by ${state.node}${home ? "" : "; the node that served this page is unreachable"}`);
     setText(byId("cluster"), state.cluster ?? "");
     document.title = `${state.primary ?? "no primary"} · pg_replica`;
     const { text, tone } = pill(state);
@@ -34,7 +35,7 @@ const connection = new Connection({
   onHistory: showEvents,
   onLost: (next) => {
     const banner = byId("banner");
-    setText(banner, `The connection is lost: what you see is not live. Trying ${next} …`);
+    setText(banner, `The connection is lost, and this page is out of date. Trying ${next} …`);
     banner.hidden = false;
     setText(byId("pill"), "connection lost");
     setTone(byId("pill"), "bad");
@@ -44,11 +45,11 @@ const connection = new Connection({
 });
 connection.start();
 
-const factNames = ["Primary", "Term", "Token", "Lease left", "Raft leader", "Mode"] as const;
+const factNames = ["Cluster ID", "Term", "Token", "Lease left", "Raft leader", "Mode"] as const;
 
 function showFacts(state: PageState): void {
   const facts: Record<(typeof factNames)[number], string> = {
-    Primary: state.primary ?? "none",
+    "Cluster ID": state.cluster ?? "none",
     Term: String(state.term),
     Token: state.token ?? "none",
     "Lease left": secondsText(state.leaseRemainingMs),
@@ -107,6 +108,10 @@ function heardText(ms: number | null): string {
 }
 
 function showEvents(events: readonly PageEvent[]): void {
+  setText(
+    byId("last-change"),
+    lastChangeText(events, (atMs) => new Date(atMs).toLocaleString()),
+  );
   byId("events").replaceChildren(
     ...[...events].reverse().map((event) => {
       const at = new Date(event.atMs);

@@ -23,7 +23,9 @@ class Plot {
     this.#parent = parent;
     this.#format = format;
     this.#minTop = minTop;
-    new ResizeObserver(() => this.#plot?.setSize({ width: this.#parent.clientWidth, height })).observe(parent);
+    new ResizeObserver(() => this.#plot?.setSize({ width: Math.max(200, this.#parent.clientWidth), height })).observe(
+      parent,
+    );
     matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => this.#make());
   }
 

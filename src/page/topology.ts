@@ -1,10 +1,7 @@
-/** The picture: who streams from whom. Elements are kept, so that boxes move to their new places. */
-import type { PageMember, PageState } from "../http/page-model.js";
+/** Draws the replication topology. Boxes are reused so that they move to their new places. */
+import type { PageState } from "../http/page-model.js";
 import { setText, setTone, svg } from "./dom.js";
-import { boxHeight, boxWidth, headline, layOut, memberTone, type Place, roleText, secondsText } from "./layout.js";
-
-const ringRadius = 19;
-const ringLength = 2 * Math.PI * ringRadius;
+import { boxHeight, boxWidth, headline, layOut, memberTone, type Place, roleText } from "./layout.js";
 
 interface Box {
   readonly group: SVGElement;
@@ -13,9 +10,6 @@ interface Box {
   readonly host: SVGElement;
   readonly state: SVGElement;
   readonly lsn: SVGElement;
-  readonly ring: SVGElement;
-  readonly ringFront: SVGElement;
-  readonly lease: SVGElement;
 }
 
 export class Topology {
@@ -57,11 +51,11 @@ export class Topology {
     }
     this.#ghost.style.display = layout.ghost === null ? "none" : "";
     if (layout.ghost !== null) this.#ghost.style.transform = `translate(${layout.ghost.x}px, ${layout.ghost.y}px)`;
-    for (const place of layout.places) this.#place(place, state);
+    for (const place of layout.places) this.#place(place);
     this.#drawEdges(layout.arrows);
   }
 
-  #place({ member, x, y }: Place, state: PageState): void {
+  #place({ member, x, y }: Place): void {
     let box = this.#boxes.get(member.name);
     if (box === undefined) {
       box = makeBox(member.name);
@@ -77,7 +71,6 @@ export class Topology {
     const leads = member.raftRole === "leader" ? "Raft leader" : member.raftRole;
     setText(box.state, `${member.maintenance ? "maintenance" : member.state} · ${leads}`);
     setText(box.lsn, member.lsn === null ? "position unknown" : `TL ${member.timeline ?? "?"} · ${member.lsn}`);
-    showLease(box, member, state);
   }
 
   #drawEdges(arrows: ReturnType<typeof layOut>["arrows"]): void {
@@ -95,21 +88,6 @@ function makeBox(name: string): Box {
   const host = text("mono", 50);
   const state = text("small", 70);
   const lsn = text("mono", 90);
-  const ringFront = svg("circle", {
-    class: "ring front",
-    r: ringRadius,
-    "stroke-dasharray": ringLength,
-    transform: "rotate(-90)",
-    "stroke-linecap": "round",
-  });
-  const lease = svg("text", { class: "lease", y: 4 });
-  const ring = svg(
-    "g",
-    { transform: `translate(${boxWidth - 34} 60)` },
-    svg("circle", { class: "ring back", r: ringRadius }),
-    ringFront,
-    lease,
-  );
   const tag = svg("g", { class: "tag" }, roleBox, role);
   const nameText = svg("text", { class: "name", x: 14, y: 28 }, name);
   const shortened = Math.min(name.length, 12);
@@ -123,18 +101,8 @@ function makeBox(name: string): Box {
     host,
     state,
     lsn,
-    ring,
   );
-  return { group, role, roleBox, host, state, lsn, ring, ringFront, lease };
-}
-
-function showLease(box: Box, member: PageMember, state: PageState): void {
-  const holds = member.role === "primary" || (member.name === state.primary && state.leaseRemainingMs !== null);
-  box.ring.style.display = holds ? "" : "none";
-  const left = holds ? Math.max(0, Math.min(1, (state.leaseRemainingMs ?? 0) / Math.max(1, state.leaseMs))) : 0;
-  box.ringFront.setAttribute("stroke-dashoffset", String(ringLength * (1 - left)));
-  setTone(box.ringFront, left < 0.34 ? "bad" : "good");
-  setText(box.lease, holds ? secondsText(state.leaseRemainingMs ?? 0) : "");
+  return { group, role, roleBox, host, state, lsn };
 }
 
 function edge(from: Place, to: Place, label: string): SVGElement {

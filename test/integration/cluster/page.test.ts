@@ -119,8 +119,12 @@ scenario("it shows the cluster, in light and dark, without a fault of access or 
         }
         await sees(page, "#events li", "opened");
         await page.waitForFunction(`document.querySelectorAll(".plot canvas").length === 2`);
-        await expectAccessible(page, scheme);
+        await sees(page, "#last-change", `Node ${primary} has been the primary since`);
+        assert.equal(await page.locator("#facts").isVisible(), false);
         await shoot(page, `page-${scheme}`);
+        await page.locator("summary").click();
+        await sees(page, "#facts", /Term.*Token.*Lease left/);
+        await expectAccessible(page, scheme);
       },
       scheme,
     );
@@ -141,6 +145,7 @@ scenario("it follows a failover without a reload", async (cluster) => {
     await sees(page, `#rows tr[data-member=${next.name}]`, "Primary");
     await sees(page, `#rows tr[data-member=${primary}]`, /Unreachable/);
     await sees(page, "#events li", `promote`);
+    await sees(page, "#last-change", `failover from ${primary} to ${next.name}`);
     assert((await pillsOf(page)).includes("failover in progress"), "the failover was never shown");
     cluster.node(primary).startHost();
     await sees(page, "#pill", "healthy");
@@ -155,7 +160,7 @@ scenario("with the token and the keyboard alone it pauses, resumes and switches 
   await onPage(cluster, standby, async (page) => {
     await sees(page, "#actions-off", "pg_replica.http_token_file");
     const token = await configureHttpToken(cluster, standby);
-    await sees(page, "#unlock", "Token of the cluster");
+    await sees(page, "#unlock", "HTTP token");
     await page.locator("#token").focus();
     await page.keyboard.type("not-the-token");
     await page.keyboard.press("Enter");
@@ -176,6 +181,7 @@ scenario("with the token and the keyboard alone it pauses, resumes and switches 
     await page.keyboard.press("Tab");
     await page.keyboard.press("Enter");
     await sees(page, "#result", `Successfully switched over to "${standby}"`);
+    await sees(page, "#last-change", `switchover from ${before.primary} to ${standby}`);
     await sees(page, "#headline", `${standby} is the primary and takes writes`);
   });
   await cluster.waitForHealthy();
@@ -200,11 +206,11 @@ scenario("it says when the connection is lost, goes on at another node, and come
     assert.equal(await focusOf(page), "pause");
     assert(await page.locator("#pause").isDisabled());
     await page.context().unroute(/\/events$/);
-    await sees(page, "#from", "this page's own node is gone");
+    await sees(page, "#from", "the node that served this page is unreachable");
     await sees(page, `#rows tr[data-member=${standby}]`, "Unreachable");
     await page.locator("#banner").waitFor({ state: "hidden" });
     cluster.node(standby).startHost();
-    await sees(page, "#from", new RegExp(`^as ${standby} sees it$`));
+    await sees(page, "#from", new RegExp(`^reported by ${standby}$`));
     await sees(page, "#pill", "healthy");
   });
 });
