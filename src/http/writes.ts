@@ -40,7 +40,8 @@ const switchoverSchema = v.strictObject({
 });
 const failoverSchema = v.strictObject({
   ...switchoverSchema.entries,
-  allow_data_loss: flagField,
+  /** Only a JSON true can consent to data loss. */
+  allow_data_loss: v.nullish(v.boolean(), false),
 });
 const emptySchema = v.strictObject({});
 const configSchema = v.strictObject({ pause: v.nullable(v.boolean()) });

@@ -32,7 +32,8 @@ export async function checkAdvertisedRole(flags: NodeFlags, isRunning: boolean, 
   if (!isRunning) return [`${unchecked} (the server is stopped)`];
   const remoteError = await checkRole(dsn, user);
   if (remoteError === null) return [];
-  requirePassword(remoteError, user);
+  // With a replication role, no other node logs in as the superuser, who may have no password (as on Debian).
+  if (flags.replicationUser === undefined) requirePassword(remoteError, user);
   // The cluster does not depend on this login, so a missing password or pg_hba.conf entry is not an error.
   const localError = await checkRole(socketDsn(dsn, local), user);
   if (localError === null) return [`not checked: the login at the address in --advertise-dsn (${remoteError.message})`];

@@ -80,7 +80,7 @@ test("reload asks the servers that run, and not one that is being copied", async
   assert.deepEqual(terminal.lines, ["a reads"]);
 });
 
-test("a server that can not be reloaded keeps no other from it", async () => {
+test("a failed reload does not prevent the other reloads", async () => {
   agent = await startFakeAgent((command, { node }) => {
     if (command !== "reload") return primaryView();
     if (node === "b") throw new CliError("unreachable", "b: nobody answers");
@@ -140,7 +140,7 @@ test("without a terminal a change needs --yes; on one it needs a yes", async () 
     assert.match(errorLines(error), /^error: cannot ask for confirmation.*\nhint: Add --yes\.\n$/);
     return true;
   });
-  await assert.rejects(runFailover(client, { ...options, yes: false }, fakeTerminal("n")), /not done/);
+  await assert.rejects(runFailover(client, { ...options, yes: false }, fakeTerminal("n")), /canceled/);
   assert.ok(!fake.calls.some((call) => call.command === "failover"));
   await runFailover(client, { ...options, yes: false }, fakeTerminal("y"));
 });
@@ -234,7 +234,7 @@ test("the data directory leads to the agent that runs while its server is rewoun
   assert.equal((await findAgent({ pgdata })).where, own.path);
 });
 
-test("a socket without an agent, and an answer that is none, are told apart", async () => {
+test("a missing agent and an invalid response give different errors", async () => {
   agent = await startFakeAgent(() => ({ unexpected: true }));
   await assert.rejects(askSocket(`${agent.path}x`, "{}"), /no agent is listening at/);
   await assert.rejects(readView(await findAgent({ socket: agent.path })), /invalid response/);

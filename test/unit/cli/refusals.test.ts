@@ -1,4 +1,4 @@
-// What people are told when a command can not do its work: the words, what to do, and the exit code.
+// The messages, hints and exit statuses of commands that fail.
 import assert from "node:assert/strict";
 import { spawn, spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
@@ -54,7 +54,7 @@ test("maintenance: who is meant, and not the primary", async () => {
   assert.deepEqual(agent.calls.at(-1), { command: "maintenance", args: { node: "b", on: true } });
 });
 
-test("what takes too long ends with 1 and says where it stands", async () => {
+test("a timeout exits with status 1 and reports the last state", async () => {
   agent = await startFakeAgent((command) => (command === "remove" ? "asked" : primaryView()));
   const client = await findAgent({ socket: agent.path });
   const remove = { ...change, force: false, deadlineMs: 1 };
@@ -71,7 +71,7 @@ test("what takes too long ends with 1 and says where it stands", async () => {
   );
 });
 
-test("an agent that takes a request and says nothing is not waited for without end", async () => {
+test("a request to a silent agent times out", async () => {
   agent = await startFakeAgent(() => null);
   const path = join(agent.directory, "silent");
   const server = createServer(() => undefined);
@@ -89,7 +89,7 @@ test("flush has nothing to take back", async () => {
   );
 });
 
-test("a data directory that is not there is named as such", async () => {
+test("a missing data directory is reported", async () => {
   const missing = /^error: directory "\/nowhere" does not exist\nhint: Check -D and PGDATA\.\n$/;
   await refuses(findAgent({ pgdata: "/nowhere" }), 2, missing);
   await refuses(runForceQuorum({ pgdata: "/nowhere", yes: true }, fakeTerminal()), 2, missing);
@@ -112,7 +112,7 @@ test("a report is not written through a link that somebody has put in its place"
   assert.equal(existsSync(elsewhere), false);
 });
 
-test("what a server has left at its former port is not taken for a second agent", async () => {
+test("a stale socket is not mistaken for a second agent", async () => {
   agent = await startFakeAgent(() => null);
   await writeFile(join(agent.directory, ".s.pg_replica.5431"), "");
   assert.equal(await onlySocket(agent.directory), agent.path);
@@ -140,7 +140,7 @@ test("supervise refuses a data directory whose server runs already", async (t) =
   await refuses(supervise({ ...options, pgdata }), 2, /a server runs in .* already\nhint: Stop it/);
 });
 
-/** What runs a program with this action to its end. */
+/** Returns the arguments that run a program with this action. */
 const runsToEnd = (action: string) => `
   import { Command } from "commander";
   import { runToEnd } from ${JSON.stringify(new URL("../../../src/cli/run.js", import.meta.url))};
@@ -155,13 +155,13 @@ test("an empty PGDATA names no data directory", () => {
   assert.match(stderr, /required option '-D, --pgdata <directory>' not specified/);
 });
 
-test("watch says what it takes when its argument is no number of seconds", () => {
+test("watch rejects an invalid interval", () => {
   const { status, stderr } = spawnSync(process.execPath, [main, "watch", "soon"], { encoding: "utf8" });
   assert.equal(status, 2);
-  assert.match(stderr, /'soon' is invalid.*Expected a number from 1 to 3600/);
+  assert.match(stderr, /'soon' is invalid.*Expected a duration from 1 to 3600/);
 });
 
-test("a reader that has seen enough ends a command quietly, a log that nobody reads does not end it", () => {
+test("a closed standard output ends a command quietly, but a closed standard error does not", () => {
   const run = (action: string, redirection: string) => {
     // Written again and again, as the first writes may come before the reader has gone.
     const writes = `async () => { for (let i = 0; i < 200; i++) { ${action}; await new Promise((done) => setTimeout(done, 1)); } }`;
@@ -173,7 +173,7 @@ test("a reader that has seen enough ends a command quietly, a log that nobody re
   assert.equal(logged.stdout, "ended with 0\n");
 });
 
-test("a command that stops short of its end says so, and is no success", () => {
+test("a command that never completes is reported as a failure", () => {
   const code = runsToEnd("() => new Promise(() => {})");
   const ended = spawnSync(process.execPath, ["--input-type=module", "-e", code], { encoding: "utf8" });
   assert.equal(ended.status, 1);

@@ -45,7 +45,7 @@ test("/cluster lists members with Patroni's roles and an unknown lag as unknown"
   assert.equal(body.scope, "6b1c");
 });
 
-test("/cluster tells by the wall clock when each member was last heard of", () => {
+test("/cluster reports when each member was last seen", () => {
   const members = [fakeMember(1, "a", { lastSeenMs: 0 }), fakeMember(2, "b", { lastSeenMs: null })];
   const body = clusterBody(primaryView({ members }), 1_700_000_000_000) as {
     members: Array<{ last_seen: string | null }>;

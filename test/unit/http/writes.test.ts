@@ -53,7 +53,7 @@ test("an app that was given no writes refuses them", async () => {
   assert.equal((await app.request("/pause", { method: "POST", headers: bearer })).status, 403);
 });
 
-test("only the token lets a write pass, as Bearer or as the password of Basic", async () => {
+test("a write requires the token, as a Bearer token or a Basic password", async () => {
   const basic = (text: string) => ({ Authorization: `Basic ${Buffer.from(text).toString("base64")}` });
   const { send, commands } = setup();
   const wrong: Array<Record<string, string>> = [
@@ -79,14 +79,14 @@ test("only the token lets a write pass, as Bearer or as the password of Basic", 
   assert.equal(commands.length, 4);
 });
 
-test("a token file that can not be used refuses without naming it", async () => {
+test("an unusable token file rejects writes without revealing its path", async () => {
   const { send } = setup({ token: () => Promise.reject(new Error("/etc/secret has mode 644")) });
   const { status, text } = await send("/pause", {});
   assert.equal(status, 503);
   assert.doesNotMatch(text, /etc/);
 });
 
-test("a page of another site is refused even with the token", async () => {
+test("a cross-origin request is refused even with the token", async () => {
   const { send, commands } = setup();
   const from = (origin: string) => send("/pause", {}, { ...bearer, Origin: origin, Host: "10.0.0.2:8008" });
   assert.equal((await from("http://evil.example")).status, 403);
@@ -95,7 +95,7 @@ test("a page of another site is refused even with the token", async () => {
   assert.equal(commands.length, 1);
 });
 
-test("bodies that are not understood change nothing", async () => {
+test("invalid bodies change nothing", async () => {
   const { send, commands } = setup();
   const bad: Array<[string, unknown]> = [
     ["/switchover", "{"],
@@ -155,7 +155,7 @@ test("the primary itself answers at once: its agent ends with its server", async
   assert.match(text, /switchover from a to b started/);
 });
 
-test("a switchover that is given up or does not end is a 503 with the reason", async () => {
+test("a switchover that is canceled or times out returns 503 with the reason", async () => {
   const before = standbyView();
   let now = before;
   const { send } = setup({ view: () => now });
@@ -196,7 +196,7 @@ test("the cluster's refusals have Patroni's codes", async () => {
   }
 });
 
-test("other methods on these paths are told what there is", async () => {
+test("a wrong method gets the list of allowed methods", async () => {
   const { send } = setup();
   const { status, headers } = await send("/switchover", undefined, bearer, "PUT");
   assert.equal(status, 405);
@@ -205,7 +205,7 @@ test("other methods on these paths are told what there is", async () => {
   assert.equal((await send("/restart", {}, bearer, "DELETE")).status, 405);
 });
 
-test("a switchover for later is ordered with its time, and taken back by DELETE", async () => {
+test("a switchover can be scheduled, and canceled with DELETE", async () => {
   const { send, commands } = setup();
   const at = "2030-01-01T04:00:00+01:00";
   const ordered = await send("/switchover", { leader: "a", candidate: "b", scheduled_at: at });

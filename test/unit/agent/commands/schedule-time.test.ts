@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { parseTime } from "../../../../src/agent/commands/schedule-time.js";
 import type { CommandError } from "../../../../src/agent/errors.js";
 
-test("a time for later needs a zone, and has to exist", () => {
+test("a scheduled time must exist and have a time zone", () => {
   assert.equal(parseTime("2030-01-01T04:00:00+01:00"), Date.UTC(2030, 0, 1, 3));
   assert.equal(parseTime("2030-01-01 04:00 Z"), Date.UTC(2030, 0, 1, 4));
   assert.equal(parseTime("2030-01-01T04:00-0130"), Date.UTC(2030, 0, 1, 5, 30));

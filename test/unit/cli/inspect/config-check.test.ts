@@ -50,7 +50,7 @@ test("each mistake is found, named and mended", () => {
     [{ wal_level: "minimal" }, "error", "wal_level", /standbys require/],
     [{ listen_addresses: "localhost" }, "error", "listen_addresses", /must reach/],
     [{ "pg_replica.node_id": "" }, "error", "pg_replica.node_id", /not set/],
-    [{ "pg_replica.node_id": "Node" }, "error", "pg_replica.node_id", /a-z/],
+    [{ "pg_replica.node_id": "Node" }, "error", "pg_replica.node_id", /lower case/],
     [{ "pg_replica.peers": "a" }, "error", "pg_replica.peers", /name=host:port/],
     [{ "pg_replica.raft_port": "7500" }, "error", "pg_replica.peers", /listens on port 7400.*7500/],
     [{ "pg_replica.peers": "" }, "error", "pg_replica.peers", /names no other node/],

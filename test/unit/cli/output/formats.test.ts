@@ -29,7 +29,7 @@ test("topology puts the standbys below their primary", () => {
   assert.match(text, /\| a {2,}\|.*\| \+ b {1,}\|/s);
 });
 
-test("what needs attention stands below the table", () => {
+test("problems are listed below the table", () => {
   const show = (changes: Parameters<typeof primaryView>[0]) =>
     showCluster(primaryView(changes), { format: "pretty", colors: plain });
   assert.match(show({ paused: true }), /Paused: no automatic failover$/);
@@ -61,7 +61,7 @@ test("a node in maintenance is marked, and the table says since when and how to 
   );
 });
 
-test("a node in rejoin is shown with how far it is", () => {
+test("a rejoining node shows its progress", () => {
   const rejoining = { role: "stopped", state: "rejoining", lsn: null } as const;
   const show = (changes: Parameters<typeof fakeMember>[2]) =>
     showCluster(primaryView({ members: [fakeMember(1, "a"), fakeMember(2, "b", { ...rejoining, ...changes })] }), {
@@ -72,7 +72,7 @@ test("a node in rejoin is shown with how far it is", () => {
   assert.match(show({}), /\| b .* Stopped +\| rejoining +\|/);
 });
 
-test("a program is told of no primary where the table shows none", () => {
+test("JSON reports no primary if the table shows none", () => {
   const members = [fakeMember(1, "a", { role: "stopped", state: "unreachable" }), fakeMember(2, "b")];
   const json = JSON.parse(showCluster(primaryView({ members }), { format: "json", colors: plain }));
   assert.equal(json.primary, null);
@@ -101,7 +101,7 @@ test("json, yaml and tsv carry the same members with raw values", () => {
   assert.equal(first?.split("\t")[7], "0");
 });
 
-test("names from elsewhere can not send control characters to the terminal", () => {
+test("control characters in node names are escaped", () => {
   assert.equal(printable("a\x1b[31m\n"), "a\\x1b[31m\\x0a");
   const members = [fakeMember(1, "a\x1b]0;x\x07")];
   assert.doesNotMatch(showCluster(primaryView({ members }), { format: "pretty", colors: plain }), /(?!\n)\p{Cc}/u);
@@ -136,7 +136,7 @@ test("uri names every data node and asks for a writable one", () => {
   assert.match(clientUri(primaryView(), { dbname: "x", user: "me" }), /^postgresql:\/\/me@10/);
 });
 
-test("sizes are for people, formats are checked", () => {
+test("sizes are shown with units, and unknown formats are rejected", () => {
   assert.deepEqual([0, 1023, 1024, 1536, 150 * 1024 ** 2, 5 * 1024 ** 5].map(formatBytes), [
     "0 B",
     "1023 B",
