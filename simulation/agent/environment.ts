@@ -2,7 +2,7 @@
 import type { Environment, Postmaster, StateStore } from "../../src/agent/environment.js";
 import { tokensEqual, ZERO_TOKEN } from "../../src/control/token.js";
 import type { RejoinIntent } from "../../src/postgres/types.js";
-import { markerAt, toLsn } from "../cluster/wal.js";
+import { markerAt, toLsn } from "../postgres/wal.js";
 import type { DiskWrite } from "../disk/disk.js";
 import { startWrite } from "../raft/node-loop.js";
 import type { Process } from "./process.js";

@@ -6,8 +6,8 @@ import type { RejoinNote } from "../../src/postgres/prepare/index.js";
 import type { RejoinIntent } from "../../src/postgres/types.js";
 import { emptyNodeState } from "../../src/storage/node-state.js";
 import type { Meta } from "../../src/storage/types.js";
-import { Server } from "../cluster/server.js";
-import { branchAt, commonEnd } from "../cluster/wal.js";
+import { Server } from "../postgres/server.js";
+import { branchAt, commonEnd } from "../postgres/wal.js";
 import type { AgentKnobs, Outage } from "./knobs.js";
 
 /** How long `prepare` looks for a source before it starts the server with its old data. */

@@ -15,7 +15,7 @@ import type { NodeState } from "../../src/storage/types.js";
 import type { AppMessage } from "../../src/transport/types.js";
 import { Cluster } from "../cluster/cluster.js";
 import { ClusterLayer } from "../cluster/layer.js";
-import type { Branch } from "../cluster/wal.js";
+import type { Branch } from "../postgres/wal.js";
 import { EventKind } from "../engine/event-kind.js";
 import type { AgentRunner, Machine, Scope } from "../engine/layer.js";
 import { start } from "../engine/lifecycle.js";

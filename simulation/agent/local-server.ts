@@ -9,8 +9,8 @@ import { memberSlotName } from "../../src/postgres/replication/slots.js";
 import { formatSyncList } from "../../src/postgres/replication/sync-standbys.js";
 import { unreachable } from "../../src/postgres/server/observe.js";
 import type { FollowTarget, LocalServer, ServerObservation } from "../../src/postgres/types.js";
-import { confirmedBy, listInForce, setList } from "../cluster/replication.js";
-import { forkFrom, fromLsn, toLsn } from "../cluster/wal.js";
+import { confirmedBy, listInForce, setList } from "../postgres/replication.js";
+import { forkFrom, fromLsn, toLsn } from "../postgres/wal.js";
 import { type AgentHost, hostOf } from "./host.js";
 import type { Process } from "./process.js";
 

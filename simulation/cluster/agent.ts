@@ -29,9 +29,9 @@ import type { Cluster } from "./cluster.js";
 import { Executor } from "./executor.js";
 import { Leader } from "./leader.js";
 import type { AppMessage } from "./messages.js";
-import type { Server } from "./server.js";
+import type { Server } from "../postgres/server.js";
 import type { Slot } from "./states.js";
-import { fromLsn, toLsn } from "./wal.js";
+import { fromLsn, toLsn } from "../postgres/wal.js";
 
 function sameRound(a: ReadToken, b: ReadToken): boolean {
   return a.term === b.term && a.sequence === b.sequence;

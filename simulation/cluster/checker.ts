@@ -7,9 +7,9 @@ import type { ControlState, Token } from "../../src/control/types.js";
 import type { NodeId } from "../../src/raft/types.js";
 import { Violation } from "../engine/violation.js";
 import type { Cluster } from "./cluster.js";
-import type { Server } from "./server.js";
+import type { Server } from "../postgres/server.js";
 import type { Slot } from "./states.js";
-import { type Branch, commonEnd, fromLsn, holds, markerAt } from "./wal.js";
+import { type Branch, commonEnd, fromLsn, holds, markerAt } from "../postgres/wal.js";
 
 /** A record that somebody was told of. */
 interface Told {

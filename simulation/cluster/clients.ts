@@ -5,7 +5,7 @@ import type { CommandBody, ControlState, Member } from "../../src/control/types.
 import type { NodeId } from "../../src/raft/types.js";
 import type { Machine } from "../engine/layer.js";
 import type { Cluster, ClusterAgent } from "./cluster.js";
-import type { Server } from "./server.js";
+import type { Server } from "../postgres/server.js";
 
 type ActorName =
   | "write"

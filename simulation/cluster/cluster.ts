@@ -10,16 +10,16 @@ import { Checker } from "./checker.js";
 import { drawDiskKnobs } from "./disk-knobs.js";
 import { Disks } from "./disks.js";
 import { type ClusterFaults, soundCluster } from "./faults.js";
-import { drawFileKnobs } from "./files.js";
+import { drawFileKnobs } from "../postgres/wal-files.js";
 import { type ClusterKnobs, drawClusterKnobs } from "./knobs.js";
 import { type ClusterMark, clusterMarks } from "./marks.js";
 import { drawProfile, foreverMs } from "./profiles.js";
 import { drawPromotionWaitKnobs, PromotionWaits } from "./promotion-waits.js";
-import { connect, endSession, rejoinSource, releaseWaiters, type Session, setList, ship } from "./replication.js";
-import { type Rejoin, Server } from "./server.js";
+import { connect, endSession, rejoinSource, releaseWaiters, type Session, setList, ship } from "../postgres/replication.js";
+import { type Rejoin, Server } from "../postgres/server.js";
 import { drawShutKnobs } from "./shut.js";
 import { type Slot, States } from "./states.js";
-import { acceptsStart, Branch } from "./wal.js";
+import { acceptsStart, Branch } from "../postgres/wal.js";
 
 /** What `Host.schedule` carries; the name shows in traces. */
 export interface Job {

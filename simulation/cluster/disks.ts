@@ -12,7 +12,7 @@ import type { Random } from "../engine/random.js";
 import type { NodeFile } from "./agent.js";
 import { newMember } from "./clients.js";
 import type { Cluster, ClusterAgent } from "./cluster.js";
-import type { Server, ServerData } from "./server.js";
+import type { Server, ServerData } from "../postgres/server.js";
 
 interface Replacement {
   readonly old: NodeId;

@@ -8,8 +8,8 @@ import type { Lsn, Report, SyncList, Token } from "../../src/control/types.js";
 import { parseForkLsn } from "../../src/postgres/wal/timeline-history.js";
 import type { NodeAgent, NodeFile, Observation } from "./agent.js";
 import { oldestToken } from "./faults.js";
-import { confirmedBy, listInForce, setList } from "./replication.js";
-import { forkFrom, fromLsn, toLsn } from "./wal.js";
+import { confirmedBy, listInForce, setList } from "../postgres/replication.js";
+import { forkFrom, fromLsn, toLsn } from "../postgres/wal.js";
 
 type ActionOf<K extends NodeAction["type"]> = Extract<NodeAction, { type: K }>;
 

@@ -1,7 +1,7 @@
 /** What is drawn for the cluster layer beside the world's knobs; swarm style as there. Times are fractions of D. */
 import type { Random } from "../engine/random.js";
 import type { DiskKnobs } from "./disk-knobs.js";
-import type { FileKnobs } from "./files.js";
+import type { FileKnobs } from "../postgres/wal-files.js";
 import type { PromotionWaitKnobs } from "./promotion-waits.js";
 import type { ShutKnobs } from "./shut.js";
 

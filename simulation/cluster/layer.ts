@@ -10,7 +10,7 @@ import type { NodeAgent } from "./agent.js";
 import { Clients, firstState, isWitness } from "./clients.js";
 import { Cluster, type Job } from "./cluster.js";
 import { dumpNode } from "./dump.js";
-import { whatIsMissing } from "./lively.js";
+import { whatIsMissing } from "./liveness.js";
 import type { AppMessage } from "./messages.js";
 
 /** An open timeout may have doubled before the faults ended, and what was asked for in vain is waited out. */

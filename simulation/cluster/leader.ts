@@ -14,7 +14,7 @@ import type { Command, CommandBody, ControlState, Outcome, Report, Token } from 
 import type { LogIndex, NodeId, ReadToken, Status, Term } from "../../src/raft/types.js";
 import type { NodeAgent } from "./agent.js";
 import { oldestToken } from "./faults.js";
-import { setList } from "./replication.js";
+import { setList } from "../postgres/replication.js";
 
 interface Pause {
   readonly key: string;

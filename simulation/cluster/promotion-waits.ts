@@ -10,8 +10,8 @@ import type { ControlState } from "../../src/control/types.js";
 import { Random } from "../engine/random.js";
 import { Violation } from "../engine/violation.js";
 import type { Cluster } from "./cluster.js";
-import type { Server } from "./server.js";
-import { type Branch, holds } from "./wal.js";
+import type { Server } from "../postgres/server.js";
+import { type Branch, holds } from "../postgres/wal.js";
 
 /** A separate random stream, so that schedules without these waits do not depend on it. */
 const waitStream = 44;

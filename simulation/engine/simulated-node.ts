@@ -1,7 +1,7 @@
 /** One machine of the simulated cluster: what dies with the process, what survives it, and its clock. */
 import type { NodeId, PersistentState, RaftNode, Ready, Status } from "../../src/raft/types.js";
 import type { Disk } from "../disk/disk.js";
-import { Glimpse } from "../raft/glimpse.js";
+import { Glimpse } from "../raft/core-view.js";
 import type { Machine } from "./layer.js";
 import type { Random } from "./random.js";
 

@@ -18,7 +18,7 @@ import { configurationDigest, entryDigest } from "../engine/digest.js";
 import type { Marks } from "../engine/marks.js";
 import { mix } from "../engine/random.js";
 import { Violation } from "../engine/violation.js";
-import type { Glimpse } from "./glimpse.js";
+import type { Glimpse } from "./core-view.js";
 
 /** What the checker remembers of one node. */
 type Held = Pick<Disk, "snapshot" | "entries">;

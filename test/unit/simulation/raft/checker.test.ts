@@ -5,7 +5,7 @@ import { Disk } from "../../../../simulation/disk/disk.js";
 import { Marks } from "../../../../simulation/engine/marks.js";
 import { Violation } from "../../../../simulation/engine/violation.js";
 import { RaftChecker } from "../../../../simulation/raft/checker.js";
-import { Glimpse } from "../../../../simulation/raft/glimpse.js";
+import { Glimpse } from "../../../../simulation/raft/core-view.js";
 import type { Configuration, Entry, Message, NodeId, Ready } from "../../../../src/raft/types.js";
 
 const config: Configuration = {

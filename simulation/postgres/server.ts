@@ -5,11 +5,11 @@
 import { compareTokens, tokensEqual } from "../../src/control/token.js";
 import type { SyncList, Token } from "../../src/control/types.js";
 import type { NodeId } from "../../src/raft/types.js";
-import type { Cluster } from "./cluster.js";
-import { WalFiles } from "./files.js";
-import { foreverMs } from "./profiles.js";
+import type { Cluster } from "../cluster/cluster.js";
+import { WalFiles } from "./wal-files.js";
+import { foreverMs } from "../cluster/profiles.js";
 import type { Session } from "./replication.js";
-import { openingChance, restPatienceMs } from "./shut.js";
+import { openingChance, restPatienceMs } from "../cluster/shut.js";
 import { type Branch, Branch as BranchOf, branchAt, commonEnd, markerAt } from "./wal.js";
 
 export type ServerPhase = "down" | "preparing" | "starting" | "recovery" | "promoting" | "primary" | "stopping";

@@ -4,7 +4,7 @@ import { tokensEqual } from "../../src/control/token.js";
 import type { SyncList } from "../../src/control/types.js";
 import type { NodeId } from "../../src/raft/types.js";
 import { Violation } from "../engine/violation.js";
-import type { Cluster } from "./cluster.js";
+import type { Cluster } from "../cluster/cluster.js";
 import type { Server } from "./server.js";
 import { acceptsStart, branchAt, commonEnd, nextFork } from "./wal.js";
 

@@ -4,7 +4,7 @@ import { tokensEqual } from "../../src/control/token.js";
 import type { NodeId } from "../../src/raft/types.js";
 import type { Cluster } from "./cluster.js";
 import { foreverMs } from "./profiles.js";
-import type { Server } from "./server.js";
+import type { Server } from "../postgres/server.js";
 
 /** Records that may be under way while clients go on writing. */
 const slack = 20;

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { WalFiles } from "../../../simulation/cluster/files.js";
+import { WalFiles } from "../../../../simulation/postgres/wal-files.js";
 import {
   acceptsStart,
   Branch,
@@ -9,7 +9,7 @@ import {
   forkFrom,
   holds,
   markerAt,
-} from "../../../simulation/cluster/wal.js";
+} from "../../../../simulation/postgres/wal.js";
 
 /** Timeline 1 to 10; 2 from 10 with a marker at 12; two promotions from there that do not know of each other. */
 function tree() {
