@@ -1,19 +1,13 @@
-/**
- * The simulator's command line: runs schedules on all cores, first every seed that ever failed, and ends with exit
- * status 1 at the first broken invariant, printing all that is needed to run that one schedule again.
- *
- *   npm run sim -- --schedules 1000 --seed 1 --nodes 3 --json
- */
+/** Runs the recorded seeds and then new schedules on all cores. Stops at the first violation and prints how to replay it. */
 import { readFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { Worker } from "node:worker_threads";
 import { Marks } from "./engine/marks.js";
-import { failing, failureReport, gitCommit, shrinkReport } from "./runner/report.js";
-import { type Edit, EditError, parseEdit } from "./runner/shrink-edit.js";
+import { integer, runProgram, UsageError } from "./runner/arguments.js";
+import { failing, gitCommit, replay, replayOptions, replayUsage } from "./runner/report.js";
 import { type Stack, stacks } from "./runner/stacks.js";
-import { resourceLimits } from "./runner/thread.js";
 import type { Progress, Schedule, WorkOrder } from "./runner/worker.js";
 
 interface Totals {
@@ -28,13 +22,10 @@ const usage = `usage: npm run sim -- [options]
   --minutes N     run for N minutes instead
   --seed S        first seed (default 1); schedule i has seed S + i
   --nodes LIST    nodes of a cluster, 1 to 9 (default 3); of a list like 3,5,7 the seed takes one, 6 : 3 : 1
-  --stack NAME    what runs on top of Raft: ${stacks.join(", ")} (default mixed)
+  --stack NAME    what runs on top of Raft: ${stacks.join(", ")} (default agent)
   --workers N     threads (default: all cores)
   --no-recorded   skip the seeds of simulation/seeds.txt
-  --replay        run the one schedule of --seed and --nodes and report how it fails, if it does
-  --shrink        make the one schedule of --seed and --nodes small, if it fails
-  --keep LIST     with --replay: do only these faults and operations, like crash:1,loss:3-7
-  --set LIST      with --replay: knobs with other values than drawn, like lossChance=0,ordered=true
+${replayUsage}
   --json          the last line is one JSON object`;
 
 function fromCommandLine() {
@@ -44,65 +35,32 @@ function fromCommandLine() {
       minutes: { type: "string" },
       seed: { type: "string", default: "1" },
       nodes: { type: "string", default: "3" },
-      stack: { type: "string", default: "mixed" },
+      stack: { type: "string", default: "agent" },
       workers: { type: "string", default: String(availableParallelism()) },
       "no-recorded": { type: "boolean", default: false },
-      replay: { type: "boolean", default: false },
-      shrink: { type: "boolean", default: false },
-      keep: { type: "string" },
-      set: { type: "string" },
+      ...replayOptions,
       json: { type: "boolean", default: false },
-      help: { type: "boolean", default: false },
     },
   });
-  if (values.help) {
-    console.log(usage);
-    process.exit(0);
-  }
-  const minutes = values.minutes === undefined ? null : number("--minutes", values.minutes, 0, 100_000);
-  const schedules = values.schedules ?? (minutes === null ? "1000" : "4294967296");
+  const minutes = values.minutes === undefined ? null : integer("--minutes", values.minutes, 1);
+  const schedules = values.schedules ?? (minutes === null ? "1000" : "4294967295");
   return {
+    ...values,
     minutes,
-    schedules: whole("--schedules", schedules, 1, 4294967296),
-    seed: whole("--seed", values.seed, 0, 4294967295),
-    nodes: values.nodes.split(",").map((size) => whole("--nodes", size, 1, 9)),
+    schedules: integer("--schedules", schedules, 1),
+    seed: integer("--seed", values.seed, 0),
+    nodes: values.nodes.split(",").map((size) => integer("--nodes", size, 1, 9)),
     stack: stackNamed(values.stack),
-    workers: whole("--workers", values.workers, 1, 256),
+    workers: integer("--workers", values.workers, 1, 256),
     recorded: !values["no-recorded"],
     replay: values.replay || values.keep !== undefined || values.set !== undefined,
-    shrink: values.shrink,
-    edit: edited(values.keep, values.set),
-    json: values.json,
   };
 }
 
 function stackNamed(name: string): Stack {
   const stack = stacks.find((known) => known === name);
   if (stack !== undefined) return stack;
-  console.error(`--stack must be one of ${stacks.join(", ")}, not "${name}"\n${usage}`);
-  process.exit(2);
-}
-
-function edited(keep: string | undefined, set: string | undefined): Edit {
-  try {
-    return parseEdit(keep, set);
-  } catch (error) {
-    if (!(error instanceof EditError)) throw error;
-    console.error(`${error.message}\n${usage}`);
-    process.exit(2);
-  }
-}
-
-function number(name: string, text: string, low: number, high: number): number {
-  const value = Number(text);
-  if (text.trim() !== "" && value >= low && value <= high) return value;
-  console.error(`${name} must be a number from ${low} to ${high}, not "${text}"\n${usage}`);
-  process.exit(2);
-}
-
-function whole(name: string, text: string, low: number, high: number): number {
-  if (!Number.isInteger(Number(text))) number(name, "", low, high);
-  return number(name, text, low, high);
+  throw new UsageError(`--stack must be one of ${stacks.join(", ")}, not "${name}"`);
 }
 
 /** Lines of "seed nodes [stack] # why", "raft" when no stack is named; the file lies in the sources, beside this program's. */
@@ -123,6 +81,8 @@ function recordedSeeds(): Schedule[] {
 function runWorker(order: WorkOrder, totals: Totals, marks: Marks): Promise<Schedule | null> {
   return new Promise((resolve, reject) => {
     let failed: Schedule | null = null;
+    // Schedules create much short-lived garbage. The default young generation costs a quarter of the speed.
+    const resourceLimits = { maxYoungGenerationSizeMb: 128 };
     const worker = new Worker(new URL("./runner/worker.js", import.meta.url), { workerData: order, resourceLimits });
     worker.on("message", (progress: Progress) => {
       totals.schedules += progress.schedules;
@@ -140,33 +100,16 @@ function runWorker(order: WorkOrder, totals: Totals, marks: Marks): Promise<Sche
   });
 }
 
-/** All that helps to understand a failure: its end, and the smallest schedule that fails alike. */
-async function explain(seed: number, nodes: number, stack: Stack): Promise<void> {
-  const failed = failing(seed, nodes, stack);
-  console.error(await failureReport(failed));
-  console.error((await shrinkReport(failed))?.text ?? "it did not fail when run again: not deterministic");
-}
-
-/** @returns the exit status. */
-async function runOne({ seed, nodes, stack, edit, shrink }: ReturnType<typeof fromCommandLine>): Promise<number> {
-  const failed = failing(seed, nodes[0] as number, stack);
-  const report = shrink ? (await shrinkReport(failed))?.text : await failureReport(failed, edit);
-  console.log(report ?? `seed ${seed} with ${failed.nodes} nodes breaks no invariant`);
-  return report === undefined || report.endsWith("breaks no invariant") ? 0 : 1;
-}
-
-async function main(): Promise<void> {
+async function main(): Promise<boolean> {
   const options = fromCommandLine();
-  if (options.replay || options.shrink) {
-    process.exitCode = await runOne(options);
-    return;
-  }
+  if (options.replay || options.shrink)
+    return replay(failing(options.seed, options.nodes[0] ?? 3, options.stack), options);
   const totals: Totals = { schedules: 0, simulatedMs: 0, events: 0, violations: 0 };
   const marks = new Marks();
   const stop = new SharedArrayBuffer(4);
   const startedMs = performance.now();
   const untilMs = options.minutes === null ? null : Date.now() + options.minutes * 60_000;
-  const recorded = options.recorded ? recordedSeeds() : [];
+  const recorded = options.recorded ? recordedSeeds().filter(({ stack }) => stack === options.stack) : [];
   const orders = Array.from({ length: options.workers }, (_, i): WorkOrder => {
     return {
       recorded: recorded.filter((_seed, at) => at % options.workers === i),
@@ -190,8 +133,10 @@ async function main(): Promise<void> {
   clearInterval(progress);
   const seconds = (performance.now() - startedMs) / 1000;
   const failed = failures.find((failure) => failure !== null) ?? null;
-  if (failed !== null) await explain(failed.seed, failed.nodes, failed.stack);
+  if (failed !== null) await replay(failing(failed.seed, failed.nodes, failed.stack), {});
   const unseenMarks = marks.unseen();
+  const { user, system } = process.cpuUsage();
+  const perSchedule = (total: number) => Number((total / totals.schedules).toPrecision(3));
   const summary = {
     schedules: totals.schedules,
     nodes: options.nodes,
@@ -203,6 +148,9 @@ async function main(): Promise<void> {
     eventsPerSecond: Math.round(totals.events / seconds),
     schedulesPerSecond: Math.round((10 * totals.schedules) / seconds) / 10,
     timesRealTime: Math.round(totals.simulatedMs / 1000 / seconds),
+    cpuSecondsPerSchedule: perSchedule((user + system) / 1e6),
+    promotionsPerSchedule: perSchedule(marks.get("promoted")),
+    shareWithFailover: perSchedule(marks.get("scheduleWithFailover")),
     violations: totals.violations,
     failedSeed: failed?.seed ?? null,
     unseenMarks,
@@ -214,9 +162,10 @@ async function main(): Promise<void> {
       `${summary.schedules} schedules of ${options.nodes.join(" or ")} nodes, ${summary.simulatedSeconds} simulated seconds in ` +
         `${summary.seconds} s (${summary.eventsPerSecond} events/s): ${summary.violations} violations`,
     );
+    console.log(`per schedule: ${summary.promotionsPerSchedule} promotions, ${summary.cpuSecondsPerSchedule} s of CPU`);
     if (unseenMarks.length > 0) console.log(`never happened: ${unseenMarks.join(", ")}`);
   }
-  process.exitCode = failed === null ? 0 : 1;
+  return failed === null;
 }
 
-await main();
+await runProgram(usage, main);

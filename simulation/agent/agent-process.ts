@@ -5,12 +5,12 @@ import type { AgentHandle, Environment, HookCall, Network } from "../../src/agen
 import { CommandError } from "../../src/agent/errors.js";
 import { noServer } from "../../src/agent/process/no-server.js";
 import { sleep, withTimeout } from "../../src/agent/runtime/clock.js";
-import { emptyControlState, formatToken, nodeName } from "../../src/control/index.js";
-import type { AgentConfig, CommandBody, ControlState } from "../../src/control/types.js";
+import { emptyControlState, formatToken } from "../../src/control/index.js";
+import type { AgentConfig, CommandBody, ControlState, Member, PromotionWait } from "../../src/control/types.js";
 import type { LocalServer } from "../../src/postgres/types.js";
 import { spokenProtocol } from "../../src/transport/handshake.js";
 import type { GuestResponse, Transport, TransportEvents } from "../../src/transport/types.js";
-import type { ClusterAgent } from "../cluster/cluster.js";
+import { system } from "../cluster/initial-state.js";
 import { crash } from "../engine/lifecycle.js";
 import { stopRolledBack } from "../raft/rollback.js";
 import { modelPostmaster, modelStore, modelSupervisor } from "./environment.js";
@@ -21,28 +21,21 @@ import { Process } from "./process.js";
 /** A real agent keeps running this long after it decides to exit. */
 const exitDelayMs = 20;
 
-export class AgentProcess extends Process implements ClusterAgent {
+export class AgentProcess extends Process {
   readonly id = this.machine.id;
   readonly #votesOnly = this.host.phase === "preparing";
-  readonly #processes = this.host.cluster.processes as ReadonlyArray<AgentProcess | undefined>;
+  readonly #processes = this.host.cluster.processes;
   readonly agent = new Agent(this.#config(), (agent) => this.#environment(agent));
   /** Null until the transport is listening. */
   events: TransportEvents | null = null;
-  promotionWait: ClusterAgent["promotionWait"] = null;
+  promotionWait: (PromotionWait & { readonly sinceMs: number }) | null = null;
   readonly #signaled = new Set<string>();
+  lastAction = "none";
   #approved = "";
   #lastError = "";
 
   get state(): ControlState {
     return this.agent.components?.state() ?? emptyControlState();
-  }
-
-  get lastAction(): string {
-    return this.agent.components?.reconciler.action ?? "starting";
-  }
-
-  get leader(): ClusterAgent["leader"] {
-    return this.agent.components?.leader ?? { waitingFor: "" };
   }
 
   get isLeaseLive(): boolean {
@@ -69,29 +62,16 @@ export class AgentProcess extends Process implements ClusterAgent {
     this.#signaled.add(name);
   }
 
-  /** Carries out the operator's wish as a real operator would: with a command or a reload. */
-  submit(command: CommandBody): void {
-    const name = (id: number | null) => (id === null ? null : nodeName(this.state, id));
-    const { type } = command;
-    if (type === "handover") this.#command("failover", { target: name(command.target), planned: true });
-    else if (type === "begin" && !command.allowDataLoss) this.#propose(command);
-    else if (type === "begin" || type === "amendRecruit")
-      this.#command("failover", { target: name(command.target), allow_data_loss: command.allowDataLoss });
-    else if (type === "pause") this.#command(command.paused ? "pause" : "resume", {});
-    else if (type === "removeMember") this.#command("remove", { node: name(command.id) });
-    else if (type === "settings") this.reload({ failoverTimeoutMs: command.leaseMs });
-    else if (type === "durabilityMode") for (const one of this.#processes) one?.reload({ synchronous: command.mode });
-    else {
-      if (type === "updateMember") this.#processes[command.member.id]?.reload({ tags: command.member.tags });
-      this.#propose(command);
-    }
+  /** Adds the member before its machine exists, because a simulated machine is identified by its Raft ID. */
+  reserveId(member: Omit<Member, "id">): void {
+    this.propose({ type: "addMember", ...system, member });
   }
 
-  #propose(command: CommandBody): void {
+  propose(command: CommandBody): void {
     this.later(0, command.type, () => void this.agent.components?.submit(command));
   }
 
-  #command(name: string, args: Args): void {
+  command(name: string, args: Args): void {
     this.later(0, `${name} ${JSON.stringify(args)}`, () =>
       this.agent.command(name, args).catch((error: unknown) => error instanceof CommandError || this.world.fail(error)),
     );
@@ -235,7 +215,11 @@ export class AgentProcess extends Process implements ClusterAgent {
           world.fail(error);
         }
       },
-      sendApp: (to, message) => this.isAlive && world.send(id, to, message),
+      sendApp: (to, message) => {
+        if (!this.isAlive) return;
+        world.send(id, to, message);
+        if (message.kind === "propose") this.host.cluster.proposed(this.machine);
+      },
       connected: () => peers.filter((peer) => this.#processes[peer]?.events && world.linked(id, peer)),
       failure: () => null,
       roundTripMs: () => this.knobs.roundTripMs,

@@ -2,8 +2,8 @@
 import type { Environment, Postmaster, StateStore } from "../../src/agent/environment.js";
 import { tokensEqual, ZERO_TOKEN } from "../../src/control/token.js";
 import type { RejoinIntent } from "../../src/postgres/types.js";
-import { markerAt, toLsn } from "../postgres/wal.js";
 import type { DiskWrite } from "../disk/disk.js";
+import { markerAt, toLsn } from "../postgres/wal.js";
 import { startWrite } from "../raft/node-loop.js";
 import type { Process } from "./process.js";
 
@@ -20,7 +20,7 @@ export function modelSupervisor(process: Process, log: Environment["link"]["log"
     if (name !== "renew" && process.isAlive) host.cluster.crashInStep(machine, name);
     return ask(name, () => {
       effect();
-      const { token, deadlineMs, open } = host.word;
+      const { token, deadlineMs, open } = host.lease;
       const remainingMs = Math.max(0, Math.floor(deadlineMs - machine.clock(world.nowMs)));
       return { token: token ?? ZERO_TOKEN, deadlineNs: toNs(deadlineMs), remainingMs, open };
     });
@@ -31,12 +31,12 @@ export function modelSupervisor(process: Process, log: Environment["link"]["log"
       ask("stamp", () => toNs(machine.clock(world.nowMs) - 0.001)).finally(() => {
         host.renewedAtMs = world.nowMs;
       }),
-    token: (token) => change("token", () => host.grantWord(token)),
+    token: (token) => change("token", () => host.grantLease(token)),
     renew: (token, stampNs, durationMs) =>
       change("renew", () => {
         // Each renewal is a read that a quorum has confirmed.
         world.marks.readServed++;
-        host.extendWord(token, Number(stampNs) / 1e6 + durationMs);
+        host.extendLease(token, Number(stampNs) / 1e6 + durationMs);
       }),
     open: (token) =>
       change("open", () => {
@@ -45,9 +45,9 @@ export function modelSupervisor(process: Process, log: Environment["link"]["log"
           "open-without-marker",
           "opens before its marker is durable",
         );
-        if (host.isLive() && host.openWord(token)) host.cluster.marks.opened++;
+        if (host.isLive() && host.openLease(token)) host.cluster.marks.opened++;
       }),
-    expire: () => change("expire the word", () => host.expireWord()),
+    expire: () => change("expire the lease", () => host.expireLease()),
     // Modelled clients do not wait for connections, and the modelled operator needs no permission to repair.
     holdConnections: () => undefined,
     admitConnections: () => undefined,
@@ -71,7 +71,8 @@ export function modelPostmaster(process: Process, link: Environment["link"]): Po
     async waitForShutdownCheckpoint(timeoutMs) {
       await process.until(() => host.shutdownAt !== null, timeoutMs);
       if (host.shutdownAt === null) throw new Error("the server has not shut down");
-      return toLsn(host.shutdownAt);
+      const lsn = toLsn(host.shutdownAt);
+      return process.step(0, "shutdown checkpoint", () => lsn);
     },
     endBackends: () => 0,
     readControlFile: async () => ({ redoLsn: toLsn(host.flushed), walSegmentBytes: 1 << 24 }),

@@ -24,11 +24,7 @@ export class AgentHost extends Server {
   nodeState = emptyNodeState;
   readonly stateFiles = new Map<string, string>();
   rejoinNote: RejoinNote | null = null;
-  slots = new Set<string>();
   primaryConninfo = "";
-  primarySlotName = "";
-  /** The value of `life` when a WAL receiver last connected. */
-  streamedInLife = -1;
   /** The last role passed to `on_role_change`. */
   announcedRole = "";
   readonly outageUntilMs: Partial<Record<Outage, number>> = {};
@@ -46,7 +42,7 @@ export class AgentHost extends Server {
       systemIdentifier: "1",
       raftId: isFirst ? id : 0,
     };
-    const peers = Array.from({ length: cluster.host.maxNodes }, (_, i) => ({
+    const peers = Array.from({ length: cluster.world.maxNodes }, (_, i) => ({
       name: i + 1 === id ? name : `peer${i + 1}`,
       host: `n${i + 1}`,
       port: 1,
@@ -65,9 +61,9 @@ export class AgentHost extends Server {
       logLevel: "info",
       advertiseDsn: `host=n${id}`,
       synchronous: quorum ? "quorum" : "async",
-      failoverTimeoutMs: cluster.host.knobs.leaseMs,
+      failoverTimeoutMs: cluster.world.knobs.leaseMs,
       unresponsiveTimeoutMs: knobs.unresponsiveTimeoutMs,
-      maximumLagOnFailover: cluster.maximumLag,
+      maximumLagOnFailover: cluster.world.healed ? -1 : cluster.knobs.maximumLag,
       connectionWaitMs: 1000,
       onRoleChange: "notify",
       prePromote: vetoChance + slowHookChance > 0 ? "fence" : "",
@@ -81,24 +77,19 @@ export class AgentHost extends Server {
 
   /** The remaining duration of an outage; 0 if there is none. */
   outageMs(kind: Outage): number {
-    const { healed, nowMs } = this.cluster.host;
+    const { healed, nowMs } = this.cluster.world;
     return healed ? 0 : Math.max(0, (this.outageUntilMs[kind] ?? 0) - nowMs);
   }
 
-  override goesOnFrom(old: AgentHost): void {
+  override continueFrom(old: AgentHost): void {
     this.primaryConninfo = old.primaryConninfo;
     this.primarySlotName = old.primarySlotName;
-    super.goesOnFrom(old);
+    super.continueFrom(old);
   }
 
   requestRejoin(intent: RejoinIntent): void {
     this.#intent = intent;
-    this.rejoin = {
-      token: parseToken(intent.token),
-      method: intent.method,
-      source: hostOf(intent.source.dsn),
-      phase: "due",
-    };
+    this.rejoin = { token: parseToken(intent.token), method: intent.method, phase: "due" };
   }
 
   reaches(other: Server): boolean {
@@ -106,7 +97,7 @@ export class AgentHost extends Server {
   }
 
   /** Models `pg_replica prepare`, or `pg_replica join` on a node without data. */
-  protected override prepare(sinceMs = this.cluster.host.nowMs): void {
+  protected override prepare(sinceMs = this.cluster.world.nowMs): void {
     const { cluster, rejoin } = this;
     if (rejoin === null) return;
     const isIntact = rejoin.phase === "due";
@@ -124,7 +115,7 @@ export class AgentHost extends Server {
       rejoin.phase = "destroyed";
       this.#truncate(rejoin.method === "rebuild" ? 0 : Math.min(this.written, commonEnd(this.branch, source.branch)));
       this.#copy(source);
-    } else if (isIntact && cluster.host.nowMs - sinceMs > findSourceMs) this.#finishRejoin("given-up");
+    } else if (isIntact && cluster.world.nowMs - sinceMs > findSourceMs) this.#finishRejoin("given-up");
     else {
       cluster.marks.rejoinWaitedForSource++;
       this.later(250, "prepare again", () => this.prepare(sinceMs));

@@ -9,7 +9,7 @@ import { memberSlotName } from "../../src/postgres/replication/slots.js";
 import { formatSyncList } from "../../src/postgres/replication/sync-standbys.js";
 import { unreachable } from "../../src/postgres/server/observe.js";
 import type { FollowTarget, LocalServer, ServerObservation } from "../../src/postgres/types.js";
-import { confirmedBy, listInForce, setList } from "../postgres/replication.js";
+import { confirmedBy, endSession, listInForce, setList } from "../postgres/replication.js";
 import { forkFrom, fromLsn, toLsn } from "../postgres/wal.js";
 import { type AgentHost, hostOf } from "./host.js";
 import type { Process } from "./process.js";
@@ -138,7 +138,7 @@ export function modelServer(process: Process, onLineDisabled: (line: DisabledLin
           if (cluster.promotionWaits.blocksMarker(host)) throw refusal("lock timeout", "55P03");
           if (compareTokens(host.markerToken ?? token, token) > 0)
             throw new ServerError("MARKER_OUTDATED", "newer marker");
-          host.writeMarker(token, () => undefined);
+          host.writeMarker(token);
           return host.written;
         });
         await waitFor(() => host.flushed >= at, writeTimeoutMs, "SERVER_DEADLINE");
@@ -147,7 +147,7 @@ export function modelServer(process: Process, onLineDisabled: (line: DisabledLin
         marker.invalidate();
       }
     },
-    writeRecord,
+    writeRecord: () => process.step(0, "write a record", () => undefined).then(writeRecord),
     switchWal: async () => void (await writeRecord()),
     probeCommit: async () => void (await writeRecord()),
     checkpoint: () => step("checkpoint", () => undefined).then(writeRecord),
@@ -161,10 +161,9 @@ export function modelServer(process: Process, onLineDisabled: (line: DisabledLin
     maintainSlots: ({ token, members, isChosen }) =>
       query("slots", () => {
         host.slots = new Set(members.map(({ id }) => memberSlotName(id, token)));
-        host.hasSlots = true;
         for (const session of host.downstreams.values()) {
-          const name = (session.standby as AgentHost).primarySlotName;
-          if (isChosen && host.phase !== "primary" && !host.slots.has(name)) cluster.endSession(session);
+          const name = session.standby.primarySlotName;
+          if (isChosen && host.phase !== "primary" && !host.slots.has(name)) endSession(cluster, session);
           else host.slots.add(name);
         }
       }),
@@ -195,7 +194,7 @@ function observe(host: AgentHost): ServerObservation {
   if (phase === "stopping") return unreachable("the database system is shutting down");
   if (!host.reachable) {
     const seen = { ...unreachable("the database system is starting up", rejectingState), primaryConninfo };
-    return host.rests ? { ...seen, inRecovery, replayDone, replayLsn: toLsn(host.replayed), timeline } : seen;
+    return host.isReplayIdle ? { ...seen, inRecovery, replayDone, replayLsn: toLsn(host.replayed), timeline } : seen;
   }
   if (host.outageMs("failedLogin") > 0)
     return { ...unreachable("too many clients", "53300"), inRecovery: inRecovery && null };

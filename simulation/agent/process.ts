@@ -44,7 +44,7 @@ export class Process {
   }
 
   later(ms: number, name: string, run: () => void): void {
-    if (this.isAlive) this.host.cluster.agentLater(this.machine.id, ms, name, run);
+    if (this.isAlive) this.world.schedule(ms, this.machine.id, { name, run });
   }
 
   /**

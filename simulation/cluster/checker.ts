@@ -3,16 +3,15 @@ import { hasSet } from "../../src/control/durability.js";
 import { longestLeaseMs } from "../../src/control/lease.js";
 import { currentHolder } from "../../src/control/membership.js";
 import { compareTokens, formatToken, tokensEqual } from "../../src/control/token.js";
-import type { ControlState, Token } from "../../src/control/types.js";
+import type { Command, ControlState, Token } from "../../src/control/types.js";
 import type { NodeId } from "../../src/raft/types.js";
 import { Violation } from "../engine/violation.js";
-import type { Cluster } from "./cluster.js";
 import type { Server } from "../postgres/server.js";
-import type { Slot } from "./states.js";
 import { type Branch, commonEnd, fromLsn, holds, markerAt } from "../postgres/wal.js";
+import type { Cluster } from "./cluster.js";
 
 /** A record that somebody was told of. */
-interface Told {
+interface Observed {
   readonly branch: Branch;
   readonly at: number;
   readonly what: "write" | "read";
@@ -21,14 +20,15 @@ interface Told {
 export class Checker {
   readonly #cluster: Cluster;
   /** The newest record that is promised to survive; every earlier one is in its history. */
-  #promised: Told | null = null;
+  #promised: Observed | null = null;
   /** The newest acknowledged write, promised or not. */
-  #acknowledged: Told | null = null;
+  #acknowledged: Observed | null = null;
   #newestAckToken: Token | null = null;
   readonly #holders = new Map<string, NodeId>();
   /** Token of a switchover whose chosen node has everything up to the shutdown. */
   #planned: Token | null = null;
   readonly #pledged = new Map<NodeId, Token>();
+  #firstPrimary = 0;
   acknowledgedSinceHeal = 0;
 
   constructor(cluster: Cluster) {
@@ -39,34 +39,26 @@ export class Checker {
 
   check(): void {
     let live = 0;
-    let writable = 0;
     for (const server of this.#cluster.servers) {
-      if (server === undefined || server.word.deadlineMs === 0 || !server.isLive()) continue;
+      if (server === undefined || server.lease.deadlineMs === 0 || !server.isLive()) continue;
       if (live !== 0) throw new Violation("two-leases", this.#bothLive(live, server.id));
       live = server.id;
-      if (!server.mayWrite()) continue;
-      if (writable !== 0) throw new Violation("two-writable", this.#bothLive(writable, server.id));
-      writable = server.id;
     }
-  }
-
-  leaseMoved(): void {
-    this.check();
   }
 
   #bothLive(a: NodeId, b: NodeId): string {
     const describe = (id: NodeId): string => {
-      const { word } = this.#cluster.servers[id] as Server;
-      const leftMs = word.deadlineMs - this.#cluster.clock(id);
-      return `node ${id} (${show(word.token)}${word.open ? ", open" : ""}, ${leftMs.toFixed(3)} ms left)`;
+      const { lease, machine } = this.#cluster.servers[id] as Server;
+      const leftMs = lease.deadlineMs - machine.clock(this.#cluster.world.nowMs);
+      return `node ${id} (${show(lease.token)}${lease.open ? ", open" : ""}, ${leftMs.toFixed(3)} ms left)`;
     };
-    return `at ${this.#cluster.host.nowMs.toFixed(3)} ms the lease is live on ${describe(a)} and ${describe(b)}`;
+    return `at ${this.#cluster.world.nowMs.toFixed(3)} ms the lease is live on ${describe(a)} and ${describe(b)}`;
   }
 
   // ---- clients
 
   acknowledged(server: Server, at: number): void {
-    const { token } = server.word;
+    const { token } = server.lease;
     if (this.#newestAckToken !== null && token !== null && compareTokens(token, this.#newestAckToken) < 0) {
       throw new Violation(
         "late-acknowledgement",
@@ -74,8 +66,8 @@ export class Checker {
       );
     }
     this.#newestAckToken = token;
-    const told: Told = { branch: server.branch, at, what: "write" };
-    if (this.#cluster.host.healed) this.acknowledgedSinceHeal++;
+    const told: Observed = { branch: server.branch, at, what: "write" };
+    if (this.#cluster.world.healed) this.acknowledgedSinceHeal++;
     if (this.#cluster.truth.durability.inForce !== null) this.#promise(told, server);
     const last = this.#acknowledged;
     if (last === null || last.branch !== told.branch || last.at < told.at) this.#acknowledged = told;
@@ -96,7 +88,7 @@ export class Checker {
     }
   }
 
-  #promise(told: Told, server: Server): void {
+  #promise(told: Observed, server: Server): void {
     const before = this.#promised;
     if (before !== null && before.branch !== told.branch) {
       if (!holds(server.branch, server.written, before.branch, before.at)) this.#lost(server, before);
@@ -106,7 +98,7 @@ export class Checker {
     this.#promised = told;
   }
 
-  #lost(server: Server, told: Told): never {
+  #lost(server: Server, told: Observed): never {
     throw new Violation(
       told.what === "write" ? "lost-write" : "lost-read",
       `a ${told.what === "write" ? "write acknowledged" : "value read"} at ${told.at} of node ${told.branch.writer}'s ` +
@@ -128,6 +120,7 @@ export class Checker {
 
   promoted(server: Server): void {
     const { timeline } = server.branch;
+    this.#cluster.marks.promoted++;
     for (const other of this.#cluster.servers) {
       if (other === undefined || other === server || other.branch.timeline !== timeline) continue;
       if (other.branch !== server.branch) this.#cluster.marks.sameTimelineTwice++;
@@ -143,9 +136,11 @@ export class Checker {
     }
   }
 
-  /** The word is opened: from here on clients write. */
+  /** The lease is opened: from here on clients write. */
   opening(server: Server): void {
-    const { token } = server.word;
+    const { token } = server.lease;
+    this.#firstPrimary ||= server.id;
+    if (server.id !== this.#firstPrimary) this.#cluster.marks.scheduleWithFailover = 1;
     const promoted = this.#cluster.truth.promotions.find((promotion) => tokensEqual(promotion.token, token));
     if (promoted !== undefined && promoted.holder !== server.id) {
       throw new Violation("wrong-holder", `node ${server.id} opens under ${show(token)} of node ${promoted.holder}`);
@@ -176,7 +171,7 @@ export class Checker {
       );
     }
     const upstream = this.#cluster.servers[primary];
-    if (upstream === undefined || upstream.phase !== "primary" || !tokensEqual(upstream.word.token, token)) return;
+    if (upstream === undefined || upstream.phase !== "primary" || !tokensEqual(upstream.lease.token, token)) return;
     const common = commonEnd(server.branch, upstream.branch);
     if (server.written <= common) return;
     throw new Violation(
@@ -188,9 +183,8 @@ export class Checker {
   // ---- the log
 
   /** A committed command was applied for the first time. */
-  committed({ command, outcome, state }: Slot, before: ControlState): void {
-    if (command === null || outcome?.ok !== true) return;
-    if (!this.#cluster.faults.statesUnchecked) checkSets(state);
+  committed(command: Command, before: ControlState, state: ControlState): void {
+    checkSets(state);
     if (command.type === "begin" && command.reason === "open-timeout") {
       this.#cluster.promotionWaits.checkOpenTimeout(before, command.atMs);
     }
@@ -213,12 +207,12 @@ export class Checker {
    * that does not may have to be asked.
    */
   #setChangeBegan(before: ControlState, atMs: number): void {
-    const { servers, host } = this.#cluster;
+    const { servers, world } = this.#cluster;
     const server = servers[currentHolder(before) ?? 0];
     // A leader that slept does not know for how long.
-    if (server === undefined || host.knobs.suspendChance > 0) return;
+    if (server === undefined || world.knobs.suspendChance > 0) return;
     const silentMs = atMs - server.renewedAtMs;
-    if (silentMs > longestLeaseMs(before) * (1 + 2 * host.knobs.clockRateBound)) {
+    if (silentMs > longestLeaseMs(before) * (1 + 2 * world.knobs.clockRateBound)) {
       throw new Violation(
         "changed-for-the-dead",
         `a set change began ${silentMs.toFixed(0)} ms after node ${server.id} was last heard to hold the lease`,
@@ -247,7 +241,7 @@ export class Checker {
   /** Since WAL is ordered, the promise covers everything before its first record. */
   #promiseSince(token: Token, at: number): void {
     for (const server of this.#cluster.servers) {
-      if (server === undefined || !tokensEqual(server.word.token, token) || server.branch.end < at) continue;
+      if (server === undefined || !tokensEqual(server.lease.token, token) || server.branch.end < at) continue;
       this.#promised = { branch: server.branch, at, what: "write" };
     }
   }

@@ -1,369 +1,151 @@
-/** One simulated cluster: its servers, agents and networks, and what the parts ask of each other. */
-import type { NodeAction, NodeInput } from "../../src/control/decisions.js";
-import { currentHolder, promotionOf } from "../../src/control/membership.js";
-import type { CommandBody, ControlState, PromotionWait } from "../../src/control/types.js";
-import type { NodeId } from "../../src/raft/types.js";
-import type { Host, Machine } from "../engine/layer.js";
-import type { Random } from "../engine/random.js";
-import { NodeAgent, type NodeFile } from "./agent.js";
+/** The servers, agents and committed state of one simulated cluster, shared by its models, faults and checks. */
+import { decodeCommand } from "../../src/control/command.js";
+import { currentHolder } from "../../src/control/membership.js";
+import { applyCommand } from "../../src/control/state.js";
+import type { ControlState } from "../../src/control/types.js";
+import type { Entry, NodeId } from "../../src/raft/types.js";
+import type { AgentProcess } from "../agent/agent-process.js";
+import type { AgentHost } from "../agent/host.js";
+import { crash } from "../engine/lifecycle.js";
+import { Random } from "../engine/random.js";
+import type { SimulatedNode } from "../engine/simulated-node.js";
+import type { World } from "../engine/world.js";
+import { Branch } from "../postgres/wal.js";
 import { Checker } from "./checker.js";
-import { drawDiskKnobs } from "./disk-knobs.js";
 import { Disks } from "./disks.js";
-import { type ClusterFaults, soundCluster } from "./faults.js";
-import { drawFileKnobs } from "../postgres/wal-files.js";
-import { type ClusterKnobs, drawClusterKnobs } from "./knobs.js";
-import { type ClusterMark, clusterMarks } from "./marks.js";
-import { drawProfile, foreverMs } from "./profiles.js";
-import { drawPromotionWaitKnobs, PromotionWaits } from "./promotion-waits.js";
-import { connect, endSession, rejoinSource, releaseWaiters, type Session, setList, ship } from "../postgres/replication.js";
-import { type Rejoin, Server } from "../postgres/server.js";
-import { drawShutKnobs } from "./shut.js";
-import { type Slot, States } from "./states.js";
-import { acceptsStart, Branch } from "../postgres/wal.js";
-
-/** What `Host.schedule` carries; the name shows in traces. */
-export interface Job {
-  readonly name: string;
-  readonly run: () => void;
-}
-
-/** What clients and checks see of an agent, whether it is modelled or real. */
-export interface ClusterAgent {
-  readonly id: NodeId;
-  readonly machine: Machine;
-  readonly state: ControlState;
-  readonly lastAction: string;
-  readonly leader: { readonly waitingFor: string };
-  readonly isLeaseLive: boolean;
-  readonly promotionWait: (PromotionWait & { readonly sinceMs: number }) | null;
-  submit(command: CommandBody): void;
-}
-
-export const firstPosition = 16;
+import { initialState } from "./initial-state.js";
+import type { ClusterKnobs } from "./knobs.js";
+import { type ClusterMarks, clusterMarks } from "./marks.js";
+import { PromotionWaits } from "./promotion-waits.js";
 
 export class Cluster {
-  readonly knobs: ClusterKnobs;
-  readonly faults: ClusterFaults;
-  readonly marks: Record<ClusterMark, number> & Record<string, number>;
+  readonly marks: ClusterMarks;
   readonly random: Random;
-  /** For what only happens where segments are files. */
-  readonly fileRandom: Random;
-  /** For what only happens to servers that let nobody in. */
-  readonly shutRandom: Random;
-  readonly checker: Checker;
-  readonly disks: Disks;
-  readonly promotionWaits: PromotionWaits;
-  readonly states: States;
-  readonly servers: Array<Server | undefined> = [undefined];
-  readonly agents: Array<NodeAgent | undefined> = [undefined];
-  readonly processes: ReadonlyArray<ClusterAgent | undefined> = this.agents;
-  readonly files: Array<NodeFile | undefined> = [undefined];
-  readonly root = new Branch(null, firstPosition, 1, 0);
-  /** The newest state that anybody has applied: what is committed, as far as it can be known. */
-  newest: Slot;
-  /** The Raft term in which the newest promote was committed. */
-  promotedIn = 0;
-  maximumLag: number;
-  #isWarm: boolean;
-  #dataCut: boolean[] = [];
+  readonly checker = new Checker(this);
+  readonly disks = new Disks(this);
+  readonly promotionWaits = new PromotionWaits(this);
+  /** Indexed by node ID, like `processes`. */
+  readonly servers: Array<AgentHost | undefined> = [undefined];
+  readonly processes: Array<AgentProcess | undefined> = [undefined];
+  readonly root = new Branch(null, 16, 1, 0);
+  /** The newest state that any node has applied, computed independently of the agents. */
+  truth: ControlState;
+  applied = 1;
+  /** The nodes on one side of a partition of the replication network. */
+  dataPartition = new Set<NodeId>();
+  #hadSyncStandbys = false;
 
-  constructor(readonly host: Host) {
-    this.random = host.stream(1);
-    this.fileRandom = host.stream(9);
-    this.shutRandom = host.stream(13);
-    const { initialVoters, leaseMs } = host.knobs;
-    this.knobs = {
-      ...drawClusterKnobs(host.stream(0), initialVoters, leaseMs),
-      ...drawFileKnobs(host.seed),
-      ...drawShutKnobs(host.seed),
-      ...drawPromotionWaitKnobs(host.seed, leaseMs),
-      ...drawProfile(host.seed, initialVoters, leaseMs),
-      ...drawDiskKnobs(host.seed, leaseMs),
-      ...host.faults.clusterKnobs,
-    };
-    this.faults = host.faults.cluster ?? soundCluster;
-    // They count in the world's marks, so that they are summed up over schedules with the others.
-    this.marks = Object.assign(host.marks, clusterMarks()) as unknown as Cluster["marks"];
-    this.checker = new Checker(this);
-    this.disks = new Disks(this);
-    this.promotionWaits = new PromotionWaits(this);
-    this.states = new States(this.faults, (slot, before) => this.#committed(slot, before));
-    this.newest = this.states.at(0);
-    this.maximumLag = this.knobs.maximumLag;
-    this.#isWarm = this.knobs.warmUpMs === 0;
+  constructor(
+    readonly world: World,
+    readonly knobs: ClusterKnobs,
+  ) {
+    this.random = new Random(world.seed, 21);
+    this.marks = Object.assign(world.marks, clusterMarks());
+    this.truth = initialState(world.knobs.initialVoters, world.knobs.leaseMs, knobs);
   }
 
-  /** The layer's faults begin: the promise is in force on more than the first primary, or does not come. */
+  /** True once the faults of this layer may begin. */
   get isWarm(): boolean {
-    return this.#isWarm || this.host.nowMs > this.knobs.warmUpMs;
+    return this.#hadSyncStandbys || this.world.nowMs >= this.knobs.warmUpMs;
   }
 
-  get truth(): ControlState {
-    return this.newest.state;
+  get writable(): AgentHost | undefined {
+    return this.servers.find((server) => server?.mayWrite());
   }
 
-  // ---- time and chance
-
-  clock(id: NodeId): number {
-    return (this.host.nodes[id] as Machine).clock(this.host.nowMs);
+  /** Any server that is out of recovery, with or without a lease. */
+  somePrimary(): AgentHost | undefined {
+    return this.random.pick(this.servers.filter((server) => server?.phase === "primary" || server?.orphans));
   }
 
-  /** Exponential; short when the faults are over. */
+  someAgent(): AgentProcess | undefined {
+    return this.random.pick(this.processes.filter((one) => one && one.machine.pausedUntilMs <= this.world.nowMs));
+  }
+
+  /** An exponentially distributed delay, which is short once the faults have ended. */
   delay(meanMs: number): number {
-    return this.random.exponential(this.host.healed ? Math.min(meanMs, 5) : meanMs);
+    return this.random.exponential(this.world.healed ? Math.min(meanMs, 5) : meanMs);
   }
 
+  /** Decides whether a fault happens now. */
   chance(probability: number): boolean {
-    return !this.host.calm && this.isWarm && this.random.chance(probability);
+    return !this.world.faultsPaused && this.isWarm && this.random.chance(probability);
   }
 
+  /** Runs a fault or operation at random times until the faults end, and counts it in the mark `name`. */
+  readonly repeatFault = (name: string, everyMs: number, act: () => void): void => {
+    const { world } = this;
+    world.marks.count(name, 0);
+    world.repeat(name, everyMs, () => {
+      if (!this.chance(1) || !world.injects(name)) return;
+      world.marks.count(name);
+      act();
+    });
+  };
+
+  /** Calls `run` unless the machine crashes first. */
   later(id: NodeId, afterMs: number, name: string, run: () => void): void {
-    this.host.schedule(afterMs, id, { name, run } satisfies Job, "machine");
+    this.world.schedule(afterMs, id, { name, run }, "machine");
   }
 
-  agentLater(id: NodeId, afterMs: number, name: string, run: () => void): void {
-    this.host.schedule(afterMs, id, { name, run } satisfies Job);
-  }
-
-  // ---- processes
-
-  addServer(id: NodeId, absent: boolean, isFirst: boolean): Server {
-    const server = this.newServer(id, this.root, isFirst ? firstPosition : 0, absent);
-    this.servers[id] = server;
-    const inherits = !isFirst && this.disks.inherit(server);
-    if (!isFirst && !absent && !inherits) {
-      server.rejoin = { token: null, method: "rebuild", source: 0, phase: "destroyed" };
-    }
-    this.files[id] = { pledge: null, pointedAt: null, promotedUnder: null };
-    return server;
-  }
-
-  protected newServer(id: NodeId, branch: Branch, end: number, absent: boolean): Server {
-    return new Server(this, id, branch, end, absent);
-  }
-
-  startAgent(machine: Machine, slot: Slot): void {
-    const { id } = machine;
-    this.agents[id] = new NodeAgent(this, machine, this.servers[id] as Server, this.files[id] as NodeFile, slot);
-  }
-
-  /** The server was started again: so is everything of the agent that belonged to its last life. */
-  replaceAgent(machine: Machine): void {
-    const old = this.agents[machine.id];
-    if (old === undefined) return;
-    const { server, file, slot, leader } = old;
-    const agent = new NodeAgent(this, machine, server, file, slot, leader);
-    for (const [id, heard] of old.gossip) agent.gossip.set(id, heard);
-    this.agents[machine.id] = agent;
+  dataLinked(from: NodeId, to: NodeId): boolean {
+    if (this.dataPartition.has(from) !== this.dataPartition.has(to)) return false;
+    return !this.knobs.sharedNetwork || this.world.linked(from, to);
   }
 
   crashHost(id: NodeId): void {
-    const machine = this.host.nodes[id];
-    if (machine === undefined) return;
-    this.marks.hostCrash++;
-    if (machine.running) this.host.crash(machine, "machine");
-    else this.servers[id]?.crashHost();
+    const server = this.servers[id];
+    if (server?.machine.running) crash(this.world, server.machine, "machine");
+    else server?.crashHost();
   }
 
-  /** Its messages have left by the time that it may end here, and its write has begun. */
-  proposed(machine: Machine): void {
-    if (!this.chance(this.knobs.proposerCrashChance)) return;
-    this.agentLater(machine.id, 0, "the proposer ends", () => {
-      if (this.host.calm || !this.host.injects("proposer-crash", machine.id)) return;
-      this.marks.proposerCrash++;
-      this.host.crash(machine, "agent");
-    });
+  /** May crash an agent whose proposal has been sent but is not on its own disk yet. */
+  proposed(machine: SimulatedNode): void {
+    if (!this.chance(this.knobs.proposerCrashChance) || !this.world.injects("proposerCrash", machine.id)) return;
+    this.marks.proposerCrash++;
+    this.processes[machine.id]?.later(0, "crash", () => crash(this.world, machine, "agent"));
   }
 
   agentCrashed(id: NodeId): void {
-    const { machineFollowsChance, machineFollowsMeanMs } = this.knobs;
-    if (this.servers[id]?.phase !== "primary" || !this.chance(machineFollowsChance)) return;
-    const run = (): void => {
-      if (this.host.calm || !this.host.injects("machine-follows", id)) return;
+    const { world, knobs } = this;
+    if (this.servers[id]?.phase !== "primary" || !this.chance(knobs.machineFollowsChance)) return;
+    world.after(this.delay(knobs.machineFollowsMeanMs), "crash", () => {
+      if (world.faultsPaused || !world.injects("machineFollows", id)) return;
       this.marks.machineFollowed++;
       this.crashHost(id);
-    };
-    this.host.schedule(this.delay(machineFollowsMeanMs), 0, { name: "its machine follows", run } satisfies Job);
+    });
   }
 
-  /** @returns true when the agent that takes the step is no more. */
-  crashInStep(machine: Machine, name: string): boolean {
+  /** May crash the agent, the postmaster or the machine before the named step. */
+  crashInStep(machine: SimulatedNode, name: string): void {
     const { fatalStep, fatalStepChance, stepCrashChance } = this.knobs;
-    if (!this.chance(name === fatalStep ? fatalStepChance : stepCrashChance)) return false;
-    const kind = this.random.integer(0, 3);
-    if (kind <= 1) {
-      this.marks.agentCrashInStep++;
-      this.host.crash(machine, "agent");
-      return true;
+    if (!this.chance(name === fatalStep ? fatalStepChance : stepCrashChance)) return;
+    const victim = this.random.pick(["agent", "agent", "postmaster", "machine"] as const);
+    if (!this.world.injects("stepCrash", machine.id)) return;
+    this.marks[`${victim}CrashInStep`]++;
+    if (victim === "postmaster") this.servers[machine.id]?.killPostmaster();
+    else crash(this.world, machine, victim);
+  }
+
+  /** Advances `truth` if this is the first node to apply the entry. */
+  apply(entry: Entry): void {
+    if (entry.index <= this.applied) return;
+    this.applied = entry.index;
+    if (entry.type !== "data") return;
+    const { marks, world, truth: before } = this;
+    const command = decodeCommand(entry.data);
+    const { state, outcome } = applyCommand(before, command, entry);
+    this.truth = state;
+    if (!outcome.ok) return;
+    this.checker.committed(command, before, state);
+    world.marks.count(`command:${command.type}`);
+    if (command.type === "begin") {
+      world.marks.count(`failover:${command.reason}`);
+      if (before.phase.kind === "promoted" || before.phase.kind === "granted") marks.lostBeforeOpening++;
+      if (before.durability.target !== null) marks.setChangeInterrupted++;
     }
-    if (kind === 2) {
-      this.marks.postmasterCrashInStep++;
-      this.servers[machine.id]?.killPostmaster();
-      return false;
-    }
-    this.marks.hostCrashInStep++;
-    this.crashHost(machine.id);
-    return true;
-  }
-
-  /** Of servers that hang until a person comes there is at most one, or nobody could be demanded to go on. */
-  mayHang(server: Server): boolean {
-    if (this.knobs.promoteHangMs < foreverMs) return true;
-    const isStuck = (one: Server): boolean => one.phase === "promoting" || one.hungUntilMs > this.host.nowMs;
-    return !this.servers.some((one) => one !== undefined && one !== server && isStuck(one));
-  }
-
-  /** The end of the faults does not wake it up; the cluster has to do without it, or to restart it. */
-  isStuckForEver(server: Server): boolean {
-    return server.hungUntilMs - this.host.nowMs > foreverMs / 2;
-  }
-
-  // ---- the data network
-
-  dataLinked(from: NodeId, to: NodeId): boolean {
-    if (this.#dataCut[from * 64 + to] === true) return false;
-    return !this.knobs.sharedNetwork || this.host.linked(from, to);
-  }
-
-  cutData(): void {
-    this.marks.dataPartition++;
-    this.#dataCut = [];
-    const count = this.servers.length - 1;
-    const alone = this.random.chance(0.5) ? this.random.integer(1, count) : 0;
-    const side = Array.from({ length: count + 1 }, (_, id) => (alone === 0 ? this.random.chance(0.5) : id === alone));
-    for (let a = 1; a <= count; a++) {
-      for (let b = 1; b <= count; b++) if (side[a] !== side[b]) this.#dataCut[a * 64 + b] = true;
-    }
-  }
-
-  uniteData(): void {
-    this.#dataCut = [];
-  }
-
-  connect(standby: Server): boolean {
-    return connect(this, standby);
-  }
-
-  ship(upstream: Server): void {
-    ship(this, upstream);
-  }
-
-  releaseWaiters(upstream: Server): void {
-    releaseWaiters(upstream);
-  }
-
-  endSession(session: Session): void {
-    endSession(this, session);
-  }
-
-  endUpstream(server: Server): void {
-    if (server.upstream !== null) endSession(this, server.upstream);
-  }
-
-  rejoinSource(server: Server, { source }: Rejoin): Server | null {
-    return rejoinSource(this, server, source);
-  }
-
-  // ---- the log
-
-  #committed(slot: Slot, before: ControlState): void {
-    const { command, outcome, state } = slot;
-    this.newest = slot;
-    this.checker.committed(slot, before);
-    if (command === null || outcome?.ok !== true) return;
-    const { marks } = this;
-    switch (command.type) {
-      case "begin":
-        marks[beginMarks[command.reason]]++;
-        if (before.phase.kind === "promoted" || before.phase.kind === "granted") marks.lostBeforeOpening++;
-        if (before.durability.target !== null) marks.setChangeInterrupted++;
-        return;
-      case "promote": {
-        this.promotedIn = slot.term;
-        if (state.durability.inForce !== null) marks.promotedUnderPromise++;
-        if (before.durability.target !== null && state.durability.target === null) marks.promotedOutsideTarget++;
-        const replaced = before.phase.kind === "recruit" ? promotionOf(before, before.phase.from) : undefined;
-        if (replaced?.forkLsn === null) marks.forkOfNeverMarked++;
-        if (command.text.includes("the best of 1 reports")) marks.holderAlone++;
-        return;
-      }
-      case "cancelHandover":
-        marks.switchoverGivenUp++;
-        return;
-      case "beginSetChange":
-        if (before.phase.kind === "granted") marks.setChangedBeforeOpening++;
-        this.disks.setChangeBegan(currentHolder(before));
-        return;
-      case "settleSetChange":
-        marks.setChanged++;
-        if (state.durability.acks > 0) this.#isWarm = true;
-        return;
-      case "addMember":
-        marks.memberAdded++;
-        return;
-      case "removeMember":
-        marks.memberRemoved++;
-        return;
-      case "updateMember":
-        marks.tagged++;
-        return;
-      case "amendRecruit":
-        marks.amended++;
-        return;
-      case "settleLease":
-        marks.leaseSettled++;
-        return;
-      default:
-        return;
-    }
-  }
-
-  // ---- what mutants do to the decisions of a node
-
-  spoilNodeAction(agent: NodeAgent, input: NodeInput, action: NodeAction): NodeAction {
-    const { faults } = this;
-    const { state } = input;
-    if (
-      faults.waitsForOpened &&
-      state.phase.kind === "granted" &&
-      (action.type === "rejoin" || action.type === "follow")
-    ) {
-      return { type: "none", text: "waiting for the opening" };
-    }
-    if (faults.judgesByTimeline && action.type === "rejoin" && input.server.upstreamLacksWal !== true) {
-      const upstream = this.servers[action.primary.id];
-      const { server } = agent;
-      const fits =
-        upstream?.phase === "primary" &&
-        acceptsStart(upstream.branch, upstream.flushed, input.server.timeline ?? 0, server.written);
-      if (fits && input.server.rejoining !== true) {
-        return { type: "follow", token: action.token, primary: action.primary, text: "" };
-      }
-    }
-    if (faults.listAfterOpening) this.#setListLate(agent, state);
-    return action;
-  }
-
-  /** A mutant: the list is in force one D after the opening. */
-  #setListLate(agent: NodeAgent, state: ControlState): void {
-    const { server } = agent;
-    const { list } = agent.sync;
-    if (server.phase !== "primary" || !server.word.open) {
-      agent.openSinceMs = null;
-      return;
-    }
-    agent.openSinceMs ??= this.host.nowMs;
-    if (this.host.nowMs - agent.openSinceMs <= state.leaseMs) return;
-    if (list !== null && list.acks > 0 && server.listGeneration === 1) setList(this, server, list);
+    if (command.type === "beginSetChange") this.disks.setChangeBegan(currentHolder(before));
+    if (command.type === "settleSetChange" && state.durability.acks > 0) this.#hadSyncStandbys = true;
+    if (state.nextNodeId > before.nextNodeId) world.after(0, "new machine", () => world.addMachine());
   }
 }
-
-const beginMarks = {
-  bootstrap: "begunBootstrap",
-  "lease-expired": "begunLeaseExpired",
-  released: "begunReleased",
-  switchover: "begunSwitchover",
-  operator: "begunOperator",
-  "open-timeout": "begunOpenTimeout",
-  "not-renewed": "begunNotRenewed",
-} as const;

@@ -7,12 +7,11 @@ import { hasSet, neededPositions } from "../../src/control/durability.js";
 import { memberById } from "../../src/control/membership.js";
 import type { Member, SyncSet } from "../../src/control/types.js";
 import type { NodeId } from "../../src/raft/types.js";
+import type { NodeState } from "../../src/storage/types.js";
 import type { Halt } from "../engine/layer.js";
-import type { Random } from "../engine/random.js";
-import type { NodeFile } from "./agent.js";
-import { newMember } from "./clients.js";
-import type { Cluster, ClusterAgent } from "./cluster.js";
 import type { Server, ServerData } from "../postgres/server.js";
+import type { Cluster } from "./cluster.js";
+import { newMember } from "./initial-state.js";
 
 interface Replacement {
   readonly old: NodeId;
@@ -22,18 +21,17 @@ interface Replacement {
   /** The new node goes on with the data of the old one. */
   readonly keepsData: boolean;
   /** Nobody stops its server. */
-  readonly isBeside: boolean;
+  readonly keepsRunning: boolean;
   stoppedAtMs: number | null;
 }
 
 interface Image {
-  readonly file: NodeFile;
+  readonly nodeState: NodeState;
   readonly data: ServerData;
 }
 
 export class Disks {
   readonly #cluster: Cluster;
-  readonly #random: Random;
   readonly #images = new Map<NodeId, Image>();
   #pending: Replacement[] = [];
   #replacements = 0;
@@ -42,7 +40,6 @@ export class Disks {
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
-    this.#random = cluster.host.stream(6);
   }
 
   // ---- which losses can be lived with
@@ -64,16 +61,16 @@ export class Disks {
   }
 
   #hasSpareId(): boolean {
-    const { host, knobs, truth } = this.#cluster;
-    const spare = host.maxNodes - (Math.max(host.nodes.length, truth.nextNodeId) - 1);
+    const { world, knobs, truth } = this.#cluster;
+    const spare = world.maxNodes - (Math.max(world.nodes.length, truth.nextNodeId) - 1);
     const forJoining = Number.isFinite(knobs.membershipEveryMs) ? 2 : 0;
     return spare - forJoining - this.#pending.length > 0;
   }
 
   #isIntact(id: NodeId): boolean {
-    const { host, servers, truth } = this.#cluster;
+    const { world, servers, truth } = this.#cluster;
     const server = servers[id];
-    const isMember = memberById(truth, id) !== undefined && host.nodes[id]?.halted === false;
+    const isMember = memberById(truth, id) !== undefined && world.nodes[id]?.halted === false;
     return isMember && server !== undefined && !server.absent && server.rejoin === null;
   }
 
@@ -81,94 +78,86 @@ export class Disks {
 
   /** An older image of the state directory, and of the server's data with it. */
   keepImage(id: NodeId): void {
-    const { files, servers } = this.#cluster;
-    this.#images.set(id, { file: { ...(files[id] as NodeFile) }, data: (servers[id] as Server).data() });
+    const server = this.#cluster.servers[id];
+    if (server !== undefined) this.#images.set(id, { nodeState: server.nodeState, data: server.data() });
   }
 
   rolledBack(id: NodeId): void {
-    const { files, servers, knobs, marks } = this.#cluster;
+    const { servers, knobs, marks } = this.#cluster;
     const image = this.#images.get(id);
-    if (image === undefined) return;
-    files[id] = { ...image.file };
+    const server = servers[id];
+    if (image === undefined || server === undefined) return;
+    server.nodeState = image.nodeState;
     this.#cluster.checker.rolledBack(id);
-    const server = servers[id] as Server;
     // Nobody takes the disk away from under a server that runs.
-    if (server.absent || server.phase !== "down" || !this.#random.chance(knobs.dataRolledBackShare)) return;
+    if (server.absent || server.phase !== "down" || !this.#cluster.random.chance(knobs.dataRolledBackShare)) return;
     marks.dataRolledBack++;
     server.restore(image.data);
   }
 
   halted(id: NodeId, why: Halt): void {
-    const { knobs, marks, host, servers, truth } = this.#cluster;
+    const { knobs, marks, world, servers, truth } = this.#cluster;
     const member = memberById(truth, id);
     const server = servers[id] as Server;
     marks.agentHalted++;
     if (server.mayWrite()) marks.primaryWithoutAgent++;
-    const isLost = why === "lost" && this.#random.chance(knobs.dataLostShare);
+    const isLost = why === "lost" && this.#cluster.random.chance(knobs.dataLostShare);
     if (isLost && !server.absent) marks.dataLost++;
     if (isLost || server.absent || member === undefined) server.retire();
     // Somebody has removed it already.
     if (member === undefined) return;
-    const keepsData = !isLost && !server.absent && !this.#random.chance(knobs.emptiedShare);
+    const keepsData = !isLost && !server.absent && !this.#cluster.random.chance(knobs.emptiedShare);
     const { name, kind } = member;
     const incarnation = `disk ${++this.#replacements} of ${name}`;
-    const isBeside = keepsData && this.#random.chance(knobs.besideShare);
-    const one: Replacement = { old: id, name, kind, incarnation, keepsData, isBeside, stoppedAtMs: null };
+    const keepsRunning = keepsData && this.#cluster.random.chance(knobs.keepRunningShare);
+    const one: Replacement = { old: id, name, kind, incarnation, keepsData, keepsRunning, stoppedAtMs: null };
     this.#pending.push(one);
-    this.#later(one, host.healed ? 1 : this.#random.exponential(knobs.replaceAfterMeanMs));
+    this.#later(one, world.healed ? 1 : this.#cluster.random.exponential(knobs.replaceAfterMeanMs));
   }
 
   // ---- what an operator does about it
 
   #later(one: Replacement, afterMs: number): void {
-    this.#cluster.host.schedule(afterMs, 0, { name: `replace node ${one.old}`, run: () => this.#replace(one) });
+    this.#cluster.world.schedule(afterMs, 0, { name: `replace node ${one.old}`, run: () => this.#replace(one) });
   }
 
   /** Again and again until the new member is in the log. */
   #replace(one: Replacement): void {
-    const { host, truth } = this.#cluster;
+    const { world, truth } = this.#cluster;
     if (!this.#pending.includes(one)) return;
-    this.#later(one, host.knobs.leaseMs / 4);
+    this.#later(one, world.knobs.leaseMs / 4);
     if (this.#isRegistered(one) || !(this.#runsAsStandby(one) || this.#isDown(one))) return;
     // Nobody can be copied yet.
     const hasPrimary = this.#cluster.servers.some((server) => server?.mayWrite() === true);
     if (one.kind === "data" && !one.keepsData && !hasPrimary) return;
-    const agent = this.#anyAgent();
-    if (agent === null || truth.clusterId === "") return;
+    const agent = this.#cluster.someAgent();
+    if (agent === undefined || truth.clusterId === "") return;
     const { name, kind, incarnation } = one;
     const member = { ...newMember(0, kind), name, incarnation };
-    agent.submit({ type: "addMember", systemIdentifier: "1", serverMajor: 15, member });
+    agent.reserveId(member);
   }
 
   /** A new agent registers beside the server that it finds. One that finds a primary has it stopped first. */
-  #runsAsStandby({ old, isBeside, stoppedAtMs }: Replacement): boolean {
+  #runsAsStandby({ old, keepsRunning, stoppedAtMs }: Replacement): boolean {
     const server = this.#cluster.servers[old] as Server;
-    return isBeside && stoppedAtMs === null && server.phase === "recovery" && server.rejoin === null;
+    return keepsRunning && stoppedAtMs === null && server.phase === "recovery" && server.rejoin === null;
   }
 
   /** The old server is stopped for good. */
   #isDown(one: Replacement): boolean {
-    const { host, servers, marks } = this.#cluster;
+    const { world, servers, marks } = this.#cluster;
     const server = servers[one.old] as Server;
     if (one.stoppedAtMs === null) {
-      one.stoppedAtMs = host.nowMs;
-      if (server.phase === "primary" && server.word.open && !server.isLive()) marks.fencedWithoutAgent++;
+      one.stoppedAtMs = world.nowMs;
+      if (server.phase === "primary" && server.lease.open && !server.isLive()) marks.fencedWithoutAgent++;
       server.retired = true;
       server.stop("fast");
-    } else if (host.nowMs - one.stoppedAtMs > 4 * host.knobs.leaseMs) server.stop("immediate");
+    } else if (world.nowMs - one.stoppedAtMs > 4 * world.knobs.leaseMs) server.stop("immediate");
     return !server.alive && !server.orphans;
   }
 
   #isRegistered({ name, incarnation }: Replacement): boolean {
     return this.#cluster.truth.members.some((member) => member.name === name && member.incarnation === incarnation);
-  }
-
-  #anyAgent(): ClusterAgent | null {
-    const { processes, host } = this.#cluster;
-    const running = processes.filter(
-      (agent): agent is ClusterAgent => agent?.machine.running === true && agent.machine.pausedUntilMs <= host.nowMs,
-    );
-    return running.length === 0 ? null : this.#random.pick(running);
   }
 
   /** A member that is the new identity of a node: it begins with that one's data when they are good. */
@@ -190,8 +179,8 @@ export class Disks {
     else if (one.keepsData && !isHalf) {
       marks.replacedWithData++;
       heir.restore({ ...old.data(), rejoin: null });
-      if (goesOn) marks.adoptedBeside++;
-      if (goesOn) heir.goesOnFrom(old);
+      if (goesOn) marks.replacedWhileRunning++;
+      if (goesOn) heir.continueFrom(old);
       return true;
     } else marks.replacedEmpty++;
     old.retire();
@@ -201,10 +190,10 @@ export class Disks {
   // ---- what is demanded after the faults
 
   missing(): string | null {
-    const { host, truth } = this.#cluster;
+    const { world, truth } = this.#cluster;
     const one = this.#pending[0];
     if (one !== undefined) return `node ${one.old} halted and nobody has taken its place`;
-    const halted = truth.members.find(({ id }) => host.nodes[id]?.halted === true);
+    const halted = truth.members.find(({ id }) => world.nodes[id]?.halted === true);
     return halted === undefined ? null : `node ${halted.id} halted and is a member still`;
   }
 
@@ -220,7 +209,7 @@ export class Disks {
   }
 
   isHalted(id: NodeId): boolean {
-    return this.#cluster.host.nodes[id]?.halted === true;
+    return this.#cluster.world.nodes[id]?.halted === true;
   }
 
   setChangeBegan(holder: NodeId | null): void {

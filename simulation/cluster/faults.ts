@@ -1,108 +1,124 @@
-/**
- * How a mutant breaks the failover protocol around an otherwise sound product. Every one sits at an edge: it changes what
- * goes into or comes out of the product's decision functions, or what the modelled agent and server do. None is a switch
- * in `src/`. All are false in the product.
- */
-import type { Token } from "../../src/control/types.js";
+/** Faults of servers, machines and the replication network. */
+import type { Outage } from "../agent/knobs.js";
+import { crash, pause } from "../engine/lifecycle.js";
+import type { Server } from "../postgres/server.js";
+import type { Cluster } from "./cluster.js";
+import { forceFailover } from "./operator.js";
 
-/** What a flawed node says where it has no marker, or does not tell it: older than all others. */
-export const oldestToken: Token = { term: 0, index: 0 };
-
-export interface ClusterFaults {
-  /** A leader elected after `promote` takes the promoted node for the current holder: it grants without any wait. */
-  readonly grantToPromoted: boolean;
-  /** A new leader does not wait for leases that an earlier one may have confirmed. */
-  readonly noHold: boolean;
-  /** In quorum mode nobody waits for the old lease: "the old primary can not acknowledge anything anyway". */
-  readonly noHoldInQuorumMode: boolean;
-  /** A recruit reads the position but lets the receiver go on. */
-  readonly noPledge: boolean;
-  /** The pledge is not on disk. */
-  readonly pledgeVolatile: boolean;
-  /** A pledge ends the receiver but leaves primary_conninfo on disk, and a start of the server reads it again. */
-  readonly conninfoKept: boolean;
-  /** A node follows a primary older than its pledge. */
-  readonly followsPastPledge: boolean;
-  /** The best position is the highest LSN. */
-  readonly lsnOnly: boolean;
-  /** Being pointed at a primary counts as having its marker. */
-  readonly repointedCounts: boolean;
-  /** Elections are content with one position less. */
-  readonly oneFewerPosition: boolean;
-  /** The primary takes a new list of standbys as soon as the change is proposed. */
-  readonly listBeforeCommit: boolean;
-  /** A set change settles without a proof that the old commits have arrived. */
-  readonly noProofInSetChange: boolean;
-  /** The word is opened together with the promotion, before the marker. */
-  readonly opensBeforeMarker: boolean;
-  /** The server opens without waiting until the marker is on k standbys. */
-  readonly opensBeforeProof: boolean;
-  /** The list of standbys is set after the opening. */
-  readonly listAfterOpening: boolean;
-  /** The intact holder of the newest granted token is not sufficient alone. */
-  readonly noHolderRule: boolean;
-  /** A promotion outside the target of a set change leaves the change as it is. */
-  readonly targetKept: boolean;
-  /** The best position is passed over when its node is tagged nofailover. */
-  readonly nofailoverSkipped: boolean;
-  /** Whether a node may follow is judged by timeline numbers. */
-  readonly judgesByTimeline: boolean;
-  /** The lease is released while the word is still live. */
-  readonly releasesLiveWord: boolean;
-  /** Nobody rejoins or follows before `opened`. */
-  readonly waitsForOpened: boolean;
-  /** A promotion that does not open is waited for for ever. */
-  readonly noOpenTimeout: boolean;
-  /** The marker can not be read on a standby, as if it were a logical message alone. */
-  readonly markerUnreadable: boolean;
-  /** The marker is looked for in the WAL, as if it were a message alone: whoever was copied after it has none. */
-  readonly markerNotInCopies: boolean;
-  /** A node that gave a token back takes it up again. */
-  readonly holdsReleasedToken: boolean;
-  /** Reports of an earlier recruit are counted for the present one. */
-  readonly keepsOldReports: boolean;
-  /** The fork of a promotion is where its own timeline begins, whatever unmarked promotions lie before it. */
-  readonly forkOfLastTimeline: boolean;
-  /** What the committed state says of itself is not looked at: only what clients see can show the bug. */
-  readonly statesUnchecked: boolean;
-  /** A restarted agent takes what its disk says is committed for the present state. */
-  readonly trustsOldState: boolean;
-  /** A server with a blocked marker still accepts repair statements after its lease has expired. */
-  readonly repairsWithoutLease: boolean;
-  /** In quorum mode, a repair is acknowledged before the server opens. */
-  readonly acknowledgesRepairEarly: boolean;
+export function startFaults(cluster: Cluster): void {
+  const { world, knobs, random, servers, repeatFault } = cluster;
+  const { leaseMs } = world.knobs;
+  const someServer = () => servers[random.integer(1, servers.length - 1)] as Server;
+  repeatFault("primaryFault", knobs.primaryFaultEveryMs, () => hitPrimary(cluster));
+  repeatFault("contested", knobs.contestedEveryMs, () => contestFailover(cluster));
+  repeatFault("doubleFailover", knobs.doubleFailoverEveryMs, () => failOverTwice(cluster));
+  repeatFault("postmasterCrash", knobs.postmasterCrashEveryMs, () => someServer().killPostmaster());
+  repeatFault("hostCrash", knobs.hostCrashEveryMs, () => cluster.crashHost(someServer().id));
+  repeatFault("totalRestart", knobs.totalRestartEveryMs, () => {
+    for (let id = 1; id < servers.length; id++) cluster.crashHost(id);
+  });
+  // A service manager stops a server, and kills it after a timeout.
+  repeatFault("maintenance", knobs.maintenanceEveryMs, () => {
+    const server = random.chance(0.6) ? cluster.somePrimary() : someServer();
+    server?.stop("fast");
+    server?.later(4 * leaseMs, "kill", () => server.stop("immediate"));
+  });
+  repeatFault("serverHung", knobs.hangEveryMs, () => {
+    someServer().hungUntilMs = world.nowMs + random.exponential(knobs.hangMeanMs);
+  });
+  repeatFault("dataPartition", knobs.dataPartitionEveryMs, () => {
+    const isolated = random.chance(0.5) ? [someServer()] : servers.filter(() => random.chance(0.5));
+    cluster.dataPartition = new Set(isolated.map((server) => server?.id ?? 0));
+    world.after(random.exponential(knobs.dataPartitionForMs), "reconnect", () => cluster.dataPartition.clear());
+  });
+  if (knobs.isolatesPrimary) repeatFault("isolation", 2 * leaseMs, () => isolatePrimary(cluster));
+  for (const kind of knobs.outages) repeatFault(kind, knobs.outageEveryMs, () => startOutage(cluster, kind));
+  if (Number.isFinite(knobs.pauseFaultsAfterMs)) paceFaults(cluster, Number.NEGATIVE_INFINITY);
 }
 
-export const soundCluster: ClusterFaults = {
-  grantToPromoted: false,
-  noHold: false,
-  noHoldInQuorumMode: false,
-  noPledge: false,
-  pledgeVolatile: false,
-  conninfoKept: false,
-  followsPastPledge: false,
-  lsnOnly: false,
-  repointedCounts: false,
-  oneFewerPosition: false,
-  listBeforeCommit: false,
-  noProofInSetChange: false,
-  opensBeforeMarker: false,
-  opensBeforeProof: false,
-  listAfterOpening: false,
-  noHolderRule: false,
-  targetKept: false,
-  nofailoverSkipped: false,
-  judgesByTimeline: false,
-  releasesLiveWord: false,
-  waitsForOpened: false,
-  noOpenTimeout: false,
-  markerUnreadable: false,
-  markerNotInCopies: false,
-  holdsReleasedToken: false,
-  keepsOldReports: false,
-  forkOfLastTimeline: false,
-  statesUnchecked: false,
-  trustsOldState: false,
-  repairsWithoutLease: false,
-  acknowledgesRepairEarly: false,
-};
+function paceFaults(cluster: Cluster, writableAtMs: number): void {
+  const { world } = cluster;
+  const { nowMs, knobs } = world;
+  if (world.healed) return;
+  const lastMs = cluster.writable === undefined ? writableAtMs : nowMs;
+  if (nowMs - lastMs > cluster.knobs.pauseFaultsAfterMs) {
+    world.faultsPausedUntilMs = Math.max(world.faultsPausedUntilMs, nowMs + knobs.leaseMs / 2);
+    world.network.unite();
+    cluster.dataPartition.clear();
+    for (const server of cluster.servers) server?.start();
+  }
+  world.after(knobs.leaseMs / 4, "pace faults", () => paceFaults(cluster, lastMs));
+}
+
+function isolatePrimary({ world, servers, writable }: Cluster): void {
+  if (writable === undefined) return;
+  world.network.split(servers.length - 1, [writable.id]);
+  world.after(3 * world.knobs.leaseMs, "reconnect", () => world.network.unite());
+}
+
+/** An outage hits one node, or all of them as with shared storage or a replicated lock. */
+function startOutage({ world, random, servers, knobs }: Cluster, kind: Outage): void {
+  const untilMs = world.nowMs + random.exponential(knobs.outageMeanMs);
+  const hit = random.pick(servers);
+  world.effect(untilMs);
+  for (const host of hit === undefined ? servers : [hit]) {
+    if (host === undefined) continue;
+    host.outageUntilMs[kind] = untilMs;
+    if (kind === "storageStall") host.hungUntilMs = Math.max(host.hungUntilMs, untilMs);
+  }
+}
+
+function hitPrimary(cluster: Cluster): void {
+  const { random, world, knobs } = cluster;
+  const server = cluster.somePrimary();
+  if (server === undefined) return;
+  const kind = random.chance(knobs.machineFaultShare) ? "host" : random.pick(["host", "postmaster", "agent", "pause"]);
+  if (kind === "host") cluster.crashHost(server.id);
+  else if (kind === "postmaster") server.killPostmaster();
+  else if (kind === "agent") crash(world, server.machine, "agent");
+  else if (server.machine.running) pause(world, server.machine, random.exponential(world.knobs.leaseMs));
+}
+
+/** An operator replaces a primary whose agent has just failed, and the new leader crashes before the grant. */
+function contestFailover(cluster: Cluster): void {
+  const { random, world, processes } = cluster;
+  const primary = cluster.somePrimary()?.machine;
+  if (!primary?.running) return;
+  if (random.chance(0.5)) crash(world, primary, "agent");
+  else pause(world, primary, random.between(0.5, 2) * world.knobs.leaseMs);
+  const otherLeader = () => processes.find((one) => one?.machine.leads && one.machine !== primary);
+  const grantor = () => cluster.truth.phase.kind === "promoted" && otherLeader();
+  when(cluster, 1, otherLeader, (leader) => {
+    forceFailover(leader, null);
+    when(cluster, 0.5, grantor, ({ machine }) => crash(world, machine, "agent"));
+  });
+}
+
+/** A primary fails, its successor acknowledges a write and fails, and the first returns with its unsent WAL for the election. */
+function failOverTwice(cluster: Cluster): void {
+  const { world, servers, writable: first } = cluster;
+  if (first === undefined || servers.some((one) => one !== undefined && one.offUntilMs > world.nowMs)) return;
+  const switchOff = (server: Server, leases: number) => {
+    server.offUntilMs = world.nowMs + leases * world.knobs.leaseMs;
+    cluster.crashHost(server.id);
+  };
+  const successor = () => servers.find((one) => one?.mayWrite() && one.visible > one.branch.forkAt);
+  switchOff(first, 6);
+  when(cluster, 6, successor, (second) => {
+    switchOff(second, 4);
+    first.offUntilMs = 0;
+    first.start();
+  });
+}
+
+/** Polls `find` for the given number of leases, and passes its first result to `act`. */
+function when<T>(cluster: Cluster, leases: number, find: () => T | undefined | false, act: (found: T) => void): void {
+  const { world, random } = cluster;
+  const interval = random.between(0, 0.08);
+  if (world.healed || leases <= 0) return;
+  world.after(interval * world.knobs.leaseMs, "poll", () => {
+    const found = !world.faultsPaused && find();
+    if (found) act(found);
+    else when(cluster, leases - interval, find, act);
+  });
+}

@@ -1,9 +1,9 @@
 /** What is drawn for the cluster layer beside the world's knobs; swarm style as there. Times are fractions of D. */
-import type { Random } from "../engine/random.js";
-import type { DiskKnobs } from "./disk-knobs.js";
-import type { FileKnobs } from "../postgres/wal-files.js";
-import type { PromotionWaitKnobs } from "./promotion-waits.js";
-import type { ShutKnobs } from "./shut.js";
+import { type AgentKnobs, drawAgentKnobs } from "../agent/knobs.js";
+import type { Knobs } from "../engine/knobs.js";
+import { Random } from "../engine/random.js";
+import type { ScheduleOptions } from "../engine/world.js";
+import { drawProfile, profileNames, stableRaftKnobs } from "./profiles.js";
 
 const never = Number.POSITIVE_INFINITY;
 
@@ -14,7 +14,7 @@ const steps = [
   "end the receiver",
   "prove the pledge",
   "report is sent",
-  "lease is live",
+  "token",
   "promotion is durable",
   "promotion",
   "marker",
@@ -27,20 +27,41 @@ const steps = [
   "pointedAt is durable",
   "point the receiver",
   "rejoin intent",
-  "expire the word",
+  "expire the lease",
   "release",
   "checkpoint",
   "shutdown checkpoint",
-  "renounce is durable",
 ] as const;
 
-export type ClusterKnobs = Readonly<ReturnType<typeof drawClusterKnobs>> &
-  DiskKnobs &
-  FileKnobs &
-  ShutKnobs &
-  PromotionWaitKnobs;
+export type ClusterKnobs = Readonly<ReturnType<typeof drawClusterKnobs> & AgentKnobs>;
 
-export function drawClusterKnobs(random: Random, nodes: number, leaseMs: number) {
+/** Draws the cluster's knobs and adapts the world's to them. Values in `options` take precedence. */
+export function drawAgentSchedule({ seed, set, clusterKnobs: given }: ScheduleOptions, drawn: Knobs) {
+  const random = new Random(seed, 20);
+  const profile = given?.profile ?? (random.chance(0.6) ? random.pick(profileNames) : "");
+  const knobs: Knobs = {
+    ...drawn,
+    ...(profile === "" ? {} : stableRaftKnobs(profile, random, drawn)),
+    // These apply only if `diskFaults` is set.
+    diskLossChance: random.pick([0, 0.05, 0.2, 0.5]),
+    damageChance: random.pick([0, 0.05, 0.2, 0.5]),
+    rollbackChance: random.pick([0, 0, 0.3, 1]),
+    // TCP does not duplicate messages.
+    duplicateChance: 0,
+    ...set,
+  };
+  const clusterKnobs: ClusterKnobs = {
+    ...drawClusterKnobs(random, knobs.initialVoters, knobs.leaseMs),
+    ...drawAgentKnobs(seed, knobs.leaseMs),
+    ...drawProfile(profile, random, knobs),
+    profile,
+    ...given,
+    ...(set?.faultsMs === undefined ? {} : { faultsMs: set.faultsMs }),
+  };
+  return { knobs, clusterKnobs };
+}
+
+function drawClusterKnobs(random: Random, nodes: number, leaseMs: number) {
   const d = (low: number, high: number): number => leaseMs * random.between(low, high);
   const sometimes = (chance: number, present: () => number, absent: number): number =>
     random.chance(chance) ? present() : absent;
@@ -77,8 +98,6 @@ export function drawClusterKnobs(random: Random, nodes: number, leaseMs: number)
     reconnectMs: random.pick([100, leaseMs / 10, leaseMs / 3]),
     reloadMeanMs: random.pick([1, 10, leaseMs / 5]),
     stepMeanMs: random.pick([1, 5, leaseMs / 40, leaseMs / 8]),
-    renewEveryMs: leaseMs * random.pick([0.1, 0.2, 0.3]),
-    gossipEveryMs: leaseMs * random.pick([0.1, 0.3]),
 
     stepCrashChance: sometimes(0.4, () => random.pick([0.003, 0.02, 0.06]), 0),
     /** One step at which something crashes again and again. */
@@ -89,7 +108,7 @@ export function drawClusterKnobs(random: Random, nodes: number, leaseMs: number)
     /** How many of those are the end of the whole machine; the others are drawn. */
     machineFaultShare: 0,
     /** A primary is away until its successor has died, too. */
-    relayEveryMs: never,
+    doubleFailoverEveryMs: never,
     contestedEveryMs: sometimes(0.3, () => d(2, 6), never),
     /** An agent ends right after it has proposed something: the others have that, its own disk does not. */
     proposerCrashChance: 0,
@@ -115,6 +134,26 @@ export function drawClusterKnobs(random: Random, nodes: number, leaseMs: number)
     promoteHangMs: d(2, 8),
     vetoChance: sometimes(0.1, () => 0.3, 0),
     copyMeanMs: d(0.1, 3),
+
+    /** Records in a WAL segment; 0 leaves segment and history files out of the model. */
+    segmentRecords: sometimes(0.3, () => random.pick([16, 64, 256]), 0),
+    /** After a crash, a standby rejects connections until it gets more WAL, as with overflowed subtransactions. */
+    rejectConnectionsChance: sometimes(0.12, () => random.pick([0.3, 1]), 0),
+    blockedMarkerChance: sometimes(0.05, () => random.pick([0.4, 0.8]), 0),
+    slowHookChance: sometimes(0.03, () => 0.3, 0),
+    /** Duration of a slow hook, and of the operator's reaction to a blocked marker. */
+    promotionWaitMs: random.chance(0.2) ? 15_000 : d(0.1, 2),
+
+    diskFaults: random.chance(0.25),
+    /** The shares of lost and of rolled-back state directories that take the data directory with them. */
+    dataLostShare: random.pick([0, 0.5, 1]),
+    dataRolledBackShare: random.pick([0, 0.5, 1]),
+    /** The shares of replacements that discard intact data, and that leave the standby running. */
+    emptiedShare: random.pick([0, 0.3, 1]),
+    keepRunningShare: random.pick([0, 0.5, 1]),
+    replaceAfterMeanMs: d(0.2, 4),
+    /** More disks may fail than quorum mode tolerates, so that the operator has to accept data loss. */
+    losesPromised: random.chance(0.2),
 
     dataPartitionEveryMs: sometimes(0.3, () => d(1, 6), never),
     dataPartitionForMs: d(0.5, 5),

@@ -1,16 +1,18 @@
 /** What a cluster without faults owes: one open primary, everybody else streaming from it, nothing half done. */
+
+import { isDeepStrictEqual } from "node:util";
 import { currentHolder } from "../../src/control/membership.js";
 import { tokensEqual } from "../../src/control/token.js";
 import type { NodeId } from "../../src/raft/types.js";
+import type { Server } from "../postgres/server.js";
 import type { Cluster } from "./cluster.js";
 import { foreverMs } from "./profiles.js";
-import type { Server } from "../postgres/server.js";
 
 /** Records that may be under way while clients go on writing. */
 const slack = 20;
 
 /** Null when all is well; otherwise the first thing that is missing. */
-export function whatIsMissing(cluster: Cluster): string | null {
+export function whyNotRecovered(cluster: Cluster): string | null {
   const { truth } = cluster;
   const notReplaced = cluster.disks.missing();
   if (truth.phase.kind !== "steady") return `the phase is ${truth.phase.kind}: ${waiting(cluster)}`;
@@ -18,7 +20,7 @@ export function whatIsMissing(cluster: Cluster): string | null {
   const holder = currentHolder(truth);
   const primary = holder === null ? undefined : cluster.servers[holder];
   if (primary === undefined) return "there is no primary";
-  if (!primary.mayWrite() || !tokensEqual(primary.word.token, truth.current)) {
+  if (!primary.mayWrite() || !tokensEqual(primary.lease.token, truth.current)) {
     return `node ${primary.id} is the primary but not writable (${primary.phase}): ${waiting(cluster)}`;
   }
   const others = cluster.servers.filter((server) => server?.phase === "primary" && server !== primary);
@@ -29,7 +31,7 @@ export function whatIsMissing(cluster: Cluster): string | null {
     if (problem !== null) return problem;
   }
   if (cluster.checker.acknowledgedSinceHeal === 0) return "no write was acknowledged";
-  return promiseProblem(cluster);
+  return promiseProblem(cluster) ?? agentProblem(cluster);
 }
 
 function standbyProblem(cluster: Cluster, primary: Server, id: NodeId): string | null {
@@ -57,5 +59,20 @@ function promiseProblem({ truth: { durability } }: Cluster): string | null {
 
 function waiting(cluster: Cluster): string {
   const leader = cluster.processes.find((agent) => agent?.machine.leads === true);
-  return leader === undefined ? "no leader" : leader.leader.waitingFor;
+  return leader?.agent.components?.leader.waitingFor ?? "no leader";
+}
+
+/** Every agent must hold the committed state. A data node must show its true role and have passed it to `on_role_change`. */
+function agentProblem({ truth, processes }: Cluster): string | null {
+  const plain = (state: object): unknown => JSON.parse(JSON.stringify(state));
+  for (const { id, kind } of truth.members) {
+    const process = processes[id];
+    if (!process || !isDeepStrictEqual(plain(process.state), plain(truth))) return `node ${id} has a different state`;
+    const { announcedRole } = process.host;
+    const role = currentHolder(truth) === id ? "primary" : "standby";
+    const shown = process.agent.view().self.role;
+    if (kind === "witness" || (shown === role && announcedRole === role)) continue;
+    return `node ${id} is a ${role}, but shows "${shown}" and last announced "${announcedRole}"`;
+  }
+  return null;
 }

@@ -4,15 +4,12 @@
  */
 
 import type { Knobs } from "../engine/knobs.js";
-import { Random } from "../engine/random.js";
+import type { Random } from "../engine/random.js";
 import type { ClusterKnobs } from "./knobs.js";
 
 const never = Number.POSITIVE_INFINITY;
 /** Longer than anybody waits: a server that only a person can mend. */
 export const foreverMs = 200_000;
-
-/** Of the world's streams: that of this layer's third concern, and the one behind it. */
-const profileStream = 22;
 
 type Draw = (low: number, high: number) => number;
 
@@ -80,7 +77,7 @@ function tails(random: Random, d: Draw): Partial<ClusterKnobs> {
     noiseEveryMs: d(0.01, 0.05),
     shipMeanMs: d(0.01, 0.1),
     shipRecords: random.pick([1, 3, 10]),
-    relayEveryMs: d(1, 3),
+    doubleFailoverEveryMs: d(1, 3),
     primaryFaultEveryMs: random.chance(0.3) ? d(2, 5) : never,
     serverRestartMeanMs: d(1, 3),
   };
@@ -201,87 +198,46 @@ function leases(random: Random, d: Draw): Partial<ClusterKnobs> {
   };
 }
 
-const profiles = { quorumFailovers, setChanges, tails, interruptedOpenings, rejoins, pledges } as const;
-const names = Object.keys(profiles) as Array<keyof typeof profiles>;
+const profiles: Readonly<Record<string, typeof agentRestarts>> = {
+  quorumFailovers,
+  setChanges,
+  tails,
+  interruptedOpenings,
+  rejoins,
+  pledges,
+  agentRestarts,
+  forks,
+  leases,
+};
+export const profileNames = Object.keys(profiles);
 
-/** Half of the schedules; the others keep what was drawn knob by knob. */
-function takesProfile(random: Random): boolean {
-  return random.chance(0.5);
+export function drawProfile(name: string, random: Random, { leaseMs, nodes }: Knobs): Partial<ClusterKnobs> {
+  return profiles[name]?.(random, (low, high) => leaseMs * random.between(low, high), nodes) ?? {};
 }
 
-/** Subjects that came later are drawn from streams of their own: the schedules about the others stay as they are. */
-const laterSubjects = [
-  { name: "leases", draw: leases, stream: 34, share: 0.05 },
-  { name: "forks", draw: forks, stream: 30, share: 0.06 },
-  { name: "agentRestarts", draw: agentRestarts, stream: 26, share: 0.08 },
-] as const;
-
-function laterSubject(seed: number) {
-  for (const subject of laterSubjects) {
-    const random = new Random(seed, subject.stream);
-    if (random.chance(subject.share)) return { ...subject, random };
-  }
-  return null;
-}
-
-export function drawProfile(seed: number, nodes: number, leaseMs: number): Partial<ClusterKnobs> {
-  const subject = laterSubject(seed);
-  if (subject !== null) {
-    const { name, draw, random } = subject;
-    return { profile: name, ...draw(random, drawIn(random, leaseMs), nodes) };
-  }
-  const random = new Random(seed, profileStream);
-  if (!takesProfile(random)) return {};
-  const profile = random.pick(names);
-  return { profile, ...profiles[profile](random, drawIn(random, leaseMs)) };
-}
-
-function drawIn(random: Random, leaseMs: number): Draw {
-  return (low, high) => leaseMs * random.between(low, high);
-}
-
-/** The world's knobs under a profile. */
-export function calmedForProfile(seed: number, knobs: Knobs): Partial<Knobs> {
-  const subject = laterSubject(seed);
-  if (subject === null) {
-    return takesProfile(new Random(seed, profileStream)) ? calmed(new Random(seed, profileStream + 1), knobs) : {};
-  }
-  const random = new Random(seed, subject.stream + 1);
-  const leases = (low: number, high: number): number => knobs.leaseMs * random.between(low, high);
-  const calm = calmed(random, knobs);
-  if (subject.name === "agentRestarts") return { ...calm, restartMeanMs: leases(0.02, 0.1) };
-  if (subject.name === "leases") return { ...calm, restartMeanMs: leases(1, 4), partitionForMs: leases(1, 4) };
-  return calm;
-}
-
-/**
- * Raft's own faults, made rare by a profile: where a leader lasts for a lease at most, no failover comes to its end, and
- * little is acknowledged that a second one could lose.
- */
-function calmed(random: Random, knobs: Knobs): Partial<Knobs> {
-  const rarely = (chance: number): number => (random.chance(chance) ? knobs.leaseMs * random.between(3, 10) : never);
+/** Profiles make Raft's own faults rare. If no leader outlasts a lease, no failover completes and little is tested. */
+export function stableRaftKnobs(profile: string, random: Random, knobs: Knobs): Partial<Knobs> {
+  const d: Draw = (low, high) => knobs.leaseMs * random.between(low, high);
+  const rarely = (chance: number): number => (random.chance(chance) ? d(3, 10) : never);
   return {
     initialVoters: knobs.nodes,
     lossChance: random.pick([0, 0, 0.01]),
     delayMeanMs: Math.min(knobs.delayMeanMs, knobs.leaseMs / 40),
     tailChance: random.pick([0, 0, 0.01]),
     partition: random.pick(["none", "isolate", "symmetric"]),
-    partitionEveryMs: knobs.leaseMs * random.between(3, 8),
-    partitionForMs: knobs.leaseMs * random.between(0.3, 2),
+    partitionEveryMs: d(3, 8),
+    partitionForMs: d(0.3, 2),
     resetEveryMs: never,
     stallChance: 0,
     diskErrorChance: 0,
-    diskLossChance: 0,
-    damageChance: 0,
-    rollbackChance: 0,
     boundaryCrashChance: 0,
     crashEveryMs: rarely(0.3),
     pauseEveryMs: rarely(0.3),
-    restartMeanMs: knobs.leaseMs * random.between(0.02, 0.5),
-    membershipEveryMs: never,
+    restartMeanMs: d(0.02, 0.5),
     transferEveryMs: never,
     campaignEveryMs: rarely(0.2),
-    deafAfterFaults: false,
     warmStart: true,
+    ...(profile === "agentRestarts" && { restartMeanMs: d(0.02, 0.1) }),
+    ...(profile === "leases" && { restartMeanMs: d(1, 4), partitionForMs: d(1, 4) }),
   };
 }

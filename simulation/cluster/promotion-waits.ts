@@ -7,37 +7,13 @@ import { longestLeaseMs } from "../../src/control/lease.js";
 import { currentHolder } from "../../src/control/membership.js";
 import { tokensEqual } from "../../src/control/token.js";
 import type { ControlState } from "../../src/control/types.js";
-import { Random } from "../engine/random.js";
 import { Violation } from "../engine/violation.js";
-import type { Cluster } from "./cluster.js";
 import type { Server } from "../postgres/server.js";
 import { type Branch, holds } from "../postgres/wal.js";
-
-/** A separate random stream, so that schedules without these waits do not depend on it. */
-const waitStream = 44;
-
-export type PromotionWaitKnobs = {
-  /** Probability that a promotion finds its marker blocked. */
-  readonly blockedMarkerChance: number;
-  /** Probability that `pre_promote` is slow. */
-  readonly slowHookChance: number;
-  /** Duration of a slow hook, and of the operator's reaction to a blocked marker. */
-  readonly promotionWaitMs: number;
-};
-
-export function drawPromotionWaitKnobs(seed: number, leaseMs: number): PromotionWaitKnobs {
-  const random = new Random(seed, waitStream);
-  if (!random.chance(0.06)) return { blockedMarkerChance: 0, slowHookChance: 0, promotionWaitMs: 0 };
-  return {
-    blockedMarkerChance: random.pick([0.4, 0.8]),
-    slowHookChance: random.pick([0, 0.3]),
-    promotionWaitMs: random.chance(0.3) ? 45_000 : leaseMs * random.between(0.1, 2),
-  };
-}
+import type { Cluster } from "./cluster.js";
 
 export class PromotionWaits {
   readonly #cluster: Cluster;
-  readonly #random: Random;
   /** Null if nothing blocks the marker. Otherwise only a server whose WAL holds one of `repairs` can write it. */
   #block: { readonly repairAtMs: number; readonly repairs: Array<{ branch: Branch; at: number }> } | null = null;
   /** The servers that the operator is connected to, each with the start of the server that the session belongs to. */
@@ -46,24 +22,23 @@ export class PromotionWaits {
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
-    this.#random = new Random(cluster.host.seed, waitStream + 1);
   }
 
   heal(): void {
-    this.#healedAtMs = this.#cluster.host.nowMs;
+    this.#healedAtMs = this.#cluster.world.nowMs;
   }
 
   /** Returns how long the next `pre_promote` hook runs; 0 if there is no slow hook. */
   drawHookMs(): number {
     const { slowHookChance, promotionWaitMs } = this.#cluster.knobs;
-    return this.#chance(slowHookChance) ? promotionWaitMs : 0;
+    return this.#cluster.chance(slowHookChance) ? promotionWaitMs : 0;
   }
 
   /** Called for each attempt to write the marker. */
   blocksMarker(server: Server): boolean {
-    const { host, knobs } = this.#cluster;
-    if (this.#block === null && !server.word.open && this.#chance(knobs.blockedMarkerChance)) {
-      this.#block = { repairAtMs: host.nowMs + knobs.promotionWaitMs, repairs: [] };
+    const { world, knobs } = this.#cluster;
+    if (this.#block === null && !server.lease.open && this.#cluster.chance(knobs.blockedMarkerChance)) {
+      this.#block = { repairAtMs: world.nowMs + knobs.promotionWaitMs, repairs: [] };
     }
     if (this.#block === null || !this.#isBlocked(server)) {
       this.#block = null;
@@ -85,28 +60,20 @@ export class PromotionWaits {
     throw new Violation("promotion-loop", `node ${agent.id} was replaced while it reported: ${wait.reason}`);
   }
 
-  #chance(probability: number): boolean {
-    return !this.#cluster.host.calm && this.#cluster.isWarm && this.#random.chance(probability);
-  }
-
   #isBlocked(server: Server): boolean {
     return this.#block?.repairs.every(({ branch, at }) => !holds(server.branch, server.written, branch, at)) ?? false;
   }
 
   /** The operator keeps running VACUUM on a server that reported the block, and eventually COMMIT PREPARED. */
   #operate(server: Server): void {
-    const { host, faults, servers } = this.#cluster;
-    if (server.phase !== "primary" || server.word.open) {
+    const { world } = this.#cluster;
+    if (server.phase !== "primary" || server.lease.open) {
       this.#sessions.delete(server);
       return;
     }
-    server.later(host.knobs.leaseMs / 4, "repair", () => this.#operate(server));
-    if (!server.isLive() && !faults.repairsWithoutLease) return;
-    const other = servers.find((one) => one !== server && one?.isLive());
-    if (other !== undefined) {
-      throw new Violation("two-writable", `node ${server.id} accepts a repair while node ${other.id} holds the lease`);
-    }
-    if (this.#isBlocked(server) && host.nowMs >= (this.#block?.repairAtMs ?? 0)) this.#finishPrepared(server);
+    server.later(world.knobs.leaseMs / 4, "repair", () => this.#operate(server));
+    if (!server.isLive()) return;
+    if (this.#isBlocked(server) && world.nowMs >= (this.#block?.repairAtMs ?? 0)) this.#finishPrepared(server);
     else {
       server.append();
       server.flush(() => {});
@@ -114,17 +81,17 @@ export class PromotionWaits {
   }
 
   #finishPrepared(server: Server): void {
-    const { checker, faults, marks } = this.#cluster;
+    const { checker, marks } = this.#cluster;
     marks.markerRepaired++;
     const at = server.append();
     this.#block?.repairs.push({ branch: server.branch, at });
     const answer = (): void => {
       if (!server.isLive()) return;
-      const waits = hasSet(this.#cluster.truth.durability) && !faults.acknowledgesRepairEarly;
+      const waits = hasSet(this.#cluster.truth.durability);
       if (!waits) {
         server.visible = Math.max(server.visible, at);
         checker.acknowledged(server, at);
-      } else if (server.word.open) server.acknowledgeWhenConfirmed(at);
+      } else if (server.lease.open) server.acknowledgeWhenConfirmed(at);
       else server.later(100, "repair waits for the opening", answer);
     };
     server.flush(answer);

@@ -100,11 +100,6 @@ export class Disk {
     if (this.#underWay !== null) this.#underWay.written = true;
   }
 
-  /** A sync that reported an error, and a process that goes on as if it had not: the page cache was dropped. */
-  dropUnsynced(): void {
-    this.#underWay = null;
-  }
-
   sync(): void {
     if (this.#underWay !== null) this.#apply(this.#underWay.write);
     this.#underWay = null;
@@ -139,17 +134,6 @@ export class Disk {
     this.#first = this.#newFile({ sequence: this.#first.chain.sequence, crc: 0 });
     this.#image = null;
     this.#older = null;
-  }
-
-  /** The medium was exchanged for an empty one. */
-  wipe(): void {
-    const config = { voters: [], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
-    this.hardState = { term: 0, vote: 0, commit: 0 };
-    this.snapshot = { index: 0, term: 0, config, data: new Uint8Array(0) };
-    this.entries = [];
-    this.chain = [];
-    this.#first = this.#newFile({ sequence: 0, crc: 0 });
-    this.#image = null;
   }
 
   read(): PersistentState {

@@ -25,7 +25,7 @@ export function dump(world: World): string[] {
     const live = node.core === null ? "down" : statusLine(node);
     return (
       `node ${node.id} rate ${node.clockRate.toFixed(5)} now ${node.clock(world.nowMs).toFixed(3)} ${live}\n` +
-      `  ${durable}\n  ${world.layer.dump(node)}`
+      `  ${durable}\n  ${world.layer.runner?.dump(node) ?? ""}`
     );
   });
 }
@@ -46,8 +46,7 @@ export function threw(error: unknown): Violation {
 
 function describe(payload: unknown): string {
   if (payload === undefined) return "";
-  return JSON.stringify(payload, (key, value: unknown) => {
-    if (value instanceof Uint8Array) return `<${value.length} bytes>`;
-    return key === "everyMs" ? undefined : value;
+  return JSON.stringify(payload, (_key, value: unknown) => {
+    return value instanceof Uint8Array ? `<${value.length} bytes>` : value;
   }).slice(0, 400);
 }

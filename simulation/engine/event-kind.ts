@@ -10,15 +10,9 @@ export const EventKind = {
   peerLost: 6,
   layer: 7,
   // To a machine, whether its agent runs or not.
-  deliverMachine: 8,
-  machine: 9,
+  machine: 8,
   // To the world.
-  worldLayer: 10,
-  action: 11,
-  unite: 12,
-  heal: 13,
-  probe: 14,
-  calmOver: 15,
+  world: 9,
 } as const;
 
 export const eventNames = Object.keys(EventKind);

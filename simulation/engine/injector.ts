@@ -4,20 +4,7 @@
  *
  * The draws are made in any case. What is left out changes what comes after it, as any change of a schedule does.
  */
-export type FaultKind =
-  | "loss"
-  | "tail"
-  | "duplicate"
-  | "partition"
-  | "reset"
-  | "crash"
-  | "boundaryCrash"
-  | "pause"
-  | "stall"
-  | "membership"
-  | "transfer"
-  | "campaign"
-  | (string & {});
+export type FaultKind = string;
 
 export interface Injected {
   readonly kind: FaultKind;

@@ -71,8 +71,6 @@ export interface Knobs {
   readonly jointSplitEveryMs: number;
   readonly transferEveryMs: number;
   readonly campaignEveryMs: number;
-  readonly releaseEveryMs: number;
-  readonly takeoverEveryMs: number;
   /** Part of an election timeout for which a restarted node gives no vote (R51). */
   readonly restartGrace: number;
   /** Applied entries between two snapshots; 0: never. */
@@ -92,7 +90,7 @@ const rho = 0.01;
 const never = Number.POSITIVE_INFINITY;
 
 /** What a knob is worth when its fault is not in the schedule. */
-export const restingKnobs: Partial<Knobs> = {
+export const disabledKnobs: Partial<Knobs> = {
   lossChance: 0,
   tailChance: 0,
   duplicateChance: 0,
@@ -116,8 +114,6 @@ export const restingKnobs: Partial<Knobs> = {
   jointSplitEveryMs: never,
   transferEveryMs: never,
   campaignEveryMs: never,
-  releaseEveryMs: never,
-  takeoverEveryMs: never,
   compactEvery: 0,
   deafAfterFaults: false,
   burstChance: 0,
@@ -195,8 +191,6 @@ export function drawKnobs(seed: number, nodes: number): Knobs {
     jointSplitEveryMs: later.chance(0.1) ? e * later.between(0.3, 2) : never,
     transferEveryMs: sometimes(0.3, everyE(1, 8), never),
     campaignEveryMs: sometimes(0.15, everyE(2, 10), never),
-    releaseEveryMs: sometimes(0.4, everyE(3, 15), never),
-    takeoverEveryMs: sometimes(0.3, everyE(3, 15), never),
     restartGrace: random.pick([0, 1, 1]),
     compactEvery: sometimes(0.6, () => random.pick([3, 10, 40]), 0),
     copyMessages: random.chance(0.25),

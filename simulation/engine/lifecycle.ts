@@ -2,9 +2,9 @@
 import { createRaftNode } from "../../src/raft/index.js";
 import type { NodeId, PersistentState } from "../../src/raft/types.js";
 import { Disk } from "../disk/disk.js";
-import { pump } from "../raft/node-loop.js";
+import { decodeNumber, pump } from "../raft/node-loop.js";
 import { readDisk } from "../raft/replacement.js";
-import { calmElectionTimeouts } from "../raft/rollback.js";
+import { detectionElectionTimeouts } from "../raft/rollback.js";
 import { EventKind } from "./event-kind.js";
 import type { Scope } from "./layer.js";
 import { Random } from "./random.js";
@@ -39,7 +39,7 @@ export function addNode(world: World, initial: PersistentState | null, id: NodeI
   const node = new SimulatedNode(id, disk, rate, offsetMs, new Random(world.seed, 100 + id));
   world.nodes[id] = node;
   world.disks[id] = disk;
-  world.layer.nodeAdded(node);
+  world.layer.runner?.nodeAdded(node);
   start(world, node);
   return id;
 }
@@ -58,7 +58,7 @@ export function start(world: World, node: SimulatedNode): void {
     return;
   }
   // What is tried is the proof by heartbeats, not whether one of them comes through in the agent's shorter grace.
-  const restartGrace = node.rolledBack === null ? knobs.restartGrace : calmElectionTimeouts;
+  const restartGrace = node.rolledBack === null ? knobs.restartGrace : detectionElectionTimeouts;
   const initial = node.disk.read();
   const core = createRaftNode({
     id: node.id,
@@ -77,7 +77,7 @@ export function start(world: World, node: SimulatedNode): void {
   world.checker.started(node.id, node.seen);
   core.tick(node.now(world.nowMs));
   scheduleTick(world, node);
-  world.layer.nodeStarted(node, node.disk.snapshot.data);
+  node.digest = decodeNumber(node.disk.snapshot.data);
   pump(world, node);
   world.observe(node);
 }
@@ -96,13 +96,13 @@ export function crash(world: World, node: SimulatedNode, scope: Scope | null = n
   if (whole) world.marks.machineCrash++;
   if (world.knobs.rollbackChance > 0 && world.crashRandom.chance(0.5)) {
     node.disk.keepImage();
-    world.layer.imageKept?.(node);
+    world.layer.runner?.disks.keepImage(node.id);
   }
   node.disk.crash(world.diskRandom, cache ?? (whole ? "machine" : "agent"));
   node.die();
   if (whole) node.machineLife++;
   world.note(`crash of ${whole ? "machine" : "agent"} ${node.id}`);
-  world.layer.nodeCrashed(node, whole ? "machine" : "agent");
+  world.layer.runner?.nodeCrashed(node, whole ? "machine" : "agent");
   const afterMs = world.healed
     ? world.knobs.electionTimeoutMs / 10
     : world.crashRandom.exponential(world.knobs.restartMeanMs);
@@ -132,7 +132,6 @@ export function pause(world: World, node: SimulatedNode, forMs: number): void {
     node.suspend(untilMs - fromMs);
   }
   world.effect(node.pausedUntilMs);
-  world.layer.nodePaused(node, forMs);
 }
 
 export function scheduleTick(world: World, node: SimulatedNode): void {

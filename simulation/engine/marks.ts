@@ -53,12 +53,6 @@ export class Marks {
   logTruncated = 0;
   compacted = 0;
   snapshotInstalled = 0;
-  leaseRenewed = 0;
-  leaseRefused = 0;
-  leaseGranted = 0;
-  leaseReleased = 0;
-  leaseTakenOver = 0;
-  leaseHeldOverElection = 0;
 
   /** Names of what never happened. */
   unseen(): string[] {
@@ -67,9 +61,15 @@ export class Marks {
       .map(([name]) => name);
   }
 
+  get(name: string): number {
+    return Number(Reflect.get(this, name) ?? 0);
+  }
+
+  count(name: string, times = 1): void {
+    Reflect.set(this, name, this.get(name) + times);
+  }
+
   add(other: Marks): void {
-    const mine = this as unknown as Record<string, number>;
-    for (const [name, count] of Object.entries(other) as Array<[string, number]>)
-      mine[name] = (mine[name] ?? 0) + count;
+    for (const [name, times] of Object.entries(other)) this.count(name, times);
   }
 }

@@ -34,12 +34,12 @@ export class Network {
     this.#lastArrivalMs = new Float64Array(this.#size * this.#size);
   }
 
-  route(from: number, to: number, nowMs: number, calm = false): void {
+  route(from: number, to: number, nowMs: number, faultsPaused = false): void {
     const knobs = this.#knobs;
     const random = this.#random;
     this.arrivalMs = -1;
     this.duplicateArrivalMs = -1;
-    if (this.#healed || calm) {
+    if (this.#healed || faultsPaused) {
       if (this.#healed && to === this.#deaf) return;
       this.arrivalMs = nowMs + 0.1 + random.uniform();
       return;

@@ -1,8 +1,7 @@
 /** One machine of the simulated cluster: what dies with the process, what survives it, and its clock. */
-import type { NodeId, PersistentState, RaftNode, Ready, Status } from "../../src/raft/types.js";
+import type { PersistentState, RaftNode, Ready, Status } from "../../src/raft/types.js";
 import type { Disk } from "../disk/disk.js";
-import { Glimpse } from "../raft/core-view.js";
-import type { Machine } from "./layer.js";
+import { CoreView } from "../raft/core-view.js";
 import type { Random } from "./random.js";
 
 /** What the single disk operation in flight is for. */
@@ -14,6 +13,8 @@ export type DiskJob =
 export interface PendingRead {
   /** Everything acknowledged when the read was asked for: it must not miss any of it. */
   readonly acknowledged: number;
+  /** When the read was requested, in true time; null if it was requested on a follower. */
+  readonly leaderAtMs: number | null;
 }
 
 export interface Rollback {
@@ -22,7 +23,7 @@ export interface Rollback {
   readonly forgotten: PersistentState;
 }
 
-export class SimulatedNode implements Machine {
+export class SimulatedNode {
   readonly id: number;
   readonly disk: Disk;
   /** Local milliseconds per true millisecond, since `#rateSinceMs`. */
@@ -41,8 +42,10 @@ export class SimulatedNode implements Machine {
   /** True while a real agent runs, which has no core until it has joined its cluster. */
   isLaunched = false;
   /** As of the last look at the core (`World.observe`). */
-  readonly seen = new Glimpse();
+  readonly seen = new CoreView();
   applied = 0;
+  /** Digest of the applied entries, which is the whole application state in the Raft-only stack. */
+  digest = 0;
   pausedUntilMs = 0;
   job: DiskJob | null = null;
   /** Local time at which the disk operation in flight began. */
@@ -96,20 +99,8 @@ export class SimulatedNode implements Machine {
     return this.core !== null && this.seen.role === "leader";
   }
 
-  get leader(): NodeId | 0 {
-    return this.core === null ? 0 : this.seen.leader;
-  }
-
   get term(): number {
     return this.core === null ? 0 : this.seen.term;
-  }
-
-  get removedAt(): number {
-    return this.core === null ? 0 : this.seen.removedAt;
-  }
-
-  get commit(): number {
-    return this.core === null ? 0 : this.seen.commit;
   }
 
   get status(): Status | null {

@@ -17,22 +17,23 @@ import type {
   ReadToken,
   Snapshot,
 } from "../../src/raft/types.js";
+import type { AppMessage } from "../../src/transport/types.js";
+import type { ClusterKnobs } from "../cluster/knobs.js";
 import type { Disk, DiskWrite } from "../disk/disk.js";
 import { RaftChecker } from "../raft/checker.js";
 import { Liveness } from "../raft/liveness.js";
-import { pump, readKey, synced, written } from "../raft/node-loop.js";
-import { type Action, actionsOf, perform } from "../raft/operations.js";
-import { checkRollback, endIfUnproven, stopRolledBack } from "../raft/rollback.js";
-import { createLayer, type Stack, worldKnobsOf } from "../runner/stacks.js";
+import { checkLeaseHold, pump, readKey, synced, written } from "../raft/node-loop.js";
+import { startOperations } from "../raft/operations.js";
+import { endIfUnproven, stopRolledBack } from "../raft/rollback.js";
+import { planSchedule, type Stack } from "../runner/stacks.js";
 import { copyMessage } from "./copy.js";
 import { dump, eventLine, threw } from "./dump.js";
 import { EventKind } from "./event-kind.js";
 import { EventQueue } from "./event-queue.js";
-import { type Faults, sound } from "./faults.js";
 import { type FaultKind, Injector } from "./injector.js";
-import { drawKnobs, type Knobs } from "./knobs.js";
-import type { AgentRunner, Host, Layer, Scope } from "./layer.js";
-import { addNode, crash, pause, peerLost, scheduleTick, start } from "./lifecycle.js";
+import type { Knobs } from "./knobs.js";
+import type { AgentRunner, Layer, Scope } from "./layer.js";
+import { addNode, scheduleTick, start } from "./lifecycle.js";
 import { Marks } from "./marks.js";
 import { Network } from "./network.js";
 import { mix, Random } from "./random.js";
@@ -40,14 +41,18 @@ import type { SimulatedNode } from "./simulated-node.js";
 import type { Trace } from "./trace.js";
 import { Violation } from "./violation.js";
 
-export { type Faults, sound } from "./faults.js";
+interface Job {
+  /** Shown in traces. */
+  readonly name: string;
+  readonly run: () => void;
+}
 
 export interface ScheduleOptions {
   readonly seed: number;
   readonly nodes: number;
   /** Default: "raft". */
   readonly stack?: Stack;
-  readonly faults?: Faults;
+  readonly clusterKnobs?: Partial<ClusterKnobs>;
   readonly trace?: Trace;
   /** Knobs with other values than drawn. */
   readonly set?: Partial<Knobs>;
@@ -58,7 +63,6 @@ export interface ScheduleOptions {
 export interface ScheduleResult {
   readonly seed: number;
   readonly knobs: Knobs;
-  readonly layer: string;
   readonly layerKnobs: Readonly<Record<string, unknown>>;
   readonly events: number;
   readonly simulatedMs: number;
@@ -74,8 +78,6 @@ export interface ScheduleResult {
 const spareNodes = 4;
 /** A schedule has some thousand events; one that has this many feeds itself. */
 const mostEvents = 1_000_000;
-/** Streams of one seed: the world has 1 to 19, its layer 20 to 79, the nodes 100 and more. */
-const firstLayerStream = 20;
 
 export function runSchedule(options: ScheduleOptions): ScheduleResult {
   return new World(options).run();
@@ -87,10 +89,9 @@ export async function simulate(options: ScheduleOptions): Promise<ScheduleResult
   return world.layer.runner === undefined ? world.run() : world.runAgents(world.layer.runner);
 }
 
-export class World implements Host {
+export class World {
   readonly seed: number;
   readonly knobs: Knobs;
-  readonly faults: Faults;
   readonly injector: Injector;
   readonly layer: Layer;
   readonly marks = new Marks();
@@ -108,26 +109,28 @@ export class World implements Host {
   readonly #liveness: Liveness;
   nowMs = 0;
   healed = false;
-  /** Until then no new fault begins: what is demanded of a rolled-back disk rests on peers that can be reached. */
-  calmUntilMs = 0;
+  /** Until then no new fault begins: what is demanded of a rolled-back disk isReplayIdle on peers that can be reached. */
+  faultsPausedUntilMs = 0;
   /** The highest index of a proposal whose success was told. */
   maxAcknowledged = 0;
+  /** For each term, the true time at which its last confirmed read was requested on the leader. */
+  readonly confirmedReadMs = new Map<number, number>();
   /** When the last effect of a fault that is already on its way arrives. */
   latestEffectMs = 0;
   /** Nodes whose core was called by the layer or an operator and may want something done. */
   readonly #touched: SimulatedNode[] = [];
   #events = 0;
   #hash = 0;
-  #over = false;
+  isOver = false;
   #violation: Violation | null = null;
 
-  constructor({ seed, nodes, stack, faults, trace, set, injector }: ScheduleOptions) {
+  constructor(options: ScheduleOptions) {
+    const { seed, nodes, trace, injector } = options;
     this.seed = seed;
-    this.faults = faults ?? sound;
     this.#trace = trace ?? null;
     this.injector = injector ?? new Injector();
-    const drawn = drawKnobs(seed, nodes);
-    this.knobs = { ...drawn, ...worldKnobsOf(stack ?? "raft", seed, drawn), ...set };
+    const { knobs, createLayer } = planSchedule(options);
+    this.knobs = knobs;
     this.maxNodes = nodes + spareNodes;
     this.diskRandom = new Random(seed, 2);
     this.clockRandom = new Random(seed, 3);
@@ -136,17 +139,16 @@ export class World implements Host {
     this.network = new Network(this.knobs, new Random(seed, 6), this.marks, this.injector, this.maxNodes);
     this.checker = new RaftChecker(this.disks, this.marks);
     this.#liveness = new Liveness(this);
-    this.layer = createLayer(stack ?? "raft", this);
+    this.layer = createLayer(this);
   }
 
   run(): ScheduleResult {
     try {
       if (this.layer.runner !== undefined) throw new Error("real agents need simulate(), which drains their promises");
       this.#begin();
-      while (!this.#over && this.queue.next()) {
+      while (!this.isOver && this.queue.next()) {
         this.#handle();
         this.#settle();
-        this.layer.check();
       }
     } catch (error) {
       this.fail(error);
@@ -160,20 +162,20 @@ export class World implements Host {
    */
   async runAgents(runner: AgentRunner): Promise<ScheduleResult> {
     const step = () => {
-      if (this.#over) return;
+      if (this.isOver) return;
       try {
         const last = this.nodes[this.queue.node];
         if (last !== undefined) runner.inspect(last);
-        this.layer.check();
+        runner.check();
         if (this.queue.next()) this.#handle();
-        else this.#over = true;
+        else this.isOver = true;
       } catch (error) {
         this.fail(error);
       }
     };
     process.on("unhandledRejection", this.fail);
     this.#begin();
-    while (!this.#over) {
+    while (!this.isOver) {
       for (let i = 0; i < 256; i++) setImmediate(step);
       await new Promise((resolve) => setImmediate(resolve));
     }
@@ -184,7 +186,7 @@ export class World implements Host {
   /** Ends the schedule. The first violation counts. */
   readonly fail = (error: unknown): void => {
     this.#violation ??= error instanceof Violation ? error : threw(error);
-    this.#over = true;
+    this.isOver = true;
   };
 
   #result(): ScheduleResult {
@@ -192,7 +194,6 @@ export class World implements Host {
     return {
       seed: this.seed,
       knobs: this.knobs,
-      layer: this.layer.name,
       layerKnobs: this.layer.knobs,
       events: this.#events,
       simulatedMs: this.nowMs,
@@ -211,16 +212,10 @@ export class World implements Host {
     this.checker.begin(snapshot);
     const hardState = { term: 1, vote: 0, commit: 1 };
     for (const id of voters) addNode(this, { hardState, snapshot, entries: [] }, id);
-    layer.begun();
     if (knobs.warmStart) this.campaign(this.nodes[this.operationsRandom.pick(voters)] as SimulatedNode);
-    for (const action of actionsOf(knobs, layer)) this.scheduleAction(action);
+    startOperations(this);
     this.#settle();
-    this.queue.push(layer.faultsMs ?? knobs.faultsMs, EventKind.heal, 0, 0, undefined);
-  }
-
-  scheduleAction(action: Action): void {
-    const afterMs = this.operationsRandom.exponential(action.everyMs);
-    this.queue.push(this.nowMs + afterMs, EventKind.action, 0, 0, action);
+    this.after(layer.knobs.faultsMs, "heal", () => this.#liveness.heal());
   }
 
   /** Lets the cores that were called in this event get on with it. */
@@ -245,16 +240,14 @@ export class World implements Host {
     this.#hash = mix(mix(this.#hash, (this.nowMs * 1000) | 0), (kind << 8) | id);
     this.#trace?.add(eventLine(this, kind, id, payload));
     if (id === 0) {
-      this.#handleWorld(kind, payload);
+      (payload as Job).run();
       return;
     }
     const node = this.nodes[id] as SimulatedNode;
     if (kind === EventKind.restart) {
       if (node.core === null && node.life === life) start(this, node);
-    } else if (kind === EventKind.deliverMachine) {
-      this.layer.message(node, life, payload);
     } else if (kind === EventKind.machine) {
-      if (node.machineLife === life) this.layer.event(node, payload);
+      if (node.machineLife === life) (payload as Job).run();
     } else if (node.running) this.#handleAgent(node, kind, life, payload);
   }
 
@@ -268,7 +261,7 @@ export class World implements Host {
     }
     const { core } = node;
     if (core === null) {
-      if (kind === EventKind.layer) this.layer.event(node, payload);
+      if (kind === EventKind.layer) (payload as Job).run();
       return;
     }
     if (endIfUnproven(this, node)) return;
@@ -278,16 +271,16 @@ export class World implements Host {
         core.tick(node.now(this.nowMs));
         scheduleTick(this, node);
         pump(this, node);
-        this.refresh(node);
+        this.observe(node);
         this.#checkStall(node);
-        if (node.core !== null) this.layer.tick(node);
+        checkLeaseHold(this, node);
         break;
       case EventKind.deliver:
         if (driver !== undefined) driver.step(payload as Message);
         else this.#deliver(node, core, payload as Message);
         break;
       case EventKind.deliverLayer:
-        this.layer.message(node, life, payload);
+        this.layer.runner?.message(node, life, payload as AppMessage);
         break;
       case EventKind.written:
         written(this, node, payload as DiskWrite);
@@ -300,7 +293,7 @@ export class World implements Host {
         pump(this, node);
         break;
       case EventKind.layer:
-        this.layer.event(node, payload);
+        (payload as Job).run();
         break;
       default:
         throw new Error(`unknown event ${kind}`);
@@ -332,52 +325,22 @@ export class World implements Host {
     throw new Violation("stalled-leader", `node ${node.id} leads, its disk is silent since ${node.jobSinceMs}`);
   }
 
-  #handleWorld(kind: number, payload: unknown): void {
-    switch (kind) {
-      case EventKind.worldLayer:
-        this.layer.event(null, payload);
-        return;
-      case EventKind.action:
-        perform(this, payload as Action);
-        if (!this.healed) this.scheduleAction(payload as Action);
-        return;
-      case EventKind.unite:
-        if (!this.healed) this.network.unite();
-        return;
-      case EventKind.calmOver:
-        checkRollback(this, payload as SimulatedNode);
-        return;
-      case EventKind.heal:
-        this.#liveness.heal();
-        return;
-      case EventKind.probe:
-        this.#over = this.#liveness.probe();
-        return;
-      default:
-        throw new Error(`unknown event ${kind}`);
-    }
-  }
-
   /** Looks at a node after anything that touched it. */
   observe(node: SimulatedNode): void {
     if (node.core === null) return;
     const { seen } = node;
     seen.take(node.core);
     const state = mix(seen.term * 8 + seen.role.length, seen.commit * 4096 + seen.lastIndex);
-    this.#hash = mix(mix(this.#hash, state), this.layer.hash(node));
+    this.#hash = mix(this.#hash, state);
     this.checker.observe(node.id, seen);
-  }
-
-  refresh(node: SimulatedNode): void {
-    this.observe(node);
   }
 
   injects(kind: FaultKind, node: NodeId = 0): boolean {
     return this.injector.allows(kind, node);
   }
 
-  get calm(): boolean {
-    return this.healed || this.nowMs < this.calmUntilMs;
+  get faultsPaused(): boolean {
+    return this.healed || this.nowMs < this.faultsPausedUntilMs;
   }
 
   effect(atMs: number): void {
@@ -399,15 +362,13 @@ export class World implements Host {
     this.#route(from, to, EventKind.deliver, 0, this.knobs.copyMessages ? copyMessage(message) : message);
   }
 
-  send(from: NodeId, to: NodeId, payload: unknown, scope: Scope = "agent"): void {
-    const kind = scope === "agent" ? EventKind.deliverLayer : EventKind.deliverMachine;
-    if (from === to) this.queue.push(this.nowMs, kind, to, from, payload);
-    else if (this.nodes[to] !== undefined) this.#route(from, to, kind, from, payload);
+  send(from: NodeId, to: NodeId, message: AppMessage): void {
+    if (this.nodes[to] !== undefined) this.#route(from, to, EventKind.deliverLayer, from, message);
   }
 
   #route(from: NodeId, to: NodeId, kind: number, life: number, payload: unknown): void {
     const { network } = this;
-    network.route(from, to, this.nowMs, this.nowMs < this.calmUntilMs);
+    network.route(from, to, this.nowMs, this.nowMs < this.faultsPausedUntilMs);
     if (network.arrivalMs < 0) return;
     network.arrivalMs = this.layer.runner?.arrivalMs(from, to, network.arrivalMs) ?? network.arrivalMs;
     this.queue.push(network.arrivalMs, kind, to, life, payload);
@@ -433,14 +394,24 @@ export class World implements Host {
 
   // ---- what the layer and the operations may do to a node
 
-  stream(concern: number): Random {
-    return new Random(this.seed, firstLayerStream + concern);
+  after(afterMs: number, name: string, run: () => void): void {
+    this.schedule(afterMs, 0, { name, run });
   }
 
-  schedule(afterMs: number, node: NodeId | 0, payload: unknown, scope: Scope = "agent"): void {
+  /** Calls `run` at random intervals with the given mean, which may be infinite. */
+  repeat(name: string, everyMs: number, run: () => void): void {
+    if (!Number.isFinite(everyMs)) return;
+    this.after(this.operationsRandom.exponential(everyMs), name, () => {
+      this.repeat(name, everyMs, run);
+      run();
+    });
+  }
+
+  /** A job of a node is dropped if its agent or machine crashes first. A paused agent runs it when it resumes. */
+  schedule(afterMs: number, node: NodeId | 0, payload: Job, scope: Scope = "agent"): void {
     const atMs = this.nowMs + afterMs;
     const target = this.nodes[node];
-    if (target === undefined) this.queue.push(atMs, EventKind.worldLayer, 0, 0, payload);
+    if (target === undefined) this.queue.push(atMs, EventKind.world, 0, 0, payload);
     else if (scope === "agent") this.queue.push(atMs, EventKind.layer, node, target.life, payload);
     else this.queue.push(atMs, EventKind.machine, node, target.machineLife, payload);
   }
@@ -454,22 +425,17 @@ export class World implements Host {
     return result.ok ? result.index : 0;
   }
 
-  acknowledged(node: SimulatedNode, index: number): void {
+  acknowledged(index: number): void {
     this.marks.proposalAcknowledged++;
     if (index > this.maxAcknowledged) this.maxAcknowledged = index;
     this.#liveness.acknowledged(index);
-    this.layer.acknowledged(node, index);
-  }
-
-  proposalLost(node: SimulatedNode, index: number): void {
-    this.marks.proposalLost++;
-    this.layer.lost(node, index);
   }
 
   readIndex(node: SimulatedNode): ReadToken | null {
     if (node.core === null) return null;
     const token = node.core.readIndex(node.now(this.nowMs));
-    node.reads.set(readKey(token.term, token.sequence), { acknowledged: this.maxAcknowledged });
+    const leaderAtMs = node.leads ? this.nowMs : null;
+    node.reads.set(readKey(token.term, token.sequence), { acknowledged: this.maxAcknowledged, leaderAtMs });
     this.#touched.push(node);
     return token;
   }
@@ -507,20 +473,8 @@ export class World implements Host {
     return runner !== undefined;
   }
 
-  reportUnreachable(node: SimulatedNode, peer: NodeId): void {
-    peerLost(this, node, peer, 0);
-  }
-
   addMachine(): NodeId {
     return this.nodes.length <= this.maxNodes ? addNode(this, null) : 0;
-  }
-
-  crash(node: SimulatedNode, scope: Scope): void {
-    crash(this, node, scope);
-  }
-
-  pause(node: SimulatedNode, forMs: number): void {
-    pause(this, node, forMs);
   }
 
   leader(): SimulatedNode | null {

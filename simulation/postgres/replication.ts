@@ -1,10 +1,9 @@
 /** Streaming between modelled servers: sessions, shipping, acknowledgements, and who waits for whom. */
 import { memberById } from "../../src/control/membership.js";
-import { tokensEqual } from "../../src/control/token.js";
 import type { SyncList } from "../../src/control/types.js";
 import type { NodeId } from "../../src/raft/types.js";
-import { Violation } from "../engine/violation.js";
 import type { Cluster } from "../cluster/cluster.js";
+import { Violation } from "../engine/violation.js";
 import type { Server } from "./server.js";
 import { acceptsStart, branchAt, commonEnd, nextFork } from "./wal.js";
 
@@ -28,7 +27,7 @@ export interface Session {
 export function connect(cluster: Cluster, standby: Server): boolean {
   const upstream = cluster.servers[standby.conninfo];
   if (upstream === undefined || upstream === standby || !upstream.reachable) return false;
-  if (upstream.phase === "recovery" && !upstream.hasSlots) return false;
+  if (!upstream.slots.has(standby.primarySlotName)) return false;
   if (!cluster.dataLinked(upstream.id, standby.id) || !cluster.dataLinked(standby.id, upstream.id)) return false;
   // Who was removed has no slot any more; nobody looks after its WAL.
   if (memberById(cluster.truth, standby.streamsAs) === undefined) return false;
@@ -44,7 +43,8 @@ export function connect(cluster: Cluster, standby: Server): boolean {
         `no prefix of that server's: they part at ${commonEnd(standby.branch, upstream.branch)}`,
     );
   }
-  if (upstream.files !== null) standby.files?.hearOf(upstream.files);
+  if (upstream.files !== null) standby.files?.fetchHistories(upstream.files);
+  standby.streamedInLife = standby.life;
   if (!turnsTo(cluster, standby, upstream, standby.written)) return false;
   if (upstream.phase === "recovery") cluster.marks.cascadeFromStandby++;
   const session: Session = {
@@ -74,10 +74,10 @@ function turnsTo(cluster: Cluster, standby: Server, upstream: Server, position: 
   if (files === null || position >= upstream.flushed) return true;
   const next = branchAt(upstream.branch, position + 1);
   if (files.isOn(next)) return true;
-  files.aimAnew(position);
+  files.retarget(position);
   if (files.timelineAfter(position) < next.timeline) {
     if (standby.receiverWaitsSinceMs === null) cluster.marks.standbyStranded++;
-    standby.receiverWaitsSinceMs ??= cluster.host.nowMs;
+    standby.receiverWaitsSinceMs ??= cluster.world.nowMs;
     return false;
   }
   standby.receiverWaitsSinceMs = null;
@@ -89,8 +89,8 @@ function turnsTo(cluster: Cluster, standby: Server, upstream: Server, position: 
 function shipAgain(cluster: Cluster, session: Session): void {
   const { standby, upstream } = session;
   session.inFlight = true;
-  const meanMs = cluster.host.healed ? 1 : cluster.knobs.shipMeanMs;
-  cluster.later(standby.id, cluster.fileRandom.exponential(meanMs), "WAL again", () => {
+  const meanMs = cluster.world.healed ? 1 : cluster.knobs.shipMeanMs;
+  cluster.later(standby.id, cluster.random.exponential(meanMs), "WAL again", () => {
     session.inFlight = false;
     if (!session.alive) return;
     standby.files?.receiveAgain();
@@ -116,7 +116,7 @@ export function ship(cluster: Cluster, upstream: Server): void {
       continue;
     }
     const { branch } = upstream;
-    const atMost = cluster.host.healed ? Number.POSITIVE_INFINITY : cluster.knobs.shipRecords;
+    const atMost = cluster.world.healed ? Number.POSITIVE_INFINITY : cluster.knobs.shipRecords;
     const end = standby.files === null ? upstream.flushed : Math.min(upstream.flushed, nextFork(branch, session.sent));
     const flushed = Math.min(end, session.sent + atMost);
     session.inFlight = true;
@@ -210,21 +210,4 @@ export function listInForce(server: Server): boolean {
   if (server.checkpointerGeneration < server.listGeneration) return false;
   for (const session of server.downstreams.values()) if (session.listGeneration < server.listGeneration) return false;
   return true;
-}
-
-/** Whoever can be a source of a rejoin now: a primary that is reached over the data network. */
-export function rejoinSource(cluster: Cluster, standby: Server, wanted: NodeId): Server | null {
-  const first = cluster.servers[wanted];
-  const all = first === undefined ? cluster.servers : [first, ...cluster.servers];
-  for (const server of all) {
-    if (server === undefined || server === standby || server.phase !== "primary") continue;
-    // A new disk is given a copy of a primary that the cluster knows to be open.
-    if (
-      standby.rejoin?.token === null &&
-      !tokensEqual(server.markerToken, cluster.files[server.id]?.promotedUnder ?? null)
-    )
-      continue;
-    if (cluster.dataLinked(server.id, standby.id) && cluster.dataLinked(standby.id, server.id)) return server;
-  }
-  return null;
 }

@@ -1,21 +1,21 @@
 /**
- * A modelled PostgreSQL server with the extension in it: WAL, recovery, promotion, the lease word and its fence, orphan
+ * A modelled PostgreSQL server with the extension in it: WAL, recovery, promotion, the lease lease and its fence, orphan
  * backends, restarts by an outside supervisor, and the rejoin that runs before a start. Replication is replication.ts.
  */
 import { compareTokens, tokensEqual } from "../../src/control/token.js";
 import type { SyncList, Token } from "../../src/control/types.js";
 import type { NodeId } from "../../src/raft/types.js";
 import type { Cluster } from "../cluster/cluster.js";
-import { WalFiles } from "./wal-files.js";
 import { foreverMs } from "../cluster/profiles.js";
-import type { Session } from "./replication.js";
-import { openingChance, restPatienceMs } from "../cluster/shut.js";
-import { type Branch, Branch as BranchOf, branchAt, commonEnd, markerAt } from "./wal.js";
+import type { SimulatedNode } from "../engine/simulated-node.js";
+import { connect, endSession, releaseWaiters, type Session, ship } from "./replication.js";
+import { Branch, branchAt, markerAt } from "./wal.js";
+import { WalFiles } from "./wal-files.js";
 
 export type ServerPhase = "down" | "preparing" | "starting" | "recovery" | "promoting" | "primary" | "stopping";
 
 /** In shared memory: it outlives the agent and, for orphans, the postmaster; not the next start. */
-export interface LeaseWord {
+export interface SharedLease {
   token: Token | null;
   /** On the machine's boot clock. */
   deadlineMs: number;
@@ -25,9 +25,8 @@ export interface LeaseWord {
 export interface Rejoin {
   readonly token: Token | null;
   method: "rewind" | "rebuild";
-  readonly source: NodeId;
   /** due: nothing destroyed. destroyed: local WAL is gone. catching: copied, but not past the source's marker. */
-  phase: "due" | "destroyed" | "catching";
+  phase: "due" | "destroyed";
 }
 
 /** What PGDATA holds. */
@@ -36,18 +35,12 @@ export interface ServerData {
   readonly written: number;
   readonly flushed: number;
   readonly newestTimeline: number;
-  readonly conninfoOnDisk: NodeId;
   readonly listOnDisk: SyncList | null;
-  readonly hasSlots: boolean;
   readonly rejoin: Rejoin | null;
   readonly files: WalFiles | null;
 }
 
-interface Waiter {
-  readonly at: number;
-}
-
-export class Server {
+export abstract class Server {
   // ---- on disk
   branch: Branch;
   /** Newest record written; what is past `flushed` is lost with the machine. */
@@ -55,15 +48,12 @@ export class Server {
   flushed: number;
   /** Newest timeline of which a history file is known here. */
   newestTimeline = 1;
-  conninfoOnDisk: NodeId = 0;
   listOnDisk: SyncList | null = null;
   rejoin: Rejoin | null = null;
+  slots = new Set<string>();
+  primarySlotName = "";
   /** Null: a schedule without them. */
   files: WalFiles | null;
-  /** Where its newest copy ended; 0: it has streamed everything. */
-  copiedUpTo = 0;
-  /** A primary makes a replication slot for each member; a rejoin leaves none, and without one nobody streams from here. */
-  hasSlots = false;
   /** End of the shutdown checkpoint, while pg_control says that the server was shut down. */
   shutdownAt: number | null = null;
   /** This machine has no server: a witness. */
@@ -79,10 +69,12 @@ export class Server {
   phase: ServerPhase = "down";
   /** Counts starts of the postmaster. */
   life = 0;
+  /** The value of `life` when a WAL receiver last connected. */
+  streamedInLife = -1;
   orphans = false;
   /** The dead postmaster's backends were all seen to have ended; null: not known (yet). */
   backendsGone: boolean | null = null;
-  word: LeaseWord = { token: null, deadlineMs: 0, open: false };
+  lease: SharedLease = { token: null, deadlineMs: 0, open: false };
   replayed: number;
   conninfo: NodeId = 0;
   /** The name in the connection string: another one than its own only if its agent's state was lost under it. */
@@ -93,16 +85,16 @@ export class Server {
   waitsForStandbys = false;
   listGeneration = 0;
   checkpointerGeneration = 0;
-  waiters: Waiter[] = [];
+  waiters: number[] = [];
   hungUntilMs = 0;
   /** Where this life of the server was promoted; everything up to there is visible at once. */
   visible = 0;
   /** Since when its receiver has been at the end of a timeline without being told where to go on. */
   receiverWaitsSinceMs: number | null = null;
   /** Since when it runs in recovery and lets nobody in; null: it does. */
-  shutSinceMs: number | null = null;
+  rejectingSinceMs: number | null = null;
   /** When it was last pointed somewhere, or got WAL. */
-  #stirredAtMs = 0;
+  #activeAtMs = 0;
   #reconnecting = false;
   #flushing = false;
   #replaying = false;
@@ -124,20 +116,30 @@ export class Server {
     this.files = segmentRecords === 0 ? null : new WalFiles(segmentRecords, branch);
   }
 
+  get machine(): SimulatedNode {
+    return this.cluster.world.nodes[this.id] as SimulatedNode;
+  }
+
+  get isHungForever(): boolean {
+    return this.hungUntilMs - this.cluster.world.nowMs > foreverMs / 2;
+  }
+
   get alive(): boolean {
     return this.phase !== "down" && this.phase !== "preparing";
   }
 
   /** Accepts connections. */
   get reachable(): boolean {
-    if (this.shutSinceMs !== null) return false;
+    if (this.rejectingSinceMs !== null) return false;
     return this.phase === "recovery" || this.phase === "promoting" || this.phase === "primary";
   }
 
   /** Lets nobody in, and has found no more WAL for a while. */
-  get rests(): boolean {
-    const { nowMs, knobs } = this.cluster.host;
-    return this.shutSinceMs !== null && this.replayDone && nowMs - this.#stirredAtMs >= restPatienceMs(knobs.leaseMs);
+  get isReplayIdle(): boolean {
+    const { nowMs, knobs } = this.cluster.world;
+    return (
+      this.rejectingSinceMs !== null && this.replayDone && nowMs - this.#activeAtMs >= Math.min(3000, knobs.leaseMs)
+    );
   }
 
   get timeline(): number {
@@ -146,14 +148,6 @@ export class Server {
 
   get markerToken(): Token | null {
     return markerAt(this.branch, this.replayed);
-  }
-
-  /** The same, if a copy did not bring it along: only what was streamed since is here. */
-  get streamedMarkerToken(): Token | null {
-    const { markerToken } = this;
-    return tokensEqual(markerToken, markerAt(this.branch, Math.min(this.copiedUpTo, this.replayed)))
-      ? null
-      : markerToken;
   }
 
   get replayDone(): boolean {
@@ -170,42 +164,42 @@ export class Server {
 
   // ---- the fence
 
-  /** The word as a backend reads it, by this machine's clock. */
+  /** The lease as a backend reads it, by this machine's clock. */
   isLive(): boolean {
-    if (this.word.token === null || !(this.alive || this.orphans)) return false;
-    return this.word.deadlineMs > this.cluster.clock(this.id);
+    if (this.lease.token === null || !(this.alive || this.orphans)) return false;
+    return this.lease.deadlineMs > this.machine.clock(this.cluster.world.nowMs);
   }
 
   mayWrite(): boolean {
     const outOfRecovery = this.phase === "primary" || this.orphans;
-    return outOfRecovery && this.word.open && this.isLive();
+    return outOfRecovery && this.lease.open && this.isLive();
   }
 
-  /** The supervisor takes a token only if it is newer than the word's; the same one leaves the word as it is. */
-  grantWord(token: Token): boolean {
-    const { word } = this;
+  /** The supervisor takes a token only if it is newer than the lease's; the same one leaves the lease as it is. */
+  grantLease(token: Token): boolean {
+    const { lease } = this;
     if (!this.alive) return false;
-    if (word.token !== null && tokensEqual(word.token, token)) return true;
-    if (word.token !== null && compareTokens(token, word.token) < 0) return false;
-    this.word = { token, deadlineMs: 0, open: false };
+    if (lease.token !== null && tokensEqual(lease.token, token)) return true;
+    if (lease.token !== null && compareTokens(token, lease.token) < 0) return false;
+    this.lease = { token, deadlineMs: 0, open: false };
     return true;
   }
 
-  extendWord(token: Token, deadlineMs: number): void {
-    if (!this.alive || !tokensEqual(this.word.token, token)) return;
-    this.word.deadlineMs = Math.max(this.word.deadlineMs, deadlineMs);
+  extendLease(token: Token, deadlineMs: number): void {
+    if (!this.alive || !tokensEqual(this.lease.token, token)) return;
+    this.lease.deadlineMs = Math.max(this.lease.deadlineMs, deadlineMs);
   }
 
-  openWord(token: Token): boolean {
-    if (!this.alive || !tokensEqual(this.word.token, token)) return false;
-    this.word.open = true;
+  openLease(token: Token): boolean {
+    if (!this.alive || !tokensEqual(this.lease.token, token)) return false;
+    this.lease.open = true;
     this.cluster.checker.opening(this);
     return true;
   }
 
-  expireWord(): void {
-    this.word.deadlineMs = 0;
-    this.word.open = false;
+  expireLease(): void {
+    this.lease.deadlineMs = 0;
+    this.lease.open = false;
   }
 
   // ---- writing
@@ -221,10 +215,10 @@ export class Server {
   /** Flushes what is written and goes on with `then`, one fsync later. */
   flush(then: () => void): void {
     const upTo = this.written;
-    const hungMs = Math.max(0, this.hungUntilMs - this.cluster.host.nowMs);
+    const hungMs = Math.max(0, this.hungUntilMs - this.cluster.world.nowMs);
     this.later(hungMs + this.cluster.delay(this.cluster.knobs.flushMeanMs), "flush", () => {
       if (this.flushed < upTo) this.flushed = upTo;
-      this.cluster.ship(this);
+      ship(this.cluster, this);
       then();
     });
   }
@@ -247,13 +241,17 @@ export class Server {
       return;
     }
     this.cluster.marks.writeWaitedForStandbys++;
-    this.waiters.push({ at });
-    this.cluster.releaseWaiters(this);
+    this.waiters.push(at);
+    releaseWaiters(this);
   }
 
   acknowledge(at: number): void {
     const { marks, checker } = this.cluster;
-    if (!(this.phase === "primary" || this.phase === "stopping" || this.orphans) || !this.word.open || !this.isLive()) {
+    if (
+      !(this.phase === "primary" || this.phase === "stopping" || this.orphans) ||
+      !this.lease.open ||
+      !this.isLive()
+    ) {
       marks.ackRefusedByFence++;
       return;
     }
@@ -264,23 +262,18 @@ export class Server {
 
   /** Whoever waits for a position up to `upTo` goes on. */
   release(upTo: number): void {
-    const ready = this.waiters.filter(({ at }) => at <= upTo);
+    const ready = this.waiters.filter((at) => at <= upTo);
     if (ready.length === 0) return;
-    this.waiters = this.waiters.filter(({ at }) => at > upTo);
-    for (const { at } of ready) this.acknowledge(at);
+    this.waiters = this.waiters.filter((at) => at > upTo);
+    for (const at of ready) this.acknowledge(at);
   }
 
-  /** The marker, by a session that may write before the word is open; it waits for its own flush only. */
-  writeMarker(token: Token, then: (ok: boolean) => void): void {
-    const present = this.markerToken;
-    if (present !== null && compareTokens(present, token) > 0) {
-      then(false);
-      return;
-    }
+  /** The marker, by a session that may write before the lease is open; it waits for its own flush only. */
+  writeMarker(token: Token): void {
     const at = this.append();
     this.branch.markers.push({ at, token });
     this.cluster.checker.marked(this, token);
-    this.flush(() => then(true));
+    this.flush(() => {});
   }
 
   // ---- recovery
@@ -288,7 +281,7 @@ export class Server {
   /** New WAL is on disk here: replays it, after a while. */
   replay(): void {
     const { replayMeanMs } = this.cluster.knobs;
-    if (replayMeanMs === 0 || this.cluster.host.healed) {
+    if (replayMeanMs === 0 || this.cluster.world.healed) {
       this.replayed = this.flushed;
       return;
     }
@@ -304,7 +297,7 @@ export class Server {
     const { cluster } = this;
     if (this.phase !== "recovery") return;
     this.phase = "promoting";
-    cluster.endUpstream(this);
+    this.#disconnect();
     if (this.#lacksWal()) {
       // PostgreSQL reads its last record again, does not find it, and panics.
       this.#end(true);
@@ -317,9 +310,12 @@ export class Server {
         return;
       }
       this.leaveRecovery();
-      if (hangsAfter) this.hungUntilMs = cluster.host.nowMs + foreverMs;
+      if (hangsAfter) this.hungUntilMs = cluster.world.nowMs + foreverMs;
     };
-    const hangs = cluster.mayHang(this) && cluster.chance(cluster.knobs.hangingPromoteChance);
+    // At most one server hangs indefinitely, so that the cluster can still recover.
+    const isStuck = (one?: Server) => one && one !== this && (one.phase === "promoting" || one.isHungForever);
+    const mayHang = cluster.knobs.promoteHangMs < foreverMs || !cluster.servers.some(isStuck);
+    const hangs = mayHang && cluster.chance(cluster.knobs.hangingPromoteChance);
     if (hangs) cluster.marks.promotionHung++;
     // Out of recovery, and then its disk is silent: it goes on renewing, and only the open timeout ends that.
     const hangsAfter = hangs && cluster.knobs.promoteHangMs >= foreverMs;
@@ -333,13 +329,12 @@ export class Server {
     this.newestTimeline = timeline;
     this.flushed = this.written;
     // What was streamed may not have reached the newest branch of the upstream yet.
-    this.branch = new BranchOf(branchAt(this.branch, this.written), this.written, timeline, this.id);
+    this.branch = new Branch(branchAt(this.branch, this.written), this.written, timeline, this.id);
     this.visible = this.written;
     if (this.files?.promoted(this.branch).namedUnreached === true) cluster.marks.unreachedParent++;
-    if (this.shutSinceMs !== null) cluster.marks.promotedShut++;
-    this.shutSinceMs = null;
+    if (this.rejectingSinceMs !== null) cluster.marks.promotedRejecting++;
+    this.rejectingSinceMs = null;
     this.phase = "primary";
-    this.hasSlots = true;
     this.conninfo = 0;
     cluster.checker.promoted(this);
     this.append();
@@ -369,16 +364,16 @@ export class Server {
     if (cluster.chance(cluster.knobs.hangingStopChance)) {
       cluster.marks.stopHung++;
       // The agent insists earlier; when it dies meanwhile, only a person is left.
-      this.later(12 * cluster.host.knobs.leaseMs, "somebody kills it", () => this.stop("immediate"));
+      this.later(12 * cluster.world.knobs.leaseMs, "somebody kills it", () => this.stop("immediate"));
       return;
     }
     const slow = cluster.chance(cluster.knobs.slowStopChance) ? cluster.delay(cluster.knobs.slowStopMs) : 0;
-    cluster.endUpstream(this);
+    this.#disconnect();
     this.later(cluster.delay(cluster.knobs.flushMeanMs) + slow, "shutdown checkpoint", () => {
       if (wasPrimary) this.append();
       this.flushed = this.written;
       this.shutdownAt = this.flushed;
-      cluster.ship(this);
+      ship(cluster, this);
       // Walsenders go on until their standbys have everything, or for a while.
       this.later(cluster.delay(cluster.knobs.shipMeanMs) * 2 + 1, "postmaster ends", () => this.#end(true));
     });
@@ -398,7 +393,7 @@ export class Server {
     const afterMs = linger ? cluster.delay(cluster.knobs.orphanMs) + 300 : cluster.delay(5);
     cluster.later(this.id, afterMs, "orphans end", () => {
       if (this.life !== life || !this.orphans) return;
-      this.expireWord();
+      this.expireLease();
       this.orphans = false;
       this.waiters = [];
       this.backendsGone = !linger;
@@ -422,27 +417,26 @@ export class Server {
       this.#scheduleStart();
     }
     this.backendsGone = null;
-    this.word = { token: null, deadlineMs: 0, open: false };
+    this.lease = { token: null, deadlineMs: 0, open: false };
   }
 
   #noteInterrupted(): void {
     const { marks } = this.cluster;
     if (this.rejoin === null) return;
     if (this.rejoin.phase === "due") marks.rejoinInterruptedBefore++;
-    else if (this.rejoin.phase === "destroyed") marks.rejoinInterruptedDestroyed++;
-    else marks.rejoinInterruptedCatching++;
+    else marks.rejoinInterruptedDestroyed++;
     // What was half done is not trusted: the whole copy is made again.
     if (this.rejoin.phase === "destroyed") this.rejoin.method = "rebuild";
   }
 
   #end(gone: boolean): void {
     const { cluster } = this;
-    cluster.endUpstream(this);
-    for (const session of [...this.downstreams.values()]) cluster.endSession(session);
+    this.#disconnect();
+    for (const session of [...this.downstreams.values()]) endSession(cluster, session);
     this.phase = "down";
     this.life++;
     this.conninfo = 0;
-    this.shutSinceMs = null;
+    this.rejectingSinceMs = null;
     this.hungUntilMs = 0;
     this.#reconnecting = false;
     this.#flushing = false;
@@ -451,7 +445,7 @@ export class Server {
     this.backendsGone = gone ? true : null;
     if (gone) {
       this.waiters = [];
-      this.expireWord();
+      this.expireLease();
     }
     this.#scheduleStart();
   }
@@ -459,14 +453,14 @@ export class Server {
   /** systemd, or whoever keeps it running. */
   #scheduleStart(): void {
     const { cluster } = this;
-    const meanMs = cluster.host.healed ? 20 : cluster.knobs.serverRestartMeanMs;
+    const meanMs = cluster.world.healed ? 20 : cluster.knobs.serverRestartMeanMs;
     this.later(1 + cluster.delay(meanMs), "start", () => this.start());
   }
 
   start(): void {
     const { cluster } = this;
     if (this.absent || this.retired || this.phase !== "down") return;
-    const offMs = cluster.host.healed ? 0 : this.offUntilMs - cluster.host.nowMs;
+    const offMs = cluster.world.healed ? 0 : this.offUntilMs - cluster.world.nowMs;
     if (offMs > 0) {
       this.later(offMs, "start", () => this.start());
       return;
@@ -476,7 +470,7 @@ export class Server {
       this.later(20, "start", () => this.start());
       return;
     }
-    if (this.rejoin !== null && this.rejoin.phase !== "catching") {
+    if (this.rejoin !== null) {
       this.phase = "preparing";
       this.later(cluster.delay(cluster.knobs.recoveryMeanMs), "prepare", () => this.prepare());
       return;
@@ -485,35 +479,31 @@ export class Server {
     this.phase = "starting";
     const lacksWal = this.#lacksWal();
     // A shutdown in good order leaves the end of all WAL as the position from which on the data are consistent.
-    const letsNobodyIn = lacksWal && this.shutdownAt !== null;
-    const { shutChance } = cluster.knobs;
-    const isShut = shutChance > 0 && this.#mayBeShut() && cluster.shutRandom.chance(shutChance);
+    const isInconsistent = lacksWal && this.shutdownAt !== null;
+    const { rejectConnectionsChance } = cluster.knobs;
+    const rejects = rejectConnectionsChance > 0 && this.#mayReject() && cluster.random.chance(rejectConnectionsChance);
     this.written = Math.min(this.written, this.files?.end ?? this.written);
     this.files?.started();
     this.flushed = this.written;
     this.shutdownAt = null;
     this.backendsGone = null;
-    this.word = { token: null, deadlineMs: 0, open: false };
+    this.lease = { token: null, deadlineMs: 0, open: false };
     this.waitsForStandbys = this.listOnDisk !== null && this.listOnDisk.acks > 0;
     this.listGeneration = 1;
     this.checkpointerGeneration = 1;
-    const conninfo = cluster.faults.conninfoKept ? this.conninfoOnDisk : 0;
-    this.conninfoOnDisk = conninfo;
     this.later(cluster.delay(cluster.knobs.recoveryMeanMs), "recovery", () => {
-      if (letsNobodyIn) return;
+      if (isInconsistent) return;
       this.phase = "recovery";
-      if (isShut) cluster.marks.startedShut++;
-      this.shutSinceMs = isShut ? cluster.host.nowMs : null;
-      this.#stirredAtMs = cluster.host.nowMs;
+      if (rejects) cluster.marks.startedRejecting++;
+      this.rejectingSinceMs = rejects ? cluster.world.nowMs : null;
+      this.#activeAtMs = cluster.world.nowMs;
       this.replayed = this.flushed;
-      this.conninfo = conninfo;
-      this.reconnect(0);
     });
   }
 
   /** At a shutdown checkpoint no transaction is open, and the data that a cluster is made of end with one. */
-  #mayBeShut(): boolean {
-    return this.shutdownAt === null && this.timeline > 1 && !this.cluster.host.calm;
+  #mayReject(): boolean {
+    return this.shutdownAt === null && this.timeline > 1 && !this.cluster.world.faultsPaused;
   }
 
   /** It ends here and now, for good. */
@@ -524,14 +514,14 @@ export class Server {
     this.phase = "down";
     this.orphans = false;
     this.waiters = [];
-    this.word = { token: null, deadlineMs: 0, open: false };
+    this.lease = { token: null, deadlineMs: 0, open: false };
   }
 
   data(): ServerData {
-    const { branch, written, flushed, newestTimeline, conninfoOnDisk, listOnDisk, hasSlots } = this;
+    const { branch, written, flushed, newestTimeline, listOnDisk } = this;
     const rejoin = this.rejoin === null ? null : { ...this.rejoin };
     const files = this.files?.copy() ?? null;
-    return { files, branch, written, flushed, newestTimeline, conninfoOnDisk, listOnDisk, hasSlots, rejoin };
+    return { files, branch, written, flushed, newestTimeline, listOnDisk, rejoin };
   }
 
   restore(data: ServerData): void {
@@ -543,7 +533,7 @@ export class Server {
   }
 
   /** The machine goes on under another identity while its server runs, and streams as whom it did. */
-  goesOnFrom(old: Server): void {
+  continueFrom(old: Server): void {
     this.life++;
     this.phase = "recovery";
     this.flushed = this.written;
@@ -557,86 +547,24 @@ export class Server {
     this.reconnect(0);
   }
 
-  // ---- rejoin, before a start
-
-  protected prepare(): void {
-    const { cluster } = this;
-    const { rejoin } = this;
-    if (rejoin === null) return;
-    const source = cluster.rejoinSource(this, rejoin);
-    if (source === null) {
-      cluster.marks.rejoinWaitedForSource++;
-      // The product gives up whenever it finds no source for 5 s; here that matters where none can ever come, or only with this
-      // node's position.
-      if (rejoin.phase === "due" && (cluster.host.healed || cluster.disks.isHalted(rejoin.source))) {
-        this.rejoin = null;
-        this.phase = "down";
-        this.start();
-        return;
-      }
-      this.later(cluster.knobs.reconnectMs * 2, "prepare again", () => this.prepare());
-      return;
-    }
-    if (rejoin.phase === "due") {
-      rejoin.phase = "destroyed";
-      if (rejoin.method === "rewind") cluster.marks.rewindStarted++;
-      else cluster.marks.rebuildStarted++;
-      const kept = rejoin.method === "rebuild" ? 0 : cluster.random.between(0, 1);
-      const common = Math.min(this.written, commonEnd(this.branch, source.branch));
-      this.written = Math.floor(common * kept);
-      this.flushed = this.written;
-      this.replayed = this.written;
-    }
-    const { life } = source;
-    this.later(1 + cluster.delay(cluster.knobs.copyMeanMs), "copy", () => {
-      if (source.life !== life || source.phase !== "primary" || !cluster.dataLinked(source.id, this.id)) {
-        this.prepare();
-        return;
-      }
-      this.branch = source.branch;
-      this.written = source.flushed;
-      this.flushed = source.flushed;
-      this.replayed = source.flushed;
-      this.copiedUpTo = source.flushed;
-      this.newestTimeline = source.newestTimeline;
-      this.files = source.files?.copy() ?? null;
-      this.listOnDisk = null;
-      this.hasSlots = false;
-      this.#noteCopy(rejoin.token ?? source.markerToken);
-      rejoin.phase = "catching";
-      this.phase = "down";
-      cluster.marks.rejoinDone++;
-      this.start();
-    });
-  }
-
-  /** As src/agent/failover/rejoin-note.ts and `pg_replica join`: it matters to a server that lets nobody in who could look. */
-  #noteCopy(token: Token | null): void {
-    const file = this.cluster.files[this.id];
-    const { shutChance, catalogLockChance } = this.cluster.knobs;
-    if (shutChance + catalogLockChance > 0 && file !== undefined) file.pointedAt = token;
-  }
-
-  /** The rejoin is complete when the source's marker is here; the agent removes its mark. */
-  settleRejoin(): void {
-    if (this.rejoin?.phase !== "catching") return;
-    const { token } = this.rejoin;
-    const marker = this.markerToken;
-    if (token === null || (marker !== null && compareTokens(marker, token) >= 0)) this.rejoin = null;
-  }
+  /** Carries out `rejoin` before a start. */
+  protected abstract prepare(): void;
 
   // ---- receiving
 
   /** Points the receiver somewhere (0: nowhere), on disk and in memory. */
   point(to: NodeId): void {
-    this.conninfoOnDisk = to;
-    this.#stirredAtMs = this.cluster.host.nowMs;
+    this.#activeAtMs = this.cluster.world.nowMs;
     if (this.conninfo === to && this.streamsAs === this.id) return;
     this.streamsAs = this.id;
     this.conninfo = to;
     this.receiverWaitsSinceMs = null;
-    this.cluster.endUpstream(this);
+    this.#disconnect();
     if (to !== 0) this.reconnect(0);
+  }
+
+  #disconnect(): void {
+    if (this.upstream !== null) endSession(this.cluster, this.upstream);
   }
 
   /** One attempt is scheduled at a time. */
@@ -646,7 +574,7 @@ export class Server {
     this.later(afterMs + 1, "receiver", () => {
       this.#reconnecting = false;
       if (this.phase !== "recovery" || this.conninfo === 0 || this.upstream !== null) return;
-      if (!this.cluster.connect(this)) this.reconnect(this.cluster.knobs.reconnectMs);
+      if (!connect(this.cluster, this)) this.reconnect(this.cluster.knobs.reconnectMs);
     });
   }
 
@@ -654,15 +582,15 @@ export class Server {
   receive(branch: Branch, upTo: number, then: () => void): void {
     this.branch = branch;
     this.written = Math.max(this.written, upTo);
-    this.#stirredAtMs = this.cluster.host.nowMs;
-    if (this.shutSinceMs !== null && this.cluster.shutRandom.chance(openingChance)) this.shutSinceMs = null;
+    this.#activeAtMs = this.cluster.world.nowMs;
+    if (this.rejectingSinceMs !== null && this.cluster.random.chance(0.3)) this.rejectingSinceMs = null;
     // A receiver has the history file of a timeline on disk before it asks for WAL of it.
     this.newestTimeline = Math.max(this.newestTimeline, branchAt(branch, this.written).timeline);
     const { standbyFlushMeanMs } = this.cluster.knobs;
     const done = (): void => {
       this.flushed = this.written;
       this.replay();
-      this.cluster.ship(this);
+      ship(this.cluster, this);
       then();
     };
     if (standbyFlushMeanMs === 0) {
@@ -679,7 +607,7 @@ export class Server {
 
   /** A receiver flushes what it has written when it ends. */
   receiverEnded(): void {
-    this.files?.aimAnew(this.written);
+    this.files?.retarget(this.written);
     if (this.flushed === this.written) return;
     this.flushed = this.written;
     this.replay();

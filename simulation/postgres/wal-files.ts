@@ -7,22 +7,7 @@
 import { historyForks, segmentName } from "../../src/postgres/prepare/wal-chain.js";
 import { forkSegments } from "../../src/postgres/wal/switch-segment.js";
 import { withoutUnreached } from "../../src/postgres/wal/timeline-history.js";
-import { Random } from "../engine/random.js";
 import { type Branch, toLsn } from "./wal.js";
-
-/** Of the world's streams: that of this layer's ninth concern. */
-const fileStream = 28;
-
-export type FileKnobs = {
-  /** Records in a segment of WAL; 0: a stream goes on where it was, also on a new timeline. */
-  readonly segmentRecords: number;
-};
-
-/** Drawn from a stream of its own, so that the schedules without files stay as they are. */
-export function drawFileKnobs(seed: number): FileKnobs {
-  const random = new Random(seed, fileStream);
-  return { segmentRecords: random.chance(0.3) ? random.pick([16, 64, 256]) : 0 };
-}
 
 export class WalFiles {
   readonly #size: number;
@@ -66,7 +51,7 @@ export class WalFiles {
   }
 
   /** A receiver fetches the histories up to its upstream's timeline that it lacks, and trusts those that it has. */
-  hearOf(upstream: WalFiles): void {
+  fetchHistories(upstream: WalFiles): void {
     for (const [timeline, history] of upstream.#histories) {
       if (timeline <= upstream.#branch.timeline && !this.#histories.has(timeline))
         this.#histories.set(timeline, history);
@@ -74,7 +59,7 @@ export class WalFiles {
   }
 
   /** Whenever a stream ends the server looks for a newer timeline, and takes one that leads on from where it is. */
-  aimAnew(position: number): void {
+  retarget(position: number): void {
     const newest = this.newest;
     const left = historyForks(this.historyOf(newest)).find(({ timeline }) => timeline === this.#aim);
     if (left !== undefined && left.lsn >= position) this.#aim = newest;

@@ -18,7 +18,7 @@ import { configurationDigest, entryDigest } from "../engine/digest.js";
 import type { Marks } from "../engine/marks.js";
 import { mix } from "../engine/random.js";
 import { Violation } from "../engine/violation.js";
-import type { Glimpse } from "./core-view.js";
+import type { CoreView } from "./core-view.js";
 
 /** What the checker remembers of one node. */
 type Held = Pick<Disk, "snapshot" | "entries">;
@@ -86,7 +86,7 @@ export class RaftChecker implements DiskWatcher {
   }
 
   /** A process started from its disk. */
-  started(node: NodeId, status: Glimpse): void {
+  started(node: NodeId, status: CoreView): void {
     const before = this.#seen[node];
     if (before !== undefined && status.term < before.promisedTerm) {
       throw new Violation(
@@ -128,7 +128,7 @@ export class RaftChecker implements DiskWatcher {
   }
 
   /** After every event that touched a node. */
-  observe(node: NodeId, status: Glimpse): void {
+  observe(node: NodeId, status: CoreView): void {
     const seen = this.#seen[node] as Seen;
     // A leader that commits its own removal commits as the leader and is a follower at the end of the same event.
     const led = status.role === "leader" || (seen.role === "leader" && seen.term === status.term);
@@ -163,7 +163,7 @@ export class RaftChecker implements DiskWatcher {
     if (status.commit !== seen.commit) this.#commitMoved(node, seen, status, led);
   }
 
-  #roleChanged(node: NodeId, seen: Seen, status: Glimpse): void {
+  #roleChanged(node: NodeId, seen: Seen, status: CoreView): void {
     if (seen.role === "leader") {
       this.#marks.steppedDown++;
       if (!status.config.voters.includes(node)) this.#marks.leaderRemoved++;
@@ -196,7 +196,7 @@ export class RaftChecker implements DiskWatcher {
   }
 
   /** The configuration in force is the newest in the log, or the snapshot's; looked at when the log is all durable. */
-  #configurationInForce(node: NodeId, status: Glimpse): void {
+  #configurationInForce(node: NodeId, status: CoreView): void {
     const disk = this.#disks[node] as Disk;
     if (disk.lastIndex !== status.lastIndex || disk.termAt(disk.lastIndex) !== status.lastTerm) return;
     let expected = disk.snapshot.config;
@@ -207,7 +207,7 @@ export class RaftChecker implements DiskWatcher {
     }
   }
 
-  #commitMoved(node: NodeId, seen: Seen, status: Glimpse, led: boolean): void {
+  #commitMoved(node: NodeId, seen: Seen, status: CoreView, led: boolean): void {
     const { commit } = status;
     if (commit < seen.commit) fail("commit-regressed", node, `commit ${seen.commit} became ${commit}`);
     seen.commit = commit;
@@ -228,7 +228,7 @@ export class RaftChecker implements DiskWatcher {
     return best;
   }
 
-  #quorumDurable(node: NodeId, status: Glimpse, voters: readonly NodeId[]): void {
+  #quorumDurable(node: NodeId, status: CoreView, voters: readonly NodeId[]): void {
     let durable = 0;
     for (const voter of voters) {
       const disk = this.#disks[voter];
@@ -320,7 +320,7 @@ export class RaftChecker implements DiskWatcher {
   }
 
   /** A leader's own new configuration entries: one uncommitted at a time, none before its no-op is committed. */
-  appending(node: NodeId, ready: Ready, status: Glimpse): void {
+  appending(node: NodeId, ready: Ready, status: CoreView): void {
     const seen = this.#seen[node] as Seen;
     const first = ready.entries[0];
     // What is truncated here may have held the newest configuration; the one before it is then committed or unknown.
@@ -476,7 +476,7 @@ function sameIds(a: readonly NodeId[], b: readonly NodeId[]): boolean {
   return a.length === b.length && a.every((id, i) => id === b[i]);
 }
 
-function holds({ snapshot, entries }: Held, { commit, term }: Glimpse): boolean {
+function holds({ snapshot, entries }: Held, { commit, term }: CoreView): boolean {
   if (snapshot.index >= commit) return snapshot.index > commit || snapshot.term === term;
   return entries[commit - snapshot.index - 1]?.term === term;
 }

@@ -2,11 +2,10 @@
 import { peek } from "../../src/raft/node.js";
 import type { Configuration, LogIndex, NodeId, RaftNode, Role, Term } from "../../src/raft/types.js";
 
-export class Glimpse {
+export class CoreView {
   role: Role = "follower";
   term: Term = 0;
   vote: NodeId | 0 = 0;
-  leader: NodeId | 0 = 0;
   commit: LogIndex = 0;
   applied: LogIndex = 0;
   firstIndex: LogIndex = 0;
@@ -15,8 +14,6 @@ export class Glimpse {
   config: Configuration = { voters: [], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
 
   configIndex: LogIndex = 0;
-  /** Not 0 when the others say that this node is no member any more. */
-  removedAt: LogIndex = 0;
 
   /** A configuration behind `index`, committed or not, is in force here. */
   configurationAfter(index: LogIndex): boolean {
@@ -27,12 +24,10 @@ export class Glimpse {
     const state = peek(core);
     // A mutant wraps its core: what it says of itself counts.
     const log = state === null ? { ...core.status(), configIndex: 0 } : state.log;
-    const { role, term, vote, leader, removedAt } = state ?? core.status();
+    const { role, term, vote } = state ?? core.status();
     this.role = role;
     this.term = term;
     this.vote = vote;
-    this.leader = leader;
-    this.removedAt = removedAt;
     this.commit = log.commit;
     this.applied = log.applied;
     this.firstIndex = log.firstIndex;

@@ -3,7 +3,6 @@
  * deadlines count from when the last effect of a fault arrived.
  */
 import type { NodeId } from "../../src/raft/types.js";
-import { EventKind } from "../engine/event-kind.js";
 import { start } from "../engine/lifecycle.js";
 import type { SimulatedNode } from "../engine/simulated-node.js";
 import { Violation } from "../engine/violation.js";
@@ -21,7 +20,7 @@ const probesPerElectionTimeout = 4;
 export class Liveness {
   readonly #world: World;
   #leaderByMs = 0;
-  #livelyByMs = 0;
+  #recoveredByMs = 0;
   #led = false;
   /** A voter that the faults leave deaf; 0: none. */
   #deaf = 0;
@@ -45,10 +44,10 @@ export class Liveness {
     const timeoutMs = (world.layer.runner?.electionTimeoutMs ?? electionTimeoutMs) * (1 + 2 * clockRateBound);
     const backlogMs = this.#backlogMs();
     this.#leaderByMs = fromMs + backlogMs + electionTimeoutsToElect * timeoutMs;
-    this.#livelyByMs =
-      fromMs + backlogMs + Math.max(electionTimeoutsToServe * timeoutMs, world.layer.livelyWithinMs ?? 0);
+    this.#recoveredByMs =
+      fromMs + backlogMs + Math.max(electionTimeoutsToServe * timeoutMs, world.layer.runner?.recoveryLimitMs ?? 0);
     this.#readsAtHeal = world.marks.readServed;
-    world.layer.heal();
+    world.layer.runner?.heal();
     this.#probeAgain();
   }
 
@@ -74,7 +73,7 @@ export class Liveness {
   #whoStaysDeaf(): NodeId {
     const { knobs, layer, nodes, operationsRandom: random } = this.#world;
     const changes = Number.isFinite(Math.min(knobs.membershipEveryMs, knobs.jointSplitEveryMs));
-    const fixedMembers = !changes && !layer.ownsMembership;
+    const fixedMembers = !changes && !layer.runner;
     if (!knobs.deafAfterFaults || !fixedMembers || knobs.initialVoters < 3) return 0;
     // One that is deaf and one whose disk is gone could be a majority.
     if (nodes.some((node) => node !== undefined && (node.halted || node.rolledBack !== null))) return 0;
@@ -96,7 +95,7 @@ export class Liveness {
       const withinMs = `${electionTimeoutsToElect} election timeouts after the faults`;
       throw new Violation("no-leader", `no leader that commits within ${withinMs}`);
     }
-    if (world.nowMs >= this.#livelyByMs) throw new Violation(...missing);
+    if (world.nowMs >= this.#recoveredByMs) throw new Violation(...missing);
     leaveJointByHand(world);
     replaceHalted(world);
     const leader = world.leader();
@@ -108,7 +107,9 @@ export class Liveness {
   #probeAgain(): void {
     const world = this.#world;
     const afterMs = world.knobs.electionTimeoutMs / probesPerElectionTimeout;
-    world.queue.push(world.nowMs + afterMs, EventKind.probe, 0, 0, undefined);
+    world.after(afterMs, "probe", () => {
+      world.isOver = this.probe();
+    });
   }
 
   /** The code of what is missing, and a sentence; no Violation yet, which would cost a stack trace at every probe. */
@@ -123,15 +124,15 @@ export class Liveness {
     if (votersOutgoing.length > 0) return ["joint-for-ever", "the configuration is still joint"];
     if (!voters.includes(status.id)) return ["leader-removed", `node ${status.id} leads without a vote`];
     const halted = haltedMembers(world, [...voters, ...learners]);
-    if (halted.length > 0 && !world.layer.ownsMembership)
+    if (halted.length > 0 && !world.layer.runner)
       return ["not-replaced", `members ${halted.join(", ")} halted and are members still`];
     for (const id of [...voters, ...learners]) {
       if (id === this.#deaf) continue;
       const behind = this.#behind(world.nodes[id]);
       if (behind !== null) return ["member-behind", behind];
     }
-    const missing = world.layer.lively();
-    return missing === null ? null : ["not-lively", missing];
+    const missing = world.layer.runner?.whyNotRecovered() ?? null;
+    return missing === null ? null : ["not-recovered", missing];
   }
 
   #behind(node: SimulatedNode | undefined): string | null {

@@ -1,8 +1,10 @@
 /** One node's loop: what its core wants done, through disk and network, and back (the product's is src/agent). */
 import type { RaftNode, ReadState, Ready } from "../../src/raft/types.js";
 import type { DiskWrite } from "../disk/disk.js";
+import { entryDigest } from "../engine/digest.js";
 import { EventKind } from "../engine/event-kind.js";
 import { crash } from "../engine/lifecycle.js";
+import { mix } from "../engine/random.js";
 import type { SimulatedNode } from "../engine/simulated-node.js";
 import { Violation } from "../engine/violation.js";
 import type { World } from "../engine/world.js";
@@ -17,7 +19,7 @@ export function pump(world: World, node: SimulatedNode): void {
     const ready = node.core.ready();
     if (ready.entries.length > 0) {
       // A commit may have caused these entries (a joint configuration left by itself): see it first.
-      world.refresh(node);
+      world.observe(node);
       world.checker.appending(node.id, ready, node.seen);
     }
     for (const message of ready.messages) world.sendRaft(message, node);
@@ -72,21 +74,18 @@ export function written(world: World, node: SimulatedNode, write: DiskWrite): vo
 }
 
 export function synced(world: World, node: SimulatedNode): void {
-  if (!diskFails(world, node)) node.disk.sync();
-  else {
+  if (diskFails(world, node)) {
+    // A failed sync ends the process, and leaves the unsynced data in an unknown state (R46).
     world.marks.syncFailed++;
-    if (!world.faults.disk.ignoreSyncError) {
-      // What is on the medium after that is anybody's guess, and final for this process (R46).
-      crash(world, node, "agent", "machine");
-      return;
-    }
-    node.disk.dropUnsynced();
+    crash(world, node, "agent", "machine");
+    return;
   }
+  node.disk.sync();
   jobDone(world, node);
 }
 
 function diskFails(world: World, node: SimulatedNode): boolean {
-  if (world.calm || !world.diskRandom.chance(world.knobs.diskErrorChance)) return false;
+  if (world.faultsPaused || !world.diskRandom.chance(world.knobs.diskErrorChance)) return false;
   return world.injects("diskError", node.id);
 }
 
@@ -105,12 +104,12 @@ function jobDone(world: World, node: SimulatedNode): void {
 }
 
 function crashHere(world: World, node: SimulatedNode): boolean {
-  if (world.calm || !world.crashRandom.chance(world.knobs.boundaryCrashChance)) return false;
+  if (world.faultsPaused || !world.crashRandom.chance(world.knobs.boundaryCrashChance)) return false;
   return world.injects("boundaryCrash", node.id);
 }
 
 function diskDelay(world: World, node: SimulatedNode, meanMs: number): number {
-  if (world.calm) return 0.1;
+  if (world.faultsPaused) return 0.1;
   const { stallChance, stallMeanMs } = world.knobs;
   const base = world.diskRandom.exponential(meanMs);
   if (!world.diskRandom.chance(stallChance)) return base;
@@ -124,31 +123,30 @@ function finish(world: World, node: SimulatedNode, core: RaftNode, ready: Ready)
   core.advance(ready);
   for (const read of ready.readStates) readReady(world, node, read);
   if (ready.committedEntries.length === 0 && ready.snapshot === undefined) return;
-  world.layer.progressed(node);
   compact(world, node, core);
 }
 
 function apply(world: World, node: SimulatedNode, ready: Ready): void {
-  const { layer, checker } = world;
+  const { checker } = world;
   if (ready.snapshot !== undefined) {
     world.marks.snapshotInstalled++;
     const { index, data } = ready.snapshot;
     node.applied = index;
-    layer.restored(node, data);
-    checker.installed(node.id, index, layer.digest(node));
+    node.digest = decodeNumber(data);
+    checker.installed(node.id, index, node.digest);
   }
   for (const entry of ready.committedEntries) {
     if (entry.index !== node.applied + 1) {
       throw new Violation("applied-gap", `node ${node.id} applies ${entry.index} after ${node.applied}`);
     }
     node.applied = entry.index;
-    layer.applied(node, entry);
-    checker.applied(node.id, entry, layer.digest(node));
+    node.digest = mix(node.digest, entryDigest(entry));
+    checker.applied(node.id, entry, node.digest);
     const proposedIn = node.proposals.get(entry.index);
     if (proposedIn === undefined) continue;
     node.proposals.delete(entry.index);
-    if (proposedIn === entry.term) world.acknowledged(node, entry.index);
-    else world.proposalLost(node, entry.index);
+    if (proposedIn === entry.term) world.acknowledged(entry.index);
+    else world.marks.proposalLost++;
   }
 }
 
@@ -162,9 +160,30 @@ function readReady(world: World, node: SimulatedNode, { token, index }: ReadStat
       throw new Violation("stale-read", `node ${node.id} reads at ${index}, ${told}`);
     }
     world.marks.readServed++;
-    if (!node.leads) world.marks.readForwarded++;
+    if (read.leaderAtMs === null) world.marks.readForwarded++;
+    else world.confirmedReadMs.set(token.term, read.leaderAtMs);
   }
-  world.layer.readState(node, token, index);
+}
+
+/** The lease relies on this: a new leader never overestimates the age of a round that an earlier leader confirmed (R57). */
+export function checkLeaseHold(world: World, node: SimulatedNode): void {
+  const status = node.leads ? node.status : null;
+  if (status === null) return;
+  const claimedMs = node.now(world.nowMs) - status.electedAtMs + status.electionElapsedMs;
+  for (const [term, atMs] of world.confirmedReadMs) {
+    // The voter's and the leader's clocks are each rounded to a millisecond.
+    const ageMs = (world.nowMs - atMs) * (1 + world.knobs.clockRateBound) + 2;
+    if (term >= status.term || claimedMs <= ageMs) continue;
+    throw new Violation("short-hold", `node ${node.id} counts ${claimedMs} ms since a round that is ${ageMs} ms old`);
+  }
+}
+
+export function encodeNumber(value: number): Uint8Array {
+  return new TextEncoder().encode(String(value).padEnd(25));
+}
+
+export function decodeNumber(data: Uint8Array): number {
+  return Number(String.fromCharCode(...data));
 }
 
 export function readKey(term: number, sequence: number): string {
@@ -174,12 +193,10 @@ export function readKey(term: number, sequence: number): string {
 function compact(world: World, node: SimulatedNode, core: RaftNode): void {
   const { compactEvery } = world.knobs;
   if (compactEvery === 0 || node.applied - node.disk.snapshot.index < compactEvery || node.job !== null) return;
-  // The layer may have ended the process.
-  if (node.core !== core) return;
   // A snapshot from the leader is on its way to the disk: what is applied here is history already.
-  world.refresh(node);
+  world.observe(node);
   if (node.seen.firstIndex > node.applied + 1) return;
-  const snapshot = core.compact(node.applied, world.layer.encodeSnapshot(node));
+  const snapshot = core.compact(node.applied, encodeNumber(node.digest));
   world.marks.compacted++;
   node.job = { kind: "compaction" };
   startWrite(world, node, { entries: [], snapshot, mustSync: true, compaction: true });

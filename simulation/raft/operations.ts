@@ -1,8 +1,5 @@
 /** What operators do to the Raft cluster, and the faults that come by the clock. */
 import type { ConfOp, NodeId, Status } from "../../src/raft/types.js";
-import { EventKind } from "../engine/event-kind.js";
-import type { Knobs } from "../engine/knobs.js";
-import type { Host, Layer, Machine } from "../engine/layer.js";
 import { changeClockRate, crash, pause, peerLost } from "../engine/lifecycle.js";
 import type { SimulatedNode } from "../engine/simulated-node.js";
 import type { World } from "../engine/world.js";
@@ -11,87 +8,42 @@ import { haltedMembers, replaceHalted } from "./replacement.js";
 /** A split along the halves of a joint configuration lasts this long, and on average as much again. */
 const splitElectionTimeouts = 3;
 
-export type ActionName =
-  | "membership"
-  | "jointSplit"
-  | "transfer"
-  | "campaign"
-  | "crash"
-  | "pause"
-  | "partition"
-  | "reset"
-  | "clock"
-  | "replace";
-
-export interface Action {
-  readonly name: ActionName;
-  /** Mean true time between two. */
-  readonly everyMs: number;
-}
-
-export function actionsOf(knobs: Knobs, layer: Layer): Action[] {
-  const never = Number.POSITIVE_INFINITY;
-  const actions: Action[] = [
-    { name: "membership", everyMs: layer.ownsMembership ? never : knobs.membershipEveryMs },
-    { name: "jointSplit", everyMs: layer.ownsMembership ? never : knobs.jointSplitEveryMs },
-    { name: "transfer", everyMs: knobs.transferEveryMs },
-    { name: "campaign", everyMs: knobs.campaignEveryMs },
-    { name: "crash", everyMs: knobs.crashEveryMs },
-    { name: "pause", everyMs: knobs.pauseEveryMs },
-    { name: "partition", everyMs: knobs.partition === "none" ? never : knobs.partitionEveryMs },
-    { name: "reset", everyMs: knobs.resetEveryMs },
-    { name: "clock", everyMs: knobs.clockRateBound === 0 ? never : knobs.clockChangeEveryMs },
-    { name: "replace", everyMs: knobs.diskLossChance + knobs.damageChance > 0 ? knobs.electionTimeoutMs : never },
-  ];
-  return actions.filter((action) => Number.isFinite(action.everyMs));
-}
-
-export function perform(world: World, { name }: Action): void {
-  if (world.calm) return;
-  if (name === "partition") partition(world);
-  else if (name === "membership") changeMembership(world);
-  else if (name === "jointSplit") replaceInSplit(world);
-  else if (name === "replace") replaceHalted(world);
-  else {
-    const node = name === "transfer" ? someLeader(world) : someNode(world);
-    if (node !== null) act(world, node, name);
-  }
-}
-
-function act(world: World, node: SimulatedNode, name: ActionName): void {
-  const random = world.operationsRandom;
-  if (name === "crash") {
-    if (node.core !== null && world.injects(name, node.id)) crash(world, node);
-    return;
-  }
-  if (name === "clock") {
-    if (world.injects(name, node.id)) changeClockRate(world, node);
-    return;
-  }
-  if (name === "pause") {
-    const forMs = random.exponential(world.knobs.pauseMeanMs);
-    if (world.injects(name, node.id)) pause(world, node, forMs);
-    return;
-  }
-  if (node.core === null || node.pausedUntilMs > world.nowMs || !world.injects(name, node.id)) return;
-  if (name === "transfer") world.transferLeadership(node, random.integer(1, world.nodes.length - 1));
-  else if (name === "campaign") world.campaign(node);
-  else if (name === "reset") {
+export function startOperations(world: World): void {
+  const { knobs, operationsRandom: random } = world;
+  const repeat = (name: string, everyMs: number, act: (world: World) => void) =>
+    world.repeat(name, everyMs, () => world.faultsPaused || act(world));
+  const onNode = (name: string, everyMs: number, choose: typeof someNode, act: (node: SimulatedNode) => void) =>
+    repeat(name, everyMs, () => {
+      const node = choose(world);
+      if (node !== null && world.injects(name, node.id)) act(node);
+    });
+  const isAwake = (node: SimulatedNode) => node.pausedUntilMs <= world.nowMs;
+  const someId = () => random.integer(1, world.nodes.length - 1);
+  onNode("crash", knobs.crashEveryMs, someNode, (node) => crash(world, node));
+  onNode("pause", knobs.pauseEveryMs, someNode, (node) => pause(world, node, random.exponential(knobs.pauseMeanMs)));
+  onNode("clock", knobs.clockChangeEveryMs, someNode, (node) => changeClockRate(world, node));
+  onNode("campaign", knobs.campaignEveryMs, someNode, (node) => isAwake(node) && world.campaign(node));
+  onNode("transfer", knobs.transferEveryMs, someLeader, (node) => {
+    if (isAwake(node)) world.transferLeadership(node, someId());
+  });
+  onNode("reset", knobs.resetEveryMs, someNode, (node) => {
+    const peer = someId();
     world.marks.connectionReset++;
-    const peer = random.integer(1, world.nodes.length - 1);
     if (peer !== node.id) peerLost(world, node, peer, 0);
-  }
+  });
+  if (knobs.partition !== "none") repeat("partition", knobs.partitionEveryMs, partition);
+  if (world.layer.runner !== undefined) return;
+  repeat("membership", knobs.membershipEveryMs, changeMembership);
+  repeat("jointSplit", knobs.jointSplitEveryMs, replaceInSplit);
+  if (knobs.diskLossChance + knobs.damageChance > 0) repeat("replace", knobs.electionTimeoutMs, replaceHalted);
 }
 
-/** Mostly the leader, sometimes an older one that still believes it leads; null when none does, or it is paused. */
-export function someLeader<Node extends Machine>(
-  host: Host & { readonly nodes: ReadonlyArray<Node | undefined> },
-): Node | null {
-  const leaders = host.nodes.filter((node): node is Node => node?.leads === true);
-  return leaders.length === 0 ? null : host.operationsRandom.pick(leaders);
+/** Any node that believes it is the leader, including a deposed one. */
+export function someLeader(world: World): SimulatedNode | null {
+  return world.operationsRandom.pick(world.nodes.filter((node) => node?.leads)) ?? null;
 }
 
-function someNode(world: World): SimulatedNode | null {
+export function someNode(world: World): SimulatedNode | null {
   return world.nodes[world.operationsRandom.integer(1, world.nodes.length - 1)] ?? null;
 }
 
@@ -100,11 +52,11 @@ function partition(world: World): void {
   const forMs = world.operationsRandom.exponential(world.knobs.partitionForMs);
   if (!world.injects("partition", leader)) return;
   world.network.partition(world.nodes.length - 1, leader);
-  world.queue.push(world.nowMs + forMs, EventKind.unite, 0, 0, undefined);
+  world.after(forMs, "reconnect", () => world.network.unite());
 }
 
 function changeMembership(world: World): void {
-  const leader = someLeader<SimulatedNode>(world);
+  const leader = someLeader(world);
   if (leader === null || leader.status === null || leader.pausedUntilMs > world.nowMs) return;
   if (!world.injects("membership", leader.id)) return;
   const { config } = leader.status;
@@ -126,7 +78,7 @@ function changeMembership(world: World): void {
  * number is odd. Each side goes without the other for elections to come about.
  */
 function replaceInSplit(world: World): void {
-  const leader = someLeader<SimulatedNode>(world);
+  const leader = someLeader(world);
   const config = leader?.status?.config;
   if (leader === null || config === undefined || leader.pausedUntilMs > world.nowMs) return;
   const { voters, votersOutgoing, learners } = config;
@@ -151,7 +103,7 @@ function replaceInSplit(world: World): void {
   const staying = others.filter((id) => id !== leaving);
   const majority = (voters.length >> 1) + 1;
   world.network.split(world.nodes.length - 1, [leader.id, joining, ...staying].slice(0, majority));
-  world.queue.push(world.nowMs + forMs, EventKind.unite, 0, 0, undefined);
+  world.after(forMs, "reconnect", () => world.network.unite());
 }
 
 function drawChange(world: World, status: Status): ConfOp[] {

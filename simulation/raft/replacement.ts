@@ -13,14 +13,13 @@ import { rolledBack } from "./rollback.js";
 
 /** @returns false when the node must not start. */
 export function readDisk(world: World, node: SimulatedNode): boolean {
-  const { knobs, diskRandom: random, marks, faults } = world;
+  const { knobs, diskRandom: random, marks } = world;
   if (rolledBack(world, node)) return true;
   const exposed = !world.healed && (knobs.diskLossChance > 0 || knobs.damageChance > 0) && mayLose(world, node);
   if (exposed && random.chance(knobs.diskLossChance) && world.injects("diskLoss", node.id)) {
     marks.diskLost++;
-    if (faults.disk.keepLostIdentity) node.disk.wipe();
-    else halt(world, node, "lost", "its disk is lost");
-    return !node.halted;
+    halt(world, node, "lost", "its disk is lost");
+    return false;
   }
   const damage =
     exposed && random.chance(knobs.damageChance) && world.injects("damage", node.id)
@@ -39,7 +38,7 @@ export function readDisk(world: World, node: SimulatedNode): boolean {
 export function halt(world: World, node: SimulatedNode, why: Halt, text: string): void {
   world.note(`node ${node.id} halts: ${text}`);
   node.halted = true;
-  world.layer.nodeHalted?.(node, why);
+  world.layer.runner?.disks.halted(node.id, why);
 }
 
 /** Whether the others can go on for ever without this node's disk, whatever configuration any of them knows of. */
@@ -48,7 +47,7 @@ export function mayLose(world: World, node: SimulatedNode): boolean {
   const committed = checker.configurations.at(-1);
   if (committed === undefined || committed.config.votersOutgoing.length > 0) return false;
   const { voters } = committed.config;
-  if (layer.mayLose === undefined ? layer.ownsMembership : !layer.mayLose(node, voters)) return false;
+  if (layer.runner?.disks.mayLose(node.id, voters) === false) return false;
   // Its leader may be gone before it wrote what it sent; whoever gets it needs a majority of it.
   if (world.configurationUnderWayAfter(committed.index)) return false;
   for (const other of nodes) {
@@ -75,7 +74,7 @@ export function haltedMembers(world: World, members: readonly number[]): number[
 export function replaceHalted(world: World): boolean {
   const leader = world.leader();
   const config = leader?.status?.config;
-  if (leader === null || config === undefined || world.layer.ownsMembership) return false;
+  if (leader === null || config === undefined || world.layer.runner) return false;
   const halted = haltedMembers(world, [...config.voters, ...config.learners])[0];
   if (halted === undefined) return false;
   if (config.votersOutgoing.length > 0) return true;

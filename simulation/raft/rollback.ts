@@ -5,7 +5,6 @@
  */
 import type { PersistentState } from "../../src/raft/types.js";
 import type { Disk } from "../disk/disk.js";
-import { EventKind } from "../engine/event-kind.js";
 import { tellPeers } from "../engine/lifecycle.js";
 import type { SimulatedNode } from "../engine/simulated-node.js";
 import { Violation } from "../engine/violation.js";
@@ -13,12 +12,12 @@ import type { World } from "../engine/world.js";
 import { halt, mayLose } from "./replacement.js";
 
 /** A rolled-back node gives no vote for so long (`restartGraceMs`), and no other fault begins. */
-export const calmElectionTimeouts = 3;
+export const detectionElectionTimeouts = 3;
 
 /** Whether the disk that is about to be read is an older one. */
 export function rolledBack(world: World, node: SimulatedNode): boolean {
   const { knobs, diskRandom } = world;
-  if (world.calm || !diskRandom.chance(knobs.rollbackChance)) return false;
+  if (world.faultsPaused || !diskRandom.chance(knobs.rollbackChance)) return false;
   const { older } = node.disk;
   const leader = world.leader();
   if (older === null || leader === null || !mayBeNoticed(world, node, leader)) return false;
@@ -28,11 +27,11 @@ export function rolledBack(world: World, node: SimulatedNode): boolean {
   world.checker.rolledBack(node.id);
   const forgotten = node.disk.read();
   node.disk.rollBack(older);
-  world.layer.rolledBack?.(node);
+  world.layer.runner?.disks.rolledBack(node.id);
   node.rolledBack = { leaderTerm: leader.term, forgotten };
   world.network.unite();
-  world.calmUntilMs = world.nowMs + calmElectionTimeouts * knobs.electionTimeoutMs;
-  world.queue.push(world.calmUntilMs, EventKind.calmOver, 0, 0, node);
+  world.faultsPausedUntilMs = world.nowMs + detectionElectionTimeouts * knobs.electionTimeoutMs;
+  world.after(world.faultsPausedUntilMs - world.nowMs, "check rollback", () => checkRollback(world, node));
   return true;
 }
 
@@ -57,7 +56,7 @@ export function stopRolledBack(world: World, node: SimulatedNode): void {
 
 function end(world: World, node: SimulatedNode): void {
   node.die();
-  world.layer.nodeCrashed(node, "agent");
+  world.layer.runner?.nodeCrashed(node, "agent");
   halt(world, node, "rolled back", "its disk was rolled back");
   tellPeers(world, node.id);
 }
@@ -79,7 +78,7 @@ export function endIfUnproven(world: World, node: SimulatedNode): boolean {
   return true;
 }
 
-export function checkRollback(world: World, node: SimulatedNode): void {
+function checkRollback(world: World, node: SimulatedNode): void {
   if (node.halted || node.rolledBack === null) return;
   if (endIfUnproven(world, node)) return;
   // Paused all the time, or what was on its way has filled the gap before anybody could tell, and with the log complete there is nothing to tell;

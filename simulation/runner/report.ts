@@ -2,11 +2,11 @@
 import { execFileSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { type Injected, Injector } from "../engine/injector.js";
-import { drawKnobs, type Knobs, restingKnobs } from "../engine/knobs.js";
+import { disabledKnobs, type Knobs } from "../engine/knobs.js";
 import { Trace } from "../engine/trace.js";
 import { type ScheduleOptions, type ScheduleResult, simulate } from "../engine/world.js";
 import { type Shrunk, shrink } from "./shrink.js";
-import { type Edit, formatEdit, unedited } from "./shrink-edit.js";
+import { type Edit, formatEdit, parseEdit, unedited } from "./shrink-edit.js";
 import type { Stack } from "./stacks.js";
 
 /** A schedule that fails, of the product as it is or of a mutant. */
@@ -23,16 +23,39 @@ export function failing(seed: number, nodes: number, stack: Stack = "raft"): Fai
   return { seed, nodes, command, run: (size, edited) => simulate({ seed, nodes: size, stack, ...edited }) };
 }
 
-export async function failureReport(failed: Failing, edit: Edit = unedited): Promise<string> {
+export const replayOptions = {
+  replay: { type: "boolean" },
+  shrink: { type: "boolean" },
+  keep: { type: "string" },
+  set: { type: "string" },
+} as const;
+
+export const replayUsage = `  --replay        run the schedule of --seed and --nodes, and report how it fails
+  --shrink        reduce that schedule to the faults that the failure needs
+  --keep LIST     with --replay: inject only these faults, for example crash:1,loss:3-7
+  --set LIST      with --replay: override knobs, for example lossChance=0,ordered=true`;
+
+/** Returns true if the schedule passes. */
+export async function replay(
+  failed: Failing,
+  options: { shrink?: boolean; keep?: string; set?: string },
+): Promise<boolean> {
+  const edit = parseEdit(options.keep, options.set);
+  const report = options.shrink ? (await shrinkReport(failed))?.text : await failureReport(failed, edit);
+  console.log(report ?? `seed ${failed.seed} with ${failed.nodes} nodes breaks no invariant`);
+  return report === undefined;
+}
+
+export async function failureReport(failed: Failing, edit: Edit = unedited): Promise<string | undefined> {
   const { seed, nodes } = failed;
   const trace = new Trace();
   const result = await failed.run(nodes, { trace, set: edit.set, injector: new Injector(edit.kept) });
   const { violation } = result;
-  if (violation === null) return `seed ${seed} with ${nodes} nodes breaks no invariant`;
+  if (violation === null) return undefined;
   return [
-    `seed ${seed}, ${nodes} nodes, ${result.layer}: invariant broken at ${result.simulatedMs.toFixed(3)} ms, event ${result.events}`,
+    `seed ${seed}, ${nodes} nodes: invariant broken at ${result.simulatedMs.toFixed(3)} ms, event ${result.events}`,
     `commit ${gitCommit()}`,
-    `knobs ${JSON.stringify({ ...knobsInUse(seed, nodes), ...edit.set, ...result.layerKnobs })}`,
+    `knobs ${JSON.stringify({ ...knobsInUse(result.knobs), ...result.layerKnobs })}`,
     "last events:",
     ...trace.lines().map((line) => `  ${line}`),
     "nodes:",
@@ -70,9 +93,9 @@ function replayCommand({ command }: Failing, nodes: number, edit: Edit): string 
 }
 
 /** Without the faults that this schedule does not have. */
-function knobsInUse(seed: number, nodes: number): Record<string, unknown> {
-  const resting: Readonly<Record<string, unknown>> = restingKnobs;
-  return Object.fromEntries(Object.entries(drawKnobs(seed, nodes)).filter(([name, value]) => resting[name] !== value));
+function knobsInUse(knobs: Knobs): Record<string, unknown> {
+  const disabled: Readonly<Record<string, unknown>> = disabledKnobs;
+  return Object.fromEntries(Object.entries(knobs).filter(([name, value]) => disabled[name] !== value));
 }
 
 /** Of the sources that were built; "unknown" outside a checkout. */

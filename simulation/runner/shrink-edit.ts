@@ -1,6 +1,7 @@
 /** A changed schedule in the words of the command line: what is kept of it, and which knobs have other values. */
 import type { FaultKind, Kept } from "../engine/injector.js";
 import { drawKnobs, type Knobs } from "../engine/knobs.js";
+import { UsageError } from "./arguments.js";
 
 export interface Edit {
   /** Null: everything. */
@@ -9,10 +10,6 @@ export interface Edit {
 }
 
 export const unedited: Edit = { kept: null, set: {} };
-
-export class EditError extends Error {
-  override readonly name = "EditError";
-}
 
 /** Like `--keep crash:1,loss:3-7 --set lossChance=0`; empty when nothing is changed. */
 export function formatEdit({ kept, set }: Edit): string {
@@ -23,7 +20,7 @@ export function formatEdit({ kept, set }: Edit): string {
   return words.join(" ");
 }
 
-/** @throws EditError saying what could not be read. */
+/** @throws UsageError saying what could not be read. */
 export function parseEdit(keep: string | undefined, set: string | undefined): Edit {
   return {
     kept: keep === undefined ? null : parseKept(keep),
@@ -50,7 +47,7 @@ function parseKept(text: string): Kept {
   if (text === "nothing") return kept;
   for (const item of text.split(",")) {
     const match = /^([A-Za-z-]+):(\d{1,6})(?:-(\d{1,6}))?$/.exec(item);
-    if (match === null) throw new EditError(`"${item}" is not like crash:3 or loss:2-9`);
+    if (match === null) throw new UsageError(`"${item}" is not like crash:3 or loss:2-9`);
     const [, kind = "", first, last = first] = match;
     const numbers = kept.get(kind) ?? new Set();
     for (let number = Number(first); number <= Number(last); number++) numbers.add(number);
@@ -62,9 +59,9 @@ function parseKept(text: string): Kept {
 function parseKnob(item: string): [string, unknown] {
   const [name = "", text = ""] = item.split("=");
   const example: unknown = (drawKnobs(1, 3) as unknown as Record<string, unknown>)[name];
-  if (example === undefined) throw new EditError(`there is no knob "${name}"`);
+  if (example === undefined) throw new UsageError(`there is no knob "${name}"`);
   if (typeof example === "number" && text !== "" && !Number.isNaN(Number(text))) return [name, Number(text)];
   if (typeof example === "boolean" && (text === "true" || text === "false")) return [name, text === "true"];
   if (typeof example === "string" && text !== "") return [name, text];
-  throw new EditError(`knob ${name} is like ${String(example)}, not "${text}"`);
+  throw new UsageError(`knob ${name} is like ${String(example)}, not "${text}"`);
 }

@@ -1,5 +1,5 @@
 /**
- * Makes a failing schedule small: fewer nodes, calmer knobs, and of the faults and operations only those without which
+ * Makes a failing schedule small: fewer nodes, simplerKnobs knobs, and of the faults and operations only those without which
  * the same invariant is not broken. Deterministic: the effort is bounded in runs, not in time.
  */
 import { type FaultKind, type Injected, Injector, type Kept } from "../engine/injector.js";
@@ -31,7 +31,7 @@ interface Failure {
 }
 
 /** Values that make a schedule easier to read, each tried by itself. */
-const calmer: ReadonlyArray<Partial<Knobs>> = [
+const simplerKnobs: ReadonlyArray<Partial<Knobs>> = [
   { clockRateBound: 0 },
   { tickJitter: 0 },
   { copyMessages: false },
@@ -67,7 +67,7 @@ class Shrinking {
     let best = await this.#fewerNodes(first);
     best = await this.#shorter(best);
     best = await this.#withoutKinds(best);
-    best = await this.#calmer(best);
+    best = await this.#simplerKnobs(best);
     best = await this.#fewest(best);
     return {
       ...best,
@@ -128,9 +128,9 @@ class Shrinking {
     return best;
   }
 
-  async #calmer(start: Failure): Promise<Failure> {
+  async #simplerKnobs(start: Failure): Promise<Failure> {
     let best = start;
-    for (const values of calmer) {
+    for (const values of simplerKnobs) {
       const failure = await this.#try(best.nodes, { ...best.edit, set: { ...best.edit.set, ...values } });
       if (failure && failure.injected.length <= best.injected.length) best = failure;
     }

@@ -1,5 +1,5 @@
 /** Bugs in src/agent, found by schedules that run the real agent. */
-import type { Mutant } from "./mutant.js";
+import { bug, type Mutant } from "./mutant.js";
 
 const quorum = {
   quorum: true,
@@ -18,18 +18,6 @@ const slowNetwork = { roundTripMs: 120 };
 const vetoes = { vetoChance: 0.5, warmUpMs: 0 };
 const slowHook = { slowHookChance: 1, promotionWaitMs: 45_000, warmUpMs: 0, faultsMs: 3000 };
 const accidents: Mutant["knobs"] = { outages: ["failedLogin", "rejectedReload"] };
-
-function bug(
-  name: string,
-  section: string,
-  text: string,
-  file: string,
-  edits: Record<string, string>,
-  knobs?: Mutant["knobs"],
-): Mutant {
-  const patches = Object.entries(edits).map(([find, replace]) => ({ file, find, replace }));
-  return { name, rule: `protocol ${section}`, text, stack: "agent", patches, knobs };
-}
 
 export const agent: readonly Mutant[] = [
   bug(

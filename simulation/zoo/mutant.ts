@@ -1,5 +1,6 @@
 /** What a mutant of the bug zoo is. */
-import type { Faults } from "../engine/faults.js";
+import type { ClusterKnobs } from "../cluster/knobs.js";
+import type { Knobs } from "../engine/knobs.js";
 import type { Stack } from "../runner/stacks.js";
 import type { Patch } from "./patched-tree.js";
 
@@ -10,14 +11,13 @@ export interface Mutant {
   readonly rule: string;
   /** What is wrong, in one sentence. */
   readonly text: string;
-  /** What runs on top of Raft; left out: the lease alone. */
+  /** Defaults to "raft". */
   readonly stack?: Stack;
   /** Makes the fault that exposes the bug frequent. The unmodified product must survive the same schedule. */
-  readonly knobs?: Faults["clusterKnobs"];
+  readonly knobs?: Partial<ClusterKnobs>;
+  readonly set?: Partial<Knobs>;
   /** The bug, as a change of the product's built code. */
   readonly patches: readonly Patch[];
-  /** What the simulator plays of the agent is broken here, as far as the product's own code has no part in it. */
-  readonly faults?: Partial<Faults>;
 }
 
 /** A bug in `src/raft`. */
@@ -38,7 +38,16 @@ export function alsoRaft(file: string, find: string, replace: string): Patch {
   return { file: `src/raft/${file}.js`, find, replace };
 }
 
-/** A bug in `src/control`. */
-export function control(name: string, rule: string, text: string, file: string, find: string, replace: string): Mutant {
-  return { name, rule, text, patches: [{ file: `src/control/${file}.js`, find, replace }] };
+/** A bug that needs the real agent. `rule` is an invariant or a section of the protocol; `edits` maps old text to new. */
+export function bug(
+  name: string,
+  rule: string,
+  text: string,
+  file: string,
+  edits: Record<string, string>,
+  knobs: Mutant["knobs"] = {},
+  set: Mutant["set"] = {},
+): Mutant {
+  const patches = Object.entries(edits).map(([find, replace]) => ({ file, find, replace }));
+  return { name, rule: rule.replace(/^\d/, "protocol $&"), text, stack: "agent", patches, knobs, set };
 }

@@ -1,11 +1,13 @@
 /**
- * The product with one bug put in: takes the built JavaScript that a program of the simulator is made of, makes exactly
- * the given textual changes, and imports the result beside the sound one. So a mutant is a one-line difference of the
- * real code, and the real code has no switches for it.
+ * Applies textual patches to the built JavaScript, so that the product needs no switches for mutants.
  *
- * A change whose text is not found exactly once is an error: when the code moves, its mutants have to move with it.
+ * All mutants share one copy of the simulator, because warming up the JIT compiler costs as much as a hundred schedules.
+ * Each module of that copy can rebind its exports to those of a patched version. A value that another module captures
+ * while it loads is not rebound, so a patch of it has no effect and its mutant survives.
  */
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+
+import { createHash } from "node:crypto";
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join, posix } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
@@ -22,89 +24,75 @@ export class PatchError extends Error {
   override readonly name = "PatchError";
 }
 
-/** The compiled tree that this file is a part of. */
-const buildDirectory = fileURLToPath(new URL("../../", import.meta.url));
-const importPattern = /\b(?:from|import)\s*"(\.[^"]+\.js)"/g;
+type Simulator = typeof import("../engine/world.js");
 
-/**
- * Imports `entry` (below the build directory) from a copy in which every patch was made.
- *
- * @throws PatchError when a patch does not match exactly once, or in no file that `entry` is made of.
- */
-export async function importPatched<Module>(entry: string, patches: readonly Patch[]): Promise<Module> {
-  const sources = patchedSources(entry, patches);
+const entry = "simulation/engine/world.js";
+const buildDirectory = fileURLToPath(new URL("../../", import.meta.url));
+const sources = new Map<string, string>();
+let copyDirectory: string | undefined;
+
+function readModule(file: string): void {
+  if (sources.has(file)) return;
+  const text = readFileSync(join(buildDirectory, file), "utf8").replace(/^\/\/# sourceMappingURL.*/m, "");
+  sources.set(file, text);
+  for (const [, target = ""] of text.matchAll(/\b(?:from|import)\s*"(\.[^"]+\.js)"/g))
+    readModule(posix.join(posix.dirname(file), target));
+}
+readModule(entry);
+
+function writeCopy(): string {
   const directory = mkdtempSync(join(tmpdir(), "pg_replica-zoo-"));
+  process.on("exit", () => rmSync(directory, { recursive: true, force: true }));
+  writeFileSync(join(directory, "package.json"), '{"type":"module"}');
+  symlinkSync(join(buildDirectory, "../node_modules"), join(directory, "node_modules"));
+  for (const [file, text] of sources) {
+    const names = text.match(/(?<=^export (?:const|class|function|async function) )\w+/gm) ?? [];
+    const rebind = `export function rebind($exports) { ({ ${names} } = $exports); }`;
+    mkdirSync(dirname(join(directory, file)), { recursive: true });
+    writeFileSync(join(directory, file), text.replace(/^export const /gm, "export let ") + rebind);
+  }
+  return directory;
+}
+
+/** Calls `use` with the patches in effect. Calls must not overlap. */
+export async function withPatches<T>(patches: readonly Patch[], use: (simulator: Simulator) => Promise<T>): Promise<T> {
+  copyDirectory ??= writeCopy();
+  const url = (file: string) => pathToFileURL(`${copyDirectory}/${file}`);
+  const simulator: Simulator = await import(url(entry).href);
+  const originals: Array<{ rebind(exports: object): void }> = [];
   try {
-    writeFileSync(join(directory, "package.json"), '{"type":"module"}');
-    symlinkSync(join(buildDirectory, "../node_modules"), join(directory, "node_modules"));
-    // Modules that do not depend on a patched one are shared with the original, which has already compiled them.
-    const copied = new Set([entry, ...patches.map(({ file }) => file)]);
-    for (const file of copied) {
-      for (const other of sources.keys()) if (builtModule(other).imports.includes(file)) copied.add(other);
+    for (const [file, text] of patchedSources(patches)) {
+      const patched = url(`${file}.${createHash("sha256").update(text).digest("hex")}.js`);
+      if (!existsSync(patched)) writeFileSync(patched, text);
+      const original = { ...(await import(url(file).href)) };
+      originals.push(original);
+      original.rebind(await import(patched.href));
     }
-    for (const file of copied) {
-      const text = (sources.get(file) ?? "").replace(importPattern, (clause, target: string) => {
-        const imported = posix.join(posix.dirname(file), target);
-        return copied.has(imported)
-          ? clause
-          : clause.replace(target, () => pathToFileURL(join(buildDirectory, imported)).href);
-      });
-      const path = join(directory, file);
-      mkdirSync(dirname(path), { recursive: true });
-      writeFileSync(path, text);
-    }
-    return (await import(pathToFileURL(join(directory, entry)).href)) as Module;
+    return await use(simulator);
   } finally {
-    // All of it is loaded by now: nothing in there imports at run time.
-    rmSync(directory, { recursive: true, force: true });
+    for (const original of originals) original.rebind(original);
   }
 }
 
-/** The text of every file that `entry` is made of, with the patches made. */
-export function patchedSources(entry: string, patches: readonly Patch[]): Map<string, string> {
-  const sources = new Map<string, string>();
-  const read = (file: string): void => {
-    if (sources.has(file)) return;
-    const { text, imports } = builtModule(file);
-    sources.set(file, text);
-    for (const imported of imports) read(imported);
-  };
-  read(entry);
+/** Returns the new text of each patched file. @throws PatchError */
+export function patchedSources(patches: readonly Patch[]): Map<string, string> {
+  const patched = new Map<string, string>();
   for (const patch of patches) {
-    const text = sources.get(patch.file);
-    if (text === undefined) throw new PatchError(`${patch.file} is no part of ${entry}: nothing would be changed`);
-    sources.set(patch.file, applyPatch(text, patch));
+    const text = patched.get(patch.file) ?? sources.get(patch.file);
+    if (text === undefined) throw new PatchError(`the simulator does not load ${patch.file}`);
+    patched.set(patch.file, applyPatch(text, patch));
   }
-  return sources;
+  return patched;
 }
 
 /** @throws PatchError unless the text to find is there exactly once. */
 export function applyPatch(text: string, { file, find, replace }: Patch): string {
   const pattern = find.trim().split(/\s+/).map(escapeForRegExp).join("\\s+");
   const found = [...text.matchAll(new RegExp(pattern, "g"))].length;
-  if (found !== 1) {
-    throw new PatchError(
-      `${file} has ${found} places like "${find}", a mutant needs exactly one: adapt it to the code as it is now`,
-    );
-  }
+  if (found !== 1) throw new PatchError(`"${find}" must occur once in ${file}, not ${found} times`);
   return text.replace(new RegExp(pattern), () => replace);
 }
 
 function escapeForRegExp(text: string): string {
   return text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
-}
-
-const builtModules = new Map<string, { readonly text: string; readonly imports: readonly string[] }>();
-
-function builtModule(file: string) {
-  let found = builtModules.get(file);
-  if (found === undefined) {
-    const text = readFileSync(join(buildDirectory, file), "utf8");
-    found = {
-      text,
-      imports: [...text.matchAll(importPattern)].map(([, target = ""]) => posix.join(posix.dirname(file), target)),
-    };
-    builtModules.set(file, found);
-  }
-  return found;
 }

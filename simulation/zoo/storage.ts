@@ -1,22 +1,11 @@
 /** Bugs of what is read back from a disk, and of a disk that fails, is lost or goes back in time (R46 to R51). */
-import { type DiskFaults, soundDisk } from "../engine/faults.js";
-import { soundLease } from "../lease-agent.js";
 import { type Mutant, raft } from "./mutant.js";
 
 function stored(name: string, rule: string, text: string, file: string, find: string, replace: string): Mutant {
   return { name, rule, text, patches: [{ file: `src/storage/${file}.js`, find, replace }] };
 }
 
-/** A bug of the process around core and storage, which the simulator plays. */
-function process(name: string, rule: string, text: string, broken: Partial<DiskFaults>): Mutant {
-  return { name, rule, text, patches: [], faults: { lease: soundLease, disk: { ...soundDisk, ...broken } } };
-}
-
 export const storage: readonly Mutant[] = [
-  process("fsync-retry", "R46", "A failed sync is tried again, and the second one is believed.", {
-    ignoreSyncError: true,
-  }),
-  process("amnesia", "R51", "A node whose disk was lost starts empty under its old id.", { keepLostIdentity: true }),
   stored(
     "truncate-any-bad-crc",
     "R47",

@@ -3,17 +3,21 @@ import { test } from "node:test";
 import { outages } from "../../../simulation/agent/knobs.js";
 import { Marks } from "../../../simulation/engine/marks.js";
 import { Trace } from "../../../simulation/engine/trace.js";
-import { simulate, sound } from "../../../simulation/engine/world.js";
+import { simulate } from "../../../simulation/engine/world.js";
 
 test("real agents keep every guarantee through crashes and outages, and recover afterwards", async () => {
   const marks = new Marks();
-  const faults = { ...sound, clusterKnobs: { outages: [...outages] } };
   for (let seed = 1; seed <= 8; seed++) {
-    const result = await simulate({ seed, nodes: 2 + (seed % 4), stack: "agent", faults: seed > 4 ? faults : sound });
+    const result = await simulate({
+      seed,
+      nodes: 2 + (seed % 4),
+      stack: "agent",
+      clusterKnobs: seed > 4 ? { outages: [...outages] } : {},
+    });
     assert.equal(result.violation, null, `seed ${seed}: ${result.violation?.message}`);
     marks.add(result.marks);
   }
-  for (const name of [...outages, "opened", "writePromised", "rejoinDone", "hostCrash"]) {
+  for (const name of [...outages, "opened", "writePromised", "rejoinDone", "machineCrash"]) {
     assert.ok(Reflect.get(marks, name) > 0, `${name} never happened`);
   }
 });

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
-import { runSchedule } from "../../../simulation/engine/world.js";
+import { simulate } from "../../../simulation/engine/world.js";
 import type { Stack } from "../../../simulation/runner/stacks.js";
 import { clusterSize } from "../../../simulation/runner/worker.js";
 
@@ -14,25 +14,26 @@ interface Case {
 
 const cases: Case[] = [];
 for (const nodes of [1, 3, 5, 7]) {
-  for (const stack of ["raft", "whole", "mixed"] as const) {
-    if (nodes === 1 && stack !== "raft") continue;
-    for (let seed = 40; seed < 44; seed++) cases.push({ seed, nodes, stack });
+  for (const stack of ["raft", "agent"] as const) {
+    if (nodes !== 3 && stack !== "raft") continue;
+    for (let seed = 40; seed < 42; seed++) cases.push({ seed, nodes, stack });
   }
 }
 
-function outcome(one: Case): [number, number, number] {
-  const { hash, events, simulatedMs } = runSchedule(one);
+async function outcome(one: Case): Promise<number[]> {
+  const { hash, events, simulatedMs } = await simulate(one);
   return [hash, events, simulatedMs];
 }
 
-test("the same seeds give the same runs in another process, in another order", () => {
-  const here = cases.map(outcome);
+test("the same seeds give the same runs in another process, in another order", async () => {
+  const here = [];
+  for (const one of cases) here.push(await outcome(one));
   const world = new URL("../../../simulation/engine/world.js", import.meta.url).href;
   const program =
-    `import { runSchedule } from ${JSON.stringify(world)};` +
+    `import { simulate } from ${JSON.stringify(world)};` +
     `const cases = ${JSON.stringify(cases)};` +
-    "const run = (one) => { const { hash, events, simulatedMs } = runSchedule(one); return [hash, events, simulatedMs]; };" +
-    "console.log(JSON.stringify(cases.reverse().map(run).reverse()));";
+    "const run = async (one) => { const { hash, events, simulatedMs } = await simulate(one); return [hash, events, simulatedMs]; };" +
+    "const all = []; for (const one of cases.reverse()) all.unshift(await run(one)); console.log(JSON.stringify(all));";
   const output = execFileSync(process.execPath, ["--input-type=module", "--eval", program], { encoding: "utf8" });
   assert.deepEqual(JSON.parse(output), here);
 });

@@ -3,17 +3,17 @@ import { test } from "node:test";
 import type { AgentLayer } from "../../../simulation/agent/layer.js";
 import { modelServer } from "../../../simulation/agent/local-server.js";
 import { Process } from "../../../simulation/agent/process.js";
-import { sound, World } from "../../../simulation/engine/world.js";
+import { World } from "../../../simulation/engine/world.js";
 import { checkContract, token } from "./local-server-contract.js";
 
 test("the modelled server meets the LocalServer contract", async (t) => {
   const faultsMs = 600_000;
-  const faults = { ...sound, clusterKnobs: { faultsMs, segmentRecords: 0 } };
-  const world = new World({ seed: 1, nodes: 2, stack: "agent", faults, set: { initialVoters: 2 } });
+  const clusterKnobs = { faultsMs, segmentRecords: 0, witnesses: 0 };
+  const world = new World({ seed: 1, nodes: 2, stack: "agent", clusterKnobs, set: { initialVoters: 2 } });
   const layer = world.layer as AgentLayer;
   // The test takes the place of the agents, and no fault is injected.
   t.mock.method(layer, "launch", () => undefined);
-  world.calmUntilMs = faultsMs;
+  world.faultsPausedUntilMs = faultsMs;
   const ended = world.runAgents(layer).then(({ violation }) => assert.fail(violation?.message));
 
   async function attach(id: number): Promise<Process> {
@@ -25,8 +25,8 @@ test("the modelled server meets the LocalServer contract", async (t) => {
 
   async function check(): Promise<void> {
     const first = await attach(1);
-    first.host.grantWord(token);
-    first.host.extendWord(token, Number.POSITIVE_INFINITY);
+    first.host.grantLease(token);
+    first.host.extendLease(token, Number.POSITIVE_INFINITY);
     await checkContract({
       first: modelServer(first, () => undefined),
       firstDsn: "host=n1",

@@ -9,8 +9,8 @@ test("the mutants' names are unique", () => {
 });
 
 test("every mutant changes something, and fits the code as it is", () => {
-  for (const { name, patches, faults } of mutants) {
-    assert.ok(patches.length > 0 || faults !== undefined, `${name} changes nothing`);
-    patchedSources("simulation/engine/world.js", patches);
+  for (const { name, patches } of mutants) {
+    assert.ok(patches.length > 0, `${name} changes nothing`);
+    patchedSources(patches);
   }
 });

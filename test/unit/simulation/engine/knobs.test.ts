@@ -1,13 +1,14 @@
 /** Swarm: a fault that is always there hides the bugs that need its absence, one that never comes finds nothing. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { calmedForProfile, drawProfile } from "../../../../simulation/cluster/profiles.js";
-import { drawKnobs, type Knobs, restingKnobs } from "../../../../simulation/engine/knobs.js";
+import { drawAgentSchedule } from "../../../../simulation/cluster/knobs.js";
+import { profileNames } from "../../../../simulation/cluster/profiles.js";
+import { disabledKnobs, drawKnobs, type Knobs } from "../../../../simulation/engine/knobs.js";
 
 const drawn = Array.from({ length: 1000 }, (_, seed) => drawKnobs(seed, 5));
 
 test("every fault is absent in some schedules and present in others", () => {
-  for (const [name, rest] of Object.entries(restingKnobs) as Array<[keyof Knobs, unknown]>) {
+  for (const [name, rest] of Object.entries(disabledKnobs) as Array<[keyof Knobs, unknown]>) {
     const resting = drawn.filter((knobs) => knobs[name] === rest).length;
     assert.ok(resting >= 20, `${name} is at rest in ${resting} of 1000 schedules`);
     assert.ok(resting <= 980, `${name} is in use in ${1000 - resting} of 1000 schedules`);
@@ -34,14 +35,12 @@ test("times keep the proportions that the product guarantees", () => {
   }
 });
 
-test("every subject has its share of the schedules, and the world is calm where there is one", () => {
+test("every profile has its share of the schedules", () => {
   const counts = new Map<string, number>();
   for (let seed = 0; seed < 1000; seed++) {
-    const { profile = "" } = drawProfile(seed, 3, 500);
+    const { profile } = drawAgentSchedule({ seed, nodes: 3 }, drawKnobs(seed, 3)).clusterKnobs;
     counts.set(profile, (counts.get(profile) ?? 0) + 1);
-    const isCalmed = Object.keys(calmedForProfile(seed, drawKnobs(seed, 3))).length > 0;
-    assert.equal(isCalmed, profile !== "", `seed ${seed}`);
   }
-  assert.equal(counts.size, 10);
+  assert.equal(counts.size, profileNames.length + 1);
   for (const [profile, count] of counts) assert.ok(count >= 40, `${profile}: ${count} of 1000 schedules`);
 });

@@ -1,6 +1,5 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { WalFiles } from "../../../../simulation/postgres/wal-files.js";
 import {
   acceptsStart,
   Branch,
@@ -10,6 +9,7 @@ import {
   holds,
   markerAt,
 } from "../../../../simulation/postgres/wal.js";
+import { WalFiles } from "../../../../simulation/postgres/wal-files.js";
 
 /** Timeline 1 to 10; 2 from 10 with a marker at 12; two promotions from there that do not know of each other. */
 function tree() {
@@ -60,8 +60,8 @@ test("the segment of a fork is received again, and a start finds what is there o
   const second = new Branch(first, 25, 2, 1);
   const [primary, standby] = [new WalFiles(16, first), new WalFiles(16, first)];
   primary.promoted(second);
-  standby.hearOf(primary);
-  standby.aimAnew(25);
+  standby.fetchHistories(primary);
+  standby.retarget(25);
   assert.deepEqual([standby.timelineAfter(24), standby.timelineAfter(25)], [1, 2]);
   standby.turnTo(second, 25);
   standby.receiveAgain();
@@ -75,8 +75,8 @@ test("a standby aims for the timeline that it has heard of first, whoever else t
   const [gone, next, standby] = [new WalFiles(16, first), new WalFiles(16, first), new WalFiles(16, first)];
   gone.promoted(new Branch(first, 40, 2, 1));
   next.promoted(new Branch(first, 30, 2, 2));
-  standby.hearOf(gone);
-  standby.aimAnew(25);
-  standby.hearOf(next);
+  standby.fetchHistories(gone);
+  standby.retarget(25);
+  standby.fetchHistories(next);
   assert.equal(standby.timelineAfter(30), 1, "it waits for what comes up to 40");
 });

@@ -5,7 +5,7 @@ import { Disk } from "../../../../simulation/disk/disk.js";
 import { Marks } from "../../../../simulation/engine/marks.js";
 import { Violation } from "../../../../simulation/engine/violation.js";
 import { RaftChecker } from "../../../../simulation/raft/checker.js";
-import { Glimpse } from "../../../../simulation/raft/core-view.js";
+import { CoreView } from "../../../../simulation/raft/core-view.js";
 import type { Configuration, Entry, Message, NodeId, Ready } from "../../../../src/raft/types.js";
 
 const config: Configuration = {
@@ -35,9 +35,9 @@ class Bench {
     return this.disks[id] as Disk;
   }
 
-  at(facts: Partial<Glimpse>): Glimpse {
+  at(facts: Partial<CoreView>): CoreView {
     const usual = { term: 1, commit: 1, applied: 1, firstIndex: 2, lastIndex: 1, lastTerm: 1, config };
-    return Object.assign(new Glimpse(), usual, facts);
+    return Object.assign(new CoreView(), usual, facts);
   }
 
   store(id: NodeId, entries: readonly Entry[], term = 2, vote: NodeId = 1): void {
@@ -53,8 +53,8 @@ class Bench {
     this.checker.observe(1, this.leading({}));
   }
 
-  leading(facts: Partial<Glimpse>): Glimpse {
-    return this.at({ role: "leader", term: 2, vote: 1, leader: 1, lastIndex: 2, lastTerm: 2, ...facts });
+  leading(facts: Partial<CoreView>): CoreView {
+    return this.at({ role: "leader", term: 2, vote: 1, lastIndex: 2, lastTerm: 2, ...facts });
   }
 
   commit(): void {

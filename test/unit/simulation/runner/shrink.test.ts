@@ -4,10 +4,11 @@ import { describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import fc from "fast-check";
 import { Injector } from "../../../../simulation/engine/injector.js";
+import { UsageError } from "../../../../simulation/runner/arguments.js";
 import { type Failing, shrinkReport } from "../../../../simulation/runner/report.js";
 import { ddmin } from "../../../../simulation/runner/shrink-ddmin.js";
-import { EditError, formatEdit, parseEdit } from "../../../../simulation/runner/shrink-edit.js";
-import { breed, hunt, type Prey } from "../../../../simulation/zoo/hunt.js";
+import { formatEdit, parseEdit } from "../../../../simulation/runner/shrink-edit.js";
+import { hunt, runMutant } from "../../../../simulation/zoo/hunt.js";
 import { mutants } from "../../../../simulation/zoo/index.js";
 
 describe("ddmin", () => {
@@ -45,10 +46,10 @@ describe("a changed schedule on the command line", () => {
 
   test("is refused when it is not understood", () => {
     for (const keep of ["crash", "crash:", "crash:1-", "crash:one", ""]) {
-      assert.throws(() => parseEdit(keep, undefined), EditError, keep);
+      assert.throws(() => parseEdit(keep, undefined), UsageError, keep);
     }
     for (const set of ["colour=1", "lossChance=much", "ordered=1", "ordered"]) {
-      assert.throws(() => parseEdit(undefined, set), EditError, set);
+      assert.throws(() => parseEdit(undefined, set), UsageError, set);
     }
   });
 });
@@ -66,26 +67,25 @@ describe("an injector", () => {
 });
 
 /** A schedule of a mutant that fails after a good many faults and operations. */
-async function failingMutant(name: string): Promise<{ prey: Prey; failed: Failing }> {
+async function failingMutant(name: string): Promise<Failing> {
   const mutant = mutants.find((one) => one.name === name);
   assert.ok(mutant !== undefined);
-  const prey = await breed(mutant);
   for (let from = 1; ; from++) {
-    const kill = await hunt(prey, from, 500);
+    const kill = await hunt(mutant, from, 500);
     assert.ok(kill !== null);
     from = kill.seed;
     const injector = new Injector(null, true);
-    await prey.run(kill.seed, kill.nodes, { injector });
+    await runMutant(mutant, { ...kill, injector });
     if ((injector.injected?.length ?? 0) < 30) continue;
-    const run: Failing["run"] = (nodes, edited) => prey.run(kill.seed, nodes, edited);
-    return { prey, failed: { seed: kill.seed, nodes: kill.nodes, command: "again", run } };
+    const run: Failing["run"] = (nodes, edited) => runMutant(mutant, { seed: kill.seed, nodes, ...edited });
+    return { seed: kill.seed, nodes: kill.nodes, command: "again", run };
   }
 }
 
 describe("a failing schedule", () => {
-  for (const name of ["commit-old-term", "window-wedges", "lease-without-hold"]) {
+  for (const name of ["commit-old-term", "hold-by-first-contact"]) {
     test(`of ${name} shrinks to a third of its faults and operations, and fails alike when run again`, async () => {
-      const { prey, failed } = await failingMutant(name);
+      const failed = await failingMutant(name);
       const report = await shrinkReport(failed);
       assert.ok(report !== null);
       const { shrunk, text } = report;
@@ -96,7 +96,7 @@ describe("a failing schedule", () => {
       const words = (text.split("\n").at(-1) ?? "").split(" ");
       const word = (option: string): string | undefined => words[words.indexOf(option) + 1];
       const edit = parseEdit(word("--keep"), words.includes("--set") ? word("--set") : undefined);
-      const again = await prey.run(failed.seed, Number(word("--nodes")), {
+      const again = await failed.run(Number(word("--nodes")), {
         set: edit.set,
         injector: new Injector(edit.kept),
       });
@@ -106,13 +106,15 @@ describe("a failing schedule", () => {
   }
 
   test("shrinks to the same each time", async () => {
-    const { failed } = await failingMutant("vote-twice");
+    const failed = await failingMutant("vote-twice");
     assert.equal((await shrinkReport(failed))?.text, (await shrinkReport(failed))?.text);
   });
 
   test("that does not fail is not shrunk", () => {
     const main = fileURLToPath(new URL("../../../../simulation/main.js", import.meta.url));
-    const output = execFileSync(process.execPath, [main, "--shrink", "--seed", "1"], { encoding: "utf8" });
+    const output = execFileSync(process.execPath, [main, "--stack", "raft", "--shrink", "--seed", "1"], {
+      encoding: "utf8",
+    });
     assert.match(output, /seed 1 with 3 nodes breaks no invariant/);
   });
 });

@@ -1,0 +1,27 @@
+/** The replicated state that a simulated cluster starts with. */
+import { applyCommand, emptyControlState } from "../../src/control/state.js";
+import type { CommandBody, ControlState, Member } from "../../src/control/types.js";
+import type { ClusterKnobs } from "./knobs.js";
+
+export const defaultTags = { nofailover: false, failoverPriority: 100, nosync: false, noloadbalance: false };
+export const system = { systemIdentifier: "1", serverMajor: 15 };
+
+export function newMember(id: number, kind: Member["kind"]): Omit<Member, "id"> {
+  const name = `n${id}`;
+  const addresses = { address: `${name}:1`, dsn: kind === "data" ? `host=${name}` : "", httpAddress: null };
+  return { name, incarnation: `disk ${id}`, ...addresses, kind, tags: defaultTags };
+}
+
+/** All voters are members, and there is no primary yet. */
+export function initialState(voters: number, leaseMs: number, knobs: ClusterKnobs): ControlState {
+  let state = emptyControlState();
+  const apply = (command: CommandBody) => {
+    state = applyCommand(state, { ...command, atMs: 0, by: "" }, { term: 1, index: 1 }).state;
+  };
+  apply({ type: "bootstrap", clusterId: "c", ...system, leaseMs, member: newMember(1, "data") });
+  for (let id = 2; id <= voters; id++) {
+    apply({ type: "addMember", ...system, member: newMember(id, id > voters - knobs.witnesses ? "witness" : "data") });
+  }
+  if (knobs.quorum) apply({ type: "durabilityMode", mode: "quorum" });
+  return state;
+}
