@@ -48,7 +48,7 @@ export const replication: readonly Mutant[] = [
     "commit-unproven",
     "R13",
     "Heartbeats carry the leader's commit index, and followers take as much of it as they have log.",
-    "replication",
+    "send",
     `commit: Math.min(peer.match, s.log.commit),`,
     `commit: s.log.commit,`,
     alsoRaft("replication", `s.log.commitTo(m.commit);`, `s.log.commitTo(Math.min(m.commit, s.log.lastIndex));`),
