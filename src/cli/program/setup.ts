@@ -3,7 +3,7 @@ import { resolve } from "node:path";
 import type { Command } from "commander";
 import type { Terminal } from "../output/terminal.js";
 import type { JoinFlags } from "../setup/join.js";
-import { addNodeOptions, type NodeFlags } from "../setup/node-options.js";
+import { addNodeOptions, authMethod, type NodeFlags } from "../setup/node-options.js";
 import { withDataDirectory } from "./options.js";
 import { superviseNode } from "./service.js";
 import { copyRate, seconds } from "./values.js";
@@ -15,7 +15,7 @@ export function addSetupCommands(program: Command, terminal: Terminal): void {
     ),
   )
     .option("--superuser <name>", "name of the database superuser", "postgres")
-    .option("--auth <method>", "authentication method for pg_hba.conf", "scram-sha-256")
+    .option("--auth <method>", "authentication method for pg_hba.conf", authMethod, "scram-sha-256")
     .option("--pwfile <file>", "file containing the superuser's password")
     .option(superviseFlag, superviseText)
     .action(async (flags: NodeFlags & SuperviseFlag) => {
@@ -28,6 +28,7 @@ export function addSetupCommands(program: Command, terminal: Terminal): void {
     ),
   )
     .requiredOption("--from <host[:raftport]>", "Raft address of any cluster member (default port: 7400)")
+    .option("--auth <method>", "authentication method for new pg_hba.conf entries", authMethod, "scram-sha-256")
     .option("--max-rate <rate>", "maximum transfer rate per second, such as 50MB (default: no limit)", copyRate)
     .option(
       "--clone-command <command>",

@@ -23,21 +23,12 @@ import {
 import { holdsServer, refuseRoot, requireEmpty, requireValidSettings, requireWritableFile } from "./preconditions.js";
 import { makeReplicationRole, planReplicationRole } from "./replication-role.js";
 
-const authMethods: ReadonlySet<string> = new Set(["scram-sha-256", "md5", "trust", "cert", "password"]);
-
 export async function runInit(given: NodeFlags, terminal: Terminal): Promise<void> {
   const flags = withOwnSecret(normalizeFlags(given));
   const bindir = findBindir(flags.bindir);
   refuseRoot();
   requireReachable(flags);
-  const auth = flags.auth?.toLowerCase() ?? "scram-sha-256";
-  if (!authMethods.has(auth)) {
-    throw new CliError(
-      "bad-auth",
-      `unsupported authentication method "${auth}"`,
-      `Use one of: ${[...authMethods].join(", ")}.`,
-    );
-  }
+  const auth = flags.auth ?? "scram-sha-256";
   // A node with unreadable credentials never becomes primary, so report that before the operator stops a database.
   await readCredentials(describeSecret(flags) === null ? flags : { ...flags, secretFile: undefined });
   if (flags.secretFile && describeSecret(flags) !== null) await requireWritableFile(flags.secretFile);

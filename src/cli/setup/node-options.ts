@@ -148,6 +148,13 @@ export function requireSocketDirectory(directories: string, pgdata: string): str
   );
 }
 
+const authMethods = ["scram-sha-256", "md5", "trust", "cert", "password"];
+
+export function authMethod(text: string): string {
+  if (authMethods.includes(text.toLowerCase())) return text.toLowerCase();
+  throw new InvalidArgumentError(`Use one of: ${authMethods.join(", ")}.`);
+}
+
 export function needsPassword(auth: string): boolean {
   return auth === "scram-sha-256" || auth === "md5" || auth === "password";
 }

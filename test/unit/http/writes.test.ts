@@ -119,6 +119,37 @@ test("invalid bodies change nothing", async () => {
   assert.deepEqual(commands, []);
 });
 
+test("an invalid body is described in plain words", async () => {
+  const { send } = setup();
+  const cases: Array<[unknown, RegExp]> = [
+    [{ leder: "a" }, /^unrecognized field "leder"; this request takes leader, candidate/],
+    [{ leader: ["a"] }, /^field "leader" must be a string$/],
+    [{ leader: "a", candidate: "b", member: "c" }, /name different nodes/],
+    ["{'leader': 'a'}", /double quotes/],
+    ['{"leader": "a",}', /trailing comma/],
+    ["leader=a", /form data/],
+    ["[]", /must be a JSON object/],
+  ];
+  for (const [body, expected] of cases)
+    assert.match(JSON.parse((await send("/switchover", body)).text).message, expected);
+});
+
+test("Patroni's spellings of a request have the same effect as the plain one", async () => {
+  const effect = async (path: string, body: unknown) => {
+    const { send, commands } = setup({ view: primaryView });
+    await send(path, body);
+    assert.equal(commands.length, 1, JSON.stringify(body));
+    return commands;
+  };
+  const cases: Array<[string, unknown, unknown]> = [
+    ["/switchover", { leader: "a" }, { leader: "a", candidate: "", scheduled_at: "" }],
+    ["/switchover", { leader: "a" }, '\uFEFF{"leader": "a", "candidate": null}\r\n'],
+    ["/failover", { candidate: "b" }, { leader: "", member: "b" }],
+    ["/reinitialize", {}, { force: "True", from_leader: false }],
+  ];
+  for (const [path, plain, variant] of cases) assert.deepEqual(await effect(path, variant), await effect(path, plain));
+});
+
 test("pause and resume, by their paths and as patronictl sends them", async () => {
   const { send, commands } = setup();
   assert.deepEqual(await send("/pause").then(({ status, text }) => [status, text]), [200, "pause done"]);

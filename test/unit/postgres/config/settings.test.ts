@@ -14,7 +14,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, beforeEach, describe, it } from "node:test";
 import fc from "fast-check";
-import { changeSettings, quoteSetting } from "../../../../src/postgres/config/parser.js";
+import { changeSettings, parseSettings, quoteSetting } from "../../../../src/postgres/config/parser.js";
 import {
   checkServerSettings,
   clearPrimaryConninfo,
@@ -97,6 +97,49 @@ describe("the node's own configuration", () => {
     );
     assert.equal(ensureHbaLines(path, []), true);
     assert.equal(read("pg_hba.conf"), "local all all peer\n");
+  });
+});
+
+describe("the operator's own text", () => {
+  it("survives byte for byte, in any encoding", () => {
+    fc.assert(
+      fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
+        const names = ["postgresql.conf", "postgresql.auto.conf", "pg_replica.conf", "pg_hba.conf"];
+        const original = Buffer.concat([Buffer.from("search_path = 'b\xfcro' # \xa0\x85\r\n", "latin1"), bytes]);
+        for (const name of names) writeFileSync(join(pgdata, name), original);
+        writeNodeConfiguration(pgdata, { cluster_name: "größe" });
+        ensureHbaLines(join(pgdata, "pg_hba.conf"), ["host all müller samenet md5"]);
+        for (const name of names)
+          assert.deepEqual(readFileSync(join(pgdata, name)).subarray(0, original.length), original);
+        assert.match(read("pg_replica.conf"), /cluster_name = 'größe'\r\n$/);
+        assert.match(read("pg_hba.conf"), /müller/);
+      }),
+      { seed: 1, numRuns: 20 },
+    );
+  });
+
+  it("is read back as the one value that was written", () => {
+    const values = fc.string({ unit: fc.constantFrom(..."'\\\n\r#= n7é\u2028") });
+    fc.assert(
+      fc.property(values, (value) => {
+        assert.deepEqual([...parseSettings(changeSettings("A.b'old'\r\n", { "a.b": value }))], [["a.b", value]]);
+      }),
+      { seed: 1 },
+    );
+  });
+
+  it("keeps its position around a managed block that was converted to CRLF", () => {
+    const file = (rule: string) =>
+      `# top\r\n# pg_replica: begin of managed lines\r\n${rule}\r\n# pg_replica: end of managed lines\r\nhost all all all reject`;
+    write("pg_hba.conf", file("local all a peer"));
+    ensureHbaLines(join(pgdata, "pg_hba.conf"), ["local all b peer"]);
+    assert.equal(read("pg_hba.conf"), file("local all b peer"));
+  });
+
+  it("cannot override a new node's settings from below the include line", () => {
+    write("main.conf", "include 'pg_replica.conf'\nshared_preload_libraries = ''\n");
+    writeNodeConfiguration(pgdata, { shared_preload_libraries: "pg_replica" }, join(pgdata, "main.conf"));
+    assert.equal(read("main.conf"), "shared_preload_libraries = ''\ninclude 'pg_replica.conf'\n");
   });
 });
 
