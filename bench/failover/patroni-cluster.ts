@@ -25,6 +25,8 @@ export interface PatroniOptions {
   readonly bindir: string;
   readonly times: PatroniTimes;
   readonly settings: Readonly<Record<string, string>>;
+  /** Follows Debian's template: configuration outside the data directory, and local logins without a password. */
+  readonly debianLayout?: boolean;
 }
 
 const deadlineMs = 180_000;
@@ -109,6 +111,7 @@ export class PatroniCluster implements Subject {
       const file = this.#configFile(node);
       await writeFile(file, JSON.stringify(this.#configuration(node)), { mode: 0o600 });
       await this.#own(file);
+      if (this.#options.debianLayout) await this.#makeConfigDirectory(node);
       this.#startNode(node);
     }
     await this.steady();
@@ -134,6 +137,21 @@ export class PatroniCluster implements Subject {
     });
     if (primary === null) throw new Error("no primary");
     return this.#asSubject(primary);
+  }
+
+  /** Stops only the Patroni process, as Debian's unit does. */
+  async stopPatroni(name: string): Promise<void> {
+    this.#processes.get(name)?.kill("SIGTERM");
+    await waitUntil(`Patroni on ${name} to exit`, () => !this.#processes.has(name));
+  }
+
+  async #makeConfigDirectory({ pgdata }: Node): Promise<void> {
+    await mkdir(`${pgdata}.etc`);
+    await this.#own(`${pgdata}.etc`);
+    for (const name of ["postgresql.conf", "pg_ident.conf"]) {
+      await writeFile(join(`${pgdata}.etc`, name), name === "postgresql.conf" ? `data_directory = '${pgdata}'\n` : "");
+      await this.#own(join(`${pgdata}.etc`, name));
+    }
   }
 
   async stop(): Promise<void> {
@@ -202,7 +220,7 @@ export class PatroniCluster implements Subject {
 
   /** JSON is YAML too. */
   #configuration({ name, port, apiPort, pgdata }: Node): object {
-    const { directory, bindir, times, settings } = this.#options;
+    const { directory, bindir, times, settings, debianLayout } = this.#options;
     const role = (username: string) => ({ username, password: this.#password });
     const api = `127.0.0.1:${apiPort}`;
     const server = `127.0.0.1:${port}`;
@@ -222,7 +240,12 @@ export class PatroniCluster implements Subject {
         bin_dir: bindir,
         pgpass: join(directory, `${name}.pgpass`),
         authentication: { superuser: role("postgres"), replication: role("replicator") },
-        pg_hba: ["host all all 127.0.0.1/32 scram-sha-256", "host replication all 127.0.0.1/32 scram-sha-256"],
+        ...(debianLayout ? { config_dir: `${pgdata}.etc`, use_unix_socket: true } : {}),
+        pg_hba: [
+          ...(debianLayout ? ["local all all trust"] : []),
+          "host all all 127.0.0.1/32 scram-sha-256",
+          "host replication all 127.0.0.1/32 scram-sha-256",
+        ],
         parameters: {
           unix_socket_directories: directory,
           // As pg_replica has it: PostgreSQL's own 5 s would only make it slower.
