@@ -2,6 +2,8 @@
 import { readdir, readFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 
+export { parseBoolean } from "../../control/cluster-config/parameters.js";
+
 export interface Installation {
   readonly pgdata: string;
   readonly bindir: string;
@@ -22,7 +24,11 @@ const maxIncludeDepth = 10;
 const assignment = /^\s*([^\s='#]+)\s*=?\s*(?:'((?:[^'\\]|\\.|'')*)'|([^\s'#]+))/;
 const escapes: Readonly<Record<string, string>> = { b: "\b", f: "\f", n: "\n", r: "\r", t: "\t" };
 
-export async function readStartSettings({ pgdata, configFile }: Installation): Promise<StartSettings> {
+/** @param proposed contents by path, used instead of what those files hold now */
+export async function readStartSettings(
+  { pgdata, configFile }: Installation,
+  proposed?: ReadonlyMap<string, string>,
+): Promise<StartSettings> {
   const values = new Map<string, string>();
   const locations = new Map<string, string>();
   const seen: string[] = [];
@@ -43,7 +49,7 @@ export async function readStartSettings({ pgdata, configFile }: Installation): P
 
   async function read(file: string, parents: readonly string[]): Promise<void> {
     if (parents.length > maxIncludeDepth || parents.includes(file)) return;
-    const text = (await readFile(file, "utf8").catch(() => unreadable(file))) ?? "";
+    const text = proposed?.get(file) ?? (await readFile(file, "utf8").catch(() => unreadable(file))) ?? "";
     for (const { line, number } of contentLines(text)) {
       const location = `file "${file}" line ${number}`;
       seen.push(location, line);
@@ -103,12 +109,6 @@ function commandLineSettings(commandLine: string): Array<[string, string]> {
     const [name = "", ...value] = text.split("=");
     return [[name.toLowerCase().replaceAll("-", "_"), value.join("=")]];
   });
-}
-
-/** Accepts every spelling that PostgreSQL does, including unique prefixes. Returns null for anything else. */
-export function parseBoolean(text: string): boolean | null {
-  if (/^(t|tr|tru|true|y|ye|yes|on|1)$/i.test(text)) return true;
-  return /^(f|fa|fal|fals|false|n|no|of|off|0)$/i.test(text) ? false : null;
 }
 
 /** Accepts decimal, octal, hexadecimal and floating-point notation. Returns NaN for anything else. */

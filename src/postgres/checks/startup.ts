@@ -92,15 +92,23 @@ export function checkMembership({ values, locations }: StartSettings): Finding[]
 }
 
 /** Searches for each preloaded library the way PostgreSQL does. */
-export async function checkLibraries({ pgdata }: Installation, values: Values, libdir: string): Promise<Finding[]> {
+export async function checkLibraries(
+  { pgdata }: Installation,
+  values: Values,
+  libdir: string,
+  setting = "shared_preload_libraries",
+): Promise<Finding[]> {
   const expand = (path: string) =>
     resolve(
       pgdata,
       path.replace(/^\$libdir(?=\/|$)/, () => libdir),
     );
-  const searchPath = [...(values.get("dynamic_library_path") ?? "$libdir").split(":"), "."];
+  const searchPath =
+    setting === "local_preload_libraries"
+      ? ["$libdir/plugins"]
+      : [...(values.get("dynamic_library_path") ?? "$libdir").split(":"), "."];
   const findings: Finding[] = [];
-  for (const name of parseList(values.get("shared_preload_libraries") ?? "")) {
+  for (const name of parseList(values.get(setting) ?? "")) {
     const paths = name.includes("/") ? [expand(name)] : searchPath.map((directory) => join(expand(directory), name));
     if (
       await isAnyUsable(
@@ -111,8 +119,8 @@ export async function checkLibraries({ pgdata }: Installation, values: Values, l
       continue;
     findings.push(
       blocker(
-        "shared_preload_libraries",
-        `could not find library "${name}" named in shared_preload_libraries`,
+        setting,
+        `could not find library "${name}" named in ${setting}`,
         "Install the library, or remove it from the list.",
       ),
     );

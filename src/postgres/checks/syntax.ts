@@ -154,7 +154,7 @@ export async function checkIdent({ path, text }: AuthFile, inspect: Inspect | nu
   );
 }
 
-function incompleteMappings(text: string): AuthRow[] {
+export function incompleteMappings(text: string): AuthRow[] {
   // Join continuation lines, and move their line breaks to the end to keep the numbering.
   const joined = text.replace(
     /^(?:.*\\\r?\n)+.*/gm,

@@ -1,0 +1,184 @@
+/** Changes the cluster configuration: validates on every affected node, commits, and waits for the nodes to reload. */
+import { withAdmission } from "../../control/cluster-config/allow.js";
+import { type Difference, diffDocuments, summarize } from "../../control/cluster-config/diff.js";
+import { type ClusterConfig, type ConfigDocument, nodeConfig } from "../../control/cluster-config/document.js";
+import { ConfigError, type Path, parseDocument, patchDocument } from "../../control/cluster-config/input.js";
+import { revisionsOf } from "../../control/cluster-config/revisions.js";
+import { describeError } from "../../control/errors.js";
+import type { Member } from "../../control/types.js";
+import type { Objection, Validation } from "../../postgres/cluster-config/types.js";
+import { accepted, type CommandContext } from "../commands/context.js";
+import { CommandError } from "../errors.js";
+import { waitUntil, withTimeout } from "../runtime/clock.js";
+import { type ChangeRequest, type ChangeResult, type NodeResult, parseAttempt, parseValidation } from "./messages.js";
+
+/** Here `askMember` also works for this node itself. */
+export interface ChangeContext extends CommandContext {
+  readonly isAuthenticated: boolean;
+}
+
+/** Together with the proposal, these fit into the 30 s for which SQL and the CLI wait. */
+const askTimeoutMs = 6000;
+const retryForMs = 8000;
+const catchUpMs = 1000;
+
+/** A request without `base` is evaluated again if another change commits first. @throws CommandError, ConfigError */
+export async function changeConfig(context: ChangeContext, request: ChangeRequest): Promise<ChangeResult> {
+  const { clock, state } = context;
+  const currentVersion = () => state().config?.version ?? 0;
+  // "The previous version" would mean something else after another change.
+  const expected = request.base ?? (request.rollback === null ? currentVersion() : undefined);
+  await waitUntil(clock, () => currentVersion() >= (expected ?? 0), catchUpMs);
+  for (const untilMs = clock.now() + retryForMs; ; ) {
+    const { config } = state();
+    const base = currentVersion();
+    if ((expected ?? base) !== base || clock.now() > untilMs) {
+      const message = `the configuration was changed concurrently and is now at version ${base}`;
+      throw new CommandError("config-conflict", message, "Review it and try again.", "40001");
+    }
+    const document = requestedDocument(config, request);
+    const differences = diffDocuments(config?.document ?? {}, document);
+    const isRollback = request.rollback !== undefined;
+    const warnings = await validate(context, config?.document ?? {}, document, isRollback);
+    const result = { changed: differences.length > 0, version: base, differences, warnings, nodes: [] };
+    if (request.dry_run) return result;
+
+    const summary = `${isRollback ? `rollback to version ${request.rollback ?? base - 1} ` : ""}${summarize(differences)}`;
+    // An unchanged document is proposed too, because this node's copy may be stale.
+    const outcome = await context.submit({ type: "configure", base, document, summary });
+    if (outcome.ok && !result.changed) return result;
+    if (!outcome.ok && outcome.code !== "config-conflict") accepted(context, outcome);
+    await waitUntil(clock, () => currentVersion() > base, catchUpMs, 5);
+    if (!outcome.ok) continue;
+    const version = base + 1;
+    const nodes = await Promise.all(
+      dataNodes(context).map((member) => resultOn(context, member, version, differences)),
+    );
+    return { ...result, version, nodes };
+  }
+}
+
+function requestedDocument(
+  config: ClusterConfig | undefined,
+  { document, patch, allow, rollback }: ChangeRequest,
+): ConfigDocument {
+  if ([document, patch, allow, rollback].filter((field) => field !== undefined).length !== 1) {
+    throw new CommandError("bad-request", "expected exactly one of document, patch, allow and rollback", "", "22023");
+  }
+  if (document !== undefined) return parseDocument(document);
+  if (patch !== undefined) return patchDocument(config?.document ?? {}, patch);
+  if (allow !== undefined) return withAdmission(config?.document ?? {}, allow);
+  return documentAt(config, rollback ?? (config?.version ?? 1) - 1);
+}
+
+export function documentAt(config: ClusterConfig | undefined, version: number): ConfigDocument {
+  if (version === 0) return {};
+  const found = revisionsOf(config).find((revision) => revision.version === version);
+  if (found !== undefined) return found.document;
+  const hint = '"pg_replica config history" lists the versions that are kept.';
+  throw new CommandError("unknown-version", `configuration version ${version} does not exist`, hint, "22023");
+}
+
+/** A node whose disk was replaced is briefly a member twice; the newer record counts. */
+function dataNodes({ state }: ChangeContext): Member[] {
+  const members = state().members.filter(({ kind }) => kind === "data");
+  return [...new Map(members.map((member) => [member.name, member])).values()];
+}
+
+async function ask(
+  context: ChangeContext,
+  member: Member,
+  command: string,
+  args: Record<string, unknown>,
+): Promise<unknown> {
+  if (!context.isAlive(member.id)) throw new Error("it is unreachable");
+  const reply = await withTimeout(context.clock, askTimeoutMs, context.askMember(member, command, args));
+  if (reply === undefined) throw new Error("it did not answer in time");
+  return reply;
+}
+
+/** @returns warnings @throws if a node objects, or if no server could check the change */
+async function validate(
+  context: ChangeContext,
+  before: ConfigDocument,
+  document: ConfigDocument,
+  isRollback: boolean,
+): Promise<string[]> {
+  const differs = (part: (of: ConfigDocument) => unknown) =>
+    JSON.stringify(part(before)) !== JSON.stringify(part(document));
+  if (!differs(({ postgresql, nodes }) => [postgresql, nodes])) return [];
+  if (!context.isAuthenticated) {
+    const message = "parameters and access rules cannot be replicated in a cluster without a secret";
+    throw new CommandError("not-authenticated", message, "Set pg_replica.secret_file on every node first.");
+  }
+  /** Resolves with a string if `member` could not check the configuration of `node`. */
+  const check = async (member: Member, node: string): Promise<Validation | string> => {
+    const reply = await ask(context, member, "configValidate", { document, node })
+      .then(parseValidation)
+      .catch(describeError);
+    if (typeof reply === "string") return reply;
+    if (reply.objection === null) return reply.isComplete ? reply : "its agent has no background workers";
+    if (node === member.name && !differs((of) => nodeConfig(of, node))) return reply;
+    const { cause } = reply.objection;
+    throw new ConfigError(
+      pathOf(document, node, reply.objection),
+      `rejected by node "${member.name}": ${cause}`,
+      "Nothing was changed.",
+    );
+  };
+  const members = dataNodes(context);
+  const replies = await Promise.all(members.map((member) => check(member, member.name)));
+  const checkers = members.filter((_, index) => typeof replies[index] !== "string");
+  const warnings = replies.flatMap((reply, index) => {
+    const node = `node "${members[index]?.name}"`;
+    if (typeof reply === "string") return [`${node} could not check the change: ${reply}`];
+    return reply.warnings.map((text) => `${node}: ${text}`);
+  });
+  const [checker] = checkers;
+  if (checker === undefined) {
+    // An earlier version was validated when it was committed.
+    if (isRollback) return warnings;
+    throw new CommandError("not-validated", warnings.join("; "), 'Nothing was changed. See "pg_replica doctor".');
+  }
+  // One server checks the syntax of the rest: the overrides of absent nodes, and common values that overrides hide.
+  const overridden = Object.keys(document.nodes ?? {}).filter((node) => differs(({ nodes }) => nodes?.[node]));
+  const absent = overridden.filter((node) => !checkers.some(({ name }) => name === node));
+  const hidesCommon = checkers.every(({ name }) => document.nodes?.[name]?.parameters !== undefined);
+  for (const node of hidesCommon ? ["", ...absent] : absent) {
+    const reply = await check(checker, node);
+    if (typeof reply === "string")
+      throw new CommandError("not-validated", `node "${checker.name}" could not check the change: ${reply}`);
+  }
+  const unknown = absent.filter((node) => !members.some(({ name }) => name === node));
+  return [...warnings, ...unknown.map((node) => `there is no data node "${node}"; its overrides apply if it joins`)];
+}
+
+/** Finds the place in the document from which a node got the entry that it objects to. */
+function pathOf(document: ConfigDocument, node: string, { entry }: Objection): Path {
+  if (entry === undefined) return [];
+  const [section, key] = entry;
+  const own = document.nodes?.[node]?.[section] ?? {};
+  if (Object.hasOwn(own, key)) return ["nodes", node, section, key];
+  return ["postgresql", section, typeof key === "number" ? key - Object.keys(own).length : key];
+}
+
+async function resultOn(
+  context: ChangeContext,
+  member: Member,
+  version: number,
+  differences: readonly Difference[],
+): Promise<NodeResult> {
+  const node = member.name;
+  const attempt = await ask(context, member, "awaitConfig", { version })
+    .then(parseAttempt)
+    .catch(() => null);
+  if (attempt === null) return { node, state: "pending", pending_restart: [], error: null };
+  const { error, pendingRestart } = attempt;
+  const isChanged = (name: string) => differences.some(({ path }) => path.endsWith(`.parameters.${name}`));
+  return {
+    node,
+    state: error === null ? "applied" : "failed",
+    pending_restart: pendingRestart.filter(isChanged),
+    error,
+  };
+}

@@ -1,0 +1,102 @@
+/** Reads and writes the cluster configuration as YAML, of which JSON is a subset. */
+import { createReadStream } from "node:fs";
+import { isMap, isNode, isScalar, isSeq, LineCounter, parseDocument as parseYaml, stringify, visit } from "yaml";
+import { type ConfigDocument, maxDocumentBytes } from "../../control/cluster-config/document.js";
+import { ConfigError, formatPath, type Path, parseDocument, tooLarge } from "../../control/cluster-config/input.js";
+import { errorCode } from "../../storage/errors.js";
+import { CliError, describeError } from "../errors.js";
+
+export interface ConfigFile {
+  readonly document: ConfigDocument;
+  /** Adds the file name and line number to an error about one of the document's entries. */
+  readonly locate: (error: unknown) => unknown;
+}
+
+/** Leaves room for comments and indentation. */
+const maxFileBytes = 2 * maxDocumentBytes;
+
+/** Quotes what YAML 1.1 readers such as Ansible would take for a boolean. */
+export function toYaml(document: ConfigDocument): string {
+  return stringify(document, { lineWidth: 0, version: "1.1", blockQuote: false });
+}
+
+/** @param file "-" for standard input @throws CliError */
+export async function readConfigFile(file: string): Promise<ConfigFile> {
+  const name = file === "-" ? "standard input" : file;
+  return parseConfigFile(decode(await readLimited(file, name), name), name);
+}
+
+async function readLimited(file: string, name: string): Promise<Buffer> {
+  let bytes = Buffer.alloc(0);
+  try {
+    for await (const chunk of file === "-" ? process.stdin : createReadStream(file)) {
+      bytes = Buffer.concat([bytes, chunk]);
+      if (bytes.length > maxFileBytes) break;
+    }
+  } catch (error) {
+    const cause = errorCode(error) === "ENOENT" ? "no such file" : describeError(error);
+    throw new CliError("unreadable", `could not read "${name}": ${cause}`);
+  }
+  if (bytes.length > maxFileBytes) throw invalid(`${name}: ${tooLarge().message}`);
+  return bytes;
+}
+
+function decode(bytes: Buffer, name: string): string {
+  try {
+    return new TextDecoder(bytes[0] === 0xff && bytes[1] === 0xfe ? "utf-16le" : "utf-8", { fatal: true }).decode(
+      bytes,
+    );
+  } catch {
+    throw invalid(`${name} is not valid UTF-8`, "Convert it, for example with iconv.");
+  }
+}
+
+function invalid(message: string, hint = ""): CliError {
+  return new CliError("invalid-config", message, hint);
+}
+
+/** @throws CliError */
+export function parseConfigFile(text: string, name: string): ConfigFile {
+  const lineCounter = new LineCounter();
+  const at = (offset: number) => `${name} line ${lineCounter.linePos(offset).line}`;
+  // The library's own excerpts could show a secret.
+  const yaml = parseYaml(text, { lineCounter, prettyErrors: false, merge: true });
+  const [problem] = [...yaml.errors, ...yaml.warnings];
+  if (problem !== undefined) {
+    const cause = problem.code === "MULTIPLE_DOCS" ? "expected a single document" : problem.message.split(": ")[0];
+    throw invalid(`${at(problem.pos[0])}: invalid YAML: ${cause}`);
+  }
+  // A failed command in a pipe must not erase the configuration.
+  if (yaml.contents === null) throw invalid(`${name} is empty`, 'To remove the whole configuration, apply "{}".');
+  visit(yaml, {
+    // PostgreSQL interprets numbers itself: 0600 is octal.
+    Scalar(_key, node) {
+      if (typeof node.value === "number") node.value = node.source;
+    },
+  });
+  const locate = (error: unknown): unknown => {
+    if (!(error instanceof ConfigError || (error instanceof CliError && error.code === "invalid-config"))) return error;
+    const message = error.message.toLowerCase();
+    const entry = entriesOf(yaml.contents, []).find(({ path }) =>
+      message.startsWith(`${formatPath(path).toLowerCase()}: `),
+    );
+    return invalid(`${entry === undefined ? name : at(entry.offset)}: ${error.message}`, error.hint);
+  };
+  try {
+    return { document: parseDocument(yaml.toJS()), locate };
+  } catch (error) {
+    if (error instanceof ConfigError) throw locate(error);
+    throw invalid(`${name}: invalid YAML alias`, 'Quote values that begin with "*".');
+  }
+}
+
+function entriesOf(node: unknown, parent: Path): Array<{ readonly path: Path; readonly offset: number }> {
+  const entry = (key: string | number, start: unknown, value: unknown) => {
+    const path = [...parent, key];
+    return [{ path, offset: (isNode(start) && start.range?.[0]) || 0 }, ...entriesOf(value, path)];
+  };
+  if (isSeq(node)) return node.items.flatMap((item, index) => entry(index, item, item));
+  return isMap(node)
+    ? node.items.flatMap(({ key, value }) => (isScalar(key) ? entry(String(key.value), key, value) : []))
+    : [];
+}

@@ -1,0 +1,38 @@
+/** Which parts of the cluster configuration may hold a secret. */
+import type { ConfigDocument, ServerConfig } from "./document.js";
+
+export const hidden = "[hidden]";
+
+/** True for shell commands, and for the free-text parameters of extensions and applications. */
+export function isSensitive(name: string, value: string): boolean {
+  if (!name.includes(".")) return /_(command|conninfo)$/.test(name);
+  if (name.startsWith("pg_replica.")) return /\.(on_role_change|pre_promote|\w+_(command|dsn|conninfo))$/.test(name);
+  return /pass|pwd|pin|secret|key|token|salt/.test(name) || !/^(on|off|true|false|-?\d{1,6} ?[a-z]{0,3})$/i.test(value);
+}
+
+/** Cuts a pg_hba.conf rule off at its first option that can hold a secret. */
+export function hideRuleSecrets(rule: string): string {
+  return rule.replace(/(ldapbindpasswd|ldapurl|radiussecrets?).*/i, `$1=${hidden}`);
+}
+
+/** The document for readers who may not change it. Access rules are hidden entirely. */
+export function publicDocument({ postgresql, nodes, ...rest }: ConfigDocument): ConfigDocument {
+  return {
+    ...rest,
+    ...(postgresql && { postgresql: publicSection(postgresql) }),
+    ...(nodes && { nodes: mapValues(nodes, publicSection) }),
+  };
+}
+
+function publicSection({ parameters, pg_hba, pg_ident }: ServerConfig): ServerConfig {
+  const show = (value: string, name: string) => (isSensitive(name, value) ? hidden : value);
+  return {
+    ...(parameters && { parameters: mapValues(parameters, show) }),
+    ...(pg_hba && { pg_hba: [hidden] }),
+    ...(pg_ident && { pg_ident: [hidden] }),
+  };
+}
+
+function mapValues<T>(record: Readonly<Record<string, T>>, map: (value: T, key: string) => T): Record<string, T> {
+  return Object.fromEntries(Object.entries(record).map(([key, value]) => [key, map(value, key)]));
+}

@@ -1,0 +1,84 @@
+/** Reads and writes the files that hold the cluster configuration, without blocking the agent's event loop. */
+import { open, readFile, realpath, rename, rm, stat } from "node:fs/promises";
+import { basename, dirname, join, resolve } from "node:path";
+import type { NodeConfig } from "../../control/cluster-config/document.js";
+import { describeError } from "../../control/errors.js";
+import { realDisk } from "../../storage/disk.js";
+import { isMissing } from "../../storage/durable-file.js";
+import { type Installation, readStartSettings } from "../checks/settings.js";
+import { parameterFile, renderParameters, withInclude, withRules } from "./render.js";
+
+export interface FileChange {
+  readonly path: string;
+  readonly before: string;
+  readonly after: string;
+}
+
+/** In the order of writing: a user name map before the rule that uses it, and a rule before TLS is switched. */
+export type FilePlan = Readonly<Record<"pg_ident" | "pg_hba" | "parameters" | "main", FileChange>>;
+
+/** Returns "" for a missing file. */
+export function readBytes(path: string): Promise<string> {
+  return readFile(path, "latin1").catch((error: unknown) => (isMissing(error) ? "" : Promise.reject(error)));
+}
+
+export async function ruleFiles(installation: Installation): Promise<{ pg_hba: string; pg_ident: string }> {
+  const { pgdata, configFile } = installation;
+  const { values } = await readStartSettings(installation);
+  const path = (kind: string) =>
+    resolve(pgdata, values.get(`${kind}_file`) ?? join(dirname(configFile), `pg_${kind}.conf`));
+  return { pg_hba: path("hba"), pg_ident: path("ident") };
+}
+
+export async function planFiles(installation: Installation, config: NodeConfig): Promise<FilePlan> {
+  const paths = await ruleFiles(installation);
+  const parameters = renderParameters(config.parameters);
+  return {
+    pg_ident: await plan(paths.pg_ident, (text) => withRules(text, config.pg_ident)),
+    pg_hba: await plan(paths.pg_hba, (text) => withRules(text, config.pg_hba)),
+    parameters: await plan(parameterFile(installation.configFile), () => parameters),
+    main: await plan(installation.configFile, (text) => {
+      // Recreating it would let a reload reset every local setting.
+      if (text === "") throw new Error("the file is missing or empty");
+      return parameters === "" ? text : withInclude(text);
+    }),
+  };
+}
+
+async function plan(path: string, edit: (text: string) => string): Promise<FileChange> {
+  try {
+    const before = await readBytes(path);
+    return { path, before, after: edit(before) };
+  } catch (cause) {
+    throw new Error(`cannot update "${path}": ${describeError(cause)}`, { cause });
+  }
+}
+
+export function changesOf(files: FilePlan): FileChange[] {
+  return Object.values(files).filter(({ before, after }) => before !== after);
+}
+
+/**
+ * Replaces a file atomically and durably. It keeps its mode, and a link stays a link. A new file may hold secrets, so it is
+ * readable by the group only if its directory is, as a backup of a group-readable data directory requires.
+ */
+export async function writeBytes(path: string, bytes: string): Promise<void> {
+  const target = await realpath(path).catch(() => path);
+  const previous = await stat(target).catch(() => null);
+  const { mode, uid, gid } = previous ?? (await stat(dirname(target)));
+  const temporary = join(dirname(target), `.${basename(target)}.new`);
+  const file = await open(temporary, "w", 0o600);
+  try {
+    await file.chmod(mode & (previous === null ? 0o640 : 0o777));
+    if (process.geteuid?.() === 0) await file.chown(uid, gid);
+    await file.writeFile(bytes, "latin1");
+    await file.sync();
+    await rename(temporary, target);
+  } catch (error) {
+    await rm(temporary, { force: true });
+    throw error;
+  } finally {
+    await file.close();
+  }
+  await realDisk.syncDirectory(dirname(target));
+}

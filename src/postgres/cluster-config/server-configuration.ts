@@ -1,0 +1,76 @@
+/** Implements `ServerConfiguration` for a real server. */
+import { setTimeout as sleep } from "node:timers/promises";
+import type { NodeConfig } from "../../control/cluster-config/document.js";
+import { Queue } from "../access/queue.js";
+import { roleOf } from "../access/session-settings.js";
+import { type Installation, readStartSettings } from "../checks/settings.js";
+import { Deadline } from "../deadline.js";
+import { ServerError } from "../errors.js";
+import { StartFallback } from "./fallback.js";
+import { changesOf, planFiles, writeBytes } from "./files.js";
+import { digestOf, readProfile } from "./profile.js";
+import type { ServerConfiguration } from "./types.js";
+import { type ConfiguredServer, overriddenNames, validate } from "./validate.js";
+
+/** A running server tolerates a value of these that its host cannot satisfy, but a starting server does not. */
+const hostDependent =
+  /^(ssl|lc_|log_(directory|filename|destination)$|dynamic_library_path$|max_stack_depth$)|timezone/;
+const reloadTimeoutMs = 3000;
+const reloadPollMs = 5;
+
+export function createServerConfiguration(
+  server: ConfiguredServer,
+  postmaster: { reload(): Promise<boolean>; runId(): string },
+): ServerConfiguration {
+  const { installation, inspect } = server;
+  const fallback = new StartFallback(installation.configFile);
+  // Validations share their temporary files, and must not see half of an installation.
+  const queue = new Queue();
+  const namesWhere = async (condition: string) => {
+    const rows = await inspect<{ name: string }>(`SELECT name FROM pg_settings WHERE ${condition}`);
+    return rows.map(({ name }) => name.toLowerCase());
+  };
+  const loadTime = async () => (await inspect<{ time: string }>("SELECT pg_conf_load_time() AS time"))[0]?.time;
+  return {
+    hasFallenBack: () => fallback.hasFallenBack(),
+    confirmStart: () => fallback.started(postmaster.runId()),
+    validate: (config, membership) => queue.run(() => validate(server, config, membership)),
+    isInstalled: async (config) => changesOf(await planFiles(installation, config)).length === 0,
+    install: (config) =>
+      queue.run(async () => {
+        const startOnly = await namesWhere("context = 'postmaster'");
+        const affectsStart = (name: string) => startOnly.includes(name) || hostDependent.test(name);
+        await fallback.installing(config.parameters, affectsStart, postmaster.runId());
+        await writeFiles(installation, config);
+      }),
+    async reload() {
+      const before = await loadTime();
+      if (!(await postmaster.reload())) throw new ServerError("SERVER_STATE", "the server is not running");
+      // The postmaster finishes its own reload before it accepts another connection.
+      for (const deadline = new Deadline(reloadTimeoutMs); (await loadTime()) === before; await sleep(reloadPollMs)) {
+        if (deadline.passed)
+          throw new ServerError("SERVER_DEADLINE", "the server did not accept the reload; see its log");
+      }
+    },
+    effect: async ({ parameters }) => ({
+      pendingRestart: await namesWhere("pending_restart"),
+      overridden: overriddenNames(parameters, (await readStartSettings(installation)).values),
+    }),
+    async profile(overrides, self) {
+      const profile = await readProfile(server, overrides, roleOf(self.dsn));
+      return { profile, digest: digestOf(profile) };
+    },
+  };
+}
+
+/** For a node that has not started yet. No parameter has worked there, so a fallback takes all of them back. */
+export async function installBeforeFirstStart(installation: Installation, config: NodeConfig): Promise<void> {
+  if (Object.keys(config.parameters).length > 0) {
+    await new StartFallback(installation.configFile).installing(config.parameters, () => true, "");
+  }
+  await writeFiles(installation, config);
+}
+
+async function writeFiles(installation: Installation, config: NodeConfig): Promise<void> {
+  for (const { path, after } of changesOf(await planFiles(installation, config))) await writeBytes(path, after);
+}

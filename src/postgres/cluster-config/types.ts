@@ -1,0 +1,47 @@
+/** The local server's side of the cluster configuration. */
+import type { NodeConfig, ServerConfig } from "../../control/cluster-config/document.js";
+import type { ConfigProfile } from "../../control/cluster-config/drift.js";
+import type { Member } from "../../control/types.js";
+
+/** Why a node refuses a configuration. Contains no sensitive value. */
+export interface Objection {
+  readonly cause: string;
+  /** A parameter name or a rule's position in the `NodeConfig`; absent if no single entry is at fault. */
+  readonly entry?: readonly [section: keyof NodeConfig, key: string | number];
+}
+
+export interface Validation {
+  /** False if the server has no workers, so that PostgreSQL could not be asked. */
+  readonly isComplete: boolean;
+  readonly objection: Objection | null;
+  readonly warnings: readonly string[];
+}
+
+/** The data nodes that must remain able to log in to `self`. */
+export interface Membership {
+  readonly self: Member;
+  readonly peers: readonly Member[];
+}
+
+export interface Effect {
+  readonly pendingRestart: readonly string[];
+  /** Parameters to which ALTER SYSTEM or the command line gives another value. */
+  readonly overridden: readonly string[];
+}
+
+export interface ServerConfiguration {
+  /** True if the server is running with earlier settings because it did not start with the installed ones. */
+  hasFallenBack(): Promise<boolean>;
+  /** Records that the server came up. Call it before the first `install`. */
+  confirmStart(): Promise<void>;
+  /** Changes nothing. @param membership null for another node's configuration, of which only the syntax is checked */
+  validate(config: NodeConfig, membership: Membership | null): Promise<Validation>;
+  isInstalled(config: NodeConfig): Promise<boolean>;
+  /** Replaces the files one at a time, each atomically. */
+  install(config: NodeConfig): Promise<void>;
+  /** Resolves when new sessions see the files' contents. */
+  reload(): Promise<void>;
+  effect(config: NodeConfig): Promise<Effect>;
+  /** `digest` changes with the profile. */
+  profile(overrides: ServerConfig, self: Member): Promise<{ readonly profile: ConfigProfile; readonly digest: string }>;
+}
