@@ -305,6 +305,7 @@ agent_message_config(const char *marker_key)
 	json_append_text(&json, "tlsKeyFile", pg_replica_tls_key_file);
 	json_append_text(&json, "tlsCaFile", pg_replica_tls_ca_file);
 	json_append_text(&json, "httpTokenFile", pg_replica_http_token_file);
+	json_append_text(&json, "httpConfigTokenFile", pg_replica_http_config_token_file);
 	json_append_text(&json, "httpTlsCertFile", pg_replica_http_tls_cert_file);
 	json_append_text(&json, "httpTlsKeyFile", pg_replica_http_tls_key_file);
 	json_append_text(&json, "httpTlsCaFile", pg_replica_http_tls_ca_file);

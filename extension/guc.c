@@ -32,6 +32,7 @@ char	   *pg_replica_tls_cert_file = NULL;
 char	   *pg_replica_tls_key_file = NULL;
 char	   *pg_replica_tls_ca_file = NULL;
 char	   *pg_replica_http_token_file = NULL;
+char	   *pg_replica_http_config_token_file = NULL;
 char	   *pg_replica_http_tls_cert_file = NULL;
 char	   *pg_replica_http_tls_key_file = NULL;
 char	   *pg_replica_http_tls_ca_file = NULL;
@@ -469,6 +470,10 @@ define_network(void)
 				  "File with the token that HTTP requests which change the cluster must carry.",
 				  "Empty: HTTP answers reads only. It must not be readable by others; the token itself is never shown.",
 				  &pg_replica_http_token_file, "", PGC_SIGHUP, FILE_NAME_FLAGS, NULL);
+	define_string("pg_replica.http_config_token_file",
+				  "File with the token that allows changing the cluster configuration over HTTP.",
+				  "The token is equivalent to superuser access on every node. Empty: such requests are refused.",
+				  &pg_replica_http_config_token_file, "", PGC_SIGHUP, FILE_NAME_FLAGS, NULL);
 	define_string("pg_replica.http_tls_cert_file",
 				  "File with the TLS certificate of the HTTP endpoint.",
 				  "Empty: HTTP without TLS.",
@@ -576,7 +581,7 @@ static const char *const all_settings[] = {
 	"pg_replica.replication_user",
 	"pg_replica.state_dir", "pg_replica.tags", "pg_replica.raft_port", "pg_replica.listen_addresses",
 	"pg_replica.http_port", "pg_replica.secret_file", "pg_replica.tls_cert_file", "pg_replica.tls_key_file",
-	"pg_replica.tls_ca_file", "pg_replica.http_token_file", "pg_replica.http_tls_cert_file",
+	"pg_replica.tls_ca_file", "pg_replica.http_token_file", "pg_replica.http_config_token_file", "pg_replica.http_tls_cert_file",
 	"pg_replica.http_tls_key_file", "pg_replica.http_tls_ca_file", "pg_replica.http_protect_reads", "pg_replica.synchronous", "pg_replica.failover_timeout_ms",
 	"pg_replica.maximum_lag_on_failover", "pg_replica.rebuild_max_rate", "pg_replica.wal_space_reserve",
 	"pg_replica.connection_wait", "pg_replica.on_role_change", "pg_replica.pre_promote",

@@ -428,6 +428,7 @@ _PG_init(void)
 	force_settings();
 	raise_standby_limits();
 	pg_replica_install_log_throttle();
+	pg_replica_install_log_filter();
 	pg_replica_install_fault_points();
 	pg_replica_install_commit_fence();
 	pg_replica_install_sync_wait();

@@ -21,6 +21,7 @@
  * status.c			role, WAL positions and replication state, read from shared memory
  * worker.c			the workers that serve the agent; their commands are in worker_control.c and worker_sql.c
  * config_files.c	reading and editing configuration files
+ * cluster_config.c	checking proposed parameters, and hiding sensitive ones in the log
  * json_writer.c	JSON output
  * log_throttle.c	one line in 10 s of those that a standby without an upstream repeats
  * socket_call.c	SQL function -> agent over its local socket
@@ -84,6 +85,7 @@ extern char *pg_replica_tls_cert_file;
 extern char *pg_replica_tls_key_file;
 extern char *pg_replica_tls_ca_file;
 extern char *pg_replica_http_token_file;
+extern char *pg_replica_http_config_token_file;
 extern char *pg_replica_http_tls_cert_file;
 extern char *pg_replica_http_tls_key_file;
 extern char *pg_replica_http_tls_ca_file;
@@ -336,6 +338,11 @@ extern void pg_replica_register_workers(void);
 
 /* The name of the worker's abstract socket, or NULL if the worker could not be registered. */
 extern const char *pg_replica_worker_socket(WorkerKind kind);
+
+/* ---- cluster configuration (cluster_config.c) ---- */
+
+extern void pg_replica_check_setting(List *arguments, StringInfo result);
+extern void pg_replica_install_log_filter(void);
 
 /* ---- configuration files (config_files.c) ---- */
 

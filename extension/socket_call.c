@@ -343,13 +343,19 @@ ask_agent(const char *command, const char *args)
 Datum
 pg_replica_call(PG_FUNCTION_ARGS)
 {
+	char	   *command = text_to_cstring(PG_GETARG_TEXT_PP(0));
+
+	/* These commands can run programs on every node, so EXECUTE on this function is not enough. */
+	if (strncmp(command, "config", strlen("config")) == 0 && !superuser())
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("must be superuser to read or change the cluster configuration")));
 	if (!pg_replica_shared_memory_ready() || !pg_replica_enabled)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("pg_replica is not active on this server"),
 				 errhint("It needs shared_preload_libraries = 'pg_replica' and pg_replica.enabled = on at server start.")));
-	PG_RETURN_TEXT_P(cstring_to_text(ask_agent(text_to_cstring(PG_GETARG_TEXT_PP(0)),
-											   text_to_cstring(PG_GETARG_TEXT_PP(1)))));
+	PG_RETURN_TEXT_P(cstring_to_text(ask_agent(command, text_to_cstring(PG_GETARG_TEXT_PP(1)))));
 }
 
 /* CREATE TABLESPACE: the agent asks the others for the directory, without which their servers would end. */

@@ -177,6 +177,7 @@ pg_replica_control_clean_up(void)
 const WorkerCommand pg_replica_control_commands[] = {
 	{"status", 0, report_status},
 	{"configure", 2, configure},
+	{"check-setting", 2, pg_replica_check_setting},
 	{"file-settings", 0, report_file_settings},
 	{"loaded-settings", 0, report_loaded_settings},
 	{"reload", 0, reload},

@@ -80,6 +80,30 @@ run_query(List *arguments, StringInfo result)
 	pgstat_report_activity(STATE_IDLE, NULL);
 }
 
+/*
+ * query-auth-file ROLE SQL PATH
+ *
+ * Like query, but pg_hba_file_rules() and pg_ident_file_mappings() parse PATH instead of the server's files.
+ */
+static void
+query_auth_file(List *arguments, StringInfo result)
+{
+	char	   *hba_file = HbaFileName;
+	char	   *ident_file = IdentFileName;
+
+	HbaFileName = IdentFileName = lthird(arguments);
+	PG_TRY();
+	{
+		run_query(arguments, result);
+	}
+	PG_FINALLY();
+	{
+		HbaFileName = hba_file;
+		IdentFileName = ident_file;
+	}
+	PG_END_TRY();
+}
+
 /* The part of PostgresMain's error recovery that applies here. */
 void
 pg_replica_sql_clean_up(void)
@@ -100,5 +124,6 @@ pg_replica_sql_clean_up(void)
 const WorkerCommand pg_replica_sql_commands[] = {
 	{"connect", 1, connect_database},
 	{"query", 2, run_query},
+	{"query-auth-file", 3, query_auth_file},
 	{NULL}
 };

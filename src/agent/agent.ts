@@ -10,6 +10,7 @@ import { changingCommands, handleCommand } from "./commands/dispatch.js";
 import { isPrimaryHealthy, isPrimaryStranded } from "./commands/primary-health.js";
 import { Components, type Owner, type PersistedState } from "./components.js";
 import { ChangedSettings } from "./config/changed-settings.js";
+import { handleConfigCommand, isConfigCommand } from "./config/commands.js";
 import { waitForStartup } from "./consensus/startup-wait.js";
 import type { AgentHandle, Environment } from "./environment.js";
 import { CommandError } from "./errors.js";
@@ -83,6 +84,7 @@ export class Agent implements Owner {
     const identity = await establishIdentity({ env, config, log: this.log, ownMarker, invitation: this.#invitation });
     if (this.hasServer) await this.changed.resume(env.store, () => env.postmaster.runId());
     const components = new Components(this, env, await this.#readPersistedState(identity));
+    await components.applier.load();
     await components.transport.start();
     components.peerStatus.listening();
     components.connectPeers(identity.knownPeers);
@@ -171,6 +173,8 @@ export class Agent implements Owner {
   filesMayHaveChanged(): void {
     this.#env.endpoints?.reloadCredentials();
     this.#components?.readiness.reloaded();
+    this.#components?.applier.reloaded();
+    this.#components?.drift.reloaded();
   }
 
   get isMissed(): boolean {
@@ -299,9 +303,10 @@ export class Agent implements Owner {
         this.log.info("an operator asked for a new copy of this server");
         components.reconciler.rebuildServer();
       },
-      checkReadiness: (loginsTo) => components.readiness.check(loginsTo),
+      checkReadiness: (loginsTo) => components.drift.check().then(() => components.readiness.check(loginsTo)),
       askMember: (member, name, memberArgs) => askMember(components.network, member, name, memberArgs),
     };
+    if (isConfigCommand(command)) return handleConfigCommand(components, context, command, args);
     return this.#env.hostCommands?.get(command)?.(context, args) ?? handleCommand(context, command, args);
   }
 

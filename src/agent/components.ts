@@ -21,7 +21,9 @@ import type { NodeState } from "../storage/types.js";
 import type { Transport } from "../transport/types.js";
 import { buildGossip, buildView } from "./api/view.js";
 import { ScheduledSwitchovers } from "./commands/schedule.js";
+import { ConfigApplier, type ConfigContext } from "./config/applier.js";
 import type { ChangedSettings } from "./config/changed-settings.js";
+import { DriftMonitor } from "./config/drift-monitor.js";
 import { refusalOf } from "./consensus/command-gate.js";
 import { Proposer } from "./consensus/proposer.js";
 import { RaftDriver } from "./consensus/raft-driver.js";
@@ -113,6 +115,9 @@ export class Components implements NodeContext {
   readonly health: HealthMonitor;
   readonly slots: SlotKeeper;
   readonly members: MemberKeeper;
+  readonly configuration: ConfigContext["configuration"];
+  readonly applier: ConfigApplier;
+  readonly drift: DriftMonitor;
   readonly #agent: Owner;
   readonly #startedAtMs: number;
   #tickedAtMs: number;
@@ -175,6 +180,9 @@ export class Components implements NodeContext {
     this.health = new HealthMonitor(this);
     this.slots = new SlotKeeper(this);
     this.members = new MemberKeeper(this);
+    this.configuration = env.configuration ?? null;
+    this.applier = new ConfigApplier(this);
+    this.drift = new DriftMonitor(this);
     this.readiness = new ReadinessMonitor({ ...readinessInputs(this, roundTripMs), probes: env.probes, now, log });
   }
 
@@ -187,6 +195,11 @@ export class Components implements NodeContext {
     const outcome = this.proposer.submit(command);
     if (command.type === "release") this.leader.releaseProposed(command);
     return outcome;
+  };
+
+  readonly isServerUp = (): boolean => {
+    const { observation, leaving, serverGone } = this.reconciler;
+    return observation?.reachable === true && !leaving && !serverGone && !this.#agent.isStopping;
   };
 
   readonly announce = (): void => {
@@ -256,6 +269,7 @@ export class Components implements NodeContext {
     this.slots.maintainIfPromoted();
     this.leader.evaluate();
     this.reconciler.stateChanged();
+    this.applier.poll();
   }
 
   get #votesOnly(): boolean {
@@ -316,6 +330,8 @@ export class Components implements NodeContext {
     });
     const onServer = (everyMs: number, job: () => void) => periodic.every(everyMs, this.#withServer(job));
     onServer(1000, () => this.health.regularMeasure());
+    onServer(250, () => this.applier.poll());
+    onServer(1000, () => this.drift.poll());
     onServer(2000, () => smartStop.look());
     onServer(3000, () => this.slots.regularRound());
     periodic.every(500, () => switchovers.look());
@@ -466,6 +482,7 @@ export class Components implements NodeContext {
       observation: this.reconciler.observation,
       lineage: this.reconciler.record,
       readiness: this.readiness.current,
+      configStatus: this.configuration === null ? undefined : { ...this.applier.status, digest: this.drift.digest },
       oldestLsn: this.slots.oldestLsn,
       slots: this.slots.found,
       serverGone: this.reconciler.serverGone,

@@ -1,5 +1,6 @@
 /** Everything outside the agent's own memory. Production and the simulator each provide one implementation. */
 import type { AgentConfig, Lsn, NodeView, Token } from "../control/types.js";
+import type { ServerConfiguration } from "../postgres/cluster-config/types.js";
 import type { DisabledLine } from "../postgres/config/rejected-lines.js";
 import type { RejoinNote } from "../postgres/prepare/index.js";
 import type { LocalServer } from "../postgres/types.js";
@@ -27,6 +28,8 @@ export interface Environment {
   readonly runHook: (call: HookCall) => Promise<string | null>;
   /** Null on a node without a server. */
   readonly probes: ReadinessProbes | null;
+  /** Absent on a node without a server. */
+  readonly configuration?: ServerConfiguration | undefined;
   readonly endpoints?: Endpoints;
   /** Commands that access arbitrary paths or servers outside the cluster. */
   readonly hostCommands?: ReadonlyMap<string, (context: CommandContext, args: Args) => Promise<unknown>>;

@@ -18,7 +18,7 @@ export interface Finding {
   readonly fix: string;
 }
 
-export type Operation = "restart" | "promotion" | "replication" | "rejoin";
+export type Operation = "restart" | "promotion" | "replication" | "rejoin" | "switchover";
 
 export interface Readiness {
   readonly findings: readonly Finding[];
@@ -63,5 +63,6 @@ export function describeFinding({ blocks, problem }: Finding): string {
   if (blocks.includes("promotion")) return `cannot be promoted: ${problem}`;
   if (blocks.includes("restart")) return `would fail to restart: ${problem}`;
   if (blocks.includes("replication")) return `would fail to replicate: ${problem}`;
+  if (blocks.includes("switchover")) return `would lock clients out as the primary: ${problem}`;
   return blocks.includes("rejoin") ? `would fail to rejoin: ${problem}` : `needs attention: ${problem}`;
 }

@@ -365,6 +365,14 @@ export interface PromotionWait {
   readonly reason: string;
 }
 
+/** A data node's progress with the cluster configuration. */
+export interface ConfigStatus {
+  /** The last version that its agent has applied. */
+  readonly version: number;
+  /** Present if the server did not start with the configuration and fell back to earlier settings. */
+  readonly failed?: boolean;
+}
+
 /** What each node says about itself, several times a lease, to every other (LSN gossip). */
 export interface Gossip {
   readonly id: NodeId;
@@ -409,6 +417,8 @@ export interface Gossip {
   readonly collations?: CollationVersions;
   /** Absent before the first check, and from 0.1.0 agents. */
   readonly readiness?: Readiness;
+  /** `digest` changes with the node's parameters and rules. Absent without a server, and from 0.1.0 agents. */
+  readonly config?: ConfigStatus & { readonly digest: string };
   /** Free on the WAL volume beyond this node's reserve; undefined or null: it does not say. */
   readonly walRoomBytes?: number | null;
   /** Set by a primary whose server does not answer its probes. The other nodes then test their storage. */
@@ -441,6 +451,9 @@ export type ServerState =
 /** What one node knows of itself and the cluster; every surface (SQL, CLI, HTTP, metrics) is made from it. */
 export interface NodeView {
   readonly clusterId: string | null;
+  /** From the cluster configuration. */
+  readonly clusterName?: string;
+  readonly configVersion?: number;
   readonly systemIdentifier: string | null;
   readonly self: {
     readonly id: NodeId;
@@ -537,6 +550,8 @@ export interface MemberView {
   readonly pendingSettings: readonly string[];
   /** Absent: none, or its agent does not say. */
   readonly foreignSlots?: readonly ForeignSlot[];
+  /** Absent if it is unreachable or has no server. */
+  readonly config?: ConfigStatus;
   /** Results of the member's own readiness checks; absent if it is unreachable or has reported none. */
   readonly findings?: readonly Finding[];
   /** Problems found by comparing the member with the others. */
@@ -587,6 +602,8 @@ export interface AgentConfig {
   readonly tlsCaFile: string;
   /** Empty: HTTP answers reads only, unless clients have certificates. */
   readonly httpTokenFile: string;
+  /** `pg_replica.http_config_token_file`; undefined on a witness and with the 0.1.0 library. */
+  readonly httpConfigTokenFile?: string;
   /** Empty: HTTP without TLS. */
   readonly httpTlsCertFile: string;
   readonly httpTlsKeyFile: string;

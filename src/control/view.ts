@@ -5,7 +5,7 @@ import { type Heard, type HeardGossip, writtenUnder } from "./heard.js";
 import { lsnDifference } from "./lsn.js";
 import { currentHolder } from "./membership.js";
 import { getsNothing } from "./set-change.js";
-import type { CollationVersions, ControlState, Gossip, Lsn, Member, MemberView } from "./types.js";
+import type { CollationVersions, ConfigStatus, ControlState, Gossip, Lsn, Member, MemberView } from "./types.js";
 
 /** `gossip` holds this node's own too. A node that was not heard of for a lease is shown as unreachable. */
 export function memberViews(state: ControlState, raft: Status | null, gossip: HeardGossip, now: Millis): MemberView[] {
@@ -62,6 +62,7 @@ function memberView(
     pendingRestart: said?.pendingRestart ?? false,
     pendingSettings: said?.pendingSettings ?? [],
     ...(said?.foreignSlots === undefined ? {} : { foreignSlots: said.foreignSlots }),
+    ...(isSilent || said?.config === undefined ? {} : { config: withoutDigest(said.config) }),
     ...problemsOf(member.name, isSilent ? undefined : said?.readiness?.findings, {
       address: addressProblem(member, state.members),
       collation: collationProblem(said?.collations, primary?.gossip.collations),
@@ -73,6 +74,10 @@ function memberView(
     ...(isSilent || said?.rejoinPercent === undefined ? {} : { rejoinPercent: said.rejoinPercent }),
     leaseRemainingMs: leaseRemainingMs(said, lastSeenMs),
   };
+}
+
+function withoutDigest({ digest: _digest, ...status }: NonNullable<Gossip["config"]>): ConfigStatus {
+  return status;
 }
 
 const mismatchFixes = {

@@ -32,7 +32,11 @@ export function nodeBody(view: NodeView): Record<string, unknown> {
     writable: isWritablePrimary(view),
     lease_remaining_ms: self.leaseRemainingMs,
     raft: { role: self.raftRole, term: self.term, leader: view.leader, quorum: view.quorum },
-    patroni: { ...(view.version === "" ? {} : { version: view.version }), scope: view.clusterId, name: self.name },
+    patroni: {
+      ...(view.version === "" ? {} : { version: view.version }),
+      scope: view.clusterName ?? view.clusterId,
+      name: self.name,
+    },
   };
 }
 
@@ -57,7 +61,7 @@ export function isUnlocked(view: NodeView): boolean {
 export function clusterBody(view: NodeView, nowMs: number = Date.now()): Record<string, unknown> {
   return {
     members: view.members.map((member) => clusterMember(member, view, nowMs)),
-    scope: view.clusterId,
+    scope: view.clusterName ?? view.clusterId,
     ...(view.paused ? { pause: true } : {}),
     ...(view.scheduled === null ? {} : { scheduled_switchover: scheduledBody(view.scheduled) }),
   };

@@ -313,7 +313,7 @@ export const metricsContentType = Registry.PROMETHEUS_CONTENT_TYPE;
 export function renderMetrics(view: NodeView, nowMs: number = Date.now()): Promise<string> {
   const registry = new Registry();
   const own = { cluster: view.clusterId ?? "", node: view.self.name };
-  const patroni = { scope: view.clusterId ?? "", name: view.self.name };
+  const patroni = { scope: view.clusterName ?? view.clusterId ?? "", name: view.self.name };
   addInfo(registry, view, own);
   for (const metric of ownMetrics) addSample(registry, "pg_replica_", metric, view, own);
   for (const metric of memberMetrics) addMemberSamples(registry, metric, view, own, nowMs);

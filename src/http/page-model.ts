@@ -34,6 +34,7 @@ export interface PageState {
   /** The node that tells. */
   readonly node: string;
   readonly cluster: string | null;
+  readonly name: string | null;
   readonly primary: string | null;
   readonly leader: string | null;
   readonly token: string | null;
@@ -73,6 +74,7 @@ export function pageState(view: NodeView, takesChanges: boolean, nowMs: number =
     atMs: nowMs,
     node: view.self.name,
     cluster: view.clusterId,
+    name: view.clusterName ?? null,
     primary: view.primary,
     leader: view.leader,
     token: view.token === null ? null : formatToken(view.token),

@@ -19,7 +19,7 @@ const connection = new Connection({
     byId("banner").hidden = true;
     const home = connection.origin === location.origin;
     setText(byId("from"), `reported by ${state.node}${home ? "" : "; the node that served this page is unreachable"}`);
-    setText(byId("cluster"), state.cluster ?? "");
+    setText(byId("cluster"), state.name ?? "pg_replica");
     document.title = `${state.primary ?? "no primary"} · pg_replica`;
     const { text, tone } = pill(state);
     setText(byId("pill"), text);

@@ -117,6 +117,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
     countCommits: (piece, deadlineMs) => countCommits(options, piece, deadlineMs),
     inspect: async <T>(text: string, values: readonly unknown[] = []) =>
       (await access.sql.query<{ row: T }>(`SELECT to_json(q) AS row FROM (${text}) q`, values)).map(({ row }) => row),
+    parser: access.parser,
     countClients: () => countClients(access.sql),
     close: async () => access.close(),
   };

@@ -2,6 +2,7 @@
 
 import type { Fork } from "../control/lineage.js";
 import type { CollationVersions, ForeignSlot, Lsn, Member, SyncList, Token } from "../control/types.js";
+import type { ConfigParser } from "./access/types.js";
 import type { Marker } from "./replication/marker.js";
 import type { ExpectedMarker } from "./replication/marker-reader.js";
 import type { MemberSlots } from "./replication/slots.js";
@@ -165,6 +166,8 @@ export interface LocalServer {
   countCommits(piece: WalPiece, deadlineMs: number): Promise<number>;
   /** Runs one short read-only query as a superuser. Values are returned as `to_json` renders them. */
   inspect<T extends Record<string, unknown>>(text: string, values?: readonly unknown[]): Promise<T[]>;
+  /** Undefined if the server has no workers. */
+  readonly parser?: ConfigParser | undefined;
   /** Without the sessions of this node's agent. */
   countClients(): Promise<number>;
   close(): Promise<void>;

@@ -117,6 +117,7 @@ const gossip: Schema<Gossip> = v.object({
   promotionWait: v.exactOptional(v.object({ token, reason: text })),
   collations: v.exactOptional(v.record(text, text)),
   readiness: v.exactOptional(v.object({ findings, hbaRevision: integer })),
+  config: v.exactOptional(v.object({ version: integer, failed: v.exactOptional(v.boolean()), digest: text })),
   walRoomBytes: v.exactOptional(v.nullable(v.pipe(v.number(), v.finite()))),
   unresponsive: v.exactOptional(v.boolean()),
   storageVerified: v.exactOptional(v.boolean()),

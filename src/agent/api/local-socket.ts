@@ -13,7 +13,8 @@ import { AgentError, CommandError } from "../errors.js";
 
 export type CommandHandler = (command: string, args: Readonly<Record<string, unknown>>) => Promise<unknown>;
 
-const maxRequestBytes = 64 * 1024;
+/** Holds the largest cluster configuration. */
+const maxRequestBytes = 256 * 1024;
 const idleTimeoutMs = 60_000;
 /** sockaddr_un.sun_path on Linux, less the terminating zero. */
 const maxPathBytes = 107;

@@ -41,6 +41,7 @@ export interface ViewSources {
   readonly observation: ServerObservation | null;
   readonly lineage: Pick<Branch, "pointedAt" | "promotedUnder">;
   readonly readiness: Readiness | undefined;
+  readonly configStatus?: Gossip["config"];
   readonly oldestLsn: Lsn | null;
   readonly slots: SlotsFound;
   readonly serverGone: boolean;
@@ -100,6 +101,7 @@ export function buildGossip(sources: ViewSources): Gossip {
     waitingFor: sources.waitingFor,
     collations: observation?.collations ?? {},
     ...(sources.readiness === undefined ? {} : { readiness: sources.readiness }),
+    ...(sources.configStatus && { config: sources.configStatus }),
     walRoomBytes: sources.walSpace === null ? null : walRoomBytes(sources.walSpace),
     ...(sources.rejoinPercent === null ? {} : { rejoinPercent: sources.rejoinPercent }),
   };
@@ -115,6 +117,8 @@ export function buildView(sources: ViewSources): NodeView {
   const nameOf = (id: NodeId) => state.members.find((member) => member.id === id)?.name ?? null;
   return {
     clusterId: state.clusterId === "" ? null : state.clusterId,
+    ...(state.config && { configVersion: state.config.version }),
+    ...(state.config?.document.name === undefined ? {} : { clusterName: state.config.document.name }),
     systemIdentifier: state.systemIdentifier === "" ? config.server.systemIdentifier : state.systemIdentifier,
     self: {
       id: sources.selfId,

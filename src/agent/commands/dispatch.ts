@@ -5,6 +5,7 @@ import { healthyPrimary } from "../../control/progress.js";
 import type { NodeView, Token } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
 import { historyRow } from "../api/history-row.js";
+import { privilegedConfigCommands } from "../config/commands.js";
 import { CommandError } from "../errors.js";
 import { type Args, accepted, type CommandContext, requireCandidate, resolveTarget, targetName } from "./context.js";
 import { setMaintenance } from "./maintenance.js";
@@ -15,6 +16,7 @@ import { schedule, unschedule } from "./schedule.js";
 
 /** Commands that change the cluster or probe arbitrary paths. Remote callers must be authenticated. */
 export const changingCommands: ReadonlySet<string> = new Set([
+  ...privilegedConfigCommands,
   ...["failover", "pause", "resume", "maintenance", "add", "remove", "join", "restart"],
   ...["reload", "reinit", "schedule", "unschedule", "checkSpace", "lookAtSpace"],
 ]);

@@ -46,7 +46,8 @@ export async function preflight(context: CommandContext, args: Args): Promise<nu
 export async function requireRestartable(context: CommandContext, member: Member): Promise<void> {
   const primary = primaryId(context.state());
   const findings = await findingsOf(context, member, primary === null ? [] : [primary]);
-  refuseIf(member, blockerOf(findings, "restart"));
+  refuseIf(member, restartBlockerOf(findings));
+  requireNoFallback(context, member);
   const login = primary === null ? undefined : blockerOf(findings, "replication", primary);
   if (login !== undefined && viewOf(context, member)?.state === "streaming") refuseIf(member, login);
 }
@@ -74,7 +75,7 @@ export async function requireSafeSwitchover(context: CommandContext, target: Nod
     ] as const;
   const findings = new Map(await Promise.all([...new Set([...followers, ...candidates])].map(check)));
 
-  refuseIf(primary, blockerOf(findings.get(primary), "restart"));
+  refuseIf(primary, restartBlockerOf(findings.get(primary)));
   const alternative = " Alternatively, name another candidate.";
   // A candidate that has just died must not block a switchover to another one. The primary itself refuses to stop
   // until some candidate has replayed its checkpoint.
@@ -83,12 +84,30 @@ export async function requireSafeSwitchover(context: CommandContext, target: Nod
   for (const candidate of candidates.filter((member) => !isDown(member))) {
     const login = (member: Member) => blockerOf(findings.get(member), "replication", candidate.id);
     refuseIf(candidate, blockerOf(findings.get(candidate), "promotion"), alternative);
+    refuseIf(candidate, blockerOf(findings.get(candidate), "switchover"), alternative);
     refuseIf(primary, login(primary), alternative);
     const able = syncSet.filter(
       (member) => member !== candidate && context.isAlive(member.id) && login(member) === undefined,
     );
     if (able.length < acks) for (const member of syncSet) refuseIf(member, login(member), alternative);
   }
+}
+
+/** A node that fell back to earlier settings may restart: it tries the new ones again, and can fall back again. */
+function restartBlockerOf(findings: readonly Finding[] = []): Finding | undefined {
+  return blockerOf(
+    findings.filter(({ check }) => check !== "fallback"),
+    "restart",
+  );
+}
+
+/** Keeps settings with which one node failed to start from being rolled out to the others. */
+function requireNoFallback(context: CommandContext, member: Member): void {
+  const failed = context.view().members.find(({ config }) => config?.failed);
+  const own = viewOf(context, member);
+  if (failed === undefined || own?.config?.failed || !own?.pendingRestart) return;
+  const hint = `Run "pg_replica config rollback", or remove the cause and run "pg_replica restart ${failed.name}".`;
+  throw new CommandError("not-ready", `node "${failed.name}" did not start with the new cluster configuration`, hint);
 }
 
 function viewOf(context: CommandContext, { id }: Member) {

@@ -14,10 +14,12 @@ const versions: CommandVersions = {
 /** @param spoken of the other members, as the transport has heard it */
 export function refusalOf(
   command: Command,
-  { members }: ControlState,
+  { members, config }: ControlState,
   selfId: NodeId,
   spoken: ReadonlyMap<NodeId, number> = new Map(),
 ): Refusal | null {
-  const { oldest, newest } = spokenProtocol;
+  const { newest } = spokenProtocol;
+  // Every member understood the first configuration change, so one that is down now need not say so again.
+  const oldest = Math.max(spokenProtocol.oldest, config === undefined ? 0 : 2);
   return notUnderstood(command, { members, spoken: new Map(spoken).set(selfId, newest), oldest }, versions);
 }

@@ -1,6 +1,7 @@
 /** Keeps what the log says of this node, and of the cluster's mode, as this node's settings say. */
 
-import { modeDisagreement, wantedMode } from "../../control/index.js";
+import { declaredSettings } from "../../control/cluster-config/parameters.js";
+import { currentHolder, modeDisagreement, wantedMode } from "../../control/index.js";
 import type { AgentConfig, CommandBody } from "../../control/types.js";
 import type { ChangedSettings } from "../config/changed-settings.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
@@ -83,7 +84,12 @@ export class MemberKeeper {
     const settlement = lease.settlement(state);
     if (settlement !== null) this.#submit(settlement);
     const wantedMs = config().failoverTimeoutMs;
-    if (state.clusterId === "" || state.leaseMs === wantedMs) {
+    const { leaseMs } = declaredSettings(state.config?.document);
+    if (leaseMs !== undefined) {
+      changed.takenOver("failoverTimeoutMs");
+      const isProposer = currentHolder(state) === this.#options.selfId || driver.status().role === "leader";
+      if (isProposer && leaseMs !== state.leaseMs) this.#submit({ type: "settings", leaseMs });
+    } else if (state.clusterId === "" || state.leaseMs === wantedMs) {
       changed.takenOver("failoverTimeoutMs");
       this.#leaseSaid = 0;
     } else if (changed.has("failoverTimeoutMs")) {
@@ -102,9 +108,10 @@ export class MemberKeeper {
   #keepMode(): void {
     const { changed, driver, identity, gossip, log } = this.#options;
     const selfId = identity.meta.raftId;
-    const configured = this.#options.config().synchronous;
+    const declared = declaredSettings(driver.state.config?.document).mode;
+    const configured = declared ?? this.#options.config().synchronous;
     if (driver.state.durability.mode === configured) changed.takenOver("synchronous");
-    const isChanged = changed.has("synchronous");
+    const isChanged = declared !== undefined || changed.has("synchronous");
     const input = { state: driver.state, selfId, configured, isChanged, gossip, now: this.#options.clock.now() };
     const mode = wantedMode(input);
     if (mode !== null) this.#submit({ type: "durabilityMode", mode });

@@ -65,6 +65,7 @@ export const configSchema = v.object({
   tlsKeyFile: v.string(),
   tlsCaFile: v.string(),
   httpTokenFile: v.string(),
+  httpConfigTokenFile: v.exactOptional(v.string()),
   httpTlsCertFile: v.string(),
   httpTlsKeyFile: v.string(),
   httpTlsCaFile: v.string(),

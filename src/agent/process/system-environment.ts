@@ -7,6 +7,7 @@ import { hostname } from "node:os";
 import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
 import { splitAddress } from "../../control/index.js";
+import { createServerConfiguration } from "../../postgres/cluster-config/server-configuration.js";
 import { createLocalServer } from "../../postgres/local-server.js";
 import { whyNoPrimary, whyNotCopyable } from "../../postgres/prepare/index.js";
 import { hasCrashed, pollControlFile, readControlFile } from "../../postgres/server/control-file.js";
@@ -40,6 +41,8 @@ const checkExpiryEveryMs = 3_600_000;
 export function systemEnvironment(link: Link, exit: Environment["exit"]): (agent: AgentHandle) => Environment {
   return (agent) => {
     const server = agent.hasServer ? localServer(agent, link) : noServer;
+    const processes = localPostmaster(agent, link);
+    const configured = { installation: agent.config().server, inspect: server.inspect, parser: server.parser };
     return {
       ...sockets(agent),
       clock: systemClock,
@@ -47,7 +50,8 @@ export function systemEnvironment(link: Link, exit: Environment["exit"]): (agent
       randomUuid: randomUUID,
       store: systemStore(agent.config()),
       server,
-      postmaster: localPostmaster(agent, link),
+      postmaster: processes,
+      configuration: agent.hasServer ? createServerConfiguration(configured, processes) : undefined,
       link,
       runHook,
       probes: agent.hasServer ? createProbes(agent.config, server) : null,

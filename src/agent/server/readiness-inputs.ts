@@ -11,6 +11,7 @@ import type { GossipTable } from "../peers/gossip.js";
 import type { ReadinessOptions } from "./readiness.js";
 
 type RoundTrip = (id: NodeId) => number | null;
+type Reporter = { readonly findings: readonly Finding[] };
 
 const acceptsLogins: ReadonlySet<ServerState | undefined> = new Set([
   "running",
@@ -32,11 +33,22 @@ export function readinessInputs(
     driver,
     peerStatus,
     reconciler,
-  }: { selfId: NodeId; driver: RaftDriver; peerStatus: GossipTable; reconciler: Reconciler },
+    applier,
+    drift,
+  }: {
+    selfId: NodeId;
+    driver: RaftDriver;
+    peerStatus: GossipTable;
+    reconciler: Reconciler;
+    applier: Reporter;
+    drift: Reporter;
+  },
   roundTripMs: RoundTrip,
 ): Pick<ReadinessOptions, "observed" | "peers" | "transition" | "serverStopped"> {
   return {
     observed: (hasPriorityTag) => [
+      ...applier.findings,
+      ...drift.findings,
       ...checkLatency(driver.state, roundTripMs),
       ...(hasPriorityTag ? [] : checkDefaultPriority(driver.state, selfId)),
       ...(reconciler.observation?.usesLogin ? [loginFallback] : []),

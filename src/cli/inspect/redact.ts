@@ -21,6 +21,8 @@ const value = String.raw`(?:'{2}(?:[^'\n]|'{4})+'{2}|'(?:[^'\\\n]|\\.|'')*'?|\\"
 
 /** Whatever looks like a secret, also when nobody knows its value. */
 const patterns: ReadonlyArray<readonly [RegExp, string]> = [
+  // Marked in pg_replica.cluster.conf.
+  [/^([\w.]+ = )[^\n]*\t# sensitive$/gm, `$1${removed}`],
   // A setting, a variable of the shell, a connection string, an option: password=x, PGPASSWORD='x', --cipher-pass x.
   [new RegExp(String.raw`((?<![\w.-])${secretName}[ \t]*=[ \t]*)${value}`, "gi"), `$1${removed}`],
   [new RegExp(String.raw`((?<![\w.-])--(?!no-)${secretName}[ \t]+)(?!-)${value}`, "gi"), `$1${removed}`],

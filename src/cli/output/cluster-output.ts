@@ -31,6 +31,8 @@ export function showCluster(view: NodeView, options: ShowOptions): string {
 function clusterData(view: NodeView, members: readonly MemberView[]): Record<string, unknown> {
   return {
     cluster: view.clusterId,
+    name: view.clusterName ?? null,
+    config_version: view.configVersion ?? 0,
     system_identifier: view.systemIdentifier,
     primary: healthyPrimary(view)?.name ?? null,
     leader: view.leader,
@@ -88,7 +90,7 @@ function prettyCluster(view: NodeView, members: readonly MemberView[], options: 
     ...optionalColumn(rows, "pending", "Pending restart"),
     ...optionalColumn(rows, "tags", "Tags"),
   ];
-  const title = `Cluster: ${view.clusterId ?? "(none yet)"} (${view.systemIdentifier ?? "?"})`;
+  const title = `Cluster: ${view.clusterName ?? view.clusterId ?? "(none yet)"} (${view.systemIdentifier ?? "?"})`;
   const paint = (row: number, text: string) => memberColor(members[row], colors)(text);
   return [prettyTable(title, { columns, rows }, paint), ...readinessFooter(view, colors), ...footer(view, colors)].join(
     "\n",

@@ -2,10 +2,12 @@
 import type { Command } from "commander";
 import type { ConfigFlags } from "../inspect/config-check.js";
 import type { Terminal } from "../output/terminal.js";
+import { addClusterConfigCommands } from "./cluster-config.js";
 import { configFileOption, withDataDirectory, withFormat } from "./options.js";
 
 export function addConfigCommands(program: Command, terminal: Terminal): void {
   const config = program.command("config").description("inspect and change the configuration");
+  addClusterConfigCommands(config, terminal);
   const check = config.command("check").description("check this node's configuration files and suggest fixes");
   withDataDirectory(withFormat(check))
     .addOption(configFileOption)

@@ -7,6 +7,7 @@ import { type Configured, lastConfigFile, readOwnSetting, readStateDirectory } f
 import { keepOutWithoutLibrary } from "../../postgres/config/standby-signal.js";
 import type { PrepareOutcome } from "../../postgres/prepare/index.js";
 import { errorCode } from "../../storage/errors.js";
+import { chooseStartSettings } from "../config/before-start.js";
 import { CliError, exitCodes } from "../errors.js";
 import { ProgressBar } from "../output/progress.js";
 import type { Terminal } from "../output/terminal.js";
@@ -44,6 +45,7 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
   const usualStateDir = flags.stateDir ?? join(pgdata, "pg_replica");
   try {
     const configFile = flags.configFile ?? lastConfigFile(pgdata);
+    await chooseStartSettings(pgdata, configFile, warn);
     const settings = readSettings(flags, whereConfigured(pgdata, bindir, configFile));
     const {
       stateDir = usualStateDir,

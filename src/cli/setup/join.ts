@@ -14,6 +14,7 @@ import { lowLimits } from "../../postgres/config/standby-limits.js";
 import { readControlFile } from "../../postgres/server/control-file.js";
 import { splitHostPort } from "../client/agent-client.js";
 import { isMissingFile, readCredentials } from "../client/credentials.js";
+import { configureNewNode } from "../config/new-node.js";
 import { CliError, exitCodeOf, exitCodes } from "../errors.js";
 import { describeClosedNodes, findClosedNodes } from "../inspect/hba-check.js";
 import { ProgressBar } from "../output/progress.js";
@@ -150,6 +151,7 @@ async function joinOnce(given: JoinFlags, terminal: Terminal): Promise<void> {
     );
   }
   await raiseLimits(flags.pgdata, bindir, [...left, ...Object.keys(flags.set)], terminal);
+  await configureNewNode(flags, bindir, terminal);
   const copiedUnder = isNewCopy ? await tokenSince(flags, info) : null;
   await formatState(flags, info, copiedUnder);
   terminal.print(nextSteps(flags, bindir));

@@ -79,9 +79,19 @@ export interface FileSetting {
 /** Changes to postgresql.auto.conf, which become visible in this order or all at once. Null removes a setting. */
 export type SettingChanges = Readonly<Record<string, string | null>>;
 
+/** Has the server parse proposed settings without applying them. */
+export interface ConfigParser extends Pick<ServerAccess, "fileSettings" | "loadedSettings"> {
+  /** Resolves with PostgreSQL's error message, or null if the value is valid. */
+  checkSetting(name: string, value: string): Promise<string | null>;
+  /** Runs a query in which pg_hba_file_rules() and pg_ident_file_mappings() read `path`. */
+  queryAuthFile<T extends Row>(path: string, text: string): Promise<T[]>;
+}
+
 /** All methods throw `ServerError`. */
 export interface ServerAccess {
   readonly sql: Session;
+  /** Absent without workers. */
+  readonly parser?: ConfigParser;
   status(): Promise<ServerStatus>;
   /** The last pg_replica.reload_generation that the startup process has read; null if the server cannot tell. */
   startupGeneration(): Promise<number | null>;

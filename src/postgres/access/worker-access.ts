@@ -5,7 +5,7 @@ import type { Lsn } from "../../control/types.js";
 import { quoteSetting } from "../config/parser.js";
 import { Deadline } from "../deadline.js";
 import { ServerError } from "../errors.js";
-import type { AccessOptions, ServerAccess, ServerStatus } from "./types.js";
+import type { AccessOptions, ConfigParser, ServerAccess, ServerStatus } from "./types.js";
 import { WorkerChannel } from "./worker-channel.js";
 import { WorkerSession } from "./worker-session.js";
 
@@ -39,8 +39,15 @@ export function createWorkerAccess(workers: Workers, options: AccessOptions): Se
   const ask = <T>(...words: string[]): Promise<T> => channel.request<T>(words, queryMs);
   const status = workers.status ?? (() => ask<SharedStatus>("status"));
   const lastCheckpoint = (): Promise<LastCheckpoint> => channel.request(["last-checkpoint"], probeMs);
+  const parser: ConfigParser = {
+    fileSettings: () => ask("file-settings"),
+    loadedSettings: () => ask("loaded-settings"),
+    checkSetting: (name, value) => ask("check-setting", name, value),
+    queryAuthFile: (path, text) => sql.queryAuthFile(path, text),
+  };
   return {
     sql,
+    parser,
     status,
     startupGeneration: async () => (await status()).startupGeneration,
     syncListGeneration: async () => (await status()).syncListGeneration,
@@ -49,8 +56,8 @@ export function createWorkerAccess(workers: Workers, options: AccessOptions): Se
         "configure",
         ...Object.entries(changes).flatMap(([name, value]) => [name, value === null ? "" : quoteSetting(value)]),
       ),
-    fileSettings: () => ask("file-settings"),
-    loadedSettings: () => ask("loaded-settings"),
+    fileSettings: parser.fileSettings,
+    loadedSettings: parser.loadedSettings,
     reload: (receivedLsn) => (receivedLsn === undefined ? ask("reload") : ask("reload", receivedLsn ?? "0/0")),
     // The worker serves requests in order, so any answer shows that the earlier ones are over.
     cancelAbandoned: async () => {

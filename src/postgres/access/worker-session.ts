@@ -24,17 +24,24 @@ export class WorkerSession implements Session {
     return this.#queue.run(() => task({ query: this.#query }));
   }
 
+  queryAuthFile<T extends Row>(path: string, text: string): Promise<T[]> {
+    return this.#queue.run(() => this.#request<T>("query-auth-file", [text, path]));
+  }
+
   close(): void {
     this.#channel.close();
   }
 
-  readonly #query = async <T>(text: string, values: readonly unknown[] = [], deadlineMs?: number): Promise<T[]> => {
+  readonly #query = async <T>(text: string, values: readonly unknown[] = [], deadlineMs?: number): Promise<T[]> =>
+    this.#request<T>("query", [bindParameters(text, values)], deadlineMs);
+
+  async #request<T>(command: string, words: readonly string[], deadlineMs?: number): Promise<T[]> {
     const dsn = this.#options.dsn();
     const database = databaseOf(dsn);
     if (!this.#channel.isConnected || database !== this.#database) await this.#connect(database);
-    const request = ["query", roleOf(dsn), bindParameters(text, values)];
+    const request = [command, roleOf(dsn), ...words];
     return this.#channel.request<T[]>(request, deadlineMs ?? this.#options.deadlines.queryMs);
-  };
+  }
 
   async #connect(database: string): Promise<void> {
     const { markerKey, deadlines } = this.#options;

@@ -50,6 +50,8 @@ export interface CloneOptions {
 const left: ReadonlySet<string> = new Set([
   "pg_replica",
   "pg_replica.conf",
+  "pg_replica.cluster.conf",
+  "pg_replica.cluster.state",
   "lost+found",
   "log",
   "pg_log",

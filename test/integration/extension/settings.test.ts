@@ -98,6 +98,7 @@ describe("settings", () => {
         "connection_wait",
         "enabled",
         "failover_timeout_ms",
+        "http_config_token_file",
         "http_port",
         "http_protect_reads",
         "http_tls_ca_file",

@@ -50,6 +50,7 @@ describe("supervisor: the conversation on fd 3", () => {
       tlsKeyFile: "",
       tlsCaFile: "",
       httpTokenFile: "",
+      httpConfigTokenFile: "",
       httpTlsCertFile: "",
       httpTlsKeyFile: "",
       httpTlsCaFile: "",
