@@ -3,6 +3,7 @@ import { Hono } from "hono";
 import type { NodeView } from "../control/types.js";
 import { authorize, type Denial } from "./auth.js";
 import { clusterBody, configBody, historyBody, nodeBody, withoutVersions } from "./bodies.js";
+import { getConfig, hasConfigToken } from "./config.js";
 import { QueryError } from "./errors.js";
 import { EventStream } from "./event-stream.js";
 import { healthChecks, tagsMatch } from "./health.js";
@@ -46,6 +47,11 @@ export function createApp(options: AppOptions): Hono<{ Bindings: Bindings }> {
     const certified = hasCertificate(context.env?.incoming?.socket);
     if (isWrite(method, path)) return answerWrite(context.req.raw, path, certified, writeOptions(options));
     const access = await readAccess(options, context.req.raw, certified);
+    if (method === "GET" && path === "/config" && options.writes !== undefined) {
+      const isPrivileged = await hasConfigToken(context.req.raw, options.writes);
+      if (isPrivileged || access.denial === null)
+        return getConfig({ ...options.writes, view: options.view }, isPrivileged);
+    }
     if (access.denial !== null) {
       return Object.hasOwn(healthChecks, path) && !wantsPage(method, path, context.req.header("accept") ?? null)
         ? bare(await answer(options, method, path, url.searchParams))

@@ -1,10 +1,7 @@
-/**
- * Who may change the cluster over HTTP, and read it when reads are protected: whoever carries the token of
- * `pg_replica.http_token_file`, or a certificate that an authority of `pg_replica.http_tls_ca_file` signed.
- */
+/** Authenticates HTTP requests by a token, or by a client certificate signed by `pg_replica.http_tls_ca_file`. */
 import { createHash, timingSafeEqual } from "node:crypto";
 
-/** The token in force; null: none is configured, nothing may be changed over HTTP. Rejects when its file is unusable. */
+/** Resolves with null if no token is configured, and rejects if its file is unusable. */
 export type TokenSource = () => Promise<string | null>;
 
 export interface Denial {
@@ -15,24 +12,24 @@ export interface Denial {
 }
 
 export interface Caller {
-  /** Authorization of the request: `Bearer TOKEN`, or `Basic` with the token as password and any user name. */
+  /** The Authorization header: `Bearer TOKEN`, or `Basic` with the token as password and any user name. */
   readonly header: string | null;
-  /** Its connection has shown a certificate, which was verified. */
+  /** True if the connection presented a valid client certificate. */
   readonly hasCertificate: boolean;
 }
 
-/** @returns why it may not, or null */
+/** @returns why the request is denied, or null */
 export async function authorize({ header, hasCertificate }: Caller, source: TokenSource): Promise<Denial | null> {
   if (hasCertificate) return null;
   let token: string | null;
   try {
     token = await source();
   } catch {
-    // Told in the log; it names a path, which is nobody's business out here.
+    // The error names a path, so it goes only to the log.
     return {
       status: 503,
       error: "token-unusable",
-      message: "the token file of this node (pg_replica.http_token_file) can not be used",
+      message: "the token file of this node (pg_replica.http_token_file) cannot be used",
       hint: "The server's log has the reason.",
     };
   }
@@ -69,7 +66,7 @@ function credential(header: string | null): string | null {
   }
 }
 
-/** In a time that tells nothing about where they differ, nor about their lengths. */
+/** Compares in constant time. Hashing first also hides the lengths. */
 function sameText(a: string, b: string): boolean {
   const digest = (text: string) => createHash("sha256").update(text).digest();
   return timingSafeEqual(digest(a), digest(b));

@@ -3,7 +3,7 @@ import * as v from "valibot";
 import { decodeText } from "../control/text.js";
 import { BodyError } from "./errors.js";
 
-const maxBodyBytes = 8 * 1024;
+const defaultMaxBytes = 8 * 1024;
 const bodyTimeoutMs = 5_000;
 
 /** A Boolean that defaults to false. Templates often produce "true" or "yes", which Patroni accepts. */
@@ -24,8 +24,12 @@ export const textField = v.pipe(
  * An empty body counts as an empty object. A custom message in the schema must complete "field x must be ...".
  * @throws BodyError
  */
-export async function readBody<T extends v.GenericSchema>(request: Request, schema: T): Promise<v.InferOutput<T>> {
-  const text = await readText(request);
+export async function readBody<T extends v.GenericSchema>(
+  request: Request,
+  schema: T,
+  maxBodyBytes = defaultMaxBytes,
+): Promise<v.InferOutput<T>> {
+  const text = await readText(request, maxBodyBytes);
   let parsed: unknown;
   try {
     parsed = text.trim() === "" ? {} : JSON.parse(text);
@@ -79,8 +83,8 @@ function describeIssue(issue: Issue, schema: v.GenericSchema): string {
   return issue.message === "" ? `invalid value for ${field}` : `${field} must be ${issue.message}`;
 }
 
-async function readText(request: Request): Promise<string> {
-  if (Number(request.headers.get("content-length") ?? 0) > maxBodyBytes) throw tooLarge();
+async function readText(request: Request, maxBodyBytes: number): Promise<string> {
+  if (Number(request.headers.get("content-length") ?? 0) > maxBodyBytes) throw tooLarge(maxBodyBytes);
   const reader = request.body?.getReader();
   if (reader === undefined) return "";
   const chunks: Uint8Array[] = [];
@@ -97,7 +101,7 @@ async function readText(request: Request): Promise<string> {
       const { done, value } = await Promise.race([reader.read(), late]);
       if (done) return decode(Buffer.concat(chunks));
       size += value.byteLength;
-      if (size > maxBodyBytes) throw tooLarge();
+      if (size > maxBodyBytes) throw tooLarge(maxBodyBytes);
       chunks.push(value);
     }
   } finally {
@@ -112,6 +116,6 @@ function decode(bytes: Uint8Array): string {
   return text;
 }
 
-function tooLarge(): BodyError {
+function tooLarge(maxBodyBytes: number): BodyError {
   return new BodyError(413, `the request body exceeds ${maxBodyBytes} bytes`);
 }

@@ -17,7 +17,7 @@ export class BodyError extends Error {
   override readonly name = "BodyError";
   readonly code = "bad-body";
   constructor(
-    readonly status: 400 | 408 | 413,
+    readonly status: 400 | 408 | 412 | 413,
     message: string,
   ) {
     super(message);

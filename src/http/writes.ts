@@ -7,8 +7,8 @@ import * as v from "valibot";
 import { cancellation, hasNewPrimary } from "../control/progress.js";
 import type { NodeView } from "../control/types.js";
 import { authorize, type Caller, type Denial, type TokenSource } from "./auth.js";
-import { configBody } from "./bodies.js";
-import { flagField, readBody, textField } from "./body.js";
+import { readBody, textField } from "./body.js";
+import { hasConfigToken, writeConfig } from "./config.js";
 import { BodyError } from "./errors.js";
 import { reinitialize, reload, restart } from "./node-writes.js";
 import { json, text } from "./responses.js";
@@ -16,6 +16,7 @@ import { json, text } from "./responses.js";
 export interface WriteOptions {
   readonly view: () => NodeView;
   readonly token: TokenSource;
+  readonly configToken?: TokenSource;
   /** Rejects with an error that has `code`, `message` and `hint` when the cluster refuses. */
   readonly command: (name: string, args: Readonly<Record<string, unknown>>) => Promise<unknown>;
   /** How long a request waits for the new primary. */
@@ -44,7 +45,6 @@ const failoverSchema = v.strictObject({
   allow_data_loss: v.nullish(v.boolean(), false),
 });
 const emptySchema = v.strictObject({});
-const configSchema = v.strictObject({ pause: v.nullable(v.boolean()) });
 
 /** Keyed by "METHOD path". */
 const handlers: Readonly<Record<string, Handler>> = {
@@ -61,12 +61,8 @@ const handlers: Readonly<Record<string, Handler>> = {
     await readBody(request, emptySchema);
     return text(200, "the token is valid");
   },
-  // What patronictl pause and resume send.
-  "PATCH /config": async (request, options) => {
-    const { pause } = await readBody(request, configSchema);
-    await options.command(pause === true ? "pause" : "resume", {});
-    return json(200, configBody({ ...options.view(), paused: pause === true }));
-  },
+  "PATCH /config": writeConfig,
+  "PUT /config": writeConfig,
 };
 
 /** The allowed methods of each path, for 405 responses. */
@@ -88,9 +84,12 @@ export async function answerWrite(
 ): Promise<Response> {
   const handler = handlers[`${request.method} ${path}`];
   if (handler === undefined) throw new Error(`no handler for ${request.method} ${path}`);
+  const isPrivileged = path === "/config" && (await hasConfigToken(request, options));
   const denial =
     foreignOrigin(request) ??
-    (await authorize(callerOf(request, hasCertificate), options?.token ?? (() => Promise.resolve(null))));
+    (isPrivileged
+      ? null
+      : await authorize(callerOf(request, hasCertificate), options?.token ?? (() => Promise.resolve(null))));
   if (denial !== null || options === null) return denied(denial);
   try {
     return await handler(request, options);
@@ -243,7 +242,7 @@ export function statusOf(code: string, path: string): number {
   if (ofNode.has(path) || unavailable.has(code)) return 503;
   if (code === "not-scheduled") return 404;
   if (code === "past" || code === "bad-time") return 422;
-  if (code === "no-zone") return 400;
+  if (code === "no-zone" || code === "invalid-config") return 400;
   return precondition.has(code) ? 412 : 409;
 }
 

@@ -2,7 +2,7 @@
 import { describeError } from "../../control/errors.js";
 import type { AgentConfig, NodeView } from "../../control/types.js";
 import { createHttpServer, type HttpServer, type HttpTls } from "../../http/server.js";
-import { loadHttpToken } from "../process/credentials.js";
+import { loadHttpConfigToken, loadHttpToken } from "../process/credentials.js";
 import type { Logger } from "../runtime/logger.js";
 
 export interface HttpEndpointOptions {
@@ -48,6 +48,8 @@ export class HttpEndpoint {
       writes: {
         isConfigured: () => config().httpTokenFile !== "" || config().httpTlsCaFile !== "",
         token: () => this.#token(),
+        // The readiness checks report an unusable file.
+        configToken: () => loadHttpConfigToken(config()),
         command,
       },
     });

@@ -1,7 +1,6 @@
 /**
- * Which of the cluster's settings a reload has changed on this node, until the cluster has taken them over. Only a change counts,
- * and the agent that is there at the reload may be starting, or end before it has proposed anything: each leaves the next one
- * what it has seen. A server that starts has changed nothing, whatever its files say.
+ * Tracks the cluster-wide settings that a reload has changed on this node, until the cluster adopts them. The record is kept on
+ * disk because the agent may exit before it has proposed a change. Values read at server start do not count as changes.
  */
 
 import * as v from "valibot";
@@ -35,15 +34,15 @@ export class ChangedSettings {
   }
 
   /**
-   * Goes on where the agent before this one has stopped, if that was beside the same server.
-   * @param serverRun tells this run of the server from every other one
+   * Continues from the previous agent's record, unless the server has restarted since.
+   * @param serverRun identifies this run of the server
    */
   async resume(store: StateStore, serverRun: () => string): Promise<void> {
     const kept = await this.#read(store);
     try {
       this.#place = { store, serverRun: serverRun() };
     } catch (error) {
-      // Beside a server whose files can not be read this agent is needed all the more.
+      // The agent must run even if the server's files are unreadable, because a failover needs it.
       this.#warnOfLoss(error);
       return;
     }
@@ -53,7 +52,7 @@ export class ChangedSettings {
     this.#save();
   }
 
-  /** After a reload. @returns whether it has changed any of them */
+  /** Call this after a reload. @returns whether a cluster-wide setting changed */
   note(now: Values): boolean {
     const changed = differing(this.#seen, now);
     this.#seen = now;
@@ -66,12 +65,12 @@ export class ChangedSettings {
     return this.#changed.has(name);
   }
 
-  /** The cluster has it. Once is enough: what an operator changes on another node after that stays. */
+  /** The cluster has adopted the value. It is not proposed again, so a later change on another node stands. */
   takenOver(name: ClusterSetting): void {
     if (this.#changed.delete(name)) this.#save();
   }
 
-  /** Resolves when the next agent would find all that this one knows. */
+  /** Resolves when the record is on disk. */
   get saved(): Promise<void> {
     return this.#saving;
   }
@@ -86,7 +85,7 @@ export class ChangedSettings {
     }
   }
 
-  /** Nobody waits for it: an agent that ends before has left the older values, in which the next one sees the same change. */
+  /** Not awaited: if the write is lost, the next agent detects the same change from the older values. */
   #save(): void {
     if (this.#place === null) return;
     const { store, serverRun } = this.#place;

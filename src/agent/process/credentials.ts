@@ -31,6 +31,11 @@ export async function loadHttpToken(config: AgentConfig): Promise<string | null>
   return parsePrivate(config, "pg_replica.http_token_file", config.httpTokenFile, parseTokenFile);
 }
 
+export async function loadHttpConfigToken(config: AgentConfig): Promise<string | null> {
+  if (!config.httpConfigTokenFile) return null;
+  return parsePrivate(config, "pg_replica.http_config_token_file", config.httpConfigTokenFile, parseTokenFile);
+}
+
 async function parsePrivate<T>(
   config: AgentConfig,
   setting: string,

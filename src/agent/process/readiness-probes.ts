@@ -10,7 +10,7 @@ import type { LocalServer } from "../../postgres/types.js";
 import { certificateEndMs, describeExpiry } from "../../transport/index.js";
 import { hintOf } from "../errors.js";
 import type { ReadinessProbes } from "../server/readiness.js";
-import { loadCredentials, loadHttpTls, loadHttpToken } from "./credentials.js";
+import { loadCredentials, loadHttpConfigToken, loadHttpTls, loadHttpToken } from "./credentials.js";
 
 const maxUncopyable = 5;
 
@@ -76,6 +76,7 @@ async function checkCredentials(config: AgentConfig, setting: NextSetting): Prom
     tlsKeyFile: setting("tls_key_file"),
     tlsCaFile: setting("tls_ca_file"),
     httpTokenFile: setting("http_token_file"),
+    httpConfigTokenFile: setting("http_config_token_file"),
     httpTlsCertFile: setting("http_tls_cert_file"),
     httpTlsKeyFile: setting("http_tls_key_file"),
     httpTlsCaFile: setting("http_tls_ca_file"),
@@ -99,6 +100,7 @@ async function checkCredentials(config: AgentConfig, setting: NextSetting): Prom
     ...(await loadHttpTls(next).then(() => [], failed(restartBlocker))),
     // The agent starts without a usable token, but rejects changes over HTTP.
     ...(await loadHttpToken(next).then(() => [], failed(warning))),
+    ...(await loadHttpConfigToken(next).then(() => [], failed(warning))),
   ];
 }
 

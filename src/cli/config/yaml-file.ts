@@ -3,6 +3,7 @@ import { createReadStream } from "node:fs";
 import { isMap, isNode, isScalar, isSeq, LineCounter, parseDocument as parseYaml, stringify, visit } from "yaml";
 import { type ConfigDocument, maxDocumentBytes } from "../../control/cluster-config/document.js";
 import { ConfigError, formatPath, type Path, parseDocument, tooLarge } from "../../control/cluster-config/input.js";
+import { decodeText } from "../../control/text.js";
 import { errorCode } from "../../storage/errors.js";
 import { CliError, describeError } from "../errors.js";
 
@@ -23,7 +24,9 @@ export function toYaml(document: ConfigDocument): string {
 /** @param file "-" for standard input @throws CliError */
 export async function readConfigFile(file: string): Promise<ConfigFile> {
   const name = file === "-" ? "standard input" : file;
-  return parseConfigFile(decode(await readLimited(file, name), name), name);
+  const text = decodeText(await readLimited(file, name));
+  if (text === null) throw invalid(`${name} is not valid UTF-8`, "Convert it, for example with iconv.");
+  return parseConfigFile(text, name);
 }
 
 async function readLimited(file: string, name: string): Promise<Buffer> {
@@ -39,16 +42,6 @@ async function readLimited(file: string, name: string): Promise<Buffer> {
   }
   if (bytes.length > maxFileBytes) throw invalid(`${name}: ${tooLarge().message}`);
   return bytes;
-}
-
-function decode(bytes: Buffer, name: string): string {
-  try {
-    return new TextDecoder(bytes[0] === 0xff && bytes[1] === 0xfe ? "utf-16le" : "utf-8", { fatal: true }).decode(
-      bytes,
-    );
-  } catch {
-    throw invalid(`${name} is not valid UTF-8`, "Convert it, for example with iconv.");
-  }
 }
 
 function invalid(message: string, hint = ""): CliError {

@@ -12,6 +12,7 @@ import { ToolError } from "../../postgres/server/tools.js";
 import { certificateEndMs, describeExpiry } from "../../transport/credentials.js";
 import { parseSecretFile, parseTokenFile } from "../../transport/secret-text.js";
 import { findAgent } from "../client/agent-client.js";
+import { standbyDrift } from "../config/standby-drift.js";
 import { CliError, exitCodes, hintOf } from "../errors.js";
 import { formatted, parseFormat, prettyTable, type Rows } from "../output/formats.js";
 import type { Terminal } from "../output/terminal.js";
@@ -155,8 +156,10 @@ async function collectFindings(installation: Installation, terminal: Terminal): 
 
 /** The agent has the server's user, environment and parsers, so its results are preferred. Null if it cannot check. */
 async function askAgent(pgdata: string): Promise<readonly ReadinessFinding[] | null> {
-  const findings = await findAgent({ pgdata }).then(freshFindings, () => null);
-  return findings?.some(({ check }) => check === "node") ? null : findings;
+  const agent = await findAgent({ pgdata }).catch(() => null);
+  if (agent === null) return null;
+  const findings = await freshFindings(agent);
+  return findings.some(({ check }) => check === "node") ? null : [...findings, ...(await standbyDrift(agent))];
 }
 
 async function readFacts(options: Installation): Promise<ConfigFacts> {

@@ -115,7 +115,7 @@ test("invalid bodies change nothing", async () => {
     assert.equal(status, 400, `${path} ${JSON.stringify(body)}: ${text}`);
   }
   assert.equal((await send("/switchover", `{"leader":"${"a".repeat(9000)}"}`)).status, 413);
-  assert.equal((await send("/config", { ttl: 20 }, bearer, "PATCH")).status, 400);
+  assert.equal((await send("/config", { ttl: 20 }, bearer, "PATCH")).status, 403);
   assert.deepEqual(commands, []);
 });
 
@@ -201,7 +201,7 @@ test("a wrong method gets the list of allowed methods", async () => {
   const { status, headers } = await send("/switchover", undefined, bearer, "PUT");
   assert.equal(status, 405);
   assert.equal(headers.get("allow"), "POST, DELETE");
-  assert.equal((await send("/config", {}, bearer, "PUT")).headers.get("allow"), "GET, HEAD, OPTIONS, PATCH");
+  assert.equal((await send("/config", {}, bearer, "POST")).headers.get("allow"), "GET, HEAD, OPTIONS, PATCH, PUT");
   assert.equal((await send("/restart", {}, bearer, "DELETE")).status, 405);
 });
 
