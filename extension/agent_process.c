@@ -52,7 +52,10 @@ is_program(const char *path)
 	return stat(path, &status) == 0 && S_ISREG(status.st_mode) && access(path, X_OK) == 0;
 }
 
-/* pg_replica.node_path: a path, or a name searched in PATH, /usr/bin and /usr/local/bin. NULL: not found. */
+/*
+ * Resolves pg_replica.node_path: a path, or a name searched for in PATH, /usr/bin and /usr/local/bin. The default
+ * name prefers the private runtime beside the server's program. Returns NULL if there is no such program.
+ */
 static char *
 find_program(const char *name)
 {
@@ -62,6 +65,15 @@ find_program(const char *name)
 
 	if (strchr(name, '/') != NULL)
 		return is_program(name) ? pstrdup(name) : NULL;
+	if (strcmp(name, "node") == 0)
+	{
+		char		private_runtime[MAXPGPATH];
+
+		join_path_components(private_runtime, my_exec_path, "../pg_replica_node");
+		canonicalize_path(private_runtime);
+		if (is_program(private_runtime))
+			return pstrdup(private_runtime);
+	}
 	places = psprintf("%s:/usr/bin:/usr/local/bin", path ? path : "");
 	for (char *place = strtok_r(places, ":", &rest); place != NULL; place = strtok_r(NULL, ":", &rest))
 	{

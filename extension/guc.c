@@ -547,6 +547,7 @@ define_agent(void)
 {
 	define_string("pg_replica.node_path",
 				  "The Node.js program that runs the agent, or the self-contained program pg_replica.",
+				  "The default prefers the runtime installed with pg_replica, if there is one. "
 				  "A name without a slash is searched in PATH, then in /usr/bin and /usr/local/bin. A change counts from "
 				  "the next start of the agent.",
 				  &pg_replica_node_path, "node", PGC_SIGHUP, FILE_NAME_FLAGS, NULL);

@@ -5,6 +5,7 @@ import { isIP } from "node:net";
 import { type Command, InvalidArgumentError } from "commander";
 import { describeError } from "../../control/errors.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
+import { isPrivateRuntime, isSystemRuntime } from "../../postgres/server/runtime.js";
 import { CliError } from "../errors.js";
 import { configFileOption } from "../program/options.js";
 import { milliseconds, wholeNumber } from "../program/values.js";
@@ -197,7 +198,7 @@ function tlsSettings({ tlsCertFile, tlsKeyFile, tlsCaFile }: NodeFlags): Record<
 
 /** The server looks in PATH and the usual places itself. */
 function nodePath(): Record<string, string> {
-  const usual = ["/usr/bin/node", "/usr/local/bin/node"].includes(process.execPath);
+  const usual = isSystemRuntime(process.execPath) || isPrivateRuntime(process.execPath);
   return usual ? {} : { "pg_replica.node_path": process.execPath };
 }
 

@@ -4,6 +4,7 @@ import { createServer, isIP } from "node:net";
 import { basename, dirname, isAbsolute, join, resolve } from "node:path";
 import { type Finding, restartBlocker } from "../../control/findings.js";
 import { errorCode } from "../../storage/errors.js";
+import { privateRuntime } from "../server/runtime.js";
 import {
   type Installation,
   parseBoolean,
@@ -124,7 +125,8 @@ export async function checkPrograms({ pgdata, bindir }: Installation, values: Va
   const findings: Finding[] = [];
   const node = values.get("pg_replica.node_path") ?? "node";
   const problem = await programProblem(node, pgdata, `${process.env.PATH ?? ""}:/usr/bin:/usr/local/bin`);
-  if (problem !== null) {
+  const isPrivate = node === "node" && (await pathProblem(privateRuntime(bindir), "executable")) === null;
+  if (problem !== null && !isPrivate) {
     findings.push(
       blocker(
         "pg_replica.node_path",

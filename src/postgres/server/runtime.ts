@@ -1,0 +1,16 @@
+/** Where the server finds Node.js when `pg_replica.node_path` is not set. See find_program() in agent_process.c. */
+import { join } from "node:path";
+
+/** The link to the Node.js that was installed with pg_replica. It exists only if there is one. */
+export function privateRuntime(bindir: string): string {
+  return join(bindir, "pg_replica_node");
+}
+
+/** @param program a path with its symbolic links resolved */
+export function isPrivateRuntime(program: string): boolean {
+  return program.endsWith("/pg_replica_runtime/bin/node");
+}
+
+export function isSystemRuntime(program: string): boolean {
+  return program === "/usr/bin/node" || program === "/usr/local/bin/node";
+}
