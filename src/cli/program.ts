@@ -5,6 +5,7 @@ import type { Terminal } from "./output/terminal.js";
 import { addConfigCommands } from "./program/config.js";
 import { addFailoverCommands } from "./program/failover.js";
 import { addInspectCommands } from "./program/inspect.js";
+import { addInstallCommands } from "./program/install.js";
 import { addManageCommands } from "./program/manage.js";
 import { addRoutingCommands } from "./program/routing.js";
 import { addInternalCommands, addServiceCommands } from "./program/service.js";
@@ -40,6 +41,7 @@ export function buildProgram(terminal: Terminal): Command {
   program.commandsGroup("Tools:");
   addRoutingCommands(program, terminal);
   addToolCommands(program, terminal);
+  addInstallCommands(program, terminal);
 
   addInternalCommands(program);
   return program;
