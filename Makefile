@@ -1,19 +1,29 @@
-# pg_replica, as authors and packagers of PostgreSQL extensions expect it:
-#   make                the extension, and the agent's program when its dependencies are there (npm ci)
-#   make install        both, and the command pg_replica beside PostgreSQL's own programs
-#   make standalone, make install-standalone   the same with one program for hosts without Node.js
-#   make installcheck   after make install: the extension's regression tests on a temporary server
-#   make FAULT_INJECTION=1 install   for the tests: a second library with pause points, beside the one that is shipped
-# PG_CONFIG chooses the PostgreSQL installation, DESTDIR a staging root.
+# Builds and installs pg_replica.
+#   make                 build the extension and, after "npm ci", the agent
+#   make install         install both, with the pg_replica command beside PostgreSQL's programs
+#   make install-units   install the systemd units into UNIT_DIR
+#   make installcheck    run the regression tests against the installed extension, on a temporary server
+#   make standalone, make install-standalone   build and install a single executable that embeds Node.js
+#   make FAULT_INJECTION=1 install             install a second library, with pause points for the tests
+# PG_CONFIG selects the PostgreSQL installation, and DESTDIR a staging root. NODE_RUNTIME names a Node.js installation
+# (the directory that contains bin/node) for "make install" to copy as pg_replica's private runtime.
 PG_CONFIG ?= pg_config
-BINDIR = $(shell $(PG_CONFIG) --bindir)
-AGENT_DIR = $(shell $(PG_CONFIG) --sharedir)/pg_replica
-FAULT_INJECTION_DIR = $(shell $(PG_CONFIG) --pkglibdir)/pg_replica_fault_injection
+# These three have the names that PGXS uses, so overriding one on the command line also applies to the extension.
+bindir = $(shell "$(PG_CONFIG)" --bindir)
+pkglibdir = $(shell "$(PG_CONFIG)" --pkglibdir)
+datadir = $(shell "$(PG_CONFIG)" --sharedir)
+BINDIR = $(bindir)
+AGENT_DIR = $(datadir)/pg_replica
+RUNTIME_DIR = $(pkglibdir)/pg_replica_runtime
+FAULT_INJECTION_DIR = $(pkglibdir)/pg_replica_fault_injection
+UNIT_DIR = /usr/local/lib/systemd/system
+POSTGRES_HOME = $(or $(shell getent passwd postgres | cut -d: -f6),/var/lib/postgresql)
 BUNDLE = dist/pg_replica.mjs
 STANDALONE = dist/pg_replica
-EXTENSION_MAKE = $(MAKE) -C extension PG_CONFIG="$(PG_CONFIG)"
+# No function here benefits from JIT inlining, and building the bitcode would require clang.
+EXTENSION_MAKE = $(MAKE) -C extension PG_CONFIG="$(PG_CONFIG)" with_llvm=no $(if $(filter environment,$(origin CC)),CC="$(CC)")
 
-# What an installation is made from; scripts/ compares it with the installed one.
+# A checksum of the sources. The scripts skip the installation if it matches the installed one.
 BUILD_ID = LC_ALL=C cat extension/Makefile extension/*.[ch] extension/pg_replica.control extension/pg_replica.sh extension/sql/*.sql \
   $(BUNDLE) | sha256sum | cut -d" " -f1
 
@@ -22,26 +32,27 @@ all: extension
 install: install-extension install-fault-injection-id
 else
 all: extension agent
-install: install-extension install-agent
+install: install-extension install-agent $(if $(NODE_RUNTIME),install-runtime)
 endif
 
 extension:
-	$(EXTENSION_MAKE) all
+	+$(EXTENSION_MAKE) all
 
-# npm decides what is out of date. Without node_modules (a C-only build, or a release with the program in it) nothing
-# is to be done here; make install says so when the program is missing.
+# The npm package has a prebuilt agent and no sources. "make install" reports a missing agent.
 agent:
-	@if [ -d node_modules ]; then npm run --silent build; fi
+	@if [ -d node_modules ] && [ -d src ]; then npm run --silent build; fi
 
 install-extension:
-	$(EXTENSION_MAKE) install DESTDIR="$(DESTDIR)"
+	+$(EXTENSION_MAKE) install DESTDIR="$(DESTDIR)"
+# Release 0.1.0 installed bitcode, which does not match this library.
+	rm -rf "$(DESTDIR)$(pkglibdir)/bitcode/pg_replica" "$(DESTDIR)$(pkglibdir)/bitcode/pg_replica.index.bc"
 
 install-fault-injection-id:
 	$(BUILD_ID) > "$(DESTDIR)$(FAULT_INJECTION_DIR)/build-id"
 
 install-agent:
 	@if [ ! -f $(BUNDLE) ]; then \
-	  echo "$(BUNDLE) is not there: run \"npm ci && make\" first" >&2; exit 1; fi
+	  echo "$(BUNDLE) does not exist: run \"npm ci && make\" first" >&2; exit 1; fi
 	install -d "$(DESTDIR)$(AGENT_DIR)" "$(DESTDIR)$(BINDIR)"
 	install -m 644 $(BUNDLE) "$(DESTDIR)$(AGENT_DIR)/pg_replica.mjs"
 	$(BUILD_ID) > "$(DESTDIR)$(AGENT_DIR)/build-id"
@@ -49,22 +60,37 @@ install-agent:
 	sed 's|@AGENT_DIR@|$(AGENT_DIR)|; s|@BINDIR@|$(BINDIR)|' extension/pg_replica.sh > "$(DESTDIR)$(BINDIR)/pg_replica"
 	chmod 755 "$(DESTDIR)$(BINDIR)/pg_replica"
 
+install-runtime:
+	"$(NODE_RUNTIME)/bin/node" scripts/copy-runtime.mjs "$(NODE_RUNTIME)" "$(DESTDIR)$(RUNTIME_DIR)"
+	install -d "$(DESTDIR)$(BINDIR)"
+	ln -sfnr "$(DESTDIR)$(RUNTIME_DIR)/bin/node" "$(DESTDIR)$(BINDIR)/pg_replica_node"
+
+# Only a server built with systemd support reports that it is ready.
+SERVICE_TYPE = $(if $(findstring --with-systemd,$(shell "$(PG_CONFIG)" --configure)),notify,exec)
+
+install-units:
+	install -d "$(DESTDIR)$(UNIT_DIR)"
+	umask 022 && for unit in pg_replica.service pg_replica-witness.service; do \
+	  sed -e 's|/usr/lib/postgresql/15/bin|$(BINDIR)|; s|=/usr/bin/pg_replica|=$(BINDIR)/pg_replica|' \
+	    -e 's|/var/lib/postgresql|$(POSTGRES_HOME)|; s|^Type=notify|Type=$(SERVICE_TYPE)|' \
+	    packaging/systemd/$$unit > "$(DESTDIR)$(UNIT_DIR)/$$unit" || exit 1; done
+
 standalone:
 	scripts/standalone.sh "$(STANDALONE)"
 
-# Instead of install: neither the script nor what starts it would be of use there.
+# Use this instead of "install".
 install-standalone: install-extension
 	@if [ ! -f "$(STANDALONE)" ]; then \
-	  echo "$(STANDALONE) is not there: run \"npm ci && make standalone\" first" >&2; exit 1; fi
+	  echo "$(STANDALONE) does not exist: run \"npm ci && make standalone\" first" >&2; exit 1; fi
 	install -d "$(DESTDIR)$(BINDIR)"
 	install -m 755 "$(STANDALONE)" "$(DESTDIR)$(BINDIR)/pg_replica"
 
 uninstall:
 	$(EXTENSION_MAKE) uninstall DESTDIR="$(DESTDIR)"
 	rm -f "$(DESTDIR)$(AGENT_DIR)/pg_replica.mjs" "$(DESTDIR)$(AGENT_DIR)/build-id" "$(DESTDIR)$(BINDIR)/pg_replica"
+	rm -rf "$(DESTDIR)$(RUNTIME_DIR)" "$(DESTDIR)$(BINDIR)/pg_replica_node"
 	-rmdir "$(DESTDIR)$(AGENT_DIR)"
 
-# What would be installed now, and what is.
 build-id:
 	@$(BUILD_ID)
 
@@ -79,4 +105,4 @@ clean:
 	rm -rf build dist
 
 .PHONY: all extension agent install install-extension install-agent install-fault-injection-id standalone install-standalone \
-  uninstall build-id installed-build-id installcheck clean
+  install-runtime install-units uninstall build-id installed-build-id installcheck clean

@@ -1,10 +1,18 @@
 #!/usr/bin/env bash
-# A real three-node cluster on this machine, in a temporary folder, on free ports.
-#   scripts/demo.sh              shows it live until Ctrl-C
-#   scripts/demo.sh --failover   kills primaries, checks what must hold, prints the timeline, exits 0 only if all held
-#   scripts/demo.sh --quorum     in quorum mode; with --failover: no acknowledged row may be gone
+# Installs pg_replica and runs a three-node cluster on this machine, in a temporary directory and on free ports.
+#   scripts/demo.sh              display the cluster until Ctrl-C
+#   scripts/demo.sh --failover   kill the primary twice, check the data and print the timeline
+#   scripts/demo.sh --quorum     use quorum mode; with --failover, also check that no acknowledged row is lost
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 
+for argument; do
+  case $argument in
+    -h | --help) usage scripts/demo.sh; exit ;;
+    --failover | --quorum | --directory | --directory=* | --bindir | --bindir=*) ;;
+    -*) die "unrecognized option \"$argument\"" "Try scripts/demo.sh --help." ;;
+  esac
+done
 prepare_everything
-exec node dist/pg_replica.mjs demo --bindir "$("$PG_CONFIG" --bindir)" "$@"
+bindir=$("$PG_CONFIG" --bindir)
+exec "$bindir/pg_replica" demo --bindir "$bindir" "$@"

@@ -1,6 +1,8 @@
-// The packages that the bundle is made of, with their licences: writes docs/reference/licences.md, or with --check says what is not
-// true in it any more. A licence that is not on the list below is refused: somebody has to read it first.
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
+// Lists the licences of the bundled packages, and rejects any licence that has not been reviewed.
+//   node scripts/licences.mjs             write docs/reference/licences.md
+//   node scripts/licences.mjs --check     fail if that page is out of date
+//   node scripts/licences.mjs --notices   write the full texts to dist/THIRD-PARTY-NOTICES
+import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
 const root = new URL("..", import.meta.url);
@@ -14,6 +16,7 @@ const rows = Object.entries(lock.packages)
       path !== "" && entry.dev !== true && entry.devOptional !== true && entry.optional !== true && entry.peer !== true,
   )
   .map(([path, entry]) => ({
+    path,
     name: path.replace(/^.*node_modules\//, ""),
     version: entry.version,
     licence: entry.license ?? installedLicence(path),
@@ -27,7 +30,7 @@ function installedLicence(path) {
 
 const refused = rows.filter(({ licence }) => !allowed.has(licence));
 for (const { name, version, licence } of refused)
-  console.error(`${name} ${version}: the licence "${licence}" was not judged`);
+  console.error(`${name} ${version}: the licence "${licence}" has not been reviewed`);
 
 const text = [
   "# Licences",
@@ -41,7 +44,22 @@ const text = [
   "",
 ].join("\n");
 
-if (process.argv.includes("--check")) {
+/** Some packages have their licence only at the end of the README. */
+function notice({ path, name, version, licence }) {
+  const folder = new URL(`${path}/`, root);
+  const read = (pattern) =>
+    readdirSync(folder)
+      .filter((file) => pattern.test(file))
+      .map((file) => readFileSync(new URL(file, folder), "utf8"))
+      .join("\n");
+  const terms = read(/^(licen[cs]e|notice|copying)/i) || /^#+ *licen[cs]e.*/ims.exec(read(/^readme/i))?.[0];
+  if (!terms) throw new Error(`${name} ${version} has no licence text`);
+  return `==== ${name} ${version} (${licence})\n\n${terms.trim()}\n`;
+}
+
+if (process.argv.includes("--notices")) {
+  writeFileSync(new URL("dist/THIRD-PARTY-NOTICES", root), rows.map(notice).join("\n"));
+} else if (process.argv.includes("--check")) {
   const current = existsSync(target) ? readFileSync(target, "utf8") : "";
   if (current !== text) console.error("docs/reference/licences.md is out of date: run node scripts/licences.mjs");
   process.exitCode = current === text && refused.length === 0 ? 0 : 1;

@@ -1,5 +1,5 @@
 # docker build -f packaging/container/Dockerfile -t pg_replica .      (from the top of the repository)
-FROM node:20-bookworm AS node
+FROM node:24-bookworm AS node
 
 FROM postgres:15-bookworm AS build
 COPY --from=node /usr/local /usr/local

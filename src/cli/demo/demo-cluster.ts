@@ -11,6 +11,7 @@ import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
 import type { MemberView, NodeView } from "../../control/types.js";
 import { endAtOnce, runningPids } from "../../postgres/prepare/processes.js";
+import { privateRuntime } from "../../postgres/server/runtime.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { findAgent, readView } from "../client/agent-client.js";
 import { missingAfter, type Predicate } from "../client/wait-until.js";
@@ -520,8 +521,14 @@ function installedProgram(bindir: string): string[] {
   if (standalone) return ownProgram();
   const share = execFileSync(join(bindir, "pg_config"), ["--sharedir"], { encoding: "utf8" }).trim();
   const bundle = join(share, "pg_replica", "pg_replica.mjs");
-  if (existsSync(bundle)) return [process.execPath, bundle];
-  throw new CliError("not-installed", `${bundle} is not there`, "Run make install (scripts/demo.sh does it).");
+  // The servers' account may be unable to read the Node.js that runs this command.
+  const node = existsSync(privateRuntime(bindir)) ? privateRuntime(bindir) : process.execPath;
+  if (existsSync(bundle)) return [node, bundle];
+  throw new CliError(
+    "not-installed",
+    `the extension is not installed for the server in "${bindir}"`,
+    'Run "pg_replica install-extension", or choose another server with --bindir.',
+  );
 }
 
 /** PostgreSQL refuses to run as root; root runs it as the user postgres. Null: as whoever this is. */

@@ -1,0 +1,58 @@
+#!/bin/sh
+# Run by the .deb and .rpm packages: "register add" after an installation or upgrade, "register remove" before a removal.
+#
+# Packages for several PostgreSQL versions must coexist for pg_upgrade, so none of them can own the command in /usr/bin,
+# the manual page, the completions or the units. The first one installed provides these until it is removed.
+# Nothing here starts or restarts a service.
+set -eu
+bindir="@BINDIR@"
+share="@AGENT_DIR@"
+unit_dir=/usr/lib/systemd/system
+units="pg_replica.service pg_replica-witness.service"
+marker="# Copied from $share and replaced at each upgrade. Use \"systemctl edit\" to make changes."
+umask 022
+
+has_systemd() { [ -d /run/systemd/system ]; }
+
+provides_unit() { [ "$(head -n 1 "$unit_dir/$1" 2>/dev/null)" = "$marker" ]; }
+
+add() {
+  mkdir -p "$unit_dir" /usr/share/man/man1 /usr/share/bash-completion/completions "@ZSH_DIR@" /usr/share/fish/vendor_completions.d
+  update-alternatives --install /usr/bin/pg_replica pg_replica "$bindir/pg_replica" 50 \
+    --slave /usr/share/man/man1/pg_replica.1.gz pg_replica.1.gz "$share/pg_replica.1.gz" \
+    --slave /usr/share/bash-completion/completions/pg_replica pg_replica.bash "$share/completion.bash" \
+    --slave "@ZSH_DIR@/_pg_replica" pg_replica.zsh "$share/completion.zsh" \
+    --slave /usr/share/fish/vendor_completions.d/pg_replica.fish pg_replica.fish "$share/completion.fish"
+  # The units are copies, because "systemctl enable" would resolve a link and bind the service to this package.
+  for unit in $units; do
+    if [ -e "$unit_dir/$unit" ] && ! provides_unit "$unit"; then continue; fi
+    { echo "$marker"; cat "$share/$unit"; } >"$unit_dir/.$unit"
+    mv "$unit_dir/.$unit" "$unit_dir/$unit"
+  done
+}
+
+# A service cannot survive the removal of its programs, so stop it cleanly while its unit still exists.
+stop_if_ours() {
+  pid=$(systemctl show --property MainPID --value "$1") || return 0
+  if grep -qsF -e "$bindir/" -e "$share/" "/proc/$pid/cmdline" || [ ! -e /usr/bin/pg_replica ]; then
+    if [ "$(systemctl show --property ActiveState --value "$1")" != inactive ]; then systemctl stop "$1"; fi
+  fi
+}
+
+remove() {
+  update-alternatives --remove pg_replica "$bindir/pg_replica"
+  for unit in $units; do
+    if has_systemd; then stop_if_ours "$unit"; fi
+    if provides_unit "$unit"; then rm "$unit_dir/$unit"; fi
+  done
+  if successor=$(readlink -e /etc/alternatives/pg_replica); then
+    "${successor%/bin/pg_replica}/lib/pg_replica_register" add
+  fi
+}
+
+case ${1:-} in
+  add) add ;;
+  remove) remove ;;
+  *) echo "usage: $0 add|remove" >&2; exit 2 ;;
+esac
+if has_systemd; then systemctl daemon-reload || true; fi

@@ -1,0 +1,179 @@
+#!/usr/bin/env bash
+# Builds a .deb and an .rpm that include Node.js, and prints their paths.
+#   --pg MAJOR       PostgreSQL version (default: that of PG_CONFIG, else the installed one, else the distribution's)
+#   --format FORMAT  only deb or only rpm (default: both, or only rpm on a system without dpkg)
+#   --runtime DIR    include the Node.js at DIR/bin/node (default: download the pinned official build)
+#   --release N      package revision; raise it when you rebuild a version (default: 1)
+#   --output DIR     where to put the packages (default: dist)
+#   --fast           do not compress
+set -euo pipefail
+caller=$PWD
+source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+
+wanted_major="" runtime="" release=1 output=$PWD/dist fast=false formats=(rpm)
+if have dpkg-deb; then formats=(deb rpm); fi
+# The values for @KEY@ in the templates.
+declare -A values
+
+absolute() { (cd "$caller" && realpath -m -- "$1"); }
+
+parse_options() {
+  while [ $# -gt 0 ]; do
+    case $1 in
+      --*=*) set -- "${1%%=*}" "${1#*=}" "${@:2}"; continue ;;
+      -h | --help) usage scripts/package.sh; exit ;;
+      --fast) fast=true; shift; continue ;;
+      --pg | --format | --runtime | --release | --output) [ -n "${2:-}" ] || die "option $1 needs a value" ;;
+      *) die "unrecognized argument \"$1\"" "Try scripts/package.sh --help." ;;
+    esac
+    case $1 in
+      --pg) wanted_major=$2 ;;
+      --format) [[ $2 =~ ^(deb|rpm)$ ]] || die "invalid format \"$2\"" "Use deb or rpm."; formats=("$2") ;;
+      --runtime) runtime=$(absolute "$2") ;;
+      --release) [[ $2 =~ ^[0-9][0-9a-z.+~]*$ ]] || die "invalid release \"$2\"" "Use a number, such as 2."; release=$2 ;;
+      --output) output=$(absolute "$2") ;;
+    esac
+    shift 2
+  done
+}
+
+# Prints the libraries that the programs below a directory need and that the directory does not contain.
+system_libraries() {
+  local library
+  for library in $(elf_headers "$1" | awk '$1 == "NEEDED" { print $2 }' | sort -u); do
+    [ -e "$1/lib/$library" ] || echo "$library"
+  done
+}
+
+# objdump fails on the scripts among these files.
+elf_headers() { find "$1" -type f \( -perm -u+x -o -name '*.so*' \) -exec env LC_ALL=C objdump -p {} + 2>/dev/null || true; }
+
+check_runtime_version() {
+  local version
+  version=$("$runtime/bin/node" -p process.versions.node 2>/dev/null) ||
+    die "could not run \"$runtime/bin/node\"" "Give --runtime the directory that contains bin/node."
+  ((${version%%.*} >= oldest_node)) || die "Node.js $version in \"$runtime\" is too old" "Use a supported LTS release."
+  if ((${version%%.*} < 22)) || [ "$("$runtime/bin/node" -p process.release.lts)" = undefined ]; then
+    echo "warning: Node.js $version is not a supported LTS release" >&2
+  fi
+  values[NODE_VERSION]=$version
+}
+
+# Copies the runtime to $work/runtime and checks that it will work on a machine without Node.js.
+copy_runtime() {
+  local library hint="Omit --runtime, or use a build from nodejs.org or conda-forge."
+  node scripts/copy-runtime.mjs "$runtime" "$work/runtime"
+  needs_libatomic=""
+  for library in $(system_libraries "$work/runtime"); do
+    case ${library%%.so*} in
+      ld-linux* | ld64 | libc | libdl | libm | libpthread | librt | libgcc_s | libstdc++) ;;
+      libatomic) needs_libatomic=yes ;;
+      *) die "the Node.js in \"$runtime\" cannot be packaged, because it needs the system's $library" "$hint" ;;
+    esac
+  done
+  [ -f "$work/runtime/licences/nodejs/LICENSE" ] || die "the Node.js in \"$runtime\" has no LICENSE file" "$hint"
+}
+
+# Builds in a copy, because the source tree may contain objects for another PostgreSQL version.
+build() {
+  say "building for PostgreSQL $pg_major"
+  npm run -s prepare
+  mkdir "$work/source"
+  cp -r --parents Makefile dist/pg_replica.mjs extension packaging/systemd scripts/copy-runtime.mjs "$work/source"
+  make -s -C "$work/source/extension" clean >&2
+  make -s -C "$work/source" -j"$(nproc)" extension rpath= >&2
+}
+
+fill() {
+  local text key
+  text=$(<"$1")
+  for key in "${!values[@]}"; do text=${text//"@$key@"/"${values[$key]}"}; done
+  printf '%s\n' "$text"
+}
+
+# The environment is cleared so that the builder's PGDATA does not appear as a default in the manual page.
+generate() { env -i "$runtime/bin/node" dist/pg_replica.mjs "$@"; }
+
+# stage ROOT NAME PREFIX DATADIR POSTGRES_HOME ZSH_DIR
+stage() {
+  local root=$1 share=$1$4/pg_replica doc=$1/usr/share/doc/$2 shell
+  values+=([NAME]=$2 [BINDIR]=$3/bin [PKGLIBDIR]=$3/lib [DATADIR]=$4 [AGENT_DIR]=$4/pg_replica [ZSH_DIR]=$6)
+  make -s -C "$work/source" install install-units DESTDIR="$root" NODE_RUNTIME="$work/runtime" SERVICE_TYPE=notify \
+    bindir="$3/bin" pkglibdir="$3/lib" datadir="$4" UNIT_DIR="$4/pg_replica" POSTGRES_HOME="$5" >&2
+  fill packaging/register.sh >"$root$3/lib/pg_replica_register"
+  chmod +x "$root$3/lib/pg_replica_register"
+  generate man | gzip -9n >"$share/pg_replica.1.gz"
+  for shell in bash zsh fish; do generate completion "$shell" >"$share/completion.$shell"; done
+  install -D -m 644 packaging/needrestart.conf "$root/etc/needrestart/conf.d/$2.conf"
+
+  mkdir -p "$doc/examples"
+  cp -r packaging/{systemd,haproxy,grafana,hooks} "$doc/examples"
+  cp -r README.md CONTRIBUTING.md SECURITY.md docs "$doc"
+  gzip -9n <CHANGELOG.md >"$doc/changelog.gz"
+  {
+    cat LICENSE
+    printf '\nThe licences of Node.js and its libraries are in %s.\n\n' "$3/lib/pg_replica_runtime/licences"
+    cat dist/THIRD-PARTY-NOTICES
+  } >"$doc/copyright"
+  chmod -R u=rwX,go=rX "$root"
+  values[GLIBC]=$(elf_headers "$root" | sed -nE 's/.* GLIBC_([0-9.]+)$/\1/p' | sort -V | tail -n 1)
+}
+
+build_deb() {
+  local root=$work/deb name=postgresql-$pg_major-pg-replica compression=xz script file
+  stage "$root" "$name" "/usr/lib/postgresql/$pg_major" "/usr/share/postgresql/$pg_major" /var/lib/postgresql /usr/share/zsh/vendor-completions
+  values+=([ARCHITECTURE]=$(dpkg --print-architecture) [SIZE]=$(du -sk "$root" | cut -f1) [MORE_DEPENDS]=${needs_libatomic:+, libatomic1})
+  mkdir "$root/DEBIAN"
+  fill packaging/debian/control | grep -v '^#' >"$root/DEBIAN/control"
+  for script in postinst prerm; do
+    fill "packaging/debian/$script" >"$root/DEBIAN/$script"
+    chmod +x "$root/DEBIAN/$script"
+  done
+  find "$root/etc" -type f -printf '/etc/%P\n' >"$root/DEBIAN/conffiles"
+  (cd "$root" && find usr -type f -print0 | sort -z | xargs -0 md5sum) >"$root/DEBIAN/md5sums"
+  if "$fast"; then compression=none; fi
+  file=$work/${name}_${values[VERSION]}-${release}_${values[ARCHITECTURE]}.deb
+  dpkg-deb --root-owner-group -Z"$compression" --build "$root" "$file" >/dev/null
+  publish "$file"
+}
+
+build_rpm() {
+  local payload=w6T0.xzdio
+  stage "$work/rpm" "pg_replica_$pg_major" "/usr/pgsql-$pg_major" "/usr/pgsql-$pg_major/share" /var/lib/pgsql /usr/share/zsh/site-functions
+  values[MORE_DEPENDS]=${needs_libatomic:+, libatomic}
+  fill packaging/rpm/pg_replica.spec >"$work/pg_replica.spec"
+  if "$fast"; then payload=w0.gzdio; fi
+  rpmbuild --quiet -bb --define "_topdir $work/rpmbuild" --define "_dbpath $work/rpmdb" --define "staged $work/rpm" \
+    --define "_binary_payload $payload" "$work/pg_replica.spec" >&2
+  publish "$work"/rpmbuild/RPMS/*/*.rpm
+}
+
+publish() {
+  mv "$1" "$output"
+  printf '%s\n' "$output/${1##*/}"
+}
+
+parse_options "$@"
+umask 022
+if [ -n "$runtime" ]; then
+  check_runtime_version
+else
+  runtime=$(scripts/fetch-node.sh --where)
+  [ -d "$runtime" ] || plan_download
+fi
+plan_postgres "$wanted_major"
+{ mkdir -p "$output" && [ -w "$output" ]; } || die "cannot write to \"$output\"" "Choose another directory with --output."
+if [[ ${formats[*]} == *deb* ]]; then plan_program dpkg-deb dpkg; fi
+if [[ ${formats[*]} == *rpm* ]]; then plan_program rpmbuild rpm; fi
+# A download can also run the build.
+if "$download_node"; then export PATH=$runtime/bin:$PATH; else plan_node; fi
+install_planned
+[ -n "${values[NODE_VERSION]:-}" ] || check_runtime_version
+
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+values+=([MAJOR]=$pg_major [RELEASE]=$release [VERSION]=$(node -p 'require("./package.json").version'))
+copy_runtime
+install_npm_packages
+build
+for format in "${formats[@]}"; do "build_$format"; done

@@ -1,0 +1,155 @@
+# Finds or installs what the build needs. The plan_* functions only inspect the system and record what is missing, so
+# that a script can fail before it has installed anything. install_planned then carries out the plan.
+# shellcheck shell=bash
+
+oldest_node=20 oldest_postgres=13 newest_postgres=18
+planned_packages=()
+download_node=false
+apt_updated=false
+
+have() { PATH=$PATH:/usr/sbin command -v "$1" >/dev/null; }
+
+can_be_root() { [ "$(id -u)" = 0 ] || { have sudo && { [ -t 0 ] || sudo -n true 2>/dev/null; }; }; }
+
+as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }
+
+update_apt() {
+  if "$apt_updated" || ! have apt-get || ! can_be_root; then return; fi
+  # An unrelated repository may be broken. If a needed one is, a later step reports the missing package.
+  as_root apt-get update -qq >&2 || true
+  apt_updated=true
+}
+
+# Prints the major version that apt would install, or nothing.
+apt_major() {
+  if have apt-cache; then LC_ALL=C apt-cache policy "$1" | sed -nE '1,3s/^ *Candidate: ([0-9]+:)?([0-9]+).*/\2/p'; fi
+}
+
+apt_install() {
+  say "installing $*"
+  as_root env DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 \
+    apt-get -o DPkg::Lock::Timeout=300 install -y -qq --no-install-recommends --no-remove "$@" >/dev/null
+}
+
+is_installed() { [ "$(dpkg-query -W -f '${db:Status-Status}\n' "$1" 2>/dev/null | head -n 1)" = installed ]; }
+
+plan_debian_packages() {
+  have apt-get || return 0
+  local package
+  for package; do is_installed "$package" || planned_packages+=("$package"); done
+}
+
+# plan_program PROGRAM PACKAGE...
+plan_program() { have "$1" || planned_packages+=("${@:2}"); }
+
+# Prints the pg_config of the newest supported server, preferring one with headers. $1 restricts the major version.
+find_pg_config() {
+  local major candidate bindirs=() servers=()
+  for major in ${1:-$(seq "$newest_postgres" -1 "$oldest_postgres")}; do
+    bindirs+=("/usr/lib/postgresql/$major/bin" "/usr/pgsql-$major/bin")
+  done
+  if have pg_config && { [ -z "${1:-}" ] || [ "$(major_of pg_config)" = "$1" ]; }; then
+    bindirs+=("$(pg_config --bindir 2>/dev/null)")
+  fi
+  for candidate in "${bindirs[@]}"; do
+    [ -x "$candidate/postgres" ] || continue
+    if has_headers "$candidate/pg_config"; then echo "$candidate/pg_config"; return; fi
+    servers+=("$candidate/pg_config")
+  done
+  echo "${servers[0]:-}"
+}
+
+major_of() { "$1" --version 2>/dev/null | sed -nE 's/^PostgreSQL ([0-9]+).*/\1/p'; }
+
+has_headers() { [ -f "$("$1" --includedir-server 2>/dev/null)/postgres.h" ]; }
+
+check_major() {
+  [[ $1 =~ ^[1-9][0-9]$ ]] && (($1 >= oldest_postgres && $1 <= newest_postgres)) && return
+  die "PostgreSQL version \"$1\" is not supported" "Choose a major version from $oldest_postgres to $newest_postgres."
+}
+
+# plan_postgres [MAJOR]: sets PG_CONFIG and pg_major. Uses PG_CONFIG, else an installed server, else the distribution's.
+plan_postgres() {
+  local wanted=${1:-}
+  [ -z "$wanted" ] || check_major "$wanted"
+  PG_CONFIG=${PG_CONFIG:-$(find_pg_config "$wanted")}
+  if [ -n "$PG_CONFIG" ]; then
+    pg_major=$(major_of "$PG_CONFIG") || die "could not run \"$PG_CONFIG\"" "Set PG_CONFIG to the path of your server's pg_config."
+    [ "${wanted:-$pg_major}" = "$pg_major" ] || die "PG_CONFIG belongs to PostgreSQL $pg_major, not $wanted" "Unset PG_CONFIG."
+    PG_CONFIG=$("$PG_CONFIG" --bindir)/pg_config
+  else
+    update_apt
+    pg_major=$(apt_major "postgresql${wanted:+-$wanted}")
+    [ -n "$pg_major" ] || die "PostgreSQL${wanted:+ $wanted} is not installed, and no apt repository offers it" \
+      "Install it with its server headers (https://www.postgresql.org/download/linux/), or set PG_CONFIG."
+    PG_CONFIG=/usr/lib/postgresql/$pg_major/bin/pg_config
+  fi
+  check_major "$pg_major"
+  if [[ $PG_CONFIG == /usr/lib/postgresql/* ]]; then
+    plan_debian_packages "postgresql-$pg_major" "postgresql-server-dev-$pg_major" libkrb5-dev libssl-dev
+  elif ! has_headers "$PG_CONFIG"; then
+    die "the server headers for $PG_CONFIG are not installed" "Install the development package, such as postgresql$pg_major-devel."
+  fi
+  plan_program "${CC:-gcc}" gcc
+  plan_program make make
+  plan_debian_packages libc6-dev
+  export PG_CONFIG
+}
+
+plan_download() {
+  plan_program curl curl
+  plan_debian_packages ca-certificates
+  download_node=true
+}
+
+# Uses the Node.js in PATH, else an earlier download, else the distribution's, else the official build.
+plan_node() {
+  local version=0 offered directory
+  if have node; then version=$(node --version 2>/dev/null | sed -nE 's/^v([0-9]+).*/\1/p') || true; fi
+  if ((version >= oldest_node)) && have npm; then return; fi
+  if [ ! -d "$(scripts/fetch-node.sh --where 2>/dev/null)" ]; then
+    update_apt
+    offered=$(apt_major nodejs)
+    # An old Node.js is left alone, because other software may depend on it.
+    if ((offered >= oldest_node)) && can_be_root && { ! have node || ((version >= oldest_node)); }; then
+      planned_packages+=(nodejs ca-certificates)
+      # NodeSource's package includes npm and conflicts with Debian's.
+      grep -q '^Provides:.*\bnpm\b' < <(apt-cache show --no-all-versions nodejs) || planned_packages+=(npm)
+      return
+    fi
+    plan_download
+  fi
+  directory=$(scripts/fetch-node.sh --where)
+  export PATH=$directory/bin:$PATH
+}
+
+check_plan() {
+  local simulation
+  have apt-get || die "required software is missing: ${planned_packages[*]}" "Install it and run this script again."
+  can_be_root || die "required packages are missing, and this user cannot install them" \
+    "Run as root: apt-get install ${planned_packages[*]}"
+  update_apt
+  simulation=$(LC_ALL=C apt-get install --simulate --no-install-recommends --no-remove "${planned_packages[@]}" 2>&1) ||
+    die "apt cannot install ${planned_packages[*]}:"$'\n'"$simulation"
+  if grep -qE '^Inst postgresql-[0-9]+ \[' <<<"$simulation"; then
+    die "installing ${planned_packages[*]} would upgrade PostgreSQL and restart its servers" \
+      "When a restart is acceptable, run: apt-get install ${planned_packages[*]}"
+  fi
+}
+
+install_planned() {
+  [ ${#planned_packages[@]} = 0 ] || check_plan
+  # The download is the step most likely to fail, so it precedes the large packages.
+  if "$download_node"; then
+    if [[ " ${planned_packages[*]} " =~ \ (curl|ca-certificates)\  ]]; then apt_install curl ca-certificates; fi
+    scripts/fetch-node.sh >/dev/null
+  fi
+  if [[ " ${planned_packages[*]} " == *" postgresql-${pg_major:-} "* ]] && [ ! -e /etc/postgresql-common/createcluster.conf ]; then
+    # Otherwise Debian would create and start a server on port 5432.
+    as_root mkdir -p /etc/postgresql-common
+    echo 'create_main_cluster = false' | as_root tee /etc/postgresql-common/createcluster.conf >/dev/null
+  fi
+  [ ${#planned_packages[@]} = 0 ] || apt_install "${planned_packages[@]}"
+  planned_packages=() download_node=false
+  hash -r
+}

@@ -1,0 +1,92 @@
+/** `install-extension`: builds the C sources that the npm package carries, and installs them with the agent. */
+import { spawnSync } from "node:child_process";
+import { accessSync, constants, cpSync, existsSync, mkdtempSync, realpathSync, rmSync } from "node:fs";
+import { availableParallelism, tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { isSystemRuntime } from "../../postgres/server/runtime.js";
+import { CliError, exitCodes } from "../errors.js";
+import type { Terminal } from "../output/terminal.js";
+import { standalone, version } from "../run.js";
+import { findBindir } from "../setup/bindir.js";
+import { checkToolchain, toolchainHint } from "./toolchain.js";
+
+export interface InstallFlags {
+  readonly pgConfig?: string;
+  readonly units?: boolean;
+  readonly dryRun?: boolean;
+}
+
+const sources = ["Makefile", "dist/pg_replica.mjs", "extension", "packaging/systemd", "scripts/copy-runtime.mjs"];
+const unitDirectory = "/usr/local/lib/systemd/system";
+
+export function installExtension(flags: InstallFlags, terminal: Terminal): void {
+  const root = packageRoot();
+  const { major, bindir, pkglibdir, sharedir } = checkToolchain(flags.pgConfig || defaultPgConfig());
+  const directories = [bindir, pkglibdir, sharedir, ...(flags.units ? [unitDirectory] : [])];
+  // The server cannot find a Node.js anywhere else, and usually cannot read one in a home directory.
+  const runtime = isSystemRuntime(process.execPath) ? "" : dirname(dirname(process.execPath));
+  const what = `pg_replica ${version} for PostgreSQL ${major}${runtime && `, with a copy of Node.js ${process.version},`}`;
+  if (flags.dryRun) {
+    terminal.print(`would do: install ${what} in ${directories.join(", ")}`);
+    return;
+  }
+  for (const directory of directories) checkWritable(directory);
+
+  // The package's own directory may be read-only, or contain objects built for another server.
+  const work = mkdtempSync(join(tmpdir(), "pg_replica-build-"));
+  const make = (args: readonly string[], failure: string, hint: string) => {
+    const { status } = spawnSync("make", ["-s", `PG_CONFIG=${join(bindir, "pg_config")}`, ...args], {
+      cwd: work,
+      stdio: ["ignore", "ignore", "inherit"],
+    });
+    if (status !== 0) throw new CliError("make-failed", failure, hint, exitCodes.failed);
+  };
+  try {
+    const filter = (path: string) => !/\.(o|so|bc)$|\/pg_replica_libpq$/.test(path);
+    for (const path of sources) cpSync(join(root, path), join(work, path), { recursive: true, filter });
+    terminal.note(`building the extension for PostgreSQL ${major}`);
+    make([`-j${availableParallelism()}`, "extension"], "could not build the extension", toolchainHint(major));
+    make(
+      ["install", `NODE_RUNTIME=${runtime}`, ...(flags.units ? ["install-units", `UNIT_DIR=${unitDirectory}`] : [])],
+      "could not install the extension",
+      "Correct the problem shown above and run the command again.",
+    );
+  } finally {
+    rmSync(work, { recursive: true, force: true });
+  }
+  terminal.print(`installed ${what} in ${directories.join(", ")}`);
+  terminal.print(`Try it with: ${join(bindir, "pg_replica")} demo --failover`);
+}
+
+function packageRoot(): string {
+  const root = dirname(dirname(realpathSync(standalone ? process.execPath : (process.argv[1] ?? ""))));
+  if (sources.every((path) => existsSync(join(root, path)))) return root;
+  throw new CliError(
+    "no-sources",
+    "this copy of pg_replica does not include the extension's sources",
+    "The .deb and .rpm packages and make install already install the extension. Otherwise, run the pg_replica that npm installed.",
+  );
+}
+
+/** Prefers the server that the other commands use. Debian's /usr/bin/pg_config may describe another version. */
+function defaultPgConfig(): string {
+  try {
+    return join(findBindir(undefined), "pg_config");
+  } catch {
+    return "pg_config";
+  }
+}
+
+function checkWritable(directory: string): void {
+  let existing = directory;
+  while (!existsSync(existing)) existing = dirname(existing);
+  try {
+    accessSync(existing, constants.W_OK);
+  } catch {
+    throw new CliError(
+      "not-writable",
+      `this user cannot write to "${directory}"`,
+      'Run the command as root, for example with: sudo env "PATH=$PATH" pg_replica install-extension',
+    );
+  }
+}
