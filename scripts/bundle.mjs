@@ -1,13 +1,12 @@
-// Makes dist/pg_replica.mjs: the agent and the CLI in one file, as `make install` puts it beside the extension. With
-// --standalone FILE the script for scripts/standalone.sh.
+// Bundles the agent and the CLI into dist/pg_replica.mjs. With --standalone FILE, writes the input for standalone.sh.
 import { chmodSync, readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { build, transform } from "esbuild";
 
-/** Of the repository, whose path may hold blanks. */
+/** Resolves a path in the repository. */
 const file = (path) => fileURLToPath(new URL(`../${path}`, import.meta.url));
 
-/** The live page, as text to be carried in the agent: it works without internet and without other files. */
+/** The status page, which is embedded in the agent so that it needs no other files. */
 async function page() {
   const { outputFiles } = await build({
     absWorkingDir: file("."),
@@ -35,19 +34,20 @@ async function page() {
 
 const { version } = JSON.parse(readFileSync(file("package.json"), "utf8"));
 const common = {
-  // The same text whatever the current directory is: paths in its comments are relative to this.
+  // Makes the output independent of the current directory.
   absWorkingDir: file("."),
   entryPoints: [file("src/cli/main.ts")],
   bundle: true,
   platform: "node",
   target: "node20",
+  // scripts/package.sh links node_modules into its build directory. The link's target must not appear in the bundle.
+  preserveSymlinks: true,
   external: ["pg-native"],
-  // Node's own modules by require(), when a command comes to need them: imports would load those of all commands at every start.
-  // And a program inside of the binary of Node.js has nothing else.
+  // require() loads a built-in module only when a command needs it, and is all that a standalone executable supports.
   format: "cjs",
   supported: { "dynamic-import": false },
-  // The agent keeps its program's text in memory, and all of it with two bytes a character if one comment has an odd one.
-  // Names stay, for the traces of errors.
+  // V8 keeps the source in memory, at twice the size if any comment has a non-Latin-1 character. Names are kept for
+  // stack traces.
   minifyWhitespace: true,
   minifySyntax: true,
   lineLimit: 160,

@@ -77,9 +77,10 @@ copy_runtime() {
 # Builds in a copy, because the source tree may contain objects for another PostgreSQL version.
 build() {
   say "building for PostgreSQL $pg_major"
-  npm run -s prepare
   mkdir "$work/source"
-  cp -r --parents Makefile dist/pg_replica.mjs extension packaging/systemd scripts/copy-runtime.mjs "$work/source"
+  cp -r Makefile package.json package-lock.json tsconfig.json extension packaging scripts src "$work/source"
+  ln -s "$PWD/node_modules" "$work/source"
+  (cd "$work/source" && node scripts/prepare.mjs)
   make -s -C "$work/source/extension" clean >&2
   make -s -C "$work/source" -j"$(nproc)" extension rpath= >&2
 }
@@ -92,7 +93,7 @@ fill() {
 }
 
 # The environment is cleared so that the builder's PGDATA does not appear as a default in the manual page.
-generate() { env -i "$runtime/bin/node" dist/pg_replica.mjs "$@"; }
+generate() { env -i "$runtime/bin/node" "$work/source/dist/pg_replica.mjs" "$@"; }
 
 # stage ROOT NAME PREFIX DATADIR POSTGRES_HOME ZSH_DIR
 stage() {
@@ -113,7 +114,7 @@ stage() {
   {
     cat LICENSE
     printf '\nThe licences of Node.js and its libraries are in %s.\n\n' "$3/lib/pg_replica_runtime/licences"
-    cat dist/THIRD-PARTY-NOTICES
+    cat "$work/source/dist/THIRD-PARTY-NOTICES"
   } >"$doc/copyright"
   chmod -R u=rwX,go=rX "$root"
   values[GLIBC]=$(elf_headers "$root" | sed -nE 's/.* GLIBC_([0-9.]+)$/\1/p' | sort -V | tail -n 1)

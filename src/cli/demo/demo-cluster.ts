@@ -23,9 +23,9 @@ import { freePorts } from "./free-ports.js";
 /** Where a node runs. */
 export interface DemoHost {
   readonly address: string;
-  /** Runs the program that follows on that host; started as root, it has to become `account` first. */
+  /** Returns a command prefix that enters the host and, when run as root, switches to `account`. */
   readonly enter?: (account: Account | null) => readonly string[];
-  /** Environment of everything on it. */
+  /** Environment variables for every process on the host. */
   readonly environment?: Readonly<Record<string, string>>;
   /** The node's data directory; default: beside the others. */
   readonly pgdata?: string;
@@ -44,9 +44,9 @@ export interface DemoOptions {
   /** Default: all on this machine's loopback address. */
   readonly host?: (name: string) => DemoHost;
   readonly failoverTimeoutMs?: number;
-  /** More settings of every server. */
+  /** Additional settings for every server. */
   readonly settings?: Readonly<Record<string, string>>;
-  /** A role of its own for streaming; it is named to `init` alone. */
+  /** A dedicated replication role. It is passed only to `init`. */
   readonly replicationUser?: string;
   /** More arguments of `init` and `join`, by the node's name. */
   readonly moreArguments?: (name: string) => readonly string[];
@@ -107,7 +107,7 @@ export class DemoNode {
       .map(({ pid }) => pid);
   }
 
-  /** The server's main process dies, everything around it lives. @returns its pid */
+  /** Kills only the postmaster. @returns its pid */
   killPostmaster(): number {
     const pid = this.postmasterPid();
     if (pid === null) throw new Error(`node ${this.name} has no postmaster to kill`);
@@ -117,7 +117,7 @@ export class DemoNode {
 
   /** As if the machine lost power: supervisor, agent, server, all at once. Resolves when all of them are gone. */
   async killHost(): Promise<void> {
-    // The agent first, so that it sees nothing of the end and can not hand over.
+    // Kill the agent first, so that it cannot notice the server's exit and release the lease.
     for (const pid of this.#agents()) endAtOnce(pid);
     const supervisor = this.#supervisor;
     if (supervisor?.pid !== undefined) endAtOnce(-supervisor.pid);
@@ -144,7 +144,7 @@ export class DemoNode {
     });
   }
 
-  /** Its disk is gone. The host must be off. */
+  /** Deletes the data directory. The host must be off. */
   async wipe(): Promise<void> {
     await rm(this.pgdata, { recursive: true, force: true });
   }
@@ -204,7 +204,7 @@ export class DemoCluster {
   readonly #options: DemoOptions;
   readonly #account: Account | null;
   readonly #program: readonly string[];
-  /** Everything that this started and that has not ended. */
+  /** The child processes that are still running. */
   readonly #children = new Set<ChildProcess>();
   #stopped = false;
 
@@ -249,7 +249,7 @@ export class DemoCluster {
     const [first, ...others] = this.nodes.slice(0, this.#options.startWith);
     if (first === undefined) throw new Error("a cluster needs a node");
     await this.makeFiles();
-    this.#step(`making node ${first.name}`);
+    this.#step(`creating node ${first.name}`);
     await this.run(["init", ...this.nodeArguments(first), ...this.#initArguments()], first.host);
     if (this.#options.host !== undefined) await admitClients(first);
     first.startHost();
@@ -265,7 +265,7 @@ export class DemoCluster {
     );
   }
 
-  /** Makes a node of the cluster that `from` is in, and starts it. */
+  /** Joins a node to the cluster through `from`, and starts it. */
   async join(name: string, from: string): Promise<void> {
     const node = this.node(name);
     const { address, raftPort } = this.node(from);
@@ -273,7 +273,7 @@ export class DemoCluster {
     node.startHost();
   }
 
-  /** Ends everything that this started, in good order where possible, and leaves the folder. */
+  /** Stops all processes, cleanly if possible, and keeps the directory. */
   async stop(): Promise<void> {
     // A start that is still under way goes no further.
     this.#stopped = true;
@@ -282,13 +282,13 @@ export class DemoCluster {
       if (pid !== undefined && !supervisors.includes(pid)) endAtOnce(-pid);
     }
     const results = await Promise.allSettled(this.nodes.map((node) => node.stopHost()));
-    // A paused agent or a stuck server: what is left is ended for good.
+    // Kill whatever remains, such as a paused agent or a stuck server.
     for (const node of this.nodes) await node.killHost();
     const failed = results.filter((result) => result.status === "rejected");
     if (failed.length > 0) throw failed[0]?.reason;
   }
 
-  /** Everything, the folder too. */
+  /** Stops all processes and deletes the directory. */
   async destroy(): Promise<void> {
     try {
       await this.stop();
@@ -317,7 +317,7 @@ export class DemoCluster {
     return null;
   }
 
-  /** Until one of these nodes is open for writes. */
+  /** Waits until one of these nodes is open for writes. */
   async waitForPrimary(among: readonly string[], deadlineMs = startDeadlineMs): Promise<DemoNode> {
     let found: DemoNode | null = null;
     await this.waitFor(
@@ -342,7 +342,7 @@ export class DemoCluster {
     return found;
   }
 
-  /** Until one node is primary, all others stream from it, and all vote. */
+  /** Waits until one node is primary, all others stream from it, and all vote. */
   async waitForHealthy(
     deadlineMs = startDeadlineMs,
     among: readonly string[] = this.nodes.map(({ name }) => name),
@@ -361,7 +361,7 @@ export class DemoCluster {
   }
 
   /**
-   * Until `predicate` gives true.
+   * Waits until `predicate` gives true.
    * @throws Error with the description and what was missing last
    */
   async waitFor(description: string, predicate: Predicate, deadlineMs: number): Promise<void> {
@@ -394,7 +394,7 @@ export class DemoCluster {
     return child;
   }
 
-  /** Runs one command to its end. @throws Error with what it said */
+  /** Runs one command. @throws Error with its output if it fails */
   async run(args: readonly string[], host: DemoHost | null = null): Promise<void> {
     const child = this.spawn(args, "pipe", host);
     let said = "";
@@ -480,7 +480,7 @@ export class DemoCluster {
 }
 
 /**
- * Finds out all that the cluster needs; nothing is made before `start()`.
+ * Locates the programs and chooses the ports. Nothing is created until `start()`.
  * @throws CliError when the server's programs, the installed pg_replica or the user postgres are missing
  */
 export async function createDemoCluster(options: DemoOptions): Promise<DemoCluster> {
@@ -500,15 +500,15 @@ export async function createDemoCluster(options: DemoOptions): Promise<DemoClust
   );
 }
 
-/** `init` lets the nodes in; clients are the operator's to let in. The others copy it. */
+/** `init` admits only the peers. Nodes that join inherit this entry. */
 async function admitClients(node: DemoNode): Promise<void> {
   await appendFile(join(node.pgdata, "pg_hba.conf"), "host all all samenet scram-sha-256\n");
 }
 
-/** `primary` is who takes writes: another one that is still called primary has not been heard of since it was. */
+/** `primary` is the node that accepts writes. Any other member shown as primary has a stale status. */
 function unhealthy(name: string, members: readonly MemberView[], primary: string): string[] {
   const member = members.findLast((candidate) => candidate.name === name);
-  if (member === undefined) return [`${name} is no member`];
+  if (member === undefined) return [`${name} is not a member`];
   const works =
     (member.role === "primary" && name === primary) ||
     (member.role === "witness" && member.state === "running") ||
@@ -531,7 +531,7 @@ function installedProgram(bindir: string): string[] {
   );
 }
 
-/** PostgreSQL refuses to run as root; root runs it as the user postgres. Null: as whoever this is. */
+/** PostgreSQL refuses to run as root; root runs it as the user postgres. Null means the current user. */
 export function serverAccount(): Account | null {
   if (process.getuid?.() !== 0) return null;
   try {
@@ -553,7 +553,7 @@ interface FoundProcess {
   readonly args: readonly string[];
 }
 
-/** Server, backends and agent work in the data directory, and nothing else does: also those whose parents are gone. */
+/** Finds the server's processes and the agent, including orphans, by their working directory. */
 function processesIn(directory: string): FoundProcess[] {
   return runningPids().flatMap((pid) => {
     try {
@@ -562,7 +562,7 @@ function processesIn(directory: string): FoundProcess[] {
       // A zombie has no command line and no working directory worth a signal.
       return args.length === 0 ? [] : [{ pid, args }];
     } catch {
-      // It ended meanwhile, or is somebody else's.
+      // The process has exited or belongs to another user.
       return [];
     }
   });

@@ -1,8 +1,7 @@
 /**
- * `demo --failover`: the main job, shown and checked on real servers. The primary gets rows that no standby has, and is
- * killed; a client that knows all hosts must get through again, the old primary must come back without those rows, and
- * all of it must hold a second time in the other direction. In quorum mode nobody may have been told that such a row is
- * there, and every row that somebody was told of must be there.
+ * `demo --failover`: writes a row that no standby receives and kills the primary. A multi-host client must be able to
+ * write again, and the old primary must rejoin without that row. In quorum mode, the row must not have been
+ * acknowledged, and every acknowledged row must survive.
  */
 import type pg from "pg";
 import type { HistoryEntry } from "../../control/types.js";
@@ -87,7 +86,7 @@ async function failoverRound(
   checks.push(`the row that only ${old.name} had is gone, and ${old.name} replays what ${fresh.name} writes`);
   if (waiting !== null) {
     if (await waiting.acknowledged) throw new Error(`${old.name} acknowledged row ${lostId}, which no standby had`);
-    checks.push("nobody was told that this row is there: its commit waited for a standby");
+    checks.push("that row was never acknowledged, because its commit waited for a standby");
     checks.push(await expectAcknowledged(fresh, cluster, writer));
   }
   return {
@@ -123,7 +122,7 @@ function historySteps(history: readonly HistoryEntry[], sinceMs: number): Failov
   });
 }
 
-/** Until a statement that was sent after `sinceMs` is acknowledged, by another server than `notBy`. */
+/** Waits until a statement that was sent after `sinceMs` is acknowledged, by another server than `notBy`. */
 async function waitForWriter(
   cluster: DemoCluster,
   writer: ClusterWriter,
@@ -148,7 +147,7 @@ async function writeUnreplicated(cluster: DemoCluster, node: DemoNode, id: numbe
   });
 }
 
-/** Until commits wait for some of all the other nodes: for any one of two. */
+/** Waits until commits wait for some of all the other nodes: for any one of two. */
 export async function waitForQuorum(cluster: DemoCluster, node: DemoNode): Promise<void> {
   await withClient(serverConfig(cluster, node), (client) =>
     cluster.waitFor(
@@ -166,7 +165,7 @@ export async function waitForQuorum(cluster: DemoCluster, node: DemoNode): Promi
   );
 }
 
-/** Resolves when the commit waits; what it gives says whether it was acknowledged in the end. */
+/** Resolves once the commit is waiting for a standby. `acknowledged` gives its eventual outcome. */
 async function beginUnreplicated(
   cluster: DemoCluster,
   node: DemoNode,
@@ -202,7 +201,7 @@ async function expectAcknowledged(node: DemoNode, cluster: DemoCluster, writer: 
   const lost = told.filter((id) => !there.has(id));
   if (lost.length > 0)
     throw new Error(`${lost.length} of ${told.length} acknowledged rows are gone: ${lost.slice(0, 5)}`);
-  return `all ${told.length} rows that the client was told of are there`;
+  return `all ${told.length} acknowledged rows are present`;
 }
 
 async function expectRowGone(cluster: DemoCluster, old: DemoNode, fresh: DemoNode, lostId: number): Promise<void> {

@@ -13,7 +13,7 @@ import { describeRound, runFailoverRounds } from "./demo-failover.js";
 export interface DemoFlags {
   readonly directory?: string;
   readonly bindir?: string;
-  /** Kill primaries and check what must hold, instead of showing the cluster. */
+  /** Kill primaries and check the guarantees, instead of displaying the cluster. */
   readonly failover?: boolean;
   /** With `pg_replica.synchronous = quorum`. */
   readonly quorum?: boolean;
@@ -51,18 +51,18 @@ export async function runDemo(flags: DemoFlags, terminal: Terminal): Promise<voi
   }
 }
 
-/** There and back: the second round kills the node that the first one promoted. */
+/** The second round kills the node that the first one promoted. */
 async function showFailovers(cluster: DemoCluster, terminal: Terminal, quorum: boolean): Promise<void> {
   terminal.print(await describe(cluster, terminal));
   await runFailoverRounds(cluster, 2, (result) => terminal.print(`\n${describeRound(result)}`), { quorum });
   terminal.print(`\n${await describe(cluster, terminal)}`);
-  terminal.print("\nEverything held, in both directions.");
+  terminal.print("\nAll checks passed in both failovers.");
 }
 
-/** Ctrl-C while the cluster is being made: do not wait for the rest. */
+/** Waits for `work`, but returns early after Ctrl-C. */
 async function untilStopped(work: Promise<void>, signal: AbortSignal): Promise<void> {
   const stopped = new Promise<void>((resolve) => signal.addEventListener("abort", () => resolve(), { once: true }));
-  // What fails after that has been stopped is no news.
+  // Stopping the cluster makes an unfinished start fail.
   work.catch(() => undefined);
   await Promise.race([work, stopped]);
 }

@@ -1,10 +1,12 @@
-// What is shipped beside the program: the Debian package, units, the container's files. Nothing here needs a network.
+// Checks the packages, the units and the container files. test/drills/packages installs and runs them.
 import assert from "node:assert/strict";
 import { type ExecFileSyncOptions, execFileSync, spawnSync } from "node:child_process";
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { after, test } from "node:test";
+import { after, before, test } from "node:test";
+import { Command } from "commander";
+import { manPage } from "../../../src/cli/install/man-page.js";
 import { installed } from "../extension/server.js";
 
 const directory = mkdtempSync(join(tmpdir(), "pg_replica-packages-"));
@@ -16,49 +18,74 @@ function run(program: string, args: readonly string[], options: ExecFileSyncOpti
   return String(execFileSync(program, args, { encoding: "utf8", stdio: ["ignore", "pipe", "pipe"], ...options }));
 }
 
-/** All files below, relative. */
-function filesBelow(path: string): string[] {
-  return readdirSync(path, { recursive: true, withFileTypes: true })
-    .filter((entry) => !entry.isDirectory())
-    .map((entry) => join(entry.parentPath, entry.name).slice(path.length));
+const { version } = JSON.parse(readFileSync("package.json", "utf8")) as { version: string };
+const major = /^PostgreSQL (\d+)/.exec(installed("--version"))?.[1];
+const root = join(directory, "root");
+const share = join(root, `usr/share/postgresql/${major}/pg_replica`);
+let [deb, rpm] = ["", ""];
+
+before(() => {
+  // This machine's Node.js may be one that cannot be packaged, and is large.
+  const runtime = join(directory, "runtime");
+  mkdirSync(join(runtime, "bin"), { recursive: true });
+  writeFileSync(join(runtime, "bin/node"), `#!/bin/sh\nexec '${process.execPath}' "$@"\n`, { mode: 0o755 });
+  writeFileSync(join(runtime, "LICENSE"), "the runtime's licence");
+  const env = { ...process.env, PGDATA: "/builders/data" };
+  [deb = "", rpm = ""] = run("scripts/package.sh", ["--fast", "--runtime", runtime, "--output", directory], {
+    env,
+  }).split("\n");
+  run("dpkg-deb", ["-x", deb, root]);
+});
+
+test("the Debian package includes a runtime and all licences, and does not depend on Node.js", () => {
+  const field = (name: string) => run("dpkg-deb", ["-f", deb, name]).trim();
+  assert.deepEqual([field("Package"), field("Version")], [`postgresql-${major}-pg-replica`, `${version}-1`]);
+  assert.match(field("Depends"), new RegExp(`^postgresql-${major}, libc6 \\(>= 2\\.\\d+`));
+  assert.doesNotMatch(field("Depends"), /node/);
+  for (const line of run("dpkg-deb", ["-c", deb]).trim().split("\n")) {
+    assert.match(line, /^(drwxr-xr-x|lrwxrwxrwx|-rw[x-]r-[x-]r-[x-]) root\/root /);
+    if (!line.startsWith("d"))
+      assert.match(line, new RegExp(`postgresql[/-]${major}`), "versions must not share a file");
+  }
+  const prefix = join(root, `usr/lib/postgresql/${major}`);
+  assert.equal(run(join(prefix, "bin/pg_replica_node"), [join(share, "pg_replica.mjs"), "--version"]).trim(), version);
+  for (const path of ["lib/pg_replica.so", "bin/pg_replica_libpq", "lib/pg_replica_runtime/licences/nodejs/LICENSE"]) {
+    assert(existsSync(join(prefix, path)), path);
+  }
+  assert(existsSync(join(share, `../extension/pg_replica--${version}.sql`)));
+  assert.match(readFileSync(join(root, "usr/share/doc", field("Package"), "copyright"), "utf8"), /^==== commander /m);
+});
+
+test("the RPM uses PGDG's names and directories, and does not depend on Node.js", () => {
+  const query = (option: string) => run("rpm", ["--dbpath", join(directory, "rpmdb"), "-qp", option, rpm]);
+  assert.match(query("--requires"), new RegExp(`^postgresql${major}-server$`, "m"));
+  assert.doesNotMatch(query("--requires"), /node/);
+  const files = query("--list").split("\n");
+  for (const path of ["bin/pg_replica_node", "lib/pg_replica.so", "share/extension/pg_replica.control"]) {
+    assert(files.includes(`/usr/pgsql-${major}/${path}`), path);
+  }
+});
+
+function render(page: string): string {
+  const options = ["-man", "-ww", "-Tutf8", "-P-cbou", "-rLL=300n"];
+  const { stdout, stderr } = spawnSync("groff", options, { input: page, encoding: "utf8" });
+  assert.equal(stderr, "");
+  return stdout;
 }
 
-test("the Debian package installs what make install does, works, and leaves nothing when it is removed", () => {
-  const file = run("packaging/debian/build.sh", [directory]).trim();
-  const { version } = JSON.parse(readFileSync("package.json", "utf8")) as { version: string };
-  const major = /^PostgreSQL (\d+)/.exec(installed("--version"))?.[1];
-  assert.equal(run("dpkg-deb", ["-f", file, "Package"]).trim(), `postgresql-${major}-pg-replica`);
-  assert.equal(run("dpkg-deb", ["-f", file, "Version"]).trim(), version);
-  assert.match(run("dpkg-deb", ["-f", file, "Depends"]), new RegExp(`postgresql-${major}, nodejs \\(>= 20\\)`));
-  const modes = run("dpkg-deb", ["-c", file]).trim().split("\n");
-  for (const line of modes) assert.match(line, /^(drwxr-xr-x|-rw[x-]r-[x-]r-[x-]) root\/root /, line);
+test("the manual page has nested commands and examples, but no hidden commands or defaults of the builder", () => {
+  const page = render(run("zcat", [join(share, "pg_replica.1.gz")]));
+  assert.match(page, /pg_replica config check \[options\]/);
+  assert.match(page, /Example: source <\(pg_replica completion bash\)/);
+  assert.doesNotMatch(page, /stand-in|builders|Usage:/);
+});
 
-  const root = join(directory, "root");
-  for (const path of ["info", "updates", "triggers"]) mkdirSync(join(root, "var/lib/dpkg", path), { recursive: true });
-  for (const path of ["status", "available"]) writeFileSync(join(root, "var/lib/dpkg", path), "");
-  const options = [`--root=${root}`, "--force-depends,not-root,script-chrootless", "--log=/dev/null"];
-  const asRoot = process.getuid?.() === 0 ? [] : ["fakeroot", "--"];
-  const dpkg = (...args: string[]) => {
-    const [program = "", ...rest] = [...asRoot, "dpkg", ...options, ...args];
-    run(program, rest);
-  };
-  dpkg("-i", file);
-  const before = filesBelow(root).filter((path) => !path.startsWith("/var/lib/dpkg/"));
-  const share = join(installed("--sharedir"), "pg_replica/pg_replica.mjs");
-  const library = join(installed("--pkglibdir"), "pg_replica.so");
-  const control = join(installed("--sharedir"), "extension/pg_replica.control");
-  for (const path of [share, library, control, join(installed("--bindir"), "pg_replica_libpq")]) {
-    assert(before.includes(path), `${path} in ${before.join(" ")}`);
-    assert(readFileSync(join(root, path)).equals(readFileSync(path)), `${path} is what the tests run with`);
-  }
-  assert.equal(run(process.execPath, [join(root, share), "--version"]).trim(), version);
-  assert(before.includes("/lib/systemd/system/pg_replica.service"));
-  assert(before.some((path) => path.endsWith("/changelog.gz")));
-  dpkg("--purge", `postgresql-${major}-pg-replica`);
-  assert.deepEqual(
-    filesBelow(root).filter((path) => !path.startsWith("/var/lib/dpkg/")),
-    [],
-  );
+test("the manual page displays roff's special characters literally", () => {
+  const lines = [".SH not a heading", "'quoted' `text` \\fB ~/a^b --flag"];
+  const program = new Command("pg_replica").version("1");
+  program.command("example").description("text").addHelpText("after", lines.join("\n"));
+  const page = render(manPage(program));
+  for (const line of lines) assert(page.includes(line), line);
 });
 
 test("the installed command runs in a hook, and names a Node.js that is too old", () => {
@@ -72,7 +99,7 @@ test("the installed command runs in a hook, and names a Node.js that is too old"
   assert.match(pgReplica({ PG_REPLICA_NODE_PATH: old }).stderr, /^warning: ".*\/node" is not Node\.js 20 or newer/);
 });
 
-/** systemd's own opinion of units; empty: nothing to say. Programs and users of the product have to exist for it. */
+/** Returns systemd's complaints about a unit. The programs and users that it names must exist. */
 function verify(unit: string): string {
   const { status, stderr } = spawnSync("systemd-analyze", ["verify", "--man=no", "--recursive-errors=no", unit], {
     encoding: "utf8",
@@ -101,17 +128,21 @@ test("systemd understands the units and the drop-in, which prepare before each s
   unit("postgresql-15.service.d/drop-in.conf", dropIn);
   assert.equal(verify(path), "");
   for (const text of [whole, dropIn]) {
-    assert.match(text, /^ExecStartPre=\S+\/pg_replica prepare -D \$\{PGDATA\}/m);
+    assert.match(text, /^ExecStartPre=.+\/pg_replica prepare -D \$\{PGDATA\}/m);
     assert.match(text, /^Restart=always$/m);
     assert.match(text, /^KillMode=process$/m);
   }
-  assert.notEqual(verify(unit("bad.service", `${whole}\n[Service]\nExecStart=relative\n`)), "", "the check checks");
+  assert.notEqual(
+    verify(unit("bad.service", `${whole}\n[Service]\nExecStart=relative\n`)),
+    "",
+    "an invalid unit is rejected",
+  );
 });
 
 const instructions =
   /^(FROM|RUN|COPY|WORKDIR|USER|EXPOSE|STOPSIGNAL|ENTRYPOINT|ENV|ARG|CMD|VOLUME|LABEL|HEALTHCHECK)\s/;
 
-test("the Dockerfile copies what there is, fixes its versions, and does not run as root", () => {
+test("the Dockerfile copies existing files, pins its versions, and does not run as root", () => {
   const text = readFileSync("packaging/container/Dockerfile", "utf8").replaceAll(/\\\n/g, " ");
   const lines = text.split("\n").filter((line) => line.trim() !== "" && !line.startsWith("#"));
   for (const line of lines) assert.match(line, instructions, line);
@@ -125,7 +156,7 @@ test("the Dockerfile copies what there is, fixes its versions, and does not run 
     lines.findLast((line) => line.startsWith("USER")),
     "USER postgres",
   );
-  assert.match(lines.at(-1) ?? "", /^ENTRYPOINT \["tini", "--", /, "an init that reaps is above it");
+  assert.match(lines.at(-1) ?? "", /^ENTRYPOINT \["tini", "--", /, "an init process reaps orphans");
   for (const script of ["packaging/container/entrypoint.sh", "packaging/hooks/vip"]) run("sh", ["-n", script]);
 });
 

@@ -23,7 +23,11 @@ const root = join(directory, "root");
 const program = join(root, installed("--bindir"), "pg_replica");
 let cluster: DemoCluster | null = null;
 
+const isShared = "node_shared" in process.config.variables && process.config.variables.node_shared === true;
+const skip = isShared && "a Node.js that is built as a shared library cannot embed a program";
+
 before(() => {
+  if (isShared) return;
   chmodSync(directory, 0o755);
   const make = ["-s", "standalone", "install-standalone", `STANDALONE=${directory}/pg_replica`, `DESTDIR=${root}`];
   execFileSync("make", make, { stdio: ["ignore", "ignore", "inherit"] });
@@ -33,7 +37,7 @@ after(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-test("install-standalone installs one program, and no script for a Node.js that is not there", () => {
+test("install-standalone installs one program, and no script", { skip }, () => {
   assert(!existsSync(join(root, installed("--sharedir"), "pg_replica")));
   assert(existsSync(join(root, installed("--pkglibdir"), "pg_replica.so")));
   const { version } = JSON.parse(readFileSync("package.json", "utf8")) as { version: string };
@@ -41,8 +45,8 @@ test("install-standalone installs one program, and no script for a Node.js that 
   assert.equal(said.trim(), version);
 });
 
-test("a cluster lives by it alone: init, join, supervise, prepare, the agents and a failover", async () => {
-  // Of the system's programs it needs one, which every Linux has.
+test("a cluster is created and fails over without Node.js", { skip }, async () => {
+  // flock is the only system program that it needs.
   const tools = join(directory, "tools");
   mkdirSync(tools);
   symlinkSync(execFileSync("sh", ["-c", "command -v flock"], { encoding: "utf8" }).trim(), join(tools, "flock"));

@@ -1,0 +1,31 @@
+#!/usr/bin/env bash
+# Runs systemd-nspawn on an overlay: container.sh DISK LOWER_DIRECTORIES NSPAWN_ARGUMENTS...
+# The mounts and the cgroup are the container's own, so the host need not run systemd.
+set -euo pipefail
+hierarchy=$(findmnt -nf -t cgroup2 -o TARGET)
+
+if [ "$1" != --unshared ]; then
+  parent=$hierarchy$(sed -n 's/^0:://p' /proc/self/cgroup)
+  group=$(mktemp -d "$parent/pg_replica-drill.XXXXXX")
+  chmod 755 "$group"
+  trap 'find "$group" -depth -type d -delete' EXIT
+  (
+    echo "$BASHPID" >"$group/cgroup.procs"
+    exec unshare --mount "$0" --unshared "$@"
+  )
+  exit
+fi
+
+disk=$2 lower=$3
+shift 3
+# Debian 13 needs cgroup v2, which a host that also has v1 mounts elsewhere.
+mount --bind "$hierarchy" /sys/fs/cgroup
+mkdir -p /run/systemd/nspawn
+mount -t tmpfs tmpfs /run/systemd/nspawn
+# "volatile" skips every fsync, as eatmydata does. It requires a new work directory for each mount.
+rm -rf "$disk/work"
+mkdir -p "$disk/files" "$disk/work" "$disk/root"
+mount -t overlay overlay -o "lowerdir=$lower,upperdir=$disk/files,workdir=$disk/work,volatile" "$disk/root"
+echo $$ >"$disk/pid"
+SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1 exec systemd-nspawn --quiet --register=no --keep-unit --link-journal=no \
+  --timezone=off --directory="$disk/root" "$@"

@@ -1,0 +1,107 @@
+// The root file systems and packages that the drills share. Each is built once and kept in the cache.
+import { execFileSync, spawnSync } from "node:child_process";
+import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { cache, execute, type Image, Machine, shell } from "./machine.js";
+import { nodeMirror } from "./node-mirror.js";
+
+export const debian12 = { suite: "bookworm", name: "Debian 12", major: 15 };
+export const debian13 = { suite: "trixie", name: "Debian 13", major: 17 };
+export type Release = typeof debian12;
+
+const tools = ["debootstrap", "eatmydata", "systemd-nspawn"];
+const canRun = process.getuid?.() === 0 && spawnSync("which", tools).status === 0;
+const selected = process.env.PG_REPLICA_DRILL_SUITE;
+
+/** Test options that skip a drill which cannot run here, or which PG_REPLICA_DRILL_SUITE excludes. */
+export function on({ suite }: Release): { readonly skip: string | false } {
+  if (!canRun) return { skip: "needs root and the packages debootstrap, eatmydata and systemd-container" };
+  return { skip: selected !== undefined && selected !== suite && `only ${selected} was selected` };
+}
+
+/** `create` makes the directory at the path that it is given. An interrupted run leaves no partial entry. */
+async function cached(name: string, create: (path: string) => Promise<unknown>): Promise<string> {
+  const path = join(cache, name);
+  if (existsSync(path)) return path;
+  mkdirSync(cache, { recursive: true });
+  const work = mkdtempSync(join(cache, "partial-"));
+  try {
+    await create(join(work, name));
+    if (!existsSync(path)) renameSync(join(work, name), path);
+  } finally {
+    rmSync(work, { recursive: true });
+  }
+  return path;
+}
+
+/** A minimal installation, with no compiler, Node.js, PostgreSQL, curl or systemd. */
+export async function freshImage({ suite }: Release): Promise<Image> {
+  const debootstrap = ["unshare", "--mount", "eatmydata", "debootstrap", "--variant=minbase", suite];
+  return [await cached(suite, (path) => execute([...debootstrap, path]))];
+}
+
+async function derive(release: Release, kind: string, change: (machine: Machine) => Promise<unknown>): Promise<Image> {
+  const base = await freshImage(release);
+  const layer = await cached(`${release.suite}-${kind}`, async (path) => {
+    const machine = new Machine(base, { "/source": await sourceArchive() });
+    try {
+      await change(machine);
+      renameSync(machine.files, path);
+    } finally {
+      await machine.destroy();
+    }
+  });
+  return [layer, ...base];
+}
+
+/** A minimal installation that can boot. */
+export function bootableImage(release: Release): Promise<Image> {
+  return derive(release, "bootable", (machine) =>
+    machine.run("apt-get update && apt-get install -y --no-install-recommends systemd dbus"),
+  );
+}
+
+/** A machine on which scripts/install.sh has run, so that it has the build tools. */
+export function builderImage(release: Release): Promise<Image> {
+  return derive(release, "builder", (machine) => inSource(machine, "scripts/install.sh"));
+}
+
+/** Saves `builderImage` the work of repeating what `machine` has done. The machine cannot be used afterwards. */
+export async function donateBuilder({ suite }: Release, machine: Machine): Promise<void> {
+  await cached(`${suite}-builder`, async (path) => renameSync(machine.files, path));
+}
+
+/** A directory with `source.tar`, which holds the last commit. */
+export function sourceArchive(commit = process.env.PG_REPLICA_DRILL_COMMIT ?? "HEAD"): Promise<string> {
+  const id = execFileSync("git", ["rev-parse", "--short=12", commit], { encoding: "utf8" }).trim();
+  return cached(`source-${id}`, (path) =>
+    execute(shell(`mkdir '${path}' && git archive -o '${path}/source.tar' ${id}`)),
+  );
+}
+
+/** Runs a script in a clean copy of the archive mounted at /source. */
+export async function inSource(machine: Machine, script: string): Promise<string> {
+  const mirror = await nodeMirror();
+  return machine.run(`rm -rf /root/src; mkdir /root/src; cd /root/src; tar -xf /source/source.tar
+    ${mirror}
+    ${script}`);
+}
+
+/** Runs a script that writes to /out on a builder, and returns a directory with those files. */
+export async function built(release: Release, script: string, commit?: string): Promise<string> {
+  const source = await sourceArchive(commit);
+  return cached(`${release.suite}-packages-${source.slice(-12)}`, async (path) => {
+    const machine = new Machine(await builderImage(release), { "/source": source });
+    try {
+      await inSource(machine, script);
+      renameSync(join(machine.files, "out"), path);
+    } finally {
+      await machine.destroy();
+    }
+  });
+}
+
+/** A directory with the .deb and the .rpm, built on the release for which they are intended. */
+export function packages(release: Release): Promise<string> {
+  return built(release, `scripts/package.sh --pg ${release.major} --fast --output /out`);
+}

@@ -1,0 +1,123 @@
+// Disposable Debian machines in systemd-nspawn containers.
+import assert from "node:assert/strict";
+import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
+import { appendFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { missingAfter, type Predicate } from "../../../src/cli/client/wait-until.js";
+
+export const cache = process.env.PG_REPLICA_DRILL_CACHE ?? "/var/cache/pg_replica-drills";
+
+/** Read-only directories that form a root file system, the topmost first. */
+export type Image = readonly string[];
+
+const environment = [
+  "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+  "HOME=/root",
+  "LANG=C.UTF-8",
+  "DEBIAN_FRONTEND=noninteractive",
+];
+
+export const shell = (script: string) => ["bash", "-euo", "pipefail", "-c", script];
+
+/** Returns the trimmed standard output. Everything is also appended to commands.log in the cache. */
+export async function execute([program = "", ...args]: readonly string[]): Promise<string> {
+  const log = (text: string) => appendFileSync(join(cache, "commands.log"), text);
+  mkdirSync(cache, { recursive: true });
+  log(`\n${new Date().toISOString()} $ ${args.at(-1)}\n`);
+  const child = spawn(program, args, { stdio: ["ignore", "pipe", "pipe"] });
+  const output = { stdout: "", stderr: "" };
+  for (const name of ["stdout", "stderr"] as const) {
+    child[name].setEncoding("utf8").on("data", (text: string) => {
+      output[name] += text;
+      log(text);
+    });
+  }
+  const [status] = await once(child, "close");
+  if (status === 0) return output.stdout.trim();
+  throw new Error(`status ${status} from: ${args.at(-1)}\n${output.stderr.slice(-3000)}${output.stdout.slice(-2000)}`);
+}
+
+export async function waitFor(what: string, predicate: Predicate): Promise<void> {
+  const missing = await missingAfter(180_000, 1000, predicate);
+  assert.equal(missing, null, `timed out waiting for ${what}: ${missing}`);
+}
+
+export class Machine {
+  readonly #disk = mkdtempSync(join(cache, "machine-"));
+  /** The files that differ from the image. */
+  readonly files = join(this.#disk, "files");
+  readonly #image: Image;
+  readonly #binds: readonly string[];
+  #booted: ChildProcess | null = null;
+
+  /** @param mounts host paths to mount read-only, by their path in the machine */
+  constructor(image: Image, mounts: Readonly<Record<string, string>> = {}) {
+    this.#image = image;
+    this.#binds = Object.entries(mounts).map(([inside, outside]) => `--bind-ro=${outside}:${inside}`);
+  }
+
+  /** This machine as an image for others. It must not be used again while they exist. */
+  snapshot(): Image {
+    return [this.files, ...this.#image];
+  }
+
+  /** Runs a script as root. Until the machine is booted, the script has the host's network and no services start. */
+  async run(script: string): Promise<string> {
+    if (this.#booted !== null) {
+      return execute([
+        "nsenter",
+        "--all",
+        `--target=${this.#initPid()}`,
+        "env",
+        "-i",
+        ...environment,
+        ...shell(script),
+      ]);
+    }
+    const certificates = process.env.NODE_EXTRA_CA_CERTS;
+    return execute([
+      ...this.#container("localhost"),
+      ...(certificates ? [`--bind-ro=${certificates}:/run/ca.pem`, "--setenv=NODE_EXTRA_CA_CERTS=/run/ca.pem"] : []),
+      ...environment.map((variable) => `--setenv=${variable}`),
+      ...["--resolv-conf=replace-host", "--as-pid2", "--pipe", ...shell(script)],
+    ]);
+  }
+
+  /** Starts systemd in the network namespace of the process `holder`. */
+  async boot(hostname: string, holder: ChildProcess): Promise<void> {
+    await this.run(`echo ${hostname} > /etc/hostname; : > /etc/resolv.conf; : > /etc/machine-id
+      printf '127.0.0.1 localhost\\n127.0.1.1 ${hostname}\\n' > /etc/hosts`);
+    rmSync(join(this.#disk, "pid"));
+    const [program = "", ...args] = this.#container(hostname);
+    const options = [`--network-namespace-path=/proc/${holder.pid}/ns/net`, "--resolv-conf=off", "--console=passive"];
+    this.#booted = spawn(program, [...args, ...options, "--boot"], { stdio: ["ignore", "ignore", "inherit"] });
+    await waitFor(`${hostname} to boot`, async () => (await this.run("systemctl is-active basic.target")) === "active");
+  }
+
+  /** Kills every process at once. */
+  async powerOff(): Promise<void> {
+    const booted = this.#booted;
+    this.#booted = null;
+    if (booted === null || booted.exitCode !== null) return;
+    process.kill(this.#initPid(), "SIGKILL");
+    await once(booted, "exit");
+  }
+
+  async destroy(): Promise<void> {
+    await this.powerOff();
+    await execute(["rm", "-rf", "--one-file-system", this.#disk]);
+  }
+
+  #container(hostname: string): string[] {
+    const script = "test/drills/packages/container.sh";
+    return [script, this.#disk, this.#image.join(":"), `--machine=${hostname}`, ...this.#binds];
+  }
+
+  #initPid(): number {
+    const nspawn = Number(readFileSync(join(this.#disk, "pid"), "utf8"));
+    const pid = Number(readFileSync(`/proc/${nspawn}/task/${nspawn}/children`, "utf8"));
+    assert.equal(readFileSync(`/proc/${pid}/comm`, "utf8"), "systemd\n");
+    return pid;
+  }
+}

@@ -1,0 +1,90 @@
+// Upgrades the package of release 0.1.0 under a running server, and installs a second PostgreSQL version's beside it.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { after, before, describe, it } from "node:test";
+import { holdNamespace, ip } from "../../lab/namespaces.js";
+import { bootableImage, built, debian12, debian13, on, packages } from "./images.js";
+import { Machine, waitFor } from "./machine.js";
+import { agentProgram, killAgent, mainPid, sql } from "./node.js";
+
+const { version } = JSON.parse(readFileSync("package.json", "utf8")) as { version: string };
+const releasedCommit = "57d9365a78d96ca2d7fe54cb42d317dad111eddd";
+const runtime = "/usr/lib/postgresql/15/lib/pg_replica_runtime";
+
+/** That release depends on a newer nodejs package than Debian 12 has, so this also builds a substitute. */
+const buildReleased = `PATH=$PATH:$(echo /root/.cache/pg_replica/node-*/bin)
+  npm ci; node scripts/bundle.mjs; MAKEFLAGS=with_llvm=no packaging/debian/build.sh /out
+  mkdir -p /tmp/nodejs/{DEBIAN,opt,usr/bin}; cd /tmp/nodejs; cp -a ${runtime} opt/node; ln -s /opt/node/bin/node usr/bin
+  printf '%s\\n' 'Package: nodejs' 'Version: 24' 'Architecture: all' 'Maintainer: test' 'Description: test' > DEBIAN/control
+  dpkg-deb -Znone --build . /out`;
+
+describe("upgrading the package of release 0.1.0", on(debian12), () => {
+  let machine: Machine;
+  let postmaster = "";
+
+  async function waitForAgent(expectedVersion: string, program: string): Promise<void> {
+    await waitFor(`agent ${expectedVersion} to run on ${program} and allow writes`, async () => {
+      const seen = `${await agentProgram(machine)} ${await sql(machine, "SELECT version FROM pg_replica.members()")}`;
+      await sql(machine, "CREATE TABLE t (); DROP TABLE t");
+      return seen === `${program} ${expectedVersion}` || seen;
+    });
+  }
+
+  before(async () => {
+    machine = new Machine(await bootableImage(debian12), {
+      "/old": await built(debian12, buildReleased, releasedCommit),
+      "/new": await packages(debian12),
+      "/other": await packages(debian13),
+    });
+    await machine.run(`mkdir /etc/postgresql-common; echo create_main_cluster = false > /etc/postgresql-common/createcluster.conf
+      apt-get update && apt-get install -y --no-install-recommends /old/*.deb && apt-mark auto nodejs`);
+    const network = await holdNamespace();
+    await ip(network, ["link set lo up"]);
+    await machine.boot("a", network);
+    await machine.run(`cd /; runuser -u postgres -- /usr/lib/postgresql/15/bin/pg_replica init -D ~postgres/pg_replica \\
+        --node-id a --peers a=127.0.0.1:7400 --advertise-dsn 'host=127.0.0.1 port=5432 user=postgres' --auth trust
+      sed -i /node_path/d ~postgres/pg_replica/pg_replica.conf
+      systemctl enable --now pg_replica`);
+    await waitForAgent("0.1.0", "/opt/node/bin/node");
+    postmaster = await mainPid(machine);
+  });
+  after(() => machine?.destroy());
+
+  it("the server keeps running, and its old library starts the new agent", async () => {
+    // Another package may reload systemd while this one is unpacked but not yet configured.
+    await machine.run("dpkg --unpack /new/*.deb; systemctl daemon-reload; dpkg --configure -a; apt-get autoremove -y");
+    await killAgent(machine);
+    await waitForAgent(version, "/opt/node/bin/node");
+    assert.equal(await mainPid(machine), postmaster);
+    await machine.run("systemctl is-enabled pg_replica; systemctl reload pg_replica");
+  });
+
+  it("the old library can use the new runtime", async () => {
+    await sql(machine, "ALTER SYSTEM SET pg_replica.node_path = '/usr/bin/pg_replica'; SELECT pg_reload_conf()");
+    await machine.run("dpkg --purge nodejs");
+    await killAgent(machine);
+    await waitForAgent(version, `${runtime}/bin/node`);
+    assert.equal(await mainPid(machine), postmaster);
+  });
+
+  it("after a restart, the server finds the runtime by itself and the extension can be updated", async () => {
+    await sql(machine, "ALTER SYSTEM RESET pg_replica.node_path");
+    await machine.run("systemctl restart pg_replica");
+    await waitForAgent(version, `${runtime}/bin/node`);
+    await sql(machine, "ALTER EXTENSION pg_replica UPDATE");
+    assert.equal(await sql(machine, "SELECT extversion FROM pg_extension WHERE extname = 'pg_replica'"), version);
+  });
+
+  it("another PostgreSQL version's package takes over the command and the unit only when the first is removed", async () => {
+    const providers = async () =>
+      (await machine.run("readlink -e /usr/bin/pg_replica; systemctl cat pg_replica | grep PGBIN=")).match(/\d+/g);
+    const install = "dpkg --install --force-depends /other/*.deb";
+    const pid = await mainPid(machine);
+    await machine.run(`${install}; dpkg --purge postgresql-17-pg-replica; ${install}`);
+    assert.deepEqual(await providers(), ["15", "15"]);
+    assert.equal(await mainPid(machine), pid);
+    await machine.run("dpkg --remove postgresql-15-pg-replica");
+    assert.deepEqual(await providers(), ["17", "17"]);
+    assert.equal(await mainPid(machine), "0");
+  });
+});

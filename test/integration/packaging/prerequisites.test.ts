@@ -1,0 +1,98 @@
+// How the scripts and install-extension obtain or report their prerequisites. Downloads come from a local mirror.
+import assert from "node:assert/strict";
+import { execFileSync, spawnSync } from "node:child_process";
+import { createHash } from "node:crypto";
+import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { after, test } from "node:test";
+import { pathToFileURL } from "node:url";
+import { installed } from "../extension/server.js";
+
+const directory = mkdtempSync(join(tmpdir(), "pg_replica prerequisites "));
+after(() => rmSync(directory, { recursive: true, force: true }));
+
+const run = (program: string, args: readonly string[], environment: NodeJS.ProcessEnv = {}) =>
+  spawnSync(program, args, { encoding: "utf8", env: { ...process.env, ...environment } });
+
+function write(name: string, content: string | Buffer): string {
+  const path = join(directory, name);
+  mkdirSync(dirname(path), { recursive: true });
+  writeFileSync(path, content, { mode: 0o755 });
+  return path;
+}
+
+const script = (name: string, body: string) => write(name, `#!/bin/sh\n${body}\n`);
+
+test("a downloaded Node.js is kept only if its checksum matches", () => {
+  const pins = readFileSync("packaging/node.sha256", "utf8");
+  const [file = "", version = ""] = new RegExp(`node-(v[\\d.]+)-linux-${process.arch}.*`).exec(pins) ?? [];
+  cpSync("scripts", join(directory, "scripts"), { recursive: true });
+  write("packaging/node.sha256", pins);
+  const environment = { NODEJS_ORG_MIRROR: pathToFileURL(directory).href, XDG_CACHE_HOME: directory };
+  const fetchNode = () => run(join(directory, "scripts/fetch-node.sh"), [], environment);
+  assert.match(fetchNode().stderr, /error: could not download .*\nhint: Set NODEJS_ORG_MIRROR/);
+
+  script("official/bin/node", `echo ${version}`);
+  const archive = execFileSync("tar", ["-czC", directory, "official"]);
+  const mirrored = write(join(version, file), archive);
+  const rejected = fetchNode();
+  assert.match(rejected.stderr, /has checksum \w{64}, but \w{64} was expected/);
+  assert.deepEqual([rejected.status, readdirSync(join(directory, "pg_replica"))], [1, []]);
+
+  write("packaging/node.sha256", `${createHash("sha256").update(archive).digest("hex")}  ${file}\n`);
+  const { stdout } = fetchNode();
+  assert.equal(run(join(stdout.trim(), "bin/node"), []).stdout.trim(), version);
+  rmSync(mirrored);
+  assert.equal(fetchNode().stdout, stdout, "the second run uses the cache");
+});
+
+test("the scripts reject bad input before they install or build anything", () => {
+  script("old/bin/node", "echo 18.20.4");
+  const oldServer = script("old/pg_config", "echo PostgreSQL 12.9");
+  const cases: ReadonlyArray<readonly [string[], RegExp, string?]> = [
+    [["package.sh", "--pg", "12"], /version "12" is not supported/],
+    [["package.sh", "--pg"], /--pg needs a value/],
+    [["package.sh", "--pg=17"], /PG_CONFIG belongs to PostgreSQL 12, not 17/, oldServer],
+    [["package.sh", "--format", "msi"], /invalid format "msi"/],
+    [["package.sh", "--release", "1 2"], /invalid release/],
+    [["package.sh", "--runtime", directory], /could not run ".*bin\/node"/],
+    [["package.sh", "--runtime", join(directory, "old")], /18\.20\.4 .* is too old/],
+    [["install.sh"], /version "12" is not supported/, oldServer],
+    [["install.sh"], /could not run "\/missing"/, "/missing"],
+    [["demo.sh", "--failvoer"], /unrecognized option/],
+  ];
+  for (const [[name, ...args], expected, pgConfig = process.env.PG_CONFIG] of cases) {
+    const { status, stderr } = run(`scripts/${name}`, args, {
+      PG_CONFIG: pgConfig,
+      NODEJS_ORG_MIRROR: "file:///missing",
+    });
+    assert.match(stderr, /^error: /);
+    assert.match(stderr, expected);
+    assert.equal(status, 1);
+  }
+});
+
+test("a plan that would upgrade an installed server is refused", () => {
+  const apt = script("apt/apt-get", "echo 'Inst postgresql-15 [15.3-0] (15.8-0 Debian:12 [amd64])'");
+  script("apt/id", "echo 0");
+  const commands = "source scripts/lib.sh; planned_packages=(postgresql-server-dev-15); install_planned";
+  const { status, stderr } = run("bash", ["-ec", commands], { PATH: `${dirname(apt)}:${process.env.PATH}` });
+  assert.match(stderr, /would upgrade PostgreSQL and restart its servers/);
+  assert.equal(status, 1);
+});
+
+test("install-extension names everything that is missing", () => {
+  const install = (pgConfig: string, environment = {}) =>
+    run("dist/pg_replica.mjs", ["install-extension", "--dry-run", "--pg-config", pgConfig], environment);
+  assert.match(install("/missing").stderr, /could not get the PostgreSQL version from "\/missing"/);
+  const { status, stderr } = install(script("bare/pg_config", "echo PostgreSQL 16.1"), { CC: "missing-cc" });
+  assert.match(stderr, /PostgreSQL 16 without missing-cc, the server headers, the libpq headers\nhint: .*16/);
+  assert.equal(status, 2);
+  const bindir = installed("--bindir");
+  assert.match(install(join(bindir, "pg_config")).stdout, /^would do: install pg_replica/);
+  assert.match(
+    run(join(bindir, "pg_replica"), ["install-extension"]).stderr,
+    /does not include the extension's sources/,
+  );
+});
