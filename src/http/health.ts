@@ -122,7 +122,7 @@ function unappliedBytes(view: NodeView): number {
 /** A tag that the node does not have never matches (Patroni's rule). */
 export function tagsMatch(view: NodeView, wanted: HealthQuery["tags"]): boolean {
   const tags = patroniTags(view.self.tags);
-  return wanted.every(({ name, value }) => Object.hasOwn(tags, name) && String(tags[name]) === value);
+  return wanted.every(({ name, value }) => Object.hasOwn(tags, name) && String(tags[name]) === value.toLowerCase());
 }
 
 /** Tags by the names that operators write. */

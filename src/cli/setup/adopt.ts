@@ -6,7 +6,7 @@ import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { describeError } from "../../control/errors.js";
-import { commandLineSettings, parseList } from "../../postgres/checks/settings.js";
+import { commandLineSettings, parseList, readStartSettings } from "../../postgres/checks/settings.js";
 import { readRawFile } from "../../postgres/config/parser.js";
 import {
   type Configured,
@@ -147,6 +147,12 @@ async function planSettings(
   if (Number(current.wal_keep_size) < 512) {
     const [name, why] = ["wal_keep_size", "a joining node has no slot until it starts"];
     needed.set(name, { name, value: `${current.wal_keep_size}MB`, wanted: "512MB", why });
+  }
+  // Patroni writes these to postgresql.conf, from where they would take effect again after ALTER SYSTEM RESET ALL.
+  const { values, locations } = await readStartSettings({ ...place, configFile: configFileOf(place) });
+  for (const name of ["primary_conninfo", "primary_slot_name"]) {
+    if (!values.get(name) || locations.get(name)?.includes("postgresql.auto.conf")) continue;
+    needed.set(name, { name, value: "(set)", wanted: "", why: "pg_replica chooses the upstream server" });
   }
   const required = [...needed.values()].filter(({ name }) => !(name in own));
   const describe = ([name, value]: [string, string]) =>

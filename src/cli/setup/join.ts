@@ -279,7 +279,7 @@ async function formatState(flags: JoinFlags, info: ClusterInfo, copiedUnder: str
 
 /** Whether every node is likely to need the setting, unlike a node's name, files and ports. */
 function isForEachNode(setting: string): boolean {
-  return !setting.startsWith("pg_replica.") || setting === "pg_replica.synchronous";
+  return !/^(?:pg_replica\.|primary_|synchronous_standby_names$)/.test(setting) || setting === "pg_replica.synchronous";
 }
 
 /** Raises the limits that a standby may not set lower than its primary does. */

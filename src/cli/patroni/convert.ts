@@ -1,0 +1,229 @@
+/** Converts Patroni's dynamic and local configuration to a cluster configuration, following Patroni's precedence. */
+import { isDeepStrictEqual } from "node:util";
+import type { ConfigDocument } from "../../control/cluster-config/document.js";
+import { ConfigError, parseDocument } from "../../control/cluster-config/input.js";
+import { parseBoolean } from "../../control/cluster-config/parameters.js";
+import { parseBytes, parseDurationMs } from "../../control/quantity.js";
+import { CliError } from "../errors.js";
+import { adoptionOptions, type PatroniNode } from "./node-options.js";
+import { Entry } from "./source.js";
+import { whyUnmapped } from "./unmapped.js";
+
+export interface Conversion {
+  readonly document: ConfigDocument;
+  /** Never includes values, because they may be passwords. */
+  readonly unmapped: ReadonlyArray<{ readonly file: string; readonly path: string; readonly reason: string }>;
+  /** Conversions that the operator should review. */
+  readonly notes: readonly string[];
+  /** The options for `init` or `join`, by node name. */
+  readonly options: ReadonlyMap<string, readonly string[]>;
+}
+
+type Values = Record<string, unknown>;
+
+const localKeys = ["scope", "name", "restapi", "bootstrap", "postgresql.data_dir"];
+/** Patroni takes these only from the dynamic configuration. */
+const dynamicOnly =
+  /^(max_(connections|locks_per_transaction|worker_processes|prepared_transactions|wal_senders|replication_slots)|wal_(level|log_hints|keep_segments|keep_size)|track_commit_timestamp|hot_standby)$/;
+/** These stay with their node even if it is the only one whose file is given. */
+const neverShared = ["pg_replica.tags", "recovery_min_apply_delay"];
+
+/** @param sources any number of patroni.yml files, and at most one output of `patronictl show-config` */
+export function convertPatroni(sources: readonly Entry[]): Conversion {
+  const notes: string[] = [];
+  const locals = sources.filter((source) => localKeys.some((key) => source.at(key).exists));
+  const dynamic = dynamicConfiguration(sources, locals, notes);
+  const nodes = namedNodes(locals, notes);
+  const parameters = factorOut(
+    nodes.map(({ config }) => ({ ...parametersOf(config, "node"), ...tagsOf(config.at("tags"), notes) })),
+  );
+  // In Patroni, a node's own rules replace the shared ones.
+  const sharedRules = rulesOf(dynamic);
+  const rules = factorOut(nodes.map(({ config }) => ({ ...sharedRules, ...rulesOf(config) })));
+  const overrides = nodes.map(({ name }, at) => [name, { parameters: parameters.own[at], ...rules.own[at] }]);
+  const document = parseDocument({
+    name: clusterName(locals),
+    postgresql: {
+      parameters: { ...parametersOf(dynamic, "cluster"), ...parameters.common, ...failoverSettings(dynamic, notes) },
+      ...(nodes.length === 0 ? sharedRules : rules.common),
+    },
+    nodes: Object.fromEntries(overrides),
+    slots: slotsOf(dynamic, nodes),
+  });
+  const options = new Map(nodes.map((node) => [node.name, adoptionOptions(node, nodes)]));
+  const unmapped = sources.flatMap((source) =>
+    source.leftovers(whyUnmapped).map((one) => ({ file: source.file, ...one })),
+  );
+  return { document, unmapped, notes: [...new Set(notes)], options };
+}
+
+function dynamicConfiguration(sources: readonly Entry[], locals: readonly Entry[], notes: string[]): Entry {
+  const [current, second] = sources.filter((source) => !locals.includes(source));
+  if (second !== undefined) {
+    const message = `both "${current?.file}" and "${second.file}" contain a dynamic configuration`;
+    throw new CliError("bad-config", message, 'Specify only the latest output of "patronictl show-config".');
+  }
+  const initial = locals.map((local) => local.at("bootstrap.dcs")).filter(({ exists }) => exists);
+  const chosen = current ?? initial[0] ?? new Entry("", {});
+  for (const other of initial) if (other !== chosen) other.reject(`superseded by "${chosen.file}"`);
+  if (current === undefined) {
+    notes.push(
+      'Changes made with "patronictl edit-config" are missing. Also pass the output of "patronictl show-config".',
+    );
+  }
+  return chosen;
+}
+
+function namedNodes(locals: readonly Entry[], notes: string[]): PatroniNode[] {
+  if (locals.length === 1) {
+    notes.push(
+      "This node's parameters and rules were applied to all nodes. Pass every node's file to keep differences and to get --peers.",
+    );
+  }
+  const nodes: PatroniNode[] = [];
+  for (const config of locals) {
+    const written = config.at("name").text();
+    const name =
+      written
+        ?.toLowerCase()
+        .replace(/[^a-z0-9_.-]/g, "_")
+        .slice(0, 63) || `node${nodes.length + 1}`;
+    if (name !== written)
+      notes.push(`The node in "${config.file}" has no valid pg_replica name and was named "${name}".`);
+    const other = nodes.find((node) => node.name === name);
+    if (other !== undefined) {
+      const message = `both "${other.config.file}" and "${config.file}" describe node "${name}"`;
+      throw new CliError("bad-config", message, "Specify one file for each node.");
+    }
+    nodes.push({ name, config });
+  }
+  return nodes;
+}
+
+function clusterName(locals: readonly Entry[]): string | undefined {
+  const [scope, other] = new Set(locals.flatMap((local) => local.at("scope").text() || []));
+  if (other === undefined) return scope?.replace(/[^\p{L}\p{N}_.-]/gu, "-").slice(0, 63);
+  throw new CliError(
+    "bad-config",
+    `the files belong to different clusters, "${scope}" and "${other}"`,
+    "Import one cluster at a time.",
+  );
+}
+
+/** Separates the values that all nodes have in common from each node's own. */
+function factorOut(nodes: readonly Values[]): { common: Values; own: Values[] } {
+  const isCommon = ([key, value]: [string, unknown]) =>
+    !neverShared.includes(key) && nodes.every((node) => isDeepStrictEqual(node[key], value));
+  return {
+    common: Object.fromEntries(Object.entries(nodes[0] ?? {}).filter(isCommon)),
+    own: nodes.map((node) => Object.fromEntries(Object.entries(node).filter((entry) => !isCommon(entry)))),
+  };
+}
+
+/** Marks the entry as converted if `config apply` would accept this fragment, and as unmapped otherwise. */
+function accepts(entry: Entry, fragment: object): boolean {
+  try {
+    parseDocument(fragment);
+    entry.use();
+    return true;
+  } catch (error) {
+    if (!(error instanceof ConfigError)) throw error;
+    entry.reject(error.message.replace(/^.*?: /, ""));
+    return false;
+  }
+}
+
+function parametersOf(config: Entry, scope: "cluster" | "node"): Values {
+  const parameters: Values = {};
+  const sections = [config.at("postgresql.parameters"), config.at("postgresql.recovery_conf")];
+  for (const entry of sections.flatMap((section) => section.children())) {
+    const text = entry.text();
+    if (text === undefined) continue;
+    const [name, value] = modernize(entry.key.toLowerCase(), text);
+    if (scope === "node" && dynamicOnly.test(name)) {
+      entry.reject("Patroni ignores this parameter in a node's file");
+    } else if (name !== entry.key.toLowerCase() && config.at(`postgresql.parameters.${name}`).exists) {
+      entry.reject(`superseded by ${name}`);
+    } else if (/^max_(wal_senders|replication_slots)$/.test(name) && Number(value) < 10) {
+      entry.reject("pg_replica needs at least 10, which adoption sets");
+    } else if (/^(standby_mode|trigger_file|checkpoint_segments)$/.test(name)) {
+      entry.reject("PostgreSQL no longer has this parameter");
+    } else if (/^(unix_socket_directories|hba_file|ident_file|external_pid_file)$/.test(name)) {
+      entry.reject("stays in each node's postgresql.conf");
+    } else if (accepts(entry, { postgresql: { parameters: { [name]: value } } })) {
+      parameters[name] = value;
+    }
+  }
+  return parameters;
+}
+
+/** Patroni still accepts these spellings from older PostgreSQL versions. */
+function modernize(name: string, value: string): [name: string, value: string] {
+  if (name === "wal_keep_segments" && /^\d+$/.test(value)) return ["wal_keep_size", `${Number(value) * 16}MB`];
+  return [name, name === "wal_level" && /^(hot_standby|archive)$/i.test(value) ? "replica" : value];
+}
+
+function rulesOf(config: Entry): Values {
+  const rules: Values = {};
+  for (const kind of ["hba", "ident"]) {
+    const entry = config.at(`postgresql.pg_${kind}`);
+    if (!entry.exists) continue;
+    if (config.at(`postgresql.parameters.${kind}_file`).exists)
+      entry.reject(`Patroni ignores these rules when ${kind}_file is set`);
+    else if (accepts(entry, { postgresql: { [entry.key]: entry.value } })) rules[entry.key] = entry.value;
+  }
+  return rules;
+}
+
+/** Returns null if the entry is absent, or invalid and therefore unmapped. */
+function parsed<T>(entry: Entry, parse: (text: string) => T | null): T | null {
+  const text = entry.text();
+  const value = text === undefined ? null : parse(text);
+  if (text !== undefined && value === null) entry.reject("invalid value");
+  return value;
+}
+
+function failoverSettings(dynamic: Entry, notes: string[]): Values {
+  const settings: Values = {};
+  const ttlMs = parsed(dynamic.at("ttl"), (text) => parseDurationMs(text, "s"));
+  if (ttlMs !== null) {
+    const timeout = `${Math.min(Math.max(ttlMs / 1000, 1), 600)}s`;
+    settings["pg_replica.failover_timeout_ms"] = timeout;
+    notes.push(`ttl became pg_replica.failover_timeout_ms = ${timeout}. Remove that line to use the default of 3s.`);
+  }
+  const lag = parsed(dynamic.at("maximum_lag_on_failover"), (text) => parseBytes(text, "B"));
+  if (lag !== null) settings["pg_replica.maximum_lag_on_failover"] = `${Math.floor(lag / 1024)}kB`;
+  if (parsed(dynamic.at("synchronous_mode"), (text) => /^quorum$/i.test(text) || parseBoolean(text))) {
+    settings["pg_replica.synchronous"] = "quorum";
+    notes.push("synchronous_mode became quorum mode. Without a witness, it behaves like synchronous_mode_strict.");
+  }
+  return settings;
+}
+
+function tagsOf(section: Entry, notes: string[]): Values {
+  const tags = ["nofailover", "nosync", "noloadbalance"].filter((tag) => parsed(section.at(tag), parseBoolean));
+  const priority = parsed(section.at("failover_priority"), (text) => (/^-?\d{1,9}$/.test(text) ? Number(text) : null));
+  if (priority !== null) {
+    tags.push(`failover_priority=${priority > 0 ? priority + 99 : 0}`);
+    if (priority > 0) notes.push("failover_priority was raised by 99, because its default is 100 instead of 1.");
+  }
+  // A tag that is switched off has no effect to lose.
+  for (const tag of section.children()) if (tag.value === "off") tag.use();
+  return tags.length === 0 ? {} : { "pg_replica.tags": tags.join(", ") };
+}
+
+function slotsOf(dynamic: Entry, nodes: readonly PatroniNode[]): Values {
+  const slots: Values = {};
+  for (const entry of dynamic.at("slots").children()) {
+    const slot = entry.value ?? {};
+    if (dynamic.at("postgresql.use_slots").value === "off") {
+      entry.reject("Patroni ignores slots while use_slots is off");
+    } else if (nodes.some(({ name }) => name.replace(/[.-]/g, "_") === entry.key)) {
+      // Nothing would ever advance this slot.
+      entry.reject("pg_replica creates its own slot for each member");
+    } else if (accepts(entry, { slots: { [entry.key]: slot } })) {
+      slots[entry.key] = slot;
+    }
+  }
+  return slots;
+}

@@ -1,0 +1,36 @@
+/** `config import-patroni`: prints a document for `config apply`, and a report on standard error. */
+import { readFile } from "node:fs/promises";
+import { buffer } from "node:stream/consumers";
+import { unreadable } from "../client/credentials.js";
+import { printable } from "../output/formats.js";
+import { shellCommand } from "../output/shell.js";
+import type { Terminal } from "../output/terminal.js";
+import { yaml } from "../output/yaml.js";
+import { type Conversion, convertPatroni } from "./convert.js";
+import { parseSource } from "./source.js";
+
+export async function runImportPatroni(files: readonly string[], terminal: Terminal): Promise<void> {
+  const sources = files.map(async (file) => {
+    if (file === "-") return parseSource("standard input", await buffer(process.stdin));
+    return parseSource(file, await readFile(file).catch((error: unknown) => unreadable(error, file, "the path")));
+  });
+  const conversion = convertPatroni(await Promise.all(sources));
+  terminal.print(yaml(conversion.document));
+  for (const line of report(conversion)) terminal.note(printable(line));
+}
+
+function report({ unmapped, notes, options }: Conversion): string[] {
+  const filesByLine = new Map<string, string[]>();
+  for (const { file, path, reason } of unmapped) {
+    const line = `${path}: ${reason}`;
+    filesByLine.set(line, [...(filesByLine.get(line) ?? []), file]);
+  }
+  const sections = new Map<string, readonly string[]>();
+  for (const [line, files] of filesByLine) {
+    const title = `Not converted from ${files.join(", ")}:`;
+    sections.set(title, [...(sections.get(title) ?? []), line]);
+  }
+  if (notes.length > 0) sections.set("Review:", notes);
+  for (const [node, words] of options) sections.set(`Options for init or join on ${node}:`, [shellCommand(words)]);
+  return [...sections].flatMap(([title, lines]) => [title, ...lines.map((line) => `  ${line}`)]);
+}

@@ -1,0 +1,39 @@
+/** Explains the Patroni settings that have no place in the cluster configuration. */
+
+const reasons: ReadonlyArray<readonly [path: RegExp, reason: string]> = [
+  [
+    /^(namespace|etcd3?|consul|zookeeper|exhibitor|kubernetes|raft|failsafe_mode)$/,
+    "not needed without a separate DCS",
+  ],
+  [/^(loop_wait|retry_timeout)$/, "derived from pg_replica.failover_timeout_ms"],
+  [/^watchdog$/, "not needed; each backend checks the primary's lease"],
+  [/^(check_timeline|postgresql\.(use_pg_rewind|use_slots|remove_data_directory_on_\w+))$/, "always enabled"],
+  [/^(master|primary)_start_timeout$/, "a crash of the primary always causes a failover"],
+  [/^synchronous_(node_count|mode_strict)$/, "in quorum mode, the number of standbys follows from the membership"],
+  [/^pause$/, 'use "pg_replica pause"'],
+  [/^(standby_cluster|citus)$/, "not supported; do not migrate this cluster"],
+  [/^ignore_slots$/, "not needed; pg_replica does not drop undeclared slots"],
+  [/^bootstrap\.(?!dcs$)\w+$/, "used only to create a database"],
+  [/^postgresql\.(pgpass|authentication\.(superuser|replication)\.password)$/, "put passwords in ~/.pgpass"],
+  [/^postgresql\.authentication\.rewind$/, "the replication role also runs pg_rewind"],
+  [/^postgresql\.authentication\.\w+\.\w+$/, "add connection options to --advertise-dsn"],
+  [
+    /^postgresql\.(callbacks|pre_promote)$/,
+    "adapt the scripts to pg_replica.on_role_change and pg_replica.pre_promote",
+  ],
+  [/^postgresql\.create_replica_methods?$/, "adapt the command to pg_replica.clone_command"],
+  [/^tags\.clonefrom$/, "set pg_replica.clone_from = standby"],
+  [/^restapi\.allowlist\w*$/, "no equivalent; use a firewall"],
+  [/^(postgresql\.use_unix_socket\w*|restapi\.connect_address|ctl)$/, "not needed"],
+  [/^restapi\.authentication$/, "set pg_replica.http_token_file; until then the HTTP API is read-only"],
+  [
+    /^restapi\.((cert|key|ca)file|verify_client)$/,
+    "set pg_replica.http_tls_* on each node; until then HTTP is not encrypted",
+  ],
+  [/^log$/, "the agent writes to the server log; see pg_replica.log_level"],
+];
+
+export function whyUnmapped(path: string): string | undefined {
+  const key = path.replace(/^bootstrap\.dcs\./, "");
+  return reasons.find(([pattern]) => pattern.test(key))?.[1];
+}

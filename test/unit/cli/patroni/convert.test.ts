@@ -1,0 +1,133 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { convertPatroni } from "../../../../src/cli/patroni/convert.js";
+import { parseSource } from "../../../../src/cli/patroni/source.js";
+
+const convert = (...files: Array<string | Buffer>) =>
+  convertPatroni(files.map((content, index) => parseSource(`file${index}`, Buffer.from(content))));
+
+const dynamic = `
+ttl: 30
+loop_wait: 10
+maximum_lag_on_failover: 1048576
+synchronous_mode: yes
+postgresql:
+  parameters:
+    max_connections: 200
+    wal_level: hot_standby
+    wal_keep_segments: 64
+    log_file_mode: 0640
+    jit: off
+    TimeZone: UTC
+    work_mem: 4MB
+  recovery_conf: {restore_command: 'fetch %f "%p"'}
+  pg_hba: [host all all 10.0.0.0/8 md5]
+slots:
+  backup:
+  cdc: {database: app, plugin: pgoutput}
+  b: {type: physical}
+`;
+
+const local = (name: string, more = "") => `
+scope: prod
+name: ${name}
+restapi: {listen: "0.0.0.0:8009"}
+etcd3: {host: etcd, password: hunter2}
+bootstrap: {dcs: {ttl: 20}}
+postgresql:
+  listen: "*:5433"
+  connect_address: ${name}.example:5433
+  data_dir: /data
+  authentication: {replication: {username: repl, password: hunter2}}
+  parameters:
+    max_connections: 50
+    log_directory: /log
+${more}`;
+
+test("the dynamic configuration and the nodes' files are merged with Patroni's precedence", () => {
+  const own =
+    "    work_mem: 64MB\n  pg_hba: [local all all peer]\ntags: {nosync: true, nofailover: false, failover_priority: 2}";
+  assert.deepEqual(JSON.parse(JSON.stringify(convert(local("a"), dynamic, local("B", own)).document)), {
+    name: "prod",
+    postgresql: {
+      parameters: {
+        max_connections: "200",
+        wal_level: "replica",
+        wal_keep_size: "1024MB",
+        log_file_mode: "0640",
+        jit: "off",
+        timezone: "UTC",
+        work_mem: "4MB",
+        restore_command: 'fetch %f "%p"',
+        log_directory: "/log",
+        "pg_replica.failover_timeout_ms": "30s",
+        "pg_replica.maximum_lag_on_failover": "1024kB",
+        "pg_replica.synchronous": "quorum",
+      },
+    },
+    nodes: {
+      a: { pg_hba: ["host all all 10.0.0.0/8 md5"] },
+      b: {
+        parameters: { work_mem: "64MB", "pg_replica.tags": "nosync, failover_priority=101" },
+        pg_hba: ["local all all peer"],
+      },
+    },
+    slots: { backup: { type: "physical" }, cdc: { type: "logical", database: "app", plugin: "pgoutput" } },
+  });
+});
+
+test("every key that is not converted is listed, without its value", () => {
+  const { unmapped, ...rest } = convert(
+    dynamic,
+    local("b", "    port: 1\ntags: {nosync: maybe, dc: x}\nfuture: {key: 1}"),
+  );
+  assert.deepEqual(
+    unmapped.map(({ path }) => path),
+    [
+      ...["loop_wait", "slots.b", "etcd3", "bootstrap.dcs", "postgresql.authentication.replication.password"],
+      ...[
+        "postgresql.parameters.max_connections",
+        "postgresql.parameters.port",
+        "tags.nosync",
+        "tags.dc",
+        "future.key",
+      ],
+    ],
+  );
+  assert.doesNotMatch(JSON.stringify([unmapped, rest, ...rest.options]), /hunter2/);
+});
+
+test("a single patroni.yml uses bootstrap.dcs, and its replay delay stays with its node", () => {
+  const { document, notes } = convert(local("a", "  recovery_conf: {recovery_min_apply_delay: 1h}"));
+  assert.equal(document.postgresql?.parameters?.["pg_replica.failover_timeout_ms"], "20s");
+  assert.equal(document.nodes?.a?.parameters?.recovery_min_apply_delay, "1h");
+  assert.match(notes.join(), /patronictl show-config/);
+});
+
+test("a node's addresses and paths become options for init and join", () => {
+  assert.deepEqual(convert(local("a"), local("b")).options.get("b"), [
+    ...["-D", "/data", "--node-id", "b", "--peers", "a=a.example,b=b.example", "--listen-addresses", "*"],
+    ...["--http-port", "8009", "--advertise-dsn", "host=b.example port=5433 user=postgres dbname=postgres"],
+    ...["--replication-user", "repl"],
+  ]);
+});
+
+test("line endings, byte order marks, repeated keys and merge keys do not change the result", () => {
+  const variants = [
+    `\uFEFF---${dynamic.replaceAll("\n", "\r\n")}`,
+    Buffer.from(`\uFEFF${dynamic}`, "utf16le"),
+    `ttl: 99${dynamic}`,
+    dynamic.replace("ttl: 30", "<<: {ttl: '30'}"),
+  ];
+  for (const variant of variants) assert.deepEqual(convert(variant), convert(dynamic));
+});
+
+test("unusable input is rejected with its cause", () => {
+  assert.throws(() => convert("ttl: 1\npostgresql:\n\tx: 1"), /tab .* line 3/);
+  assert.throws(() => convert("ttl: 1\nlisten: *:5432"), /alias/);
+  assert.throws(() => convert(Buffer.from("scope: b\xfcro", "latin1")), /not valid UTF-8/);
+  for (const text of ["", "port = 5432", "- a"]) assert.throws(() => convert(text), /not a Patroni configuration/);
+  assert.throws(() => convert(dynamic, dynamic), /both .* contain a dynamic configuration/);
+  assert.throws(() => convert(local("a"), local("A")), /describe node "a"/);
+  assert.throws(() => convert(local("a"), local("b", "scope: test")), /different clusters/);
+});
