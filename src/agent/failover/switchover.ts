@@ -1,66 +1,220 @@
 /**
- * What comes before a primary fences itself for a switchover, while it goes on serving: a checkpoint, so that the shutdown
- * is short, a candidate that has replayed it, and no sessions of its own. Whatever goes wrong up to there costs nothing.
+ * Prepares the primary for a switchover: checkpoints, the `pre_switchover` hook, and draining. Every kind of switchover passes
+ * through here. The primary keeps its lease throughout, so a cancellation at any step ends no session.
  */
 
-import { candidateLimitMs, notReadyFor } from "../../control/handover.js";
-import { tokensEqual } from "../../control/index.js";
-import type { ControlState, Token } from "../../control/types.js";
-import type { LocalServer } from "../../postgres/types.js";
+import { describeError } from "../../control/errors.js";
+import { candidateLimitMs, drainTimeoutMs, isCheckpointWorthwhile, notReadyFor } from "../../control/handover.js";
+import type { ControlState, Lsn, SwitchoverProgress } from "../../control/types.js";
+import type { LocalServer, OpenTransaction } from "../../postgres/types.js";
+import type { Poolers } from "../api/poolers.js";
 import type { NodeContext } from "../context.js";
-import { type Clock, sleep } from "../runtime/clock.js";
+import { sleep, withTimeout } from "../runtime/clock.js";
+import type { Hooks } from "../server/hooks.js";
 
-export interface HandoverOptions extends NodeContext {
-  readonly server: Pick<LocalServer, "checkpoint" | "endSessions">;
+export interface SwitchoverOptions extends NodeContext {
+  readonly server: Pick<LocalServer, "checkpoint" | "endSessions" | "holdTransactions" | "openTransactions">;
+  readonly hooks: Pick<Hooks, "preSwitchover" | "repeatRole">;
+  readonly poolers: Pick<Poolers, "areKnown" | "connected" | "undrained">;
+  readonly health: { readonly wantsToLeave: boolean };
 }
 
-const pollMs = 10;
+type Handover = NonNullable<ControlState["handover"]>;
 
-/** @returns whether to go on: false when the switchover was given up, by the leader, an operator or here. */
-export async function prepareHandover(options: HandoverOptions, token: Token): Promise<boolean> {
-  const { clock, log, server, state, gossip, submit, selfName } = options;
-  const lsn = await whileAskedFor(clock, server.checkpoint(), () => isAskedFor(state(), token));
-  const untilMs = clock.now() + candidateLimitMs(state().leaseMs);
-  let isAlone = false;
-  for (;;) {
-    if (lsn === null || !isAskedFor(state(), token)) {
-      const step = lsn === null ? "the checkpoint before it was written" : "this server was stopped";
-      log.info(`the switchover was given up before ${step}; it goes on as primary`);
-      return false;
+const pollMs = 10;
+const observeEveryMs = 500;
+/** Renewed at every poll, so the server releases its clients by itself if this agent dies. */
+const transactionHoldMs = 2000;
+const namedSessions = 5;
+
+export class Switchover {
+  readonly #options: SwitchoverOptions;
+  /** Refreshes the observation of the server, which the reconciler does not do while it waits here. */
+  readonly #observe: () => Promise<unknown>;
+  #progress: SwitchoverProgress | null = null;
+  #handover: Handover | null = null;
+  #observedAtMs = 0;
+  #candidateSeenAtMs = 0;
+  /** Prevents a second pause if the cancellation has to be proposed again. */
+  #failure: { readonly atIndex: number; readonly text: string } | null = null;
+
+  constructor(options: SwitchoverOptions, observe: () => Promise<unknown>) {
+    this.#options = options;
+    this.#observe = observe;
+  }
+
+  /** Gossiped. The leader does not time out a switchover while the primary reports this. */
+  get progress(): SwitchoverProgress | null {
+    return this.#progress;
+  }
+
+  /** Returns true if the primary should now stop, or false if the switchover was canceled. */
+  async prepare(): Promise<boolean> {
+    const { state, clock, log, submit, selfName } = this.#options;
+    const { handover } = state();
+    if (handover === null) return false;
+    this.#handover = handover;
+    this.#observedAtMs = clock.now();
+    this.#candidateSeenAtMs = clock.now();
+    if (this.#failure?.atIndex !== handover.atIndex) {
+      try {
+        await this.#runSteps(handover);
+        return true;
+      } catch (error) {
+        const text = `The switchover was canceled: ${describeError(error)}. Node "${selfName}" remains the primary.`;
+        this.#failure = { atIndex: handover.atIndex, text };
+        if (this.#isWanted) log.warning(text);
+        else log.info("the switchover was canceled before this server was stopped");
+      }
     }
-    const why = notReadyFor({ now: clock.now(), state: state(), gossip, lsn });
-    if (why === null && isAlone) return true;
-    if (why === null) {
+    if (this.#isWanted) await submit({ type: "cancelHandover", from: handover.from, text: this.#failure.text });
+    return false;
+  }
+
+  async #runSteps({ from, drain }: Handover): Promise<void> {
+    const { server, hooks, poolers, health, config, log, announce } = this.#options;
+    const isForced = drain?.force === true || health.wantsToLeave;
+    const failUnlessForced = (why: string | null) => {
+      if (why === null) return;
+      if (!isForced) throw new Error(why);
+      log.warning(`forcing the switchover although ${why}`);
+    };
+    let hook: AbortController | null = null;
+    try {
+      while (!poolers.areKnown) await this.#nextPoll();
+      await this.#checkpoint();
+      if (config().preSwitchover) {
+        hook = new AbortController();
+        this.#report("running pg_replica.pre_switchover");
+        failUnlessForced(await this.#await(hooks.preSwitchover(from, hook.signal)));
+      }
+      const timeoutMs = drainTimeoutMs(drain, config().drainTimeoutMs, poolers.connected().length > 0);
+      if (timeoutMs > 0) failUnlessForced(await this.#drain(timeoutMs));
       await server.endSessions();
-      isAlone = true;
-      // That took a while, in which it may have been given up.
-      continue;
+      this.#requireWanted();
+      const why = this.#whyNoCandidate();
+      if (why !== null) throw new Error(why);
+      this.#progress = null;
+    } catch (error) {
+      // If this fails, the hold expires.
+      if (this.#progress?.draining) server.holdTransactions(0).catch(() => undefined);
+      this.#progress = null;
+      announce();
+      hook?.abort();
+      if (hook !== null) hooks.repeatRole();
+      throw error;
     }
-    if (clock.now() >= untilMs) {
-      const text = `The switchover was given up: ${why}. ${selfName} goes on as primary.`;
-      log.warning(text);
-      await submit({ type: "cancelHandover", from: token, text });
-      return false;
+  }
+
+  /**
+   * Clients wait while the shutdown checkpoint writes every buffer dirtied since the last checkpoint began. On a busy
+   * server, each further round is shorter and so leaves less to write.
+   */
+  async #checkpoint(): Promise<void> {
+    const { server, clock, health } = this.#options;
+    const roundsMs: number[] = [];
+    do {
+      const startMs = clock.now();
+      let text = "writing a checkpoint";
+      this.#report(text);
+      const written = server.checkpoint((buffersLeft) => {
+        text = `writing a checkpoint: ${buffersLeft > 0 ? `${buffersLeft} buffers left` : "syncing files"}`;
+      });
+      const lsn = await this.#await(written, () => this.#report(text));
+      // Replay positions arrive by gossip. After the last round, waiting for one would only let dirty buffers pile up.
+      if (roundsMs.length === 0) await this.#awaitReplay(lsn);
+      roundsMs.push(clock.now() - startMs);
+      // Checkpoints cause full-page writes, which a primary that is short of WAL space cannot afford.
+    } while (isCheckpointWorthwhile(roundsMs) && !health.wantsToLeave);
+  }
+
+  async #awaitReplay(lsn: Lsn): Promise<void> {
+    const { clock, state } = this.#options;
+    const untilMs = clock.now() + candidateLimitMs(state().leaseMs);
+    for (let why = this.#whyNoCandidate(lsn); why !== null; why = this.#whyNoCandidate(lsn)) {
+      if (clock.now() >= untilMs) throw new Error(why);
+      this.#report("waiting for the candidate to replay the checkpoint");
+      await this.#nextPoll();
     }
-    await sleep(clock, pollMs);
+  }
+
+  /** Returns what was still running at the timeout, or null. */
+  async #drain(timeoutMs: number): Promise<string | null> {
+    const { clock, server, poolers } = this.#options;
+    const untilMs = clock.now() + timeoutMs;
+    this.#report("waiting for running transactions to finish", true);
+    // Poolers come first: one whose transaction the server held back could never finish pausing.
+    while (poolers.undrained().length > 0 && clock.now() < untilMs) await this.#nextPoll();
+    const late = poolers.undrained();
+    for (; ; await this.#nextPoll()) {
+      const open = await server
+        .holdTransactions(transactionHoldMs)
+        .then(() => server.openTransactions())
+        .catch(describeError);
+      if (typeof open !== "string" && open.length + late.length === 0) return null;
+      if (clock.now() < untilMs) continue;
+      if (typeof open === "string") return `running transactions could not be listed: ${open}`;
+      return `the drain timed out after ${timeoutMs / 1000} s waiting for ${describeBlockers(open, late)}`;
+    }
+  }
+
+  /** Stops waiting when the switchover is canceled. The work itself continues. */
+  async #await<T>(work: Promise<T>, onPoll?: () => void): Promise<T> {
+    const done = work.then((value) => ({ value }));
+    for (;;) {
+      const result = await withTimeout(this.#options.clock, 10 * pollMs, done);
+      await this.#check();
+      if (result !== undefined) return result.value;
+      onPoll?.();
+    }
+  }
+
+  async #nextPoll(): Promise<void> {
+    await sleep(this.#options.clock, pollMs);
+    await this.#check();
+  }
+
+  /** A switchover blocks changes of the synchronous set, so it must not outlast its candidates. */
+  async #check(): Promise<void> {
+    const { clock, state } = this.#options;
+    if (clock.now() - this.#observedAtMs >= observeEveryMs) {
+      await this.#observe();
+      this.#observedAtMs = clock.now();
+    }
+    this.#requireWanted();
+    const why = this.#whyNoCandidate();
+    if (why === null) this.#candidateSeenAtMs = clock.now();
+    else if (clock.now() - this.#candidateSeenAtMs >= candidateLimitMs(state().leaseMs)) throw new Error(why);
+  }
+
+  get #isWanted(): boolean {
+    return this.#options.state().handover?.atIndex === this.#handover?.atIndex;
+  }
+
+  #requireWanted(): void {
+    if (!this.#isWanted) throw new Error("it is no longer requested");
+  }
+
+  #whyNoCandidate(lsn: Lsn = "0/0"): string | null {
+    const { clock, state, gossip } = this.#options;
+    return notReadyFor({ now: clock.now(), state: state(), gossip, lsn });
+  }
+
+  #report(text: string, draining = false): void {
+    this.#progress = { text, draining };
+    if (draining) this.#options.announce();
   }
 }
 
-/**
- * A checkpoint may take minutes, and one that nobody waits for any more goes on by itself: the primary has other work.
- * @returns null when the switchover was given up first
- */
-async function whileAskedFor<T>(clock: Clock, work: Promise<T>, isWanted: () => boolean): Promise<T | null> {
-  let isDone = false;
-  const noted = work.finally(() => {
-    isDone = true;
-  });
-  // Its error comes out below, unless nobody wants to know.
-  noted.catch(() => undefined);
-  while (!isDone && isWanted()) await Promise.race([noted, sleep(clock, pollMs)]);
-  return isDone ? noted : null;
-}
-
-function isAskedFor({ handover }: ControlState, token: Token): boolean {
-  return handover !== null && tokensEqual(handover.from, token);
+/** Leaves out query texts, because history is readable without database privileges. */
+function describeBlockers(open: readonly OpenTransaction[], poolers: readonly string[]): string {
+  const all = [
+    ...open.map(
+      ({ pid, user, database, application, state, seconds }) =>
+        `process ${pid} (user "${user}", database "${database}", application "${application}", ${state}, open for ${seconds} s)`,
+    ),
+    ...poolers.map((name) => `pooler ${name}`),
+  ];
+  const more = all.length - namedSessions;
+  return all.slice(0, namedSessions).join(", ") + (more > 0 ? ` and ${more} more` : "");
 }

@@ -1,6 +1,6 @@
 /**
- * Runs the operator's hooks. `pg_replica.pre_promote` must succeed before a promotion; `pg_replica.on_role_change` is notified
- * at every start and role change.
+ * Runs the operator's hooks. `pg_replica.pre_promote` must succeed before a promotion, and `pg_replica.pre_switchover` before a
+ * switchover. `pg_replica.on_role_change` is notified at every start and role change.
  */
 
 import { tokensEqual } from "../../control/index.js";
@@ -9,6 +9,7 @@ import type { NodeContext } from "../context.js";
 import type { Environment } from "../environment.js";
 
 const defaultPrePromoteTimeoutMs = 30_000;
+const preSwitchoverTimeoutMs = 60_000;
 const defaultRoleChangeTimeoutMs = 30_000;
 /** Passed by a node that knows of no promotion yet. */
 const noToken: Token = { term: 0, index: 0 };
@@ -64,6 +65,22 @@ export class Hooks {
     this.#runningPrePromote = null;
     if (signal.aborted) return { kind: "canceled" };
     return failure === null ? { kind: "approved" } : { kind: "refused", why: `pg_replica.pre_promote ${failure}` };
+  }
+
+  /** Returns why the hook failed, or null. It is queued with `on_role_change`, which may undo its work. */
+  preSwitchover(token: Token, signal: AbortSignal): Promise<string | null> {
+    const { config, runHook, selfName: nodeName } = this.#options;
+    const call = { command: config().preSwitchover ?? "", nodeName, token, timeoutMs: preSwitchoverTimeoutMs, signal };
+    const result = this.#queue.then(() => (signal.aborted ? "was canceled" : runHook({ ...call, role: "switchover" })));
+    this.#queue = result.then(() => undefined);
+    return result.then((failure) => failure && `pg_replica.pre_switchover ${failure}`);
+  }
+
+  /** Repeats the last `on_role_change` call, so that a router paused by `pre_switchover` resumes after a cancellation. */
+  repeatRole(): void {
+    const last = this.#announced;
+    this.#announced = null;
+    if (last !== null) this.roleChanged(last.role, last.token);
   }
 
   /** Called on every tick. The role is derived from the server's condition, however the server got there. */

@@ -1,0 +1,131 @@
+/** Answers the long polls of `pg_replica pgbouncer follow`, and knows which poolers have drained. */
+
+import { currentHolder, isReleased, memberById, tokensEqual } from "../../control/index.js";
+import { type PoolerReport, type Route, routeExpiryMs, routePollMs, type ServerAddress } from "../../control/route.js";
+import type { Member, SwitchoverProgress } from "../../control/types.js";
+import { splitAddress } from "../../control/view.js";
+import { parseConninfo } from "../../postgres/client/conninfo.js";
+import type { Args } from "../commands/context.js";
+import type { NodeContext } from "../context.js";
+import { CommandError } from "../errors.js";
+import type { LeaseKeeper } from "../failover/lease.js";
+import { sleep } from "../runtime/clock.js";
+
+export interface PoolersOptions extends NodeContext {
+  readonly lease: Pick<LeaseKeeper, "token" | "live" | "open">;
+  readonly driver: { status(): { readonly applied: number } };
+  readonly reconciler: {
+    readonly leaving: boolean;
+    readonly serverGone: boolean;
+    readonly switchover: { readonly progress: SwitchoverProgress | null };
+  };
+}
+
+/** How long poolers need to find an agent that has just started. */
+const reconnectMs = 1000;
+
+export class Poolers {
+  readonly #options: PoolersOptions;
+  readonly #startedAtMs: number;
+  /** `drainedFor` is the log index of a switchover. */
+  readonly #seen = new Map<string, { readonly atMs: number; readonly drainedFor: number | null }>();
+  /** The open polls, with the revision that each already has. */
+  readonly #polls = new Map<AbortController, string>();
+
+  constructor(options: PoolersOptions) {
+    this.#options = options;
+    this.#startedAtMs = options.clock.now();
+  }
+
+  /** False while running poolers may not have reconnected to this agent yet. */
+  get areKnown(): boolean {
+    const { state, clock } = this.#options;
+    return state().poolerKeys === undefined || clock.now() - this.#startedAtMs >= reconnectMs;
+  }
+
+  connected(): string[] {
+    const now = this.#options.clock.now();
+    for (const [name, { atMs }] of this.#seen) if (now - atMs >= routeExpiryMs) this.#seen.delete(name);
+    return [...this.#seen.keys()].sort();
+  }
+
+  /** The connected poolers that may still send a transaction to this server. */
+  undrained(): string[] {
+    const atIndex = this.#options.state().handover?.atIndex;
+    return this.connected().filter((name) => this.#seen.get(name)?.drainedFor !== atIndex);
+  }
+
+  /** Takes a `PoolerReport` and the `digest` of the pooler's key. Resolves when there is something new for the pooler. */
+  async poll({ digest, name, revision, state: reported }: Args & Partial<PoolerReport>): Promise<Route> {
+    const { state, clock } = this.#options;
+    if (!state().poolerKeys?.some((known) => known === digest)) {
+      throw new CommandError(
+        "not-authenticated",
+        "the pooler key is not registered",
+        "Run pg_replica pgbouncer again.",
+      );
+    }
+    const isCurrent = revision === this.#revision();
+    const isDraining = this.#status() === "drain";
+    // A report that predates this drain says nothing about it: the pooler may be about to resume.
+    const drainedFor = isCurrent && isDraining && reported === "drained" ? (state().handover?.atIndex ?? null) : null;
+    if (reported === "down") this.#seen.delete(String(name));
+    else this.#seen.set(String(name), { atMs: clock.now(), drainedFor });
+    // A pooler has one request open at a time, so one that is still draining must be free to report again.
+    if (isCurrent && !(isDraining && reported === "serving")) {
+      const poll = new AbortController();
+      this.#polls.set(poll, revision);
+      await sleep(clock, routePollMs, poll.signal);
+      this.#polls.delete(poll);
+    }
+    return this.#route();
+  }
+
+  /** Call when the route may have changed. */
+  notify(): void {
+    if (this.#polls.size === 0) return;
+    const current = this.#revision();
+    for (const [poll, revision] of this.#polls) if (revision !== current) poll.abort();
+  }
+
+  #revision(): string {
+    return `${this.#options.driver.status().applied} ${this.#status()}`;
+  }
+
+  #status(): Route["status"] {
+    const { selfId, lease, reconciler, gossip } = this.#options;
+    const state = this.#options.state();
+    const holder = currentHolder(state);
+    if (holder === selfId) {
+      const isWritable = lease.open && lease.live && tokensEqual(lease.token, state.current);
+      if (!isWritable || reconciler.leaving || reconciler.serverGone) return "hold";
+      return reconciler.switchover.progress?.draining ? "drain" : "open";
+    }
+    if (holder === null || state.phase.kind !== "steady" || isReleased(state)) return "hold";
+    const said = gossip.get(holder)?.gossip;
+    const isLeaving = said?.switchover?.draining || said?.state === "stopping" || said?.state === "stopped";
+    return state.handover !== null && isLeaving ? "hold" : "open";
+  }
+
+  #route(): Route {
+    const state = this.#options.state();
+    const holder = memberById(state, currentHolder(state) ?? 0);
+    return {
+      revision: this.#revision(),
+      token: state.current ?? { term: 0, index: 0 },
+      applied: this.#options.driver.status().applied,
+      fromHolder: holder?.id === this.#options.selfId,
+      status: this.#status(),
+      primary: holder === undefined ? null : serverAddress(holder),
+      agents: state.members.flatMap(({ httpAddress }) =>
+        httpAddress === null ? [] : [httpAddress.startsWith("https://") ? httpAddress : `http://${httpAddress}`],
+      ),
+    };
+  }
+}
+
+function serverAddress({ name, dsn, address }: Member): ServerAddress {
+  const parameters = parseConninfo(dsn);
+  const host = parameters.get("host") ?? splitAddress(address).host;
+  return { name, host, port: Number(parameters.get("port") ?? 5432) };
+}

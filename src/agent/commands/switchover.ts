@@ -1,0 +1,87 @@
+/** Starts a switchover with its drain options, cancels it, and waits for its outcome. */
+import { currentHolder, isReleased, memberById, nodeName } from "../../control/index.js";
+import type { ControlState, DrainOptions, Token } from "../../control/types.js";
+import type { NodeId } from "../../raft/types.js";
+import { CommandError } from "../errors.js";
+import { waitUntil } from "../runtime/clock.js";
+import { type Args, accepted, type CommandContext, resolveTarget } from "./context.js";
+
+const maxDrainSeconds = 3600;
+/** One call waits this long, well below the timeouts of the agent's socket. */
+const outcomePollMs = 1000;
+
+/** Reads `drain_timeout` (in seconds) and `force`. Without them the command stays readable by version 0.1.0. */
+export function drainOptions({ drain_timeout: seconds = null, force }: Args): { drain?: DrainOptions } {
+  if (seconds === null) return force === true ? { drain: { timeoutMs: null, force } } : {};
+  if (typeof seconds !== "number" || !(seconds >= 0 && seconds <= maxDrainSeconds)) {
+    const hint = `Use 0 to ${maxDrainSeconds} seconds.`;
+    throw new CommandError("bad-timeout", `invalid drain timeout: ${JSON.stringify(seconds)}`, hint, "22023");
+  }
+  return { drain: { timeoutMs: Math.ceil(seconds * 1000), force: force === true } };
+}
+
+export async function startSwitchover(
+  context: CommandContext,
+  from: Token,
+  target: NodeId | null,
+  args: Args,
+): Promise<void> {
+  const command = { type: "handover", from, target } as const;
+  // An explicit failover may be an emergency, which no session or hook should cancel. It must also work with old members.
+  if (args.planned === false) {
+    const outcome = await context.submit({ ...command, ...drainOptions({ ...args, force: true }) });
+    if (outcome.ok || outcome.code !== "old-member") return accepted(context, outcome);
+  }
+  accepted(context, await context.submit({ ...command, ...drainOptions(args) }));
+}
+
+export async function cancelSwitchover(context: CommandContext): Promise<string> {
+  const { handover } = context.state();
+  if (handover === null) {
+    const hint = "To delete a scheduled switchover, use pg_replica flush.";
+    throw new CommandError("no-switchover", "no switchover is in progress", hint);
+  }
+  const text = "The switchover was canceled by an operator.";
+  accepted(context, await context.submit({ type: "cancelHandover", from: handover.from, text }));
+  return "switchover canceled";
+}
+
+/**
+ * Returns true if the latest change of primary has succeeded, or false if the caller should ask again.
+ * @throws CommandError if it was canceled, or a node other than `target` is the primary
+ */
+export async function awaitSwitchover(context: CommandContext, args: Args): Promise<boolean> {
+  const target = resolveTarget(context.state(), args.target);
+  const commit = await leaderCommit(context);
+  const isLeaving = () => context.state().handover !== null && currentHolder(context.state()) === context.selfId;
+  const isOver = () => isSettled(context.state()) && commit !== null && context.view().applied >= commit;
+  if (!(await waitUntil(context.clock, () => isLeaving() || isOver(), outcomePollMs))) return false;
+  if (isLeaving()) {
+    const hint = "The switchover continues, and will end this session. Wait on a standby.";
+    throw new CommandError("is-primary", "cannot wait for a switchover on the primary", hint);
+  }
+  const state = context.state();
+  const primary = currentHolder(state) ?? 0;
+  if (primary === target) return true;
+  const last = state.history.findLast(({ kind }) => kind === "opened" || kind === "cancelHandover");
+  if (last?.kind === "cancelHandover") throw new CommandError("other-primary", last.text);
+  if (target === null) return true;
+  const message = `the primary is node "${nodeName(state, primary)}", not "${nodeName(state, target)}"`;
+  throw new CommandError("other-primary", message, "See pg_replica.history().");
+}
+
+function isSettled(state: ControlState): boolean {
+  return state.phase.kind === "steady" && state.handover === null && !isReleased(state);
+}
+
+/** A request can be acknowledged before this node has applied it. Returns null if the leader does not answer. */
+async function leaderCommit(context: CommandContext): Promise<number | null> {
+  const { members, commit } = context.view();
+  const leader = memberById(context.state(), members.find(({ raftRole }) => raftRole === "leader")?.id ?? 0);
+  if (leader === undefined) return null;
+  if (leader.id === context.selfId) return commit;
+  return context.askMember(leader, "view", {}).then(
+    (view) => (view as { readonly commit: number }).commit,
+    () => null,
+  );
+}
