@@ -10,6 +10,7 @@
 
 #include <sys/socket.h>
 
+#include "access/xact.h"
 #include "libpq/auth.h"
 #include "libpq/libpq-be.h"
 #include "miscadmin.h"
@@ -21,6 +22,7 @@
 #include "storage/shmem.h"
 #include "utils/ps_status.h"
 #include "utils/snapmgr.h"
+#include "utils/timestamp.h"
 
 /* How the application_name of the agent and of the tools begins. Whoever else takes such a name only does not wait. */
 #define OWN_PREFIX "pg_replica"
@@ -28,6 +30,7 @@
 typedef struct ArrivalsShared
 {
 	pg_atomic_uint64 until_ns;	/* by CLOCK_BOOTTIME, so that it ends without the agent, too; 0: nobody waits */
+	pg_atomic_uint64 drain_until_ns;	/* the same for new transactions */
 	ConditionVariable admitted;
 } ArrivalsShared;
 
@@ -50,6 +53,7 @@ pg_replica_arrivals_attach(void)
 	if (found)
 		return;
 	pg_atomic_init_u64(&shared->until_ns, 0);
+	pg_atomic_init_u64(&shared->drain_until_ns, 0);
 	ConditionVariableInit(&shared->admitted);
 }
 
@@ -142,4 +146,45 @@ pg_replica_install_arrivals(void)
 {
 	previous_authentication = ClientAuthentication_hook;
 	ClientAuthentication_hook = authenticated;
+}
+
+/* ---- new transactions on a primary that drains for a switchover ---- */
+
+static long
+drain_left_ms(void)
+{
+	uint64		until_ns = pg_atomic_read_u64(&shared->drain_until_ns);
+	uint64		now_ns = pg_replica_boottime_ns();
+
+	return until_ns > now_ns ? (long) ((until_ns - now_ns) / NANOS_PER_MILLI) : 0;
+}
+
+/* Starts or extends the hold; 0 ends it. */
+void
+pg_replica_hold_transactions(int ms)
+{
+	if (ms == 0 || drain_left_ms() == 0)
+		pg_replica_set_drain_since(ms == 0 ? 0 : GetCurrentTimestamp());
+	pg_atomic_write_u64(&shared->drain_until_ns, from_now_ns(ms));
+	if (ms == 0)
+		ConditionVariableBroadcast(&shared->admitted);
+}
+
+/* Called before a statement executes. The wait event tells the agent that the transaction need not be waited for. */
+COLD_PATH void
+pg_replica_await_drain(void)
+{
+	long		wait_ms;
+
+	/* The statement is older than its transaction if it commits internally, as VACUUM and procedures do. */
+	if (MyProcPort == NULL || am_walsender || drain_left_ms() == 0 || !IsTransactionState() ||
+		Min(GetCurrentTransactionStartTimestamp(), GetCurrentStatementStartTimestamp()) < pg_replica_drain_since())
+		return;
+	/* An operator must be able to find and end the sessions that block the drain. */
+	if (is_exempt(MyProcPort) && superuser_arg(GetSessionUserId()))
+		return;
+	ConditionVariablePrepareToSleep(&shared->admitted);
+	while ((wait_ms = drain_left_ms()) > 0)
+		(void) ConditionVariableTimedSleep(&shared->admitted, wait_ms, WAIT_EVENT_PROMOTE);
+	ConditionVariableCancelSleep();
 }

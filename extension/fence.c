@@ -169,8 +169,11 @@ become_read_only(void)
 static FenceState
 check_statement(void)
 {
-	FenceState	state = pg_replica_lease_open_for_statement() ? FENCE_CLEAR : session_fence_state();
+	FenceState	state;
 
+	if (unlikely(pg_replica_drain_since() != 0))
+		pg_replica_await_drain();
+	state = pg_replica_lease_open_for_statement() ? FENCE_CLEAR : session_fence_state();
 	pg_replica_session_sees(state != FENCE_CLEAR);
 	return state;
 }

@@ -46,6 +46,8 @@ int			pg_replica_unresponsive_timeout_ms = 15000;
 int			pg_replica_pre_promote_timeout_ms = 30000;
 char	   *pg_replica_on_role_change = NULL;
 char	   *pg_replica_pre_promote = NULL;
+char	   *pg_replica_pre_switchover = NULL;
+int			pg_replica_drain_timeout_ms = -1;
 char *pg_replica_marker_key = NULL;
 int			pg_replica_reload_generation = 0;
 int pg_replica_required_standbys = -1;
@@ -530,6 +532,16 @@ define_failover(void)
 				  "Shell command that the agent runs after this node's role has changed.",
 				  "A failure is logged and changes nothing. Empty: none.",
 				  &pg_replica_on_role_change, "", PGC_SIGHUP, GUC_SUPERUSER_ONLY, NULL);
+	define_string("pg_replica.pre_switchover",
+				  "Shell command that must succeed before this primary stops for a switchover.",
+				  "If it fails or runs for more than a minute, the switchover is canceled unless forced. Empty: none.",
+				  &pg_replica_pre_switchover, "", PGC_SIGHUP, GUC_SUPERUSER_ONLY, NULL);
+	DefineCustomIntVariable("pg_replica.drain_timeout",
+							"How long a switchover waits for running transactions.",
+							"After this time the switchover is canceled unless forced. 0 disables draining. -1 means 5 s "
+							"while a pooler is connected, and 0 otherwise.",
+							&pg_replica_drain_timeout_ms, -1, -1, 3600000, PGC_SIGHUP, GUC_UNIT_MS,
+							NULL, NULL, NULL);
 	define_string("pg_replica.pre_promote",
 				  "Shell command that must succeed before this node is promoted.",
 				  "If it fails, times out or cannot be run, the node is not promoted. Empty: none.",
@@ -580,6 +592,7 @@ static const char *const all_settings[] = {
 	"pg_replica.http_tls_key_file", "pg_replica.http_tls_ca_file", "pg_replica.http_protect_reads", "pg_replica.synchronous", "pg_replica.failover_timeout_ms",
 	"pg_replica.maximum_lag_on_failover", "pg_replica.rebuild_max_rate", "pg_replica.wal_space_reserve",
 	"pg_replica.connection_wait", "pg_replica.on_role_change", "pg_replica.pre_promote",
+	"pg_replica.pre_switchover", "pg_replica.drain_timeout",
 	"pg_replica.pre_promote_timeout", "pg_replica.unresponsive_timeout",
 	"pg_replica.node_path", "pg_replica.log_level", "pg_replica.reload_generation",
 	"pg_replica.required_standbys"

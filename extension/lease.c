@@ -37,6 +37,7 @@ typedef struct PgReplicaShared
 	pg_atomic_uint64 word;		/* deadline by CLOCK_BOOTTIME with WORD_OPEN and WORD_SLOT */
 	DeadlineSlot slots[2];
 	pg_atomic_uint64 promise;	/* sync_wait.c; in the word's cache line, since each commit reads both */
+	pg_atomic_uint64 drain_since;	/* arrivals.c; likewise, since each statement reads it */
 	pg_atomic_uint64 version;	/* odd while token is being changed */
 	pg_atomic_uint64 term;
 	pg_atomic_uint64 index;
@@ -96,6 +97,7 @@ create_shared_memory(void)
 			pg_atomic_init_u64(&shared->slots[i].monotonic_ns, 0);
 			pg_atomic_init_u64(&shared->slots[i].realtime_ns, 0);
 		}
+		pg_atomic_init_u64(&shared->drain_since, 0);
 		pg_atomic_init_u64(&shared->version, 0);
 		pg_atomic_init_u64(&shared->term, 0);
 		pg_atomic_init_u64(&shared->index, 0);
@@ -246,6 +248,19 @@ pg_replica_lease_open_for_statement(void)
 	looked_at = received;
 	looked_at_word = lasts(LOOK_SERVES_MS * NANOS_PER_MILLI, &open) && open ? word : 0;
 	return looked_at_word != 0;
+}
+
+/* When a switchover began to hold back new transactions, or 0. */
+HOT_PATH TimestampTz
+pg_replica_drain_since(void)
+{
+	return shared != NULL ? (TimestampTz) pg_atomic_read_u64(&shared->drain_since) : 0;
+}
+
+void
+pg_replica_set_drain_since(TimestampTz since)
+{
+	pg_atomic_write_u64(&shared->drain_since, (uint64) since);
 }
 
 /*

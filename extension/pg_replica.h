@@ -97,6 +97,8 @@ extern int	pg_replica_unresponsive_timeout_ms;
 extern int	pg_replica_pre_promote_timeout_ms;
 extern char *pg_replica_on_role_change;
 extern char *pg_replica_pre_promote;
+extern char *pg_replica_pre_switchover;
+extern int	pg_replica_drain_timeout_ms;
 extern char *pg_replica_marker_key;
 extern int	pg_replica_reload_generation;
 extern int	pg_replica_required_standbys;
@@ -284,6 +286,12 @@ extern uint64 pg_replica_connection_wait_limit_ns(void);
 /* For the supervisor only. */
 extern void pg_replica_hold_arrivals(void);
 extern void pg_replica_admit_arrivals(void);
+
+/* New transactions wait while a switchover drains. The start time is stored beside the lease (lease.c). */
+extern void pg_replica_hold_transactions(int ms);
+extern void pg_replica_await_drain(void);
+extern TimestampTz pg_replica_drain_since(void);
+extern void pg_replica_set_drain_since(TimestampTz since);
 
 /* ---- waiting for a standby (sync_wait.c) ---- */
 

@@ -11,6 +11,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "executor/spi.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
 #include "nodes/parsenodes.h"
@@ -28,6 +29,7 @@
 #define REPLY_MAX (16 * 1024 * 1024)
 
 PG_FUNCTION_INFO_V1(pg_replica_call);
+PG_FUNCTION_INFO_V1(pg_replica_wait_for_switchover);
 
 /* The first of unix_socket_directories. The agent's socket must not be in the data directory: pg_rewind fails on it. */
 char *
@@ -339,17 +341,54 @@ ask_agent(const char *command, const char *args)
 	return result_of(pg_any_to_server(reply, strlen(reply), PG_UTF8));
 }
 
-/* pg_replica._call(command text, args json) RETURNS json */
-Datum
-pg_replica_call(PG_FUNCTION_ARGS)
+static void
+require_active(void)
 {
 	if (!pg_replica_shared_memory_ready() || !pg_replica_enabled)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("pg_replica is not active on this server"),
 				 errhint("It needs shared_preload_libraries = 'pg_replica' and pg_replica.enabled = on at server start.")));
+}
+
+/* pg_replica._call(command text, args json) RETURNS json */
+Datum
+pg_replica_call(PG_FUNCTION_ARGS)
+{
+	require_active();
 	PG_RETURN_TEXT_P(cstring_to_text(ask_agent(text_to_cstring(PG_GETARG_TEXT_PP(0)),
 											   text_to_cstring(PG_GETARG_TEXT_PP(1)))));
+}
+
+/*
+ * CALL pg_replica.wait_for_switchover(target text)
+ *
+ * A procedure, because it must commit to drop its snapshot. On a standby, a snapshot can block the replay that the switchover
+ * is waiting for.
+ */
+Datum
+pg_replica_wait_for_switchover(PG_FUNCTION_ARGS)
+{
+	StringInfoData args;
+
+	require_active();
+	if (fcinfo->context == NULL || !IsA(fcinfo->context, CallContext) || castNode(CallContext, fcinfo->context)->atomic)
+		ereport(ERROR,
+				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
+				 errmsg("pg_replica.wait_for_switchover() cannot run inside a transaction block"),
+				 errhint("Send the CALL as a separate statement, with autocommit on.")));
+	SPI_connect_ext(SPI_OPT_NONATOMIC);
+	initStringInfo(&args);
+	appendStringInfoString(&args, "{\"target\":");
+	escape_json(&args, PG_ARGISNULL(0) ? "" : text_to_cstring(PG_GETARG_TEXT_PP(0)));
+	appendStringInfoChar(&args, '}');
+	do
+	{
+		SPI_commit();
+		SPI_start_transaction();
+	} while (strcmp(ask_agent("awaitSwitchover", args.data), "true") != 0);
+	SPI_finish();
+	PG_RETURN_VOID();
 }
 
 /* CREATE TABLESPACE: the agent asks the others for the directory, without which their servers would end. */

@@ -19,6 +19,7 @@
 #include "miscadmin.h"
 #include "postmaster/bgwriter.h"
 #include "replication/walreceiver.h"
+#include "storage/buf_internals.h"
 #include "storage/fd.h"
 #include "storage/lwlock.h"
 #include "storage/proc.h"
@@ -167,6 +168,25 @@ report_last_checkpoint(List *arguments, StringInfo result)
 	appendStringInfoChar(result, '}');
 }
 
+/* Returns how many buffers the running checkpoint has yet to write. The statistics views show this only afterwards. */
+static void
+report_checkpoint_progress(List *arguments, StringInfo result)
+{
+	int			count = 0;
+
+	for (int i = 0; i < NBuffers; i++)
+		if (pg_atomic_read_u32(&GetBufferDescriptor(i)->state) & BM_CHECKPOINT_NEEDED)
+			count++;
+	appendStringInfo(result, "%d", count);
+}
+
+/* hold-transactions MILLISECONDS */
+static void
+hold_transactions(List *arguments, StringInfo result)
+{
+	pg_replica_hold_transactions(pg_strtoint32(linitial(arguments)));
+}
+
 void
 pg_replica_control_clean_up(void)
 {
@@ -186,6 +206,8 @@ const WorkerCommand pg_replica_control_commands[] = {
 	{"flush-record", 0, flush_record},
 	{"switch-wal", 0, switch_wal},
 	{"request-checkpoint", 0, request_checkpoint},
+	{"checkpoint-progress", 0, report_checkpoint_progress},
+	{"hold-transactions", 1, hold_transactions},
 	{"last-checkpoint", 0, report_last_checkpoint},
 	{NULL}
 };

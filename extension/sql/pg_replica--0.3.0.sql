@@ -200,6 +200,25 @@ $$;
 COMMENT ON FUNCTION pg_replica.failover(text, boolean) IS
     'moves the primary to target, or to the most advanced standby: a switchover when the primary is healthy';
 
+CREATE FUNCTION pg_replica.switchover(target text DEFAULT NULL, drain_timeout interval DEFAULT NULL, force boolean DEFAULT false)
+RETURNS text
+LANGUAGE sql VOLATILE PARALLEL RESTRICTED SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT pg_replica._call('failover', json_build_object(
+        'target', target, 'planned', true, 'drain_timeout', extract(epoch FROM drain_timeout), 'force', force)) #>> '{}'
+$$;
+COMMENT ON FUNCTION pg_replica.switchover(text, interval, boolean) IS
+    'starts a switchover from a healthy primary, optionally letting running transactions finish';
+REVOKE ALL ON FUNCTION pg_replica.switchover(text, interval, boolean) FROM PUBLIC;
+
+CREATE PROCEDURE pg_replica.wait_for_switchover(target text DEFAULT NULL)
+AS 'MODULE_PATHNAME', 'pg_replica_wait_for_switchover' LANGUAGE C;
+COMMENT ON PROCEDURE pg_replica.wait_for_switchover(text) IS
+    'waits until the new primary accepts writes; fails if the switchover is canceled';
+REVOKE ALL ON PROCEDURE pg_replica.wait_for_switchover(text) FROM PUBLIC;
+GRANT EXECUTE ON PROCEDURE pg_replica.wait_for_switchover(text) TO pg_monitor;
+
 CREATE FUNCTION pg_replica.pause() RETURNS text
 LANGUAGE sql VOLATILE PARALLEL RESTRICTED SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp

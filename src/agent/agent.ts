@@ -7,6 +7,7 @@ import type { DisabledLine } from "../postgres/config/rejected-lines.js";
 import { agentVersion } from "./api/view.js";
 import type { CommandContext } from "./commands/context.js";
 import { changingCommands, handleCommand } from "./commands/dispatch.js";
+import { registerPooler } from "./commands/pooler.js";
 import { isPrimaryHealthy, isPrimaryStranded } from "./commands/primary-health.js";
 import { Components, type Owner, type PersistedState } from "./components.js";
 import { ChangedSettings } from "./config/changed-settings.js";
@@ -267,6 +268,7 @@ export class Agent implements Owner {
         "See the server's log for what it waits for.",
       );
     }
+    if (command === "pooler") return components.poolers.poll(args);
     if (changingCommands.has(command)) await waitForStartup(components);
     const context: CommandContext = {
       clock: components.clock,
@@ -302,6 +304,7 @@ export class Agent implements Owner {
       checkReadiness: (loginsTo) => components.readiness.check(loginsTo),
       askMember: (member, name, memberArgs) => askMember(components.network, member, name, memberArgs),
     };
+    if (command === "registerPooler") return registerPooler(context, components.server, args);
     return this.#env.hostCommands?.get(command)?.(context, args) ?? handleCommand(context, command, args);
   }
 

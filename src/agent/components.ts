@@ -19,6 +19,7 @@ import { createRaftNode } from "../raft/index.js";
 import type { Millis, NodeId } from "../raft/types.js";
 import type { NodeState } from "../storage/types.js";
 import type { Transport } from "../transport/types.js";
+import { Poolers } from "./api/poolers.js";
 import { buildGossip, buildView } from "./api/view.js";
 import { ScheduledSwitchovers } from "./commands/schedule.js";
 import type { ChangedSettings } from "./config/changed-settings.js";
@@ -107,6 +108,7 @@ export class Components implements NodeContext {
   readonly leader: LeaderLoop;
   readonly lease: LeaseKeeper;
   readonly hooks: Hooks;
+  readonly poolers: Poolers;
   readonly connectionHold: ConnectionHold;
   readonly reconciler: Reconciler;
   readonly exitNotice: ExitNotice;
@@ -169,6 +171,7 @@ export class Components implements NodeContext {
     this.leader = new LeaderLoop(this);
     this.lease = new LeaseKeeper(this);
     this.hooks = new Hooks(this);
+    this.poolers = new Poolers(this);
     this.connectionHold = new ConnectionHold(this);
     this.reconciler = new Reconciler(this);
     this.exitNotice = new ExitNotice(this);
@@ -252,6 +255,7 @@ export class Components implements NodeContext {
     this.connectPeers([]);
     this.#followLease();
     if (this.state().clusterId === "" && !this.#votesOnly) this.members.keepRecord();
+    this.poolers.notify();
     this.connectionHold.stateChanged();
     this.slots.maintainIfPromoted();
     this.leader.evaluate();
@@ -451,6 +455,7 @@ export class Components implements NodeContext {
   }
 
   #sendGossip(): void {
+    this.poolers.notify();
     const { promotionWait } = this.reconciler;
     const gossip = buildGossip(this.#viewSources());
     this.router.sendGossip(Object.assign(gossip, this.health.gossip(), promotionWait && { promotionWait }));
@@ -475,6 +480,8 @@ export class Components implements NodeContext {
       rejoinGivenUp: this.reconciler.wasRejoinGivenUp,
       rejoinPercent: this.#agent.rejoinPercent,
       waitingFor: this.leader.waitingFor,
+      switchover: this.reconciler.switchover.progress,
+      poolers: this.poolers.connected(),
       lease: { token: this.lease.token, remainingMs: this.lease.remainingMs(), open: this.lease.open },
       leaderSeenAgoMs: this.quorumStatus.leaderSeenAgoMs,
       loopAgeMs: this.clock.now() - Math.max(this.#stalledAtMs, this.reconciler.progressAtMs),

@@ -115,7 +115,7 @@ export interface Postmaster {
 
 export interface HookCall {
   readonly command: string;
-  readonly role: "promoting" | "primary" | "fenced" | "standby";
+  readonly role: "promoting" | "switchover" | "primary" | "fenced" | "standby";
   readonly nodeName: string;
   readonly token: Token;
   readonly timeoutMs: number;

@@ -12,6 +12,7 @@ import type { CommandOf } from "./outcome.js";
 import type {
   Command,
   ControlState,
+  DrainOptions,
   Durability,
   FailoverReason,
   HistoryEntry,
@@ -48,6 +49,7 @@ export function decodeState(data: Uint8Array): ControlState {
 
 const counter = c.integer(0);
 const nodeId = c.integer(1);
+const drain = c.optional(c.object<DrainOptions>({ timeoutMs: c.nullable(c.integer(0)), force: c.boolean }));
 const token = c.object<Token>({ term: counter, index: counter });
 const lsn: c.Check<string> = (value, path) => {
   try {
@@ -144,9 +146,10 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
     endLsn: lsn,
     transactions: c.nullable(counter),
   }),
-  handover: kind("handover", { from: token, target: c.nullable(nodeId), why: c.optional(c.text) }),
+  handover: kind("handover", { from: token, target: c.nullable(nodeId), why: c.optional(c.text), drain }),
+  poolerKey: kind("poolerKey", { digest: c.name, valid: c.boolean }),
   cancelHandover: kind("cancelHandover", { from: token, text: c.text }),
-  schedule: kind("schedule", { from: token, target: c.nullable(nodeId), dueMs: c.millis, due: c.text }),
+  schedule: kind("schedule", { from: token, target: c.nullable(nodeId), dueMs: c.millis, due: c.text, drain }),
   unschedule: kind("unschedule", {}),
   notice: kind("notice", { text: c.text }),
   startScheduled: kind("startScheduled", { from: token, missed: c.boolean }),
@@ -221,10 +224,18 @@ const checkState = c.object<ControlState>({
   lastGranted: c.nullable(c.object<NonNullable<ControlState["lastGranted"]>>({ token, holder: nodeId })),
   released: c.nullable(c.object<NonNullable<ControlState["released"]>>({ token, shutdownLsn: c.nullable(lsn) })),
   handover: c.nullable(
-    c.object<NonNullable<ControlState["handover"]>>({ from: token, target: c.nullable(nodeId), atIndex: counter }),
+    c.object<NonNullable<ControlState["handover"]>>({
+      from: token,
+      target: c.nullable(nodeId),
+      atIndex: counter,
+      drain,
+    }),
   ),
+  poolerKeys: c.optional(c.list(c.name)),
   paused: c.boolean,
-  scheduled: c.optional(c.object<Scheduled>({ from: token, target: c.nullable(nodeId), dueMs: c.millis, due: c.text })),
+  scheduled: c.optional(
+    c.object<Scheduled>({ from: token, target: c.nullable(nodeId), dueMs: c.millis, due: c.text, drain }),
+  ),
   durability: c.orElse(durability, noDurability),
   leaving: c.orElse(c.list(nodeId), []),
   superseded: c.orElse(c.list(c.name), []),

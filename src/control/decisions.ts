@@ -37,7 +37,7 @@ export interface LeaderInput {
   readonly gossip: HeardGossip;
   /** When this leader first saw the present phase of the present token (its own clock). */
   readonly phaseSinceMs: Millis;
-  /** When this leader first saw `state.handover` of the present token (its own clock); null: none in progress. */
+  /** When this leader first saw `state.handover`, or last saw the holder preparing it; null: none in progress. */
   readonly handoverSinceMs: Millis | null;
   /** When the first report of the present recruit arrived; null: none yet. */
   readonly firstReportMs: Millis | null;

@@ -89,7 +89,7 @@ export const failoverTable: readonly FailoverRow[] = [
   {
     name: "handover stuck",
     phases: ["steady"],
-    when: "the handover takes longer than max(2 D, 10 s) and the holder still renews",
+    when: "the holder has reported no preparation for max(2 D, 10 s) and still renews",
     act: (input) => {
       const { handover } = input.state;
       if (handover === null || !isHandoverLate(input) || input.now >= input.suspectAtMs) return null;

@@ -220,7 +220,8 @@ function asHolder(input: NodeInput, token: Token): NodeAction {
   // The durability set of an older state, or none, in force here: commits would be acknowledged that nobody else has.
   if (!input.caughtUp) return none("waiting to catch up with the replicated log since the start of this agent");
   if (server.inRecovery) return promotion(input, token, `promoting this server under token ${formatToken(token)}`);
-  if (state.handover !== null && tokensEqual(state.handover.from, token)) {
+  // A restarted agent resumes the lease first, because preparing a switchover can take minutes.
+  if (state.handover !== null && tokensEqual(state.handover.from, token) && tokensEqual(lease.token, token)) {
     const to = state.handover.target === null ? "the most advanced node" : nodeName(state, state.handover.target);
     return { type: "handover", token, text: `handing over to ${to}` };
   }

@@ -26,7 +26,7 @@ export function dueSwitchover({ scheduled, phase }: ControlState, wallMs: number
 }
 
 export function scheduleSwitchover(state: ControlState, command: CommandOf<"schedule">, place: Place): Applied {
-  const { from, target, dueMs, due } = command;
+  const { from, target, dueMs, due, drain } = command;
   if (!tokensEqual(from, state.current)) return refuseToken(state, "schedule", from);
   if (state.scheduled !== undefined) {
     return refuse(state, "already-scheduled", `a switchover is scheduled already, for ${state.scheduled.due}`);
@@ -35,7 +35,7 @@ export function scheduleSwitchover(state: ControlState, command: CommandOf<"sche
   if (target !== null && (target === holder || !isElectable(memberById(state, target))))
     return refuseTarget(state, target);
   const text = `Switchover to ${targetText(state, target)} was scheduled for ${due} by ${command.by}.`;
-  const next: ControlState = { ...state, scheduled: { from, target, dueMs, due } };
+  const next: ControlState = { ...state, scheduled: { from, target, dueMs, due, ...(drain && { drain }) } };
   return accept(note(next, command, place, from, holder === null ? null : nodeName(state, holder), text));
 }
 
@@ -66,7 +66,8 @@ export function startScheduled(
   // Nobody could decide then, or the clocks of the nodes differ.
   if (missed) return drop(`by the clock of ${by}, which decides, that was more than a minute ago`);
   if (!tokensEqual(from, state.current)) return drop("a failover had begun");
-  const started = handover(cleared, { type: "handover", from, target: scheduled.target, atMs, by });
+  const { target, drain } = scheduled;
+  const started = handover(cleared, { type: "handover", from, target, atMs, by, ...(drain && { drain }) });
   if (started.outcome.ok) return started;
   if (started.outcome.code !== "not-electable" || scheduled.target === null) return drop(started.outcome.message);
   // History is replicated state, so this text must match what a 0.1.0 node derives from the same entry.

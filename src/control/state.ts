@@ -31,6 +31,7 @@ import {
   refuseToken,
   refuseUnknown,
 } from "./outcome.js";
+import { setPoolerKey } from "./pooler-keys.js";
 import { cancelSchedule, followSchedule, scheduleSwitchover, startScheduled } from "./schedule.js";
 import { formatToken, tokensEqual } from "./token.js";
 import type { Command, ControlState, Member, Promotion, Token } from "./types.js";
@@ -96,6 +97,8 @@ export function applyCommand(state: ControlState, command: Command, place: Place
       return loss(state, command, place);
     case "handover":
       return handover(state, command, place);
+    case "poolerKey":
+      return setPoolerKey(state, command, place);
     case "cancelHandover":
       return cancelHandover(state, command, place);
     case "schedule":
@@ -366,7 +369,7 @@ function release(state: ControlState, command: CommandOf<"release">, place: Plac
 }
 
 function handover(state: ControlState, command: CommandOf<"handover">, place: Place): Applied {
-  const { from, target } = command;
+  const { from, target, drain } = command;
   if (!tokensEqual(from, state.current)) return refuseToken(state, "handover", from);
   if (state.phase.kind !== "steady") return refusePhase(state, "handover");
   if (state.handover !== null) {
@@ -379,7 +382,7 @@ function handover(state: ControlState, command: CommandOf<"handover">, place: Pl
   if (!state.members.some((member) => member.id !== holder && isElectable(member))) {
     return refuse(state, "no-candidate", "there is no other data node that may be promoted");
   }
-  const next: ControlState = { ...state, handover: { from, target, atIndex: place.index } };
+  const next: ControlState = { ...state, handover: { from, target, atIndex: place.index, ...(drain && { drain }) } };
   const name = holder === null ? null : nodeName(state, holder);
   const to = target === null ? "the most advanced node" : nodeName(state, target);
   const text =

@@ -150,6 +150,21 @@ export interface Durability {
   readonly inForce: { readonly token: Token; readonly lsn: Lsn } | null;
 }
 
+/** How one switchover treats running transactions. */
+export interface DrainOptions {
+  /** Null uses the primary's `pg_replica.drain_timeout`. */
+  readonly timeoutMs: Millis | null;
+  /** Continue if the drain times out or `pre_switchover` fails. */
+  readonly force: boolean;
+}
+
+/** What a primary is doing to prepare a switchover. */
+export interface SwitchoverProgress {
+  readonly text: string;
+  /** True once poolers should pause. */
+  readonly draining: boolean;
+}
+
 export interface Scheduled {
   readonly from: Token;
   readonly target: NodeId | null;
@@ -157,6 +172,7 @@ export interface Scheduled {
   readonly dueMs: Millis;
   /** The same in words. */
   readonly due: string;
+  readonly drain?: DrainOptions;
 }
 
 export interface ControlState {
@@ -184,7 +200,14 @@ export interface ControlState {
   /** The newest token whose holder has released it: its hold need not be waited for. */
   readonly released: { readonly token: Token; readonly shutdownLsn: Lsn | null } | null;
   /** A planned switchover in progress: the holder of `from` checkpoints, fences, stops and releases. */
-  readonly handover: { readonly from: Token; readonly target: NodeId | null; readonly atIndex: LogIndex } | null;
+  readonly handover: {
+    readonly from: Token;
+    readonly target: NodeId | null;
+    readonly atIndex: LogIndex;
+    readonly drain?: DrainOptions;
+  } | null;
+  /** SHA-256 digests of the poolers' keys; absent if there are none. */
+  readonly poolerKeys?: readonly string[];
   readonly paused: boolean;
   /** A switchover for later; `from` is its primary's promotion: it is dropped as soon as another node has opened. */
   readonly scheduled?: Scheduled;
@@ -286,7 +309,9 @@ export type CommandBody =
       readonly target: NodeId | null;
       /** Of a primary that hands over by itself; missing: somebody asked for it. */
       readonly why?: string;
+      readonly drain?: DrainOptions;
     }
+  | { readonly type: "poolerKey"; readonly digest: string; readonly valid: boolean }
   | { readonly type: "cancelHandover"; readonly from: Token; readonly text: string }
   | {
       readonly type: "schedule";
@@ -294,6 +319,7 @@ export type CommandBody =
       readonly target: NodeId | null;
       readonly dueMs: Millis;
       readonly due: string;
+      readonly drain?: DrainOptions;
     }
   | { readonly type: "unschedule" }
   /** Adds a line to the history and changes nothing else. */
@@ -405,6 +431,7 @@ export interface Gossip {
   readonly waitingFor?: string;
   /** Sent by a lease holder that is running `pre_promote` or needs a repair. Version 0.1.0 ignores it. */
   readonly promotionWait?: PromotionWait;
+  readonly switchover?: SwitchoverProgress;
   /** Undefined: it does not say. */
   readonly collations?: CollationVersions;
   /** Absent before the first check, and from 0.1.0 agents. */
@@ -495,6 +522,10 @@ export interface NodeView {
   readonly scheduled: { readonly atMs: Millis; readonly from: string; readonly to: string | null } | null;
   /** Why there is no open primary yet, or what else the leader waits for; null: nothing, or no leader is heard of. */
   readonly waitingFor: string | null;
+  /** The step at which a live primary is preparing a switchover. */
+  readonly switchover?: string;
+  /** The poolers connected to this node; absent if there are none. */
+  readonly poolers?: readonly string[];
   /** False when no quorum has confirmed this node's knowledge within a lease. */
   readonly quorum: boolean;
   readonly leaseMs: Millis;
@@ -577,6 +608,9 @@ export interface AgentConfig {
   readonly connectionWaitMs?: Millis;
   /** `pg_replica.pre_promote_timeout`; undefined if the server still runs the 0.1.0 library. */
   readonly prePromoteTimeoutMs?: Millis;
+  /** `pg_replica.pre_switchover` and `pg_replica.drain_timeout`; likewise. */
+  readonly preSwitchover?: string;
+  readonly drainTimeoutMs?: Millis;
   /** `pg_replica.unresponsive_timeout`; undefined if the server still runs the 0.1.0 library. */
   readonly unresponsiveTimeoutMs?: Millis;
   readonly stateDir: string;

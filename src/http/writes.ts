@@ -11,6 +11,7 @@ import { configBody } from "./bodies.js";
 import { readBody } from "./body.js";
 import { BodyError } from "./errors.js";
 import { reinitialize, reload, restart } from "./node-writes.js";
+import { answerPooler } from "./pooler.js";
 import { json, text } from "./responses.js";
 
 export interface WriteOptions {
@@ -32,6 +33,8 @@ const optionalName = v.nullish(name);
 const switchoverSchema = v.strictObject({
   leader: optionalName,
   candidate: optionalName,
+  drain_timeout: v.exactOptional(v.number()),
+  force: v.exactOptional(v.boolean()),
   scheduled_at: v.nullish(v.string()),
 });
 const failoverSchema = v.strictObject({
@@ -45,6 +48,7 @@ const configSchema = v.strictObject({ pause: v.nullable(v.boolean()) });
 const handlers: Readonly<Record<string, Handler>> = {
   "POST /switchover": switchover,
   "DELETE /switchover": commanding("unschedule"),
+  "POST /pooler": answerPooler,
   "POST /failover": failover,
   "POST /restart": restart,
   "POST /reload": reload,
@@ -85,7 +89,10 @@ export async function answerWrite(
   if (handler === undefined) throw new Error(`no handler for ${request.method} ${path}`);
   const denial =
     foreignOrigin(request) ??
-    (await authorize(callerOf(request, hasCertificate), options?.token ?? (() => Promise.resolve(null))));
+    // Poolers have keys of their own, which the command checks.
+    (handler === answerPooler
+      ? null
+      : await authorize(callerOf(request, hasCertificate), options?.token ?? (() => Promise.resolve(null))));
   if (denial !== null || options === null) return denied(denial);
   try {
     return await handler(request, options);
@@ -136,7 +143,7 @@ async function switchover(request: Request, options: WriteOptions): Promise<Resp
 }
 
 async function schedule(wish: Wish, at: string, options: WriteOptions): Promise<Response> {
-  await options.command("schedule", { target: wish.candidate, from: wish.leader, at });
+  await options.command("schedule", { target: wish.candidate, from: wish.leader, at, ...drainArguments(wish) });
   return text(202, "Switchover scheduled");
 }
 
@@ -163,6 +170,12 @@ interface Wish {
   readonly leader?: string | null | undefined;
   readonly candidate?: string | null | undefined;
   readonly allow_data_loss?: boolean;
+  readonly drain_timeout?: number;
+  readonly force?: boolean;
+}
+
+function drainArguments({ drain_timeout, force }: Wish): object {
+  return { ...(drain_timeout === undefined ? {} : { drain_timeout }), ...(force && { force }) };
 }
 
 async function handOver(kind: "switchover" | "failover", wish: Wish, options: WriteOptions): Promise<Response> {
@@ -172,6 +185,7 @@ async function handOver(kind: "switchover" | "failover", wish: Wish, options: Wr
     from: wish.leader,
     planned: kind === "switchover",
     allow_data_loss: wish.allow_data_loss === true,
+    ...drainArguments(wish),
   });
   // The agent that answers here ends with its server.
   if (before.self.name === before.primary) return text(202, `${String(started)}; ask another node how it went`);
@@ -184,8 +198,10 @@ async function result(
   before: NodeView,
   { view, resultTimeoutMs }: WriteOptions,
 ): Promise<Response> {
-  for (const untilMs = performance.now() + (resultTimeoutMs ?? defaultResultTimeoutMs); ; await sleep(pollMs)) {
+  const timeoutMs = resultTimeoutMs ?? defaultResultTimeoutMs;
+  for (let untilMs = performance.now() + timeoutMs; ; await sleep(pollMs)) {
     const now = view();
+    if (now.switchover !== undefined) untilMs = performance.now() + timeoutMs;
     const cancelled = cancellation(before, now);
     if (cancelled !== undefined) return text(503, `the ${kind} was given up: ${cancelled.text}`);
     if (hasNewPrimary(before, now)) {
@@ -241,6 +257,8 @@ const ofNode: ReadonlySet<string> = new Set(["/restart", "/reload", "/reinitiali
 
 export function statusOf(code: string, path: string): number {
   if (ofNode.has(path) || unavailable.has(code)) return 503;
+  if (path === "/pooler" && code === "not-authenticated") return 401;
+  if (code === "bad-timeout") return 400;
   if (code === "not-scheduled") return 404;
   if (code === "past" || code === "bad-time") return 422;
   if (code === "no-zone") return 400;

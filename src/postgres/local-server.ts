@@ -1,6 +1,7 @@
 /** The operations that the agent performs on its own running PostgreSQL server. */
 import { countClients } from "./access/end-clients.js";
 import { createLoginAccess } from "./access/login-access.js";
+import { openTransactions } from "./access/open-transactions.js";
 import type { Deadlines, ServerAccess } from "./access/types.js";
 import { canUseWorkers, createWorkerAccess, type Workers } from "./access/worker-access.js";
 import { probeConnection } from "./client/connection-probe.js";
@@ -107,12 +108,14 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
       idle = { isIdle: await access.isIdle().catch(() => false), checkAtMs: performance.now() + idleCheckEveryMs };
     },
     probeConnection: () => probeConnection(options.socketDirectory, options.port, deadlines.probeMs),
-    checkpoint: async () => {
-      await access.checkpoint();
+    checkpoint: async (onProgress) => {
+      await access.checkpoint(onProgress);
       const { flushLsn } = await access.status();
       if (flushLsn === undefined) throw new ServerError("SERVER_STATE", "the server is in recovery");
       return flushLsn;
     },
+    holdTransactions: async (ms) => access.holdTransactions?.(ms),
+    openTransactions: () => openTransactions(access.sql),
     endSessions: () => access.disconnect(),
     countCommits: (piece, deadlineMs) => countCommits(options, piece, deadlineMs),
     inspect: async <T>(text: string, values: readonly unknown[] = []) =>

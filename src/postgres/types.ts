@@ -103,6 +103,15 @@ export interface SlotsFound {
   readonly foreign: readonly ForeignSlot[];
 }
 
+export type OpenTransaction = {
+  readonly pid: number;
+  readonly user: string;
+  readonly database: string;
+  readonly application: string;
+  readonly state: string;
+  readonly seconds: number;
+};
+
 export interface LocalServer {
   /**
    * @param isRoutine no failover is under way, so there is time to refresh the details that are only displayed
@@ -155,7 +164,10 @@ export interface LocalServer {
   /** Resolves when the postmaster has answered a new connection, in whatever state the server is. */
   probeConnection(): Promise<void>;
   /** @returns a position behind the checkpoint: whoever has replayed it has everything that was written before. */
-  checkpoint(): Promise<Lsn>;
+  checkpoint(onProgress?: (buffersLeft: number) => void): Promise<Lsn>;
+  /** Makes new client transactions wait for the next `ms`; 0 releases them. */
+  holdTransactions(ms: number): Promise<void>;
+  openTransactions(): Promise<OpenTransaction[]>;
   /**
    * Ends this agent's own connections, which are made anew when they are needed, and waits a moment for their processes: a
    * server that is stopped next has that many fewer to wait for.

@@ -114,6 +114,7 @@ const gossip: Schema<Gossip> = v.object({
   ),
   synchronous: v.exactOptional(v.picklist(["async", "quorum"])),
   waitingFor: v.exactOptional(text),
+  switchover: v.exactOptional(v.object({ text, draining: v.boolean() })),
   promotionWait: v.exactOptional(v.object({ token, reason: text })),
   collations: v.exactOptional(v.record(text, text)),
   readiness: v.exactOptional(v.object({ findings, hbaRevision: integer })),

@@ -2,6 +2,7 @@
 
 import { mayHaveDiverged } from "../../control/divergence.js";
 import type { Readiness } from "../../control/findings.js";
+import { reportedProgress } from "../../control/handover.js";
 import { type HeardGossip, hear } from "../../control/heard.js";
 import {
   formatToken,
@@ -23,6 +24,7 @@ import type {
   MemberView,
   NodeView,
   ServerState,
+  SwitchoverProgress,
   Token,
 } from "../../control/types.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
@@ -53,6 +55,8 @@ export interface ViewSources {
   readonly rejoinPercent: number | null;
   /** Leader only; empty: nothing. */
   readonly waitingFor: string;
+  readonly switchover?: SwitchoverProgress | null;
+  readonly poolers?: readonly string[];
   readonly lease: { readonly token: Token | null; readonly remainingMs: number; readonly open: boolean };
   /** Since a Raft leader was last known to this node. */
   readonly leaderSeenAgoMs: number;
@@ -98,6 +102,7 @@ export function buildGossip(sources: ViewSources): Gossip {
     // An agent without a server knows what the setting was, not what it is.
     ...(sources.rejoining || sources.serverGone ? {} : { synchronous: sources.config.synchronous }),
     waitingFor: sources.waitingFor,
+    ...(sources.switchover && { switchover: sources.switchover }),
     collations: observation?.collations ?? {},
     ...(sources.readiness === undefined ? {} : { readiness: sources.readiness }),
     walRoomBytes: sources.walSpace === null ? null : walRoomBytes(sources.walSpace),
@@ -112,6 +117,7 @@ export function buildView(sources: ViewSources): NodeView {
   gossip.set(sources.selfId, hear(own, sources.selfId, gossip, sources.nowMs));
   const writable = lease.open && lease.remainingMs > 0 && observation?.inRecovery === false;
   const primaryLsn = primaryPosition(state, gossip, sources.nowMs);
+  const switchover = reportedProgress({ state, gossip, now: sources.nowMs });
   const nameOf = (id: NodeId) => state.members.find((member) => member.id === id)?.name ?? null;
   return {
     clusterId: state.clusterId === "" ? null : state.clusterId,
@@ -155,6 +161,8 @@ export function buildView(sources: ViewSources): NodeView {
     paused: state.paused,
     scheduled: scheduledView(state),
     waitingFor: gossip.get(raft.leader)?.gossip.waitingFor || null,
+    ...(switchover === null ? {} : { switchover }),
+    ...(sources.poolers?.length ? { poolers: sources.poolers } : {}),
     quorum:
       raft.leader !== 0 && sources.leaderSeenAgoMs <= (state.leaseMs > 0 ? state.leaseMs : config.failoverTimeoutMs),
     leaseMs: state.leaseMs,

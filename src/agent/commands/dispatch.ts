@@ -9,12 +9,15 @@ import { CommandError } from "../errors.js";
 import { type Args, accepted, type CommandContext, requireCandidate, resolveTarget, targetName } from "./context.js";
 import { setMaintenance } from "./maintenance.js";
 import { nodeView, reinitNode, reloadNode, restartNode } from "./node.js";
+import { revokePooler } from "./pooler.js";
 import { checkNode, preflight, requireSafeSwitchover } from "./preflight.js";
 import { removeNode } from "./remove.js";
 import { schedule, unschedule } from "./schedule.js";
+import { awaitSwitchover, cancelSwitchover, startSwitchover } from "./switchover.js";
 
 /** Commands that change the cluster or probe arbitrary paths. Remote callers must be authenticated. */
 export const changingCommands: ReadonlySet<string> = new Set([
+  ...["cancelSwitchover", "registerPooler", "revokePooler"],
   ...["failover", "pause", "resume", "maintenance", "add", "remove", "join", "restart"],
   ...["reload", "reinit", "schedule", "unschedule", "checkSpace", "lookAtSpace"],
 ]);
@@ -38,6 +41,12 @@ export async function handleCommand(context: CommandContext, command: string, ar
       return preflight(context, args);
     case "failover":
       return failover(context, args);
+    case "cancelSwitchover":
+      return cancelSwitchover(context);
+    case "awaitSwitchover":
+      return awaitSwitchover(context, args);
+    case "revokePooler":
+      return revokePooler(context, args);
     case "pause":
       return pause(context, true);
     case "resume":
@@ -118,7 +127,11 @@ async function failover(context: CommandContext, args: Args): Promise<string> {
     throw new CommandError("no-primary", "the cluster has not had a primary yet", "Wait until the first node is up.");
   }
   if (state.handover !== null) {
-    throw new CommandError("in-progress", "a switchover is in progress already", "See pg_replica.history().");
+    throw new CommandError(
+      "in-progress",
+      "a switchover is in progress already",
+      "Wait, or run pg_replica switchover --cancel.",
+    );
   }
   const holder = state.members.find((member) => member.id === state.lastGranted?.holder);
   // A switchover request assumes a healthy primary, so it must not redirect a running failover.
@@ -147,7 +160,7 @@ async function failover(context: CommandContext, args: Args): Promise<string> {
     requireCandidate(state, state.lastGranted?.holder ?? null, target);
     // An explicit failover may be an emergency even though the primary still holds its lease.
     if (args.planned !== false) await requireSafeSwitchover(context, target);
-    accepted(context, await context.submit({ type: "handover", from: current, target }));
+    await startSwitchover(context, current, target, args);
     return `switchover from ${holder?.name ?? "?"} to ${targetName(state, target)} started`;
   }
   accepted(

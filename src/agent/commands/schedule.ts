@@ -10,6 +10,7 @@ import type { Logger } from "../runtime/logger.js";
 import { type Args, accepted, type CommandContext, primaryId, resolveTarget, targetName } from "./context.js";
 import { requireSafeSwitchover } from "./preflight.js";
 import { parseTime } from "./schedule-time.js";
+import { drainOptions } from "./switchover.js";
 
 /** `at`: as `parseTime` takes it. */
 export async function schedule(context: CommandContext, args: Args): Promise<string> {
@@ -30,7 +31,10 @@ export async function schedule(context: CommandContext, args: Args): Promise<str
   }
   await requireSafeSwitchover(context, target);
   const due = new Date(dueMs).toISOString();
-  accepted(context, await context.submit({ type: "schedule", from: current, target, dueMs, due }));
+  accepted(
+    context,
+    await context.submit({ type: "schedule", from: current, target, dueMs, due, ...drainOptions(args) }),
+  );
   return `switchover from ${name} to ${targetName(state, target)} scheduled for ${due}`;
 }
 

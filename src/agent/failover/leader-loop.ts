@@ -5,6 +5,7 @@
  */
 
 import type { LeaderAction, LeaderInput } from "../../control/decisions.js";
+import { reportedProgress } from "../../control/handover.js";
 import {
   applyCommand,
   decideLeader,
@@ -193,8 +194,10 @@ export class LeaderLoop {
   }
 
   #notePhase(state: ControlState): void {
+    const now = this.#options.clock.now();
     if (state.handover === null) this.#handoverSinceMs = null;
-    else this.#handoverSinceMs ??= this.#options.clock.now();
+    else if (reportedProgress({ state, gossip: this.#options.gossip, now }) !== null) this.#handoverSinceMs = now;
+    else this.#handoverSinceMs ??= now;
     const key = `${state.phase.kind} ${state.current === null ? "" : formatToken(state.current)}`;
     if (key === this.#phase.key) return;
     this.#phase = { key, sinceMs: this.#options.clock.now() };

@@ -25,12 +25,13 @@ import { NodeRecord, type NodeRecordOptions } from "./node-record.js";
 import { Pledger, type PledgerOptions } from "./pledge.js";
 import { Promoter, type PromoterOptions } from "./promote.js";
 import { Rejoiner, type RejoinerOptions } from "./rejoin.js";
-import { prepareHandover } from "./switchover.js";
+import { Switchover, type SwitchoverOptions } from "./switchover.js";
 
 export type ReconcilerOptions = ShutdownOptions &
   NodeRecordOptions &
   PledgerOptions &
   PromoterOptions &
+  SwitchoverOptions &
   RejoinerOptions &
   UpstreamOptions & {
     readonly server: LocalServer;
@@ -57,6 +58,7 @@ export class Reconciler {
   readonly #watch: ServerMonitor;
   readonly #upstream: Upstream;
   readonly pledger: Pledger;
+  readonly switchover: Switchover;
   readonly #promoter: Promoter;
   readonly #shutdown: Shutdown;
   readonly #syncList: SyncStandbys;
@@ -88,6 +90,7 @@ export class Reconciler {
     this.#upstream = new Upstream(options, { record, watch });
     this.pledger = new Pledger(options, { record, watch, reconciler: this });
     this.#rejoiner = new Rejoiner(options, { record, watch, shutdown: this.#shutdown, reconciler: this });
+    this.switchover = new Switchover(options, () => watch.look());
     this.#promoter = new Promoter(options, { record, watch, syncList, reconciler: this });
   }
 
@@ -433,10 +436,10 @@ export class Reconciler {
   }
 
   async #handOver(token: Token): Promise<void> {
+    if (!(await this.switchover.prepare())) return;
     const { members } = this.#options.state();
     const others =
       this.#watch.last?.standbys.filter(({ slotName }) => !members.some(({ id }) => isSlotOf(id, slotName))) ?? [];
-    if (!(await prepareHandover(this.#options, token))) return;
     const shutdownLsn = await this.#shutdown.handOver(others.map(({ pid }) => pid));
     if (shutdownLsn === null) return;
     this.#options.exitNotice.ended(token, shutdownLsn);

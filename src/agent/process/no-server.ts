@@ -27,6 +27,8 @@ export const noServer: LocalServer = {
   probeCommit: refuse,
   probeConnection: refuse,
   checkpoint: refuse,
+  holdTransactions: refuse,
+  openTransactions: refuse,
   endSessions: async () => {},
   countCommits: refuse,
   countClients: refuse,

@@ -53,6 +53,8 @@ export const configSchema = v.object({
   // A server that was not restarted since the upgrade does not send the optional fields.
   replicationUser: v.exactOptional(v.string()),
   connectionWaitMs: v.exactOptional(v.number()),
+  preSwitchover: v.exactOptional(v.string()),
+  drainTimeoutMs: v.exactOptional(v.number()),
   prePromoteTimeoutMs: v.exactOptional(v.number()),
   unresponsiveTimeoutMs: v.exactOptional(v.number()),
   stateDir: v.string(),

@@ -313,11 +313,16 @@ export class HealthMonitor {
       });
   }
 
+  /** True if this primary has just requested a switchover for its own health. */
+  get wantsToLeave(): boolean {
+    return this.#leftAtMs !== null && this.#options.loop.activeMs - this.#leftAtMs < leaveAgainMs;
+  }
+
   #leave({ target, why }: Extract<Health, { kind: "leave" }>): void {
     const { loop, lease, state, submit, log } = this.#options;
     const { phase, handover } = state();
     if (lease.token === null || phase.kind !== "steady" || handover !== null) return;
-    if (this.#leftAtMs !== null && loop.activeMs - this.#leftAtMs < leaveAgainMs) return;
+    if (this.wantsToLeave) return;
     this.#leftAtMs = loop.activeMs;
     submit({ type: "handover", from: lease.token, target, why }).then(
       (outcome) => {

@@ -42,6 +42,8 @@ function clusterData(view: NodeView, members: readonly MemberView[]): Record<str
     quorum: view.quorum,
     failover_ready: failoverOutlook(view).ready,
     waiting_for: view.waitingFor,
+    ...(view.switchover && { switchover: view.switchover }),
+    ...(view.poolers && { poolers: view.poolers }),
     members: members.map(memberData),
   };
 }
@@ -189,6 +191,8 @@ function footer(view: NodeView, colors: Colors): string[] {
   if (view.phase !== "steady" && view.phase !== "empty") {
     lines.push(colors.yellow(` A failover is in progress (${view.phase})`));
   }
+  if (view.poolers) lines.push(` Poolers: ${printable(view.poolers.join(", "))}`);
+  if (view.switchover) lines.push(colors.yellow(` Switchover in progress: ${printable(view.switchover)}`));
   if (view.waitingFor !== null) lines.push(colors.yellow(` ${printable(view.waitingFor)}`));
   if (view.scheduled) lines.push(colors.yellow(` ${printable(scheduledText(view.scheduled))}`));
   for (const { name, problem, maintenance } of view.members) {

@@ -110,7 +110,9 @@ export interface ServerAccess {
   /** True if PostgreSQL skips checkpoints because nothing has happened since the last one. */
   isIdle(): Promise<boolean>;
   switchWal(): Promise<void>;
-  checkpoint(): Promise<void>;
+  checkpoint(onProgress?: (buffersLeft: number) => void): Promise<void>;
+  /** Absent without the workers. A drain then has to find a moment at which no transaction is running. */
+  holdTransactions?(ms: number): Promise<void>;
   /** Closes the agent's client connections, so that a shutdown does not wait for them. They reopen on demand. */
   disconnect(): Promise<void>;
   close(): void;

@@ -26,6 +26,7 @@ export interface Workers {
 type LastCheckpoint = { readonly redoLsn: Lsn; readonly isIdle: boolean } | null;
 
 const checkpointPollMs = 20;
+const progressEveryMs = 1000;
 
 /** Node.js can connect to abstract sockets reliably from 20.8 on. */
 export function canUseWorkers(): boolean {
@@ -66,16 +67,26 @@ export function createWorkerAccess(workers: Workers, options: AccessOptions): Se
     isIdle: async () => (await lastCheckpoint())?.isIdle ?? false,
     switchWal: () => ask("switch-wal"),
     // Polls, because the worker must stay free for health probes.
-    checkpoint: async () => {
-      const deadline = new Deadline(checkpointMs);
+    checkpoint: async (onProgress) => {
+      let deadline = new Deadline(checkpointMs);
+      let nextCount = new Deadline(progressEveryMs);
+      let buffersLeft = -1;
       const startLsn = await ask<Lsn | null>("request-checkpoint");
       while (startLsn !== null && compareLsn((await lastCheckpoint())?.redoLsn ?? "0/0", startLsn) < 0) {
+        if (nextCount.passed) {
+          const count = await channel.request<number>(["checkpoint-progress"], probeMs);
+          if (count !== buffersLeft) deadline = new Deadline(checkpointMs);
+          buffersLeft = count;
+          nextCount = new Deadline(progressEveryMs);
+          onProgress?.(count);
+        }
         if (deadline.passed) {
-          throw new ServerError("SERVER_DEADLINE", `the checkpoint did not complete within ${checkpointMs} ms`);
+          throw new ServerError("SERVER_DEADLINE", `the checkpoint made no progress for ${checkpointMs} ms`);
         }
         await sleep(checkpointPollMs);
       }
     },
+    holdTransactions: (ms) => ask("hold-transactions", String(ms)),
     // Workers are not client connections.
     disconnect: () => Promise.resolve(),
     close: () => {

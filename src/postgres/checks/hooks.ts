@@ -4,6 +4,7 @@ import { programProblem, runProgram } from "./system.js";
 
 export interface HookCommands {
   readonly prePromote: string;
+  readonly preSwitchover?: string;
   readonly onRoleChange: string;
 }
 
@@ -20,10 +21,14 @@ export function programOf(command: string): string | null {
   return word?.replace(/\\(.)|'([^']*)'|"([^"]*)"/g, "$1$2$3") ?? null;
 }
 
-export async function checkHooks({ prePromote, onRoleChange }: HookCommands, pgdata: string): Promise<Finding[]> {
+export async function checkHooks(
+  { prePromote, preSwitchover = "", onRoleChange }: HookCommands,
+  pgdata: string,
+): Promise<Finding[]> {
   const vetoes = await checkHook("pg_replica.pre_promote", prePromote, pgdata);
   return [
     ...vetoes.map((finding): Finding => ({ ...finding, level: "error", blocks: ["promotion"] })),
+    ...(await checkHook("pg_replica.pre_switchover", preSwitchover, pgdata)),
     ...(await checkHook("pg_replica.on_role_change", onRoleChange, pgdata)),
   ];
 }

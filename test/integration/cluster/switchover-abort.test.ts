@@ -63,7 +63,7 @@ underLoad("a candidate that receives nothing, does not replay, or is dead costs 
     await ask(cluster, candidate, "SELECT pg_wal_replay_resume()");
   }
   await cluster.node(candidate).killHost();
-  assert.match(await givenUp(cluster, primary, candidate), new RegExp(`${candidate} is not heard of`));
+  assert.match(await givenUp(cluster, primary, candidate), new RegExp(`${candidate} is unreachable`));
   cluster.node(candidate).startHost();
   await settle(load, "none");
   assert.deepEqual(await standing(cluster), before, "the primary stays");

@@ -61,6 +61,8 @@ describe("supervisor: the conversation on fd 3", () => {
       onRoleChange: "",
       prePromote: "",
       prePromoteTimeoutMs: 30_000,
+      preSwitchover: "",
+      drainTimeoutMs: -1,
       unresponsiveTimeoutMs: 15_000,
     });
     const { bindir, versionNum, systemIdentifier, workers, ...rest } = facts as Record<string, unknown>;

@@ -36,23 +36,23 @@ test("the target has replayed the checkpoint, nobody else counts", () => {
 test("without a target any node will do", () => {
   assert.equal(ask(steadyCluster(), null, [{ id: 2, replayLsn: "0/2FF" }, { id: 3 }]), null);
   const why = ask(steadyCluster(), null, [{ id: 2, replayLsn: null }]);
-  assert.match(why ?? "", /b has replayed up to an unknown position and not up to 0\/300.*; c is not heard of/);
+  assert.match(why ?? "", /b has replayed up to an unknown position and not up to 0\/300.*; c is unreachable/);
 });
 
 test("a node that is silent, follows another primary, or was given the tag nofailover is not ready", () => {
   const cluster = steadyCluster();
-  assert.match(ask(cluster, 2, []) ?? "", /b is not heard of/);
-  assert.match(judge(cluster, [{ id: 2 }], 1001) ?? "", /b is not heard of/);
+  assert.match(ask(cluster, 2, []) ?? "", /b is unreachable/);
+  assert.match(judge(cluster, [{ id: 2 }], 1001) ?? "", /b is unreachable/);
   assert.match(judge(cluster, [{ id: 2, token: null }]) ?? "", /b does not follow this primary/);
   assert.match(judge(cluster, [{ id: 2, role: "stopped" }]) ?? "", /b does not follow this primary/);
   const tagged = { id: 2, ...newMember("b", { tags: { ...tags, nofailover: true } }) };
   cluster.apply({ type: "updateMember", member: tagged });
-  assert.match(judge(cluster, [{ id: 2 }]) ?? "", /b may not become primary any more/);
+  assert.match(judge(cluster, [{ id: 2 }]) ?? "", /b can no longer be promoted/);
 });
 
 test("in quorum mode the target is in the set", () => {
   assert.equal(ask(quorumCluster(), 2, [{ id: 2 }]), null);
-  assert.match(ask(quorumCluster(undefined, 1, [1, 3]), 2, [{ id: 2 }]) ?? "", /b is not in the durability set/);
+  assert.match(ask(quorumCluster(undefined, 1, [1, 3]), 2, [{ id: 2 }]) ?? "", /b is not in the synchronous set/);
 });
 
 const both = [{ id: 2 }, { id: 3 }];

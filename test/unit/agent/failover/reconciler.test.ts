@@ -145,6 +145,8 @@ class Node {
       countCommits: unexpected,
       inspect: async () => [],
       countClients: unexpected,
+      holdTransactions: unexpected,
+      openTransactions: unexpected,
       close: async () => undefined,
     };
     this.lease = new LeaseKeeper({
@@ -196,7 +198,8 @@ class Node {
       },
       slots: { maintain: () => this.maintainSlots() },
       peerStatus: live(() => ({ newestTimeline: this.heardTimeline, oldestLsn: () => this.oldestLsn })),
-      health: { unfit: () => this.unhealthy },
+      health: { unfit: () => this.unhealthy, wantsToLeave: false },
+      poolers: { areKnown: true, connected: () => [], undrained: () => [] },
       exitNotice: { ended: (_token, lsn) => this.ends.push(String(lsn)), answered: async () => undefined },
       submit: async (command) => {
         this.events.push(command.type);
@@ -666,7 +669,7 @@ test("a switchover that was given up while the checkpoint was written does not s
     return "0/280";
   };
   node.reconciler.kick();
-  await until(() => node.log.has("was given up before"), "it notices");
+  await until(() => node.log.has("was canceled before"), "it notices");
   await settle();
   assert.deepEqual(node.stops, []);
   assert.ok(node.supervisor.writable, "it goes on as primary");
@@ -684,7 +687,7 @@ test("a primary whose checkpoint takes long goes on with its work when the switc
   node.reconciler.kick();
   await until(() => isWriting, "it writes its checkpoint");
   node.apply((cluster) => cluster.apply({ type: "cancelHandover", from: token, text: "given up" }));
-  await until(() => node.log.has("was given up before the checkpoint before it was written"), "it notices");
+  await until(() => node.log.has("was canceled before"), "it notices");
   assert.deepEqual(node.stops, []);
   node.lease.forget();
 });
@@ -698,7 +701,7 @@ test("a primary ends its agent's sessions before it fences itself, and notices t
     node.apply((cluster) => cluster.apply({ type: "cancelHandover", from: token, text: "given up" }));
   };
   node.reconciler.kick();
-  await until(() => node.log.has("was given up before"), "it notices");
+  await until(() => node.log.has("was canceled before"), "it notices");
   await settle();
   assert.deepEqual(node.stops, []);
   assert.ok(node.supervisor.writable, "it goes on as primary");
