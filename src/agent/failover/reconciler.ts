@@ -7,8 +7,7 @@ import type { NodeAction } from "../../control/decisions.js";
 import { describeError } from "../../control/errors.js";
 import { CurrentClock, decideNode, isUrgent } from "../../control/index.js";
 import { isTurnToRestart } from "../../control/restart-turn.js";
-import type { CommandBody, Member, PromotionWait, Token } from "../../control/types.js";
-import { isSlotOf } from "../../postgres/replication/slots.js";
+import type { CommandBody, Member, PromotionWait } from "../../control/types.js";
 import type { LocalServer, ServerObservation } from "../../postgres/types.js";
 import type { LogIndex } from "../../raft/types.js";
 import type { ReadBarrier } from "../consensus/read-barrier.js";
@@ -90,7 +89,7 @@ export class Reconciler {
     this.#upstream = new Upstream(options, { record, watch });
     this.pledger = new Pledger(options, { record, watch, reconciler: this });
     this.#rejoiner = new Rejoiner(options, { record, watch, shutdown: this.#shutdown, reconciler: this });
-    this.switchover = new Switchover(options, () => watch.look());
+    this.switchover = new Switchover(options, { watch, shutdown: this.#shutdown, reconciler: this });
     this.#promoter = new Promoter(options, { record, watch, syncList, reconciler: this });
   }
 
@@ -384,7 +383,7 @@ export class Reconciler {
       case "release":
         return this.#release(action);
       case "handover":
-        return this.#handOver(action.token);
+        return this.switchover.run();
       case "setSyncList":
         return this.#promoter.setSyncList(action.list);
       case "mark":
@@ -433,19 +432,6 @@ export class Reconciler {
       .reportLoss(loss ?? null)
       .catch((error: unknown) => this.#problems.tell(`could not report lost transactions: ${describeError(error)}`));
     await this.#upstream.follow(token, primary.dsn);
-  }
-
-  async #handOver(token: Token): Promise<void> {
-    if (!(await this.switchover.prepare())) return;
-    const { members } = this.#options.state();
-    const others =
-      this.#watch.last?.standbys.filter(({ slotName }) => !members.some(({ id }) => isSlotOf(id, slotName))) ?? [];
-    const shutdownLsn = await this.#shutdown.handOver(others.map(({ pid }) => pid));
-    if (shutdownLsn === null) return;
-    this.#options.exitNotice.ended(token, shutdownLsn);
-    await this.#options.exitNotice.answered();
-    const text = `${this.#options.selfName} shut down at ${shutdownLsn} for the switchover`;
-    await this.propose({ type: "release", token, shutdownLsn, text });
   }
 
   /** A refusal is only logged, because the next pass decides again. */

@@ -1,22 +1,34 @@
 /**
- * Prepares the primary for a switchover: checkpoints, the `pre_switchover` hook, and draining. Every kind of switchover passes
- * through here. The primary keeps its lease throughout, so a cancellation at any step ends no session.
+ * The primary's part in every kind of switchover: checkpoints, the `pre_switchover` hook, draining, shutdown and release. The
+ * primary keeps its lease until the shutdown, so a cancellation at any earlier step ends no session.
  */
 
 import { describeError } from "../../control/errors.js";
 import { candidateLimitMs, drainTimeoutMs, isCheckpointWorthwhile, notReadyFor } from "../../control/handover.js";
-import type { ControlState, Lsn, SwitchoverProgress } from "../../control/types.js";
+import type { CommandBody, ControlState, Lsn, SwitchoverProgress } from "../../control/types.js";
+import { isSlotOf } from "../../postgres/replication/slots.js";
 import type { LocalServer, OpenTransaction } from "../../postgres/types.js";
 import type { Poolers } from "../api/poolers.js";
 import type { NodeContext } from "../context.js";
+import type { Cancellation } from "../runtime/cancellation.js";
 import { sleep, withTimeout } from "../runtime/clock.js";
 import type { Hooks } from "../server/hooks.js";
+import type { ServerMonitor } from "../server/monitor.js";
+import type { Shutdown } from "../server/shutdown.js";
+import type { ExitNotice } from "./exit-notice.js";
 
 export interface SwitchoverOptions extends NodeContext {
   readonly server: Pick<LocalServer, "checkpoint" | "endSessions" | "holdTransactions" | "openTransactions">;
   readonly hooks: Pick<Hooks, "preSwitchover" | "repeatRole">;
   readonly poolers: Pick<Poolers, "areKnown" | "connected" | "undrained">;
   readonly health: { readonly wantsToLeave: boolean };
+  readonly exitNotice: Pick<ExitNotice, "ended" | "answered">;
+}
+
+interface SwitchoverParts {
+  readonly watch: Pick<ServerMonitor, "last" | "look">;
+  readonly shutdown: Pick<Shutdown, "handOver">;
+  readonly reconciler: { readonly cancellation: Cancellation; propose(command: CommandBody): Promise<void> };
 }
 
 type Handover = NonNullable<ControlState["handover"]>;
@@ -29,18 +41,16 @@ const namedSessions = 5;
 
 export class Switchover {
   readonly #options: SwitchoverOptions;
-  /** Refreshes the observation of the server, which the reconciler does not do while it waits here. */
-  readonly #observe: () => Promise<unknown>;
+  readonly #parts: SwitchoverParts;
   #progress: SwitchoverProgress | null = null;
-  #handover: Handover | null = null;
   #observedAtMs = 0;
   #candidateSeenAtMs = 0;
   /** Prevents a second pause if the cancellation has to be proposed again. */
   #failure: { readonly atIndex: number; readonly text: string } | null = null;
 
-  constructor(options: SwitchoverOptions, observe: () => Promise<unknown>) {
+  constructor(options: SwitchoverOptions, parts: SwitchoverParts) {
     this.#options = options;
-    this.#observe = observe;
+    this.#parts = parts;
   }
 
   /** Gossiped. The leader does not time out a switchover while the primary reports this. */
@@ -48,50 +58,49 @@ export class Switchover {
     return this.#progress;
   }
 
-  /** Returns true if the primary should now stop, or false if the switchover was canceled. */
-  async prepare(): Promise<boolean> {
-    const { state, clock, log, submit, selfName } = this.#options;
+  async run(): Promise<void> {
+    const { state, log, selfName } = this.#options;
+    const { reconciler } = this.#parts;
     const { handover } = state();
-    if (handover === null) return false;
-    this.#handover = handover;
-    this.#observedAtMs = clock.now();
-    this.#candidateSeenAtMs = clock.now();
-    if (this.#failure?.atIndex !== handover.atIndex) {
-      try {
-        await this.#runSteps(handover);
-        return true;
-      } catch (error) {
-        const text = `The switchover was canceled: ${describeError(error)}. Node "${selfName}" remains the primary.`;
-        this.#failure = { atIndex: handover.atIndex, text };
-        if (this.#isWanted) log.warning(text);
-        else log.info("the switchover was canceled before this server was stopped");
-      }
+    if (handover === null) return;
+    const { from, atIndex } = handover;
+    const isCanceled = () => state().handover?.atIndex !== atIndex;
+    if (this.#failure?.atIndex !== atIndex) {
+      const why = await reconciler.cancellation
+        .run(isCanceled, (signal) => this.#prepare(handover, signal))
+        .then(() => null, describeError);
+      if (why === null) return this.#stop(handover);
+      if (isCanceled()) return log.info("the switchover was canceled before this server was stopped");
+      this.#failure = { atIndex, text: `The switchover was canceled: ${why}. Node "${selfName}" remains the primary.` };
+      log.warning(this.#failure.text);
     }
-    if (this.#isWanted) await submit({ type: "cancelHandover", from: handover.from, text: this.#failure.text });
-    return false;
+    await reconciler.propose({ type: "cancelHandover", from, text: this.#failure.text });
   }
 
-  async #runSteps({ from, drain }: Handover): Promise<void> {
-    const { server, hooks, poolers, health, config, log, announce } = this.#options;
+  /** @throws why the switchover cannot continue, after releasing all clients */
+  async #prepare({ from, drain }: Handover, signal: AbortSignal): Promise<void> {
+    const { server, hooks, poolers, health, config, log, announce, clock } = this.#options;
     const isForced = drain?.force === true || health.wantsToLeave;
     const failUnlessForced = (why: string | null) => {
       if (why === null) return;
       if (!isForced) throw new Error(why);
       log.warning(`forcing the switchover although ${why}`);
     };
+    this.#observedAtMs = clock.now();
+    this.#candidateSeenAtMs = clock.now();
     let hook: AbortController | null = null;
     try {
-      while (!poolers.areKnown) await this.#nextPoll();
-      await this.#checkpoint();
+      while (!poolers.areKnown) await this.#nextPoll(signal);
+      await this.#checkpoint(signal);
       if (config().preSwitchover) {
         hook = new AbortController();
         this.#report("running pg_replica.pre_switchover");
-        failUnlessForced(await this.#await(hooks.preSwitchover(from, hook.signal)));
+        failUnlessForced(await this.#await(hooks.preSwitchover(from, hook.signal), signal));
       }
       const timeoutMs = drainTimeoutMs(drain, config().drainTimeoutMs, poolers.connected().length > 0);
-      if (timeoutMs > 0) failUnlessForced(await this.#drain(timeoutMs));
+      if (timeoutMs > 0) failUnlessForced(await this.#drain(timeoutMs, signal));
       await server.endSessions();
-      this.#requireWanted();
+      signal.throwIfAborted();
       const why = this.#whyNoCandidate();
       if (why !== null) throw new Error(why);
       this.#progress = null;
@@ -106,11 +115,24 @@ export class Switchover {
     }
   }
 
+  async #stop({ from: token }: Handover): Promise<void> {
+    const { state, exitNotice, selfName } = this.#options;
+    const { watch, shutdown, reconciler } = this.#parts;
+    const isMember = (slotName: string) => state().members.some(({ id }) => isSlotOf(id, slotName));
+    const others = watch.last?.standbys.filter(({ slotName }) => !isMember(slotName)) ?? [];
+    const shutdownLsn = await shutdown.handOver(others.map(({ pid }) => pid));
+    if (shutdownLsn === null) return;
+    exitNotice.ended(token, shutdownLsn);
+    await exitNotice.answered();
+    const text = `${selfName} shut down at ${shutdownLsn} for the switchover`;
+    await reconciler.propose({ type: "release", token, shutdownLsn, text });
+  }
+
   /**
    * Clients wait while the shutdown checkpoint writes every buffer dirtied since the last checkpoint began. On a busy
    * server, each further round is shorter and so leaves less to write.
    */
-  async #checkpoint(): Promise<void> {
+  async #checkpoint(signal: AbortSignal): Promise<void> {
     const { server, clock, health } = this.#options;
     const roundsMs: number[] = [];
     do {
@@ -120,33 +142,33 @@ export class Switchover {
       const written = server.checkpoint((buffersLeft) => {
         text = `writing a checkpoint: ${buffersLeft > 0 ? `${buffersLeft} buffers left` : "syncing files"}`;
       });
-      const lsn = await this.#await(written, () => this.#report(text));
+      const lsn = await this.#await(written, signal, () => this.#report(text));
       // Replay positions arrive by gossip. After the last round, waiting for one would only let dirty buffers pile up.
-      if (roundsMs.length === 0) await this.#awaitReplay(lsn);
+      if (roundsMs.length === 0) await this.#awaitReplay(lsn, signal);
       roundsMs.push(clock.now() - startMs);
       // Checkpoints cause full-page writes, which a primary that is short of WAL space cannot afford.
     } while (isCheckpointWorthwhile(roundsMs) && !health.wantsToLeave);
   }
 
-  async #awaitReplay(lsn: Lsn): Promise<void> {
+  async #awaitReplay(lsn: Lsn, signal: AbortSignal): Promise<void> {
     const { clock, state } = this.#options;
     const untilMs = clock.now() + candidateLimitMs(state().leaseMs);
     for (let why = this.#whyNoCandidate(lsn); why !== null; why = this.#whyNoCandidate(lsn)) {
       if (clock.now() >= untilMs) throw new Error(why);
       this.#report("waiting for the candidate to replay the checkpoint");
-      await this.#nextPoll();
+      await this.#nextPoll(signal);
     }
   }
 
   /** Returns what was still running at the timeout, or null. */
-  async #drain(timeoutMs: number): Promise<string | null> {
+  async #drain(timeoutMs: number, signal: AbortSignal): Promise<string | null> {
     const { clock, server, poolers } = this.#options;
     const untilMs = clock.now() + timeoutMs;
     this.#report("waiting for running transactions to finish", true);
     // Poolers come first: one whose transaction the server held back could never finish pausing.
-    while (poolers.undrained().length > 0 && clock.now() < untilMs) await this.#nextPoll();
+    while (poolers.undrained().length > 0 && clock.now() < untilMs) await this.#nextPoll(signal);
     const late = poolers.undrained();
-    for (; ; await this.#nextPoll()) {
+    for (; ; await this.#nextPoll(signal)) {
       const open = await server
         .holdTransactions(transactionHoldMs)
         .then(() => server.openTransactions())
@@ -159,40 +181,33 @@ export class Switchover {
   }
 
   /** Stops waiting when the switchover is canceled. The work itself continues. */
-  async #await<T>(work: Promise<T>, onPoll?: () => void): Promise<T> {
+  async #await<T>(work: Promise<T>, signal: AbortSignal, onPoll?: () => void): Promise<T> {
     const done = work.then((value) => ({ value }));
     for (;;) {
       const result = await withTimeout(this.#options.clock, 10 * pollMs, done);
-      await this.#check();
+      await this.#check(signal);
       if (result !== undefined) return result.value;
       onPoll?.();
     }
   }
 
-  async #nextPoll(): Promise<void> {
+  async #nextPoll(signal: AbortSignal): Promise<void> {
     await sleep(this.#options.clock, pollMs);
-    await this.#check();
+    await this.#check(signal);
   }
 
   /** A switchover blocks changes of the synchronous set, so it must not outlast its candidates. */
-  async #check(): Promise<void> {
+  async #check(signal: AbortSignal): Promise<void> {
     const { clock, state } = this.#options;
     if (clock.now() - this.#observedAtMs >= observeEveryMs) {
-      await this.#observe();
+      // The reconciler does not observe the server while it waits here.
+      await this.#parts.watch.look();
       this.#observedAtMs = clock.now();
     }
-    this.#requireWanted();
+    signal.throwIfAborted();
     const why = this.#whyNoCandidate();
     if (why === null) this.#candidateSeenAtMs = clock.now();
     else if (clock.now() - this.#candidateSeenAtMs >= candidateLimitMs(state().leaseMs)) throw new Error(why);
-  }
-
-  get #isWanted(): boolean {
-    return this.#options.state().handover?.atIndex === this.#handover?.atIndex;
-  }
-
-  #requireWanted(): void {
-    if (!this.#isWanted) throw new Error("it is no longer requested");
   }
 
   #whyNoCandidate(lsn: Lsn = "0/0"): string | null {

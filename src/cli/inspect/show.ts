@@ -1,8 +1,8 @@
-/** `list`, `topology`, `watch`, `history`, `uri`. */
+/** `list`, `topology`, `watch`, `history`. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { findAgent, readView, type TargetOptions } from "../client/agent-client.js";
 import { errorLines } from "../errors.js";
-import { clientUri, showCluster, showHistory, type UriOptions } from "../output/cluster-output.js";
+import { showCluster, showHistory } from "../output/cluster-output.js";
 import { parseFormat } from "../output/formats.js";
 import type { Terminal } from "../output/terminal.js";
 
@@ -39,8 +39,4 @@ export async function runList(flags: Flags, options: ListOptions, terminal: Term
 export async function runHistory(flags: Flags, terminal: Terminal): Promise<void> {
   const format = parseFormat(flags.format ?? "pretty");
   terminal.print(showHistory(await readView(await findAgent(flags)), format));
-}
-
-export async function runUri(flags: Flags, options: UriOptions, terminal: Terminal): Promise<void> {
-  terminal.print(clientUri(await readView(await findAgent(flags)), options));
 }

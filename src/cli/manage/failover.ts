@@ -1,4 +1,4 @@
-/** `switchover`, `failover`, `pause`, `resume`: what changes the cluster, and watching it happen. */
+/** The commands `switchover`, `failover`, `pause` and `resume`. */
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { describeError } from "../../control/errors.js";
@@ -10,9 +10,8 @@ import {
   lastIndex,
   whyNotPromoted,
 } from "../../control/progress.js";
-import type { ForeignSlot, HistoryEntry, MemberView, NodeView } from "../../control/types.js";
+import type { ForeignSlot, MemberView, NodeView } from "../../control/types.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
-import { missingAfter } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
 import { tokenText } from "../output/cluster-output.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
@@ -27,6 +26,7 @@ export interface FailoverOptions extends ChangeOptions {
 }
 
 const pollMs = 100;
+const progressEveryMs = 1000;
 const pauseDeadlineMs = 10_000;
 
 export async function runFailover(agent: AgentClient, options: FailoverOptions, terminal: Terminal): Promise<void> {
@@ -43,7 +43,7 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
   if (!(await isAgreed(terminal, what, options, place))) return;
   const args = {
     target: options.candidate,
-    // Another one may have taken over while somebody thought about it, or by the first of two attempts.
+    // The primary may have changed during the prompt, or through an earlier attempt of this request.
     from: before.primary,
     planned,
     allow_data_loss: options.allowDataLoss,
@@ -51,7 +51,7 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
   const asked = async () => (await readView(agent)).history.some((entry) => isRequest(entry, before));
   const started = await propose(agent, "failover", args, { deadlineMs: options.deadlineMs, terminal, isDone: asked });
   terminal.note(String(started));
-  const after = await waitForPrimary(agent, before, options.deadlineMs);
+  const after = await waitForPrimary(agent, before, options.deadlineMs, terminal);
   for (const line of timeline(before, after)) terminal.print(line);
   terminal.print(`${after.primary} is the primary (token ${tokenText(after.token)})`);
 }
@@ -80,10 +80,10 @@ export interface Patience {
   readonly isDone: () => Promise<boolean>;
 }
 
-/** What it looks like when the nodes change their leader, or the agent that was asked ends by what it was asked for. */
+/** Errors after which the outcome is unknown: the leader changed, or the request itself stopped the agent. */
 const lostCodes: ReadonlySet<string> = new Set(["lost", "no-leader", "no-answer"]);
 
-/** A request that may be lost is made again unless it was carried out. */
+/** Repeats a request whose outcome is unknown, unless `isDone` shows that it took effect. */
 export async function propose(
   agent: AgentClient,
   command: string,
@@ -97,7 +97,7 @@ export async function propose(
     } catch (error) {
       const code = error instanceof CliError ? error.code : "";
       const lost = lostCodes.has(code) || (isRepeated && code === "no-agent");
-      // An agent that is away tells nothing: the next attempt says so.
+      // If the agent is unreachable, the next attempt reports that.
       if ((lost || isRepeated) && (await isDone().catch(() => false))) return "it is under way";
       if (!lost || performance.now() >= untilMs) throw error;
       if (!isRepeated)
@@ -107,7 +107,7 @@ export async function propose(
   }
 }
 
-/** The newest of that name: with a new disk a node is another member. @throws CliError */
+/** Returns the newest member of that name; a node gets a new entry when its disk is replaced. @throws CliError */
 export function memberNamed(view: NodeView, node: string): MemberView {
   const member = view.members.findLast(({ name }) => name === node);
   if (member !== undefined) return member;
@@ -137,27 +137,48 @@ export function checkRequest(view: NodeView, options: Pick<FailoverOptions, "kin
   }
 }
 
-async function waitForPrimary(agent: AgentClient, before: NodeView, deadlineMs: number): Promise<NodeView> {
-  let view = before;
-  let cancelled: HistoryEntry | undefined;
-  // The server of the old primary stops, and its agent with it, until it is started again.
-  const missing = await missingAfter(deadlineMs, pollMs, async () => {
-    view = await readView(agent);
-    if (hasNewPrimary(before, view)) return true;
-    cancelled = cancellation(before, view);
-    return cancelled !== undefined || `phase ${view.phase}, primary ${view.primary ?? "none"}`;
-  });
-  if (cancelled !== undefined) throw new CliError("cancelled", cancelled.text, "", exitCodes.failed);
-  if (missing === null) return view;
-  throw new CliError(
-    "timeout",
-    `no new primary was open for writes within ${deadlineMs} ms; last seen: ${missing}`,
-    "It may still be in progress: pg_replica list and pg_replica history.",
-    exitCodes.failed,
-  );
+/** The time that the primary spends preparing, while it still accepts writes, does not count against `timeoutMs`. */
+async function waitForPrimary(
+  agent: AgentClient,
+  before: NodeView,
+  timeoutMs: number,
+  terminal: Terminal,
+): Promise<NodeView> {
+  let shown = { text: "", atMs: performance.now() };
+  for (let untilMs = performance.now() + timeoutMs; ; await sleep(pollMs)) {
+    // The old primary's agent is away while its server restarts.
+    const view = await readView(agent).catch(describeError);
+    const now = performance.now();
+    if (typeof view !== "string") {
+      if (hasNewPrimary(before, view)) return view;
+      throwIfCanceled(before, view);
+      if (view.switchover !== undefined) untilMs = now + timeoutMs;
+      if (view.switchover !== undefined && view.switchover !== shown.text && now - shown.atMs >= progressEveryMs) {
+        shown = { text: view.switchover, atMs: now };
+        terminal.note(shown.text);
+      }
+    }
+    if (now < untilMs) continue;
+    const seen = typeof view === "string" ? view : `phase ${view.phase}, primary ${view.primary ?? "none"}`;
+    throw new CliError(
+      "timeout",
+      `no new primary was open for writes within ${timeoutMs} ms; last seen: ${seen}`,
+      "It may still be in progress: pg_replica list and pg_replica history.",
+      exitCodes.failed,
+    );
+  }
 }
 
-/** What happened since, with the milliseconds since the first entry. */
+function throwIfCanceled(before: NodeView, view: NodeView): void {
+  const text = cancellation(before, view)?.text;
+  if (text === undefined) return;
+  const hint = text.includes("drain timed out")
+    ? "End those sessions, or run pg_replica switchover with a longer --drain-timeout or with --force."
+    : "";
+  throw new CliError("cancelled", text, hint, exitCodes.failed);
+}
+
+/** Formats the new history entries, timed from the first. */
 export function timeline(before: NodeView, after: NodeView): string[] {
   const entries = after.history.filter((entry) => entry.index > lastIndex(before));
   const [first] = entries;

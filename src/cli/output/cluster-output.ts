@@ -5,7 +5,6 @@ import { describeOutlook, failoverOutlook } from "../../control/outlook.js";
 import { healthyPrimary } from "../../control/progress.js";
 import type { MemberView, NodeView } from "../../control/types.js";
 import { bracketed } from "../../control/view.js";
-import { CliError } from "../errors.js";
 import { type Cell, type Format, formatBytes, formatted, prettyTable, printable, type Rows } from "./formats.js";
 
 export interface ShowOptions {
@@ -238,25 +237,4 @@ export function showHistory(view: NodeView, format: Format): string {
     { key: "description", title: "Description" },
   ];
   return formatted(format, rows, [keys, rows], () => prettyTable("", { columns, rows }, (_, text) => text));
-}
-
-export interface UriOptions {
-  readonly dbname: string;
-  readonly user: string | null;
-}
-
-/** Without one, libpq waits some two minutes for a host that is gone before it tries the next. */
-const connectTimeoutSeconds = 3;
-
-/**
- * One URL that always leads to the primary: libpq tries the hosts in turn.
- * @throws CliError when the cluster has no data node.
- */
-export function clientUri(view: NodeView, options: UriOptions): string {
-  const hosts = sorted(view)
-    .filter((member) => member.role !== "witness")
-    .map(({ host, port }) => `${host.includes(":") ? bracketed(host) : encodeURIComponent(host)}:${port}`);
-  if (hosts.length === 0) throw new CliError("no-members", "the cluster has no data node yet", "", 1);
-  const user = options.user === null ? "" : `${encodeURIComponent(options.user)}@`;
-  return `postgresql://${user}${hosts.join(",")}/${encodeURIComponent(options.dbname)}?target_session_attrs=read-write&connect_timeout=${connectTimeoutSeconds}`;
 }

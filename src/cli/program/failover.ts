@@ -1,6 +1,7 @@
 /** Commands that move the primary role or control automatic failover. */
-import type { Command } from "commander";
+import { type Command, Option } from "commander";
 import type { Terminal } from "../output/terminal.js";
+import { drainingAgentOf, withDrain } from "./drain.js";
 import { agentOf, type ChangeFlags, changeOf, type TimedFlags, withChange, withTarget } from "./options.js";
 import { seconds } from "./values.js";
 
@@ -8,6 +9,7 @@ interface FailoverFlags extends TimedFlags {
   readonly candidate?: string;
   readonly allowDataLoss?: boolean;
   readonly scheduled?: string;
+  readonly cancel?: boolean;
 }
 
 export function addFailoverCommands(program: Command, terminal: Terminal): void {
@@ -23,15 +25,25 @@ export function addFailoverCommands(program: Command, terminal: Terminal): void 
       allowDataLoss: flags.allowDataLoss === true,
       deadlineMs: flags.timeout * 1000,
     };
-    await runFailover(await agentOf(flags), { kind, ...options }, terminal);
+    await runFailover(await drainingAgentOf(flags), { kind, ...options }, terminal);
   };
-  failover("switchover", "hand over the primary role to a standby without data loss")
+  withDrain(failover("switchover", "hand over the primary role to a standby without data loss"))
+    .addOption(
+      new Option("--cancel", "cancel the switchover in progress").conflicts([
+        "candidate",
+        "scheduled",
+        "drainTimeout",
+        "force",
+        "dryRun",
+      ]),
+    )
     .option("--scheduled <time>", "run at this time, such as 2030-01-31T03:00+01:00; cancel with flush")
     .action(async (flags: FailoverFlags) => {
+      if (flags.cancel) return terminal.print(String(await (await agentOf(flags)).call("cancelSwitchover")));
       if (flags.scheduled === undefined) return run("switchover", flags);
       const { runSchedule } = await import("../manage/schedule.js");
       const options = { ...changeOf(flags), candidate: flags.candidate ?? null, at: flags.scheduled };
-      await runSchedule(await agentOf(flags), options, terminal);
+      await runSchedule(await drainingAgentOf(flags), options, terminal);
     });
   failover("failover", "replace the primary now (by switchover if it is healthy)")
     .option("--allow-data-loss", "proceed even if committed transactions would be lost")

@@ -1,9 +1,11 @@
 /** Commands that show the state of the cluster. */
 import type { Command } from "commander";
+import { Option } from "commander";
 import type { TargetOptions } from "../client/agent-client.js";
 import type { DoctorFlags } from "../inspect/doctor.js";
 import type { Terminal } from "../output/terminal.js";
-import { type TargetFlags, withFormat, withTarget } from "./options.js";
+import type { UriOptions } from "../routing/uri.js";
+import { agentOf, type TargetFlags, withFormat, withTarget } from "./options.js";
 import { seconds, wholeNumber } from "./values.js";
 
 export function addInspectCommands(program: Command, terminal: Terminal): void {
@@ -39,8 +41,14 @@ function addShowCommands(program: Command, terminal: Terminal): void {
   withTarget(program.command("uri").description("print a connection URI that always reaches the primary"))
     .option("-d, --dbname <name>", "database name to include in the URI", "postgres")
     .option("-U, --user <name>", "user name to include in the URI")
-    .action(async (flags: TargetFlags & { readonly dbname: string; readonly user?: string }) =>
-      (await import("../inspect/show.js")).runUri(flags, { dbname: flags.dbname, user: flags.user ?? null }, terminal),
+    .addOption(new Option("--driver <driver>", "client library").choices(["libpq", "jdbc"]).default("libpq"))
+    .option(
+      "--socket-timeout <seconds>",
+      "give up on a silent server after this time; 0 disables (default: one lease)",
+      seconds(0, 32_767),
+    )
+    .action(async (flags: TargetFlags & UriOptions) =>
+      (await import("../routing/uri.js")).runUri(await agentOf(flags), flags, terminal),
     );
 }
 

@@ -1,6 +1,7 @@
 /** Commands that add, remove, restart and maintain nodes. */
 import { Argument, type Command } from "commander";
 import type { Terminal } from "../output/terminal.js";
+import { drainingAgentOf, withDrain } from "./drain.js";
 import {
   agentOf,
   type ChangeFlags,
@@ -74,7 +75,9 @@ export function addManageCommands(program: Command, terminal: Terminal): void {
       const options = { ...changeOf(flags), wait: flags.wait === true, deadlineMs: flags.timeout * 1000 };
       await (await import("../manage/node-change.js")).runReinit(await agentOf(flags), node, options, terminal);
     });
-  withChange(withTarget(program.command("restart [node]").description("restart one node, or all nodes in turn")))
+  withDrain(
+    withChange(withTarget(program.command("restart [node]").description("restart one node, or all nodes in turn"))),
+  )
     .option("--rolling", "restart each standby in turn, then switch over and restart the old primary")
     .option("--pending", "with --rolling: skip nodes that have no pending restart")
     .option("--candidate <node>", "with --rolling: standby to promote")
@@ -89,6 +92,6 @@ export function addManageCommands(program: Command, terminal: Terminal): void {
         candidate: flags.candidate ?? null,
         deadlineMs: flags.timeout * 1000,
       };
-      await runRestart(await agentOf(flags), options, terminal);
+      await runRestart(await drainingAgentOf(flags), options, terminal);
     });
 }

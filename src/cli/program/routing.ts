@@ -1,9 +1,10 @@
 /** Commands that configure proxies for the cluster. */
-import type { Command } from "commander";
+import { type Command, Option } from "commander";
 import type { TargetOptions } from "../client/agent-client.js";
 import type { Terminal } from "../output/terminal.js";
 import type { HaproxyOptions } from "../routing/haproxy.js";
-import { withTarget } from "./options.js";
+import type { GenerateOptions } from "../routing/pgbouncer/generate.js";
+import { agentOf, withTarget } from "./options.js";
 import { wholeNumber } from "./values.js";
 
 export function addRoutingCommands(program: Command, terminal: Terminal): void {
@@ -16,4 +17,39 @@ export function addRoutingCommands(program: Command, terminal: Terminal): void {
     .action(async (flags: TargetOptions & HaproxyOptions) =>
       (await import("../routing/haproxy.js")).runHaproxy(flags, flags, terminal),
     );
+  addPgbouncerCommands(
+    program.command("pgbouncer").description("set up a PgBouncer that hides switchovers from clients"),
+    terminal,
+  );
+}
+
+function addPgbouncerCommands(pgbouncer: Command, terminal: Terminal): void {
+  withTarget(pgbouncer.command("generate", { isDefault: true }))
+    .description("write the configuration and systemd units (default)")
+    .requiredOption("--directory <directory>", "directory for the pooler's files")
+    .requiredOption("-U, --user <roles...>", "roles that may connect through the pooler")
+    .option("--bind <address>", "address on which PgBouncer listens", "127.0.0.1")
+    .option("--port <port>", "port on which PgBouncer listens", wholeNumber(1, 65535), 6432)
+    .addOption(
+      new Option("--pool-mode <mode>", "pooling mode").choices(["transaction", "session"]).default("transaction"),
+    )
+    .option("--cert <file>", "certificate that PgBouncer shows to clients (default: self-signed)")
+    .option("--key <file>", "private key for --cert")
+    .option("--server-ca <file>", "require TLS to PostgreSQL, and verify the servers with this CA certificate")
+    .option("--cacert <file>", "CA certificate of the nodes' HTTPS endpoints")
+    .action(async (flags: TargetOptions & GenerateOptions) =>
+      (await import("../routing/pgbouncer/generate.js")).runGenerate(await agentOf(flags), flags, terminal),
+    );
+  pgbouncer
+    .command("follow")
+    .description("keep the PgBouncer on this host pointed at the primary; runs until stopped")
+    .requiredOption("--directory <directory>", "directory with the pooler's files")
+    .action(async ({ directory }: { readonly directory: string }) =>
+      (await import("../routing/pgbouncer/follow.js")).runFollow(directory, terminal),
+    );
+  withTarget(pgbouncer.command("revoke <id>").description("revoke a pooler key")).action(
+    async (id: string, flags: TargetOptions) =>
+      terminal.print(String(await (await agentOf(flags)).call("revokePooler", { id }))),
+  );
+  pgbouncer.addHelpText("after", "\nExample: pg_replica pgbouncer --directory /var/lib/postgresql/pooler --user app");
 }

@@ -55,6 +55,7 @@ export class LocalChecks {
     const ident = await readAuthFile("ident", installation, settings);
     const hooks = server?.hooks() ?? {
       prePromote: values.get("pg_replica.pre_promote") ?? "",
+      preSwitchover: values.get("pg_replica.pre_switchover") ?? "",
       onRoleChange: values.get("pg_replica.on_role_change") ?? "",
     };
     const parse = (key: string, input: string | null, check: Check) => () => this.#parse(key, input, reparse, check);

@@ -31,7 +31,7 @@ test("no HAProxy file is made of what HAProxy could not read", () => {
   const of = (changes: Parameters<typeof fakeMember>[2]) => () =>
     haproxyConfig(primaryView({ members: [fakeMember(1, "a", changes)] }), options);
   assert.throws(of({ apiUrl: null }), /no HTTP endpoint/);
-  assert.throws(of({ host: "a\nserver evil 1.2.3.4" }), /can not stand in a HAProxy file/);
+  assert.throws(of({ host: "a\nserver evil 1.2.3.4" }), /cannot use address/);
   assert.throws(() => haproxyConfig(primaryView({ members: [] }), options), /no data node/);
 });
 

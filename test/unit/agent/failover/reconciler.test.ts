@@ -666,6 +666,7 @@ test("a switchover that was given up while the checkpoint was written does not s
   node.apply((cluster) => cluster.apply({ type: "handover", from: token, target: 1 }));
   node.server.checkpoint = async () => {
     node.apply((cluster) => cluster.apply({ type: "cancelHandover", from: token, text: "given up" }));
+    node.reconciler.stateChanged();
     return "0/280";
   };
   node.reconciler.kick();
@@ -687,6 +688,7 @@ test("a primary whose checkpoint takes long goes on with its work when the switc
   node.reconciler.kick();
   await until(() => isWriting, "it writes its checkpoint");
   node.apply((cluster) => cluster.apply({ type: "cancelHandover", from: token, text: "given up" }));
+  node.reconciler.stateChanged();
   await until(() => node.log.has("was canceled before"), "it notices");
   assert.deepEqual(node.stops, []);
   node.lease.forget();
@@ -699,6 +701,7 @@ test("a primary ends its agent's sessions before it fences itself, and notices t
   node.endSessions = () => {
     assert.ok(node.supervisor.writable, "it still serves");
     node.apply((cluster) => cluster.apply({ type: "cancelHandover", from: token, text: "given up" }));
+    node.reconciler.stateChanged();
   };
   node.reconciler.kick();
   await until(() => node.log.has("was canceled before"), "it notices");

@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import colors from "picocolors";
-import { clientUri, showCluster, showHistory } from "../../../../src/cli/output/cluster-output.js";
+import { showCluster, showHistory } from "../../../../src/cli/output/cluster-output.js";
 import { formatBytes, parseFormat, printable, yaml } from "../../../../src/cli/output/formats.js";
+import { clientUri } from "../../../../src/cli/routing/uri.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";
 
 const plain = colors.createColors(false);
@@ -126,8 +127,8 @@ test("uri names every data node and asks for a writable one", () => {
     fakeMember(3, "w", { role: "witness" }),
   ];
   assert.equal(
-    clientUri(primaryView({ members }), { dbname: "my db", user: null }),
-    "postgresql://10.0.0.1:5431,[fd00::2]:5432/my%20db?target_session_attrs=read-write&connect_timeout=3",
+    clientUri(primaryView({ members }), { dbname: "my db", socketTimeout: 0 }),
+    "postgresql://10.0.0.1:5431,[fd00::2]:5432/my%20db?target_session_attrs=read-write&connect_timeout=2",
   );
   assert.match(clientUri(primaryView(), { dbname: "x", user: "me" }), /^postgresql:\/\/me@10/);
 });

@@ -1,0 +1,38 @@
+/** The drain options of the commands that can start a switchover. */
+import type { Command } from "commander";
+import type { AgentClient, TargetOptions } from "../client/agent-client.js";
+import { CliError } from "../errors.js";
+import { agentOf } from "./options.js";
+import { seconds } from "./values.js";
+
+export interface DrainFlags {
+  readonly drainTimeout?: number;
+  readonly force?: boolean;
+}
+
+export function withDrain(command: Command): Command {
+  return command
+    .option(
+      "--drain-timeout <seconds>",
+      "how long a switchover waits for running transactions (default: pg_replica.drain_timeout)",
+      seconds(0, 3600),
+    )
+    .option("--force", "switch over even if the drain times out or pre_switchover fails");
+}
+
+/** Returns a client that adds the drain options to any switchover that it requests. */
+export async function drainingAgentOf(flags: TargetOptions & DrainFlags): Promise<AgentClient> {
+  const agent = await agentOf(flags);
+  if (flags.drainTimeout === undefined && flags.force === undefined) return agent;
+  const { version, self } = await (await import("../client/agent-client.js")).readView(agent);
+  // That version would ignore the options.
+  if (version === "0.1.0") {
+    throw new CliError("old-member", `node "${self.name}" cannot drain transactions`, "Upgrade pg_replica on it.");
+  }
+  const drain = { drain_timeout: flags.drainTimeout ?? null, force: flags.force === true };
+  return {
+    ...agent,
+    call: (command, args) =>
+      agent.call(command, ["failover", "schedule"].includes(command) ? { ...args, ...drain } : args),
+  };
+}

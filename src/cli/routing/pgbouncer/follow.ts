@@ -1,0 +1,123 @@
+/** `pg_replica pgbouncer follow`: polls every agent, and pauses, repoints and resumes the PgBouncer on this host. */
+import { hostname } from "node:os";
+import { resolve } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { type PoolerReport, RouteTable } from "../../../control/route.js";
+import { readFileIfThere, replaceFileDurably } from "../../../storage/durable-file.js";
+import { CliError, describeError } from "../../errors.js";
+import type { Terminal } from "../../output/terminal.js";
+import { type FollowerSettings, parseFollowerSettings, poolerPaths } from "./files.js";
+import { Pooler } from "./pooler.js";
+import { pollRoute } from "./route-client.js";
+
+const retryMs = 250;
+const drainPollMs = 5;
+/** A pooler that is still draining reports this often. */
+const drainReportMs = 200;
+/** Lets the agents answer before a follower that restarts during a switchover concludes that it is cut off. */
+const startupMs = 1000;
+
+export function runFollow(directory: string, terminal: Terminal): Promise<never> {
+  const file = poolerPaths(resolve(directory)).follower;
+  const settings = parseFollowerSettings(readFileIfThere(file));
+  if (settings === null) {
+    throw new CliError("no-pooler", `"${file}" is missing or invalid`, "Generate it with pg_replica pgbouncer.");
+  }
+  const log = (text: string) => terminal.note(`${new Date().toISOString()} ${text}`);
+  return new Follower(resolve(directory), settings, log).run();
+}
+
+class Follower {
+  readonly #file: string;
+  readonly #log: (text: string) => void;
+  readonly #pooler: Pooler;
+  readonly #routes = new RouteTable();
+  readonly #polled = new Set<string>();
+  /** The last problem logged for each subject. */
+  readonly #problems = new Map<string, string>();
+  #settings: FollowerSettings;
+  #last: Promise<unknown> = Promise.resolve();
+  #next: Promise<PoolerReport["state"]> | null = null;
+
+  constructor(directory: string, settings: FollowerSettings, log: (text: string) => void) {
+    this.#file = poolerPaths(directory).follower;
+    this.#settings = settings;
+    this.#log = log;
+    this.#pooler = new Pooler(directory, settings.port, log);
+  }
+
+  async run(): Promise<never> {
+    this.#trackMembers();
+    for (await sleep(startupMs); ; await sleep(retryMs)) {
+      await this.#converge();
+      this.#trackMembers();
+    }
+  }
+
+  /** Saves the member list, so that the follower still finds a cluster whose nodes have all been replaced. */
+  #trackMembers(): void {
+    const route = this.#routes.best(performance.now());
+    if (route?.status === "open" && route.agents.join() !== this.#settings.agents.join()) {
+      this.#settings = { ...this.#settings, agents: [...route.agents] };
+      try {
+        replaceFileDurably(this.#file, JSON.stringify(this.#settings));
+      } catch (error) {
+        this.#logOnce("could not save the member list", error);
+      }
+    }
+    for (const agent of this.#settings.agents) if (!this.#polled.has(agent)) void this.#poll(agent);
+  }
+
+  async #poll(agent: string): Promise<void> {
+    const subject = `could not poll ${agent}`;
+    const name = `${hostname()}:${this.#settings.port}`;
+    let report: PoolerReport = { name, revision: "", state: "serving" };
+    this.#polled.add(agent);
+    while (this.#settings.agents.includes(agent)) {
+      try {
+        const route = await pollRoute(agent, this.#settings, report);
+        this.#problems.delete(subject);
+        this.#routes.heard(agent, route, performance.now());
+        const state = await (route.status === "drain" ? this.#drain() : this.#converge());
+        report = { name, revision: route.revision, state };
+      } catch (error) {
+        this.#logOnce(subject, error);
+        this.#routes.lost(agent);
+        report = { ...report, revision: "" };
+        await sleep(retryMs);
+      }
+    }
+    this.#polled.delete(agent);
+  }
+
+  async #drain(): Promise<PoolerReport["state"]> {
+    for (const untilMs = performance.now() + drainReportMs; ; await sleep(drainPollMs)) {
+      const state = await this.#converge();
+      if (state !== "serving" || performance.now() >= untilMs) return state;
+    }
+  }
+
+  /** Resolves with the result of a pass that starts after this call. Passes run one at a time. */
+  #converge(): Promise<PoolerReport["state"]> {
+    const subject = "could not control PgBouncer";
+    this.#next ??= this.#last.then(async () => {
+      this.#next = null;
+      try {
+        const state = await this.#pooler.converge(this.#routes.goal(performance.now()));
+        this.#problems.delete(subject);
+        return state;
+      } catch (error) {
+        this.#logOnce(subject, error);
+        return "down";
+      }
+    });
+    this.#last = this.#next;
+    return this.#next;
+  }
+
+  #logOnce(subject: string, error: unknown): void {
+    const problem = describeError(error);
+    if (this.#problems.get(subject) !== problem) this.#log(`${subject}: ${problem}`);
+    this.#problems.set(subject, problem);
+  }
+}

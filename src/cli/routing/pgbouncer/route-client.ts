@@ -1,0 +1,36 @@
+/** One long poll of an agent's POST /pooler. */
+import http from "node:http";
+import https from "node:https";
+import { text } from "node:stream/consumers";
+import * as v from "valibot";
+import { type PoolerReport, type Route, routeExpiryMs } from "../../../control/route.js";
+import type { FollowerSettings } from "./files.js";
+
+const routeSchema = v.pipe(
+  v.string(),
+  v.parseJson(),
+  v.object({
+    revision: v.string(),
+    token: v.object({ term: v.number(), index: v.number() }),
+    applied: v.number(),
+    fromHolder: v.boolean(),
+    status: v.picklist(["open", "drain", "hold"]),
+    primary: v.nullable(v.object({ name: v.string(), host: v.string(), port: v.number() })),
+    agents: v.pipe(v.array(v.pipe(v.string(), v.url())), v.nonEmpty()),
+  }),
+);
+
+export async function pollRoute(agent: string, { key, ca }: FollowerSettings, report: PoolerReport): Promise<Route> {
+  const signal = AbortSignal.timeout(routeExpiryMs);
+  const headers = { authorization: `Bearer ${key}`, "content-type": "application/json" };
+  const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
+    (agent.startsWith("https:") ? https : http)
+      .request(`${agent}/pooler`, { method: "POST", headers, ca, signal }, resolve)
+      .on("error", (error) => reject(signal.aborted ? new Error("the agent does not answer") : error))
+      .end(JSON.stringify(report));
+  });
+  const route = v.safeParse(routeSchema, await text(response));
+  if (route.success) return route.output;
+  if (response.statusCode === 401) throw new Error("the pooler key is not registered; run pg_replica pgbouncer again");
+  throw new Error(`unexpected answer with HTTP status ${response.statusCode}`);
+}

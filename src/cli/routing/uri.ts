@@ -1,0 +1,61 @@
+/** `pg_replica uri`: a connection string that lists every data node and selects the primary. */
+import type { NodeView } from "../../control/types.js";
+import { bracketed } from "../../control/view.js";
+import { type AgentClient, readView } from "../client/agent-client.js";
+import { CliError, exitCodes } from "../errors.js";
+import type { Terminal } from "../output/terminal.js";
+import { connectTimeoutSeconds, silenceSeconds, tcpTimeouts } from "./timeouts.js";
+
+export interface UriOptions {
+  readonly dbname: string;
+  readonly user?: string | null;
+  readonly driver?: "libpq" | "jdbc";
+  /** In seconds; 0 disables it. The default follows the lease. */
+  readonly socketTimeout?: number;
+}
+
+export async function runUri(agent: AgentClient, options: UriOptions, terminal: Terminal): Promise<void> {
+  terminal.print(clientUri(await readView(agent), options));
+  if (options.driver === "jdbc" && options.socketTimeout === undefined) {
+    terminal.note("JDBC's socketTimeout also ends slow statements; set --socket-timeout above your slowest one");
+  }
+}
+
+/** @throws CliError if the cluster has no data node */
+export function clientUri(view: NodeView, { dbname, user, driver, socketTimeout }: UriOptions): string {
+  const hosts = view.members
+    .filter((member) => member.role !== "witness")
+    .sort((a, b) => (a.name < b.name ? -1 : 1))
+    .map(({ host, port }) => `${host.includes(":") ? bracketed(host) : encodeURIComponent(host)}:${port}`);
+  if (hosts.length === 0) throw new CliError("no-members", "the cluster has no data node yet", "", exitCodes.failed);
+  const location = `${hosts.join(",")}/${encodeURIComponent(dbname)}`;
+  const seconds = Math.ceil(socketTimeout ?? silenceSeconds(view.leaseMs));
+  if (driver === "jdbc") {
+    return `jdbc:postgresql://${location}?${query({
+      ...(user ? { user } : {}),
+      targetServerType: "primary",
+      // The driver would otherwise keep taking the new primary for a standby for 10 s.
+      hostRecheckSeconds: 0,
+      connectTimeout: connectTimeoutSeconds,
+      socketTimeout: seconds,
+      tcpKeepAlive: "true",
+    })}`;
+  }
+  const tcp = tcpTimeouts(seconds);
+  return `postgresql://${user ? `${encodeURIComponent(user)}@` : ""}${location}?${query({
+    target_session_attrs: "read-write",
+    connect_timeout: connectTimeoutSeconds,
+    ...(seconds > 0 && {
+      keepalives_idle: tcp.idleSeconds,
+      keepalives_interval: tcp.intervalSeconds,
+      keepalives_count: tcp.count,
+      tcp_user_timeout: tcp.userTimeoutMs,
+    }),
+  })}`;
+}
+
+function query(parameters: Readonly<Record<string, string | number>>): string {
+  return Object.entries(parameters)
+    .map(([name, value]) => `${name}=${encodeURIComponent(value)}`)
+    .join("&");
+}
