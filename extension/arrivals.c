@@ -171,7 +171,7 @@ pg_replica_hold_transactions(int ms)
 }
 
 /* Called before a statement executes. The wait event tells the agent that the transaction need not be waited for. */
-COLD_PATH void
+void
 pg_replica_await_drain(void)
 {
 	long		wait_ms;

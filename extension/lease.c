@@ -251,7 +251,7 @@ pg_replica_lease_open_for_statement(void)
 }
 
 /* When a switchover began to hold back new transactions, or 0. */
-HOT_PATH TimestampTz
+TimestampTz
 pg_replica_drain_since(void)
 {
 	return shared != NULL ? (TimestampTz) pg_atomic_read_u64(&shared->drain_since) : 0;

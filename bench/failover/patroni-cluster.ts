@@ -212,7 +212,8 @@ export class PatroniCluster implements Subject {
       restapi: { listen: api, connect_address: api },
       etcd3: { host: `127.0.0.1:${this.#etcdPorts[0]}` },
       bootstrap: {
-        dcs: { ...times, postgresql: { use_pg_rewind: true, use_slots: true } },
+        // Patroni takes some settings, such as max_connections, only from here.
+        dcs: { ...times, postgresql: { use_pg_rewind: true, use_slots: true, parameters: settings } },
         initdb: [{ encoding: "UTF8" }, { locale: "C.UTF-8" }, "data-checksums"],
       },
       postgresql: {

@@ -118,7 +118,7 @@ export class AgentProcess extends Process {
   #checked(server: LocalServer): LocalServer {
     const { host } = this;
     return {
-      ...server,
+      ...host.cluster.switchoverWaits.wrap(this, server),
       promote: (...args) => {
         const { current } = this.state;
         if (host.phase === "recovery" && this.hasPostmaster && current !== null) {

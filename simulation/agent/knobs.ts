@@ -22,5 +22,8 @@ export function drawAgentKnobs(seed: number, leaseMs: number) {
     isolatesPrimary: random.chance(0.15),
     /** After this long without a writable primary, faults pause until there is one. A cluster that stays down tests little. */
     pauseFaultsAfterMs: leaseMs * random.pick([1.5, 2, 4, Number.POSITIVE_INFINITY]),
+    /** Switchovers wait for a pooler, for transactions, and for checkpoints that take `checkpointMs`. */
+    drains: random.chance(0.15),
+    checkpointMs: random.pick([1, 1, 400, 20_000]),
   };
 }

@@ -54,6 +54,7 @@ export class AgentLayer implements Layer, AgentRunner {
   begin(): Uint8Array {
     startClients(this.cluster);
     startOperator(this.cluster);
+    this.cluster.switchoverWaits.start();
     startFaults(this.cluster);
     return encodeState(this.cluster.truth);
   }
@@ -216,7 +217,7 @@ export class AgentLayer implements Layer, AgentRunner {
   }
 
   whyNotRecovered(): string | null {
-    return whyNotRecovered(this.cluster);
+    return whyNotRecovered(this.cluster) ?? this.cluster.switchoverWaits.whyNotRecovered();
   }
 
   dump({ id }: SimulatedNode): string {

@@ -171,6 +171,8 @@ export function modelServer(process: Process, onLineDisabled: (line: DisabledLin
     probeConnection: () => process.askSupervisor("connect", () => undefined),
     countCommits: (piece) => step("count commits", () => fromLsn(piece.endLsn) - fromLsn(piece.fromLsn)),
     countClients: () => query("count clients", () => 0),
+    holdTransactions: () => query("hold transactions", () => undefined),
+    openTransactions: () => query("list transactions", () => []),
     endSessions: () => process.askSupervisor("end sessions", () => undefined),
     inspect: () => Promise.reject(refusal("the model runs no SQL", "0A000")),
     close: async () => undefined,

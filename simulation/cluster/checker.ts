@@ -188,6 +188,8 @@ export class Checker {
     if (command.type === "begin" && command.reason === "open-timeout") {
       this.#cluster.promotionWaits.checkOpenTimeout(before, command.atMs);
     }
+    if (command.type === "cancelHandover")
+      this.#cluster.switchoverWaits.checkCancellation(before, command.text, command.atMs);
     if (command.type === "beginSetChange") this.#setChangeBegan(before, command.atMs);
     if (command.type === "promote") this.#promoteCommitted(command.token, command.node, command.lsn, before);
     const was = before.durability;

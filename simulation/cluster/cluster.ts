@@ -17,6 +17,7 @@ import { initialState } from "./initial-state.js";
 import type { ClusterKnobs } from "./knobs.js";
 import { type ClusterMarks, clusterMarks } from "./marks.js";
 import { PromotionWaits } from "./promotion-waits.js";
+import { SwitchoverWaits } from "./switchover-waits.js";
 
 export class Cluster {
   readonly marks: ClusterMarks;
@@ -24,6 +25,7 @@ export class Cluster {
   readonly checker = new Checker(this);
   readonly disks = new Disks(this);
   readonly promotionWaits = new PromotionWaits(this);
+  readonly switchoverWaits = new SwitchoverWaits(this);
   /** Indexed by node ID, like `processes`. */
   readonly servers: Array<AgentHost | undefined> = [undefined];
   readonly processes: Array<AgentProcess | undefined> = [undefined];

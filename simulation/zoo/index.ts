@@ -10,6 +10,7 @@ import { reads } from "./reads.js";
 import { replication } from "./replication.js";
 import { snapshots } from "./snapshots.js";
 import { storage } from "./storage.js";
+import { switchover } from "./switchover.js";
 
 export type { Mutant } from "./mutant.js";
 
@@ -23,5 +24,6 @@ export const mutants: readonly Mutant[] = [
   ...reads,
   ...lease,
   ...failover,
+  ...switchover,
   ...agent,
 ];

@@ -1,7 +1,12 @@
 /** Whether a switchover may stop the primary. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { expectedSuccessor, notReadyFor } from "../../../src/control/handover.js";
+import {
+  drainTimeoutMs,
+  expectedSuccessor,
+  isCheckpointWorthwhile,
+  notReadyFor,
+} from "../../../src/control/handover.js";
 import type { Gossip, Token } from "../../../src/control/types.js";
 import { type Cluster, gossip, newMember, quorumCluster, steadyCluster, tags } from "./fixtures.js";
 
@@ -76,4 +81,24 @@ test("in a paused cluster nobody is expected, but after a switchover", () => {
   assert.equal(expectedSuccessor(paused()), null);
   cluster.apply({ type: "handover", from: cluster.first, target: null });
   assert.equal(expectedSuccessor(paused()), 2);
+});
+
+test("the request overrides the drain setting, whose default drains only with a pooler", () => {
+  assert.equal(drainTimeoutMs(undefined, -1, false), 0);
+  assert.equal(drainTimeoutMs(undefined, undefined, true), 5000);
+  assert.equal(drainTimeoutMs({ timeoutMs: null, force: true }, 700, false), 700);
+  assert.equal(drainTimeoutMs({ timeoutMs: 0, force: false }, 700, true), 0);
+});
+
+test("checkpoints are repeated a few times, while they are slow and getting faster", () => {
+  const rounds = [[20], [9000], [9000, 2000], [9000, 8900], [16e3, 8e3, 4e3, 2e3, 1e3]];
+  assert.deepEqual(rounds.map(isCheckpointWorthwhile), [false, true, true, false, false]);
+});
+
+test("a scheduled switchover keeps its drain options", () => {
+  const cluster = steadyCluster();
+  const drain = { timeoutMs: 9000, force: true };
+  cluster.apply({ type: "schedule", from: cluster.first, target: null, dueMs: 1, due: "then", drain });
+  cluster.apply({ type: "startScheduled", from: cluster.first, missed: false });
+  assert.deepEqual(cluster.state.handover?.drain, drain);
 });

@@ -1,0 +1,45 @@
+/** The options of bench/clients.sh. */
+import { parseArgs } from "node:util";
+import { wholeNumber } from "../lib/run.js";
+
+export const leaseMs = 3000;
+export type Options = ReturnType<typeof parseOptions>;
+
+export function parseOptions(args: string[]) {
+  const text = { type: "string" } as const;
+  const flag = { type: "boolean" } as const;
+  const { values } = parseArgs({
+    args,
+    options: {
+      bindir: text,
+      parts: text,
+      managers: text,
+      switchovers: text,
+      rounds: text,
+      scale: text,
+      clients: text,
+      json: flag,
+      keep: flag,
+    },
+  });
+  return {
+    bindir: values.bindir ?? "",
+    json: values.json === true,
+    keep: values.keep === true,
+    parts: subset("--parts", values.parts, ["pgbench", "routing", "busy"]),
+    managers: subset("--managers", values.managers, ["pg_replica", "patroni", "bare"]),
+    switchovers: wholeNumber("--switchovers", values.switchovers ?? "20"),
+    rounds: wholeNumber("--rounds", values.rounds ?? "3"),
+    scale: wholeNumber("--scale", values.scale ?? "50"),
+    clients: wholeNumber("--clients", values.clients ?? "200"),
+  };
+}
+
+function subset<const T extends string>(option: string, list: string | undefined, all: readonly T[]): readonly T[] {
+  const known = (name: string) => {
+    const found = all.find((one) => one === name);
+    if (found === undefined) throw new Error(`${option} takes ${all.join(", ")}, not "${name}"`);
+    return found;
+  };
+  return list?.split(",").map(known) ?? all;
+}

@@ -1,0 +1,43 @@
+/** The result of bench/clients.sh and its targets. */
+import type { Summary } from "../lib/statistics.js";
+import { leaseMs } from "./options.js";
+
+export interface PgbenchRun {
+  readonly mode: string;
+  readonly switchovers: number;
+  readonly transactions: number;
+  readonly clientErrors: number;
+  readonly pauseMs: Summary;
+}
+
+/** Gaps in milliseconds, by row and column. */
+export type Gaps = Record<string, Record<string, Summary>>;
+
+export interface Measured {
+  readonly pgbench: readonly PgbenchRun[];
+  /** By fault and client. */
+  readonly routing: Gaps;
+  /** By manager, `idle` and `busy`. */
+  readonly profiles: Gaps;
+}
+
+export function evaluate({ pgbench, routing, profiles }: Measured) {
+  const missed = pgbench.flatMap(({ mode, clientErrors }) =>
+    clientErrors > 0 ? [`${clientErrors} client errors in ${mode} mode`] : [],
+  );
+  for (const [fault, gaps] of Object.entries(routing)) {
+    for (const [client, { median, max }] of Object.entries(gaps)) {
+      const isProxy = client === "haproxy" || client === "pgbouncer";
+      if (isProxy && median > (gaps.libpq?.median ?? 0) + 500) missed.push(`${fault}: ${client} adds more than 0.5 s`);
+      if (fault === "silent" && max > leaseMs + 3000) missed.push(`silent: ${client} exceeds the lease plus 3 s`);
+    }
+  }
+  const [own, patroni] = [profiles.pg_replica?.busy, profiles.patroni?.busy];
+  return {
+    switchovers: pgbench.reduce((sum, run) => sum + run.switchovers, 0),
+    clientErrors: pgbench.length === 0 ? null : pgbench.reduce((sum, run) => sum + run.clientErrors, 0),
+    /** The aim is 0.5. It depends on the storage, so it does not affect the exit code. */
+    busyRatioToPatroni: own && patroni ? own.median / patroni.median : null,
+    missed,
+  };
+}

@@ -1,0 +1,88 @@
+/** The parts `pgbench` and `routing`: clients that reach the primary through the generated configurations. */
+import { ClusterWriter, prepareTable } from "../../src/cli/demo/cluster-writer.js";
+import { createDemoCluster, type DemoCluster } from "../../src/cli/demo/demo-cluster.js";
+import { Fleet, faults, gapMs } from "../../test/clients/fleet.js";
+import { Pgbench } from "../../test/clients/pgbench.js";
+import { TestPooler } from "../../test/clients/pooler.js";
+import { names } from "../../test/integration/cluster/checks.js";
+import type { Network } from "../../test/lab/network.js";
+import { inDirectory, note, unlessStopped } from "../lib/run.js";
+import { summarize } from "../lib/statistics.js";
+import { leaseMs, type Options } from "./options.js";
+import type { Gaps, PgbenchRun } from "./result.js";
+
+function withCluster<T>(
+  { keep, bindir }: Options,
+  network: Network,
+  mode: string,
+  use: (cluster: DemoCluster) => Promise<T>,
+): Promise<T> {
+  return inDirectory(keep, async (directory) => {
+    const settings = { fsync: "on", "pg_replica.synchronous": mode };
+    const host = (name: string) => network.host(name);
+    const cluster = await createDemoCluster({ directory, bindir, failoverTimeoutMs: leaseMs, settings, host });
+    const run = async () => {
+      await cluster.start();
+      const isInForce = async () => (await (await cluster.primary())?.view())?.synchronous === mode;
+      await cluster.waitFor(`${mode} mode`, isInForce, 60_000);
+      return use(cluster);
+    };
+    return unlessStopped(run()).finally(() => cluster.stop());
+  });
+}
+
+export function measurePgbench(options: Options, network: Network, mode: string): Promise<PgbenchRun> {
+  return withCluster(options, network, mode, async (cluster) => {
+    const pooler = await TestPooler.start(cluster);
+    const { config } = pooler;
+    await Pgbench.initialize(cluster.bindir, config, 2);
+    await prepareTable(config, "probe");
+    const probe = new ClusterWriter({
+      servers: [{ name: "pooler", config }],
+      table: "probe",
+      returning: "inet_server_port()",
+      pauseMs: 10,
+      attemptTimeoutMs: 60_000,
+    });
+    const gap = () => gapMs(probe.acknowledged.map(({ returned, ackedMs }) => ({ server: `${returned}`, ackedMs })));
+    const pgbench = Pgbench.start(cluster.bindir, config, 16, 200);
+    const pauses: number[] = [];
+    probe.start();
+    await pgbench.commitsFor(1);
+    while (pauses.length < options.switchovers) {
+      await cluster.waitForHealthy();
+      const primary = await cluster.waitForPrimary(names(cluster));
+      probe.acknowledged.length = 0;
+      await cluster.run(["switchover", "--socket", primary.socketPath, "--yes"]);
+      await cluster.waitFor("a commit on the new primary", () => gap() !== null, 60_000);
+      pauses.push(Math.round(gap() ?? Number.NaN));
+      note(`${mode}: switchover ${pauses.length} paused clients for ${pauses.at(-1)} ms`);
+    }
+    await pgbench.commitsFor(1);
+    const { transactions, errors } = await pgbench.stop();
+    for (const error of errors) note(error);
+    await probe.stop();
+    await pooler.stop();
+    return { mode, switchovers: pauses.length, transactions, clientErrors: errors.length, pauseMs: summarize(pauses) };
+  });
+}
+
+export function measureRouting(options: Options, network: Network): Promise<Gaps> {
+  return withCluster(options, network, "async", async (cluster) => {
+    const fleet = new Fleet(cluster, network);
+    const gaps: Gaps = {};
+    await fleet.start();
+    for (const fault of faults) {
+      const row: Gaps[string] = {};
+      for (let round = 1; round <= options.rounds; round++) {
+        note(`${fault}: round ${round}`);
+        for (const [client, ms] of Object.entries(await fleet.survive(fault))) {
+          row[client] = summarize([...(row[client]?.values ?? []), Math.round(ms)]);
+        }
+      }
+      gaps[fault] = row;
+    }
+    await fleet.stop();
+    return gaps;
+  });
+}

@@ -1,0 +1,40 @@
+/** Bugs in the preparation of a switchover. */
+import { bug, type Mutant } from "./mutant.js";
+
+const file = "src/agent/failover/switchover.js";
+const drains = { drains: true, checkpointMs: 1, faultsMs: 15_000 };
+
+export const switchover: readonly Mutant[] = [
+  bug(
+    "drain-ignores-timeout",
+    "5d",
+    "A switchover that is not forced continues after its drain has timed out.",
+    file,
+    { "if (!isForced)": "if (false)" },
+    drains,
+  ),
+  bug(
+    "drain-trusts-busy-pooler",
+    "5d",
+    "A pooler counts as drained as soon as it has seen the request.",
+    "src/agent/api/poolers.js",
+    { ' && reported === "drained"': "" },
+    drains,
+  ),
+  bug(
+    "drain-outlives-cancellation",
+    "5d",
+    "Poolers stay paused after a canceled switchover.",
+    file,
+    { "hook?.abort();": 'this.#report("", true);' },
+    drains,
+  ),
+  bug(
+    "slow-checkpoint-cancels-switchover",
+    "5d",
+    "The leader times out a primary that reports progress.",
+    "src/control/handover.js",
+    { "heard.gossip.switchover?.text ?? null": "null" },
+    { ...drains, checkpointMs: 40_000 },
+  ),
+];

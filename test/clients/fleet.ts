@@ -1,0 +1,121 @@
+// One writing client for each way of reaching the primary, configured with what pg_replica prints. Needs the lab.
+import assert from "node:assert/strict";
+import { execFileSync, spawn } from "node:child_process";
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { fileURLToPath } from "node:url";
+import { ClusterWriter } from "../../src/cli/demo/cluster-writer.js";
+import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
+import { serverConfig } from "../../src/cli/demo/demo-failover.js";
+import { freePorts } from "../../src/cli/demo/free-ports.js";
+import { connectTimeoutSeconds } from "../../src/cli/routing/timeouts.js";
+import { ask, names, standing } from "../integration/cluster/checks.js";
+import { pgReplica } from "../integration/cluster/commands.js";
+import { startHaproxy } from "../integration/cluster/haproxy.js";
+import { isolation } from "../lab/cuts.js";
+import { type Network, outside } from "../lab/network.js";
+import { TestPooler } from "./pooler.js";
+
+export const faults = ["switchover", "crash", "silent"] as const;
+export type Fault = (typeof faults)[number];
+
+export interface Commit {
+  /** Identifies the server that acknowledged it. */
+  readonly server: string;
+  readonly ackedMs: number;
+}
+
+const jdbcJar = process.env.JDBC_JAR ?? "/usr/share/java/postgresql.jar";
+const insert = "INSERT INTO fleet VALUES (0) RETURNING inet_server_port()";
+const source = (name: string) => fileURLToPath(new URL(`../../../test/clients/${name}`, import.meta.url));
+
+/** The longest interval between two commits, up to the first one on another server; null before that commit. */
+export function gapMs(commits: readonly Commit[]): number | null {
+  const moved = commits.findIndex(({ server }) => server !== commits[0]?.server);
+  if (moved < 0) return null;
+  return Math.max(...commits.slice(1, moved + 1).map(({ ackedMs }, at) => ackedMs - (commits[at]?.ackedMs ?? 0)));
+}
+
+export class Fleet {
+  readonly #clients = new Map<string, { readonly commits: Commit[]; readonly problem: () => string }>();
+  readonly #stops: Array<() => unknown> = [];
+
+  constructor(
+    readonly cluster: DemoCluster,
+    readonly network: Network,
+  ) {}
+
+  async start(): Promise<void> {
+    assert(existsSync(jdbcJar), "install libpostgresql-jdbc-java and default-jdk-headless, or set JDBC_JAR");
+    const { cluster } = this;
+    const { primary } = await standing(cluster);
+    const printed = async (...args: string[]) => (await pgReplica(cluster, primary, ...args)).out;
+    await ask(cluster, primary, "CREATE TABLE fleet (id bigint)");
+    const [write, read] = await freePorts(2);
+    const config = await printed("haproxy", "--bind", "127.0.0.1", "--port", `${write}`, "--replica-port", `${read}`);
+    this.#stops.push((await startHaproxy(join(cluster.directory, "haproxy.cfg"), config)).stop);
+    const pooler = await TestPooler.start(cluster);
+    this.#stops.push(() => pooler.stop());
+
+    const libpq = join(cluster.directory, "writer");
+    const path = (flag: string) => execFileSync(join(cluster.bindir, "pg_config"), [flag], { encoding: "utf8" }).trim();
+    execFileSync("cc", [source("writer.c"), "-o", libpq, "-I", path("--includedir"), "-L", path("--libdir"), "-lpq"]);
+    this.#spawn("libpq", libpq, await printed("uri", "-U", cluster.user));
+    this.#spawn("haproxy", libpq, `postgresql://${cluster.user}@127.0.0.1:${write}/postgres`);
+    this.#spawn("pgbouncer", libpq, `postgresql://${cluster.user}@127.0.0.1:${pooler.port}/postgres`);
+    const url = await printed("uri", "-U", cluster.user, "--driver", "jdbc");
+    this.#spawn("jdbc", "java", "-XX:TieredStopAtLevel=1", "-cp", jdbcJar, source("Writer.java"), url);
+
+    // node-postgres takes one host, so the application tries them in turn.
+    const servers = cluster.nodes.map((node) => ({ name: String(node.port), config: serverConfig(cluster, node) }));
+    const writer = new ClusterWriter({
+      servers,
+      table: "fleet",
+      pauseMs: 10,
+      retryMs: 50,
+      attemptTimeoutMs: connectTimeoutSeconds * 1000,
+    });
+    writer.start();
+    this.#stops.push(() => writer.stop());
+    this.#clients.set("node-postgres", { commits: writer.acknowledged, problem: () => writer.describe() });
+  }
+
+  /** Injects the fault, waits until every client writes to another node, and repairs it. Returns each client's gap. */
+  async survive(fault: Fault): Promise<Record<string, number>> {
+    const { cluster } = this;
+    await cluster.waitForHealthy();
+    const old = await cluster.waitForPrimary(names(cluster));
+    for (const { commits } of this.#clients.values()) commits.length = 0;
+    await this.#waitForAll("the primary", (commits) => commits.length > 50 && commits.at(-1)?.server === `${old.port}`);
+    for (const { commits } of this.#clients.values()) commits.splice(0, commits.length - 1);
+    const heal = await this.network.cut(fault === "silent" ? isolation(old.name, [...names(cluster), outside]) : []);
+    if (fault === "crash") old.killPostmaster();
+    if (fault === "switchover") await cluster.run(["switchover", "--socket", old.socketPath, "--yes"]);
+    await this.#waitForAll("the next primary", (commits) => gapMs(commits) !== null).finally(heal);
+    return Object.fromEntries([...this.#clients].map(([name, { commits }]) => [name, gapMs(commits) ?? Number.NaN]));
+  }
+
+  async stop(): Promise<void> {
+    for (const stop of this.#stops.splice(0).reverse()) await stop();
+  }
+
+  async #waitForAll(what: string, isMet: (commits: readonly Commit[]) => boolean): Promise<void> {
+    for (const [name, { commits, problem }] of this.#clients) {
+      await this.cluster.waitFor(`${name} to write to ${what}`, () => isMet(commits) || problem(), 60_000);
+    }
+  }
+
+  #spawn(name: string, program: string, ...args: string[]): void {
+    const child = spawn(program, [...args, insert], { env: { ...process.env, PGPASSWORD: this.cluster.password } });
+    const commits: Commit[] = [];
+    let problem = "";
+    const note = (what: unknown) => {
+      problem = String(what);
+    };
+    createInterface(child.stdout).on("line", (server) => commits.push({ server, ackedMs: performance.now() }));
+    child.on("error", note).stderr.on("data", note);
+    this.#stops.push(() => child.kill("SIGKILL"));
+    this.#clients.set(name, { commits, problem: () => problem });
+  }
+}

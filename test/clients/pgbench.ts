@@ -1,0 +1,54 @@
+// Plain pgbench, which aborts a client at its first error.
+import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
+import { join } from "node:path";
+import type pg from "pg";
+import { missingAfter } from "../../src/cli/client/wait-until.js";
+
+export class Pgbench {
+  readonly #child: ChildProcess;
+  readonly #closed: Promise<unknown>;
+  #output = "";
+
+  private constructor(bindir: string, { host, port, user, password }: pg.ClientConfig, args: readonly string[]) {
+    const env = { PGHOST: host, PGPORT: String(port), PGUSER: user, PGPASSWORD: String(password) };
+    this.#child = spawn(join(bindir, "pgbench"), [...args, "postgres"], { env, stdio: ["ignore", "pipe", "pipe"] });
+    for (const stream of [this.#child.stdout, this.#child.stderr]) {
+      stream?.on("data", (data) => {
+        this.#output += data;
+      });
+    }
+    this.#closed = once(this.#child, "close");
+  }
+
+  static async initialize(bindir: string, server: pg.ClientConfig, scale: number): Promise<void> {
+    const run = new Pgbench(bindir, server, ["-i", "-q", "-s", String(scale)]);
+    await run.#closed;
+    if (run.#child.exitCode !== 0) throw new Error(`pgbench -i failed:\n${run.#output}`);
+  }
+
+  /** Runs until `stop`. Without a `rate`, the clients saturate the server. */
+  static start(bindir: string, server: pg.ClientConfig, clients: number, rate?: number): Pgbench {
+    const limit = rate === undefined ? [] : ["-R", String(rate)];
+    return new Pgbench(bindir, server, ["-n", "-T", "86400", "-P", "1", "-c", String(clients), ...limit]);
+  }
+
+  /** Waits for that many further progress reports that show commits, or for pgbench to exit. */
+  async commitsFor(seconds: number): Promise<void> {
+    const count = () => this.#output.match(/^progress: [\d.]+ s, [1-9]/gm)?.length ?? 0;
+    const wanted = count() + seconds;
+    const missing = await missingAfter(120_000, 50, () => count() >= wanted || this.#child.exitCode !== null);
+    if (missing !== null) throw new Error(`pgbench commits nothing:\n${this.#output.slice(-2000)}`);
+  }
+
+  async stop(): Promise<{ readonly transactions: number; readonly errors: readonly string[] }> {
+    // This is how pgbench learns that its time is up.
+    this.#child.kill("SIGALRM");
+    const timer = setTimeout(() => this.#child.kill("SIGKILL"), 30_000);
+    await this.#closed;
+    clearTimeout(timer);
+    const errors: string[] = this.#output.match(/^.*client \d+ .*aborted.*$/gm) ?? [];
+    if (errors.length === 0 && this.#child.exitCode !== 0) errors.push(this.#output.slice(-500));
+    return { transactions: Number(/actually processed: (\d+)/.exec(this.#output)?.[1] ?? 0), errors };
+  }
+}

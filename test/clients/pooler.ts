@@ -1,0 +1,102 @@
+// A generated PgBouncer and its follower, started with the commands of their systemd units.
+import assert from "node:assert/strict";
+import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
+import { appendFileSync, readFileSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import type pg from "pg";
+import { withClient } from "../../src/cli/demo/cluster-writer.js";
+import { type DemoCluster, serverAccount } from "../../src/cli/demo/demo-cluster.js";
+import { freePorts } from "../../src/cli/demo/free-ports.js";
+import { poolerPaths, unitName } from "../../src/cli/routing/pgbouncer/files.js";
+import { standing } from "../integration/cluster/checks.js";
+import { pgReplica } from "../integration/cluster/commands.js";
+
+type Part = "pgbouncer" | "follower";
+
+export class TestPooler {
+  readonly directory: string;
+  readonly #running = new Map<Part, ChildProcess>();
+  /** What both processes have logged. */
+  log = "";
+
+  private constructor(
+    readonly cluster: DemoCluster,
+    readonly port: number,
+  ) {
+    this.directory = join(cluster.directory, `pooler${port}`);
+  }
+
+  static async start(cluster: DemoCluster, ...options: string[]): Promise<TestPooler> {
+    const [port = 0] = await freePorts(1);
+    const pooler = new TestPooler(cluster, port);
+    const flags = ["--directory", pooler.directory, "--user", cluster.user, "--port", String(port), ...options];
+    const generated = await pgReplica(cluster, (await standing(cluster)).primary, "pgbouncer", ...flags);
+    assert.equal(generated.code, 0, generated.err);
+    appendFileSync(poolerPaths(pooler.directory).local, "log_connections = 0\nlog_disconnections = 0\n");
+    await pooler.ensureRunning().catch(async (error: unknown) => {
+      await pooler.stop();
+      throw error;
+    });
+    return pooler;
+  }
+
+  get config(): pg.ClientConfig {
+    const { user, password } = this.cluster;
+    const ssl = { ca: readFileSync(poolerPaths(this.directory).cert) };
+    return { host: "127.0.0.1", port: this.port, user, password, database: "postgres", ssl };
+  }
+
+  /** Starts whatever is not running, and waits until the primary knows the pooler and clients reach the primary. */
+  async ensureRunning(): Promise<void> {
+    for (const part of ["pgbouncer", "follower"] as const) if (!this.#running.has(part)) this.launch(part);
+    const isReady = async () => {
+      const primary = await this.cluster.primary();
+      const isKnown = (await primary?.view())?.poolers?.some((name) => name.endsWith(`:${this.port}`));
+      return (isKnown && (await this.serverPort()) === primary?.port) || this.log.slice(-3000);
+    };
+    await this.cluster.waitFor("the pooler to serve the primary", isReady, 60_000);
+  }
+
+  /** The port of the server that answers through the pooler. */
+  serverPort(): Promise<number> {
+    return withClient(this.config, async (client) => (await client.query("SELECT inet_server_port() AS p")).rows[0].p);
+  }
+
+  /** According to PgBouncer's own log. */
+  get isPaused(): boolean {
+    return this.log.match(/PAUSE command|RESUME command|got SIGUSR2|process up/g)?.at(-1) === "PAUSE command";
+  }
+
+  launch(part: Part): void {
+    const unit = `${unitName(this.port)}${part === "follower" ? "-follow" : ""}.service`;
+    const command = /^ExecStart=(.*)/m.exec(readFileSync(join(this.directory, unit), "utf8"))?.[1];
+    if (part === "pgbouncer") rmSync(poolerPaths(this.directory).pid, { force: true });
+    const env = { PATH: process.env.PATH };
+    const child = spawn("sh", ["-c", `exec ${command}`], {
+      stdio: ["ignore", "ignore", "pipe"],
+      cwd: "/",
+      env,
+      ...serverAccount(),
+    });
+    child.stderr.on("data", (data) => {
+      this.log += data;
+    });
+    child.on("exit", () => this.#running.delete(part));
+    this.#running.set(part, child);
+  }
+
+  pid(part: Part): number {
+    return this.#running.get(part)?.pid ?? assert.fail(`${part} is not running:\n${this.log}`);
+  }
+
+  async kill(part: Part): Promise<void> {
+    const child = this.#running.get(part);
+    if (child?.kill("SIGKILL")) await once(child, "exit");
+  }
+
+  async stop(): Promise<void> {
+    await this.kill("follower");
+    await this.kill("pgbouncer");
+  }
+}
