@@ -147,8 +147,8 @@ scenario("the pooler requires TLS and a password, and the agents require a regis
     pgReplica(cluster, primary, "pgbouncer", "--directory", directory, "--user", user, "--port", `${pooler.port}`);
   assert.match((await generate(pooler.directory, "o'brien")).err, /login role "o'brien" does not exist/);
   assert.match((await generate(cluster.directory, cluster.user)).err, /is not empty/);
+  pooler.log = "";
   const id = /pooler key (\w+)/.exec((await generate(pooler.directory, cluster.user)).out)?.[1] ?? "";
   assert.equal((await pgReplica(cluster, primary, "pgbouncer", "revoke", id)).code, 0);
-  pooler.log = "";
   await cluster.waitFor("the follower to be rejected", () => /key is not registered/.test(pooler.log), 30_000);
 });
