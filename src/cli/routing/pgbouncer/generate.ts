@@ -72,7 +72,7 @@ export async function runGenerate(agent: AgentClient, options: GenerateOptions, 
   terminal.print(
     before?.port === port
       ? `To apply it, run as root:\n  systemctl reload ${unitName(port)}`
-      : `To start the pooler, run as root:\n  cp ${directory}/*.service /etc/systemd/system/\n  systemctl enable --now ${unitName(port)}`,
+      : `To start the pooler, run as root:\n  cp ${directory}/${unitName(port)}{,-follow}.service /etc/systemd/system/\n  systemctl enable --now ${unitName(port)}`,
   );
 }
 
