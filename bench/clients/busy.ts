@@ -2,6 +2,7 @@
  * The part `busy`: the switchover gap that one reconnecting client sees, first on an idle server and then on a saturated one.
  * The pgbench clients connect directly, so they end with the old primary.
  */
+import assert from "node:assert/strict";
 import { missingAfter } from "../../src/cli/client/wait-until.js";
 import { ClusterWriter, prepareTable } from "../../src/cli/demo/cluster-writer.js";
 import { createDemoCluster } from "../../src/cli/demo/demo-cluster.js";
@@ -38,7 +39,9 @@ async function create(manager: Manager, directory: string, { bindir, clients }: 
     const cluster = await createDemoCluster({ ...common, failoverTimeoutMs: leaseMs });
     const subject = new ReplicaSubject(cluster);
     return {
-      servers: subject.servers,
+      get servers() {
+        return subject.servers;
+      },
       start: () => cluster.start(),
       steady: () => subject.steady(),
       stop: () => cluster.stop(),
@@ -71,8 +74,10 @@ export function measureProfiles(manager: Manager, options: Options): Promise<Gap
 
 async function runRounds(manager: Manager, cluster: Managed, options: Options): Promise<Gaps[string]> {
   const { bindir, clients, rounds, scale } = options;
+  await cluster.start();
   const { servers } = cluster;
-  const configOf = ({ name }: { readonly name: string }) => servers.find((one) => one.name === name)?.config ?? {};
+  const configOf = ({ name }: { readonly name: string }) =>
+    servers.find((one) => one.name === name)?.config ?? assert.fail(`unknown server ${name}`);
   const probe = new ClusterWriter({ servers, table: "probe", pauseMs: 5, retryMs: 20, attemptTimeoutMs: 30_000 });
   const waitFor = async (isMet: () => boolean) => {
     if ((await missingAfter(60_000, 20, isMet)) !== null) throw new Error(`no commit: ${probe.describe()}`);
@@ -96,7 +101,6 @@ async function runRounds(manager: Manager, cluster: Managed, options: Options): 
     }
     return summarize(gaps);
   };
-  await cluster.start();
   await prepareTable(configOf(await cluster.steady()), "probe");
   const idle = await measure("idle");
   await Pgbench.initialize(bindir, configOf(await cluster.steady()), scale);

@@ -135,6 +135,7 @@ export class Switchover {
   async #checkpoint(signal: AbortSignal): Promise<void> {
     const { server, clock, health } = this.#options;
     const roundsMs: number[] = [];
+    let previousLsn: Lsn | null = null;
     do {
       const startMs = clock.now();
       let text = "writing a checkpoint";
@@ -143,8 +144,9 @@ export class Switchover {
         text = `writing a checkpoint: ${buffersLeft > 0 ? `${buffersLeft} buffers left` : "syncing files"}`;
       });
       const lsn = await this.#await(written, signal, () => this.#report(text));
-      // Replay positions arrive by gossip. After the last round, waiting for one would only let dirty buffers pile up.
-      if (roundsMs.length === 0) await this.#awaitReplay(lsn, signal);
+      // Replay positions arrive by gossip, and dirty buffers pile up meanwhile. Later rounds therefore let replay trail by one.
+      await this.#awaitReplay(previousLsn ?? lsn, signal);
+      previousLsn = lsn;
       roundsMs.push(clock.now() - startMs);
       // Checkpoints cause full-page writes, which a primary that is short of WAL space cannot afford.
     } while (isCheckpointWorthwhile(roundsMs) && !health.wantsToLeave);
