@@ -11,7 +11,7 @@ import type { Acknowledged } from "./session-writer.js";
 /** `none`: every acknowledged row is there. `unreplicated`: the end of a replaced primary's rows may be gone. */
 export type AllowedLoss = "none" | "unreplicated";
 
-export interface QuorumStatus {
+export interface PrimaryStatus {
   readonly primary: string;
   readonly token: string;
   readonly timeline: number;
@@ -20,7 +20,10 @@ export interface QuorumStatus {
 const settleMs = 60_000;
 
 /** Where the cluster stands, asked of its primary, which is one of `among` (an agent that is frozen answers late). */
-export async function standing(cluster: DemoCluster, among: readonly string[] = names(cluster)): Promise<QuorumStatus> {
+export async function standing(
+  cluster: DemoCluster,
+  among: readonly string[] = names(cluster),
+): Promise<PrimaryStatus> {
   const primary = await cluster.waitForPrimary(among);
   const [row] = await ask<{ token: string; timeline: number }>(
     cluster,
@@ -37,7 +40,7 @@ export function ask<T extends pg.QueryResultRow>(cluster: DemoCluster, node: str
 }
 
 /** One promotion since `before`, to another node when the first one is named. */
-export function expectOnePromotion(before: QuorumStatus, after: QuorumStatus): void {
+export function expectOnePromotion(before: PrimaryStatus, after: PrimaryStatus): void {
   assert.notEqual(after.primary, before.primary);
   assert.equal(after.timeline, before.timeline + 1);
   assert(compareTokens(parseToken(after.token), parseToken(before.token)) > 0, `${after.token} after ${before.token}`);

@@ -15,7 +15,7 @@ import {
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { waitForQuorum } from "../../../src/cli/demo/demo-failover.js";
-import { ask, names, type QuorumStatus, settle, standing } from "./checks.js";
+import { ask, names, type PrimaryStatus, settle, standing } from "./checks.js";
 import { pgReplica } from "./commands.js";
 import type { Load } from "./load.js";
 import { useCluster } from "./scenario.js";
@@ -31,7 +31,7 @@ const deadlineMs = 60_000;
 /** All of which a majority has to confirm. */
 const leases = 2;
 
-function standbysOf(cluster: DemoCluster, { primary }: QuorumStatus): string[] {
+function standbysOf(cluster: DemoCluster, { primary }: PrimaryStatus): string[] {
   return names(cluster).filter((name) => name !== primary);
 }
 
@@ -48,7 +48,7 @@ async function votesMeanwhile(cluster: DemoCluster, name: string): Promise<boole
 }
 
 /** Asks for a new copy of each, and resolves when all of them are being made and all nodes vote. */
-async function copyAnew(cluster: DemoCluster, before: QuorumStatus, standbys: readonly string[]): Promise<void> {
+async function copyAnew(cluster: DemoCluster, before: PrimaryStatus, standbys: readonly string[]): Promise<void> {
   for (const name of standbys) writeFileSync(stray(cluster, name), "no copy has it");
   for (const name of standbys) {
     const asked = await pgReplica(cluster, before.primary, "reinit", name, "--yes");
@@ -68,7 +68,7 @@ async function copyAnew(cluster: DemoCluster, before: QuorumStatus, standbys: re
 async function waitForWrites(
   cluster: DemoCluster,
   load: Load,
-  { primary }: QuorumStatus,
+  { primary }: PrimaryStatus,
   copying: readonly string[],
 ): Promise<void> {
   const { leaseMs } = await cluster.node(primary).view();
@@ -83,13 +83,13 @@ async function waitForWrites(
   assert.deepEqual(ended, [], "the copy ended before it was seen that nobody waits for it");
 }
 
-function expectNoGap(load: Load, { primary }: QuorumStatus): void {
+function expectNoGap(load: Load, { primary }: PrimaryStatus): void {
   const { refused, breaks } = load.session(primary);
   assert.deepEqual([refused, breaks], [[], 0]);
 }
 
 /** By the primary's word, by its own, and to load balancers. */
-async function expectRejoining(cluster: DemoCluster, { primary }: QuorumStatus, name: string): Promise<void> {
+async function expectRejoining(cluster: DemoCluster, { primary }: PrimaryStatus, name: string): Promise<void> {
   for (const asked of [primary, name]) {
     const { members } = await cluster.node(asked).view();
     const seen = members.find((member) => member.name === name);

@@ -4,14 +4,14 @@ import { appendFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { run } from "../prepare/servers.js";
-import { ask, names, type QuorumStatus, settle, standing } from "./checks.js";
+import { ask, names, type PrimaryStatus, settle, standing } from "./checks.js";
 import { Load } from "./load.js";
 import { useCluster } from "./scenario.js";
 import { configure } from "./settings.js";
 
 const { scenario } = useCluster();
 
-function standbysOf(cluster: DemoCluster, { primary }: QuorumStatus): string[] {
+function standbysOf(cluster: DemoCluster, { primary }: PrimaryStatus): string[] {
   return names(cluster).filter((name) => name !== primary);
 }
 
@@ -19,9 +19,9 @@ function standbysOf(cluster: DemoCluster, { primary }: QuorumStatus): string[] {
 async function restart(
   cluster: DemoCluster,
   loss: "none" | "unreplicated",
-  stop: (before: QuorumStatus) => Promise<void>,
-  start: (before: QuorumStatus) => Promise<void>,
-): Promise<{ before: QuorumStatus; after: QuorumStatus }> {
+  stop: (before: PrimaryStatus) => Promise<void>,
+  start: (before: PrimaryStatus) => Promise<void>,
+): Promise<{ before: PrimaryStatus; after: PrimaryStatus }> {
   const before = await standing(cluster);
   const load = await Load.start(cluster);
   try {

@@ -18,7 +18,7 @@ import { encodeFrame, FrameReader } from "../../../src/transport/frames.js";
 import { Dialer } from "../../../src/transport/handshake.js";
 import type { PeerIdentity } from "../../../src/transport/types.js";
 import { Authority } from "../../certificates.js";
-import { ask, expectOnePromotion, names, type QuorumStatus, settle, standing } from "./checks.js";
+import { ask, expectOnePromotion, names, type PrimaryStatus, settle, standing } from "./checks.js";
 import { command, pgReplica } from "./commands.js";
 import { useCluster } from "./scenario.js";
 import { SecureFiles } from "./secure-files.js";
@@ -379,7 +379,7 @@ const attacks: ReadonlyArray<readonly [string, (attempt: Attempt) => Promise<voi
 ];
 
 /** Whoever it is: an old primary that is back before the others have decided may be the new one. */
-async function expectNewToken(cluster: DemoCluster, { token }: QuorumStatus): Promise<void> {
+async function expectNewToken(cluster: DemoCluster, { token }: PrimaryStatus): Promise<void> {
   await cluster.waitFor(
     `a token after ${token}`,
     async () => {
@@ -403,7 +403,7 @@ async function members(cluster: DemoCluster): Promise<PeerIdentity[]> {
   });
 }
 
-interface State extends QuorumStatus {
+interface State extends PrimaryStatus {
   readonly terms: readonly number[];
   readonly events: number;
 }

@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process";
 import { appendFile, chmod, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { ask, expectOnePromotion, names, type QuorumStatus, settle, standing } from "./checks.js";
+import { ask, expectOnePromotion, names, type PrimaryStatus, settle, standing } from "./checks.js";
 import { command, pgReplica, psql } from "./commands.js";
 import { configureHttpToken, tokenFile } from "./http-token.js";
 import { failoverTimeoutMs, useCluster, watchLog } from "./scenario.js";
@@ -340,7 +340,7 @@ underLoad("a paused cluster does not fail over by itself, a resumed one does", a
 });
 
 /** What the agents hear of each other is a moment old and is waited for; what they say of themselves is not. */
-async function expectSurfaces(cluster: DemoCluster, at: QuorumStatus): Promise<void> {
+async function expectSurfaces(cluster: DemoCluster, at: PrimaryStatus): Promise<void> {
   await cluster.waitFor(
     "every node to know every member, the leader and the promotion as they are",
     async () => {
@@ -360,7 +360,7 @@ async function expectSurfaces(cluster: DemoCluster, at: QuorumStatus): Promise<v
   await expectMultiHost(cluster, at);
 }
 
-async function knowledgeProblem(cluster: DemoCluster, name: string, at: QuorumStatus): Promise<string | null> {
+async function knowledgeProblem(cluster: DemoCluster, name: string, at: PrimaryStatus): Promise<string | null> {
   const members = await ask(
     cluster,
     name,
@@ -389,7 +389,7 @@ async function knowledgeProblem(cluster: DemoCluster, name: string, at: QuorumSt
   return seen === JSON.stringify(wanted) ? null : `it knows ${seen}`;
 }
 
-async function expectSql(cluster: DemoCluster, name: string, at: QuorumStatus): Promise<void> {
+async function expectSql(cluster: DemoCluster, name: string, at: PrimaryStatus): Promise<void> {
   const isPrimary = name === at.primary;
   const [status] = await ask(
     cluster,
@@ -419,7 +419,7 @@ async function expectSql(cluster: DemoCluster, name: string, at: QuorumStatus): 
   assert.deepEqual(opened, [{ token: at.token, node: at.primary }]);
 }
 
-async function expectHttp(cluster: DemoCluster, name: string, at: QuorumStatus): Promise<void> {
+async function expectHttp(cluster: DemoCluster, name: string, at: PrimaryStatus): Promise<void> {
   const isPrimary = name === at.primary;
   const get = (path: string) => fetch(`http://127.0.0.1:${cluster.node(name).httpPort}${path}`);
   const codes = await Promise.all(
@@ -451,7 +451,7 @@ async function expectHttp(cluster: DemoCluster, name: string, at: QuorumStatus):
   assert.match(metrics, new RegExp(`^pg_replica_writable(\\{[^}]*\\})? ${isPrimary ? 1 : 0}$`, "m"));
 }
 
-async function expectCommandLine(cluster: DemoCluster, name: string, at: QuorumStatus): Promise<void> {
+async function expectCommandLine(cluster: DemoCluster, name: string, at: PrimaryStatus): Promise<void> {
   const list = await pgReplica(cluster, name, "list", "-f", "json");
   assert.equal(list.code, 0, list.err);
   const { primary, leader, token, quorum, members } = JSON.parse(list.out) as Record<string, unknown> & {
@@ -471,7 +471,7 @@ async function expectCommandLine(cluster: DemoCluster, name: string, at: QuorumS
 }
 
 /** libpq itself, by the URL that `uri` prints and by the one of all hosts in a fixed order. */
-async function expectMultiHost(cluster: DemoCluster, at: QuorumStatus): Promise<void> {
+async function expectMultiHost(cluster: DemoCluster, at: PrimaryStatus): Promise<void> {
   const uri = await pgReplica(cluster, names(cluster)[0] ?? "", "uri", "-U", cluster.user);
   assert.equal(uri.code, 0, uri.err);
   for (const node of cluster.nodes) assert(uri.out.includes(`127.0.0.1:${node.port}`), `${node.name} in ${uri.out}`);

@@ -10,7 +10,7 @@ import { describeError } from "../../../src/control/errors.js";
 import { serversIn, titleOf } from "../../../src/postgres/prepare/processes.js";
 import { isStopping } from "../../../src/postgres/server/postmaster.js";
 import { own, user } from "../prepare/servers.js";
-import { ask, expectOnePromotion, names, type QuorumStatus, settle, standing } from "./checks.js";
+import { ask, expectOnePromotion, names, type PrimaryStatus, settle, standing } from "./checks.js";
 import { pgReplica } from "./commands.js";
 import { backendPid, freeze } from "./freeze.js";
 import type { Load } from "./load.js";
@@ -22,8 +22,8 @@ const { scenario, underLoad } = useCluster();
 async function switchOver(
   cluster: DemoCluster,
   load: Load,
-  start: (before: QuorumStatus) => Promise<unknown>,
-): Promise<QuorumStatus> {
+  start: (before: PrimaryStatus) => Promise<unknown>,
+): Promise<PrimaryStatus> {
   const before = await standing(cluster);
   const log = await watchLog(cluster, before.primary);
   const sinceMs = performance.now();
@@ -38,7 +38,7 @@ async function switchOver(
   return after;
 }
 
-function standbyOf(cluster: DemoCluster, { primary }: QuorumStatus): string {
+function standbyOf(cluster: DemoCluster, { primary }: PrimaryStatus): string {
   const standby = names(cluster).find((name) => name !== primary);
   assert(standby !== undefined);
   return standby;
