@@ -355,9 +355,15 @@ require_active(void)
 Datum
 pg_replica_call(PG_FUNCTION_ARGS)
 {
+	char	   *command = text_to_cstring(PG_GETARG_TEXT_PP(0));
+
+	/* These commands can run programs on every node, so EXECUTE on this function is not enough. */
+	if (strncmp(command, "config", strlen("config")) == 0 && !superuser())
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("must be superuser to read or change the cluster configuration")));
 	require_active();
-	PG_RETURN_TEXT_P(cstring_to_text(ask_agent(text_to_cstring(PG_GETARG_TEXT_PP(0)),
-											   text_to_cstring(PG_GETARG_TEXT_PP(1)))));
+	PG_RETURN_TEXT_P(cstring_to_text(ask_agent(command, text_to_cstring(PG_GETARG_TEXT_PP(1)))));
 }
 
 /*

@@ -99,6 +99,7 @@ describe("settings", () => {
         "drain_timeout",
         "enabled",
         "failover_timeout_ms",
+        "http_config_token_file",
         "http_port",
         "http_protect_reads",
         "http_tls_ca_file",

@@ -47,7 +47,7 @@ export async function runGenerate(agent: AgentClient, options: GenerateOptions, 
   const key = before?.key ?? randomBytes(32).toString("hex");
   const digest = poolerKeyDigest(key);
   createDirectory(directory);
-  const users = userList((await agent.call("registerPooler", { digest, users: options.user })) as RoleSecret[]);
+  const users = userList((await agent.call("configurePooler", { digest, users: options.user })) as RoleSecret[]);
 
   replaceFileDurably(paths.follower, JSON.stringify({ port, key, agents, ca }));
   replaceFileDurably(paths.users, users);
