@@ -1,16 +1,16 @@
 /**
- * The WAL that a primary leaves behind when it ends while its archive does not answer. Nobody else archives it: the standbys
- * have noted it as archived, and this server removes it as soon as it is one of them.
+ * Archives the WAL that a former primary left in its queue. The new primary does the same (wal/archive-backlog.ts), but it may
+ * lack some of the files, or run version 0.1.0.
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { type Configured, lastConfigFile, readOwnSetting, readSetting } from "../config/settings.js";
 import { Deadline } from "../deadline.js";
 import { expandCommand, runTool, ToolError } from "../server/tools.js";
-import { filesToArchive, noteArchived } from "../wal/archive-status.js";
+import { describeFiles, filesToArchive, noteArchived } from "../wal/archive-status.js";
 import type { PrepareOptions } from "./prepare.js";
 
-/** Does what the archiver of this (stopped) server would do next. What can not be archived is told, and holds up nothing. */
+/** Runs archive_command for a stopped server. A failure is logged and does not prevent the start. */
 export async function archiveLeftovers(options: PrepareOptions): Promise<void> {
   const { pgdata, bindir, log } = options;
   const names = filesToArchive(pgdata);
@@ -19,16 +19,16 @@ export async function archiveLeftovers(options: PrepareOptions): Promise<void> {
   const configured = { pgdata, bindir, configFile };
   // With "always" each standby archives what it receives.
   if ((await readSetting({ ...configured, name: "archive_mode" })) !== "on") return;
-  log("info", `archiving what this server has not archived as a primary: ${rangeOf(names)}`);
+  log("info", `archiving what this server has not archived as a primary: ${describeFiles(names)}`);
   const problem = await runArchiveCommand(options, configured, names);
   if (problem === null) return;
-  const message = `the archive lacks ${rangeOf(filesToArchive(pgdata))}, and no other node archives them: unless this one does it as primary again, no recovery from the archive gets past this gap. Take a new base backup. The reason: ${problem}`;
+  const message = `the archive lacks ${describeFiles(filesToArchive(pgdata))} from this server. Take a new base backup unless the current primary archives them. Cause: ${problem}`;
   log("warning", message);
 }
 
 /**
- * Null when all are archived; otherwise what went wrong. The archiver may have been killed at the first one: its command goes on
- * without it, and one that overwrites nothing refuses that file now, but not those behind it.
+ * Returns the problem, or null. A failure on the first file does not end the run: the killed archiver's command may have
+ * completed it, and some commands reject existing files.
  */
 async function runArchiveCommand(
   { pgdata, archiveLimitMs = 30_000 }: PrepareOptions,
@@ -44,7 +44,7 @@ async function runArchiveCommand(
   const fileLimitMs = archiveLimitMs / 3;
   let refusal: string | null = null;
   for (const name of names) {
-    // Killed in the middle, a command may leave half a file in the archive: none is begun that has not its full time.
+    // Start a file only if it gets its full time, because a killed command may leave a partial file in the archive.
     if (deadline.leftMs < fileLimitMs) return `the archive does not take them all within ${archiveLimitMs / 1000} s`;
     const text = expandCommand(command, { p: `pg_wal/${name}`, f: name });
     try {
@@ -58,8 +58,4 @@ async function runArchiveCommand(
     noteArchived(pgdata, name);
   }
   return refusal;
-}
-
-function rangeOf(names: readonly string[]): string {
-  return names.length === 1 ? `1 WAL file (${names[0]})` : `${names.length} WAL files (${names[0]} to ${names.at(-1)})`;
 }

@@ -222,7 +222,7 @@ export async function readWalOf(client: pg.Client, timeline: number): Promise<So
 
 /** The first `bytes` of a WAL file of the source, in pieces; fewer when the file is gone or shorter. */
 export async function readSourceSegment(
-  source: Source,
+  source: Pick<Source, "dsn">,
   name: string,
   bytes: number,
   write: (piece: Buffer) => void,
@@ -255,6 +255,6 @@ export async function readSegmentOf(
 
 const segmentPieceBytes = 1 << 20;
 
-export function connected<T>(source: Source, use: (client: pg.Client) => Promise<T>): Promise<T> {
+export function connected<T>(source: Pick<Source, "dsn">, use: (client: pg.Client) => Promise<T>): Promise<T> {
   return withConnection(source.dsn, { application_name: "pg_replica prepare", query_timeout: answerTimeoutMs }, use);
 }

@@ -3,9 +3,10 @@
  * source's position when pg_rewind was through. pg_rewind is shown none of the source's WAL (rewind-relay.ts). The server
  * starts without an upstream and lets nobody in until it is consistent, so the WAL must be here before.
  */
-import { closeSync, existsSync, fsyncSync, openSync, renameSync, rmSync, writeSync } from "node:fs";
+import { closeSync, existsSync, fsync, openSync, renameSync, rmSync, writeSync } from "node:fs";
 import { join } from "node:path";
-import { fsyncDirectory } from "../../storage/durable-file.js";
+import { promisify } from "node:util";
+import { realDisk } from "../../storage/disk.js";
 import { readSourceSegment, type Source } from "./source.js";
 import { chainSegments, type WalChain } from "./wal-chain.js";
 
@@ -37,9 +38,9 @@ export async function fetchWal({ source, directory, chain, toLsn }: WalWish): Pr
   return null;
 }
 
-/** Whole, under another name until it is durable. @returns how much of it the source has */
+/** The file gets its name only when it is complete and durable. @returns the number of bytes that the source has */
 export async function fetchSegment(
-  source: Source,
+  source: Pick<Source, "dsn">,
   directory: string,
   name: string,
   segmentBytes: number,
@@ -51,13 +52,16 @@ export async function fetchSegment(
     bytes = await readSourceSegment(source, name, segmentBytes, (piece) => {
       for (let at = 0; at < piece.length; ) at += writeSync(file, piece, at);
     });
-    fsyncSync(file);
+    await promisify(fsync)(file);
+  } catch (error) {
+    rmSync(temporary);
+    throw error;
   } finally {
     closeSync(file);
   }
   if (bytes === segmentBytes) {
     renameSync(temporary, join(directory, name));
-    fsyncDirectory(directory);
+    await realDisk.syncDirectory(directory);
   } else {
     rmSync(temporary);
   }

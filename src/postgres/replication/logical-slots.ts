@@ -1,12 +1,9 @@
 /**
- * Logical slots over a change of primary.
+ * Configures PostgreSQL 17 and later to synchronize slots that have the `failover` option, and lists the users' other slots.
+ * Those are carried by src/agent/retention.
  *
- * From PostgreSQL 17 on the server keeps those that were made with `failover` in step on the standbys. Its conditions are
- * seen to here, from the moment that there is such a slot: `sync_replication_slots` and `hot_standby_feedback` on standbys
- * (`primary_slot_name` and a database in `primary_conninfo` are always set), and `synchronized_standby_slots` on the primary
- * alone, with the standbys that stream: a name of one that does not would stop every subscriber.
- * Before 17 a slot stays on the server that it was made on. On a standby it is of no use, holds WAL for ever, and would
- * serve its subscriber from catalogs that are not there any more, should that server become primary again.
+ * Standbys need `sync_replication_slots` and `hot_standby_feedback`. The primary's `synchronized_standby_slots` names only
+ * streaming standbys, because any other would block every consumer.
  */
 import type { ForeignSlot } from "../../control/types.js";
 import type { Row, Statements } from "../access/types.js";
@@ -24,7 +21,10 @@ interface Look extends Row {
   has_failover_slots: boolean;
   /** Member slots that a receiver uses now. */
   active: string[];
-  /** Logical slots that have no place on a standby. */
+  /**
+   * On a standby, failover slots from its time as primary, which would block synchronization. On a primary, copies whose database
+   * was dropped just before the failover.
+   */
   left_over: string[];
   foreign_slots: ForeignSlot[];
 }
@@ -41,8 +41,8 @@ SELECT current_setting('server_version_num')::int AS version, pg_is_in_recovery(
     '{}') AS active,
   coalesce(array_agg(s.r ->> 'slot_name') FILTER (WHERE s.r ->> 'slot_type' = 'logical'
     AND NOT (s.r ->> 'active')::bool AND NOT (s.r ->> 'temporary')::bool
-    AND CASE WHEN current_setting('server_version_num')::int < 160000 THEN true
-      ELSE (s.r ->> 'failover')::bool AND NOT (s.r ->> 'synced')::bool END), '{}') AS left_over,
+    AND CASE WHEN pg_is_in_recovery() THEN (s.r ->> 'failover')::bool AND NOT (s.r ->> 'synced')::bool
+      ELSE s.r ->> 'database' IS NULL END), '{}') AS left_over,
   coalesce(jsonb_agg(jsonb_build_object('name', s.r ->> 'slot_name', 'kind', s.r ->> 'slot_type',
       'isIdle', NOT (s.r ->> 'active')::bool AND s.r ->> 'restart_lsn' IS NOT NULL
         AND s.r ->> 'wal_status' IS DISTINCT FROM 'lost') ORDER BY s.r ->> 'slot_name')
@@ -61,12 +61,12 @@ export async function keepLogicalSlots(
     if (look === undefined) return { hasFailoverSlots: false, foreign: [] };
     const changes = look.version < firstWithFailoverSlots ? {} : wantedSettings(look, wish);
     if (Object.keys(changes).length > 0) await configurator.apply(changes);
-    if (look.in_recovery && wish.following) await dropLeftOver(statements, look, log);
+    if (!look.in_recovery || wish.following) await dropLeftOver(statements, look, log);
     return { hasFailoverSlots: look.has_failover_slots, foreign: look.foreign_slots };
   });
 }
 
-/** What has to change; null takes a value of ours out. */
+/** Returns the settings to change. Null removes one. */
 function wantedSettings(look: Look, wish: LogicalSlotWish): Record<string, string | null> {
   const changes: Record<string, string | null> = {};
   const { token, streaming } = wish;
@@ -80,14 +80,16 @@ function wantedSettings(look: Look, wish: LogicalSlotWish): Record<string, strin
   return changes;
 }
 
-/** With one of the same name here, PostgreSQL 17 refuses to bring the primary's. */
 async function dropLeftOver(
   statements: Statements,
   look: Look,
-  log: (level: "info", message: string) => void,
+  log: (level: "warning", message: string) => void,
 ): Promise<void> {
   for (const name of look.left_over) {
     await statements.query("SELECT pg_drop_replication_slot($1)", [name]);
-    log("info", `dropped the logical slot "${name}", left from when this server was the primary`);
+    const why = look.in_recovery
+      ? "so that PostgreSQL can synchronize the primary's"
+      : "because its database no longer exists";
+    log("warning", `dropped replication slot "${name}" ${why}`);
   }
 }

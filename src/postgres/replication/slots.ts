@@ -9,6 +9,7 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { describeError } from "../../control/errors.js";
+import { catalogGuard, walGuard } from "../../control/retention/slot-rules.js";
 import type { Lsn, Member, Token } from "../../control/types.js";
 import type { Row, Session, Statements } from "../access/types.js";
 import { Deadline } from "../deadline.js";
@@ -150,12 +151,12 @@ class Keeper {
           NOT s.active AND coalesce(pg_wal_lsn_diff(CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn()
             ELSE pg_current_wal_lsn() END, s.restart_lsn) > pg_size_bytes(current_setting('max_wal_size')), false) AS hoards,
           NOT s.active AND CASE WHEN pg_is_in_recovery() THEN coalesce(s.xmin, s.catalog_xmin) IS NOT NULL
-            ELSE s.xmin IS NOT NULL AND s.catalog_xmin IS NULL END
+            ELSE s.xmin IS NOT NULL AND (s.catalog_xmin IS NULL OR current_setting('server_version_num')::int < 160000) END
             AND s.restart_lsn >= (SELECT redo_lsn FROM pg_control_checkpoint()) AS keeps_rows
         FROM pg_replication_slots s
-        WHERE s.slot_type = 'physical' AND NOT s.temporary AND starts_with(s.slot_name, $1)
+        WHERE s.slot_type = 'physical' AND NOT s.temporary AND starts_with(s.slot_name, $1) AND s.slot_name NOT IN ($2, $3)
         ORDER BY s.restart_lsn, s.slot_name`,
-      [slotPrefix],
+      [slotPrefix, catalogGuard, walGuard],
     );
   }
 

@@ -49,3 +49,7 @@ export function leaveCopiedWalToItsSource(directory: string): void {
 export function leaveToItsSource(directory: string, name: string): void {
   replaceFileDurably(join(statusDirectory(directory), `${name}.done`), "");
 }
+
+export function describeFiles(names: readonly string[]): string {
+  return names.length === 1 ? `1 WAL file (${names[0]})` : `${names.length} WAL files (${names[0]} to ${names.at(-1)})`;
+}

@@ -27,8 +27,18 @@ export function correctHistory(pgdata: string): void {
   if (correct !== history) replaceFileDurably(path, correct);
 }
 
-/** Empty when its file is not here. */
-function readHistory(pgdata: string, timeline: number): string {
+/** The history files of a timeline's ancestors, oldest first. Each is a prefix of the timeline's own. */
+export function ancestorHistories(history: string): Array<{ timeline: number; name: string; text: string }> {
+  const lines = history.split("\n");
+  return lines.flatMap((line, index) => {
+    const timeline = historyForks(line)[0]?.timeline ?? 1;
+    const text = `${lines.slice(0, index).join("\n").trimEnd()}\n`;
+    return timeline === 1 ? [] : [{ timeline, name: `${timelineName(timeline)}.history`, text }];
+  });
+}
+
+/** Returns an empty string if the file does not exist. */
+export function readHistory(pgdata: string, timeline: number): string {
   return readFileIfThere(join(pgdata, "pg_wal", `${timelineName(timeline)}.history`)) ?? "";
 }
 

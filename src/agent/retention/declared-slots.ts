@@ -1,0 +1,66 @@
+/** Creates the slots of the cluster configuration on the primary. From there they are carried like any other slot. */
+import type { SlotConfig } from "../../control/cluster-config/document.js";
+import { describeError } from "../../control/errors.js";
+import { type Finding, warning } from "../../control/findings.js";
+import { type LocalSlot, slotNamed } from "../../control/retention/slot-rules.js";
+import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
+import type { LocalSlots } from "./local-slots.js";
+
+/** Each failure is an error in the server log. */
+const retryMs = 10_000;
+
+export class DeclaredSlots {
+  readonly #local: LocalSlots;
+  readonly #attempts = new Map<string, { readonly retryAtMs: number; readonly error: string | undefined }>();
+
+  constructor(local: LocalSlots) {
+    this.#local = local;
+  }
+
+  /** Starts creating the missing slots without waiting for them. */
+  reconcile(listing: SlotListing): Finding[] {
+    const { state, clock } = this.#local.context;
+    return Object.entries(state().config?.document.slots ?? {}).flatMap(([name, config]) => {
+      const finding = (problem: string, fix: string) => [
+        warning("slots", name, `declared replication slot "${name}" ${problem}`, fix),
+      ];
+      const present = slotNamed(listing.slots, name);
+      if (present?.isInvalid ?? state().slots?.lost.includes(name)) {
+        return finding(
+          "was lost",
+          "Drop the slot if it exists, create it on the primary, and resynchronize its consumer.",
+        );
+      }
+      if (present !== undefined) {
+        if (isAsDeclared(present, config)) return [];
+        return finding(
+          "exists with another type or plugin",
+          "Correct the declaration, or drop the slot on the primary.",
+        );
+      }
+      const { retryAtMs = 0, error } = this.#attempts.get(name) ?? {};
+      if (clock.now() >= retryAtMs) void this.#create(name, config, error);
+      return error === undefined
+        ? []
+        : finding(`could not be created: ${error}`, "Correct the cause or the declaration.");
+    });
+  }
+
+  async #create(name: string, config: SlotConfig, lastError: string | undefined): Promise<void> {
+    const { log, clock } = this.#local.context;
+    this.#attempts.set(name, { retryAtMs: Number.POSITIVE_INFINITY, error: lastError });
+    let error: string | undefined;
+    try {
+      if (!(await this.#local.hasRoom())) throw new Error("max_replication_slots is too low");
+      await this.#local.access.create(name, config);
+      log.info(`created ${config.type} replication slot "${name}"`);
+    } catch (cause) {
+      error = describeError(cause);
+    }
+    this.#attempts.set(name, { retryAtMs: clock.now() + retryMs, error });
+  }
+}
+
+function isAsDeclared({ logical }: LocalSlot, config: SlotConfig): boolean {
+  return logical?.plugin === (config.type === "logical" ? config.plugin : undefined);
+}

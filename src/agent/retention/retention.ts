@@ -1,0 +1,227 @@
+/** Carries users' replication slots and unarchived WAL across a change of primary. See docs/internals/retention.md. */
+import { describeError } from "../../control/errors.js";
+import { type Finding, warning } from "../../control/findings.js";
+import {
+  compareLsn,
+  currentHolder,
+  memberById,
+  mustLetGo,
+  promotionOf,
+  tokensEqual,
+  type WalSpace,
+} from "../../control/index.js";
+import { formatLsn, parseLsn } from "../../control/lsn.js";
+import { earlierLsn, isMemberSlot, slotNamed, walGuard } from "../../control/retention/slot-rules.js";
+import type { ControlState, Lsn, Token } from "../../control/types.js";
+import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
+import type { LocalServer, ServerObservation, SlotsFound } from "../../postgres/types.js";
+import type { NodeId } from "../../raft/types.js";
+import { sleep, withTimeout } from "../runtime/clock.js";
+import { Problems } from "../runtime/logger.js";
+import { singleFlight } from "../runtime/single-flight.js";
+import { DeclaredSlots } from "./declared-slots.js";
+import { LocalSlots, type RetentionContext, report } from "./local-slots.js";
+import { SlotCopier } from "./slot-copier.js";
+import { recordSlots } from "./slot-recorder.js";
+
+export interface RetentionOptions extends RetentionContext {
+  readonly server: Pick<LocalServer, "slotAccess">;
+  readonly slots: { readonly found: SlotsFound };
+  readonly health: { readonly walSpace: WalSpace | null };
+  readonly peerStatus: { isAlive(id: NodeId): boolean };
+  readonly readBarrier: { readonly caughtUp: boolean };
+  readonly reconciler: {
+    readonly observation: Pick<ServerObservation, "reachable" | "inRecovery" | "markerToken"> | null;
+    readonly leaving: boolean;
+  };
+}
+
+/** How long a readiness check or a switchover waits for a round. */
+const refreshTimeoutMs = 2000;
+/** Time for the standbys to confirm the position of a slot that has just been created. */
+const replicationDelayMs = 100;
+
+export class Retention {
+  readonly #options: RetentionOptions;
+  readonly #problems: Problems;
+  /** Null on a node without a server. */
+  readonly #parts: { readonly local: LocalSlots; readonly declared: DeclaredSlots } | null;
+  #findings: readonly Finding[] = [];
+  #listing: SlotListing | null = null;
+  #queue: Promise<unknown> = Promise.resolve();
+  /** The position at which the WAL volume was last found full. */
+  #fullAtLsn = 0n;
+  #isFetching = false;
+
+  constructor(options: RetentionOptions) {
+    const { slotAccess } = options.server;
+    const local = slotAccess && new LocalSlots(options, slotAccess);
+    this.#options = options;
+    this.#problems = new Problems(options.log, options.clock.now);
+    this.#parts = local ? { local, declared: new DeclaredSlots(local) } : null;
+  }
+
+  get findings(): readonly Finding[] {
+    return this.#findings;
+  }
+
+  /** The local slots that would stay behind at a change of primary. */
+  get uncarried(): SlotsFound {
+    const { found } = this.#options.slots;
+    const recorded = this.#options.state().slots?.slots ?? [];
+    const present = this.#listing?.slots ?? [];
+    return {
+      ...found,
+      foreign: found.foreign.filter(({ name }) => slotNamed(present, name) && !slotNamed(recorded, name)),
+    };
+  }
+
+  /** Call this every few seconds. */
+  readonly tick = singleFlight(async () => {
+    if (this.#isInUse()) await this.#round();
+  });
+
+  /** Runs a round now, so that the record and the findings are current. Never rejects. */
+  async refresh(): Promise<void> {
+    if (this.#parts !== null) await withTimeout(this.#options.clock, refreshTimeoutMs, this.#round());
+  }
+
+  async beforeSwitchover(): Promise<void> {
+    await this.refresh();
+    if (this.#findings.length === 0) return;
+    await sleep(this.#options.clock, replicationDelayMs);
+    await this.refresh();
+  }
+
+  /** Must succeed before the server leaves recovery. */
+  async takeOver(token: Token, marker: Token | null): Promise<void> {
+    const local = this.#parts?.local;
+    if (local === undefined || this.#options.state().slots === undefined) return;
+    await this.#inTurn(async () => {
+      const listing = await local.access.list();
+      if (listing.inRecovery) await new SlotCopier(local, listing).takeOver(token, marker);
+      this.#findings = [];
+    });
+  }
+
+  #isInUse(): boolean {
+    const { slots, archive, config } = this.#options.state();
+    const { foreign, hasFailoverSlots } = this.#options.slots.found;
+    const listing = this.#listing;
+    if (listing === null || listing.isArchiving || hasFailoverSlots || archive || config?.document.slots) return true;
+    const local = listing.slots.filter(({ name }) => !isMemberSlot(name));
+    return [local, foreign, this.#findings, slots?.slots, slots?.native].some((list) => list?.length);
+  }
+
+  /** The current promotion, if the local server is on its history and the applied state is recent. */
+  #currentToken(): Token | null {
+    const { state, reconciler, readBarrier, peerStatus } = this.#options;
+    const { phase, current } = state();
+    if (phase.kind !== "steady" || reconciler.leaving || !reconciler.observation?.reachable) return null;
+    const isRecent = readBarrier.caughtUp && peerStatus.isAlive(currentHolder(state()) ?? 0);
+    return isRecent && tokensEqual(reconciler.observation.markerToken, current) ? current : null;
+  }
+
+  #round(): Promise<void> {
+    return this.#inTurn(async () => {
+      if (this.#parts === null || this.#currentToken() === null) return;
+      const { local, declared } = this.#parts;
+      const listing = await local.access.list();
+      const token = this.#currentToken();
+      const isHolder = currentHolder(this.#options.state()) === this.#options.selfId;
+      // A holder in recovery has restarted, and may have slots that it has yet to record.
+      if (token === null || isHolder === listing.inRecovery) return;
+      this.#listing = listing;
+      const floorLsn = this.#floor(listing);
+      const findings = isHolder
+        ? [...(await recordSlots(local, listing, token)), ...declared.reconcile(listing)]
+        : await new SlotCopier(local, listing).follow(floorLsn);
+      if (isHolder) await this.#recordArchive(local, listing, token);
+      this.#findings = [...findings, ...(await this.#retainWal(local, listing, floorLsn))];
+      for (const { problem, fix } of this.#findings)
+        this.#problems.tell(`this node needs attention: ${problem}. ${fix}`);
+    }).catch((error: unknown) => {
+      if (this.#currentToken() === null) return;
+      this.#problems.tell(`could not synchronize replication slots and archive progress: ${describeError(error)}`);
+    });
+  }
+
+  async #recordArchive({ access }: LocalSlots, listing: SlotListing, token: Token): Promise<void> {
+    const { state, submit } = this.#options;
+    const previous = state().archive;
+    const ownTimeline = firstOwnTimeline(state()) ?? listing.timeline;
+    const progress = listing.isArchiving ? await access.archive(listing, previous, ownTimeline) : null;
+    for (const what of progress?.warnings ?? []) report(this.#options, what);
+    const record = progress?.record ?? null;
+    if (record?.fromLsn === previous?.fromLsn && record?.fromTimeline === previous?.fromTimeline) return;
+    const outcome = await submit({ type: "recordArchive", token, record });
+    if (!outcome.ok) this.#problems.tell(`could not record archive progress: ${outcome.message}`);
+  }
+
+  /** The oldest position for which WAL is retained. An abandoned slot or a broken archive must not fill every node's disk. */
+  #floor({ lsn, keepLimitMb }: SlotListing): Lsn {
+    if (this.#isVolumeFull()) this.#fullAtLsn = parseLsn(lsn);
+    const limit = keepLimitMb < 0 ? 0n : parseLsn(lsn) - (BigInt(keepLimitMb) << 20n);
+    return formatLsn(limit > this.#fullAtLsn ? limit : this.#fullAtLsn);
+  }
+
+  #isVolumeFull(): boolean {
+    const { walSpace } = this.#options.health;
+    return walSpace !== null && mustLetGo(walSpace);
+  }
+
+  async #retainWal(local: LocalSlots, listing: SlotListing, floorLsn: Lsn): Promise<Finding[]> {
+    const { slots, archive } = this.#options.state();
+    const copies = listing.inRecovery ? (slots?.slots ?? []) : [];
+    const needs = [archive?.fromLsn, ...copies.map(({ restartLsn }) => restartLsn)].flatMap((lsn) =>
+      lsn && compareLsn(lsn, floorLsn) >= 0 ? [lsn] : [],
+    );
+    const oldest = parseLsn(needs.reduce(earlierLsn, listing.lsn));
+    const restartLsn = needs.length === 0 ? null : formatLsn(oldest - (oldest % BigInt(listing.segmentBytes)));
+    const problem = await local.setGuard(listing, { name: walGuard, restartLsn, catalogXmin: 0 });
+    if (problem !== null) {
+      return [
+        warning(
+          "slots",
+          walGuard,
+          `could not retain WAL for slots and the archive: ${problem}`,
+          "Correct this on the node.",
+        ),
+      ];
+    }
+    if (!listing.inRecovery) return [];
+    if (restartLsn !== null) void this.#fetchWal(local, listing, restartLsn);
+    if (archive === undefined || (await local.access.walStart(listing, archive.fromLsn)) === archive.fromLsn) return [];
+    const fix = "Repair archiving on the primary, or wait until this node has fetched the WAL.";
+    return [warning("archive", "pg_wal", "it lacks WAL that the primary has not archived yet", fix)];
+  }
+
+  async #fetchWal({ access }: LocalSlots, listing: SlotListing, fromLsn: Lsn): Promise<void> {
+    const state = this.#options.state();
+    const primary = memberById(state, currentHolder(state) ?? 0);
+    if (this.#isFetching || primary === undefined) return;
+    this.#isFetching = true;
+    const isWanted = () => tokensEqual(this.#currentToken(), state.current) && !this.#isVolumeFull();
+    await access.fetchWal(listing, fromLsn, primary.dsn, isWanted).catch((error: unknown) => {
+      this.#problems.tell(`could not fetch WAL from node "${primary.name}": ${describeError(error)}`);
+    });
+    this.#isFetching = false;
+  }
+
+  #inTurn(task: () => Promise<void>): Promise<void> {
+    const result = this.#queue.then(task);
+    this.#queue = result.catch(() => undefined);
+    return result;
+  }
+}
+
+/** The timeline since which the current primary has been the only one. Its archive status files are reliable from there. */
+function firstOwnTimeline(state: ControlState): number | null {
+  let promotion = promotionOf(state, state.current);
+  let timeline: number | null = null;
+  while (promotion?.holder === currentHolder(state)) {
+    timeline = promotion.timeline;
+    promotion = promotionOf(state, promotion.parent);
+  }
+  return timeline;
+}

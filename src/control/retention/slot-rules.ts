@@ -1,0 +1,88 @@
+/** Which slots are carried to the next primary, and in what state. */
+import { compareLsn } from "../lsn.js";
+import { compareTokens, parseToken } from "../token.js";
+import type { Lsn, Token } from "../types.js";
+import { maxSnapshotLength, type RecordedSlot, type SlotState } from "./record.js";
+
+/** A persistent slot on the local server. */
+export interface LocalSlot extends SlotState {
+  readonly isActive: boolean;
+  readonly isInvalid: boolean;
+  /** True for a failover slot of PostgreSQL 17 or later. */
+  readonly isNative?: boolean;
+}
+
+/** The slot that retains the catalog rows of all recorded slots. It reserves no WAL, so PostgreSQL never invalidates it. */
+export const catalogGuard = "pg_replica_catalog";
+/** The slot that retains WAL for the archive, and for slots that have no local copy yet. */
+export const walGuard = "pg_replica_wal";
+
+export function isMemberSlot(name: string): boolean {
+  return /^pg_replica_\d/.test(name);
+}
+
+/** Excludes a subscription's short-lived table synchronization slots: nobody would drop one that a failover brought back. */
+export function isUserSlot(name: string): boolean {
+  return !/^pg_replica_|^pg_\d+_sync_\d+_\d+$/.test(name);
+}
+
+export function slotNamed<T extends SlotState>(slots: readonly T[], name: string): T | undefined {
+  return slots.find((slot) => slot.name === name);
+}
+
+/** True if `horizon` retains the rows that `xmin` needs. Transaction IDs wrap around, and 0 means none. */
+export function covers(horizon: number, xmin: number): boolean {
+  return xmin === 0 || (horizon !== 0 && ((horizon - xmin) | 0) <= 0);
+}
+
+export function oldestXmin(slots: readonly SlotState[], start = 0): number {
+  return slots.reduce((oldest, { catalogXmin }) => (covers(oldest, catalogXmin) ? oldest : catalogXmin), start);
+}
+
+export function earlierLsn(a: Lsn, b: Lsn): Lsn {
+  return compareLsn(a, b) <= 0 ? a : b;
+}
+
+/** Leaves out a physical slot's horizon, which its standby reports again when it connects. */
+export function stateOf({ name, restartLsn, catalogXmin, logical }: SlotState): SlotState {
+  return logical === undefined ? { name, restartLsn, catalogXmin: 0 } : { name, restartLsn, catalogXmin, logical };
+}
+
+/** True if `slot` is in the wanted state. A snapshot that only `slot` has makes no difference. */
+export function matches(slot: SlotState, wanted: SlotState): boolean {
+  const fields = ["database", "plugin", "confirmedLsn", "twoPhase", "twoPhaseLsn"] as const;
+  return (
+    slot.restartLsn === wanted.restartLsn &&
+    slot.catalogXmin === wanted.catalogXmin &&
+    fields.every((field) => slot.logical?.[field] === wanted.logical?.[field]) &&
+    (!wanted.logical?.snapshot || slot.logical?.snapshot === wanted.logical.snapshot)
+  );
+}
+
+/**
+ * True if a sample of a primary's slot may be recorded. `later` was read after the catalog guard was lowered and the slot's files
+ * were read. If the slot had not moved by then, none of the rows and files that the sample needs can have been removed.
+ */
+export function isRecordable(
+  sample: SlotState,
+  later: { readonly slots: readonly LocalSlot[]; readonly replicatedLsn: Lsn | null },
+): boolean {
+  if (sample.logical === undefined) return true;
+  const slot = slotNamed(later.slots, sample.name);
+  return (
+    slot?.isInvalid === false &&
+    slot.restartLsn === sample.restartLsn &&
+    slot.catalogXmin === sample.catalogXmin &&
+    covers(slotNamed(later.slots, catalogGuard)?.catalogXmin ?? 0, sample.catalogXmin) &&
+    compareLsn(sample.logical.confirmedLsn, later.replicatedLsn ?? "0/0") <= 0 &&
+    sample.logical.snapshot.length <= maxSnapshotLength
+  );
+}
+
+/** True if the consumer of a logical slot has confirmed WAL that a standby with this marker and position does not have. */
+export function isAhead({ logical, token }: RecordedSlot, marker: Token | null, replayLsn: Lsn): boolean {
+  if (logical === undefined) return false;
+  return (
+    marker === null || compareTokens(parseToken(token), marker) > 0 || compareLsn(logical.confirmedLsn, replayLsn) > 0
+  );
+}

@@ -1,0 +1,52 @@
+/** What the agent needs of its server to carry slots and unarchived WAL across a change of primary. */
+import type { SlotConfig } from "../../control/cluster-config/document.js";
+import type { ArchiveRecord, SlotState } from "../../control/retention/record.js";
+import type { LocalSlot } from "../../control/retention/slot-rules.js";
+import type { Lsn } from "../../control/types.js";
+
+export interface WalPosition {
+  /** Replayed on a standby, flushed on a primary. */
+  readonly lsn: Lsn;
+  readonly timeline: number;
+  readonly segmentBytes: number;
+}
+
+export interface SlotListing extends WalPosition {
+  readonly slots: readonly LocalSlot[];
+  readonly inRecovery: boolean;
+  /** max_replication_slots */
+  readonly capacity: number;
+  /** max_slot_wal_keep_size; -1 if there is no limit. */
+  readonly keepLimitMb: number;
+  /** True if archive_mode is "on". With "always", each standby archives for itself. */
+  readonly isArchiving: boolean;
+  /** True from PostgreSQL 16 on, where a standby can have logical slots of its own. */
+  readonly decodesOnStandby: boolean;
+  /** Until it restarts, the server refuses to send WAL from before this position, even if the files are put back. */
+  readonly removedLsn: Lsn | null;
+  /** On a primary, the end of the WAL that its successor is expected to have. */
+  readonly replicatedLsn: Lsn | null;
+}
+
+export interface ArchiveProgress {
+  readonly record: ArchiveRecord;
+  /** Each completes a sentence that begins with the node's name, and is returned once. */
+  readonly warnings: readonly string[];
+}
+
+export interface SlotAccess {
+  list(): Promise<SlotListing>;
+  /** Creates or overwrites a slot without checking that its WAL and catalog rows exist. */
+  write(slot: SlotState): Promise<void>;
+  drop(name: string): Promise<void>;
+  /** Creates a slot at the current position, as a user would. */
+  create(name: string, config: SlotConfig): Promise<void>;
+  /** The files in pg_logical/mappings, oldest first. */
+  mappings(): Promise<ReadonlyArray<{ readonly name: string; readonly lsn: Lsn }>>;
+  /** The position from which pg_wal is complete, looking no further back than `fromLsn`. */
+  walStart(position: WalPosition, fromLsn: Lsn): Promise<Lsn>;
+  /** Copies the missing segments since `fromLsn` from another server, for as long as `isWanted` returns true. */
+  fetchWal(position: WalPosition, fromLsn: Lsn, dsn: string, isWanted: () => boolean): Promise<void>;
+  /** Has a primary archive what its predecessors left. It wrote the timelines from `ownTimeline` on itself. */
+  archive(position: WalPosition, record: ArchiveRecord | undefined, ownTimeline: number): Promise<ArchiveProgress>;
+}

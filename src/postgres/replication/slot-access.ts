@@ -1,0 +1,100 @@
+/** Reads and writes the local server's slots and the files that they need. Uses extension/slot_copies.c where possible. */
+import { readdir } from "node:fs/promises";
+import { join } from "node:path";
+import type { SlotConfig } from "../../control/cluster-config/document.js";
+import { compareLsn } from "../../control/lsn.js";
+import type { LoginOptions } from "../access/login-access.js";
+import { LoginSession } from "../access/login-session.js";
+import type { ServerAccess } from "../access/types.js";
+import { withParameters } from "../client/conninfo.js";
+import { ServerError } from "../errors.js";
+import { ArchiveBacklog, type ArchiverStatistics } from "../wal/archive-backlog.js";
+import { fetchOlderWal, walStart } from "../wal/older-wal.js";
+import type { SlotAccess, SlotListing } from "./slot-access-types.js";
+
+type Listed = Omit<SlotListing, "inRecovery" | "lsn" | "timeline" | "decodesOnStandby">;
+
+/** For a server without workers. It cannot advance the catalog guard, so the guard is listed as retaining nothing. */
+const listSql = `
+SELECT current_setting('max_replication_slots')::int AS capacity, current_setting('archive_mode') = 'on' AS "isArchiving",
+  pg_size_bytes(current_setting('wal_segment_size'))::int AS "segmentBytes", -1 AS "keepLimitMb",
+  NULL AS "removedLsn", NULL AS "replicatedLsn",
+  coalesce(jsonb_agg(jsonb_build_object('name', slot_name, 'restartLsn', restart_lsn, 'isActive', active,
+    'catalogXmin', CASE slot_type WHEN 'logical' THEN coalesce(catalog_xmin::text::int8, 0) ELSE 0 END,
+    'isInvalid', wal_status IS NOT DISTINCT FROM 'lost',
+    'isNative', to_jsonb(s) @> '{"failover": true}')
+    || CASE slot_type WHEN 'physical' THEN '{}' ELSE jsonb_build_object('logical', jsonb_build_object('database', datoid::int8,
+      'plugin', plugin, 'confirmedLsn', confirmed_flush_lsn, 'snapshot', '')) END), '[]') AS slots
+FROM pg_replication_slots s WHERE NOT temporary AND (slot_type = 'physical' OR confirmed_flush_lsn IS NOT NULL)`;
+
+const dropSql = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1";
+
+const statisticsSql = `
+SELECT archived_count::text AS archived, failed_count::text AS failed, last_failed_wal AS "lastFailed" FROM pg_stat_archiver`;
+
+/** Creating a logical slot waits for all transactions that have written something. */
+const createTimeoutMs = 600_000;
+
+export function createSlotAccess(access: ServerAccess, options: LoginOptions): SlotAccess {
+  const { pgdata } = options;
+  const { askWorker, sql } = access;
+  const backlog = new ArchiveBacklog(pgdata, {
+    statistics: async () => (await sql.query(statisticsSql))[0] as ArchiverStatistics,
+    // Without a worker, the archiver finds the files within a minute.
+    wake: async () => askWorker?.("wake-archiver"),
+    now: () => performance.now(),
+  });
+  return {
+    list: async () => {
+      const listed = askWorker ? await askWorker<Listed>("list-slots") : ((await sql.query(listSql))[0] as Listed);
+      const { inRecovery, replayLsn, flushLsn, timeline, versionNum } = await access.status();
+      const lsn = (inRecovery ? replayLsn : flushLsn) ?? "0/0";
+      return { ...listed, inRecovery, lsn, timeline, decodesOnStandby: versionNum >= 160_000 };
+    },
+    write: async ({ name, restartLsn, catalogXmin, logical }) => {
+      if (!askWorker) throw new ServerError("SERVER_STATEMENT", "the agent has no background workers");
+      const { database = 0, plugin = "", confirmedLsn, twoPhase = false, twoPhaseLsn, snapshot = "" } = logical ?? {};
+      const fields = [name, restartLsn, catalogXmin, database, plugin, confirmedLsn, twoPhase, twoPhaseLsn, snapshot];
+      await askWorker("write-slot", ...fields.map((field) => String(field ?? "0/0")));
+    },
+    drop: async (name) => {
+      await (askWorker ? askWorker("drop-slot", name) : sql.query(dropSql, [name]));
+    },
+    create: async (name, config) => {
+      if (config.type === "logical") await createLogical(options, name, config);
+      else await sql.query("SELECT pg_create_physical_replication_slot($1, true)", [name]);
+    },
+    mappings: async () =>
+      (await readdir(join(pgdata, "pg_logical", "mappings")))
+        .sort()
+        .flatMap((name) => {
+          const match = /^map-\w+-\w+-([0-9A-F]+)_([0-9A-F]+)-\w+-\w+$/.exec(name);
+          return match === null ? [] : [{ name, lsn: `${match[1]}/${match[2]}` }];
+        })
+        .sort((a, b) => compareLsn(a.lsn, b.lsn)),
+    walStart: (position, fromLsn) => walStart(pgdata, position, fromLsn),
+    fetchWal: (position, fromLsn, dsn, isWanted) => fetchOlderWal(pgdata, position, fromLsn, dsn, isWanted),
+    archive: (position, record, ownTimeline) => backlog.advance(position, record, ownTimeline),
+  };
+}
+
+/** Needs a login, because the SQL worker is bound to one database and must stay free. */
+async function createLogical(
+  options: LoginOptions,
+  name: string,
+  { database, plugin }: Extract<SlotConfig, { type: "logical" }>,
+): Promise<void> {
+  const session = new LoginSession({
+    ...options,
+    dsn: () => withParameters(options.dsn(), { dbname: database }),
+    purpose: "slot creation",
+    connectDeadlineMs: options.deadlines.connectMs,
+    queryDeadlineMs: 2 * createTimeoutMs,
+  });
+  try {
+    await session.query(`SET lock_timeout = ${createTimeoutMs}`);
+    await session.query("SELECT pg_create_logical_replication_slot($1, $2)", [name, plugin]);
+  } finally {
+    session.close();
+  }
+}
