@@ -6,7 +6,7 @@
 # The library that is shipped never has them.
 SOURCES = pg_replica guc lease sync_list fence marker_guard sessions repair worker_wait arrivals sync_wait member_names walsenders \
 	log_throttle log_relay supervisor agent_process agent_message socket_call \
-	status worker worker_control worker_sql config_files json_writer fence_functions
+	status worker worker_control worker_sql slot_copies stream_wait config_files json_writer fence_functions
 
 # Without the folder's name in the debug information the same sources give the same library wherever they are built.
 PG_CFLAGS = -Wall -Werror -fdebug-prefix-map="$(CURDIR)"=.

@@ -435,6 +435,7 @@ _PG_init(void)
 	pg_replica_install_sessions();
 	pg_replica_install_arrivals();
 	pg_replica_install_walsenders();
+	pg_replica_install_stream_wait();
 	pg_replica_register_supervisor();
 	pg_replica_register_workers();
 }

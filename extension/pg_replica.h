@@ -21,6 +21,8 @@
  * status.c			role, WAL positions and replication state, read from shared memory
  * worker.c			the workers that serve the agent; their commands are in worker_control.c and worker_sql.c
  * config_files.c	reading and editing configuration files
+ * slot_copies.c	reads and writes replication slots for the agent
+ * stream_wait.c	logical WAL senders wait for the standbys
  * json_writer.c	JSON output
  * log_throttle.c	one line in 10 s of those that a standby without an upstream repeats
  * socket_call.c	SQL function -> agent over its local socket
@@ -343,6 +345,18 @@ extern char *pg_replica_read_file(const char *path, size_t *length);
 extern void pg_replica_edit_auto_conf(List *changes);
 extern void pg_replica_append_file_settings(StringInfo json);
 extern void pg_replica_append_loaded_settings(StringInfo json);
+
+/* ---- replication slots (slot_copies.c, stream_wait.c) ---- */
+
+struct ReplicationSlot;
+extern bool pg_replica_read_slot(int index, struct ReplicationSlot *copy);
+extern bool pg_replica_find_slot(const char *name, struct ReplicationSlot *copy);
+extern void pg_replica_list_slots(List *arguments, StringInfo result);
+extern void pg_replica_write_slot(List *arguments, StringInfo result);
+extern void pg_replica_drop_slot(List *arguments, StringInfo result);
+extern void pg_replica_end_slot_change(void);
+extern XLogRecPtr pg_replica_replicated_lsn(void);
+extern void pg_replica_install_stream_wait(void);
 
 /* ---- JSON output (json_writer.c) ---- */
 

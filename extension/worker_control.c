@@ -18,9 +18,11 @@
 #include "common/controldata_utils.h"
 #include "miscadmin.h"
 #include "postmaster/bgwriter.h"
+#include "postmaster/pgarch.h"
 #include "replication/walreceiver.h"
 #include "storage/fd.h"
 #include "storage/lwlock.h"
+#include "storage/pmsignal.h"
 #include "storage/proc.h"
 #include "utils/builtins.h"
 #include "utils/pg_lsn.h"
@@ -167,10 +169,21 @@ report_last_checkpoint(List *arguments, StringInfo result)
 	appendStringInfoChar(result, '}');
 }
 
+static void
+wake_archiver(List *arguments, StringInfo result)
+{
+#if PG_VERSION_NUM >= 140000
+	PgArchWakeup();
+#else
+	SendPostmasterSignal(PMSIGNAL_WAKEN_ARCHIVER);
+#endif
+}
+
 void
 pg_replica_control_clean_up(void)
 {
 	LWLockReleaseAll();
+	pg_replica_end_slot_change();
 	AtEOXact_Files(false);
 }
 
@@ -187,5 +200,9 @@ const WorkerCommand pg_replica_control_commands[] = {
 	{"switch-wal", 0, switch_wal},
 	{"request-checkpoint", 0, request_checkpoint},
 	{"last-checkpoint", 0, report_last_checkpoint},
+	{"list-slots", 0, pg_replica_list_slots},
+	{"write-slot", 9, pg_replica_write_slot},
+	{"drop-slot", 1, pg_replica_drop_slot},
+	{"wake-archiver", 0, wake_archiver},
 	{NULL}
 };

@@ -299,7 +299,7 @@ export class Agent implements Owner {
         this.log.info("an operator asked for a new copy of this server");
         components.reconciler.rebuildServer();
       },
-      checkReadiness: (loginsTo) => components.readiness.check(loginsTo),
+      checkReadiness: (loginsTo) => components.retention.refresh().then(() => components.readiness.check(loginsTo)),
       askMember: (member, name, memberArgs) => askMember(components.network, member, name, memberArgs),
     };
     return this.#env.hostCommands?.get(command)?.(context, args) ?? handleCommand(context, command, args);

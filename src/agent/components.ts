@@ -44,6 +44,7 @@ import { acceptPeer } from "./peers/peer-check.js";
 import { QuorumStatus } from "./peers/quorum-status.js";
 import { Router } from "./peers/router.js";
 import { askMember } from "./peers/rpc.js";
+import { Retention } from "./retention/retention.js";
 import type { Clock } from "./runtime/clock.js";
 import { idleOf } from "./runtime/idle.js";
 import type { Logger } from "./runtime/logger.js";
@@ -112,6 +113,7 @@ export class Components implements NodeContext {
   readonly exitNotice: ExitNotice;
   readonly health: HealthMonitor;
   readonly slots: SlotKeeper;
+  readonly retention: Retention;
   readonly members: MemberKeeper;
   readonly #agent: Owner;
   readonly #startedAtMs: number;
@@ -174,6 +176,7 @@ export class Components implements NodeContext {
     this.exitNotice = new ExitNotice(this);
     this.health = new HealthMonitor(this);
     this.slots = new SlotKeeper(this);
+    this.retention = new Retention(this);
     this.members = new MemberKeeper(this);
     this.readiness = new ReadinessMonitor({ ...readinessInputs(this, roundTripMs), probes: env.probes, now, log });
   }
@@ -318,6 +321,7 @@ export class Components implements NodeContext {
     onServer(1000, () => this.health.regularMeasure());
     onServer(2000, () => smartStop.look());
     onServer(3000, () => this.slots.regularRound());
+    onServer(2000, () => this.retention.tick());
     periodic.every(500, () => switchovers.look());
     periodic.every(500, () => void agent.notes.flush(submit));
     periodic.every(1000, () => this.latency.check());
@@ -467,7 +471,7 @@ export class Components implements NodeContext {
       lineage: this.reconciler.record,
       readiness: this.readiness.current,
       oldestLsn: this.slots.oldestLsn,
-      slots: this.slots.found,
+      slots: this.retention.uncarried,
       serverGone: this.reconciler.serverGone,
       removed: this.quorumStatus.isRemoved,
       leaving: this.reconciler.leaving,

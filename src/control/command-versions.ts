@@ -44,6 +44,8 @@ export const commandVersions: CommandVersions = {
   durabilityMode: 1,
   beginSetChange: 1,
   settleSetChange: 1,
+  recordSlots: 2,
+  recordArchive: 2,
   configure: 2,
   notice: 2,
 };

@@ -9,6 +9,7 @@ import { noDurability } from "./durability.js";
 import { ControlError, describeError } from "./errors.js";
 import { parseLsn } from "./lsn.js";
 import type { CommandOf } from "./outcome.js";
+import { checkArchiveRecord, checkSlotRecord } from "./retention/record.js";
 import type {
   Command,
   ControlState,
@@ -149,6 +150,8 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
   schedule: kind("schedule", { from: token, target: c.nullable(nodeId), dueMs: c.millis, due: c.text }),
   unschedule: kind("unschedule", {}),
   notice: kind("notice", { text: c.text }),
+  recordSlots: kind("recordSlots", { token, record: checkSlotRecord, text: c.text }),
+  recordArchive: kind("recordArchive", { token, record: c.nullable(checkArchiveRecord) }),
   startScheduled: kind("startScheduled", { from: token, missed: c.boolean }),
   pause: kind("pause", { paused: c.boolean }),
   maintenance: kind("maintenance", { id: nodeId, on: c.boolean }),
@@ -229,6 +232,8 @@ const checkState = c.object<ControlState>({
   leaving: c.orElse(c.list(nodeId), []),
   superseded: c.orElse(c.list(c.name), []),
   config: c.optional(checkClusterConfig),
+  slots: c.optional(checkSlotRecord),
+  archive: c.optional(checkArchiveRecord),
   history: c.list(
     c.object<HistoryEntry>({
       index: counter,

@@ -18,7 +18,7 @@ export interface Finding {
   readonly fix: string;
 }
 
-export type Operation = "restart" | "promotion" | "replication" | "rejoin";
+export type Operation = "restart" | "promotion" | "switchover" | "replication" | "rejoin";
 
 export interface Readiness {
   readonly findings: readonly Finding[];

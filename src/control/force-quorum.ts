@@ -7,6 +7,7 @@ import { neededPositions, noDurability } from "./durability.js";
 import { ControlError } from "./errors.js";
 import { withMaintenanceOf } from "./maintenance.js";
 import { memberById } from "./membership.js";
+import { withoutLogicalSlots } from "./retention/record.js";
 import type { ControlState } from "./types.js";
 
 export interface ForcedQuorum {
@@ -37,6 +38,8 @@ export function forceQuorum(state: ControlState, options: ForcedQuorum): Control
     handover: null,
     paused: false,
     leaving: [],
+    // This node's log may be older than its data, from which the catalog rows of a recorded logical slot may be gone.
+    ...(state.slots && { slots: withoutLogicalSlots(state.slots) }),
     superseded: [...state.superseded, state.clusterId],
     // Nobody is left to keep the promise; where quorum mode is asked for, it begins anew with the nodes that join.
     durability: { ...noDurability, mode: state.durability.mode, version: state.durability.version + 1 },

@@ -31,6 +31,7 @@ import {
   refuseToken,
   refuseUnknown,
 } from "./outcome.js";
+import { recordArchive, recordSlots } from "./retention/apply.js";
 import { cancelSchedule, followSchedule, scheduleSwitchover, startScheduled } from "./schedule.js";
 import { formatToken, tokensEqual } from "./token.js";
 import type { Command, ControlState, Member, Promotion, Token } from "./types.js";
@@ -116,6 +117,10 @@ export function applyCommand(state: ControlState, command: Command, place: Place
       return configure(state, command, place);
     case "settings":
       return settings(state, command, place);
+    case "recordSlots":
+      return recordSlots(state, command, place);
+    case "recordArchive":
+      return recordArchive(state, command);
     case "settleLease":
       return settleLease(state, command);
     case "amendRecruit":

@@ -5,6 +5,7 @@
 import type { LogIndex, Millis, NodeId, Term } from "../raft/types.js";
 import type { ClusterConfig, ConfigDocument } from "./cluster-config/document.js";
 import type { Finding, Readiness } from "./findings.js";
+import type { ArchiveRecord, SlotRecord } from "./retention/record.js";
 
 /** A WAL position in PostgreSQL's notation, e.g. "0/3000148". Compare with `compareLsn`, never as text. */
 export type Lsn = string;
@@ -195,6 +196,10 @@ export interface ControlState {
   readonly superseded: readonly string[];
   /** Absent until the cluster configuration is first changed. */
   readonly config?: ClusterConfig;
+  /** Absent until a primary has a replication slot to carry. */
+  readonly slots?: SlotRecord;
+  /** Absent unless the primary has archive_mode = on. */
+  readonly archive?: ArchiveRecord;
   readonly history: readonly HistoryEntry[];
 }
 
@@ -296,6 +301,9 @@ export type CommandBody =
       readonly due: string;
     }
   | { readonly type: "unschedule" }
+  /** From the holder of `token`. A non-empty `text` is added to the history. */
+  | { readonly type: "recordSlots"; readonly token: Token; readonly record: SlotRecord; readonly text: string }
+  | { readonly type: "recordArchive"; readonly token: Token; readonly record: ArchiveRecord | null }
   /** Adds a line to the history and changes nothing else. */
   | { readonly type: "notice"; readonly text: string }
   /** The time has come; `missed`: long ago. */

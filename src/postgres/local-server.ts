@@ -14,6 +14,7 @@ import { writeMarker } from "./replication/marker.js";
 import { MarkerReader } from "./replication/marker-reader.js";
 import { pledge } from "./replication/pledge.js";
 import { promote } from "./replication/promotion.js";
+import { createSlotAccess } from "./replication/slot-access.js";
 import { maintainSlots } from "./replication/slots.js";
 import { isFlushedBy, setSyncList } from "./replication/sync-standbys.js";
 import { Observer } from "./server/observe.js";
@@ -100,6 +101,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
     maintainSlots: async (wanted) => {
       if (await maintainSlots(access.sql, wanted, log)) await access.checkpoint();
     },
+    slotAccess: createSlotAccess(access, common),
     keepLogicalSlots: (wish) => keepLogicalSlots(context, wish),
     probeCommit: async () => {
       await access.flushRecord();

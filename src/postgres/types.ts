@@ -4,6 +4,7 @@ import type { Fork } from "../control/lineage.js";
 import type { CollationVersions, ForeignSlot, Lsn, Member, SyncList, Token } from "../control/types.js";
 import type { Marker } from "./replication/marker.js";
 import type { ExpectedMarker } from "./replication/marker-reader.js";
+import type { SlotAccess } from "./replication/slot-access-types.js";
 import type { MemberSlots } from "./replication/slots.js";
 import type { WalPiece } from "./wal/lost-commits.js";
 
@@ -148,6 +149,8 @@ export interface LocalServer {
   writeMarker(marker: Marker & { readonly markerKey: string }): Promise<void>;
   /** Member slots: create missing, advance to what members confirmed, drop those of former members and lost ones. */
   maintainSlots(wanted: MemberSlots): Promise<void>;
+  /** Absent if the node cannot have slots other than those of its members. */
+  readonly slotAccess?: SlotAccess;
   /** Does what PostgreSQL 17 asks for to keep logical slots in step. */
   keepLogicalSlots(wish: LogicalSlotWish): Promise<SlotsFound>;
   /** Writes and flushes a WAL record, as a commit does. */

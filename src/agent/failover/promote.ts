@@ -12,6 +12,7 @@ import type { LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
 import type { GossipTable } from "../peers/gossip.js";
 import type { Link } from "../process/supervisor-link.js";
+import type { Retention } from "../retention/retention.js";
 import { withTimeout } from "../runtime/clock.js";
 import { Problems } from "../runtime/logger.js";
 import type { ConnectionHold } from "../server/connection-hold.js";
@@ -31,6 +32,7 @@ export interface PromoterOptions extends NodeContext {
   readonly connectionHold: Pick<ConnectionHold, "promoting">;
   readonly peerStatus: Pick<GossipTable, "newestTimeline">;
   readonly slots: Pick<SlotKeeper, "maintain">;
+  readonly retention: Pick<Retention, "takeOver" | "beforeSwitchover">;
 }
 
 interface PromoterParts {
@@ -247,6 +249,7 @@ export class Promoter {
     const isInRecovery = this.#components.watch.last?.inRecovery !== false;
     if (isInRecovery) connectionHold.promoting(token);
     if (isInRecovery && this.#wasPrimaryOf(parent)) await this.#dismissStandbys();
+    if (isInRecovery) await this.#options.retention.takeOver(token, parent);
     // Durable first: found in recovery afterwards, this node knows that the promotion did not hold, and releases.
     if (isInRecovery) await this.#components.record.savePromotion(token);
     if (!this.#isGranted(token)) return null;

@@ -436,6 +436,7 @@ export class Reconciler {
     const { members } = this.#options.state();
     const others =
       this.#watch.last?.standbys.filter(({ slotName }) => !members.some(({ id }) => isSlotOf(id, slotName))) ?? [];
+    await this.#options.retention.beforeSwitchover();
     if (!(await prepareHandover(this.#options, token))) return;
     const shutdownLsn = await this.#shutdown.handOver(others.map(({ pid }) => pid));
     if (shutdownLsn === null) return;

@@ -8,6 +8,7 @@ import type { NodeId } from "../../raft/types.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { Reconciler } from "../failover/reconciler.js";
 import type { GossipTable } from "../peers/gossip.js";
+import type { Retention } from "../retention/retention.js";
 import type { ReadinessOptions } from "./readiness.js";
 
 type RoundTrip = (id: NodeId) => number | null;
@@ -32,11 +33,13 @@ export function readinessInputs(
     driver,
     peerStatus,
     reconciler,
-  }: { selfId: NodeId; driver: RaftDriver; peerStatus: GossipTable; reconciler: Reconciler },
+    retention,
+  }: { selfId: NodeId; driver: RaftDriver; peerStatus: GossipTable; reconciler: Reconciler; retention: Retention },
   roundTripMs: RoundTrip,
 ): Pick<ReadinessOptions, "observed" | "peers" | "transition" | "serverStopped"> {
   return {
     observed: (hasPriorityTag) => [
+      ...retention.findings,
       ...checkLatency(driver.state, roundTripMs),
       ...(hasPriorityTag ? [] : checkDefaultPriority(driver.state, selfId)),
       ...(reconciler.observation?.usesLogin ? [loginFallback] : []),

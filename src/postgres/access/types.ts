@@ -82,6 +82,8 @@ export type SettingChanges = Readonly<Record<string, string | null>>;
 /** All methods throw `ServerError`. */
 export interface ServerAccess {
   readonly sql: Session;
+  /** Sends the control worker a command that has no equivalent in SQL. Absent if there are no workers. */
+  readonly askWorker?: <T>(...words: string[]) => Promise<T>;
   status(): Promise<ServerStatus>;
   /** The last pg_replica.reload_generation that the startup process has read; null if the server cannot tell. */
   startupGeneration(): Promise<number | null>;

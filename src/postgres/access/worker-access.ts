@@ -41,6 +41,7 @@ export function createWorkerAccess(workers: Workers, options: AccessOptions): Se
   const lastCheckpoint = (): Promise<LastCheckpoint> => channel.request(["last-checkpoint"], probeMs);
   return {
     sql,
+    askWorker: (...words) => channel.request(words, probeMs),
     status,
     startupGeneration: async () => (await status()).startupGeneration,
     syncListGeneration: async () => (await status()).syncListGeneration,

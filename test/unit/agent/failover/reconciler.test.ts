@@ -194,6 +194,7 @@ class Node {
         },
         addressesOf: async () => this.addresses,
       },
+      retention: { takeOver: async () => undefined, beforeSwitchover: async () => undefined },
       slots: { maintain: () => this.maintainSlots() },
       peerStatus: live(() => ({ newestTimeline: this.heardTimeline, oldestLsn: () => this.oldestLsn })),
       health: { unfit: () => this.unhealthy },
