@@ -181,6 +181,11 @@ export interface RejoinIntent {
   /** Other members, for when the cluster has failed over meanwhile and `source` is no primary any more. */
   readonly candidates?: ReadonlyArray<{ readonly node: string; readonly dsn: string }>;
   readonly method: "rewind" | "rebuild";
+  /** The argument of `reinit --source`. */
+  readonly cloneSource?: string;
+  /** This field and the next are passed to the clone command. Version 0.1.0 wrote neither. */
+  readonly node?: string;
+  readonly clusterId?: string;
   readonly why: string;
   /** Token of an earlier rejoin that was not complete yet when this one was asked for; missing: there was none. */
   readonly unfinished?: string;

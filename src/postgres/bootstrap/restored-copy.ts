@@ -1,7 +1,6 @@
 /**
- * A copy that a command of the operator has made (pgBackRest, WAL-G, a snapshot): run, and judged before it is accepted.
- * What was restored is a copy of this database, of this version, from a point in the primary's own history, and all the
- * WAL from there on is at hand; or it is refused with what is wrong.
+ * Runs an operator's clone command (pgBackRest, WAL-G, a snapshot) and checks the result. It must be a copy of this database
+ * and version, from a point in the primary's history, and all WAL since that point must be available.
  */
 import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -47,11 +46,13 @@ interface Restore {
   readonly bindir: string;
   readonly lockFd: number;
   readonly log: (message: string) => void;
+  readonly beforeCheck?: () => void;
 }
 
 /** @throws RestoredCopyError */
 export async function restoreCopy(restore: Restore): Promise<void> {
   await runCommand(restore);
+  restore.beforeCheck?.();
   await checkCopy(restore);
 }
 

@@ -8,7 +8,7 @@ import { type Configured, lastConfigFile, readOwnSetting, readSetting } from "..
 import { Deadline } from "../deadline.js";
 import { expandCommand, runTool, ToolError } from "../server/tools.js";
 import { describeFiles, filesToArchive, noteArchived } from "../wal/archive-status.js";
-import type { PrepareOptions } from "./prepare.js";
+import type { PrepareOptions } from "./types.js";
 
 /** Runs archive_command for a stopped server. A failure is logged and does not prevent the start. */
 export async function archiveLeftovers(options: PrepareOptions): Promise<void> {

@@ -16,11 +16,11 @@
 import { accessSync, constants, existsSync, readdirSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { isUserSlot } from "../../control/retention/slot-rules.js";
 import { readFileIfThere, removeFileDurably } from "../../storage/durable-file.js";
 import { isFullDisk } from "../../storage/errors.js";
 import { ControlFileError } from "../server/control-file.js";
 import { isServerRunning } from "../server/postmaster.js";
-import type { Bytes } from "../server/tools.js";
 import type { RejoinIntent } from "../types.js";
 import { completeForkSegments } from "../wal/switch-segment.js";
 import { correctHistory } from "../wal/timeline-history.js";
@@ -35,55 +35,8 @@ import { recoverAndMoveOut } from "./recover.js";
 import { Rejoin } from "./rejoin.js";
 import { applyRewind, rewind } from "./rewind.js";
 import { leaveNote, type PhaseName, readIntent, readPhase } from "./state.js";
+import type { Assistant, PrepareOptions, PrepareOutcome } from "./types.js";
 import { timelineOf } from "./wal-chain.js";
-
-/** The vote-only agent that runs during a rejoin. */
-export interface Assistant {
-  tell(progress: Bytes): void;
-  /** Resolves when the process has exited. */
-  end(): Promise<void>;
-}
-
-export interface PrepareOptions {
-  readonly pgdata: string;
-  /** Directory of PostgreSQL's programs. */
-  readonly bindir: string;
-  /** Where rejoin.json is; default PGDATA/pg_replica. */
-  readonly stateDir?: string;
-  /** postgresql.conf when it is outside PGDATA; default: what the server was last started with. */
-  readonly configFile?: string | undefined;
-  /** For a full copy, in kilobytes a second; 0: no limit. */
-  readonly maxRateKb?: number;
-  readonly log: (level: "info" | "warning", message: string) => void;
-  readonly onProgress?: (step: "rewind" | "rebuild", progress: Bytes) => void;
-  /** Called if a rejoin is pending. The assistant is stopped before `prepare` returns. */
-  readonly assist?: (stateDir: string) => Assistant;
-  /** How long to wait for a usable source once the node's own data are gone, before this run ends. Default 60 000. */
-  readonly sourceDeadlineMs?: number;
-  /**
-   * How long to wait for a source while the data is intact. The rejoin is then given up, so that the node's
-   * position counts in an election. Default 5000.
-   */
-  readonly giveUpAfterMs?: number;
-  /** How long to wait for processes of the stopped server to end. Default 10 000. */
-  readonly serverDeadlineMs?: number;
-  /** Time limit for archiving a former primary's remaining WAL; each file gets a third of it. Default 30 000. */
-  readonly archiveLimitMs?: number;
-  /** Called after each durable step, by name; tests end the process here. */
-  readonly onStep?: (name: string) => void;
-}
-
-export interface PrepareOutcome {
-  /**
-   * `none`: nothing was asked for. `rewound`, `rebuilt`: as it says. `unchanged`: there is no divergence.
-   * `finished`: an earlier run had done the work, this one only moved the entries back. `given-up`: there was no server to
-   * rejoin from, and the data directory is what it was.
-   */
-  readonly action: "none" | "rewound" | "unchanged" | "rebuilt" | "finished" | "given-up";
-  /** Why the rejoin was asked for, and why it became a rebuild if it did. */
-  readonly why: string;
-  readonly sourceNode: string | null;
-}
 
 /**
  * @throws PrepareError, ToolError or an I/O error; whatever it is, the next run goes on from the recorded phase
@@ -207,6 +160,7 @@ async function runPhases(rejoin: Rejoin): Promise<PrepareOutcome> {
     checkDataDirectory(rejoin.pgdata);
     refuseFixedEntries(rejoin.pgdata);
     rejoin.info(`rejoin: ${intent.method} (${intent.why})`);
+    logSlots(rejoin);
     await archiveLeftovers({ ...rejoin.options, pgdata: rejoin.pgdata });
   } else {
     rejoin.phase = found;
@@ -219,6 +173,13 @@ async function runPhases(rejoin: Rejoin): Promise<PrepareOutcome> {
     if (!noSource || !rejoin.isIntact()) throw error;
     return giveUp(rejoin, error.message);
   }
+}
+
+function logSlots(rejoin: Rejoin): void {
+  const directory = join(rejoin.pgdata, "pg_replslot");
+  const names = (existsSync(directory) ? readdirSync(directory) : []).filter(isUserSlot).join(", ");
+  if (names !== "")
+    rejoin.info(`the rejoin removes these replication slots, and restores those that the primary has: ${names}`);
 }
 
 /** Lets the server start with its old data, because an election may need its WAL position. */

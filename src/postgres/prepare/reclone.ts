@@ -1,11 +1,18 @@
 /**
- * Replaces the node's data with a full copy of the primary. Usable data is deleted only after a base backup of the source
+ * Replaces the node's data with a full copy. Usable data is deleted only after a base backup of the source
  * has succeeded: the copy itself if it fits beside the old data, and otherwise a trial backup that is discarded.
  */
 
 import { existsSync, statfsSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
+import {
+  type CloneRequest,
+  type CloneSource,
+  chooseCloneSources,
+  considersStandbys,
+  describeCloneSource,
+} from "../../control/clone-source.js";
 import { describeError } from "../../control/errors.js";
 import { errorCode } from "../../storage/errors.js";
 import { runBaseBackup, ToolError } from "../server/tools.js";
@@ -14,28 +21,53 @@ import { leaveCopiedWalToItsSource } from "../wal/archive-status.js";
 import { runTrialBackup, whyNotCopyable } from "./copy-check.js";
 import { deleteEntries, moveIn, ownEntries } from "./entries.js";
 import { PrepareError } from "./errors.js";
-import type { PrepareOutcome } from "./prepare.js";
+import { completeStandbyBackup, findStandbys, restoreBackup, type Standby } from "./other-sources.js";
 import type { Rejoin } from "./rejoin.js";
 import { connected, type Source } from "./source.js";
 import { emptySpaces, incoming, settleSpaces, settleVolume, spaceMapping } from "./spaces.js";
 import { type Layout, notePostponed, readLayout, surveyLayout, wasPostponed, writeLayout } from "./state.js";
 import { removeDataIn } from "./strays.js";
+import type { PrepareOutcome } from "./types.js";
 
 /** Space to leave on each volume beside both copies, for WAL and growth. */
 const reserveBytes = 2 ** 30;
 const growthFactor = 1.2;
 
+/** One way of filling the staging directory. */
+interface Method {
+  readonly name: string;
+  /** The server that is copied. For the clone command it is the primary, which is the fallback. */
+  readonly server: Source;
+  /** True if tablespaces are written to their final directories, which must then be empty. */
+  readonly isInPlace: boolean;
+  readonly run: () => Promise<void>;
+}
+
 export async function reclone(rejoin: Rejoin, intent: RejoinIntent, reason: string): Promise<PrepareOutcome> {
   rejoin.removeScratch();
   const check = { isStopped: true, files: wasPostponed(rejoin.stateDir, intent.token, "copy-failed") };
-  const source = await rejoin.findSource(intent, async ({ dsn }) => {
-    const why = await whyNotCopyable(dsn, check);
+  const { readSetting = async () => "" } = rejoin.options;
+  const command = await readSetting("pg_replica.clone_command");
+  const preferences = {
+    requested: intent.cloneSource,
+    hasCommand: command !== "",
+    prefersStandby: (await readSetting("pg_replica.clone_from")).toLowerCase() === "standby",
+    isRetry: intent.unfinished !== undefined || rejoin.phase.phase === "rebuild",
+  };
+  const source = await rejoin.findSource(intent, async ({ node, dsn }) => {
+    const why = copiesOnlyPrimary({ ...preferences, primary: node }) ? await whyNotCopyable(dsn, check) : null;
     return why === null ? null : `it cannot be copied: ${why}`;
   });
   rejoin.options.log("warning", `full copy: ${reason.replace(/\s*\n\s*/g, " ")}`);
   const layout = await planLayout(rejoin, source);
+  const request = { ...preferences, primary: source.node };
+  const standbys = considersStandbys(request) ? await findStandbys(rejoin, intent, source) : [];
+  const methods = chooseCloneSources(request, standbys).map((choice) =>
+    methodOf(choice, { rejoin, intent, primary: source, layout, command }),
+  );
+  let used: Method;
   try {
-    await copy(rejoin, source, layout);
+    used = await copyFromFirst(rejoin, methods, layout);
   } catch (error) {
     if (error instanceof PrepareError || errorCode(error) === "TOOL_NOT_FOUND") throw error;
     rejoin.removeScratch();
@@ -46,16 +78,56 @@ export async function reclone(rejoin: Rejoin, intent: RejoinIntent, reason: stri
     }
     if (!rejoin.isIntact()) throw error;
     notePostponed(rejoin.stateDir, intent.token, "copy-failed");
-    const message = `could not copy ${source.node}, so this node keeps its data: ${describeError(error)}`;
+    const what = intent.cloneSource === undefined ? source.node : `from ${describeCloneSource(intent.cloneSource)}`;
+    const message = `could not copy ${what}, so this node keeps its data: ${describeError(error)}`;
     throw new PrepareError("PREPARE_SOURCE_NOT_READY", message, { cause: error });
   }
-  settleSpaces(rejoin.pgdata, rejoin.stagingNew, source.tablespaces.keys(), layout.tablespaces);
+  if (!used.isInPlace)
+    settleSpaces(rejoin.pgdata, rejoin.stagingNew, used.server.tablespaces.keys(), layout.tablespaces);
   if (layout.walDirectory !== null) settleVolume(rejoin.pgdata, layout.walDirectory, join(rejoin.stagingNew, "pg_wal"));
   leaveCopiedWalToItsSource(rejoin.stagingNew);
   rejoin.enter("move-in", "staging.new");
   rejoin.moveIn();
   const why = reason === rejoin.why ? reason : `${rejoin.why}; full copy: ${reason}`;
-  return { action: "rebuilt", why, sourceNode: source.node };
+  return { action: "rebuilt", why, sourceNode: used.name };
+}
+
+function copiesOnlyPrimary(request: CloneRequest): boolean {
+  return !considersStandbys(request) && chooseCloneSources(request, [])[0]?.kind === "primary";
+}
+
+function methodOf(
+  choice: CloneSource<Standby>,
+  job: { rejoin: Rejoin; intent: RejoinIntent; primary: Source; layout: Layout; command: string },
+): Method {
+  const { rejoin, intent, primary, layout, command } = job;
+  if (choice.kind === "command") {
+    const run = () => restoreBackup(rejoin, intent, primary, layout, command);
+    return { name: "the clone command", server: primary, isInPlace: Object.keys(layout.tablespaces).length > 0, run };
+  }
+  const server = choice.kind === "standby" ? choice.standby : primary;
+  const run = async () => {
+    await takeBackup(rejoin, server, layout);
+    if (server !== primary) await completeStandbyBackup(rejoin, intent, primary);
+  };
+  return { name: server.node, server, isInPlace: false, run };
+}
+
+/** Returns the method that succeeded. @throws the error of the last one */
+async function copyFromFirst(rejoin: Rejoin, [method, ...others]: readonly Method[], layout: Layout): Promise<Method> {
+  if (method === undefined) throw new Error("that source is not available");
+  try {
+    await copy(rejoin, method, layout);
+    return method;
+  } catch (error) {
+    if (others[0] === undefined) throw error;
+    rejoin.options.log(
+      "warning",
+      `could not copy from ${method.name}, trying ${others[0].name}: ${describeError(error)}`,
+    );
+    rejoin.removeScratch();
+    return copyFromFirst(rejoin, others, layout);
+  }
 }
 
 async function planLayout(rejoin: Rejoin, source: Source): Promise<Layout> {
@@ -69,23 +141,23 @@ async function planLayout(rejoin: Rejoin, source: Source): Promise<Layout> {
 }
 
 /** On success the copy is complete and the old data is gone. */
-async function copy(rejoin: Rejoin, source: Source, layout: Layout): Promise<void> {
+async function copy(rejoin: Rejoin, method: Method, layout: Layout): Promise<void> {
+  const source = method.server;
   if (rejoin.isRecoverable()) {
-    if (await copyBesideOldData(rejoin, source, layout)) return deleteOldData(rejoin, layout);
-    rejoin.info(
-      `not enough space for two copies: taking a trial backup of ${source.node} before deleting the old data`,
-    );
+    if (!method.isInPlace && (await copyBesideOldData(rejoin, method, layout))) return deleteOldData(rejoin, layout);
+    const cause = method.isInPlace ? "the tablespace directories must be empty" : "not enough space for two copies";
+    rejoin.info(`${cause}: taking a trial backup of ${source.node} before deleting the old data`);
     await runTrialBackup(rejoin.tool, source.dsn, layout.major, rejoin.options.maxRateKb ?? 0);
   }
   deleteOldData(rejoin, layout);
-  await takeBackup(rejoin, source, layout);
+  await method.run();
 }
 
 /** Returns false if there is not enough space. */
-async function copyBesideOldData(rejoin: Rejoin, source: Source, layout: Layout): Promise<boolean> {
-  if (!(await hasRoom(rejoin, source, layout))) return false;
+async function copyBesideOldData(rejoin: Rejoin, method: Method, layout: Layout): Promise<boolean> {
+  if (!(await hasRoom(rejoin, method.server, layout))) return false;
   try {
-    await takeBackup(rejoin, source, layout);
+    await method.run();
     return true;
   } catch (error) {
     if (!(error instanceof ToolError) || !/No space left|quota exceeded/i.test(error.lastLines.join("\n"))) throw error;

@@ -11,7 +11,6 @@ import { moveIn, ownEntries } from "./entries.js";
 import { PrepareError } from "./errors.js";
 import type { ToolLock } from "./lock.js";
 import { stagingPlace } from "./mounts.js";
-import type { PrepareOptions } from "./prepare.js";
 import { Shadow } from "./shadow.js";
 import { findSource, type Source, type SourceWish, seesInSpace } from "./source.js";
 import { placeSpaces, removeIncoming } from "./spaces.js";
@@ -30,12 +29,13 @@ import {
   writePhase,
 } from "./state.js";
 import { removeDataIn } from "./strays.js";
+import type { PrepareOptions } from "./types.js";
 
 export class Rejoin {
   readonly staging: string;
   readonly stagingNew: string;
   readonly shadow: Shadow;
-  readonly tool: ToolOptions;
+  readonly tool: ToolOptions & { readonly lockFd: number };
   phase: Phase;
   why = "";
 
@@ -102,7 +102,7 @@ export class Rejoin {
     rmSync(join(this.pgdata, "recovery.signal"), { force: true });
     this.step("standby-signal");
     const { kept } = this.phase;
-    // Slots do not survive a rejoin; the agent makes the members' slots again.
+    // The slots may point into diverged WAL. The agent creates them again.
     const slots = join(from, "pg_replslot");
     if (kept !== "given-up" && existsSync(slots)) removeDataIn(slots);
     rmSync(join(from, "postmaster.pid"), { force: true });

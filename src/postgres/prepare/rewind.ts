@@ -14,13 +14,13 @@ import { withoutUnreached } from "../wal/timeline-history.js";
 import { findDivergence, type Lineage } from "./divergence.js";
 import { isThere } from "./entries.js";
 import { PrepareError } from "./errors.js";
-import type { PrepareOutcome } from "./prepare.js";
 import type { Rejoin } from "./rejoin.js";
 import { RewindRelay } from "./rewind-relay.js";
 import { checkUnchangedWal, completeRewoundWal, fetchCommonWal, findGap } from "./rewind-wal.js";
 import { connected, readSourceWal, type Source } from "./source.js";
 import { findExtraFiles, replaceFileList } from "./source-files.js";
 import { readJournal, removeJournal, surveyLayout, writeJournal } from "./state.js";
+import type { PrepareOutcome } from "./types.js";
 import { historyForks, isInHistory, timelineName } from "./wal-chain.js";
 
 const maxAttempts = 3;

@@ -137,17 +137,21 @@ async function examineConnected(
     "SELECT timeline_id AS timeline FROM pg_control_checkpoint()",
   );
   if (timeline < intent.timeline) return `its checkpoint is on timeline ${timeline}, not yet on ${intent.timeline}`;
-  // The location of one that is in the data directory itself is relative, or empty as that of the built-in ones.
-  const spaces = await client.query<{ oid: string; location: string }>(
-    "SELECT oid::text AS oid, pg_tablespace_location(oid) AS location FROM pg_tablespace WHERE pg_tablespace_location(oid) LIKE '/%'",
-  );
   return {
     node,
     dsn,
     timeline,
-    tablespaces: new Map(spaces.rows.map((row) => [row.oid, row.location])),
+    tablespaces: await readTablespaces(client),
     superseded: distrust(node, timeline, intent),
   };
+}
+
+/** Leaves out the built-in and in-place tablespaces, whose locations are empty or relative. */
+export async function readTablespaces(client: pg.Client): Promise<Source["tablespaces"]> {
+  const { rows } = await client.query<{ oid: string; location: string }>(
+    "SELECT oid::text AS oid, pg_tablespace_location(oid) AS location FROM pg_tablespace WHERE pg_tablespace_location(oid) LIKE '/%'",
+  );
+  return new Map(rows.map((row) => [row.oid, row.location]));
 }
 
 /**
