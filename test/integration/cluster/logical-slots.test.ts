@@ -1,15 +1,34 @@
-// What becomes of a logical slot when the primary changes: kept in step from PostgreSQL 17 on, dropped with its server's
-// primaryship before.
+// Users' replication slots and unarchived WAL across changes of primary.
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { existsSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { ask, names, standing } from "./checks.js";
-import { pgReplica } from "./commands.js";
 import { useCluster } from "./scenario.js";
+import {
+  consume,
+  deadlineMs,
+  insert,
+  numbers,
+  roles,
+  succeed,
+  switchOver,
+  waitForCopies,
+  waitUntilTrue,
+} from "./slots.js";
 
-const { scenario } = useCluster({ settings: { wal_level: "logical" } });
-const deadlineMs = 60_000;
+const { scenario } = useCluster({
+  failoverTimeoutMs: 5000,
+  settings: {
+    wal_level: "logical",
+    archive_mode: "on",
+    // Like the example in PostgreSQL's manual, this rejects a file that the archive already has.
+    archive_command: "test ! -e ../away && test ! -e ../%f && touch ../%f",
+  },
+});
 
 interface Slot {
   name: string;
@@ -18,26 +37,12 @@ interface Slot {
   confirmed: string;
 }
 
-/** Logical slots that outlive their session. Columns that an older server lacks read as false. */
+/** The failover slot, once it is persistent. */
 const slotsSql = `
 SELECT s.r ->> 'slot_name' AS name, coalesce((s.r ->> 'failover')::bool, false) AS failover,
   coalesce((s.r ->> 'synced')::bool, false) AS synced, s.r ->> 'confirmed_flush_lsn' AS confirmed
-FROM (SELECT to_jsonb(p) AS r FROM pg_replication_slots p WHERE slot_type = 'logical' AND NOT temporary) s`;
+FROM (SELECT to_jsonb(p) AS r FROM pg_replication_slots p WHERE slot_name = 'sub' AND NOT temporary) s`;
 const slots = (cluster: DemoCluster, node: string) => ask<Slot>(cluster, node, slotsSql);
-
-/** As a subscriber: everything up to now, once. */
-async function consume(cluster: DemoCluster, node: string): Promise<string[]> {
-  const rows = await ask<{ data: string }>(
-    cluster,
-    node,
-    "SELECT data FROM pg_logical_slot_get_changes('sub', NULL, NULL, 'skip-empty-xacts', '1', 'include-xids', '0')",
-  );
-  return rows.flatMap(({ data }) => /^table public\.changes: INSERT: n\[integer\]:(\d+)$/.exec(data)?.[1] ?? []);
-}
-
-const insert = (cluster: DemoCluster, node: string, from: number, to: number) =>
-  ask(cluster, node, `INSERT INTO changes SELECT generate_series(${from}, ${to})`);
-const numbers = (from: number, to: number) => Array.from({ length: to - from + 1 }, (_, at) => String(from + at));
 
 async function major(cluster: DemoCluster): Promise<number> {
   const [row] = await ask<{ version: number }>(
@@ -67,12 +72,6 @@ async function streamingSlots(cluster: DemoCluster, primary: string): Promise<st
   return rows.map((row) => row.slot_name).join(", ");
 }
 
-async function switchOver(cluster: DemoCluster, from: string, to: string): Promise<void> {
-  const ran = await pgReplica(cluster, from, "switchover", "--candidate", to, "--yes");
-  assert.equal(ran.code, 0, ran.err);
-  await cluster.waitForHealthy();
-}
-
 /** Subscribes on the primary, and uses the slot until every standby has it too. */
 async function makeFailoverSlot(cluster: DemoCluster, primary: string): Promise<void> {
   await ask(cluster, primary, "SELECT pg_create_logical_replication_slot('sub', 'test_decoding', false, false, true)");
@@ -82,7 +81,7 @@ async function makeFailoverSlot(cluster: DemoCluster, primary: string): Promise<
     async () => {
       // A standby takes it over when the primary's has moved past what the standby has.
       await withClient(serverConfig(cluster, cluster.node(primary)), (client) => client.query("CHECKPOINT"));
-      await consume(cluster, primary);
+      await consume(cluster, primary, "sub");
       for (const standby of standbys) {
         const [slot] = await slots(cluster, standby);
         if (slot?.synced !== true) return `${standby} has ${JSON.stringify(slot ?? null)}`;
@@ -93,10 +92,9 @@ async function makeFailoverSlot(cluster: DemoCluster, primary: string): Promise<
   );
 }
 
-async function goesOnAtTheNewPrimary(cluster: DemoCluster): Promise<void> {
+async function checkFailoverSlot(cluster: DemoCluster): Promise<void> {
   const { primary } = await standing(cluster);
   const [next = "", other = ""] = names(cluster).filter((name) => name !== primary);
-  await ask(cluster, primary, "CREATE TABLE changes (n int)");
   await makeFailoverSlot(cluster, primary);
 
   const bothStream = async (node: string) => {
@@ -106,7 +104,7 @@ async function goesOnAtTheNewPrimary(cluster: DemoCluster): Promise<void> {
   await cluster.waitFor("both standbys to be waited for", () => bothStream(primary), deadlineMs);
 
   await insert(cluster, primary, 1, 10);
-  assert.deepEqual(await consume(cluster, primary), numbers(1, 10));
+  assert.deepEqual(await consume(cluster, primary, "sub"), numbers(1, 10));
   const [{ confirmed } = { confirmed: "" }] = await slots(cluster, primary);
   await cluster.waitFor(
     "the standby's slot to be where the subscriber is",
@@ -128,9 +126,9 @@ async function goesOnAtTheNewPrimary(cluster: DemoCluster): Promise<void> {
   cluster.node(other).startHost();
   await cluster.waitForHealthy();
 
-  await switchOver(cluster, primary, next);
+  await switchOver(cluster, next);
   await insert(cluster, next, 16, 20);
-  assert.deepEqual(await consume(cluster, next), numbers(11, 20), "nothing is missing and nothing comes twice");
+  assert.deepEqual(await consume(cluster, next, "sub"), numbers(11, 20), "nothing is missing and nothing comes twice");
   await cluster.waitFor("the new primary to wait for both standbys", () => bothStream(next), deadlineMs);
   await cluster.waitFor(
     "the old primary to wait for nobody: on a standby it would only stop a subscriber",
@@ -140,7 +138,7 @@ async function goesOnAtTheNewPrimary(cluster: DemoCluster): Promise<void> {
   await cluster.waitFor(
     "the old primary to keep the new one's slot",
     async () => {
-      await consume(cluster, next);
+      await consume(cluster, next, "sub");
       const [slot] = await slots(cluster, primary);
       return slot?.synced === true || JSON.stringify(slot ?? null);
     },
@@ -148,73 +146,118 @@ async function goesOnAtTheNewPrimary(cluster: DemoCluster): Promise<void> {
   );
 }
 
-async function endsWithItsPrimary(cluster: DemoCluster): Promise<void> {
-  const { primary } = await standing(cluster);
-  const [next = ""] = names(cluster).filter((name) => name !== primary);
-  const make = (node: string) =>
-    ask(cluster, node, "SELECT pg_create_logical_replication_slot('sub', 'test_decoding')");
+scenario("unread changes and unarchived WAL survive a rolling restart", async (cluster) => {
+  const { primary, next } = await roles(cluster);
+  const twoPhase = (await major(cluster)) >= 14 ? ", false, true" : "";
   await ask(cluster, primary, "CREATE TABLE changes (n int)");
-  await make(primary);
-  await insert(cluster, primary, 1, 10);
-  assert.deepEqual(await consume(cluster, primary), numbers(1, 10));
-  await switchOver(cluster, primary, next);
-  assert.deepEqual(await slots(cluster, next), [], "the slot belongs to the server that it was made on");
-  if ((await major(cluster)) < 16) {
-    await cluster.waitFor(
-      "what is left of it on the old primary to be dropped",
-      async () => (await slots(cluster, primary)).length === 0,
-      deadlineMs,
-    );
-  } else {
-    assert.equal((await slots(cluster, primary)).length, 1, "PostgreSQL 16 decodes on standbys, and ends it itself");
+  await ask(cluster, primary, `SELECT pg_create_logical_replication_slot('cdc', 'test_decoding'${twoPhase})`);
+  await ask(cluster, primary, "SELECT pg_create_physical_replication_slot('backup', true)");
+  const away = join(cluster.directory, "away");
+  writeFileSync(away, "");
+  const due: string[] = [];
+  for (const n of [1, 2]) {
+    await insert(cluster, primary, n);
+    const [row] = await ask(cluster, primary, "SELECT pg_walfile_name(pg_switch_wal()) AS name");
+    due.push(join(cluster.directory, row?.name));
   }
-  await make(next);
-  await insert(cluster, next, 11, 15);
-  assert.deepEqual(await consume(cluster, next), numbers(11, 15));
-}
+  // The old primary has archived this one without noting it, so the new primary's attempt is rejected.
+  writeFileSync(due[0] ?? "", "");
+
+  await succeed(cluster, next, "restart", "--rolling", "--candidate", next, "--yes");
+  await insert(cluster, next, 3);
+  assert.deepEqual(await consume(cluster, next, "cdc"), numbers(1, 3));
+  assert(!due.every(existsSync));
+  rmSync(away);
+  const [own] = await ask(cluster, next, "SELECT pg_walfile_name(pg_switch_wal()) AS name");
+  due.push(join(cluster.directory, own?.name));
+  await cluster.waitFor("the archive to be complete", () => due.every(existsSync), deadlineMs);
+  await waitForCopies(cluster, ["backup", "cdc"]);
+});
 
 scenario(
-  "a logical slot goes over to the new primary where PostgreSQL can do that, and ends cleanly elsewhere",
-  async (cluster) => ((await major(cluster)) >= 17 ? goesOnAtTheNewPrimary(cluster) : endsWithItsPrimary(cluster)),
-);
-
-scenario(
-  "slots of the operator's own are named before a switchover, and where they are left after it",
+  "after a crash, a slot decodes overlapping transactions with the catalog rows of their time",
   async (cluster) => {
-    const { primary } = await standing(cluster);
-    const next = names(cluster).find((name) => name !== primary) ?? "";
-    await ask(cluster, primary, "SELECT pg_create_physical_replication_slot('backup', true)");
-    await ask(cluster, primary, "SELECT pg_create_logical_replication_slot('changes', 'test_decoding')");
-    await cluster.waitFor(
-      `${next} to name the slots of ${primary}`,
-      async () => {
-        const { err } = await pgReplica(cluster, next, "switchover", "--candidate", next, "--dry-run");
-        return (
-          new RegExp(`slots of ${primary} stay there, .*: backup \\(physical\\), changes \\(logical\\)`).test(err) ||
-          err
-        );
-      },
-      deadlineMs,
+    const { primary, next, other } = await roles(cluster);
+    const config = serverConfig(cluster, cluster.node(primary));
+    await withClient(config, (first) =>
+      withClient(config, async (second) => {
+        // Moves the restart position to a point at which a transaction is running. Decoding from there needs the snapshot.
+        await first.query("BEGIN; INSERT INTO changes VALUES (4)");
+        await second.query("CHECKPOINT");
+        await second.query("BEGIN; INSERT INTO changes VALUES (5)");
+        await first.query("COMMIT");
+        assert.deepEqual(await consume(cluster, primary, "cdc"), ["4"]);
+        await first.query("CHECKPOINT");
+        assert.deepEqual(await consume(cluster, primary, "cdc"), []);
+        await second.query("COMMIT");
+      }),
     );
-    assert.match((await pgReplica(cluster, next, "explain")).out, /not on every standby, .*: backup \(physical\)/);
+    await ask(cluster, primary, "DROP TABLE changes; CREATE TABLE changes (n int); INSERT INTO changes VALUES (6)");
+    await ask(cluster, primary, "VACUUM FULL pg_class");
+    await ask(cluster, primary, "VACUUM pg_attribute");
+    await waitForCopies(cluster, ["backup", "cdc"]);
+    for (const name of [next, other]) await waitUntilTrue(cluster, name, "6 IN (TABLE changes)");
 
-    await switchOver(cluster, primary, next);
-    const explained = async () => (await pgReplica(cluster, next, "explain")).out;
-    const drop = "SELECT pg_drop_replication_slot('backup')";
-    await cluster.waitFor(
-      `the slot that ${primary} keeps to be named`,
-      async () =>
-        ((text) => (text.includes(`${primary}: \n  Nobody uses`) && text.includes(drop)) || text)(await explained()),
-      deadlineMs,
-    );
-    // Before 17 the agent drops it by itself; others are kept in step by the server.
-    const left = (await slots(cluster, primary)).filter(({ name }) => name === "changes");
-    for (const { name } of left) await ask(cluster, primary, `SELECT pg_drop_replication_slot('${name}')`);
-    await ask(cluster, primary, drop);
-    await cluster.waitFor(
-      "nothing to be said of slots",
-      async () => ((text) => !text.includes("replication slots") || text)(await explained()),
-      deadlineMs,
-    );
+    cluster.node(primary).killPostmaster();
+    const { name } = await cluster.waitForPrimary([next, other]);
+    await insert(cluster, name, 7);
+    assert.deepEqual(await consume(cluster, name, "cdc"), numbers(5, 7));
   },
 );
+
+scenario("a consumer receives a commit only after a standby has it", async (cluster) => {
+  const { primary, next, other } = await roles(cluster);
+  const args = ["-d", cluster.nodeConnectionString(primary), "-S", "cdc", "--start", "--no-loop", "-f", "-"];
+  const receivers = await Promise.all(
+    [next, other].map((name) => ask(cluster, name, "SELECT pid FROM pg_stat_wal_receiver")),
+  );
+  const signalReceivers = (signal: string) => receivers.flat().map(({ pid }) => process.kill(pid, signal));
+  const consumer = spawn(join(cluster.bindir, "pg_recvlogical"), args);
+  let output = "";
+  consumer.stdout.on("data", (data) => {
+    output += data;
+  });
+  try {
+    await insert(cluster, primary, 8);
+    await cluster.waitFor("the first row", () => output.includes("]:8"), deadlineMs);
+    signalReceivers("SIGSTOP");
+    await insert(cluster, primary, 9);
+    await waitUntilTrue(
+      cluster,
+      primary,
+      "('walsender', 'Extension') IN (SELECT backend_type, wait_event FROM pg_stat_activity)",
+    );
+    assert.doesNotMatch(output, /]:9/);
+    signalReceivers("SIGCONT");
+    await cluster.waitFor("the second row", () => output.includes("]:9"), deadlineMs);
+  } finally {
+    signalReceivers("SIGCONT");
+    consumer.kill("SIGKILL");
+  }
+  await waitUntilTrue(cluster, primary, "('cdc', false) IN (SELECT slot_name, active FROM pg_replication_slots)");
+});
+
+scenario("dropping a slot or its database removes the copies and releases the catalog rows", async (cluster) => {
+  const { primary } = await roles(cluster);
+  await ask(cluster, primary, "CREATE DATABASE app");
+  await withClient({ ...serverConfig(cluster, cluster.node(primary)), database: "app" }, (client) =>
+    client.query("SELECT pg_create_logical_replication_slot('app', 'test_decoding')"),
+  );
+  await ask(cluster, primary, "SELECT pg_drop_replication_slot('cdc'), pg_drop_replication_slot('backup')");
+  await waitForCopies(cluster, ["app"]);
+  await ask(cluster, primary, "DROP DATABASE app");
+  for (const name of names(cluster)) {
+    await waitUntilTrue(cluster, name, "NOT EXISTS (SELECT FROM pg_replication_slots WHERE catalog_xmin IS NOT NULL)");
+  }
+});
+
+scenario("a new slot survives an immediate switchover, and so do PostgreSQL's own failover slots", async (cluster) => {
+  const { primary, next } = await roles(cluster);
+  await ask(cluster, primary, "SELECT pg_create_logical_replication_slot('young', 'test_decoding')");
+  await insert(cluster, primary, 0);
+  await switchOver(cluster, next);
+  assert.deepEqual(await consume(cluster, next, "young"), ["0"]);
+  if ((await major(cluster)) < 17) return;
+  await checkFailoverSlot(cluster);
+  assert.deepEqual(await consume(cluster, (await roles(cluster)).primary, "young"), numbers(1, 20));
+});
