@@ -40,6 +40,8 @@ char	   *pg_replica_node_path = NULL;
 int			pg_replica_log_level = 1;
 int			pg_replica_maximum_lag_kb = 1024;
 static int	pg_replica_rebuild_max_rate_kb = 0;
+static char *pg_replica_clone_command = NULL;
+static int	pg_replica_clone_from = 0;
 int			pg_replica_wal_space_reserve_mb = 64;
 int			pg_replica_connection_wait_ms = 1000;
 int			pg_replica_unresponsive_timeout_ms = 15000;
@@ -56,6 +58,12 @@ int pg_replica_required_standbys = -1;
 static const struct config_enum_entry synchronous_options[] = {
 	{"async", SYNCHRONOUS_ASYNC, false},
 	{"quorum", SYNCHRONOUS_QUORUM, false},
+	{NULL, 0, false}
+};
+
+static const struct config_enum_entry clone_from_options[] = {
+	{"primary", 0, false},
+	{"standby", 1, false},
 	{NULL, 0, false}
 };
 
@@ -516,6 +524,14 @@ define_failover(void)
 							"Read by pg_replica prepare. 0: no limit. A number without a unit is in kilobytes.",
 							&pg_replica_rebuild_max_rate_kb, 0, 0, REBUILD_RATE_MAX, PGC_SIGHUP, GUC_UNIT_KB,
 							check_rebuild_max_rate, NULL, NULL);
+	define_string("pg_replica.clone_command",
+				  "Shell command that restores a backup when this node is re-cloned.",
+				  "If it is empty or fails, the server named by pg_replica.clone_from is copied.",
+				  &pg_replica_clone_command, "", PGC_SIGHUP, GUC_SUPERUSER_ONLY, NULL);
+	DefineCustomEnumVariable("pg_replica.clone_from",
+							 "The kind of server that is copied when this node is re-cloned.",
+							 "If no standby can be copied, the primary is.",
+							 &pg_replica_clone_from, 0, clone_from_options, PGC_SIGHUP, 0, NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.wal_space_reserve",
 							"How much of the volume that holds pg_wal is to stay free on the primary.",
 							"With less, or when it would be used up within 10 seconds, the primary hands over to a standby "
@@ -578,6 +594,7 @@ static const char *const all_settings[] = {
 	"pg_replica.http_port", "pg_replica.secret_file", "pg_replica.tls_cert_file", "pg_replica.tls_key_file",
 	"pg_replica.tls_ca_file", "pg_replica.http_token_file", "pg_replica.http_tls_cert_file",
 	"pg_replica.http_tls_key_file", "pg_replica.http_tls_ca_file", "pg_replica.http_protect_reads", "pg_replica.synchronous", "pg_replica.failover_timeout_ms",
+	"pg_replica.clone_command", "pg_replica.clone_from",
 	"pg_replica.maximum_lag_on_failover", "pg_replica.rebuild_max_rate", "pg_replica.wal_space_reserve",
 	"pg_replica.connection_wait", "pg_replica.on_role_change", "pg_replica.pre_promote",
 	"pg_replica.pre_promote_timeout", "pg_replica.unresponsive_timeout",

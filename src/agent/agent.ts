@@ -295,9 +295,10 @@ export class Agent implements Owner {
         components.reconciler.restartServer();
       },
       reloadServer: () => components.postmaster.reload(),
-      rebuildServer: () => {
+      inspect: (text) => components.server.inspect(text),
+      rebuildServer: (source) => {
         this.log.info("an operator asked for a new copy of this server");
-        components.reconciler.rebuildServer();
+        components.reconciler.rebuildServer(source);
       },
       checkReadiness: (loginsTo) => components.retention.refresh().then(() => components.readiness.check(loginsTo)),
       askMember: (member, name, memberArgs) => askMember(components.network, member, name, memberArgs),

@@ -31,7 +31,9 @@ export interface CommandContext {
   /** Has the local server read its configuration again; false: it does not run. */
   readonly reloadServer: () => Promise<boolean>;
   /** Stops the local server, to be copied from the primary before it is started again. */
-  readonly rebuildServer: () => void;
+  readonly rebuildServer: (source?: string) => void;
+  /** Runs a read-only query on the local server. */
+  readonly inspect: (text: string) => Promise<readonly unknown[]>;
   /** Runs this node's readiness checks now; see `ReadinessMonitor.check`. */
   readonly checkReadiness: (loginsTo?: readonly NodeId[]) => Promise<readonly Finding[]>;
   /** The same command, asked of another member's agent. @throws CommandError with its answer, or why there is none */

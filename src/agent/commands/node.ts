@@ -1,7 +1,10 @@
 /** What an operator asks of one member's server, whichever node is asked: its own agent does it. */
+
+import { describeCloneSource } from "../../control/clone-source.js";
 import { isElectable } from "../../control/index.js";
 import type { ControlState, Member, NodeView } from "../../control/types.js";
 import { CommandError } from "../errors.js";
+import { requireCloneSource } from "./clone-source.js";
 import { type Args, type CommandContext, namedMember, primaryId } from "./context.js";
 import { requireRestartable } from "./preflight.js";
 
@@ -38,7 +41,7 @@ export async function reloadNode(context: CommandContext, args: Args): Promise<u
 /** A full copy of the primary, whatever the node has. */
 export async function reinitNode(context: CommandContext, args: Args): Promise<unknown> {
   const member = namedMember(context, args.node);
-  if (member.id !== context.selfId) return context.askMember(member, "reinit", { node: member.name });
+  if (member.id !== context.selfId) return context.askMember(member, "reinit", { ...args, node: member.name });
   const state = context.state();
   if (member.kind === "witness") throw witness(member);
   if (primaryId(state) === member.id) {
@@ -54,9 +57,11 @@ export async function reinitNode(context: CommandContext, args: Args): Promise<u
     throw new CommandError("no-primary", "there is no healthy primary to copy from", "See pg_replica list.");
   }
   await requireRestartable(context, member);
-  await requireCopyable(context);
-  context.rebuildServer();
-  return `the server of ${member.name} stops, is copied from the primary again, and started by its service manager`;
+  const source = args.source === undefined ? undefined : String(args.source);
+  if (source !== undefined) await requireCloneSource(context, member.name, source);
+  if (source === undefined || source === "primary") await requireCopyable(context);
+  context.rebuildServer(source);
+  return `node "${member.name}" is stopping and will be cloned from ${describeCloneSource(source)}`;
 }
 
 async function requireCopyable(context: CommandContext): Promise<void> {

@@ -186,7 +186,8 @@ export class Reconciler {
   }
 
   /** The next decision that leaves this standby as it is becomes a full copy of its primary. */
-  rebuildServer(): void {
+  rebuildServer(source?: string): void {
+    this.#rejoiner.rebuildSource = source;
     this.#rejoiner.rebuildAsked = true;
     this.kick();
   }

@@ -40,6 +40,8 @@ const askAgainMs = 1000;
 export class Rejoiner {
   /** True from an operator's `reinit` until the server is stopped for it or the request is canceled. */
   rebuildAsked = false;
+  /** The source named in that request. */
+  rebuildSource: string | undefined;
   readonly #options: RejoinerOptions;
   readonly #components: RejoinerComponents;
   readonly #problems: Problems;
@@ -71,7 +73,7 @@ export class Rejoiner {
     // Record the rejoin first: until the new marker arrives, this node no longer vouches for WAL that it has acknowledged.
     await record.saveRejoin(action.token);
     try {
-      await shutdown.rejoin(action, unfinished);
+      await shutdown.rejoin(action, unfinished, this.rebuildAsked ? this.rebuildSource : undefined);
     } catch (error) {
       // The data is intact, and this node may be the only candidate in the next failover.
       if (isFullDisk(error)) await record.saveRejoin(unfinished ?? { term: 0, index: 0 });

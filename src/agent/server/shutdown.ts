@@ -72,7 +72,11 @@ export class Shutdown {
   }
 
   /** @param unfinished token of an earlier rejoin that is not complete */
-  async rejoin(action: Extract<NodeAction, { type: "rejoin" }>, unfinished: Token | null): Promise<void> {
+  async rejoin(
+    action: Extract<NodeAction, { type: "rejoin" }>,
+    unfinished: Token | null,
+    cloneSource?: string,
+  ): Promise<void> {
     const { selfId, store } = this.#options;
     const state = this.#options.state();
     const { primary } = action;
@@ -83,6 +87,9 @@ export class Shutdown {
       source: { node: primary.name, dsn: primary.dsn },
       candidates: others.map(({ name, dsn }) => ({ node: name, dsn })),
       method: action.method,
+      ...(cloneSource === undefined ? {} : { cloneSource }),
+      node: this.#options.selfName,
+      clusterId: state.clusterId,
       why: action.text,
       ...(unfinished === null ? {} : { unfinished: formatToken(unfinished) }),
       timeline: action.timeline,

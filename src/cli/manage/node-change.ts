@@ -1,4 +1,6 @@
 /** `reload` and `reinit`: what is asked of single servers. */
+
+import { cloneSourceHint, describeCloneSource, whyNotCloneSource } from "../../control/clone-source.js";
 import { describeError } from "../../control/errors.js";
 import type { MemberView, NodeView } from "../../control/types.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
@@ -25,6 +27,7 @@ function isServer({ role, state }: MemberView): boolean {
 
 export interface ReinitOptions extends ChangeOptions {
   readonly wait: boolean;
+  readonly source?: string | undefined;
   readonly deadlineMs: number;
 }
 
@@ -36,16 +39,19 @@ export async function runReinit(
 ): Promise<void> {
   const view = await readView(agent);
   checkReinit(view, node);
+  const { source } = options;
+  const why = source === undefined ? null : whyNotCloneSource(view, node, source);
+  if (why !== null) throw new CliError("not-copyable", why, cloneSourceHint);
   if (options.dryRun) await preflight(agent, { restart: node }, terminal);
-  const what = `throw away the data of ${node} and copy ${view.primary ?? "the primary"} again`;
+  const what = `discard the data of ${node} and clone it from ${describeCloneSource(source)}`;
   if (!(await isAgreed(terminal, what, options))) return;
   const before = await startTime(agent, node);
-  terminal.print(String(await agent.call("reinit", { node })));
+  terminal.print(String(await agent.call("reinit", source === undefined ? { node } : { node, source })));
   if (!options.wait) return;
   await waitForRestart(agent, node, before, options.deadlineMs);
   const { self } = (await agent.call("nodeView", { node })) as NodeView;
   if (self.rejoinGivenUp === true) {
-    const message = `could not copy the primary: node "${node}" was restarted with its old data`;
+    const message = `the copy failed: node "${node}" was restarted with its old data`;
     throw new CliError("not-copyable", message, "See that node's log for the cause.", exitCodes.failed);
   }
   terminal.print(`${node} was copied again, and streams`);

@@ -14,6 +14,7 @@ import { seconds } from "./values.js";
 
 interface ReinitFlags extends TimedFlags {
   readonly wait?: boolean;
+  readonly source?: string;
 }
 
 interface RestartFlags extends TimedFlags {
@@ -65,13 +66,17 @@ export function addManageCommands(program: Command, terminal: Terminal): void {
   ).action(async (node: string | undefined, flags: TargetFlags) => {
     await (await import("../manage/node-change.js")).runReload(await agentOf(flags), node ?? null, terminal);
   });
-  withChange(
-    withTarget(program.command("reinit <node>").description("replace a standby's data with a new copy of the primary")),
-  )
+  withChange(withTarget(program.command("reinit <node>").description("replace a standby's data with a new copy")))
+    .option("--source <source>", "primary, standby, command (pg_replica.clone_command) or a node's name")
     .option("--wait", "wait until the standby is streaming again")
     .option("--timeout <seconds>", "with --wait: how long to wait", seconds(1, 604_800), 86_400)
     .action(async (node: string, flags: ReinitFlags) => {
-      const options = { ...changeOf(flags), wait: flags.wait === true, deadlineMs: flags.timeout * 1000 };
+      const options = {
+        ...changeOf(flags),
+        source: flags.source,
+        wait: flags.wait === true,
+        deadlineMs: flags.timeout * 1000,
+      };
       await (await import("../manage/node-change.js")).runReinit(await agentOf(flags), node, options, terminal);
     });
   withChange(withTarget(program.command("restart [node]").description("restart one node, or all nodes in turn")))

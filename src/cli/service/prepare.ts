@@ -44,7 +44,8 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
   const usualStateDir = flags.stateDir ?? join(pgdata, "pg_replica");
   try {
     const configFile = flags.configFile ?? lastConfigFile(pgdata);
-    const settings = readSettings(flags, whereConfigured(pgdata, bindir, configFile));
+    const configured = whereConfigured(pgdata, bindir, configFile);
+    const settings = readSettings(flags, configured);
     const {
       stateDir = usualStateDir,
       maxRateKb,
@@ -60,6 +61,7 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
       maxRateKb,
       stateDir,
       configFile,
+      readSetting: async (name) => (configured === null ? "" : readOwnSetting({ ...configured, name })),
       log: (level, message) => terminal.note(`${level}: ${message}`),
       onProgress: (step, progress) => bar.update(step, progress),
       assist: (directory) => new VoteOnlyAgent({ stateDir: directory, warn }),

@@ -95,6 +95,8 @@ describe("settings", () => {
       [
         "advertise_dsn",
         "bootstrap",
+        "clone_command",
+        "clone_from",
         "connection_wait",
         "enabled",
         "failover_timeout_ms",

@@ -82,6 +82,7 @@ function context(options: {
       restartServer: () => options.restarts?.push("a"),
       reloadServer: async () => options.isRunning ?? true,
       whyNotCopyable: async () => null,
+      inspect: async () => [],
       rebuildServer: () => options.rebuilds?.push("a"),
       askMember: async (one, command) => `${one.name} was asked for ${command}`,
       submit: async (command) => {
@@ -303,7 +304,7 @@ test("reload() and reinit() are done by the node's own agent, and no primary is 
   await assert.rejects(handleCommand(context({ rebuilds }).context, "reinit", { node: "a" }), /a is the primary/);
   await assert.rejects(handleCommand(standby({ healthy: false }), "reinit", { node: "a" }), /no healthy primary/);
   assert.deepEqual(rebuilds, []);
-  assert.match(String(await handleCommand(standby({}), "reinit", { node: "a" })), /is copied from the primary again/);
+  assert.match(String(await handleCommand(standby({}), "reinit", { node: "a" })), /will be cloned from/);
   assert.deepEqual(rebuilds, ["a"]);
 });
 
