@@ -2,7 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import colors from "picocolors";
 import { clientUri, showCluster, showHistory } from "../../../../src/cli/output/cluster-output.js";
-import { formatBytes, parseFormat, printable, yaml } from "../../../../src/cli/output/formats.js";
+import { formatBytes, parseFormat, printable } from "../../../../src/cli/output/formats.js";
+import { yaml } from "../../../../src/cli/output/yaml.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";
 
 const plain = colors.createColors(false);
@@ -28,11 +29,11 @@ test("topology puts the standbys below their primary", () => {
   assert.match(text, /\| a {2,}\|.*\| \+ b {1,}\|/s);
 });
 
-test("what needs attention stands below the table", () => {
+test("problems are listed below the table", () => {
   const show = (changes: Parameters<typeof primaryView>[0]) =>
     showCluster(primaryView(changes), { format: "pretty", colors: plain });
   assert.match(show({ paused: true }), /Paused: no automatic failover$/);
-  assert.match(show({ quorum: false }), /No majority of the members is reached from a/);
+  assert.match(show({ quorum: false }), /a cannot reach a majority of the members/);
   assert.match(show({ phase: "recruit" }), /A failover is in progress \(recruit\)/);
   const members = [fakeMember(1, "a"), fakeMember(2, "b", { problem: "sorts text by libc 2.31" })];
   assert.match(show({ members }), /\n b sorts text by libc 2\.31$/);
@@ -54,10 +55,13 @@ test("a node in maintenance is marked, and the table says since when and how to 
   const members = [fakeMember(1, "a"), fakeMember(2, "b", { maintenance: { sinceMs: 1_700_000_000_000 } })];
   const text = showCluster(primaryView({ members }), { format: "pretty", colors: plain });
   assert.match(text, /\| b .* maintenance +\|/);
-  assert.match(text, /\n b is in maintenance since 2023-11-14T22:13:20\.000Z: pg_replica maintenance off b ends it$/);
+  assert.match(
+    text,
+    /\n b has been in maintenance since 2023-11-14T22:13:20\.000Z; end it with "pg_replica maintenance off b"$/,
+  );
 });
 
-test("a node in rejoin is shown with how far it is", () => {
+test("a rejoining node shows its progress", () => {
   const rejoining = { role: "stopped", state: "rejoining", lsn: null } as const;
   const show = (changes: Parameters<typeof fakeMember>[2]) =>
     showCluster(primaryView({ members: [fakeMember(1, "a"), fakeMember(2, "b", { ...rejoining, ...changes })] }), {
@@ -68,7 +72,7 @@ test("a node in rejoin is shown with how far it is", () => {
   assert.match(show({}), /\| b .* Stopped +\| rejoining +\|/);
 });
 
-test("a program is told of no primary where the table shows none", () => {
+test("JSON reports no primary if the table shows none", () => {
   const members = [fakeMember(1, "a", { role: "stopped", state: "unreachable" }), fakeMember(2, "b")];
   const json = JSON.parse(showCluster(primaryView({ members }), { format: "json", colors: plain }));
   assert.equal(json.primary, null);
@@ -97,7 +101,7 @@ test("json, yaml and tsv carry the same members with raw values", () => {
   assert.equal(first?.split("\t")[7], "0");
 });
 
-test("names from elsewhere can not send control characters to the terminal", () => {
+test("control characters in node names are escaped", () => {
   assert.equal(printable("a\x1b[31m\n"), "a\\x1b[31m\\x0a");
   const members = [fakeMember(1, "a\x1b]0;x\x07")];
   assert.doesNotMatch(showCluster(primaryView({ members }), { format: "pretty", colors: plain }), /(?!\n)\p{Cc}/u);
@@ -132,7 +136,7 @@ test("uri names every data node and asks for a writable one", () => {
   assert.match(clientUri(primaryView(), { dbname: "x", user: "me" }), /^postgresql:\/\/me@10/);
 });
 
-test("sizes are for people, formats are checked", () => {
+test("sizes are shown with units, and unknown formats are rejected", () => {
   assert.deepEqual([0, 1023, 1024, 1536, 150 * 1024 ** 2, 5 * 1024 ** 5].map(formatBytes), [
     "0 B",
     "1023 B",
@@ -141,5 +145,5 @@ test("sizes are for people, formats are checked", () => {
     "150 MB",
     "5120 TB",
   ]);
-  assert.throws(() => parseFormat("xml"), /"xml" is not a format/);
+  assert.throws(() => parseFormat("xml"), /unrecognized output format "xml"/);
 });
