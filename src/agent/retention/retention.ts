@@ -31,7 +31,7 @@ export interface RetentionOptions extends RetentionContext {
   readonly peerStatus: { isAlive(id: NodeId): boolean };
   readonly readBarrier: { readonly caughtUp: boolean };
   readonly reconciler: {
-    readonly observation: Pick<ServerObservation, "reachable" | "inRecovery" | "markerToken"> | null;
+    readonly observation: Pick<ServerObservation, "reachable" | "markerToken"> | null;
     readonly leaving: boolean;
   };
 }
@@ -96,10 +96,13 @@ export class Retention {
   /** Must succeed before the server leaves recovery. */
   async takeOver(token: Token, marker: Token | null): Promise<void> {
     const local = this.#parts?.local;
-    if (local === undefined || this.#options.state().slots === undefined) return;
+    if (local === undefined || !this.#isInUse()) return;
     await this.#inTurn(async () => {
-      const listing = await local.access.list();
-      if (listing.inRecovery) await new SlotCopier(local, listing).takeOver(token, marker);
+      const listing = await local.access.list().catch((error: unknown) => {
+        // Without workers this needs a login, which must not delay a cluster that has never recorded a slot.
+        if (this.#options.state().slots !== undefined) throw error;
+      });
+      if (listing?.inRecovery) await new SlotCopier(local, listing).takeOver(token, marker);
       this.#findings = [];
     });
   }

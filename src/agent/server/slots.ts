@@ -1,4 +1,4 @@
-/** Keeps a slot for every other data node, so that this server still has the WAL that they need next; and logical slots. */
+/** Keeps a slot for every other data node, so that this server has the WAL that they need next. */
 
 import { describeError } from "../../control/errors.js";
 import { currentHolder, memberById, mustLetGo, newerToken, tokensEqual } from "../../control/index.js";
@@ -20,7 +20,7 @@ export interface SlotKeeperOptions extends NodeContext {
   readonly reconciler: { readonly observation: ServerObservation | null; readonly leaving: boolean };
 }
 
-/** Of the regular rounds of a standby that has nothing to do but to move its slots on: they keep some seconds of WAL more. */
+/** An idle standby advances its slots only in every Nth round, which retains a few more seconds of WAL. */
 const settledRoundEvery = 3;
 
 export class SlotKeeper {
@@ -28,10 +28,10 @@ export class SlotKeeper {
   #oldestLsn: Lsn | null = null;
   #found: SlotsFound = { hasFailoverSlots: false, foreign: [] };
   #lastToken: Token | null = null;
-  /** Of each member that is neither the primary nor streams: since the first look that found it so. */
+  /** When each member was first found to be neither the primary nor streaming. */
   readonly #goneSinceMs = new Map<NodeId, Millis>();
   readonly #problems: Problems;
-  /** All was well when the last round began, and it has succeeded. */
+  /** True if the last round began in a healthy cluster and succeeded. */
   #wasSettled = false;
   #roundsLeftOut = 0;
 
@@ -40,17 +40,17 @@ export class SlotKeeper {
     this.#problems = new Problems(options.log, options.clock.now);
   }
 
-  /** Where the oldest WAL that this server still has begins; null: not known yet. */
+  /** The start of this server's oldest WAL, or null if it is not known yet. */
   get oldestLsn(): Lsn | null {
     return this.#oldestLsn;
   }
 
-  /** Slots of this server that are not its members'. */
+  /** The users' slots on this server. */
   get found(): SlotsFound {
     return this.#found;
   }
 
-  /** Every few seconds. */
+  /** Call this every few seconds. */
   regularRound(): void {
     if (this.#wasSettled && this.#isSettled() && ++this.#roundsLeftOut < settledRoundEvery) return;
     this.#roundsLeftOut = 0;
@@ -58,7 +58,7 @@ export class SlotKeeper {
     void this.maintain();
   }
 
-  /** A standby in a cluster where all stream, with room for WAL, and without failover slots to keep in step. */
+  /** True on a standby if all members stream, the volume has room, and there are no failover slots. */
   #isSettled(): boolean {
     const { reconciler, selfId, state, gossip } = this.#options;
     const { phase, members } = state();
@@ -87,17 +87,17 @@ export class SlotKeeper {
       (lsn) => {
         this.#oldestLsn = lsn;
       },
-      (error: unknown) => log.warning(`looking at pg_wal: ${describeError(error)}`),
+      (error: unknown) => log.warning(`could not read pg_wal: ${describeError(error)}`),
     );
   });
 
-  /** A new primary's standbys can not stream before their slots are there: it does not wait for the next round. */
+  /** Runs a round at once if the slot names have changed, because standbys cannot stream without their slots. */
   maintainIfPromoted(): void {
     const token = this.#token();
     if (token !== null && !tokensEqual(token, this.#lastToken)) void this.maintain();
   }
 
-  /** Never rejects: what goes wrong is logged, and tried again in the next round. */
+  /** Never rejects. A failure is logged, and the next round tries again. */
   async maintain(): Promise<void> {
     const { reconciler, state, server, gossip, peerStatus } = this.#options;
     const token = this.#token();
@@ -110,11 +110,11 @@ export class SlotKeeper {
     const members = this.#others().map((id) => {
       const isAway = this.#isAway(id);
       const said = peerStatus.isAlive(id) ? gossip.get(id)?.gossip : undefined;
-      // One whose receiver is only interrupted has its readers still.
+      // A standby that has only lost its connection still has readers.
       const isDown = isAway && (said === undefined || said.role === "stopped");
-      // Not one in rejoin: its copy may be using the slot. What it said last may be a lease old.
+      // Excludes a rejoining node, whose copy may be using the slot. Gossip can be one lease old.
       const noReceiverForMs = isAway && said?.state === "in recovery" ? 2 * state().leaseMs : undefined;
-      // That of one that is gone stays unused, so that PostgreSQL can end it (idle_replication_slot_timeout).
+      // An absent member's slot is not touched, so that idle_replication_slot_timeout applies to it.
       const confirmedLsn = peerStatus.isAlive(id) ? this.#confirmedLsn(id, token) : null;
       return { id, confirmedLsn, letGo: isAway && isFull, hasNoReaders: isDown || isStandby, noReceiverForMs };
     });
@@ -159,9 +159,8 @@ export class SlotKeeper {
   }
 
   /**
-   * To be asked at each look. Gone, or not streaming, for a lease: also a node that is being copied, since without a primary its
-   * copy would be of no use. But not who turns to a new primary, or whom this agent has not heard of since it was started: that
-   * one is back in a moment, and needs its WAL.
+   * True if a member has been silent or not streaming for a whole lease. The delay protects the WAL of a standby that is
+   * only changing its upstream. Call this in every round.
    */
   #isAway(id: NodeId): boolean {
     const { state, clock } = this.#options;
@@ -169,7 +168,7 @@ export class SlotKeeper {
       this.#goneSinceMs.delete(id);
       return false;
     }
-    // Not since it was last here: between two looks there may be more than a lease.
+    // Count from this round, because the previous one may be more than a lease ago.
     const sinceMs = this.#goneSinceMs.get(id) ?? clock.now();
     this.#goneSinceMs.set(id, sinceMs);
     return clock.now() - sinceMs > state().leaseMs;
@@ -191,10 +190,9 @@ export class SlotKeeper {
   }
 
   /**
-   * Up to where a member certainly needs nothing more from this node; null: not known, its slot stays where it is. It
-   * counts only what is said in the same history: a position of before a promotion may be past its fork, and such a node
-   * will be rewound, from the last checkpoint that both have. For the primary it is this node's own restart point, for the
-   * same reason, should the primary lose.
+   * The position before which a member needs no WAL from this node, or null if that is unknown. A position from another
+   * history does not count, because that member may need a rewind from the last common checkpoint. For the same reason, the
+   * primary's position is this node's restart point.
    */
   #confirmedLsn(id: NodeId, token: Token): Lsn | null {
     const { gossip, postmaster, log } = this.#options;
@@ -204,7 +202,7 @@ export class SlotKeeper {
     try {
       return postmaster.redoLsn();
     } catch (error) {
-      // The server writes it without a lock against readers; the slot is moved on at the next look.
+      // The read can be torn. The next round advances the slot.
       log.debug(`pg_control: ${describeError(error)}`);
       return null;
     }

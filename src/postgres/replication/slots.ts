@@ -1,10 +1,8 @@
 /**
- * Physical slots for the other members, on every electable node.
- *
- * A slot is named after its member and after the newest promotion whose marker this server's data carry. A receiver asks
- * for the slot by the promotion that it was judged for, so a server never serves one that was pointed at it under another:
- * what it had then it may have lost in a rejoin, and its WAL may be another branch of the same timeline number, which
- * PostgreSQL does not notice. The slots of the promotion before become the new ones and keep what they hold.
+ * Physical slots for the other members. A slot is named after its member and the newest promotion in this server's data. A
+ * standby that was pointed here under another promotion therefore finds no slot. It could otherwise stream a different
+ * branch with the same timeline number, which PostgreSQL does not detect. After a promotion the slots are renamed and keep
+ * their positions.
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
@@ -20,21 +18,21 @@ type NodeId = Member["id"];
 export interface MemberSlots {
   /** The newest promotion that this server's data know of, or under which it is being promoted. */
   readonly token: Token;
-  /** This standby is about to be promoted under it: members that stream from it by older slots are sent away. */
+  /** True if this standby is about to be promoted. Members that stream through older slots are disconnected. */
   readonly isChosen?: boolean;
   readonly members: ReadonlyArray<{
     readonly id: NodeId;
     readonly confirmedLsn: Lsn | null;
-    /** It is away, and the WAL volume runs full: it is copied again sooner than all writes end. */
+    /** True to release this absent member's WAL because the volume is nearly full. */
     readonly letGo?: boolean;
-    /** Nobody streams from here who has readers: the rows that its slot keeps from VACUUM are for nobody. */
+    /** True if the member has no queries for which its slot would have to hold back VACUUM. */
     readonly hasNoReaders?: boolean;
-    /** Its server runs and has received nothing for so long: an older connection is not its own any more. */
+    /** The member has had no WAL receiver for this long, so an older connection to its slot is dead. */
     readonly noReceiverForMs?: number | undefined;
   }>;
 }
 
-/** Of the names of members and their slots. */
+/** The prefix of member names and slot names. */
 export const slotPrefix = "pg_replica_";
 
 /** application_name of a member: it carries the Raft id, so that a wiped node is never taken for its old self. */
@@ -54,25 +52,24 @@ export function isSlotOf(id: NodeId, slotName: string): boolean {
 interface SlotRow extends Row {
   slot_name: string;
   active: boolean;
-  /** Holds no WAL any more, or never did: a standby that needs it can not use it. */
+  /** The slot is invalidated or has never reserved WAL. */
   useless: boolean;
-  /** Keeps more WAL than the server would have anyway, and nobody takes it. */
+  /** The slot is inactive and retains more than max_wal_size. */
   hoards: boolean;
   /**
-   * Keeps rows from VACUUM since its standby's last word (hot_standby_feedback), and nobody takes that back. On a primary not those
-   * of the catalogs: the standby's logical slots, which are to go on after a failover, need them when it is back. Nor where a new
-   * slot could not keep the same WAL (`letRowsGo`).
+   * The slot is inactive, holds back VACUUM with stale feedback, and can be replaced without losing WAL. From version 16 on,
+   * a primary keeps a slot with a catalog horizon, which the standby's own logical slots may need.
    */
   keeps_rows: boolean;
 }
 
-/** For a walsender to end. */
+/** Time allowed for a WAL sender to exit. */
 const dismissMs = 1000;
 const dismissPollMs = 2;
 
 type Log = (level: "debug" | "warning", message: string) => void;
 
-/** @returns whether WAL was let go, which the next checkpoint removes */
+/** @returns whether WAL was released, which the next checkpoint removes */
 export async function maintainSlots(session: Session, wish: MemberSlots, log: Log): Promise<boolean> {
   const { token, members, isChosen } = wish;
   return session.run(async (statements) => {
@@ -81,7 +78,7 @@ export async function maintainSlots(session: Session, wish: MemberSlots, log: Lo
     const isOf = (id: NodeId) => (slot: SlotRow) => isSlotOf(id, slot.slot_name);
     const wanted = new Set(members.map(({ id }) => memberSlotName(id, token)));
     let hasLetGo = false;
-    // First what makes room: a server has only so many slots.
+    // Drop first, because max_replication_slots may be reached.
     for (const slot of present) {
       const member = members.find(({ id }) => isOf(id)(slot));
       const isLetGo = member?.letGo === true && slot.hoards;
@@ -100,7 +97,7 @@ export async function maintainSlots(session: Session, wish: MemberSlots, log: Lo
       try {
         if (older.length === own.length) await keeper.make(name, older.find((slot) => !slot.useless) ?? null);
       } catch (error) {
-        // The others' slots have to move on, or they keep WAL until the volume is full, too.
+        // The other slots must still advance, or they would fill the volume.
         if (!isFull(error)) throw error;
         full = error;
         continue;
@@ -112,7 +109,7 @@ export async function maintainSlots(session: Session, wish: MemberSlots, log: Lo
       if (slot.keeps_rows && member?.hasNoReaders === true) await keeper.letRowsGo(slot);
       if (slot.active && member?.noReceiverForMs !== undefined) await keeper.free(slot, member.noReceiverForMs);
     }
-    // One that is in use is moved by its walsender.
+    // An active slot is advanced by its WAL sender.
     const inUse = new Set(present.filter(({ active }) => active).map((slot) => slot.slot_name));
     await keeper.advance(
       members.flatMap(({ id, confirmedLsn: lsn }) => {
@@ -125,7 +122,7 @@ export async function maintainSlots(session: Session, wish: MemberSlots, log: Lo
   });
 }
 
-/** object_not_in_prerequisite_state: the WAL of a slot went between the look and the act. */
+/** object_not_in_prerequisite_state: the slot was invalidated after it was listed. */
 function hasLostWal(error: unknown): boolean {
   return error instanceof ServerError && error.sqlState === "55000";
 }
@@ -144,7 +141,7 @@ class Keeper {
     this.#log = log;
   }
 
-  /** The one that holds the most WAL first. */
+  /** Lists the member slots, oldest position first. */
   present(): Promise<SlotRow[]> {
     return this.#statements.query<SlotRow>(
       `SELECT s.slot_name, s.active, s.wal_status IS NOT DISTINCT FROM 'lost' OR s.restart_lsn IS NULL AS useless,
@@ -160,15 +157,15 @@ class Keeper {
     );
   }
 
-  /** @returns whether it is gone; one in use stays until it is not. */
+  /** @returns false if the slot is in use */
   async drop({ slot_name: name, active }: SlotRow): Promise<boolean> {
     const sql = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1";
     return !active && this.#unlessInUse(this.#statements.query(sql, [name]), name);
   }
 
   /**
-   * Ends the stream of a member, and drops its slot before its receiver is back. Only in recovery: afterwards the member may have the
-   * new timeline, and needs the marker that follows.
+   * Disconnects a member and drops its slot before it reconnects. This happens only in recovery: afterwards the member may
+   * have the new timeline, and needs the marker that follows.
    */
   async dismiss(slot: SlotRow, id: NodeId): Promise<void> {
     const end = `SELECT pg_terminate_backend(a.pid) FROM pg_replication_slots s JOIN pg_stat_activity a ON a.pid = s.active_pid
@@ -191,7 +188,7 @@ class Keeper {
         await this.#statements.query("SELECT pg_copy_physical_replication_slot($1, $2)", [from.slot_name, name]);
         return;
       } catch (error) {
-        // Without a slot to spare the old one makes room: the WAL that it held is still here, and its member comes for it now.
+        // If no slot is free, drop the old one first. Its WAL stays until the next checkpoint.
         const isReplaced = isFull(error) && (await this.drop(from));
         if (!isReplaced && !hasLostWal(error)) throw error;
         this.#log("debug", `slot ${from.slot_name} could not be copied: ${describeError(error)}`);
@@ -201,9 +198,8 @@ class Keeper {
   }
 
   /**
-   * PostgreSQL lets nobody but the standby itself take that back, and copies it with the slot. On a former primary it would go on
-   * to the next one, by the feedback, and there VACUUM would remove nothing any more. So a new slot takes its place, when that
-   * keeps as much WAL: it begins where the last checkpoint does.
+   * Clears a slot's horizon by replacing the slot, because only its standby could reset it and a copy inherits it. A former
+   * primary would otherwise feed it back to its successor. The new slot begins at the last checkpoint.
    */
   async letRowsGo({ slot_name: name }: SlotRow): Promise<void> {
     const fresh = `${slotPrefix}fresh`;
@@ -225,9 +221,8 @@ class Keeper {
   }
 
   /**
-   * Its walsender speaks to a connection that its member has lost: a firewall forgot it, or the member's host has another address
-   * now. PostgreSQL finds that out after wal_sender_timeout, and refuses the member's new receiver until then. One that has just come
-   * back has a new walsender before it says so.
+   * Terminates a WAL sender whose connection is dead, which would occupy the slot until wal_sender_timeout. The age limit
+   * spares a member that has reconnected but not yet said so.
    */
   async free({ slot_name: name }: SlotRow, olderThanMs: number): Promise<void> {
     const ended = await this.#statements.query(
@@ -243,8 +238,8 @@ class Keeper {
   }
 
   /**
-   * Never beyond what this server has itself, and never backwards (the server refuses that). On standbys also to where a slot stands:
-   * nobody else uses it, and PostgreSQL 18 ends slots that nobody uses.
+   * Advances slots, but not beyond this server's own position. A standby also touches slots that have not moved, because
+   * PostgreSQL 18 can invalidate idle slots.
    */
   async advance(known: ReadonlyArray<{ readonly name: string; readonly lsn: Lsn }>): Promise<void> {
     if (known.length === 0) return;
@@ -258,7 +253,7 @@ SELECT pg_replication_slot_advance(s.slot_name, g.upto) FROM pg_replication_slot
     await this.#unlessInUse(this.#statements.query(sql, values), "advance");
   }
 
-  /** A member may connect to its slot between the look and the act; then the slot is in good hands, until next time. */
+  /** Returns false if a member has connected to the slot since it was listed. */
   async #unlessInUse(statement: Promise<unknown>, what: string): Promise<boolean> {
     try {
       await statement;

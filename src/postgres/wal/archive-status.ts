@@ -1,4 +1,4 @@
-/** PostgreSQL's notes in pg_wal/archive_status: NAME.ready waits for the archive, NAME.done needs nothing more. */
+/** The files in pg_wal/archive_status: NAME.ready is queued for archiving, and NAME.done is not. */
 import { existsSync, mkdirSync, readdirSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { fsyncDirectory, replaceFileDurably } from "../../storage/durable-file.js";
@@ -6,20 +6,20 @@ import { fsyncDirectory, replaceFileDurably } from "../../storage/durable-file.j
 const isSegment = /^[0-9A-F]{24}$/;
 const statusDirectory = (directory: string) => join(directory, "pg_wal", "archive_status");
 
-/** Files of pg_wal that wait for the archive, in the order in which PostgreSQL takes them: histories first. */
+/** The queued files in the archiver's order, with history files first. */
 export function filesToArchive(directory: string): string[] {
   const notes = statusDirectory(directory);
   const names = (existsSync(notes) ? readdirSync(notes) : [])
     .filter((name) => name.endsWith(".ready"))
     .map((name) => name.slice(0, -".ready".length))
-    // PostgreSQL removes a note without its file by itself.
+    // PostgreSQL removes orphaned status files by itself.
     .filter((name) => existsSync(join(directory, "pg_wal", name)))
     .sort();
   const isHistory = (name: string) => name.endsWith(".history");
   return [...names.filter(isHistory), ...names.filter((name) => !isHistory(name))];
 }
 
-/** Also beside the archiver of a running server, which may have done so. */
+/** Safe while the archiver is running. */
 export function noteArchived(directory: string, name: string): void {
   const notes = statusDirectory(directory);
   try {
@@ -31,9 +31,8 @@ export function noteArchived(directory: string, name: string): void {
 }
 
 /**
- * WAL that was copied from another server is that one's to archive. PostgreSQL notes so what a standby streams, and
- * pg_basebackup all but the last segment. Without a note this node would archive it again when it is primary, which an
- * archive_command that overwrites nothing refuses for ever, and everything after it waits.
+ * Marks WAL that was copied from another server as archived, as PostgreSQL does for streamed WAL. This node would
+ * otherwise archive it again as primary, and a command that rejects existing files would block the archiver.
  */
 export function leaveCopiedWalToItsSource(directory: string): void {
   const notes = statusDirectory(directory);
@@ -45,7 +44,7 @@ export function leaveCopiedWalToItsSource(directory: string): void {
   }
 }
 
-/** The same of a single segment. */
+/** Does the same for one segment. */
 export function leaveToItsSource(directory: string, name: string): void {
   replaceFileDurably(join(statusDirectory(directory), `${name}.done`), "");
 }

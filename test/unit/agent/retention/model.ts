@@ -1,0 +1,121 @@
+// Real Retention components and the real state machine, over servers that exist only as lists of slots.
+import { Retention } from "../../../../src/agent/retention/retention.js";
+import { formatLsn } from "../../../../src/control/lsn.js";
+import type { SlotState } from "../../../../src/control/retention/record.js";
+import { type LocalSlot, oldestXmin } from "../../../../src/control/retention/slot-rules.js";
+import type { CommandBody, Outcome, Token } from "../../../../src/control/types.js";
+import { ServerError } from "../../../../src/postgres/errors.js";
+import type { SlotAccess, SlotListing } from "../../../../src/postgres/replication/slot-access-types.js";
+import { steadyCluster } from "../../control/fixtures.js";
+import { LogLines, live, nodeContext } from "../fakes.js";
+
+/** One counter stands for both WAL positions and transaction IDs. */
+export const lsn = (position: number) => formatLsn(BigInt(position));
+
+export function logicalSlot(name: string, position: number): SlotState {
+  const logical = { database: 5, plugin: "pgoutput", confirmedLsn: lsn(position), snapshot: "" };
+  return { name, restartLsn: lsn(position), catalogXmin: position, logical };
+}
+
+export class Node {
+  readonly slots = new Map<string, LocalSlot>();
+  readonly log = new LogLines();
+  readonly retention: Retention;
+  /** What replay transfers. Catalog rows from before `vacuumed` are gone. */
+  data: { readonly position: number; readonly vacuumed: number; readonly marker: Token };
+  listing: Partial<SlotListing> = {};
+  walStart: string | null = null;
+  isFull = false;
+  writeError: ServerError | null = null;
+
+  constructor(
+    readonly model: Model,
+    readonly id: number,
+  ) {
+    this.data = { position: 100, vacuumed: 0, marker: model.cluster.first };
+    this.retention = new Retention({
+      ...nodeContext,
+      selfId: id,
+      log: this.log.logger,
+      state: () => model.cluster.state,
+      submit: async (command) => model.submit(command),
+      store: { readFile: async () => null, writeFile: async () => undefined },
+      server: { slotAccess: this.#access() },
+      slots: live(() => ({
+        found: {
+          hasFailoverSlots: false,
+          foreign: [...this.slots.keys()].map((name) => ({ name, kind: "logical" as const, isIdle: true })),
+        },
+      })),
+      health: live(() => ({ walSpace: this.isFull ? { freeBytes: 0, reserveBytes: 1, fillBytesPerSecond: 0 } : null })),
+      peerStatus: { isAlive: () => true },
+      readBarrier: { caughtUp: true },
+      reconciler: live(() => ({ observation: { reachable: true, markerToken: this.data.marker }, leaving: false })),
+    });
+  }
+
+  put(slot: SlotState, more: Partial<LocalSlot> = {}): void {
+    this.slots.set(slot.name, { ...slot, isActive: false, isInvalid: false, ...more });
+  }
+
+  #access(): SlotAccess {
+    return {
+      list: async () => {
+        const slots = [...this.slots.values()];
+        this.model.afterList();
+        return {
+          slots,
+          inRecovery: this.model.primary !== this || this.model.cluster.state.phase.kind !== "steady",
+          lsn: lsn(this.data.position),
+          replicatedLsn: lsn(Math.max(...this.model.standbys.map(({ data }) => data.position))),
+          ...{ timeline: 1, segmentBytes: 16, capacity: 16, keepLimitMb: -1, removedLsn: null },
+          ...{ isArchiving: false, decodesOnStandby: false, ...this.listing },
+        };
+      },
+      write: async (slot) => (this.writeError ? Promise.reject(this.writeError) : this.put(slot)),
+      drop: async (name) => void this.slots.delete(name),
+      create: async (name) => this.put(logicalSlot(name, this.data.position)),
+      mappings: async () => [],
+      walStart: async (_position, fromLsn) => this.walStart ?? fromLsn,
+      fetchWal: async () => undefined,
+      archive: () => Promise.reject(new ServerError("SERVER_STATE", "archiving is off")),
+    };
+  }
+}
+
+export class Model {
+  readonly cluster = steadyCluster();
+  readonly a: Node = new Node(this, 1);
+  readonly b: Node = new Node(this, 2);
+  readonly c: Node = new Node(this, 3);
+  primary = this.a;
+  submit = (command: CommandBody): Outcome => this.cluster.try(command);
+  /** Lets the server change while the agent works with an older listing. */
+  afterList = (): void => undefined;
+
+  get standbys(): Node[] {
+    return [this.a, this.b, this.c].filter((node) => node !== this.primary);
+  }
+
+  /** The primary writes, and removes all catalog rows that its slots do not retain. */
+  write(): void {
+    const { data, slots } = this.primary;
+    const vacuumed = Math.max(data.vacuumed, oldestXmin([...slots.values()], data.position));
+    this.primary.data = { ...data, position: data.position + 1, vacuumed };
+  }
+
+  async synchronize(): Promise<void> {
+    for (const node of this.standbys) node.data = this.primary.data;
+    for (const node of [this.primary, ...this.standbys]) await node.retention.refresh();
+  }
+
+  async promote(node: Node): Promise<void> {
+    this.cluster.begin();
+    const token = this.cluster.promote(node.id, node.data.marker);
+    this.cluster.grant();
+    await node.retention.takeOver(token, node.data.marker);
+    this.cluster.opened(token.index, lsn(node.data.position));
+    node.data = { ...node.data, marker: token };
+    this.primary = node;
+  }
+}
