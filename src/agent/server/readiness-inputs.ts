@@ -8,10 +8,10 @@ import type { NodeId } from "../../raft/types.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { Reconciler } from "../failover/reconciler.js";
 import type { GossipTable } from "../peers/gossip.js";
-import type { Retention } from "../retention/retention.js";
 import type { ReadinessOptions } from "./readiness.js";
 
 type RoundTrip = (id: NodeId) => number | null;
+type Reporter = { readonly findings: readonly Finding[] };
 
 const acceptsLogins: ReadonlySet<ServerState | undefined> = new Set([
   "running",
@@ -33,12 +33,24 @@ export function readinessInputs(
     driver,
     peerStatus,
     reconciler,
+    applier,
+    drift,
     retention,
-  }: { selfId: NodeId; driver: RaftDriver; peerStatus: GossipTable; reconciler: Reconciler; retention: Retention },
+  }: {
+    selfId: NodeId;
+    driver: RaftDriver;
+    peerStatus: GossipTable;
+    reconciler: Reconciler;
+    applier: Reporter;
+    drift: Reporter;
+    retention: Reporter;
+  },
   roundTripMs: RoundTrip,
 ): Pick<ReadinessOptions, "observed" | "peers" | "transition" | "serverStopped"> {
   return {
     observed: (hasPriorityTag) => [
+      ...applier.findings,
+      ...drift.findings,
       ...retention.findings,
       ...checkLatency(driver.state, roundTripMs),
       ...(hasPriorityTag ? [] : checkDefaultPriority(driver.state, selfId)),

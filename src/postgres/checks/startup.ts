@@ -4,6 +4,7 @@ import { createServer, isIP } from "node:net";
 import { basename, dirname, isAbsolute, join, resolve } from "node:path";
 import { type Finding, restartBlocker } from "../../control/findings.js";
 import { errorCode } from "../../storage/errors.js";
+import { privateRuntime } from "../server/runtime.js";
 import {
   type Installation,
   parseBoolean,
@@ -92,15 +93,23 @@ export function checkMembership({ values, locations }: StartSettings): Finding[]
 }
 
 /** Searches for each preloaded library the way PostgreSQL does. */
-export async function checkLibraries({ pgdata }: Installation, values: Values, libdir: string): Promise<Finding[]> {
+export async function checkLibraries(
+  { pgdata }: Installation,
+  values: Values,
+  libdir: string,
+  setting = "shared_preload_libraries",
+): Promise<Finding[]> {
   const expand = (path: string) =>
     resolve(
       pgdata,
       path.replace(/^\$libdir(?=\/|$)/, () => libdir),
     );
-  const searchPath = [...(values.get("dynamic_library_path") ?? "$libdir").split(":"), "."];
+  const searchPath =
+    setting === "local_preload_libraries"
+      ? ["$libdir/plugins"]
+      : [...(values.get("dynamic_library_path") ?? "$libdir").split(":"), "."];
   const findings: Finding[] = [];
-  for (const name of parseList(values.get("shared_preload_libraries") ?? "")) {
+  for (const name of parseList(values.get(setting) ?? "")) {
     const paths = name.includes("/") ? [expand(name)] : searchPath.map((directory) => join(expand(directory), name));
     if (
       await isAnyUsable(
@@ -111,8 +120,8 @@ export async function checkLibraries({ pgdata }: Installation, values: Values, l
       continue;
     findings.push(
       blocker(
-        "shared_preload_libraries",
-        `could not find library "${name}" named in shared_preload_libraries`,
+        setting,
+        `could not find library "${name}" named in ${setting}`,
         "Install the library, or remove it from the list.",
       ),
     );
@@ -124,7 +133,8 @@ export async function checkPrograms({ pgdata, bindir }: Installation, values: Va
   const findings: Finding[] = [];
   const node = values.get("pg_replica.node_path") ?? "node";
   const problem = await programProblem(node, pgdata, `${process.env.PATH ?? ""}:/usr/bin:/usr/local/bin`);
-  if (problem !== null) {
+  const isPrivate = node === "node" && (await pathProblem(privateRuntime(bindir), "executable")) === null;
+  if (problem !== null && !isPrivate) {
     findings.push(
       blocker(
         "pg_replica.node_path",
