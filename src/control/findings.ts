@@ -18,7 +18,7 @@ export interface Finding {
   readonly fix: string;
 }
 
-export type Operation = "restart" | "promotion" | "replication" | "rejoin" | "switchover";
+export type Operation = "restart" | "promotion" | "replication" | "rejoin" | "switchover" | "slots";
 
 export interface Readiness {
   readonly findings: readonly Finding[];

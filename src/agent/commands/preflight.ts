@@ -85,6 +85,7 @@ export async function requireSafeSwitchover(context: CommandContext, target: Nod
     const login = (member: Member) => blockerOf(findings.get(member), "replication", candidate.id);
     refuseIf(candidate, blockerOf(findings.get(candidate), "promotion"), alternative);
     refuseIf(candidate, blockerOf(findings.get(candidate), "switchover"), alternative);
+    refuseIf(candidate, blockerOf(findings.get(candidate), "slots"), alternative);
     refuseIf(primary, login(primary), alternative);
     const able = syncSet.filter(
       (member) => member !== candidate && context.isAlive(member.id) && login(member) === undefined,

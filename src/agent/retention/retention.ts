@@ -1,6 +1,6 @@
 /** Carries users' replication slots and unarchived WAL across a change of primary. See docs/internals/retention.md. */
 import { describeError } from "../../control/errors.js";
-import { type Finding, warning } from "../../control/findings.js";
+import { type Finding, skipped, warning } from "../../control/findings.js";
 import {
   compareLsn,
   currentHolder,
@@ -37,9 +37,12 @@ export interface RetentionOptions extends RetentionContext {
 }
 
 /** How long a readiness check or a switchover waits for a round. */
-const refreshTimeoutMs = 2000;
+const refreshTimeoutMs = 3000;
+const refreshPollMs = 50;
 /** Time for the standbys to confirm the position of a slot that has just been created. */
 const replicationDelayMs = 100;
+
+const unchecked: Finding = { ...skipped("slots", "its replication slots are still being restored"), blocks: ["slots"] };
 
 export class Retention {
   readonly #options: RetentionOptions;
@@ -52,6 +55,7 @@ export class Retention {
   /** The position at which the WAL volume was last found full. */
   #fullAtLsn = 0n;
   #isFetching = false;
+  #hasChecked = false;
 
   constructor(options: RetentionOptions) {
     const { slotAccess } = options.server;
@@ -62,7 +66,12 @@ export class Retention {
   }
 
   get findings(): readonly Finding[] {
-    return this.#findings;
+    return this.#isUnchecked ? [unchecked] : this.#findings;
+  }
+
+  /** True from a start, which may have followed a rejoin, until it is known whether this node can have the recorded slots. */
+  get #isUnchecked(): boolean {
+    return this.#parts !== null && !this.#hasChecked && Boolean(this.#options.state().slots?.slots.length);
   }
 
   /** The local slots that would stay behind at a change of primary. */
@@ -83,7 +92,12 @@ export class Retention {
 
   /** Runs a round now, so that the record and the findings are current. Never rejects. */
   async refresh(): Promise<void> {
-    if (this.#parts !== null) await withTimeout(this.#options.clock, refreshTimeoutMs, this.#round());
+    if (this.#parts === null) return;
+    const { clock } = this.#options;
+    const untilMs = clock.now() + refreshTimeoutMs;
+    while (this.#isUnchecked && this.#currentToken() === null && clock.now() < untilMs)
+      await sleep(clock, refreshPollMs);
+    await withTimeout(clock, Math.max(0, untilMs - clock.now()), this.#round());
   }
 
   async beforeSwitchover(): Promise<void> {
@@ -102,7 +116,8 @@ export class Retention {
         // Without workers this needs a login, which must not delay a cluster that has never recorded a slot.
         if (this.#options.state().slots !== undefined) throw error;
       });
-      if (listing?.inRecovery) await new SlotCopier(local, listing).takeOver(token, marker);
+      if (!listing?.inRecovery || !tokensEqual(this.#options.state().current, token)) return;
+      await new SlotCopier(local, listing).takeOver(token, marker);
       this.#findings = [];
     });
   }
@@ -141,6 +156,7 @@ export class Retention {
         : await new SlotCopier(local, listing).follow(floorLsn);
       if (isHolder) await this.#recordArchive(local, listing, token);
       this.#findings = [...findings, ...(await this.#retainWal(local, listing, floorLsn))];
+      this.#hasChecked = true;
       for (const { problem, fix } of this.#findings)
         this.#problems.tell(`this node needs attention: ${problem}. ${fix}`);
     }).catch((error: unknown) => {

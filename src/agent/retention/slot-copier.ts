@@ -74,7 +74,7 @@ export class SlotCopier {
     }
     return [...this.#obstacles].map(([name, { cause, fix }]) => ({
       ...warning("slots", name, `promoting it would lose replication slot "${name}": ${cause}`, fix),
-      blocks: ["switchover"],
+      blocks: ["slots"],
     }));
   }
 

@@ -28,6 +28,7 @@ async function runSchedule(seed: number): Promise<number> {
   const pick = <T>(items: readonly T[]) => items[Math.floor(random.uniform() * items.length)] as T;
   const model = new Model();
   const nodes = [model.a, model.b, model.c];
+  await model.synchronize();
   const delayed: CommandBody[] = [];
   let kept = 0;
   const useSlots = () => {
@@ -124,13 +125,22 @@ for (const [cause, change] of [
 ] satisfies Array<[string, Partial<Node>]>) {
   test(`a standby without a copy blocks a switchover, and a failover reports the loss: ${cause}`, async () => {
     const model = await withSlot(({ b }) => Object.assign(b, change));
-    assert(blockerOf(model.b.retention.findings, "switchover")?.problem.includes(cause));
+    assert(blockerOf(model.b.retention.findings, "slots")?.problem.includes(cause));
     assert.deepEqual(model.c.retention.findings, []);
     await model.promote(model.b);
     assert.equal(model.b.slots.has("cdc"), false);
     assert.match(history(model), new RegExp(`lost replication slot "cdc": .*${cause}`));
   });
 }
+
+test("a standby blocks a switchover until it has checked its slots once", async () => {
+  const { a, b } = new Model();
+  a.put(logicalSlot("cdc", 90));
+  await a.retention.refresh();
+  assert(blockerOf(b.retention.findings, "slots"));
+  await b.retention.refresh();
+  assert.deepEqual(b.retention.findings, []);
+});
 
 test("a server that does not answer delays its promotion instead of losing the slot", async () => {
   const model = await withSlot(({ b }) => Object.assign(b, { writeError: new ServerError("SERVER_DEADLINE", "slow") }));
