@@ -5,6 +5,7 @@ import type { CollationVersions, ForeignSlot, Lsn, Member, SyncList, Token } fro
 import type { ConfigParser } from "./access/types.js";
 import type { Marker } from "./replication/marker.js";
 import type { ExpectedMarker } from "./replication/marker-reader.js";
+import type { SlotAccess } from "./replication/slot-access-types.js";
 import type { MemberSlots } from "./replication/slots.js";
 import type { WalPiece } from "./wal/lost-commits.js";
 
@@ -158,6 +159,8 @@ export interface LocalServer {
   writeMarker(marker: Marker & { readonly markerKey: string }): Promise<void>;
   /** Member slots: create missing, advance to what members confirmed, drop those of former members and lost ones. */
   maintainSlots(wanted: MemberSlots): Promise<void>;
+  /** Absent if the node cannot have slots other than those of its members. */
+  readonly slotAccess?: SlotAccess;
   /** Does what PostgreSQL 17 asks for to keep logical slots in step. */
   keepLogicalSlots(wish: LogicalSlotWish): Promise<SlotsFound>;
   /** Writes and flushes a WAL record, as a commit does. */
@@ -193,6 +196,11 @@ export interface RejoinIntent {
   /** Other members, for when the cluster has failed over meanwhile and `source` is no primary any more. */
   readonly candidates?: ReadonlyArray<{ readonly node: string; readonly dsn: string }>;
   readonly method: "rewind" | "rebuild";
+  /** The argument of `reinit --source`. */
+  readonly cloneSource?: string;
+  /** This field and the next are passed to the clone command. Version 0.1.0 wrote neither. */
+  readonly node?: string;
+  readonly clusterId?: string;
   readonly why: string;
   /** Token of an earlier rejoin that was not complete yet when this one was asked for; missing: there was none. */
   readonly unfinished?: string;
