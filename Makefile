@@ -57,8 +57,9 @@ install-agent:
 	install -m 644 $(BUNDLE) "$(DESTDIR)$(AGENT_DIR)/pg_replica.mjs"
 	$(BUILD_ID) > "$(DESTDIR)$(AGENT_DIR)/build-id"
 	chmod 644 "$(DESTDIR)$(AGENT_DIR)/build-id"
-	sed 's|@AGENT_DIR@|$(AGENT_DIR)|; s|@BINDIR@|$(BINDIR)|' extension/pg_replica.sh > "$(DESTDIR)$(BINDIR)/pg_replica"
-	chmod 755 "$(DESTDIR)$(BINDIR)/pg_replica"
+# If npm shares this directory with PostgreSQL, its link is already the command. Writing to it would destroy the package.
+	command="$(DESTDIR)$(BINDIR)/pg_replica"; readlink "$$command" | grep -q node_modules/pg_replica/ || { rm -f "$$command" && \
+	  sed 's|@AGENT_DIR@|$(AGENT_DIR)|; s|@BINDIR@|$(BINDIR)|' extension/pg_replica.sh > "$$command" && chmod 755 "$$command"; }
 
 install-runtime:
 	"$(NODE_RUNTIME)/bin/node" scripts/copy-runtime.mjs "$(NODE_RUNTIME)" "$(DESTDIR)$(RUNTIME_DIR)"

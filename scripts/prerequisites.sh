@@ -80,7 +80,7 @@ plan_postgres() {
   else
     update_apt
     pg_major=$(apt_major "postgresql${wanted:+-$wanted}")
-    [ -n "$pg_major" ] || die "PostgreSQL${wanted:+ $wanted} is not installed, and no apt repository offers it" \
+    [ -n "$pg_major" ] || die "PostgreSQL${wanted:+ $wanted} is not installed, and apt's package lists do not have it" \
       "Install it with its server headers (https://www.postgresql.org/download/linux/), or set PG_CONFIG."
     PG_CONFIG=/usr/lib/postgresql/$pg_major/bin/pg_config
   fi

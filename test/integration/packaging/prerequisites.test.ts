@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { after, test } from "node:test";
@@ -95,4 +95,12 @@ test("install-extension names everything that is missing", () => {
     run(join(bindir, "pg_replica"), ["install-extension"]).stderr,
     /does not include the extension's sources/,
   );
+});
+
+test("installing keeps npm's command if npm and PostgreSQL share a directory", () => {
+  const bundle = write("shared/node_modules/pg_replica/dist/pg_replica.mjs", "npm's copy");
+  const command = join(directory, "shared/pg_replica");
+  symlinkSync(bundle, command);
+  assert.equal(run("make", ["install-agent", `DESTDIR=${directory}`, "bindir=/shared"]).status, 0);
+  assert.equal(readFileSync(command, "utf8"), "npm's copy");
 });
