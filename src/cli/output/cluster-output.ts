@@ -5,7 +5,6 @@ import { describeOutlook, failoverOutlook } from "../../control/outlook.js";
 import { healthyPrimary } from "../../control/progress.js";
 import type { MemberView, NodeView } from "../../control/types.js";
 import { bracketed } from "../../control/view.js";
-import { CliError } from "../errors.js";
 import { type Cell, type Format, formatBytes, formatted, prettyTable, printable, type Rows } from "./formats.js";
 
 export interface ShowOptions {
@@ -44,6 +43,8 @@ function clusterData(view: NodeView, members: readonly MemberView[]): Record<str
     quorum: view.quorum,
     failover_ready: failoverOutlook(view).ready,
     waiting_for: view.waitingFor,
+    ...(view.switchover && { switchover: view.switchover }),
+    ...(view.poolers && { poolers: view.poolers }),
     members: members.map(memberData),
   };
 }
@@ -193,6 +194,8 @@ function footer(view: NodeView, colors: Colors): string[] {
   if (view.phase !== "steady" && view.phase !== "empty") {
     lines.push(colors.yellow(` A failover is in progress (${view.phase})`));
   }
+  if (view.poolers) lines.push(` Poolers: ${printable(view.poolers.join(", "))}`);
+  if (view.switchover) lines.push(colors.yellow(` Switchover in progress: ${printable(view.switchover)}`));
   if (view.waitingFor !== null) lines.push(colors.yellow(` ${printable(view.waitingFor)}`));
   if (view.scheduled) lines.push(colors.yellow(` ${printable(scheduledText(view.scheduled))}`));
   for (const { name, problem, maintenance } of view.members) {
@@ -238,25 +241,4 @@ export function showHistory(view: NodeView, format: Format): string {
     { key: "description", title: "Description" },
   ];
   return formatted(format, rows, [keys, rows], () => prettyTable("", { columns, rows }, (_, text) => text));
-}
-
-export interface UriOptions {
-  readonly dbname: string;
-  readonly user: string | null;
-}
-
-/** Without a timeout, libpq waits about two minutes for a dead host before it tries the next. */
-const connectTimeoutSeconds = 3;
-
-/**
- * Returns a URI that always reaches the primary, because libpq tries the hosts in turn.
- * @throws CliError when the cluster has no data node.
- */
-export function clientUri(view: NodeView, options: UriOptions): string {
-  const hosts = sorted(view)
-    .filter((member) => member.role !== "witness")
-    .map(({ host, port }) => `${host.includes(":") ? bracketed(host) : encodeURIComponent(host)}:${port}`);
-  if (hosts.length === 0) throw new CliError("no-members", "the cluster has no data node yet", "", 1);
-  const user = options.user === null ? "" : `${encodeURIComponent(options.user)}@`;
-  return `postgresql://${user}${hosts.join(",")}/${encodeURIComponent(options.dbname)}?target_session_attrs=read-write&connect_timeout=${connectTimeoutSeconds}`;
 }
