@@ -81,7 +81,13 @@ function fileFlags({ options }: Entry): string[] {
 
 function zsh(entries: readonly Entry[]): string {
   // zsh can run the bash script.
-  return ["#compdef pg_replica", "autoload -U +X bashcompinit && bashcompinit", bash(entries)].join("\n");
+  return [
+    "#compdef pg_replica",
+    "autoload -U +X bashcompinit && bashcompinit",
+    bash(entries),
+    // An installed script is loaded by the first completion request, which it must also answer.
+    "[[ $funcstack[1] != _pg_replica ]] || _bash_complete -F _pg_replica",
+  ].join("\n");
 }
 
 function fish(entries: readonly Entry[]): string {
