@@ -1,7 +1,7 @@
-/** Brings a command into the log wherever the leader is: proposes here, or sends it to the leader and waits. */
+/** Gets a command into the Raft log: proposes it on the leader, or forwards it there and waits for the outcome. */
 
 import type { Command, CommandBody, Outcome } from "../../control/types.js";
-import type { NodeId } from "../../raft/types.js";
+import type { NodeId, Term } from "../../raft/types.js";
 import type { Transport } from "../../transport/types.js";
 import type { Environment } from "../environment.js";
 import { sleep, withTimeout } from "../runtime/clock.js";
@@ -9,10 +9,13 @@ import type { RaftDriver } from "./raft-driver.js";
 
 /** This and `patienceMs` are extended by the round trips that the step needs. */
 const timeoutMs = 5000;
-/** Nothing was proposed: a leader is being elected, or hands over. A release that is given up costs a whole lease. */
+/** Nothing was proposed because leadership is changing. Worth retrying, since an abandoned release costs a whole lease. */
 const undecided: ReadonlySet<string> = new Set(["no-leader", "not-leader", "transferring"]);
 const patienceMs = 2000;
 const retryMs = 20;
+/** The reconciler waits for these commands. Each is bound to a token, so a duplicate changes nothing. */
+const repeatable: ReadonlySet<Command["type"]> = new Set(["release", "marked", "opened", "settleSetChange", "loss"]);
+const leaderPollMs = 100;
 
 export class Proposer {
   readonly #waiting = new Map<number, (outcome: Outcome) => void>();
@@ -50,9 +53,9 @@ export class Proposer {
 
   #submitOnce(body: CommandBody): Promise<Outcome> {
     const command: Command = { ...body, atMs: this.env.clock.wallMs(), by: this.selfName };
-    const { role, leader } = this.driver.status();
+    const { role, leader, term } = this.driver.status();
     if (role === "leader") return this.#awaitOutcome(this.driver.propose(command));
-    // An older leader would take it for garbage, and end the connection over it.
+    // An older leader would close the connection on an unknown command.
     const refusal = this.driver.refusalOf(command);
     if (refusal !== null) return Promise.resolve(refusal);
     if (leader === 0) {
@@ -61,7 +64,17 @@ export class Proposer {
     const requestId = this.#nextId++;
     const answer = new Promise<Outcome>((resolve) => this.#waiting.set(requestId, resolve));
     this.transport.sendApp(leader, { kind: "propose", requestId, command });
+    if (repeatable.has(body.type)) void this.#repeatOnNewLeader(requestId, term, body);
     return this.#awaitOutcome(answer).finally(() => this.#waiting.delete(requestId));
+  }
+
+  /** A leader that has failed never answers, so send the command to its successor. The first outcome counts. */
+  async #repeatOnNewLeader(requestId: number, sentInTerm: Term, body: CommandBody): Promise<void> {
+    while (this.#waiting.has(requestId)) {
+      const { leader, term } = this.driver.status();
+      if (leader !== 0 && term > sentInTerm) return this.answered(requestId, await this.submit(body));
+      await sleep(this.env.clock, leaderPollMs);
+    }
   }
 
   async #awaitOutcome(proposal: Promise<Outcome>): Promise<Outcome> {
@@ -73,7 +86,7 @@ export class Proposer {
     this.#waiting.get(requestId)?.(outcome);
   }
 
-  /** A member asked this node, as the leader, to propose. */
+  /** Proposes a command that another member has forwarded to this node. */
   async forward(from: NodeId, requestId: number, command: Command): Promise<void> {
     const outcome = await this.#awaitOutcome(this.driver.propose(command));
     this.transport.sendApp(from, { kind: "proposed", requestId, outcome });

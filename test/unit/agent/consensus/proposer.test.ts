@@ -11,7 +11,7 @@ const release: CommandBody = { type: "release", token: { term: 2, index: 7 }, sh
 const tooNew: Outcome = { ok: false, code: "old-member", message: "b does not know it" };
 
 function proposer(answers: Outcome[]) {
-  const status = { role: "leader", leader: 1 };
+  const status = { role: "leader", leader: 1, term: 1 };
   const sent: Array<{ to: number; message: AppMessage }> = [];
   const proposed: unknown[] = [];
   const driver = {
@@ -75,4 +75,19 @@ test("a command that a member does not know yet is not sent to the leader, which
 test("an answer nobody waits for any more is dropped", () => {
   const { made } = proposer([]);
   made.answered(99, accepted);
+});
+
+test("a forwarded release is repeated for the next leader, but an operator's command is not", async () => {
+  const { made, status, sent } = proposer([]);
+  Object.assign(status, { role: "follower", leader: 2 });
+  const answer = (at: number) => made.answered((sent[at]!.message as { requestId: number }).requestId, accepted);
+  const operator = made.submit({ type: "removeMember", id: 4 });
+  const outcome = made.submit(release);
+  Object.assign(status, { leader: 3, term: 2 });
+  await until(() => sent.length > 2, "the release is sent again");
+  answer(2);
+  assert.deepEqual(await outcome, accepted);
+  assert.deepEqual(sent.map(({ to }) => to), [2, 2, 3]);
+  answer(0);
+  assert.deepEqual(await operator, accepted);
 });
