@@ -91,6 +91,7 @@ export function modelStore(process: Process): StateStore {
   const persist = (batch: DiskWrite) =>
     new Promise<void>((done) => {
       if (!process.isAlive) return;
+      if (batch.snapshot) world.marks[batch.compaction ? "compacted" : "snapshotInstalled"]++;
       if (!batch.mustSync) {
         machine.disk.begin(batch);
         return done();

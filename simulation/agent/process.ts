@@ -26,7 +26,9 @@ export class Process {
       wallMs: () => Math.floor(world.nowMs),
       after: (ms, run) => {
         let isStopped = false;
-        this.later(machine.trueMs(ms) + 0.01, "timer", () => isStopped || run());
+        const isLate = ms > 5 && !world.faultsPaused;
+        const lateMs = isLate ? world.clockRandom.exponential((world.knobs.tickJitter * world.knobs.leaseMs) / 40) : 0;
+        this.later(machine.trueMs(ms) + lateMs + 0.01, "timer", () => isStopped || run());
         return () => {
           isStopped = true;
         };

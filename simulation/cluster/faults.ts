@@ -31,6 +31,12 @@ export function startFaults(cluster: Cluster): void {
     cluster.dataPartition = new Set(isolated.map((server) => server?.id ?? 0));
     world.after(random.exponential(knobs.dataPartitionForMs), "reconnect", () => cluster.dataPartition.clear());
   });
+  world.after(knobs.firstFailoverMs, "first failover", () => {
+    const primary = () => cluster.isWarm && cluster.writable;
+    when(cluster, 10, primary, (server) => {
+      if (cluster.marks.scheduleWithFailover === 0 && world.injects("firstFailover")) switchOff(cluster, server, 2.5);
+    });
+  });
   if (knobs.isolatesPrimary) repeatFault("isolation", 2 * leaseMs, () => isolatePrimary(cluster));
   for (const kind of knobs.outages) repeatFault(kind, knobs.outageEveryMs, () => startOutage(cluster, kind));
   if (Number.isFinite(knobs.pauseFaultsAfterMs)) paceFaults(cluster, Number.NEGATIVE_INFINITY);
@@ -42,7 +48,7 @@ function paceFaults(cluster: Cluster, writableAtMs: number): void {
   if (world.healed) return;
   const lastMs = cluster.writable === undefined ? writableAtMs : nowMs;
   if (nowMs - lastMs > cluster.knobs.pauseFaultsAfterMs) {
-    world.faultsPausedUntilMs = Math.max(world.faultsPausedUntilMs, nowMs + knobs.leaseMs / 2);
+    world.faultsPausedUntilMs = Math.max(world.faultsPausedUntilMs, nowMs + 0.3 * knobs.leaseMs);
     world.network.unite();
     cluster.dataPartition.clear();
     for (const server of cluster.servers) server?.start();
@@ -98,17 +104,18 @@ function contestFailover(cluster: Cluster): void {
 function failOverTwice(cluster: Cluster): void {
   const { world, servers, writable: first } = cluster;
   if (first === undefined || servers.some((one) => one !== undefined && one.offUntilMs > world.nowMs)) return;
-  const switchOff = (server: Server, leases: number) => {
-    server.offUntilMs = world.nowMs + leases * world.knobs.leaseMs;
-    cluster.crashHost(server.id);
-  };
   const successor = () => servers.find((one) => one?.mayWrite() && one.visible > one.branch.forkAt);
-  switchOff(first, 6);
+  switchOff(cluster, first, 6);
   when(cluster, 6, successor, (second) => {
-    switchOff(second, 4);
+    switchOff(cluster, second, 4);
     first.offUntilMs = 0;
     first.start();
   });
+}
+
+function switchOff(cluster: Cluster, server: Server, leases: number): void {
+  server.offUntilMs = cluster.world.nowMs + leases * cluster.world.knobs.leaseMs;
+  cluster.crashHost(server.id);
 }
 
 /** Polls `find` for the given number of leases, and passes its first result to `act`. */

@@ -70,7 +70,7 @@ function drawClusterKnobs(random: Random, nodes: number, leaseMs: number) {
     /** Of profiles.ts; none: each knob by itself. */
     profile: "",
     witnesses: Math.min(witnesses, Math.max(nodes - 2, 0)),
-    faultsMs: random.chance(0.25) ? d(20, 40) : d(7, 20),
+    faultsMs: random.chance(0.08) ? d(15, 30) : d(6, 10),
     /** Faults begin when commits wait for standbys, or this late. */
     warmUpMs: 0,
     quorum: random.chance(0.6),
@@ -107,6 +107,8 @@ function drawClusterKnobs(random: Random, nodes: number, leaseMs: number) {
     primaryFaultEveryMs: sometimes(0.5, () => d(1, 5), never),
     /** How many of those are the end of the whole machine; the others are drawn. */
     machineFaultShare: 0,
+    /** If no other fault has replaced the first primary by then, its machine is switched off. */
+    firstFailoverMs: sometimes(0.9, () => d(1.5, 3.5), never),
     /** A primary is away until its successor has died, too. */
     doubleFailoverEveryMs: never,
     contestedEveryMs: sometimes(0.3, () => d(2, 6), never),

@@ -16,8 +16,7 @@ type Draw = (low: number, high: number) => number;
 /** The promise is in force nearly always, and clients write all the time: what is acknowledged is what can be lost. */
 function promised(random: Random, d: Draw): Partial<ClusterKnobs> {
   return {
-    faultsMs: d(12, 20),
-    warmUpMs: d(4, 5),
+    warmUpMs: d(2, 3),
     witnesses: 0,
     quorum: true,
     changesMode: false,
