@@ -55,7 +55,14 @@ export class Upstream {
 
   /** Whose primary the server follows. A conninfo that is set was set in this life of the server: every start clears it. */
   get token(): Token | null {
-    return this.#watch.last?.primaryConninfo ? this.#record.pointedAt : null;
+    const seen = this.#watch.last;
+    const { pointedAt } = this.#record;
+    if (!seen?.primaryConninfo || pointedAt === null) return null;
+    if (tokensEqual(this.#target?.token ?? null, pointedAt)) return pointedAt;
+    // The record is written first, so after a failed reload or an agent crash the server still uses an older primary's slot.
+    const { selfId, state } = this.#options;
+    const used = state().promotions.findLast(({ token }) => memberSlotName(selfId, token) === seen.primarySlotName);
+    return used?.token ?? pointedAt;
   }
 
   /** Not pointed there by pg_replica. */

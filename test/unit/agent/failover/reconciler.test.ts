@@ -864,6 +864,28 @@ test("a standby to which the old primary's server has sent more, on the way to t
   assert.ok(node.log.has("past 0/100 where"));
 });
 
+test("a standby that still uses the old primary's slot after a failed reload is pointed again", async () => {
+  const cluster = steadyCluster();
+  const { first } = cluster;
+  const node = new Node(cluster, 2, { pointedAt: formatToken(first) }, { markerToken: first, timeline: 2 });
+  let failures = 0;
+  node.server.follow = async (target) => {
+    if (failures-- > 0) throw new ServerError("SERVER_STATE", "the reload was rejected");
+    Object.assign(node.seen, { primaryConninfo: receiverConninfo(target), primarySlotName: target.slotName });
+  };
+  const changesSlot = (from: string | null) => () => {
+    node.reconciler.kick();
+    return node.seen.primarySlotName !== from;
+  };
+  await until(changesSlot(""), "it follows the first primary");
+  cluster.apply({ type: "release", token: first, shutdownLsn: null, text: "" });
+  cluster.failover(1, first, 3, "0/100");
+  node.state = cluster.state;
+  failures = 1;
+  await until(changesSlot(node.seen.primarySlotName), "it uses the slot of the new promotion");
+  assert.ok(node.log.has("the reload was rejected"));
+});
+
 test("a standby that follows is told of all forks on its way, but not when the primary has no more of the WAL there", async () => {
   const cluster = steadyCluster();
   const pointedAt = formatToken(cluster.first);
