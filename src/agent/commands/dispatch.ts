@@ -117,7 +117,10 @@ async function failover(context: CommandContext, args: Args): Promise<string> {
   if (current === null || state.phase.kind === "empty") {
     throw new CommandError("no-primary", "the cluster has not had a primary yet", "Wait until the first node is up.");
   }
-  if (state.handover !== null) {
+  // A switchover whose primary has failed may never finish, so it must not block the operator.
+  const overridesSwitchover =
+    args.planned !== true && (allowDataLoss || !context.isAlive(state.lastGranted?.holder ?? 0));
+  if (state.handover !== null && !overridesSwitchover) {
     throw new CommandError("in-progress", "a switchover is in progress already", "See pg_replica.history().");
   }
   const holder = state.members.find((member) => member.id === state.lastGranted?.holder);

@@ -292,6 +292,22 @@ test("restart() stops the own server, asks the others' agents, and makes no fail
   await assert.rejects(handleCommand(leaving, "restart", { node: "a" }), /a failover or switchover is in progress/);
 });
 
+test("a switchover whose primary has failed does not block a failover", async () => {
+  const stuck = state({ handover: { from: token, target: null, atIndex: 9 } });
+  for (const [dead, args] of [
+    [[1], {}],
+    [[], { allow_data_loss: true }],
+  ] as const) {
+    const made = context({ state: stuck, healthy: false, dead });
+    await assert.rejects(handleCommand(made.context, "failover", { ...args, planned: true }), { code: "in-progress" });
+    await handleCommand(made.context, "failover", args);
+    assert.deepEqual(
+      made.submitted.map(({ type }) => type),
+      ["begin"],
+    );
+  }
+});
+
 test("reload() and reinit() are done by the node's own agent, and no primary is copied from another node", async () => {
   const rebuilds: string[] = [];
   const standby = (changes: Parameters<typeof context>[0]) =>
