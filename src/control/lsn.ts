@@ -2,13 +2,18 @@
 import { ControlError } from "./errors.js";
 import type { Lsn } from "./types.js";
 
-/** @throws ControlError `bad-lsn`. */
-export function parseLsn(text: Lsn): bigint {
-  const match = /^([0-9A-Fa-f]{1,8})\/([0-9A-Fa-f]{1,8})$/.exec(text);
-  if (match === null) {
+/** Avoids BigInt, which is slow: every gossip message leads to several comparisons. */
+function halves(text: Lsn): { high: number; low: number } {
+  if (!/^[0-9A-Fa-f]{1,8}\/[0-9A-Fa-f]{1,8}$/.test(text)) {
     throw new ControlError("bad-lsn", `"${text}" is not a WAL position; expected two hex numbers, e.g. "0/3000148"`);
   }
-  return (BigInt(`0x${match[1]}`) << 32n) | BigInt(`0x${match[2]}`);
+  return { high: Number.parseInt(text, 16), low: Number.parseInt(text.slice(text.indexOf("/") + 1), 16) };
+}
+
+/** @throws ControlError `bad-lsn`. */
+export function parseLsn(text: Lsn): bigint {
+  const { high, low } = halves(text);
+  return (BigInt(high) << 32n) | BigInt(low);
 }
 
 /** @throws ControlError `bad-lsn` when the position does not fit 64 bits. */
@@ -21,11 +26,12 @@ export function formatLsn(position: bigint): Lsn {
 
 /** Negative when `a` is before `b`. */
 export function compareLsn(a: Lsn, b: Lsn): number {
-  const difference = parseLsn(a) - parseLsn(b);
-  return difference < 0n ? -1 : difference > 0n ? 1 : 0;
+  return Math.sign(lsnDifference(a, b));
 }
 
 /** `a - b` in bytes; exact up to 2^53 bytes (8 PB). */
 export function lsnDifference(a: Lsn, b: Lsn): number {
-  return Number(parseLsn(a) - parseLsn(b));
+  const first = halves(a);
+  const second = a === b ? first : halves(b);
+  return (first.high - second.high) * 2 ** 32 + (first.low - second.low);
 }

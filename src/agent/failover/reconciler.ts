@@ -13,7 +13,7 @@ import type { LocalServer, ServerObservation } from "../../postgres/types.js";
 import type { LogIndex } from "../../raft/types.js";
 import type { ReadBarrier } from "../consensus/read-barrier.js";
 import type { QuorumStatus } from "../peers/quorum-status.js";
-import { Cancellation, unlessAborted } from "../runtime/cancellation.js";
+import { Cancellation } from "../runtime/cancellation.js";
 import { Problems } from "../runtime/logger.js";
 import type { HealthMonitor } from "../server/health.js";
 import { ServerMonitor } from "../server/monitor.js";
@@ -241,7 +241,7 @@ export class Reconciler {
     if (this.#watch.last?.reachable) await this.#promoter.noteTimeline();
     if (this.#watch.heldByArchiveForMs >= archivePatienceMs) this.#leaveHangingArchive();
     this.#raiseSettings();
-    const action = this.#urgent() ?? this.#decide();
+    const action = this.#decide();
     this.#action = action.type;
     this.#noteRest(action);
     if (this.#rejoiner.rebuildAsked && action.type !== "rejoin") this.#rejoiner.cancelRebuild();
@@ -302,7 +302,7 @@ export class Reconciler {
       const urgent = this.#hasNews ? this.#urgent() : null;
       return urgent !== null && urgent.type === (only ?? urgent.type);
     };
-    return this.cancellation.run(isDue, (signal) => unlessAborted(work, signal));
+    return this.cancellation.race(isDue, work);
   }
 
   /** True if the inputs of the decision have changed since the current pass began. */
