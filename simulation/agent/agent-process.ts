@@ -2,7 +2,7 @@
 import { Agent } from "../../src/agent/agent.js";
 import type { Args } from "../../src/agent/commands/context.js";
 import type { AgentHandle, Environment, HookCall, Network } from "../../src/agent/environment.js";
-import { CommandError } from "../../src/agent/errors.js";
+import { AgentError, CommandError } from "../../src/agent/errors.js";
 import { noServer } from "../../src/agent/process/no-server.js";
 import { sleep, withTimeout } from "../../src/agent/runtime/clock.js";
 import { emptyControlState, formatToken } from "../../src/control/index.js";
@@ -11,6 +11,7 @@ import type { LocalServer } from "../../src/postgres/types.js";
 import { spokenProtocol } from "../../src/transport/handshake.js";
 import type { GuestResponse, Transport, TransportEvents } from "../../src/transport/types.js";
 import { system } from "../cluster/initial-state.js";
+import { addCommand, drawWrongSettings } from "../cluster/joins.js";
 import { crash } from "../engine/lifecycle.js";
 import { stopRolledBack } from "../raft/rollback.js";
 import { modelPostmaster, modelStore, modelSupervisor } from "./environment.js";
@@ -21,10 +22,14 @@ import { Process } from "./process.js";
 /** A real agent keeps running this long after it decides to exit. */
 const exitDelayMs = 20;
 
+/** The view of a lost node on which force-quorum was also run. The simulated cluster must win against it. */
+const competingCluster = { clusterId: "a", ...system, members: [{}], self: { writable: true } };
+
 export class AgentProcess extends Process {
   readonly id = this.machine.id;
   readonly #votesOnly = this.host.phase === "preparing";
   readonly #processes = this.host.cluster.processes;
+  readonly #wrongSettings = drawWrongSettings(this.host);
   readonly agent = new Agent(this.#config(), (agent) => this.#environment(agent));
   /** Null until the transport is listening. */
   events: TransportEvents | null = null;
@@ -40,6 +45,25 @@ export class AgentProcess extends Process {
 
   get isLeaseLive(): boolean {
     return this.agent.components?.lease.live ?? false;
+  }
+
+  async start(): Promise<void> {
+    const { world, machine, host, agent } = this;
+    if (this.#wrongSettings === null) {
+      const note = agent.hasServer ? host.rejoinNote : null;
+      await agent.start();
+      const isIntact = note !== null && note.ending !== "complete" && note.unfinished === null;
+      return this.require(
+        !isIntact || host.nodeState.rejoin !== note.token,
+        "position-withheld",
+        "counts as rejoining with intact data",
+      );
+    }
+    this.later(world.knobs.leaseMs / 2, "correct the settings", () => {
+      this.require(host.meta === null, "wrong-member", "joins the cluster with another database");
+      crash(world, machine, "agent");
+    });
+    await agent.start().catch((error: unknown) => error instanceof AgentError || world.fail(error));
   }
 
   /** Delivers what the supervisor or `prepare` would tell this process about the server. */
@@ -85,7 +109,7 @@ export class AgentProcess extends Process {
   #config(): AgentConfig {
     return this.#votesOnly
       ? { ...this.host.config, standsInFor: "rejoin", onRoleChange: "", prePromote: "" }
-      : this.host.config;
+      : { ...this.host.config, ...this.#wrongSettings };
   }
 
   #environment(agent: AgentHandle): Environment {
@@ -97,7 +121,9 @@ export class AgentProcess extends Process {
     return {
       clock: this.clock,
       random: () => machine.random.uniform(),
-      randomUuid: () => String(machine.random.next()),
+      // The ID of a new member was reserved for this incarnation.
+      randomUuid: () => this.host.incarnation,
+      hostCommands: new Map([["add", (context, args) => addCommand(this, context, args)]]),
       network: this.#network(),
       store: modelStore(this),
       server: agent.hasServer ? this.#checked(modelServer(this, (line) => agent.lineDisabled(line))) : noServer,
@@ -178,6 +204,9 @@ export class AgentProcess extends Process {
       createTransport: ({ events }) => this.#transport(events),
       request: async (address, request, timeoutMs) => {
         const peer = this.#processes[hostOf(address)];
+        if (request.kind === "command" && request.command === "view" && !world.nodes[hostOf(address)]) {
+          return this.call(2 * oneWayMs, "competing cluster", () => ({ ok: true, result: competingCluster }));
+        }
         const events = peer?.events;
         if (!events || !this.isAlive || !world.linked(id, peer.id)) throw new Error("connection refused");
         const answer = new Promise<GuestResponse>((resolve) =>

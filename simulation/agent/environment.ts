@@ -92,8 +92,10 @@ export function modelStore(process: Process): StateStore {
     new Promise<void>((done) => {
       if (!process.isAlive) return;
       if (batch.snapshot) world.marks[batch.compaction ? "compacted" : "snapshotInstalled"]++;
-      if (!batch.mustSync) {
+      // The first entry of a new cluster is written before there is a Raft core.
+      if (!batch.mustSync || (machine.core === null && machine.disk.lastIndex === 0)) {
         machine.disk.begin(batch);
+        if (batch.mustSync) machine.disk.sync();
         return done();
       }
       process.later(host.outageMs("storageStall"), "write the log", () => {
@@ -109,7 +111,7 @@ export function modelStore(process: Process): StateStore {
         return !process.hasPostmaster && host.phase !== "down";
       },
     }),
-    markSuperseded: () => Promise.reject(new Error("force-quorum is not modelled")),
+    markSuperseded: () => Promise.reject(new Error("the competing cluster is smaller")),
     readMeta: async () => host.meta,
     format: writeMeta,
     writeMeta,

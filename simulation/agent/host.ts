@@ -6,6 +6,7 @@ import type { RejoinNote } from "../../src/postgres/prepare/index.js";
 import type { RejoinIntent } from "../../src/postgres/types.js";
 import { emptyNodeState } from "../../src/storage/node-state.js";
 import type { Meta } from "../../src/storage/types.js";
+import { chooseJoinMethod } from "../cluster/joins.js";
 import { Server } from "../postgres/server.js";
 import { branchAt, commonEnd } from "../postgres/wal.js";
 import type { AgentKnobs, Outage } from "./knobs.js";
@@ -20,7 +21,8 @@ export function hostOf(text: string): number {
 
 export class AgentHost extends Server {
   config!: AgentConfig;
-  meta!: Meta;
+  meta: Meta | null = null;
+  incarnation = "";
   nodeState = emptyNodeState;
   readonly stateFiles = new Map<string, string>();
   rejoinNote: RejoinNote | null = null;
@@ -34,11 +36,12 @@ export class AgentHost extends Server {
   install({ name, kind, tags, incarnation }: Member, isFirst: boolean, knobs: AgentKnobs): void {
     const { id, cluster } = this;
     const { vetoChance, slowHookChance, quorum } = cluster.knobs;
+    this.incarnation = incarnation;
     this.meta = {
       format: 1,
       nodeName: name,
       incarnation,
-      clusterId: "c",
+      clusterId: cluster.truth.clusterId,
       systemIdentifier: "1",
       raftId: isFirst ? id : 0,
     };
@@ -73,6 +76,10 @@ export class AgentHost extends Server {
         ...{ versionNum: 150_000, systemIdentifier: "1", dataChecksums: true },
       },
     };
+    if (cluster.truth.clusterId === "") {
+      this.meta = null;
+      this.config = { ...this.config, bootstrap: true };
+    } else if (!isFirst) chooseJoinMethod(this);
   }
 
   /** The remaining duration of an outage; 0 if there is none. */

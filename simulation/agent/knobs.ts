@@ -21,6 +21,6 @@ export function drawAgentKnobs(seed: number, leaseMs: number) {
     /** The primary is cut off from the other agents for longer than a failover takes, but not from its clients. */
     isolatesPrimary: random.chance(0.15),
     /** After this long without a writable primary, faults pause until there is one. A cluster that stays down tests little. */
-    pauseFaultsAfterMs: leaseMs * random.pick([1.5, 2, 4, Number.POSITIVE_INFINITY]),
+    pauseFaultsAfterMs: leaseMs * random.pick([1.2, 1.5, 1.5, 2, 2, 3, 4, Number.POSITIVE_INFINITY]),
   };
 }

@@ -14,6 +14,7 @@ import type { AppMessage } from "../../src/transport/types.js";
 import { startClients } from "../cluster/clients.js";
 import { Cluster } from "../cluster/cluster.js";
 import { startFaults } from "../cluster/faults.js";
+import { newMember } from "../cluster/initial-state.js";
 import type { ClusterKnobs } from "../cluster/knobs.js";
 import { whyNotRecovered } from "../cluster/liveness.js";
 import { repair, startOperator } from "../cluster/operator.js";
@@ -51,11 +52,11 @@ export class AgentLayer implements Layer, AgentRunner {
     return leaseTimings(longestLeaseMs(this.cluster.truth)).electionTimeoutMs + 2 * this.knobs.roundTripMs;
   }
 
-  begin(): Uint8Array {
+  begin(): Uint8Array | null {
     startClients(this.cluster);
     startOperator(this.cluster);
     startFaults(this.cluster);
-    return encodeState(this.cluster.truth);
+    return this.cluster.truth.clusterId === "" ? null : encodeState(this.cluster.truth);
   }
 
   #host(id: NodeId): AgentHost {
@@ -64,7 +65,7 @@ export class AgentLayer implements Layer, AgentRunner {
 
   nodeAdded({ id }: SimulatedNode): void {
     const { cluster } = this;
-    const member = memberById(cluster.truth, id);
+    const member = id === 1 ? { id, ...newMember(id, "data") } : memberById(cluster.truth, id);
     const isFirst = id <= this.#world.knobs.initialVoters;
     const host = new AgentHost(cluster, id, cluster.root, isFirst ? cluster.root.end : 0, member?.kind === "witness");
     cluster.servers[id] = host;
@@ -77,14 +78,14 @@ export class AgentLayer implements Layer, AgentRunner {
 
   mayLaunch({ id }: SimulatedNode): boolean {
     const host = this.#host(id);
-    return !host.retired && (host.absent || host.alive || (host.phase === "preparing" && host.meta.raftId !== 0));
+    return !host.retired && (host.absent || host.alive || (host.phase === "preparing" && Boolean(host.meta?.raftId)));
   }
 
   launch({ id }: SimulatedNode): void {
     const process = new AgentProcess(this.#world, this.#world.nodes[id] as SimulatedNode, this.#host(id), this.knobs);
     this.cluster.processes[id] = process;
     this.#launchedBy[id] = launcherOf(process.host);
-    process.later(0, "start", () => process.agent.start().catch((error: unknown) => this.#world.fail(error)));
+    process.later(0, "start", () => process.start());
   }
 
   nodeCrashed(node: SimulatedNode, scope: Scope): void {

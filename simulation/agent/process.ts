@@ -90,7 +90,7 @@ export class Process {
   /** Polls with a growing interval, which keeps long waits cheap. Returns false on timeout. */
   async until(isMet: () => boolean, timeoutMs: number): Promise<boolean> {
     const untilMs = this.world.nowMs + timeoutMs;
-    for (let pollMs = 1; !isMet(); pollMs = Math.min(2 * pollMs, 50)) {
+    for (let pollMs = 1; !isMet(); pollMs = Math.min(3 * pollMs, 50)) {
       if (this.world.nowMs >= untilMs) return false;
       await new Promise<void>((resolve) => this.later(pollMs, "poll", resolve));
     }

@@ -46,6 +46,14 @@ export class Checker {
     }
   }
 
+  #checkLeasesEndWithin(limitMs: number, code: string): void {
+    const { servers, world } = this.#cluster;
+    const holder = servers.find(
+      (one) => one?.isLive() && one.lease.deadlineMs > one.machine.clock(world.nowMs) + limitMs,
+    );
+    if (holder !== undefined) throw new Violation(code, `the lease of node ${holder.id} has over ${limitMs} ms left`);
+  }
+
   #bothLive(a: NodeId, b: NodeId): string {
     const describe = (id: NodeId): string => {
       const { lease, machine } = this.#cluster.servers[id] as Server;
@@ -145,6 +153,11 @@ export class Checker {
     if (promoted !== undefined && promoted.holder !== server.id) {
       throw new Violation("wrong-holder", `node ${server.id} opens under ${show(token)} of node ${promoted.holder}`);
     }
+    const { durability, current } = this.#cluster.truth;
+    const needsStandby = tokensEqual(current, token) && durability.inForce !== null && durability.acks > 0;
+    if (needsStandby && !tokensEqual(markerAt(server.branch, server.confirmed), token)) {
+      throw new Violation("open-unconfirmed", `node ${server.id} opens before any standby has its marker`);
+    }
     const promised = this.#promised;
     if (promised !== null && !holds(server.branch, server.written, promised.branch, promised.at)) {
       this.#lost(server, promised);
@@ -190,6 +203,8 @@ export class Checker {
     }
     if (command.type === "beginSetChange") this.#setChangeBegan(before, command.atMs);
     if (command.type === "promote") this.#promoteCommitted(command.token, command.node, command.lsn, before);
+    if (command.type === "grant") this.#checkLeasesEndWithin(0, "early-grant");
+    if (command.type === "settleLease") this.#checkLeasesEndWithin(state.leaseMs, "early-settlement");
     const was = before.durability;
     const is = state.durability;
     if (was.inForce === null && is.inForce !== null) {

@@ -30,7 +30,7 @@ export class Cluster {
   readonly root = new Branch(null, 16, 1, 0);
   /** The newest state that any node has applied, computed independently of the agents. */
   truth: ControlState;
-  applied = 1;
+  applied = 0;
   /** The nodes on one side of a partition of the replication network. */
   dataPartition = new Set<NodeId>();
   #hadSyncStandbys = false;
@@ -49,6 +49,12 @@ export class Cluster {
     return this.#hadSyncStandbys || this.world.nowMs >= this.knobs.warmUpMs;
   }
 
+  /** True if a primary is writable and, in quorum mode, a synchronous standby could replace it. */
+  get canFailOver(): boolean {
+    const { durability, members } = this.truth;
+    return this.writable !== undefined && (durability.mode === "async" || durability.acks > 0 || members.length < 3);
+  }
+
   get writable(): AgentHost | undefined {
     return this.servers.find((server) => server?.mayWrite());
   }
@@ -62,9 +68,9 @@ export class Cluster {
     return this.random.pick(this.processes.filter((one) => one && one.machine.pausedUntilMs <= this.world.nowMs));
   }
 
-  /** An exponentially distributed delay, which is short once the faults have ended. */
+  /** An exponentially distributed delay, which is short while no faults are injected. */
   delay(meanMs: number): number {
-    return this.random.exponential(this.world.healed ? Math.min(meanMs, 5) : meanMs);
+    return this.random.exponential(this.world.faultsPaused ? Math.min(meanMs, 5) : meanMs);
   }
 
   /** Decides whether a fault happens now. */
@@ -146,6 +152,7 @@ export class Cluster {
     }
     if (command.type === "beginSetChange") this.disks.setChangeBegan(currentHolder(before));
     if (command.type === "settleSetChange" && state.durability.acks > 0) this.#hadSyncStandbys = true;
-    if (state.nextNodeId > before.nextNodeId) world.after(0, "new machine", () => world.addMachine());
+    if (command.type === "addMember" && state.nextNodeId > before.nextNodeId)
+      world.after(0, "new machine", () => world.addMachine());
   }
 }

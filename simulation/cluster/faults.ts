@@ -32,10 +32,17 @@ export function startFaults(cluster: Cluster): void {
     world.after(random.exponential(knobs.dataPartitionForMs), "reconnect", () => cluster.dataPartition.clear());
   });
   world.after(knobs.firstFailoverMs, "first failover", () => {
-    const primary = () => cluster.isWarm && cluster.writable;
+    const primary = () => cluster.canFailOver && cluster.writable;
     when(cluster, 10, primary, (server) => {
-      if (cluster.marks.scheduleWithFailover === 0 && world.injects("firstFailover")) switchOff(cluster, server, 2.5);
+      if (cluster.marks.scheduleWithFailover === 0 && world.injects("firstFailover")) switchOff(cluster, server, 3.5);
     });
+  });
+  // A later restart may find the disk rolled back to this image.
+  repeatFault("diskImage", knobs.diskFaults ? leaseMs / 2 : Number.POSITIVE_INFINITY, () => {
+    const { id, machine } = someServer();
+    if (machine.disk.older !== null || !machine.running) return;
+    machine.disk.keepImage();
+    cluster.disks.keepImage(id);
   });
   if (knobs.isolatesPrimary) repeatFault("isolation", 2 * leaseMs, () => isolatePrimary(cluster));
   for (const kind of knobs.outages) repeatFault(kind, knobs.outageEveryMs, () => startOutage(cluster, kind));
@@ -46,12 +53,16 @@ function paceFaults(cluster: Cluster, writableAtMs: number): void {
   const { world } = cluster;
   const { nowMs, knobs } = world;
   if (world.healed) return;
-  const lastMs = cluster.writable === undefined ? writableAtMs : nowMs;
+  const isUp = writableAtMs < 0 && nowMs < 3 * knobs.leaseMs ? cluster.canFailOver : cluster.writable !== undefined;
+  const lastMs = isUp ? nowMs : writableAtMs;
   if (nowMs - lastMs > cluster.knobs.pauseFaultsAfterMs) {
     world.faultsPausedUntilMs = Math.max(world.faultsPausedUntilMs, nowMs + 0.3 * knobs.leaseMs);
     world.network.unite();
     cluster.dataPartition.clear();
-    for (const server of cluster.servers) server?.start();
+    // The last primary would win the election, so it returns only if the others cannot do without it.
+    const isStuck = nowMs - lastMs > cluster.knobs.pauseFaultsAfterMs + knobs.leaseMs;
+    for (const server of cluster.servers)
+      if (isStuck || server?.id !== cluster.truth.lastGranted?.holder) server?.start();
   }
   world.after(knobs.leaseMs / 4, "pace faults", () => paceFaults(cluster, lastMs));
 }

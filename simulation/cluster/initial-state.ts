@@ -12,9 +12,10 @@ export function newMember(id: number, kind: Member["kind"]): Omit<Member, "id"> 
   return { name, incarnation: `disk ${id}`, ...addresses, kind, tags: defaultTags };
 }
 
-/** All voters are members, and there is no primary yet. */
+/** All voters are members, and there is no primary yet. A single voter starts empty and bootstraps the cluster itself. */
 export function initialState(voters: number, leaseMs: number, knobs: ClusterKnobs): ControlState {
   let state = emptyControlState();
+  if (voters === 1) return state;
   const apply = (command: CommandBody) => {
     state = applyCommand(state, { ...command, atMs: 0, by: "" }, { term: 1, index: 1 }).state;
   };
@@ -23,5 +24,5 @@ export function initialState(voters: number, leaseMs: number, knobs: ClusterKnob
     apply({ type: "addMember", ...system, member: newMember(id, id > voters - knobs.witnesses ? "witness" : "data") });
   }
   if (knobs.quorum) apply({ type: "durabilityMode", mode: "quorum" });
-  return state;
+  return knobs.wasForced ? { ...state, superseded: ["old"] } : state;
 }

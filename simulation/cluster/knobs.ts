@@ -70,10 +70,12 @@ function drawClusterKnobs(random: Random, nodes: number, leaseMs: number) {
     /** Of profiles.ts; none: each knob by itself. */
     profile: "",
     witnesses: Math.min(witnesses, Math.max(nodes - 2, 0)),
-    faultsMs: random.chance(0.08) ? d(15, 30) : d(6, 10),
+    faultsMs: random.chance(0.08) ? d(15, 30) : d(5, 9),
     /** Faults begin when commits wait for standbys, or this late. */
     warmUpMs: 0,
     quorum: random.chance(0.6),
+    /** The cluster came from force-quorum, and a lost node may answer as the only member of a competing cluster. */
+    wasForced: random.chance(0.1),
     changesMode: random.chance(0.2),
     /** Bytes that a candidate may be behind; -1: no limit. */
     maximumLag: random.chance(0.15) ? random.integer(0, 4) : -1,
@@ -87,6 +89,7 @@ function drawClusterKnobs(random: Random, nodes: number, leaseMs: number) {
     /** How many of the changed tags are nofailover. */
     nofailoverShare: 0.25,
     membershipEveryMs: sometimes(0.25, () => d(3, 12), never),
+    reinitEveryMs: sometimes(0.08, () => d(2, 6), never),
     leaseChangeEveryMs: never,
 
     flushMeanMs: random.pick([0.2, 2, leaseMs / 30]),
@@ -108,7 +111,7 @@ function drawClusterKnobs(random: Random, nodes: number, leaseMs: number) {
     /** How many of those are the end of the whole machine; the others are drawn. */
     machineFaultShare: 0,
     /** If no other fault has replaced the first primary by then, its machine is switched off. */
-    firstFailoverMs: sometimes(0.9, () => d(1.5, 3.5), never),
+    firstFailoverMs: sometimes(0.9, () => d(1, 3), never),
     /** A primary is away until its successor has died, too. */
     doubleFailoverEveryMs: never,
     contestedEveryMs: sometimes(0.3, () => d(2, 6), never),

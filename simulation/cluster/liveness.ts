@@ -45,6 +45,8 @@ function standbyProblem(cluster: Cluster, primary: Server, id: NodeId): string |
     return `node ${id} does not stream from the primary ${primary.id} (${server.phase}, ${action})`;
   }
   if (server.upstream.name !== id) return `node ${id} streams as node ${server.upstream.name}: nobody counts on it`;
+  const { mode, members } = cluster.truth.durability;
+  if (mode === "quorum" && !members.includes(id)) return `node ${id} is not in the synchronous set`;
   if (server.flushed < primary.flushed - slack) {
     return `node ${id} is at ${server.flushed}, the primary ${primary.id} at ${primary.flushed}`;
   }

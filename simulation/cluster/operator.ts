@@ -14,6 +14,7 @@ export function startOperator(cluster: Cluster): void {
   let added = 0;
   repeat("operator", knobs.operatorEveryMs, operate);
   repeat("tag", knobs.tagEveryMs, toggleTag);
+  repeat("reinit", knobs.reinitEveryMs, (_, agent) => agent.command("reinit", { node: agent.host.config.nodeId }));
   repeat("leaseChange", knobs.leaseChangeEveryMs, (_, agent) => {
     agent.reload({ failoverTimeoutMs: world.knobs.leaseMs * random.pick([1, 3]) });
   });

@@ -197,6 +197,19 @@ function leases(random: Random, d: Draw): Partial<ClusterKnobs> {
   };
 }
 
+/** Nodes are added and removed, often beginning with a single node that bootstraps the cluster. */
+function joins(random: Random, d: Draw): Partial<ClusterKnobs> {
+  return {
+    ...quorumFailovers(random, d),
+    quorum: random.chance(0.5),
+    warmUpMs: 0,
+    membershipEveryMs: d(0.3, 1),
+    copyMeanMs: d(0.05, 0.3),
+    primaryFaultEveryMs: d(4, 10),
+    firstFailoverMs: d(3, 6),
+  };
+}
+
 const profiles: Readonly<Record<string, typeof agentRestarts>> = {
   quorumFailovers,
   setChanges,
@@ -207,6 +220,7 @@ const profiles: Readonly<Record<string, typeof agentRestarts>> = {
   agentRestarts,
   forks,
   leases,
+  joins,
 };
 export const profileNames = Object.keys(profiles);
 
@@ -219,7 +233,7 @@ export function stableRaftKnobs(profile: string, random: Random, knobs: Knobs): 
   const d: Draw = (low, high) => knobs.leaseMs * random.between(low, high);
   const rarely = (chance: number): number => (random.chance(chance) ? d(3, 10) : never);
   return {
-    initialVoters: knobs.nodes,
+    initialVoters: profile === "joins" ? random.pick([1, knobs.nodes]) : knobs.nodes,
     lossChance: random.pick([0, 0, 0.01]),
     delayMeanMs: Math.min(knobs.delayMeanMs, knobs.leaseMs / 40),
     tailChance: random.pick([0, 0, 0.01]),

@@ -120,7 +120,7 @@ export const disabledKnobs: Partial<Knobs> = {
   copyMessages: false,
 };
 
-export function drawKnobs(seed: number, nodes: number): Knobs {
+export function drawKnobs(seed: number, nodes: number, givenLeaseMs?: number): Knobs {
   const random = new Random(seed, 1);
   // A knob that is added later has draws of its own: schedules without it stay as they are.
   const later = new Random(seed, 14);
@@ -128,7 +128,7 @@ export function drawKnobs(seed: number, nodes: number): Knobs {
   const sometimes = (probability: number, present: () => number, absent: number): number =>
     random.chance(probability) ? present() : absent;
 
-  const leaseMs = random.pick([500, 500, 1000, 3000]);
+  const leaseMs = givenLeaseMs ?? random.pick([500, 500, 1000, 3000]);
   const electionTimeoutMs = Math.floor(leaseMs / 3);
   const e = electionTimeoutMs;
   // As the product derives it, or half as often: less idle traffic, more schedules.

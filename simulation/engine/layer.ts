@@ -17,8 +17,8 @@ export interface Layer {
   /** Present if real agents drive the Raft cores and change the membership. Otherwise the world does both. */
   readonly runner?: AgentRunner;
   readonly knobs: { readonly faultsMs: number };
-  /** Starts the clients. Returns the application state at index 1. */
-  begin(voters: readonly NodeId[]): Uint8Array;
+  /** Starts the clients. Returns the application state at index 1, or null to start with empty disks. */
+  begin(voters: readonly NodeId[]): Uint8Array | null;
   /** Called repeatedly after the faults, to attempt a write and a read through the leader. */
   serve(leader: SimulatedNode): void;
 }

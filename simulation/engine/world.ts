@@ -208,10 +208,12 @@ export class World {
     const { knobs, layer } = this;
     const voters = Array.from({ length: knobs.initialVoters }, (_, i) => i + 1);
     const config = { voters, votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
-    const snapshot: Snapshot = { index: 1, term: 1, config, data: layer.begin(voters) };
+    const data = layer.begin(voters);
+    const index = data === null ? 0 : 1;
+    const snapshot: Snapshot = { index, term: index, config, data: data ?? new Uint8Array() };
     this.checker.begin(snapshot);
     const hardState = { term: 1, vote: 0, commit: 1 };
-    for (const id of voters) addNode(this, { hardState, snapshot, entries: [] }, id);
+    for (const id of voters) addNode(this, data && { hardState, snapshot, entries: [] }, id);
     if (knobs.warmStart) this.campaign(this.nodes[this.operationsRandom.pick(voters)] as SimulatedNode);
     startOperations(this);
     this.#settle();

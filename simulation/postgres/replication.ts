@@ -59,6 +59,7 @@ export function connect(cluster: Cluster, standby: Server): boolean {
     alive: true,
   };
   standby.upstream = session;
+  upstream.confirmed = Math.max(upstream.confirmed, session.flushed);
   upstream.downstreams.set(session.name, session);
   ship(cluster, upstream);
   cluster.later(upstream.id, cluster.delay(cluster.knobs.shipMeanMs), "first reply", () => acknowledged(session));
@@ -89,7 +90,7 @@ function turnsTo(cluster: Cluster, standby: Server, upstream: Server, position: 
 function shipAgain(cluster: Cluster, session: Session): void {
   const { standby, upstream } = session;
   session.inFlight = true;
-  const meanMs = cluster.world.healed ? 1 : cluster.knobs.shipMeanMs;
+  const meanMs = cluster.world.faultsPaused ? 1 : cluster.knobs.shipMeanMs;
   cluster.later(standby.id, cluster.random.exponential(meanMs), "WAL again", () => {
     session.inFlight = false;
     if (!session.alive) return;
@@ -116,7 +117,7 @@ export function ship(cluster: Cluster, upstream: Server): void {
       continue;
     }
     const { branch } = upstream;
-    const atMost = cluster.world.healed ? Number.POSITIVE_INFINITY : cluster.knobs.shipRecords;
+    const atMost = cluster.world.faultsPaused ? Number.POSITIVE_INFINITY : cluster.knobs.shipRecords;
     const end = standby.files === null ? upstream.flushed : Math.min(upstream.flushed, nextFork(branch, session.sent));
     const flushed = Math.min(end, session.sent + atMost);
     session.inFlight = true;
@@ -141,6 +142,7 @@ function reply(cluster: Cluster, session: Session): void {
   cluster.later(upstream.id, cluster.delay(cluster.knobs.shipMeanMs), "reply", () => {
     if (!session.alive || flushed <= session.flushed) return;
     session.flushed = flushed;
+    upstream.confirmed = Math.max(upstream.confirmed, flushed);
     acknowledged(session);
   });
 }

@@ -89,6 +89,8 @@ export abstract class Server {
   hungUntilMs = 0;
   /** Where this life of the server was promoted; everything up to there is visible at once. */
   visible = 0;
+  /** The highest position that any standby has confirmed since the promotion. */
+  confirmed = 0;
   /** Since when its receiver has been at the end of a timeline without being told where to go on. */
   receiverWaitsSinceMs: number | null = null;
   /** Since when it runs in recovery and lets nobody in; null: it does. */
@@ -281,7 +283,7 @@ export abstract class Server {
   /** New WAL is on disk here: replays it, after a while. */
   replay(): void {
     const { replayMeanMs } = this.cluster.knobs;
-    if (replayMeanMs === 0 || this.cluster.world.healed) {
+    if (replayMeanMs === 0 || this.cluster.world.faultsPaused) {
       this.replayed = this.flushed;
       return;
     }
@@ -331,6 +333,7 @@ export abstract class Server {
     // What was streamed may not have reached the newest branch of the upstream yet.
     this.branch = new Branch(branchAt(this.branch, this.written), this.written, timeline, this.id);
     this.visible = this.written;
+    this.confirmed = 0;
     if (this.files?.promoted(this.branch).namedUnreached === true) cluster.marks.unreachedParent++;
     if (this.rejectingSinceMs !== null) cluster.marks.promotedRejecting++;
     this.rejectingSinceMs = null;

@@ -10,7 +10,7 @@ export const stacks = ["agent", "raft"] as const;
 export type Stack = (typeof stacks)[number];
 
 export function planSchedule(options: ScheduleOptions): { knobs: Knobs; createLayer(world: World): Layer } {
-  const drawn = { ...drawKnobs(options.seed, options.nodes), ...options.set };
+  const drawn = { ...drawKnobs(options.seed, options.nodes, options.set?.leaseMs), ...options.set };
   if (options.stack !== "agent") return { knobs: drawn, createLayer: (world) => new RaftLayer(world) };
   const { knobs, clusterKnobs } = drawAgentSchedule(options, drawn);
   return { knobs, createLayer: (world) => new AgentLayer(world, clusterKnobs) };

@@ -1,23 +1,11 @@
 /** Bugs in src/agent, found by schedules that run the real agent. */
 import { bug, type Mutant } from "./mutant.js";
+import { contested, failovers, isolated, slowHook } from "./scenarios.js";
 
-const quorum = {
-  quorum: true,
-  witnesses: 0,
-  changesMode: false,
-  warmUpMs: 6000,
-  faultsMs: 15_000,
-  primaryFaultEveryMs: 2500,
-  machineFaultShare: 0.7,
-  shipMeanMs: 100,
-};
-const contested = { contestedEveryMs: 3000, primaryFaultEveryMs: 3000, machineFaultShare: 0 };
-const isolated = { isolatesPrimary: true, quorum: false, warmUpMs: 0, pauseFaultsAfterMs: 2000 };
-const orphans = { postmasterCrashEveryMs: 2000, orphansLinger: 1 };
-const slowNetwork = { roundTripMs: 120 };
-const vetoes = { vetoChance: 0.5, warmUpMs: 0 };
-const slowHook = { slowHookChance: 1, promotionWaitMs: 45_000, warmUpMs: 0, faultsMs: 3000 };
-const accidents: Mutant["knobs"] = { outages: ["failedLogin", "rejectedReload"] };
+const slowNetwork = { ...failovers, roundTripMs: 700 };
+const vetoes = { ...failovers, vetoChance: 0.5 };
+const orphans = { ...isolated, postmasterCrashEveryMs: 4000, orphansLinger: 1 };
+const accidents: Mutant["knobs"] = { ...failovers, outages: ["failedLogin", "rejectedReload"], outageEveryMs: 2000 };
 
 export const agent: readonly Mutant[] = [
   bug(
@@ -85,7 +73,7 @@ export const agent: readonly Mutant[] = [
     "In quorum mode the switch point is never proposed, so no standby follows.",
     "src/agent/failover/promote.js",
     { 'await this.#components.reconciler.propose({ type: "marked", token, ...fork });': "" },
-    quorum,
+    failovers,
   ),
   bug(
     "agent-promotion-wait-not-sent",
@@ -111,7 +99,7 @@ export const agent: readonly Mutant[] = [
     "A rejoin starts without a record that the node's WAL no longer counts.",
     "src/agent/failover/rejoin.js",
     { "await record.saveRejoin(action.token);": "" },
-    quorum,
+    failovers,
   ),
   bug(
     "agent-follows-instead-of-rejoin",
@@ -119,7 +107,7 @@ export const agent: readonly Mutant[] = [
     "A diverged node follows the new primary without a rewind.",
     "src/agent/failover/reconciler.js",
     { "return this.#rejoiner.rejoin(action);": "return this.#follow(action);" },
-    quorum,
+    failovers,
   ),
   bug(
     "agent-reconciler-stops-after-error",
@@ -143,7 +131,7 @@ export const agent: readonly Mutant[] = [
     "The lease counts from the confirmation instead of the request.",
     "src/agent/failover/lease.js",
     { ".renew(token, stampNs, leaseMs)": ".stamp().then((now) => this.#options.link.renew(token, now, leaseMs))" },
-    { ...isolated, supervisorMeanMs: 60 },
+    { ...isolated, supervisorMeanMs: 250 },
   ),
   bug(
     "agent-lease-too-long",
@@ -159,6 +147,7 @@ export const agent: readonly Mutant[] = [
     "A holder that knows no Raft leader confirms its own renewal.",
     "src/agent/failover/lease.js",
     { 'this.#problems.tell("the lease is not renewed: no Raft leader is known");': "this.confirmed(token, stampNs);" },
+    isolated,
   ),
   bug(
     "agent-grant-not-delayed",
@@ -190,14 +179,14 @@ export const agent: readonly Mutant[] = [
     "The synchronous standbys are recorded as set, but the server is not told.",
     "src/agent/server/sync-standbys.js",
     { "await this.#server.setSyncList(list, deadlineMs);": "", "return wasStrange && !isThere;": "return false;" },
-    quorum,
+    failovers,
   ),
   bug(
     "agent-slot-of-other-token",
     "5",
     "A standby asks for a slot that is named after another promotion.",
     "src/agent/failover/follow.js",
-    { "memberSlotName(selfId, token)": "memberSlotName(selfId, this.#watch.last?.markerToken ?? token)" },
+    { "= memberSlotName(selfId, token)": "= memberSlotName(selfId, this.#watch.last?.markerToken ?? token)" },
   ),
   bug(
     "agent-driver-sends-before-sync",
@@ -219,6 +208,8 @@ export const agent: readonly Mutant[] = [
     "A restarted agent starts from an empty state instead of its snapshot.",
     "src/agent/consensus/raft-driver.js",
     { "snapshot.data.length > 0 ?": "snapshot.index === 1 ?" },
+    failovers,
+    { compactEvery: 3 },
   ),
   bug(
     "agent-position-not-reported",
@@ -226,6 +217,6 @@ export const agent: readonly Mutant[] = [
     "Position reports reach the leader only from its own node.",
     "src/agent/peers/router.js",
     { "leader.report(from,": "if (from === this.#options.selfId) leader.report(from," },
-    quorum,
+    failovers,
   ),
 ];

@@ -1,5 +1,5 @@
 /** Bugs of membership changes and of configurations in logs and snapshots (R27, R30 to R38). */
-import { alsoRaft, type Mutant, raft } from "./mutant.js";
+import { alsoRaft, type Mutant, raft, withKnobs } from "./mutant.js";
 
 export const membership: readonly Mutant[] = [
   raft(
@@ -110,30 +110,39 @@ export const membership: readonly Mutant[] = [
     `const { config } = this.configAt(upTo);`,
     `const config = this.config;`,
   ),
-  raft(
-    "snapshot-keeps-conf",
-    "R34",
-    "After a snapshot a configuration of the discarded log stays in force when its index is higher.",
-    "log",
-    `this.#entries.length = 0; this.#configs = [{ index: frozen.index, config: frozen.config }];`,
-    `this.#entries.length = 0;
+  withKnobs(
+    { nodes: 3, membershipEveryMs: 150, crashEveryMs: 500, compactEvery: 3 },
+    raft(
+      "snapshot-keeps-conf",
+      "R34",
+      "After a snapshot a configuration of the discarded log stays in force when its index is higher.",
+      "log",
+      `this.#entries.length = 0; this.#configs = [{ index: frozen.index, config: frozen.config }];`,
+      `this.#entries.length = 0;
      this.#configs = [{ index: frozen.index, config: frozen.config }, ...this.#configs.filter((at) => at.index > frozen.index)];`,
+    ),
   ),
-  raft(
-    "votes-for-members-only",
-    "R36",
-    "A voter refuses candidates that its own configuration does not know.",
-    "election",
-    `const granted = m.term === s.term && free`,
-    `const granted = isVoter(s.log.config, m.from) && m.term === s.term && free`,
+  withKnobs(
+    { nodes: 3, membershipEveryMs: 150, crashEveryMs: 500 },
+    raft(
+      "votes-for-members-only",
+      "R36",
+      "A voter refuses candidates that its own configuration does not know.",
+      "election",
+      `const granted = m.term === s.term && free`,
+      `const granted = isVoter(s.log.config, m.from) && m.term === s.term && free`,
+    ),
   ),
-  raft(
-    "learners-refuse-votes",
-    "R36",
-    "A node that takes itself for a learner refuses to vote.",
-    "election",
-    `const granted = m.term === s.term && free`,
-    `const granted = isVoter(s.log.config, s.id) && m.term === s.term && free`,
+  withKnobs(
+    { nodes: 3, membershipEveryMs: 150, crashEveryMs: 500 },
+    raft(
+      "learners-refuse-votes",
+      "R36",
+      "A node that takes itself for a learner refuses to vote.",
+      "election",
+      `const granted = m.term === s.term && free`,
+      `const granted = isVoter(s.log.config, s.id) && m.term === s.term && free`,
+    ),
   ),
   raft(
     "learner-promoted-blindly",

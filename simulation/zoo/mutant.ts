@@ -38,6 +38,9 @@ export function alsoRaft(file: string, find: string, replace: string): Patch {
   return { file: `src/raft/${file}.js`, find, replace };
 }
 
+/** The lease in the schedules of `bug`. A long one makes it cheap to wait out the recovery limit. */
+export const leaseMs = 3000;
+
 /** A bug that needs the real agent. `rule` is an invariant or a section of the protocol; `edits` maps old text to new. */
 export function bug(
   name: string,
@@ -49,5 +52,18 @@ export function bug(
   set: Mutant["set"] = {},
 ): Mutant {
   const patches = Object.entries(edits).map(([find, replace]) => ({ file, find, replace }));
-  return { name, rule: rule.replace(/^\d/, "protocol $&"), text, stack: "agent", patches, knobs, set };
+  return {
+    name,
+    rule: rule.replace(/^\d/, "protocol $&"),
+    text,
+    stack: "agent",
+    patches,
+    knobs,
+    set: { leaseMs, ...set },
+  };
+}
+
+/** Overrides knobs of the Raft-only stack for a mutant that random schedules rarely expose. */
+export function withKnobs(set: Partial<Knobs>, mutant: Mutant): Mutant {
+  return { ...mutant, set };
 }

@@ -1,5 +1,5 @@
 /** Bugs of linearizable reads (R54). */
-import { type Mutant, raft } from "./mutant.js";
+import { type Mutant, raft, withKnobs } from "./mutant.js";
 
 export const reads: readonly Mutant[] = [
   raft(
@@ -26,12 +26,15 @@ export const reads: readonly Mutant[] = [
     `peer.ackedRound = round;`,
     `peer.ackedRound = s.readSequence;`,
   ),
-  raft(
-    "reuse-read-ctx",
-    "R54",
-    "A follower numbers its forwarded reads from 1 in each of its lives.",
-    "read-index",
-    `s.nextRequestId = 1 + Math.floor(s.options.random() * requestIdSpan);`,
-    `s.nextRequestId = 1;`,
+  withKnobs(
+    { readEveryMs: 30, crashEveryMs: 300, restartMeanMs: 10, duplicateChance: 0.3 },
+    raft(
+      "reuse-read-ctx",
+      "R54",
+      "A follower numbers its forwarded reads from 1 in each of its lives.",
+      "read-index",
+      `s.nextRequestId = 1 + Math.floor(s.options.random() * requestIdSpan);`,
+      `s.nextRequestId = 1;`,
+    ),
   ),
 ];

@@ -1,5 +1,5 @@
 /** Bugs of what is read back from a disk, and of a disk that fails, is lost or goes back in time (R46 to R51). */
-import { type Mutant, raft } from "./mutant.js";
+import { type Mutant, raft, withKnobs } from "./mutant.js";
 
 function stored(name: string, rule: string, text: string, file: string, find: string, replace: string): Mutant {
   return { name, rule, text, patches: [{ file: `src/storage/${file}.js`, find, replace }] };
@@ -14,13 +14,16 @@ export const storage: readonly Mutant[] = [
     `checkTorn(path, file, end, last); return`,
     `return`,
   ),
-  stored(
-    "seal-ignored",
-    "R47",
-    "A damaged last batch is cut off also when the seal behind it says that it was synced.",
-    "log-scan",
-    `if (header === null) continue;`,
-    `if (header === null || (header.flags & sealFlag) !== 0) continue;`,
+  withKnobs(
+    { damageChance: 1, crashEveryMs: 500 },
+    stored(
+      "seal-ignored",
+      "R47",
+      "A damaged last batch is cut off also when the seal behind it says that it was synced.",
+      "log-scan",
+      `if (header === null) continue;`,
+      `if (header === null || (header.flags & sealFlag) !== 0) continue;`,
+    ),
   ),
   stored(
     "cut-file-unnoticed",
@@ -38,13 +41,16 @@ export const storage: readonly Mutant[] = [
     `if (batchCrc(bytes) !== crc) return null;`,
     `;`,
   ),
-  stored(
-    "snapshot-crc-unchecked",
-    "R45",
-    "The checksum over a snapshot file is not looked at.",
-    "snapshot-file",
-    `if (snapshotCrc(bytes) !== bytes.readUInt32LE(36))`,
-    `if (bytes.length === 0)`,
+  withKnobs(
+    { damageChance: 1, crashEveryMs: 500, compactEvery: 3 },
+    stored(
+      "snapshot-crc-unchecked",
+      "R45",
+      "The checksum over a snapshot file is not looked at.",
+      "snapshot-file",
+      `if (snapshotCrc(bytes) !== bytes.readUInt32LE(36))`,
+      `if (bytes.length === 0)`,
+    ),
   ),
   stored(
     "stored-log-dropped",
