@@ -5,7 +5,9 @@ import type { Terminal } from "./output/terminal.js";
 import { addConfigCommands } from "./program/config.js";
 import { addFailoverCommands } from "./program/failover.js";
 import { addInspectCommands } from "./program/inspect.js";
+import { addInstallCommands } from "./program/install.js";
 import { addManageCommands } from "./program/manage.js";
+import { normalizePaths } from "./program/paths.js";
 import { addRoutingCommands } from "./program/routing.js";
 import { addInternalCommands, addServiceCommands } from "./program/service.js";
 import { addSetupCommands } from "./program/setup.js";
@@ -20,6 +22,7 @@ export function buildProgram(terminal: Terminal): Command {
     .showHelpAfterError('Try "pg_replica COMMAND --help" for more information.')
     .showSuggestionAfterError(true)
     .configureHelp({ subcommandTerm })
+    .hook("preAction", (_, command) => normalizePaths(command))
     .addHelpText("afterAll", exitCodesHelp)
     .addHelpCommand(
       new Command("help").argument("[command]").description("show the options of a command").helpGroup("Tools:"),
@@ -40,6 +43,7 @@ export function buildProgram(terminal: Terminal): Command {
   program.commandsGroup("Tools:");
   addRoutingCommands(program, terminal);
   addToolCommands(program, terminal);
+  addInstallCommands(program, terminal);
 
   addInternalCommands(program);
   return program;
