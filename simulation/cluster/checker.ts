@@ -1,4 +1,4 @@
-/** What the cluster promises, looked at after every event. */
+/** The safety invariants of the failover protocol. */
 import { hasSet } from "../../src/control/durability.js";
 import { longestLeaseMs } from "../../src/control/lease.js";
 import { currentHolder } from "../../src/control/membership.js";
@@ -10,7 +10,7 @@ import type { Server } from "../postgres/server.js";
 import { type Branch, commonEnd, fromLsn, holds, markerAt } from "../postgres/wal.js";
 import type { Cluster } from "./cluster.js";
 
-/** A record that somebody was told of. */
+/** A record that a client has read or had acknowledged. */
 interface Observed {
   readonly branch: Branch;
   readonly at: number;
@@ -121,7 +121,7 @@ export class Checker {
     this.#pledged.set(server.id, token);
   }
 
-  /** Its state directory went back in time, and the pledge with it. */
+  /** A rolled-back state directory loses its pledge. */
   rolledBack(id: NodeId): void {
     this.#pledged.delete(id);
   }
@@ -144,7 +144,7 @@ export class Checker {
     }
   }
 
-  /** The lease is opened: from here on clients write. */
+  /** Called when a server begins to accept writes. */
   opening(server: Server): void {
     const { token } = server.lease;
     this.#firstPrimary ||= server.id;
@@ -217,14 +217,11 @@ export class Checker {
     }
   }
 
-  /**
-   * From here on the smaller k of both sets counts in elections. Only a primary that lives can end that again, and one
-   * that does not may have to be asked.
-   */
+  /** A set change can make the primary's own position necessary, so it must not begin after the primary has failed. */
   #setChangeBegan(before: ControlState, atMs: number): void {
     const { servers, world } = this.#cluster;
     const server = servers[currentHolder(before) ?? 0];
-    // A leader that slept does not know for how long.
+    // A suspended leader cannot measure the silence.
     if (server === undefined || world.knobs.suspendChance > 0) return;
     const silentMs = atMs - server.renewedAtMs;
     if (silentMs > longestLeaseMs(before) * (1 + 2 * world.knobs.clockRateBound)) {
@@ -262,7 +259,7 @@ export class Checker {
   }
 }
 
-/** Elections count with the sets: the primary, who acknowledges with the others, has to be in each of them (I26). */
+/** The primary must belong to both the current and the target set (I26). */
 function checkSets(state: ControlState): void {
   const { durability } = state;
   const holder = currentHolder(state);

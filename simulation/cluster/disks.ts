@@ -1,7 +1,6 @@
 /**
- * Nodes whose state directory is gone, or refused: their agents never run again, while their servers may go on without
- * them. What is on the lost disks, and what an operator does about it (docs/operating/nodes.md, "Replacing a node"): the same
- * name with a new disk, with the old data when they are good, else as an empty node that copies the primary.
+ * Lost, damaged and rolled-back state directories. The agent halts, and the operator replaces the member under the
+ * same name, with the old data if it is intact and otherwise with a new copy (docs/operating/nodes.md).
  */
 import { hasSet, neededPositions } from "../../src/control/durability.js";
 import { memberById } from "../../src/control/membership.js";
@@ -18,9 +17,8 @@ interface Replacement {
   readonly name: string;
   readonly incarnation: string;
   readonly kind: Member["kind"];
-  /** The new node goes on with the data of the old one. */
   readonly keepsData: boolean;
-  /** Nobody stops its server. */
+  /** The server keeps running during the replacement. */
   readonly keepsRunning: boolean;
   stoppedAtMs: number | null;
 }
@@ -35,23 +33,23 @@ export class Disks {
   readonly #images = new Map<NodeId, Image>();
   #pending: Replacement[] = [];
   #replacements = 0;
-  /** A set change began just when its primary was lost: the smaller k of both sets counts, and may demand that one. */
+  /** True if a set change began just as its primary was lost, so that an election may need that primary. */
   #changedTooLate = false;
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
   }
 
-  // ---- which losses can be lived with
+  // ---- tolerable losses
 
-  /** Raft's own majority is looked after by the world. */
+  /** The world checks separately that Raft keeps a majority. */
   mayLose(id: NodeId, voters: readonly NodeId[]): boolean {
     const { knobs, truth, isWarm, servers } = this.#cluster;
     if (!knobs.diskFaults || !isWarm || truth.clusterId === "" || !this.#hasSpareId()) return false;
     const server = servers[id];
     if (server === undefined || server.absent) return true;
     const others = voters.filter((other) => other !== id && this.#isIntact(other));
-    // Somebody else must have the data, all of them.
+    // Another node must have a complete copy.
     if (others.length === 0) return false;
     const { durability } = truth;
     if (knobs.losesPromised || !hasSet(durability)) return true;
@@ -74,7 +72,7 @@ export class Disks {
     return isMember && server !== undefined && !server.absent && server.rejoin === null;
   }
 
-  // ---- what is lost
+  // ---- faults
 
   /** An older image of the state directory, and of the server's data with it. */
   keepImage(id: NodeId): void {
@@ -89,7 +87,7 @@ export class Disks {
     if (image === undefined || server === undefined) return;
     server.nodeState = image.nodeState;
     this.#cluster.checker.rolledBack(id);
-    // Nobody takes the disk away from under a server that runs.
+    // The data directory of a running server is not rolled back.
     if (server.absent || server.phase !== "down" || !this.#cluster.random.chance(knobs.dataRolledBackShare)) return;
     marks.dataRolledBack++;
     server.restore(image.data);
@@ -104,7 +102,7 @@ export class Disks {
     const isLost = why === "lost" && this.#cluster.random.chance(knobs.dataLostShare);
     if (isLost && !server.absent) marks.dataLost++;
     if (isLost || server.absent || member === undefined) server.retire();
-    // Somebody has removed it already.
+    // The member has already been removed.
     if (member === undefined) return;
     const keepsData = !isLost && !server.absent && !this.#cluster.random.chance(knobs.emptiedShare);
     const { name, kind } = member;
@@ -115,19 +113,19 @@ export class Disks {
     this.#later(one, world.healed ? 1 : this.#cluster.random.exponential(knobs.replaceAfterMeanMs));
   }
 
-  // ---- what an operator does about it
+  // ---- replacement
 
   #later(one: Replacement, afterMs: number): void {
     this.#cluster.world.schedule(afterMs, 0, { name: `replace node ${one.old}`, run: () => this.#replace(one) });
   }
 
-  /** Again and again until the new member is in the log. */
+  /** Repeats until the new member is in the log. */
   #replace(one: Replacement): void {
     const { world, truth } = this.#cluster;
     if (!this.#pending.includes(one)) return;
     this.#later(one, world.knobs.leaseMs / 4);
     if (this.#isRegistered(one) || !(this.#runsAsStandby(one) || this.#isDown(one))) return;
-    // Nobody can be copied yet.
+    // A new copy needs a primary.
     const hasPrimary = this.#cluster.servers.some((server) => server?.mayWrite() === true);
     if (one.kind === "data" && !one.keepsData && !hasPrimary) return;
     const agent = this.#cluster.someAgent();
@@ -137,13 +135,13 @@ export class Disks {
     agent.reserveId(member);
   }
 
-  /** A new agent registers beside the server that it finds. One that finds a primary has it stopped first. */
+  /** Only a standby keeps running while its agent is replaced. */
   #runsAsStandby({ old, keepsRunning, stoppedAtMs }: Replacement): boolean {
     const server = this.#cluster.servers[old] as Server;
     return keepsRunning && stoppedAtMs === null && server.phase === "recovery" && server.rejoin === null;
   }
 
-  /** The old server is stopped for good. */
+  /** Stops the old server permanently. Returns true once it has exited. */
   #isDown(one: Replacement): boolean {
     const { world, servers, marks } = this.#cluster;
     const server = servers[one.old] as Server;
@@ -160,7 +158,7 @@ export class Disks {
     return this.#cluster.truth.members.some((member) => member.name === name && member.incarnation === incarnation);
   }
 
-  /** A member that is the new identity of a node: it begins with that one's data when they are good. */
+  /** Gives a replacement the data of its predecessor. Returns false if it needs a new copy. */
   inherit(heir: Server): boolean {
     const { truth, servers, marks } = this.#cluster;
     const { id } = heir;
@@ -173,7 +171,7 @@ export class Disks {
     const old = servers[one.old] as Server;
     const goesOn = this.#runsAsStandby(one);
     if (!goesOn) old.retire();
-    // Half of it is in the directory that was removed: it does not start any more.
+    // An interrupted rejoin cannot resume without its state directory.
     const isHalf = old.rejoin !== null && old.rejoin.phase === "destroyed";
     if (one.kind === "witness") marks.witnessReplaced++;
     else if (one.keepsData && !isHalf) {
@@ -187,7 +185,7 @@ export class Disks {
     return false;
   }
 
-  // ---- what is demanded after the faults
+  // ---- recovery
 
   missing(): string | null {
     const { world, truth } = this.#cluster;
@@ -197,10 +195,7 @@ export class Disks {
     return halted === undefined ? null : `node ${halted.id} halted and is a member still`;
   }
 
-  /**
-   * Without it an election may wait for good, until an operator accepts the loss: more was lost than the promise covers;
-   * or another node of the set waits to be rewound, from the very primary that is lost, and does not count until then.
-   */
+  /** True if an election may wait for this lost node until an operator accepts data loss (protocol section 8). */
   isMissed(id: NodeId): boolean {
     const { knobs, servers, truth } = this.#cluster;
     if (!this.isHalted(id)) return false;

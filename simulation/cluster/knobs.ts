@@ -1,4 +1,4 @@
-/** What is drawn for the cluster layer beside the world's knobs; swarm style as there. Times are fractions of D. */
+/** The parameters of a schedule with the real agent. Most times are multiples of the lease duration. */
 import { type AgentKnobs, drawAgentKnobs } from "../agent/knobs.js";
 import type { Knobs } from "../engine/knobs.js";
 import { Random } from "../engine/random.js";
@@ -7,7 +7,7 @@ import { drawProfile, profileNames, stableRaftKnobs } from "./profiles.js";
 
 const never = Number.POSITIVE_INFINITY;
 
-/** Names of an agent's steps (executor.ts); a crash comes before what the step does. */
+/** The steps of an agent before which a crash can be injected. */
 const steps = [
   "pledge",
   "pledge is durable",
@@ -67,11 +67,11 @@ function drawClusterKnobs(random: Random, nodes: number, leaseMs: number) {
     random.chance(chance) ? present() : absent;
   const witnesses = nodes <= 2 ? 0 : nodes === 3 ? Number(random.chance(0.25)) : sometimes(0.3, () => 2, 0);
   return {
-    /** Of profiles.ts; none: each knob by itself. */
+    /** A name from profiles.ts, or empty if each knob is drawn independently. */
     profile: "",
     witnesses: Math.min(witnesses, Math.max(nodes - 2, 0)),
     faultsMs: random.chance(0.08) ? d(15, 30) : d(5, 9),
-    /** Faults begin when commits wait for standbys, or this late. */
+    /** Faults begin when commits first wait for standbys, or at this time. */
     warmUpMs: 0,
     quorum: random.chance(0.6),
     /** The cluster came from force-quorum, and a lost node may answer as the only member of a competing cluster. */
@@ -103,21 +103,21 @@ function drawClusterKnobs(random: Random, nodes: number, leaseMs: number) {
     stepMeanMs: random.pick([1, 5, leaseMs / 40, leaseMs / 8]),
 
     stepCrashChance: sometimes(0.4, () => random.pick([0.003, 0.02, 0.06]), 0),
-    /** One step at which something crashes again and again. */
+    /** A step at which crashes are frequent. */
     fatalStep: random.chance(0.5) ? random.pick(steps) : "",
     fatalStepChance: random.pick([0.1, 0.4]),
-    /** The faults of a machine that hit the present primary. */
+    /** Crashes and pauses that target the primary. */
     primaryFaultEveryMs: sometimes(0.5, () => d(1, 5), never),
-    /** How many of those are the end of the whole machine; the others are drawn. */
+    /** The share of those that always crash the whole machine. */
     machineFaultShare: 0,
     /** If no other fault has replaced the first primary by then, its machine is switched off. */
     firstFailoverMs: sometimes(0.9, () => d(1, 3), never),
-    /** A primary is away until its successor has died, too. */
+    /** A primary stays down until its successor has failed too. */
     doubleFailoverEveryMs: never,
     contestedEveryMs: sometimes(0.3, () => d(2, 6), never),
-    /** An agent ends right after it has proposed something: the others have that, its own disk does not. */
+    /** An agent crashes after it has sent a proposal but before it has written it. */
     proposerCrashChance: 0,
-    /** What ended the agent of a primary takes its machine soon after: memory that runs out, a disk that fails. */
+    /** A crash of the primary's agent is soon followed by a crash of its machine. */
     machineFollowsChance: 0,
     machineFollowsMeanMs: 0,
     postmasterCrashEveryMs: sometimes(0.5, () => d(2, 10), never),
@@ -125,7 +125,7 @@ function drawClusterKnobs(random: Random, nodes: number, leaseMs: number) {
     totalRestartEveryMs: sometimes(0.12, () => d(4, 15), never),
     hangEveryMs: sometimes(0.2, () => d(3, 12), never),
     hangMeanMs: d(0.5, 3),
-    /** Longer than a failover, or shorter: then the last primary is often back in time to be chosen again. */
+    /** With a fast restart, the last primary is often chosen again. */
     serverRestartMeanMs: random.chance(0.5) ? d(0.05, 0.5) : d(1, 4),
     maintenanceEveryMs: sometimes(0.2, () => d(2, 10), never),
     recoveryMeanMs: random.pick([5, leaseMs / 10, leaseMs]),

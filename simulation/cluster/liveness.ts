@@ -1,4 +1,4 @@
-/** What a cluster without faults owes: one open primary, everybody else streaming from it, nothing half done. */
+/** After the faults there must be one writable primary, all standbys streaming from it, and no unfinished operation. */
 
 import { isDeepStrictEqual } from "node:util";
 import { currentHolder } from "../../src/control/membership.js";
@@ -8,10 +8,10 @@ import type { Server } from "../postgres/server.js";
 import type { Cluster } from "./cluster.js";
 import { foreverMs } from "./profiles.js";
 
-/** Records that may be under way while clients go on writing. */
+/** The lag, in records, that is tolerated while clients keep writing. */
 const slack = 20;
 
-/** Null when all is well; otherwise the first thing that is missing. */
+/** Returns the first unmet condition, or null. */
 export function whyNotRecovered(cluster: Cluster): string | null {
   const { truth } = cluster;
   const notReplaced = cluster.disks.missing();
@@ -37,7 +37,7 @@ export function whyNotRecovered(cluster: Cluster): string | null {
 function standbyProblem(cluster: Cluster, primary: Server, id: NodeId): string | null {
   const server = cluster.servers[id];
   if (server === undefined) return `node ${id} has no machine`;
-  // A promotion that hangs for longer than anybody waits is a server that only a person can mend.
+  // Only an operator can repair a server that hangs in its promotion.
   if (server.phase === "promoting" && cluster.knobs.promoteHangMs >= foreverMs) return null;
   if (server.rejoin !== null) return `node ${id} is still in its rejoin (${server.rejoin.phase})`;
   if (server.upstream?.upstream !== primary) {

@@ -1,19 +1,16 @@
-/**
- * What a schedule is about. Drawn one by one, knobs rarely meet as they must for a rule of the protocol to matter: half of
- * the schedules take one of these profiles, which draws some of the knobs from where its subject happens often.
- */
+/** Independently drawn knobs rarely combine so that a given protocol rule matters. Each profile concentrates on one subject. */
 
 import type { Knobs } from "../engine/knobs.js";
 import type { Random } from "../engine/random.js";
 import type { ClusterKnobs } from "./knobs.js";
 
 const never = Number.POSITIVE_INFINITY;
-/** Longer than anybody waits: a server that only a person can mend. */
+/** Longer than the recovery limit. */
 export const foreverMs = 200_000;
 
 type Draw = (low: number, high: number) => number;
 
-/** The promise is in force nearly always, and clients write all the time: what is acknowledged is what can be lost. */
+/** Quorum mode under constant writes, so that a wrong choice loses an acknowledged commit. */
 function promised(random: Random, d: Draw): Partial<ClusterKnobs> {
   return {
     warmUpMs: d(2, 3),
@@ -37,7 +34,7 @@ function promised(random: Random, d: Draw): Partial<ClusterKnobs> {
   };
 }
 
-/** The machine of the primary dies again and again, stays away until another has taken over, and standbys differ. */
+/** The primary's machine crashes repeatedly while its standbys lag by different amounts. */
 function quorumFailovers(random: Random, d: Draw): Partial<ClusterKnobs> {
   return {
     ...promised(random, d),
@@ -69,7 +66,7 @@ function setChanges(random: Random, d: Draw): Partial<ClusterKnobs> {
   };
 }
 
-/** Primaries write more than their standbys receive, and are back with what nobody else has when their successors are dead. */
+/** Primaries fail with unsent WAL, and return after their successors have failed. */
 function tails(random: Random, d: Draw): Partial<ClusterKnobs> {
   return {
     ...quorumFailovers(random, d),
@@ -82,7 +79,7 @@ function tails(random: Random, d: Draw): Partial<ClusterKnobs> {
   };
 }
 
-/** Something always comes between a promotion and its opening. */
+/** Faults between a promotion and its opening. */
 function interruptedOpenings(random: Random, d: Draw): Partial<ClusterKnobs> {
   const hangsForEver = random.chance(0.3);
   return {
@@ -93,14 +90,14 @@ function interruptedOpenings(random: Random, d: Draw): Partial<ClusterKnobs> {
     stepCrashChance: 0.01,
     fatalStep: random.pick(["promotion", "marker", "marker is written", "open", "list is in force", "write a record"]),
     fatalStepChance: random.pick([0.1, 0.3]),
-    // What the server writes by itself makes a timeline that ends before its marker longer.
+    // Background WAL lengthens a timeline that never gets its marker.
     noiseEveryMs: random.chance(0.7) ? d(0.01, 0.05) : never,
     hangingPromoteChance: hangsForEver ? 0.5 : random.pick([0, 0.2]),
     promoteHangMs: hangsForEver ? foreverMs : d(1, 4),
   };
 }
 
-/** Old primaries come back with a tail that nobody else has, and nodes fail in the middle of their copies. */
+/** Old primaries return with diverged WAL, and nodes fail during their rejoin. */
 function rejoins(random: Random, d: Draw): Partial<ClusterKnobs> {
   return {
     ...quorumFailovers(random, d),
@@ -113,7 +110,7 @@ function rejoins(random: Random, d: Draw): Partial<ClusterKnobs> {
   };
 }
 
-/** Nodes restart right after they gave a pledge, while the old primary goes on for whoever still reaches it. */
+/** Nodes restart just after a pledge, while the old primary is still running. */
 function pledges(random: Random, d: Draw): Partial<ClusterKnobs> {
   return {
     ...quorumFailovers(random, d),
@@ -140,14 +137,12 @@ function pledges(random: Random, d: Draw): Partial<ClusterKnobs> {
 }
 
 /**
- * The agent of a living primary ends with what it has just proposed on its way to the others, is back at once and knows
- * less than they do; often its machine is the next to go. Meanwhile the durability set grows and shrinks, mostly between
- * a primary that waits for nobody and one that waits for its only standby.
+ * The primary's agent crashes with a proposal in flight and restarts with an outdated log, while the synchronous set
+ * changes.
  */
 function agentRestarts(random: Random, d: Draw, nodes: number): Partial<ClusterKnobs> {
   return {
     ...quorumFailovers(random, d),
-    // The first change of the set is as good as any.
     warmUpMs: 0,
     witnesses: nodes < 3 ? 0 : random.pick([0, 1, 1]),
     primaryFaultEveryMs: d(5, 20),
@@ -163,10 +158,7 @@ function agentRestarts(random: Random, d: Draw, nodes: number): Partial<ClusterK
   };
 }
 
-/**
- * Primaries die soon after their promotion, while standbys receive the segment of its fork, or have not even come to the fork:
- * what the next primary has not sent yet is long.
- */
+/** Primaries fail soon after their promotion, before their standbys have completed the timeline switch. */
 function forks(random: Random, d: Draw): Partial<ClusterKnobs> {
   return {
     ...quorumFailovers(random, d),
@@ -184,7 +176,7 @@ function forks(random: Random, d: Draw): Partial<ClusterKnobs> {
   };
 }
 
-/** An operator changes the lease again and again, while its holder is cut off or without an agent for longer than the shorter one. */
+/** The lease duration changes repeatedly, while the holder is isolated or without an agent. */
 function leases(random: Random, d: Draw): Partial<ClusterKnobs> {
   return {
     ...quorumFailovers(random, d),

@@ -1,7 +1,4 @@
-/**
- * Everything about a schedule that is drawn from its seed. Swarm style: each fault is absent in a good share of the
- * seeds, because a fault that is always there hides the bugs that need its absence.
- */
+/** The parameters that are drawn from a seed. Each fault is absent from many schedules, since one fault can mask another. */
 import { Random } from "./random.js";
 
 export type PartitionStyle = "none" | "symmetric" | "one-way" | "partial" | "bridge" | "isolate";
@@ -35,9 +32,9 @@ export interface Knobs {
   readonly syncMeanMs: number;
   readonly stallChance: number;
   readonly stallMeanMs: number;
-  /** Of a write or a sync: out of space, or an I/O error. Final for the process. */
+  /** A write or sync fails, which ends the process. */
   readonly diskErrorChance: number;
-  /** At a restart: the disk is gone, or what is durable on it is damaged. A quorum of disks stays intact. */
+  /** A restart finds the disk lost or damaged. A majority of disks stays intact. */
   readonly diskLossChance: number;
   readonly damageChance: number;
   /** At a restart: the disk is an older image of itself (a restored backup, a rolled-back volume). */
@@ -51,7 +48,7 @@ export interface Knobs {
 
   readonly crashEveryMs: number;
   readonly restartMeanMs: number;
-  /** The machine dies, and not only the agent: the lease word in shared memory dies with it. */
+  /** A crash takes down the whole machine instead of only the agent. */
   readonly hostCrashChance: number;
   readonly pauseEveryMs: number;
   /** A pause is a suspended machine: the monotonic clock stands still meanwhile, the boot clock goes on. */
@@ -60,14 +57,14 @@ export interface Knobs {
   readonly clockChangeEveryMs: number;
   readonly pauseMeanMs: number;
 
-  /** A node campaigns at once and the lease is held from the start: the schedule begins in the middle of things. */
+  /** One node campaigns immediately. */
   readonly warmStart: boolean;
   readonly proposeEveryMs: number;
-  /** A client writes many entries at once: what a leader that is cut off then holds is long. */
+  /** A client writes many entries at once, which leaves an isolated leader with a long uncommitted log. */
   readonly burstChance: number;
   readonly readEveryMs: number;
   readonly membershipEveryMs: number;
-  /** A voter is replaced, and the network comes apart along the two halves of the joint configuration. */
+  /** A voter is replaced while the network splits along the halves of the joint configuration. */
   readonly jointSplitEveryMs: number;
   readonly transferEveryMs: number;
   readonly campaignEveryMs: number;
@@ -77,7 +74,7 @@ export interface Knobs {
   readonly compactEvery: number;
   /** Messages are copied on the way, so that a shared reference between nodes shows. */
   readonly copyMessages: boolean;
-  /** One voter still hears nobody after the faults are over, while it is heard: the others must live with it. */
+  /** After the faults, one voter still sends messages but receives none. */
   readonly deafAfterFaults: boolean;
 
   readonly maxBytesPerAppend: number;
@@ -89,7 +86,7 @@ export interface Knobs {
 const rho = 0.01;
 const never = Number.POSITIVE_INFINITY;
 
-/** What a knob is worth when its fault is not in the schedule. */
+/** The value that switches each fault off. */
 export const disabledKnobs: Partial<Knobs> = {
   lossChance: 0,
   tailChance: 0,
@@ -122,9 +119,7 @@ export const disabledKnobs: Partial<Knobs> = {
 
 export function drawKnobs(seed: number, nodes: number, givenLeaseMs?: number): Knobs {
   const random = new Random(seed, 1);
-  // A knob that is added later has draws of its own: schedules without it stay as they are.
   const later = new Random(seed, 14);
-  /** The value with the given probability, otherwise the one that means "not in this schedule". */
   const sometimes = (probability: number, present: () => number, absent: number): number =>
     random.chance(probability) ? present() : absent;
 
@@ -134,7 +129,7 @@ export function drawKnobs(seed: number, nodes: number, givenLeaseMs?: number): K
   // As the product derives it, or half as often: less idle traffic, more schedules.
   const heartbeatIntervalMs = Math.floor(leaseMs / random.pick([20, 20, 10]));
   const forE = (low: number, high: number) => (): number => e * random.between(low, high);
-  // Most schedules are short and dense: what is rare has to meet soon. Some are long: what is slow has to end.
+  // Most schedules are short and dense, so that faults overlap. Some are long, so that slow operations finish.
   const long = random.chance(0.12);
   const pace = long ? 1 : 0.6;
   const everyE = (low: number, high: number) => (): number => pace * e * random.between(low, high);

@@ -11,18 +11,18 @@ import { Random } from "./random.js";
 import { SimulatedNode } from "./simulated-node.js";
 import type { World } from "./world.js";
 
-/** Rates stay inside the bound, not on it: times are floats here. */
+/** Keeps rates strictly inside the bound despite rounding. */
 const safely = 0.9999;
 
 /** A clock changes its rate, within the bound: temperature, or a time daemon that slews it. */
 export function changeClockRate(world: World, node: SimulatedNode): void {
-  // Asleep, both clocks of the machine have to agree on how long.
+  // The length of a suspension was computed with the current rate.
   if (node.pausedUntilMs > world.nowMs) return;
   world.marks.clockRateChanged++;
   node.setClockRate(1 + world.clockRandom.between(-1, 1) * world.knobs.clockRateBound * safely, world.nowMs);
 }
 
-/** Adds a machine; without a state it is an empty one that waits to be told. */
+/** Adds a machine. Without `initial`, its disk is empty. */
 export function addNode(world: World, initial: PersistentState | null, id: NodeId = world.nodes.length): NodeId {
   const { clockRateBound, clockExtremes } = world.knobs;
   const random = world.clockRandom;
@@ -57,7 +57,7 @@ export function start(world: World, node: SimulatedNode): void {
     runner.launch(node);
     return;
   }
-  // What is tried is the proof by heartbeats, not whether one of them comes through in the agent's shorter grace.
+  // A rolled-back node gets a longer grace period, so that a heartbeat is sure to reach it first.
   const restartGrace = node.rolledBack === null ? knobs.restartGrace : detectionElectionTimeouts;
   const initial = node.disk.read();
   const core = createRaftNode({
@@ -82,14 +82,11 @@ export function start(world: World, node: SimulatedNode): void {
   world.observe(node);
 }
 
-/**
- * @param scope the process, or the machine with it; null: the schedule's knob decides.
- * @param cache what becomes of the disk's cache, where that is not the same.
- */
+/** A null `scope` is drawn at random. `cache` is "machine" if the disk's unsynced data may be lost. */
 export function crash(world: World, node: SimulatedNode, scope: Scope | null = null, cache = scope): void {
   if (!node.running) return;
   world.layer.runner?.inspect(node);
-  // It may have committed and told others within the very event that ends it.
+  // The node may have committed entries earlier in this event.
   world.observe(node);
   world.marks.crash++;
   const whole = scope === null ? world.crashRandom.chance(world.knobs.hostCrashChance) : scope === "machine";
@@ -110,7 +107,7 @@ export function crash(world: World, node: SimulatedNode, scope: Scope | null = n
   tellPeers(world, node.id);
 }
 
-/** The others see the connection end, if the network lets them. */
+/** Most peers notice that the connection has closed. */
 export function tellPeers(world: World, lost: NodeId): void {
   for (const other of world.nodes) {
     if (other === undefined || other.id === lost || other.core === null) continue;

@@ -1,4 +1,4 @@
-/** One machine of the simulated cluster: what dies with the process, what survives it, and its clock. */
+/** One simulated machine: its clock, its disk and the state of its agent process. */
 import type { PersistentState, RaftNode, Ready, Status } from "../../src/raft/types.js";
 import type { Disk } from "../disk/disk.js";
 import { CoreView } from "../raft/core-view.js";
@@ -11,14 +11,14 @@ export type DiskJob =
   | { readonly kind: "agent"; readonly done: () => void };
 
 export interface PendingRead {
-  /** Everything acknowledged when the read was asked for: it must not miss any of it. */
+  /** The highest index that was acknowledged before the read was requested. */
   readonly acknowledged: number;
   /** When the read was requested, in true time; null if it was requested on a follower. */
   readonly leaderAtMs: number | null;
 }
 
 export interface Rollback {
-  /** The leader that had counted on what the disk forgot. */
+  /** The term of the leader that had counted the lost entries. */
   readonly leaderTerm: number;
   readonly forgotten: PersistentState;
 }
@@ -34,9 +34,9 @@ export class SimulatedNode {
   #suspendedMs = 0;
   readonly random: Random;
 
-  /** Counts lives of the agent's process; events of an earlier life are void. */
+  /** Incremented when the agent exits, which invalidates its pending events. */
   life = 0;
-  /** The same of the whole machine. */
+  /** Incremented when the machine crashes. */
   machineLife = 0;
   core: RaftNode | null = null;
   /** True while a real agent runs, which has no core until it has joined its cluster. */
@@ -82,7 +82,7 @@ export class SimulatedNode {
     this.clockRate = rate;
   }
 
-  /** The machine sleeps for so long, true time: nobody reads the monotonic clock before it wakes up. */
+  /** Stops the monotonic clock for `forMs` of true time. */
   suspend(forMs: number): void {
     this.#suspendedMs += forMs * this.clockRate * 0.999;
   }
@@ -107,7 +107,7 @@ export class SimulatedNode {
     return this.core === null ? null : this.core.status();
   }
 
-  /** The process is gone with everything it had in memory. */
+  /** Discards the memory of the agent process. */
   die(): void {
     this.life++;
     this.isLaunched = false;

@@ -1,9 +1,6 @@
 /**
- * One schedule: a cluster of real Raft cores on a faulty network, faulty disks and drifting clocks, run event by event
- * in true (simulated) time from one seed. Every invariant is looked at after every event; the first broken one ends it.
- *
- * The world is the base: processes, disks, clocks, network, Raft. What is replicated, and what machines do with it, is
- * a layer on top (layer.ts).
+ * Runs one schedule, event by event in simulated ("true") time: real Raft cores on a faulty network, faulty disks and
+ * drifting clocks. Invariants are checked after every event, and the first violation ends the schedule.
  */
 
 import { RolledBackError } from "../../src/raft/errors.js";
@@ -54,9 +51,9 @@ export interface ScheduleOptions {
   readonly stack?: Stack;
   readonly clusterKnobs?: Partial<ClusterKnobs>;
   readonly trace?: Trace;
-  /** Knobs with other values than drawn. */
+  /** Overrides drawn knobs. */
   readonly set?: Partial<Knobs>;
-  /** Leaves some of what is done to the cluster out. */
+  /** Omits selected faults and operations. */
   readonly injector?: Injector;
 }
 
@@ -66,7 +63,7 @@ export interface ScheduleResult {
   readonly layerKnobs: Readonly<Record<string, unknown>>;
   readonly events: number;
   readonly simulatedMs: number;
-  /** Over (event, state of the node it touched), of every event. */
+  /** A hash of every event and the resulting Raft state. */
   readonly hash: number;
   readonly marks: Marks;
   readonly violation: Violation | null;
@@ -76,7 +73,7 @@ export interface ScheduleResult {
 
 /** Spare ids for members that join during the schedule; ids are never reused. */
 const spareNodes = 4;
-/** A schedule has some thousand events; one that has this many feeds itself. */
+/** A normal schedule has a few thousand events. */
 const mostEvents = 1_000_000;
 
 export function runSchedule(options: ScheduleOptions): ScheduleResult {
@@ -109,15 +106,15 @@ export class World {
   readonly #liveness: Liveness;
   nowMs = 0;
   healed = false;
-  /** Until then no new fault begins: what is demanded of a rolled-back disk isReplayIdle on peers that can be reached. */
+  /** No new fault begins until then. */
   faultsPausedUntilMs = 0;
-  /** The highest index of a proposal whose success was told. */
+  /** The highest index of an acknowledged proposal. */
   maxAcknowledged = 0;
   /** For each term, the true time at which its last confirmed read was requested on the leader. */
   readonly confirmedReadMs = new Map<number, number>();
-  /** When the last effect of a fault that is already on its way arrives. */
+  /** When the last pending effect of a fault ends. */
   latestEffectMs = 0;
-  /** Nodes whose core was called by the layer or an operator and may want something done. */
+  /** Nodes whose core was called during this event and may have output. */
   readonly #touched: SimulatedNode[] = [];
   #events = 0;
   #hash = 0;
@@ -220,7 +217,7 @@ export class World {
     this.after(layer.knobs.faultsMs, "heal", () => this.#liveness.heal());
   }
 
-  /** Lets the cores that were called in this event get on with it. */
+  /** Processes the output of the cores that were called during this event. */
   #settle(): void {
     for (let node = this.#touched.pop(); node !== undefined; node = this.#touched.pop()) {
       pump(this, node);
@@ -253,11 +250,11 @@ export class World {
     } else if (node.running) this.#handleAgent(node, kind, life, payload);
   }
 
-  /** @param life the process that an event is meant for; the sender, for a message of the layer. */
+  /** @param life the process lifetime that the event belongs to or, for an application message, its sender */
   #handleAgent(node: SimulatedNode, kind: number, life: number, payload: unknown): void {
     if (kind !== EventKind.deliver && kind !== EventKind.deliverLayer && node.life !== life) return;
     if (node.pausedUntilMs > this.nowMs) {
-      // Everything that happens to a paused process happens when it wakes up, in the same order.
+      // A paused process handles its events in order when it resumes.
       this.queue.push(node.pausedUntilMs, kind, node.id, life, payload);
       return;
     }
@@ -307,7 +304,7 @@ export class World {
     try {
       core.step(message, node.now(this.nowMs));
     } catch (error) {
-      // Peers proved that its disk is older than it was; nobody may say so of a disk that is not.
+      // This error is legitimate only if the disk really was rolled back.
       if (!(error instanceof RolledBackError) || node.rolledBack === null) throw error;
       stopRolledBack(this, node);
       return;
@@ -327,7 +324,7 @@ export class World {
     throw new Violation("stalled-leader", `node ${node.id} leads, its disk is silent since ${node.jobSinceMs}`);
   }
 
-  /** Looks at a node after anything that touched it. */
+  /** Checks a node after its core may have changed. */
   observe(node: SimulatedNode): void {
     if (node.core === null) return;
     const { seen } = node;
@@ -380,7 +377,7 @@ export class World {
     this.effect(network.duplicateArrivalMs);
   }
 
-  /** Whether a message that may still arrive carries a configuration behind `index`. */
+  /** True if a message in flight carries a configuration after `index`. */
   configurationUnderWayAfter(index: LogIndex): boolean {
     return this.queue.some((kind, payload) => {
       if (kind !== EventKind.deliver) return false;
@@ -394,7 +391,7 @@ export class World {
     return this.network.linked(from, to);
   }
 
-  // ---- what the layer and the operations may do to a node
+  // ---- operations
 
   after(afterMs: number, name: string, run: () => void): void {
     this.schedule(afterMs, 0, { name, run });

@@ -1,4 +1,4 @@
-/** Streaming between modelled servers: sessions, shipping, acknowledgements, and who waits for whom. */
+/** Streaming replication and synchronous commit between modelled servers. */
 import { memberById } from "../../src/control/membership.js";
 import type { SyncList } from "../../src/control/types.js";
 import type { NodeId } from "../../src/raft/types.js";
@@ -16,20 +16,20 @@ export interface Session {
   sent: number;
   /** Flushed at the standby, as the walsender knows. */
   flushed: number;
-  /** The walsender's own copy of the list, and which setting of it that was. */
+  /** The WAL sender's own copy of the synchronous standby list. */
   list: SyncList | null;
   listGeneration: number;
   inFlight: boolean;
   alive: boolean;
 }
 
-/** @returns false when there is nobody to stream from; it is tried again. */
+/** Returns false if the standby cannot stream yet. */
 export function connect(cluster: Cluster, standby: Server): boolean {
   const upstream = cluster.servers[standby.conninfo];
   if (upstream === undefined || upstream === standby || !upstream.reachable) return false;
   if (!upstream.slots.has(standby.primarySlotName)) return false;
   if (!cluster.dataLinked(upstream.id, standby.id) || !cluster.dataLinked(standby.id, upstream.id)) return false;
-  // Who was removed has no slot any more; nobody looks after its WAL.
+  // A removed member has no slot.
   if (memberById(cluster.truth, standby.streamsAs) === undefined) return false;
   // History files come over before the start is refused.
   const timeline = branchAt(standby.branch, standby.written).timeline;
@@ -66,10 +66,7 @@ export function connect(cluster: Cluster, standby: Server): boolean {
   return true;
 }
 
-/**
- * Where the upstream's WAL after `position` is on another timeline, the standby has to expect it there.
- * @returns false when it does not: nothing comes any more
- */
+/** Returns false if the WAL after `position` is on a timeline that the standby does not expect. */
 function turnsTo(cluster: Cluster, standby: Server, upstream: Server, position: number): boolean {
   const { files } = standby;
   if (files === null || position >= upstream.flushed) return true;
@@ -86,7 +83,7 @@ function turnsTo(cluster: Cluster, standby: Server, upstream: Server, position: 
   return true;
 }
 
-/** A part of the segment in which the timeline begins comes again, before anything new. */
+/** Resends part of the segment in which the timeline begins. */
 function shipAgain(cluster: Cluster, session: Session): void {
   const { standby, upstream } = session;
   session.inFlight = true;
@@ -99,7 +96,7 @@ function shipAgain(cluster: Cluster, session: Session): void {
   });
 }
 
-/** Sends what is flushed here and not on its way yet. */
+/** Sends the flushed WAL that has not been sent yet. */
 export function ship(cluster: Cluster, upstream: Server): void {
   for (const session of upstream.downstreams.values()) {
     if (session.inFlight || session.sent >= upstream.flushed) continue;
@@ -147,7 +144,7 @@ function reply(cluster: Cluster, session: Session): void {
   });
 }
 
-/** The walsender wakes those whose position is now on enough standbys, by its own copy of the list. */
+/** Releases the commits that are on enough standbys, according to this WAL sender's list. */
 function acknowledged(session: Session): void {
   const { upstream, name, list } = session;
   if (!session.alive || list === null || !list.members.includes(name)) return;
@@ -156,7 +153,7 @@ function acknowledged(session: Session): void {
   if (position !== null) upstream.release(position);
 }
 
-/** What `list.acks` of `list.members` have flushed; null: there are not that many. */
+/** The position that `list.acks` members have flushed; null if too few are connected. */
 export function confirmedBy(upstream: Server, list: SyncList): number | null {
   if (list.acks === 0) return upstream.flushed;
   const positions: number[] = [];
@@ -166,7 +163,7 @@ export function confirmedBy(upstream: Server, list: SyncList): number | null {
   return positions[list.acks - 1] as number;
 }
 
-/** A waiter that came after the last reply is not forgotten: any walsender of the list looks again. */
+/** Releases commits that began to wait after their confirmation had arrived. */
 export function releaseWaiters(upstream: Server): void {
   for (const [id, { list }] of upstream.downstreams) {
     if (list === null || !list.members.includes(id)) continue;
@@ -186,7 +183,7 @@ export function endSession(cluster: Cluster, session: Session): void {
   if (standby.phase === "recovery") standby.reconnect(cluster.knobs.reconnectMs);
 }
 
-/** Sets the list on disk and reloads: the checkpointer and each walsender take it up at a moment of their own. */
+/** Writes the list and reloads. The checkpointer and each WAL sender apply it at different times. */
 export function setList(cluster: Cluster, server: Server, list: SyncList): void {
   server.listOnDisk = list.acks === 0 ? null : list;
   const generation = ++server.listGeneration;
@@ -195,7 +192,7 @@ export function setList(cluster: Cluster, server: Server, list: SyncList): void 
     if (server.checkpointerGeneration >= generation) return;
     server.checkpointerGeneration = generation;
     server.waitsForStandbys = taken !== null;
-    // An empty list lets everybody go who waits.
+    // An empty list releases all waiting commits.
     if (taken === null) server.release(Number.POSITIVE_INFINITY);
   });
   for (const session of server.downstreams.values()) {

@@ -1,7 +1,4 @@
-/**
- * A modelled PostgreSQL server with the extension in it: WAL, recovery, promotion, the lease lease and its fence, orphan
- * backends, restarts by an outside supervisor, and the rejoin that runs before a start. Replication is replication.ts.
- */
+/** A model of PostgreSQL with the extension: WAL, recovery, promotion, the fence, orphaned backends and restarts. */
 import { compareTokens, tokensEqual } from "../../src/control/token.js";
 import type { SyncList, Token } from "../../src/control/types.js";
 import type { NodeId } from "../../src/raft/types.js";
@@ -14,7 +11,7 @@ import { WalFiles } from "./wal-files.js";
 
 export type ServerPhase = "down" | "preparing" | "starting" | "recovery" | "promoting" | "primary" | "stopping";
 
-/** In shared memory: it outlives the agent and, for orphans, the postmaster; not the next start. */
+/** The lease in shared memory. It outlives the agent, and the postmaster while orphans remain, but not a restart. */
 export interface SharedLease {
   token: Token | null;
   /** On the machine's boot clock. */
@@ -25,11 +22,11 @@ export interface SharedLease {
 export interface Rejoin {
   readonly token: Token | null;
   method: "rewind" | "rebuild";
-  /** due: nothing destroyed. destroyed: local WAL is gone. catching: copied, but not past the source's marker. */
+  /** The data is intact while the rejoin is only due. */
   phase: "due" | "destroyed";
 }
 
-/** What PGDATA holds. */
+/** The contents of the data directory. */
 export interface ServerData {
   readonly branch: Branch;
   readonly written: number;
@@ -43,26 +40,26 @@ export interface ServerData {
 export abstract class Server {
   // ---- on disk
   branch: Branch;
-  /** Newest record written; what is past `flushed` is lost with the machine. */
+  /** The last record written. Records after `flushed` are lost if the machine crashes. */
   written: number;
   flushed: number;
-  /** Newest timeline of which a history file is known here. */
+  /** The highest timeline that has a history file here. */
   newestTimeline = 1;
   listOnDisk: SyncList | null = null;
   rejoin: Rejoin | null = null;
   slots = new Set<string>();
   primarySlotName = "";
-  /** Null: a schedule without them. */
+  /** Null if this schedule does not model WAL files. */
   files: WalFiles | null;
   /** End of the shutdown checkpoint, while pg_control says that the server was shut down. */
   shutdownAt: number | null = null;
   /** This machine has no server: a witness. */
   readonly absent: boolean;
-  /** When a leader last accepted a renewal of it, true time. */
+  /** When a leader last received a renewal from this node, in true time. */
   renewedAtMs = Number.NEGATIVE_INFINITY;
-  /** Nobody starts it before then: the machine is switched off. */
+  /** The machine is switched off until then. */
   offUntilMs = 0;
-  /** Nobody starts it any more: its data are lost, or another node goes on with them. */
+  /** True if the server never starts again, because its data is lost or belongs to a replacement. */
   retired = false;
 
   // ---- in memory
@@ -72,30 +69,30 @@ export abstract class Server {
   /** The value of `life` when a WAL receiver last connected. */
   streamedInLife = -1;
   orphans = false;
-  /** The dead postmaster's backends were all seen to have ended; null: not known (yet). */
+  /** Whether the backends of a dead postmaster exited in time; null while unknown. */
   backendsGone: boolean | null = null;
   lease: SharedLease = { token: null, deadlineMs: 0, open: false };
   replayed: number;
   conninfo: NodeId = 0;
-  /** The name in the connection string: another one than its own only if its agent's state was lost under it. */
+  /** The member named in the connection string. Differs from `id` if the state directory was replaced under a running server. */
   streamsAs: NodeId;
   upstream: Session | null = null;
   readonly downstreams = new Map<NodeId, Session>();
-  /** What the checkpointer has acknowledged: whether commits wait at all. */
+  /** Whether commits wait for standbys, according to the checkpointer. */
   waitsForStandbys = false;
   listGeneration = 0;
   checkpointerGeneration = 0;
   waiters: number[] = [];
   hungUntilMs = 0;
-  /** Where this life of the server was promoted; everything up to there is visible at once. */
+  /** The last record that queries can see. */
   visible = 0;
   /** The highest position that any standby has confirmed since the promotion. */
   confirmed = 0;
-  /** Since when its receiver has been at the end of a timeline without being told where to go on. */
+  /** Since when the receiver has been waiting at the end of a timeline. */
   receiverWaitsSinceMs: number | null = null;
-  /** Since when it runs in recovery and lets nobody in; null: it does. */
+  /** Since when the server has been rejecting connections in recovery; null if it accepts them. */
   rejectingSinceMs: number | null = null;
-  /** When it was last pointed somewhere, or got WAL. */
+  /** When the server was last repointed or received WAL. */
   #activeAtMs = 0;
   #reconnecting = false;
   #flushing = false;
@@ -136,7 +133,7 @@ export abstract class Server {
     return this.phase === "recovery" || this.phase === "promoting" || this.phase === "primary";
   }
 
-  /** Lets nobody in, and has found no more WAL for a while. */
+  /** True if the server rejects connections and has found no new WAL for a while. */
   get isReplayIdle(): boolean {
     const { nowMs, knobs } = this.cluster.world;
     return (
@@ -177,7 +174,7 @@ export abstract class Server {
     return outOfRecovery && this.lease.open && this.isLive();
   }
 
-  /** The supervisor takes a token only if it is newer than the lease's; the same one leaves the lease as it is. */
+  /** The supervisor rejects an older token. The same token leaves the lease unchanged. */
   grantLease(token: Token): boolean {
     const { lease } = this;
     if (!this.alive) return false;
@@ -214,7 +211,7 @@ export abstract class Server {
     return this.written;
   }
 
-  /** Flushes what is written and goes on with `then`, one fsync later. */
+  /** Flushes the written WAL and calls `then`. */
   flush(then: () => void): void {
     const upTo = this.written;
     const hungMs = Math.max(0, this.hungUntilMs - this.cluster.world.nowMs);
@@ -262,7 +259,7 @@ export abstract class Server {
     checker.acknowledged(this, at);
   }
 
-  /** Whoever waits for a position up to `upTo` goes on. */
+  /** Acknowledges the waiting commits up to `upTo`. */
   release(upTo: number): void {
     const ready = this.waiters.filter((at) => at <= upTo);
     if (ready.length === 0) return;
@@ -270,7 +267,7 @@ export abstract class Server {
     for (const at of ready) this.acknowledge(at);
   }
 
-  /** The marker, by a session that may write before the lease is open; it waits for its own flush only. */
+  /** The marker may be written before the opening, and does not wait for standbys. */
   writeMarker(token: Token): void {
     const at = this.append();
     this.branch.markers.push({ at, token });
@@ -280,7 +277,7 @@ export abstract class Server {
 
   // ---- recovery
 
-  /** New WAL is on disk here: replays it, after a while. */
+  /** Replays the flushed WAL after a delay. */
   replay(): void {
     const { replayMeanMs } = this.cluster.knobs;
     if (replayMeanMs === 0 || this.cluster.world.faultsPaused) {
@@ -319,7 +316,7 @@ export abstract class Server {
     const mayHang = cluster.knobs.promoteHangMs < foreverMs || !cluster.servers.some(isStuck);
     const hangs = mayHang && cluster.chance(cluster.knobs.hangingPromoteChance);
     if (hangs) cluster.marks.promotionHung++;
-    // Out of recovery, and then its disk is silent: it goes on renewing, and only the open timeout ends that.
+    // The disk hangs after the end of recovery, while the agent keeps renewing.
     const hangsAfter = hangs && cluster.knobs.promoteHangMs >= foreverMs;
     const takesMs = hangs && !hangsAfter ? cluster.knobs.promoteHangMs : cluster.delay(cluster.knobs.promoteMeanMs);
     this.later(takesMs, "promotion", finish);
@@ -330,7 +327,7 @@ export abstract class Server {
     const timeline = (this.files?.newest ?? this.newestTimeline) + 1;
     this.newestTimeline = timeline;
     this.flushed = this.written;
-    // What was streamed may not have reached the newest branch of the upstream yet.
+    // The received WAL may end before the upstream's newest branch.
     this.branch = new Branch(branchAt(this.branch, this.written), this.written, timeline, this.id);
     this.visible = this.written;
     this.confirmed = 0;
@@ -344,7 +341,7 @@ export abstract class Server {
     this.flush(() => {});
   }
 
-  /** Whether the newest file ends before what was there, after the product has seen to it. */
+  /** True if the newest segment is still incomplete after the product's repair. */
   #lacksWal(): boolean {
     if (this.files === null || this.files.missing === 0) return false;
     this.cluster.marks[this.phase === "promoting" ? "promotedInSegmentOfFork" : "endedInSegmentOfFork"]++;
@@ -366,7 +363,7 @@ export abstract class Server {
     this.phase = "stopping";
     if (cluster.chance(cluster.knobs.hangingStopChance)) {
       cluster.marks.stopHung++;
-      // The agent insists earlier; when it dies meanwhile, only a person is left.
+      // An operator kills the server if the agent does not.
       this.later(12 * cluster.world.knobs.leaseMs, "somebody kills it", () => this.stop("immediate"));
       return;
     }
@@ -377,12 +374,12 @@ export abstract class Server {
       this.flushed = this.written;
       this.shutdownAt = this.flushed;
       ship(cluster, this);
-      // Walsenders go on until their standbys have everything, or for a while.
+      // WAL senders get some time to send the shutdown checkpoint.
       this.later(cluster.delay(cluster.knobs.shipMeanMs) * 2 + 1, "postmaster ends", () => this.#end(true));
     });
   }
 
-  /** The postmaster dies; the backends notice later, or never while nobody ends them. */
+  /** Kills the postmaster. A primary's backends keep running as orphans for a while. */
   killPostmaster(): void {
     const { cluster } = this;
     if (!this.alive) return;
@@ -403,7 +400,7 @@ export abstract class Server {
     });
   }
 
-  /** The machine dies: what was not flushed is lost. */
+  /** Crashes the machine, which loses the unflushed WAL. */
   crashHost(): void {
     const { cluster } = this;
     if (this.flushed < this.written) {
@@ -428,7 +425,7 @@ export abstract class Server {
     if (this.rejoin === null) return;
     if (this.rejoin.phase === "due") marks.rejoinInterruptedBefore++;
     else marks.rejoinInterruptedDestroyed++;
-    // What was half done is not trusted: the whole copy is made again.
+    // An interrupted rewind is followed by a full copy.
     if (this.rejoin.phase === "destroyed") this.rejoin.method = "rebuild";
   }
 
@@ -453,7 +450,7 @@ export abstract class Server {
     this.#scheduleStart();
   }
 
-  /** systemd, or whoever keeps it running. */
+  /** Models the service manager. */
   #scheduleStart(): void {
     const { cluster } = this;
     const meanMs = cluster.world.healed ? 20 : cluster.knobs.serverRestartMeanMs;
@@ -481,7 +478,7 @@ export abstract class Server {
     this.life++;
     this.phase = "starting";
     const lacksWal = this.#lacksWal();
-    // A shutdown in good order leaves the end of all WAL as the position from which on the data are consistent.
+    // After a clean shutdown, the data is consistent only at the former end of WAL.
     const isInconsistent = lacksWal && this.shutdownAt !== null;
     const { rejectConnectionsChance } = cluster.knobs;
     const rejects = rejectConnectionsChance > 0 && this.#mayReject() && cluster.random.chance(rejectConnectionsChance);
@@ -504,12 +501,12 @@ export abstract class Server {
     });
   }
 
-  /** At a shutdown checkpoint no transaction is open, and the data that a cluster is made of end with one. */
+  /** No transaction is open at a shutdown checkpoint, and the initial data ends with one. */
   #mayReject(): boolean {
     return this.shutdownAt === null && this.timeline > 1 && !this.cluster.world.faultsPaused;
   }
 
-  /** It ends here and now, for good. */
+  /** Stops the server permanently. */
   retire(): void {
     this.retired = true;
     if (this.alive) this.#end(true);
@@ -535,7 +532,7 @@ export abstract class Server {
     this.shutdownAt = null;
   }
 
-  /** The machine goes on under another identity while its server runs, and streams as whom it did. */
+  /** Takes over the running server of a replaced member. It keeps streaming under the old name. */
   continueFrom(old: Server): void {
     this.life++;
     this.phase = "recovery";
@@ -555,7 +552,7 @@ export abstract class Server {
 
   // ---- receiving
 
-  /** Points the receiver somewhere (0: nowhere), on disk and in memory. */
+  /** Points the receiver at a node, or stops it if `to` is 0. */
   point(to: NodeId): void {
     this.#activeAtMs = this.cluster.world.nowMs;
     if (this.conninfo === to && this.streamsAs === this.id) return;

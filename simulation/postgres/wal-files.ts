@@ -1,7 +1,6 @@
 /**
- * What is in a server's pg_wal beside its WAL: the timelines that it has heard of, and the segments in which timelines begin.
- * A receiver gets such a segment again from its first byte, into a file named after the new timeline; whoever starts or promotes
- * the server meanwhile finds only what that file holds. What is done about it is the product's own code.
+ * The history files in pg_wal, and the segments in which timelines begin. A receiver fetches such a segment again from
+ * its start, so a restart or promotion in between finds it incomplete. The repairs are the product's own code.
  */
 
 import { historyForks, segmentName } from "../../src/postgres/prepare/wal-chain.js";
@@ -11,11 +10,11 @@ import { type Branch, toLsn } from "./wal.js";
 
 export class WalFiles {
   readonly #size: number;
-  /** The timeline that recovery aims for: the newest one that the server had heard of when it looked last. */
+  /** The recovery target timeline. */
   #aim = 1;
   /** History files by timeline. */
   readonly #histories = new Map<number, string>();
-  /** Files of segments in which a timeline begins or is left: how many records are there. */
+  /** The number of records in each segment that contains a timeline switch. */
   readonly #lengths = new Map<string, number>();
   /** The newest branch that was received or written here. */
   #branch: Branch;
@@ -26,7 +25,6 @@ export class WalFiles {
     this.#branch = branch;
   }
 
-  /** Of a data directory that is copied or kept. */
   copy(): WalFiles {
     const copy = new WalFiles(this.#size, this.#branch);
     copy.#aim = this.#aim;
@@ -58,7 +56,7 @@ export class WalFiles {
     }
   }
 
-  /** Whenever a stream ends the server looks for a newer timeline, and takes one that leads on from where it is. */
+  /** When a stream ends, the server targets the newest timeline if it can reach it from `position`. */
   retarget(position: number): void {
     const newest = this.newest;
     const left = historyForks(this.historyOf(newest)).find(({ timeline }) => timeline === this.#aim);
@@ -73,14 +71,14 @@ export class WalFiles {
     this.#missing = 0;
   }
 
-  /** That the server can find: it looks for one number after the other. */
+  /** The server probes timeline numbers in order and stops at the first gap. */
   get newest(): number {
     let newest = this.#aim;
     while (this.#histories.has(newest + 1)) newest++;
     return newest;
   }
 
-  /** On which the server expects what comes after `position`. */
+  /** The timeline on which the server expects the record after `position`. */
   timelineAfter(position: number): number {
     const forks = historyForks(this.historyOf(this.#aim));
     return forks[forks.findLastIndex(({ lsn }) => lsn <= position) + 1]?.timeline ?? this.#aim;
@@ -114,17 +112,16 @@ export class WalFiles {
     return segmentName(timeline, BigInt(position) / size, size);
   }
 
-  /** Records of the newest timeline's first segment that are not here again yet. */
+  /** The number of records still to be received again in the newest timeline's first segment. */
   get missing(): number {
     return this.#missing;
   }
 
-  /** Where the WAL ends that a start finds. */
+  /** The end of WAL that a restart would find. */
   get end(): number {
     return this.missing === 0 ? Number.POSITIVE_INFINITY : this.#branch.forkAt - this.missing;
   }
 
-  /** A part of them arrives. */
   receiveAgain(): void {
     const { forkAt, timeline } = this.#branch;
     const name = this.#nameOf(timeline, forkAt);
@@ -132,7 +129,7 @@ export class WalFiles {
     this.#keep(name, Math.min(length, forkAt % this.#size));
   }
 
-  /** What the product does before each start and each promotion. */
+  /** The repair that the product makes before each start and promotion. */
   complete(): void {
     const newest = Math.max(1, ...this.#histories.keys());
     const files = forkSegments(this.historyOf(newest), newest, BigInt(this.#size), (name) => this.#lengths.has(name));
@@ -142,12 +139,12 @@ export class WalFiles {
     }
   }
 
-  /** A start looks for the newest timeline without asking whether it leads on. */
+  /** A restart targets the newest timeline even if it is unreachable. */
   started(): void {
     this.#aim = this.newest;
   }
 
-  /** PostgreSQL names the timeline that it was aiming for as the parent, and copies what the segment has up to there. */
+  /** PostgreSQL names its target timeline as the parent, even if replay never reached it. */
   promoted(branch: Branch): { readonly namedUnreached: boolean } {
     const { forkAt, timeline } = branch;
     const history = `${this.historyOf(this.#aim)}\n${this.#aim}\t${toLsn(forkAt)}\tno recovery target specified\n`;

@@ -1,4 +1,4 @@
-/** The few facts of a core that are looked at after every event, without the deep copy that `status()` makes. */
+/** The fields of a core that are checked after every event, read without the deep copy that `status()` makes. */
 import { peek } from "../../src/raft/node.js";
 import type { Configuration, LogIndex, NodeId, RaftNode, Role, Term } from "../../src/raft/types.js";
 
@@ -15,14 +15,13 @@ export class CoreView {
 
   configIndex: LogIndex = 0;
 
-  /** A configuration behind `index`, committed or not, is in force here. */
+  /** True if a configuration after `index`, committed or not, is in effect. */
   configurationAfter(index: LogIndex): boolean {
     return this.configIndex > index;
   }
 
   take(core: RaftNode): void {
     const state = peek(core);
-    // A mutant wraps its core: what it says of itself counts.
     const log = state === null ? { ...core.status(), configIndex: 0 } : state.log;
     const { role, term, vote } = state ?? core.status();
     this.role = role;

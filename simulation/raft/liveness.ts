@@ -1,7 +1,4 @@
-/**
- * After the faults: what a healed cluster must show, and by when. The schedule ends as soon as all of it is there; the
- * deadlines count from when the last effect of a fault arrived.
- */
+/** Ends the schedule once the cluster has recovered. Deadlines count from the last effect of a fault. */
 import type { NodeId } from "../../src/raft/types.js";
 import { start } from "../engine/lifecycle.js";
 import type { SimulatedNode } from "../engine/simulated-node.js";
@@ -12,7 +9,7 @@ import { haltedMembers, replaceHalted } from "./replacement.js";
 
 const electionTimeoutsToElect = 10;
 const electionTimeoutsToServe = 30;
-/** There and back in the healed network, and the write in between. */
+/** A round trip and a write without faults. */
 const healedRoundTripMs = 2.5;
 const largestEntryBytes = 64;
 const probesPerElectionTimeout = 4;
@@ -51,10 +48,7 @@ export class Liveness {
     this.#probeAgain();
   }
 
-  /**
-   * What the followers may have to be sent before a new leader can commit: with small appends, one at a time, a long log
-   * takes longer than an election.
-   */
+  /** The time that followers need to catch up. With small appends it can exceed an election. */
   #backlogMs(): number {
     const { nodes, knobs } = this.#world;
     let firstMissing = Number.POSITIVE_INFINITY;
@@ -69,13 +63,13 @@ export class Liveness {
     return (appends * healedRoundTripMs) / knobs.maxInflightAppends;
   }
 
-  /** Often the leader: then the others have to get rid of it although they hear it. One voter, of three or more. */
+  /** Often picks the leader, which the others must then replace although they still receive its messages. */
   #whoStaysDeaf(): NodeId {
     const { knobs, layer, nodes, operationsRandom: random } = this.#world;
     const changes = Number.isFinite(Math.min(knobs.membershipEveryMs, knobs.jointSplitEveryMs));
     const fixedMembers = !changes && !layer.runner;
     if (!knobs.deafAfterFaults || !fixedMembers || knobs.initialVoters < 3) return 0;
-    // One that is deaf and one whose disk is gone could be a majority.
+    // A deaf voter and a lost one could be a majority.
     if (nodes.some((node) => node !== undefined && (node.halted || node.rolledBack !== null))) return 0;
     this.#world.marks.deafAfterFaults++;
     const leader = this.#world.leader();
@@ -86,7 +80,7 @@ export class Liveness {
     if (this.#world.healed && this.#wroteAt === 0) this.#wroteAt = index;
   }
 
-  /** Looks whether all is well; true when it is. Throws what is missing at its deadline. */
+  /** Returns true if the cluster has recovered. @throws Violation at the deadline */
   probe(): boolean {
     const world = this.#world;
     const missing = this.#missing();
@@ -112,7 +106,7 @@ export class Liveness {
     });
   }
 
-  /** The code of what is missing, and a sentence; no Violation yet, which would cost a stack trace at every probe. */
+  /** Returns the unmet condition. Creating a Violation would cost a stack trace per probe. */
   #missing(): readonly [code: string, text: string] | null {
     const world = this.#world;
     const status = world.leader()?.status ?? null;

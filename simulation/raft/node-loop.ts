@@ -1,4 +1,4 @@
-/** One node's loop: what its core wants done, through disk and network, and back (the product's is src/agent). */
+/** Drives a core in the Raft-only stack, and performs the log writes of both stacks. */
 import type { RaftNode, ReadState, Ready } from "../../src/raft/types.js";
 import type { DiskWrite } from "../disk/disk.js";
 import { entryDigest } from "../engine/digest.js";
@@ -11,7 +11,7 @@ import type { World } from "../engine/world.js";
 
 const mostReadiesAtOnce = 10_000;
 
-/** Takes out what the core wants done, until it waits for the disk or wants nothing. */
+/** Processes the core's output until it is idle or waits for the disk. */
 export function pump(world: World, node: SimulatedNode): void {
   if (world.layer.runner !== undefined) return;
   for (let taken = 0; node.core !== null && node.job === null && node.core.hasReady(); taken++) {
@@ -52,12 +52,12 @@ export function startWrite(world: World, node: SimulatedNode, write: DiskWrite):
 
 export function written(world: World, node: SimulatedNode, write: DiskWrite): void {
   if (!write.mustSync) {
-    // Nothing depends on it: it may be lost, and is visible to this process only through the core.
+    // Nothing depends on this write, so a crash may lose it.
     jobDone(world, node);
     return;
   }
   if (diskFails(world, node)) {
-    // A full disk, or a medium that is gone: the part that was written stays (R46).
+    // A failed write ends the process, and may leave a partial batch (R46).
     world.marks.writeFailed++;
     crash(world, node, "agent");
     return;
@@ -193,7 +193,7 @@ export function readKey(term: number, sequence: number): string {
 function compact(world: World, node: SimulatedNode, core: RaftNode): void {
   const { compactEvery } = world.knobs;
   if (compactEvery === 0 || node.applied - node.disk.snapshot.index < compactEvery || node.job !== null) return;
-  // A snapshot from the leader is on its way to the disk: what is applied here is history already.
+  // A newer snapshot from the leader is about to be written.
   world.observe(node);
   if (node.seen.firstIndex > node.applied + 1) return;
   const snapshot = core.compact(node.applied, encodeNumber(node.digest));

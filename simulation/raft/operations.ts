@@ -1,4 +1,4 @@
-/** What operators do to the Raft cluster, and the faults that come by the clock. */
+/** Operator actions on the Raft cluster, and faults that occur at random times. */
 import type { ConfOp, NodeId, Status } from "../../src/raft/types.js";
 import { changeClockRate, crash, pause, peerLost } from "../engine/lifecycle.js";
 import type { SimulatedNode } from "../engine/simulated-node.js";
@@ -73,9 +73,8 @@ function changeMembership(world: World): void {
 }
 
 /**
- * Replaces a voter; the network comes apart before the joint configuration is known to many: the leader and just a
- * majority of the new voters here, where it is known, and there, where it is not, a majority of the old ones when their
- * number is odd. Each side goes without the other for elections to come about.
+ * Replaces a voter and partitions the network at once: a majority of the new voters knows the joint configuration, and
+ * a majority of the old voters does not.
  */
 function replaceInSplit(world: World): void {
   const leader = someLeader(world);

@@ -1,8 +1,4 @@
-/**
- * Disks that are lost or damaged. The node halts and never comes back under its id; the operator adds an empty machine
- * in its place, like the product's join. Only as many as leave a majority of intact disks in every configuration that
- * may come into force: what is demanded after the faults must be possible.
- */
+/** Lost and damaged disks. The node halts and is replaced under a new ID. Every possible configuration keeps a majority. */
 import type { ConfOp } from "../../src/raft/types.js";
 import { type Damage, damages } from "../disk/disk-image.js";
 import { configurationDigest } from "../engine/digest.js";
@@ -41,14 +37,14 @@ export function halt(world: World, node: SimulatedNode, why: Halt, text: string)
   world.layer.runner?.disks.halted(node.id, why);
 }
 
-/** Whether the others can go on for ever without this node's disk, whatever configuration any of them knows of. */
+/** True if the cluster can do without this disk in every configuration that may still take effect. */
 export function mayLose(world: World, node: SimulatedNode): boolean {
   const { layer, checker, nodes } = world;
   const committed = checker.configurations.at(-1);
   if (committed === undefined || committed.config.votersOutgoing.length > 0) return false;
   const { voters } = committed.config;
   if (layer.runner?.disks.mayLose(node.id, voters) === false) return false;
-  // Its leader may be gone before it wrote what it sent; whoever gets it needs a majority of it.
+  // A configuration in flight may be on no disk yet.
   if (world.configurationUnderWayAfter(committed.index)) return false;
   for (const other of nodes) {
     if (other === undefined || other.halted || other.disk.snapshot.index === 0) continue;

@@ -1,7 +1,6 @@
 /**
- * Disks that come back older than they were, under the same id and incarnation (R51, docs/internals/raft-rules.md says what is
- * covered). Injected where the product promises to notice: a leader lives that had counted on what is forgotten, and all
- * are reachable. For some election timeouts no other fault begins; by their end the node must have stopped.
+ * Disks that are restored to an older image (R51). This is injected only where the product promises to detect it: all
+ * nodes are reachable, and the leader that counted the lost entries is still in office.
  */
 import type { PersistentState } from "../../src/raft/types.js";
 import type { Disk } from "../disk/disk.js";
@@ -11,10 +10,10 @@ import { Violation } from "../engine/violation.js";
 import type { World } from "../engine/world.js";
 import { halt, mayLose } from "./replacement.js";
 
-/** A rolled-back node gives no vote for so long (`restartGraceMs`), and no other fault begins. */
+/** For this long, a rolled-back node does not vote and no other fault begins. */
 export const detectionElectionTimeouts = 3;
 
-/** Whether the disk that is about to be read is an older one. */
+/** May roll the disk back before a restart. Returns true if it did. */
 export function rolledBack(world: World, node: SimulatedNode): boolean {
   const { knobs, diskRandom } = world;
   if (world.faultsPaused || !diskRandom.chance(knobs.rollbackChance)) return false;
@@ -35,7 +34,7 @@ export function rolledBack(world: World, node: SimulatedNode): boolean {
   return true;
 }
 
-/** The leader of the term in which this node last acknowledged anything lives, as do all others. */
+/** True if the leader that counted the lost entries and all other nodes are running. */
 function mayBeNoticed(world: World, node: SimulatedNode, leader: SimulatedNode): boolean {
   const { disk } = node;
   const progress = leader.status?.progress.find(({ id }) => id === node.id);
@@ -48,7 +47,7 @@ function mayBeNoticed(world: World, node: SimulatedNode, leader: SimulatedNode):
   );
 }
 
-/** Its peers have told it: it ends, and its id with it. */
+/** Halts a node that has detected its rollback. */
 export function stopRolledBack(world: World, node: SimulatedNode): void {
   world.marks.rolledBackStopped++;
   end(world, node);
@@ -61,10 +60,7 @@ function end(world: World, node: SimulatedNode): void {
   tellPeers(world, node.id);
 }
 
-/**
- * The leader that knows better is gone, or the node acts before it was told (its vote waits for the disk, so that nothing
- * of it has left yet): from here on the rule promises nothing, and nothing more is tried.
- */
+/** Halts the node if the leader has changed or the node is about to vote. R51 does not cover these cases. */
 export function endIfUnproven(world: World, node: SimulatedNode): boolean {
   if (node.rolledBack === null) return false;
   const { leaderTerm } = node.rolledBack;
@@ -81,8 +77,7 @@ export function endIfUnproven(world: World, node: SimulatedNode): boolean {
 function checkRollback(world: World, node: SimulatedNode): void {
   if (node.halted || node.rolledBack === null) return;
   if (endIfUnproven(world, node)) return;
-  // Paused all the time, or what was on its way has filled the gap before anybody could tell, and with the log complete there is nothing to tell;
-  // a forgotten vote alone is not covered.
+  // Detection is impossible if the node was paused, or if late appends have restored its log.
   if (node.pausedUntilMs > world.nowMs || holdsAgain(node.disk, node.rolledBack.forgotten)) {
     world.marks.rolledBackUnproven++;
     end(world, node);

@@ -1,4 +1,4 @@
-/** Runs a failed schedule once more, this time keeping its last events, and prints all that a person needs. */
+/** Replays a failed schedule with tracing, and describes the failure. */
 import { execFileSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { type Injected, Injector } from "../engine/injector.js";
@@ -9,11 +9,11 @@ import { type Shrunk, shrink } from "./shrink.js";
 import { type Edit, formatEdit, parseEdit, unedited } from "./shrink-edit.js";
 import type { Stack } from "./stacks.js";
 
-/** A schedule that fails, of the product as it is or of a mutant. */
+/** A failing schedule of the product or of a mutant. */
 export interface Failing {
   readonly seed: number;
   readonly nodes: number;
-  /** What runs it again, but for the number of nodes and what is changed. */
+  /** The replay command, without the cluster size and edits. */
   readonly command: string;
   run(nodes: number, edited: Pick<ScheduleOptions, "set" | "injector" | "trace">): Promise<ScheduleResult>;
 }
@@ -65,7 +65,7 @@ export async function failureReport(failed: Failing, edit: Edit = unedited): Pro
   ].join("\n");
 }
 
-/** Makes the schedule small and says what is left of it; null when it does not fail. */
+/** Shrinks the schedule and lists its remaining faults. Returns null if it passes. */
 export async function shrinkReport(
   failed: Failing,
 ): Promise<{ readonly text: string; readonly shrunk: Shrunk } | null> {
@@ -92,13 +92,13 @@ function replayCommand({ command }: Failing, nodes: number, edit: Edit): string 
   return `${command} --nodes ${nodes} ${formatEdit(edit)}`.trimEnd();
 }
 
-/** Without the faults that this schedule does not have. */
+/** Omits the faults that are switched off. */
 function knobsInUse(knobs: Knobs): Record<string, unknown> {
   const disabled: Readonly<Record<string, unknown>> = disabledKnobs;
   return Object.fromEntries(Object.entries(knobs).filter(([name, value]) => disabled[name] !== value));
 }
 
-/** Of the sources that were built; "unknown" outside a checkout. */
+/** Returns "unknown" outside a checkout. */
 export function gitCommit(): string {
   const git = (...args: string[]): string =>
     execFileSync("git", args, {
