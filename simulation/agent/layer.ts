@@ -55,6 +55,7 @@ export class AgentLayer implements Layer, AgentRunner {
   begin(): Uint8Array | null {
     startClients(this.cluster);
     startOperator(this.cluster);
+    this.cluster.switchoverWaits.start();
     startFaults(this.cluster);
     return this.cluster.truth.clusterId === "" ? null : encodeState(this.cluster.truth);
   }
@@ -217,7 +218,7 @@ export class AgentLayer implements Layer, AgentRunner {
   }
 
   whyNotRecovered(): string | null {
-    return whyNotRecovered(this.cluster);
+    return whyNotRecovered(this.cluster) ?? this.cluster.switchoverWaits.whyNotRecovered();
   }
 
   dump({ id }: SimulatedNode): string {

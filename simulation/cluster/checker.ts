@@ -1,9 +1,9 @@
 /** The safety invariants of the failover protocol. */
 import { hasSet } from "../../src/control/durability.js";
 import { longestLeaseMs } from "../../src/control/lease.js";
-import { currentHolder } from "../../src/control/membership.js";
-import { compareTokens, formatToken, tokensEqual } from "../../src/control/token.js";
-import type { Command, ControlState, Token } from "../../src/control/types.js";
+import { currentHolder, isReleased } from "../../src/control/membership.js";
+import { compareTokens, formatToken, parseToken, tokensEqual } from "../../src/control/token.js";
+import type { Command, ControlState, SyncList, Token } from "../../src/control/types.js";
 import type { NodeId } from "../../src/raft/types.js";
 import { Violation } from "../engine/violation.js";
 import type { Server } from "../postgres/server.js";
@@ -144,6 +144,12 @@ export class Checker {
     }
   }
 
+  settingList(server: Server, { acks }: SyncList): void {
+    const { durability } = this.#cluster.truth;
+    if (!server.mayWrite() || durability.inForce === null || acks >= durability.acks) return;
+    throw new Violation("weak-list", `node ${server.id} waits for ${acks} standbys instead of ${durability.acks}`);
+  }
+
   /** Called when a server begins to accept writes. */
   opening(server: Server): void {
     const { token } = server.lease;
@@ -201,6 +207,8 @@ export class Checker {
     if (command.type === "begin" && command.reason === "open-timeout") {
       this.#cluster.promotionWaits.checkOpenTimeout(before, command.atMs);
     }
+    if (command.type === "cancelHandover")
+      this.#cluster.switchoverWaits.checkCancellation(before, command.text, command.atMs);
     if (command.type === "beginSetChange") this.#setChangeBegan(before, command.atMs);
     if (command.type === "promote") this.#promoteCommitted(command.token, command.node, command.lsn, before);
     if (command.type === "grant") this.#checkLeasesEndWithin(0, "early-grant");
@@ -244,6 +252,11 @@ export class Checker {
     const complete = phase.waitLsn !== null && fromLsn(lsn) >= fromLsn(phase.waitLsn);
     if (phase.reason === "switchover" && complete && !phase.allowDataLoss) this.#planned = token;
     const server = this.#cluster.servers[node];
+    // No pledge is needed after a release, and a rolled-back disk may have lost it.
+    const needsPledge = server !== undefined && !isReleased(before) && this.#cluster.world.marks.diskRolledBack === 0;
+    if (needsPledge && compareTokens(parseToken(server.nodeState.pledge), token) < 0) {
+      throw new Violation("no-pledge", `node ${node} was chosen without a pledge for ${key}`);
+    }
     const promised = this.#promised;
     if (promised === null || server === undefined || durability.inForce === null || phase.allowDataLoss) return;
     if (!tokensEqual(this.#pledged.get(node) ?? null, token)) return;

@@ -63,6 +63,13 @@ export class WalFiles {
     if (left !== undefined && left.lsn >= position) this.#aim = newest;
   }
 
+  /** Models `reserveTimelines`, which keeps a promotion from reusing a number up to `newest`. */
+  reserve(newest: number): void {
+    const own = Math.max(1, ...this.#histories.keys());
+    const unreached = `${this.historyOf(own)}${own}\tFFFFFFFF/FFFFFFFF\treserved\n`;
+    for (let timeline = own + 1; timeline <= newest; timeline++) this.#histories.set(timeline, unreached);
+  }
+
   /** `prepare` removes the history files of timelines that the server never reached. */
   forgetAfter(branch: Branch): void {
     for (const timeline of this.#histories.keys()) if (timeline > branch.timeline) this.#histories.delete(timeline);

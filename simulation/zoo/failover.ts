@@ -224,8 +224,7 @@ export const failover: readonly Mutant[] = [
     "Reports for an earlier token count in the current election.",
     "src/agent/failover/leader-loop.js",
     { "this.#reports = new Map();": "" },
-    { ...lagging, replayMeanMs: 1000, operatorEveryMs: 1000, primaryFaultEveryMs: never },
-    { transferEveryMs: 1000 },
+    { ...isolated, operatorEveryMs: 400, promoteMeanMs: 3000 },
   ),
   bug(
     "marker-unreadable",
@@ -303,7 +302,16 @@ export const failover: readonly Mutant[] = [
     "A node follows if its timeline has the same number as the new primary's.",
     "src/control/lineage.js",
     { "if (sameNumber !== undefined) {": "if (sameNumber !== undefined) { return unlessStrayed;" },
-    { ...crashesAt("marker"), quorum: false, postmasterCrashEveryMs: 2000, serverRestartMeanMs: 6000 },
+    {
+      ...crashesAt("marker"),
+      quorum: false,
+      flushMeanMs: 0.2,
+      serverRestartMeanMs: 15_000,
+      pauseFaultsAfterMs: 12_000,
+      primaryFaultEveryMs: never,
+      operatorEveryMs: 1500,
+    },
+    { nodes: 5 },
   ),
   bug(
     "fork-of-last-timeline",
