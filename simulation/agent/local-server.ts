@@ -114,6 +114,7 @@ export function modelServer(process: Process, onLineDisabled: (line: DisabledLin
     async promote(deadlineMs, parentTimeline = null, newestTimeline = 1) {
       await step("promotion", () => {
         host.newestTimeline = Math.max(host.newestTimeline, newestTimeline);
+        if (host.phase === "recovery") host.files?.reserve(newestTimeline);
         host.promote();
       });
       await waitFor(() => host.phase === "primary", deadlineMs, "PROMOTION_NOT_DONE");
@@ -125,6 +126,7 @@ export function modelServer(process: Process, onLineDisabled: (line: DisabledLin
     async setSyncList(list, deadlineMs) {
       await step("set the list", () => {
         reload();
+        cluster.checker.settingList(host, list);
         setList(cluster, host, list);
       });
       await waitFor(() => listInForce(host), deadlineMs, "SYNC_LIST_NOT_PROVEN");
