@@ -13,6 +13,7 @@ import type { GuestResponse, Transport, TransportEvents } from "../../src/transp
 import { system } from "../cluster/initial-state.js";
 import { crash } from "../engine/lifecycle.js";
 import { stopRolledBack } from "../raft/rollback.js";
+import { modelConfiguration } from "./configuration.js";
 import { modelPostmaster, modelStore, modelSupervisor } from "./environment.js";
 import { hostOf } from "./host.js";
 import { modelServer } from "./local-server.js";
@@ -105,6 +106,7 @@ export class AgentProcess extends Process {
       link,
       runHook: (call) => this.#runHook(call),
       probes: null,
+      configuration: agent.hasServer ? modelConfiguration(this) : undefined,
       exit: (code) => {
         const isRolledBack = code === 1 && machine.rolledBack !== null;
         this.require(code === 0 || isRolledBack, "agent-failed", `exits: ${this.#lastError}`);

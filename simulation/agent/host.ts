@@ -64,6 +64,7 @@ export class AgentHost extends Server {
       failoverTimeoutMs: cluster.world.knobs.leaseMs,
       unresponsiveTimeoutMs: knobs.unresponsiveTimeoutMs,
       maximumLagOnFailover: cluster.world.healed ? -1 : cluster.knobs.maximumLag,
+      httpConfigTokenFile: "",
       connectionWaitMs: 1000,
       onRoleChange: "notify",
       prePromote: vetoChance + slowHookChance > 0 ? "fence" : "",

@@ -22,5 +22,6 @@ export function drawAgentKnobs(seed: number, leaseMs: number) {
     isolatesPrimary: random.chance(0.15),
     /** After this long without a writable primary, faults pause until there is one. A cluster that stays down tests little. */
     pauseFaultsAfterMs: leaseMs * random.pick([1.5, 2, 4, Number.POSITIVE_INFINITY]),
+    changesConfig: random.chance(0.15),
   };
 }

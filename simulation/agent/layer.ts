@@ -23,6 +23,7 @@ import type { SimulatedNode } from "../engine/simulated-node.js";
 import { Violation } from "../engine/violation.js";
 import type { World } from "../engine/world.js";
 import { AgentProcess } from "./agent-process.js";
+import { ConfigChanges } from "./configuration.js";
 import { AgentHost } from "./host.js";
 
 export class AgentLayer implements Layer, AgentRunner {
@@ -32,6 +33,7 @@ export class AgentLayer implements Layer, AgentRunner {
   /** The open timeout may have doubled several times before the faults ended. */
   readonly recoveryLimitMs = 120_000;
   readonly #world: World;
+  readonly #configChanges: ConfigChanges;
   /** For each node, the start of the server or of `prepare` that last launched an agent. */
   readonly #launchedBy: number[] = [];
   readonly #lastArrivalMs = new Float64Array(32 * 32);
@@ -45,6 +47,7 @@ export class AgentLayer implements Layer, AgentRunner {
     this.#world = world;
     this.cluster = new Cluster(world, knobs);
     this.disks = this.cluster.disks;
+    this.#configChanges = new ConfigChanges(this.cluster);
   }
 
   get electionTimeoutMs(): number {
@@ -55,6 +58,7 @@ export class AgentLayer implements Layer, AgentRunner {
     startClients(this.cluster);
     startOperator(this.cluster);
     startFaults(this.cluster);
+    this.#configChanges.start();
     return encodeState(this.cluster.truth);
   }
 
@@ -216,7 +220,7 @@ export class AgentLayer implements Layer, AgentRunner {
   }
 
   whyNotRecovered(): string | null {
-    return whyNotRecovered(this.cluster);
+    return whyNotRecovered(this.cluster) ?? this.#configChanges.whyNotConverged();
   }
 
   dump({ id }: SimulatedNode): string {

@@ -1,5 +1,6 @@
 /** The bug zoo: a checker that never saw a bug proves nothing. */
 import { agent } from "./agent.js";
+import { configuration } from "./configuration.js";
 import { elections } from "./elections.js";
 import { failover } from "./failover.js";
 import { lease } from "./lease.js";
@@ -24,4 +25,5 @@ export const mutants: readonly Mutant[] = [
   ...lease,
   ...failover,
   ...agent,
+  ...configuration,
 ];

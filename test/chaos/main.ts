@@ -1,10 +1,8 @@
 /**
  * Random overlapping faults on a real cluster under load, round after round:
  *   npm run chaos -- --rounds 200 --seed 1 --nodes 5 --json
- * After each round every node must stream again without help, all must hold the same rows, every acknowledged row must be
- * there (quorum mode; in asynchronous mode the end of a replaced primary's rows may be gone), no two primaries may have
- * acknowledged at once, and what clients saw must fit together. The first failure ends the run; the servers' folder
- * stays, and the message says the round. docs/contributing/testing.md has the faults and the checks.
+ * After each round the cluster must recover unaided and pass the checks in docs/contributing/testing.md. The first failure ends
+ * the run and keeps the data directories.
  */
 
 import assert from "node:assert/strict";
@@ -21,6 +19,7 @@ import { Load } from "../integration/cluster/load.js";
 import { enterLab, isInLab, labProblem } from "../lab/enter.js";
 import { describeAccidents, planAccidents } from "./accident-plan.js";
 import { inflictAccidents } from "./accident-round.js";
+import { ConfigChanges } from "./config-changes.js";
 import { inflict } from "./faults.js";
 import { type ChaosOptions, readOptions, usage } from "./options.js";
 import { describePlan, needsLab, planRound } from "./plan.js";
@@ -35,14 +34,19 @@ async function runRound(stage: Stage, options: ChaosOptions, random: Random, tot
   const before = await standing(cluster);
   const load = await Load.start(cluster);
   const workloads = await Workloads.start(cluster, String(totals.rounds + 1));
+  const changes = new ConfigChanges(cluster);
   try {
     const { overMs, modeChanged } = await disturb(stage, options, random, totals, load);
+    // A later change would repair a node that had failed to catch up by itself.
+    void changes.stop();
     await cluster.waitForHealthy(options.healMs);
     const recoveryMs = performance.now() - overMs;
     if (modeChanged) await stage.mode.restore();
     await load.waitForClient(performance.now());
-    await Promise.all([load.stop(), workloads.stop()]);
+    await Promise.all([load.stop(), workloads.stop(), changes.stop()]);
     await judge(load, workloads, stage.mode.lapses, totals);
+    await changes.expectConverged(options.healMs);
+    totals.configChanges += changes.acknowledged.length;
     const times = timesOf(load, overMs, recoveryMs);
     totals.addTimes(times);
     assert(
@@ -57,7 +61,7 @@ async function runRound(stage: Stage, options: ChaosOptions, random: Random, tot
       `writes went on in ${resumeMs.toFixed()} ms, all was healthy in ${recoveryMs.toFixed()} ms`
     );
   } finally {
-    await Promise.all([load.stop(), workloads.stop()]);
+    await Promise.all([load.stop(), workloads.stop(), changes.stop()]);
     await totals.fullCopies.collect(cluster.nodes, totals.rounds + 1);
   }
 }
@@ -92,7 +96,7 @@ async function disturb(
   return { overMs: performance.now(), modeChanged: plans.some(({ fault }) => fault === "modeChanges") };
 }
 
-/** The outage is what a client outside saw, with the time in which it looked for the new primary. */
+/** The outage is measured by an outside client, and includes its search for the new primary. */
 function timesOf({ client, acknowledged }: Load, overMs: number, recoveryMs: number): Times {
   const resumedMs = Math.min(...acknowledged.map(({ ackedMs }) => ackedMs).filter((atMs) => atMs >= overMs));
   const outageMs = longestGapMs(client.acknowledged.map(({ ackedMs }) => ackedMs));
@@ -120,7 +124,7 @@ async function judge(load: Load, workloads: Workloads, lapses: readonly Lapse[],
   await workloads.expectConsistent(mayLose).catch((error: unknown) => totals.count("anomalies", error));
 }
 
-/** Namespaces where they can be had; the program goes on inside them. */
+/** Re-executes this program inside namespaces if they are available. */
 function chooseNetwork({ network }: ChaosOptions): void {
   if (network === "loopback" || isInLab()) return;
   const problem = labProblem();
@@ -176,7 +180,7 @@ function report(
     console.log(
       `${result.rounds} rounds on ${result.nodes} nodes in ${mode} mode, ${result.promotions} promotions, ` +
         `${result.acknowledged} transactions acknowledged: ${result.lost} lost, ${result.overlaps} overlaps, ` +
-        `${result.anomalies} anomalies, ${result.fullCopies} full copies; ` +
+        `${result.anomalies} anomalies, ${result.fullCopies} full copies, ${result.configChanges} configuration changes; ` +
         `longest time without an acknowledgement ${result.longestOutageMs} ms`,
     );
     for (const { round, node, cause } of result.fullCopyCauses) {

@@ -18,6 +18,7 @@ export class Totals {
   acknowledged = 0;
   indeterminate = 0;
   promotions = 0;
+  configChanges = 0;
   /** Rounds in which acknowledged transactions were gone, or refused ones were there. */
   lost = 0;
   /** Rounds in which two primaries acknowledged at once. */
@@ -48,6 +49,7 @@ export class Totals {
     const recoveries = this.#times.map(({ recoveryMs }) => recoveryMs);
     return {
       ...{ rounds, lost, overlaps, anomalies, acknowledged, indeterminate, promotions, faults },
+      configChanges: this.configChanges,
       fullCopies: this.fullCopies.found.length,
       fullCopyCauses: this.fullCopies.found,
       medianOutageMs: median(outages),

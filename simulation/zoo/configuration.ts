@@ -1,0 +1,58 @@
+/** Bugs in the replication of the cluster configuration. */
+import { bug, type Mutant } from "./mutant.js";
+
+const rule = "configuration";
+const applier = "src/agent/config/applier.js";
+const changes = { changesConfig: true };
+const crashes = { ...changes, stepCrashChance: 0.08 };
+
+export const configuration: readonly Mutant[] = [
+  bug(
+    "config-overwrites-concurrent-change",
+    rule,
+    "A change is committed although another came first.",
+    "src/control/cluster-config/revisions.js",
+    { "if (base !== current)": "if (false)" },
+    changes,
+  ),
+  bug(
+    "config-ignores-objection",
+    rule,
+    "A change is committed although a server rejects it.",
+    "src/agent/config/change.js",
+    { "if (reply.objection === null)": "if (true)" },
+    changes,
+  ),
+  bug(
+    "config-installs-unchecked",
+    rule,
+    "A node that missed the validation installs what its server rejects.",
+    applier,
+    { "await this.#requireValid(server, wanted);": "" },
+    crashes,
+  ),
+  bug(
+    "config-installs-stale-version",
+    rule,
+    "A restarted agent installs a version before it has caught up with the log.",
+    applier,
+    { "if (!readBarrier.caughtUp)": "if (false)" },
+    crashes,
+  ),
+  bug(
+    "config-trusts-installed-files",
+    rule,
+    "A restarted agent assumes that the files on disk have been reloaded.",
+    applier,
+    { " #needsReload = true;": " #needsReload = false;" },
+    crashes,
+  ),
+  bug(
+    "config-gives-up",
+    rule,
+    "A version that could not be applied is not tried again.",
+    applier,
+    { "isRecheckDue || clock.now() >= this.#retryAtMs": "false" },
+    crashes,
+  ),
+];
