@@ -10,6 +10,7 @@ import { parseInteger, parseList } from "../../postgres/checks/settings.js";
 import { parseConninfo, withParameters } from "../../postgres/client/conninfo.js";
 import { isSettingName, unquoteSetting } from "../../postgres/config/parser.js";
 import { withOwnLibrary } from "../../postgres/config/settings.js";
+import { isPrivateRuntime, isSystemRuntime } from "../../postgres/server/runtime.js";
 import { CliError } from "../errors.js";
 import { configFileOption } from "../program/options.js";
 import { absolutePath, expandHome } from "../program/paths.js";
@@ -229,7 +230,7 @@ function tlsSettings({ tlsCertFile, tlsKeyFile, tlsCaFile }: NodeFlags): Record<
 
 /** The setting is needed only if Node.js is not in a directory that the server always searches. */
 function nodePath(): Record<string, string> {
-  const usual = ["/usr/bin/node", "/usr/local/bin/node"].includes(process.execPath);
+  const usual = isSystemRuntime(process.execPath) || isPrivateRuntime(process.execPath);
   return usual ? {} : { "pg_replica.node_path": process.execPath };
 }
 
