@@ -44,7 +44,7 @@ export const configuration: readonly Mutant[] = [
     rule,
     "A restarted agent assumes that the files on disk have been reloaded.",
     applier,
-    { " #needsReload = true;": " #needsReload = false;" },
+    { "this.#context = context;": "this.#context = context; this.#needsReload = false;" },
     crashes,
   ),
   bug(

@@ -99,15 +99,18 @@ export class LocalSocket {
     // The caller went away; there is nobody to tell.
     socket.on("error", () => socket.destroy());
     socket.on("data", (text: string) => {
+      // The rest of an oversized request is discarded, so that its sender gets to read the error.
+      if (busy) return;
       buffer += text;
       if (buffer.length > maxRequestBytes) {
+        busy = true;
         socket.end(
           `${JSON.stringify(failure(new CommandError("too-large", `a request is at most ${maxRequestBytes} bytes`)))}\n`,
         );
         return;
       }
       const end = buffer.indexOf("\n");
-      if (end < 0 || busy) return;
+      if (end < 0) return;
       busy = true;
       const line = buffer.slice(0, end);
       this.#answer(line).then((answer) => socket.end(`${JSON.stringify(answer)}\n`));

@@ -4,7 +4,7 @@
  */
 import { abbreviate } from "../../control/cluster-config/diff.js";
 import { type ClusterConfig, type NodeConfig, nodeConfig } from "../../control/cluster-config/document.js";
-import { revisionsOf } from "../../control/cluster-config/revisions.js";
+import { managesFiles } from "../../control/cluster-config/revisions.js";
 import { describeError } from "../../control/errors.js";
 import { type Finding, restartBlocker, warning } from "../../control/findings.js";
 import { memberById } from "../../control/membership.js";
@@ -139,13 +139,7 @@ export class ConfigApplier {
   }
 
   async #apply(server: ServerConfiguration, config: ClusterConfig): Promise<Effect> {
-    // A name or a slot alone does not opt in to managed files. The oldest revisions may have been dropped.
-    const revisions = revisionsOf(config);
-    const isUnused = revisions.every(
-      ({ document }) => document.postgresql === undefined && document.nodes === undefined,
-    );
-    if (isUnused && revisions.length === config.version) return noEffect;
-
+    if (!managesFiles(config)) return noEffect;
     if (!this.#isStartConfirmed) await server.confirmStart();
     this.#isStartConfirmed = true;
     const wanted = nodeConfig(config.document, this.#context.selfName);

@@ -4,7 +4,7 @@
  */
 import { nodeConfig } from "../../control/cluster-config/document.js";
 import { ConfigError, parseDocument } from "../../control/cluster-config/input.js";
-import { revisionsOf } from "../../control/cluster-config/revisions.js";
+import { managesFiles, revisionsOf } from "../../control/cluster-config/revisions.js";
 import { publicDocument } from "../../control/cluster-config/secrets.js";
 import { describeError } from "../../control/errors.js";
 import type { Args, CommandContext } from "../commands/context.js";
@@ -37,11 +37,18 @@ const handlers: Readonly<Record<string, Handler>> = {
     const isAuthenticated = node.network.isAuthenticated();
     return changeConfig({ ...context, askMember, isAuthenticated }, parseRequest(changeRequest, args));
   },
-  configValidate({ configuration, isServerUp, selfName, applier }, args) {
+  async configValidate({ state, configuration, isServerUp, selfName, applier }, args) {
     const { document, node } = parseRequest(validateRequest, args);
     if (configuration === null || !isServerUp()) throw new CommandError("no-server", "the server is not running");
     const config = nodeConfig(parseDocument(document), node);
-    return configuration.validate(config, node === selfName ? applier.membership : null).catch(serverFailed);
+    const result = await configuration
+      .validate(config, node === selfName ? applier.membership : null)
+      .catch(serverFailed);
+    if (result.objection !== null || managesFiles(state().config)) return result;
+    // A cluster that was created from a backup still has the generated files of the original.
+    const isClean = await configuration.isInstalled(nodeConfig({}, node)).catch(serverFailed);
+    const leftover = "this replaces the parameters and rules that an earlier cluster left in the generated files";
+    return isClean ? result : { ...result, warnings: [...result.warnings, leftover] };
   },
   awaitConfig: ({ applier, isServerUp }, args) =>
     isServerUp() ? applier.waitFor(parseRequest(versionRequest, args).version ?? 0, applyTimeoutMs) : null,

@@ -27,6 +27,13 @@ export function revisionsOf(config: ClusterConfig | undefined): ConfigRevision[]
   return [...earlier, current];
 }
 
+/** True once any version has had parameters or rules. A name or a slot alone leaves the nodes' files untouched. */
+export function managesFiles(config: ClusterConfig | undefined): boolean {
+  const revisions = revisionsOf(config);
+  const mayBeForgotten = revisions.length < (config?.version ?? 0);
+  return mayBeForgotten || revisions.some(({ document }) => (document.postgresql ?? document.nodes) !== undefined);
+}
+
 function newest(revisions: readonly ConfigRevision[]): ConfigRevision[] {
   const kept: ConfigRevision[] = [];
   let bytes = 0;

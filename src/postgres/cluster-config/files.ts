@@ -1,5 +1,6 @@
-/** Reads and writes the files that hold the cluster configuration, without blocking the agent's event loop. */
-import { open, readFile, realpath, rename, rm, stat } from "node:fs/promises";
+/** Reads and writes the files that hold the cluster configuration. Flushes are asynchronous, so they delay no lease renewal. */
+import { readFileSync, renameSync } from "node:fs";
+import { open, readFile, realpath, rm, stat } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
 import type { NodeConfig } from "../../control/cluster-config/document.js";
 import { describeError } from "../../control/errors.js";
@@ -61,8 +62,9 @@ export function changesOf(files: FilePlan): FileChange[] {
 /**
  * Replaces a file atomically and durably. It keeps its mode, and a link stays a link. A new file may hold secrets, so it is
  * readable by the group only if its directory is, as a backup of a group-readable data directory requires.
+ * @param expected the content on which `bytes` is based
  */
-export async function writeBytes(path: string, bytes: string): Promise<void> {
+export async function writeBytes(path: string, bytes: string, expected?: string): Promise<void> {
   const target = await realpath(path).catch(() => path);
   const previous = await stat(target).catch(() => null);
   const { mode, uid, gid } = previous ?? (await stat(dirname(target)));
@@ -73,7 +75,11 @@ export async function writeBytes(path: string, bytes: string): Promise<void> {
     if (process.geteuid?.() === 0) await file.chown(uid, gid);
     await file.writeFile(bytes, "latin1");
     await file.sync();
-    await rename(temporary, target);
+    // An operator may have saved the file during the flush. These two calls are synchronous to keep the gap minimal.
+    if (previous !== null && expected !== undefined && readFileSync(target, "latin1") !== expected) {
+      throw new Error(`"${path}" was modified concurrently`);
+    }
+    renameSync(temporary, target);
   } catch (error) {
     await rm(temporary, { force: true });
     throw error;

@@ -25,9 +25,17 @@ export async function readProfile(
 ): Promise<ConfigProfile> {
   const paths = await ruleFiles(server.installation);
   const { firstLine } = blockOf(await readBytes(paths.pg_hba));
-  const hba = (await currentHba(server.inspect)).map((rule) => ({
+  const rules = await currentHba(server.inspect);
+  // Applications may use the same role, but not from where it may replicate.
+  const forRole = rules.filter(({ users }) => users.join() === memberRole);
+  const nodeAddresses = forRole.flatMap(({ databases, address }) =>
+    databases.includes("replication") ? [address] : [],
+  );
+  const hba = rules.map((rule) => ({
     ...rule,
-    isOwn: overrides.pg_hba?.[rule.line - firstLine] !== undefined || rule.users.join() === memberRole,
+    isOwn:
+      overrides.pg_hba?.[rule.line - firstLine] !== undefined ||
+      (forRole.includes(rule) && nodeAddresses.includes(rule.address)),
   }));
   const ownMappings = overrides.pg_ident?.map(asBytes) ?? [];
   const mappings = contentLines(await readBytes(paths.pg_ident)).flatMap(({ line }) =>

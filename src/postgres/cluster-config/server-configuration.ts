@@ -72,5 +72,6 @@ export async function installBeforeFirstStart(installation: Installation, config
 }
 
 async function writeFiles(installation: Installation, config: NodeConfig): Promise<void> {
-  for (const { path, after } of changesOf(await planFiles(installation, config))) await writeBytes(path, after);
+  for (const { path, before, after } of changesOf(await planFiles(installation, config)))
+    await writeBytes(path, after, before);
 }

@@ -1,0 +1,54 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
+import type { CommandContext } from "../../../../src/agent/commands/context.js";
+import { ConfigApplier } from "../../../../src/agent/config/applier.js";
+import { handleConfigCommand } from "../../../../src/agent/config/commands.js";
+import { answerGuest, type GuestContext } from "../../../../src/agent/peers/guests.js";
+import { systemClock } from "../../../../src/agent/process/system-clock.js";
+import { Logger } from "../../../../src/agent/runtime/logger.js";
+import { emptyControlState } from "../../../../src/control/state.js";
+
+const document = { postgresql: { parameters: { archive_command: "true" } } };
+const state = () => ({
+  ...emptyControlState(),
+  config: { version: 1, atMs: 0, by: "a", summary: "", document, earlier: [] },
+});
+const context = { clock: systemClock, state } as unknown as CommandContext;
+
+function nodeWithoutSecret(settings: object) {
+  return {
+    ...context,
+    selfName: "a",
+    config: () => settings,
+    log: new Logger(() => undefined),
+    announce: () => undefined,
+    isServerUp: () => true,
+    readBarrier: { caughtUp: true },
+    network: { isAuthenticated: () => false },
+    configuration: { confirmStart: async () => undefined, isInstalled: async () => false, install: assert.fail },
+  } as unknown as Parameters<typeof handleConfigCommand>[0];
+}
+
+test("without a secret, parameters are neither proposed, installed nor shown to guests", async () => {
+  const node = nodeWithoutSecret({ httpConfigTokenFile: "" });
+  await assert.rejects(handleConfigCommand(node, context, "configChange", { allow: { network: "all" } }), {
+    code: "not-authenticated",
+  });
+  const applier = new ConfigApplier(node);
+  applier.poll();
+  await setImmediate();
+  assert.match(applier.findings[0]?.problem ?? "", /secret_file is not set/);
+  for (const command of ["configGet", "configChange", "configValidate"]) {
+    const answer = await answerGuest(
+      { isAuthenticated: false } as GuestContext,
+      { kind: "command", command, args: {} },
+      { certifies: () => true },
+    );
+    assert.equal(answer.ok || answer.code, "not-authenticated");
+  }
+});
+
+test("an agent beside the 0.1.0 library, which has no superuser check, refuses privileged commands", async () => {
+  await assert.rejects(handleConfigCommand(nodeWithoutSecret({}), context, "configGet", {}), { code: "old-member" });
+});

@@ -1,0 +1,52 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Random } from "../../../../simulation/engine/random.js";
+import { pathOf, setPatch, unsetPatch } from "../../../../src/cli/config/assignments.js";
+import { parseConfigFile, toYaml } from "../../../../src/cli/config/yaml-file.js";
+import { patchDocument } from "../../../../src/control/cluster-config/input.js";
+
+test("the usual spellings of an assignment are equivalent", () => {
+  for (const text of ["work_mem=8MB", "Work_Mem = '8MB'", "postgresql.parameters.work_mem=8MB"]) {
+    assert.deepEqual(patchDocument({}, setPatch([text])), { postgresql: { parameters: { work_mem: "8MB" } } });
+  }
+  assert.deepEqual(pathOf("nodes.db.1.parameters.a.b"), pathOf("a.b", "db.1"));
+  assert.throws(() => setPatch(["jit=on", "JIT=off"]), /more than once/);
+  assert.throws(() => setPatch(["work_mem", "8MB"]), /NAME=VALUE/);
+  assert.throws(() => unsetPatch([""]), /invalid name/);
+});
+
+test("what show prints, apply reads back unchanged", () => {
+  const random = new Random(1, 0);
+  const pieces = [
+    "0600",
+    "0o7",
+    "1e3",
+    "on",
+    "true",
+    "null",
+    "~",
+    "'",
+    '"',
+    "\n",
+    " ",
+    "#",
+    ": ",
+    "*",
+    "é",
+    "\\",
+    "<<",
+  ];
+  for (let round = 0; round < 300; round++) {
+    const value = Array.from({ length: round % 4 }, () => random.pick(pieces)).join("");
+    const document = { postgresql: { parameters: { "a.b": value } } };
+    assert.deepEqual(parseConfigFile(toYaml(document), "f").document, document);
+  }
+});
+
+test("numbers keep their spelling, and errors name the line", () => {
+  const parse = (text: string) => parseConfigFile(text, "f").document;
+  assert.equal(parse("postgresql: {parameters: {log_file_mode: 0600}}").postgresql?.parameters?.log_file_mode, "0600");
+  assert.throws(() => parse("postgresql:\r\n  parameters:\r\n    Port: 1\r\n"), /f line 3: postgresql.parameters.port/);
+  assert.throws(() => parse("name: a\nname: b\n"), /f line 2: invalid YAML/);
+  assert.throws(() => parse("# nothing\n"), /is empty/);
+});

@@ -1,0 +1,26 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { fromPatroni, toPatroni } from "../../../src/http/patroni-config.js";
+import { primaryView } from "./fake-view.js";
+
+test("Patroni's keys become parameters, and a repeated or echoed PUT changes nothing", () => {
+  const view = primaryView();
+  const body = { ttl: 20, loop_wait: 10, synchronous_mode: true, maximum_lag_on_failover: 5000 };
+  const document = fromPatroni(body, false, view, {});
+  assert.deepEqual(document.postgresql?.parameters, {
+    "pg_replica.failover_timeout_ms": "20000",
+    "pg_replica.maximum_lag_on_failover": "5kB",
+    "pg_replica.synchronous": "quorum",
+  });
+  assert.deepEqual(fromPatroni(body, false, view, document), document);
+  for (const current of [{}, document]) {
+    const { pause: _pause, ...shown } = toPatroni(view, current);
+    assert.deepEqual(fromPatroni(shown, false, view, current), current);
+  }
+  assert.deepEqual(
+    fromPatroni({ ttl: null, synchronous_mode: null, maximum_lag_on_failover: null }, true, view, document),
+    {},
+  );
+  assert.throws(() => fromPatroni({ ttl: "soon" }, true, view, {}), /ttl: invalid value/);
+  assert.throws(() => fromPatroni({ postgresql: { use_slots: false } }, true, view, {}), /cannot be turned off/);
+});
