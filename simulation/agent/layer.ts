@@ -57,6 +57,7 @@ export class AgentLayer implements Layer, AgentRunner {
   begin(): Uint8Array {
     startClients(this.cluster);
     startOperator(this.cluster);
+    this.cluster.switchoverWaits.start();
     startFaults(this.cluster);
     this.#configChanges.start();
     return encodeState(this.cluster.truth);
@@ -220,7 +221,11 @@ export class AgentLayer implements Layer, AgentRunner {
   }
 
   whyNotRecovered(): string | null {
-    return whyNotRecovered(this.cluster) ?? this.#configChanges.whyNotConverged();
+    return (
+      whyNotRecovered(this.cluster) ??
+      this.cluster.switchoverWaits.whyNotRecovered() ??
+      this.#configChanges.whyNotConverged()
+    );
   }
 
   dump({ id }: SimulatedNode): string {

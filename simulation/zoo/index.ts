@@ -11,6 +11,7 @@ import { reads } from "./reads.js";
 import { replication } from "./replication.js";
 import { snapshots } from "./snapshots.js";
 import { storage } from "./storage.js";
+import { switchover } from "./switchover.js";
 
 export type { Mutant } from "./mutant.js";
 
@@ -24,6 +25,7 @@ export const mutants: readonly Mutant[] = [
   ...reads,
   ...lease,
   ...failover,
+  ...switchover,
   ...agent,
   ...configuration,
 ];

@@ -7,10 +7,11 @@ import * as v from "valibot";
 import { cancellation, hasNewPrimary } from "../control/progress.js";
 import type { NodeView } from "../control/types.js";
 import { authorize, type Caller, type Denial, type TokenSource } from "./auth.js";
-import { readBody, textField } from "./body.js";
+import { flagField, readBody, textField } from "./body.js";
 import { hasConfigToken, writeConfig } from "./config.js";
 import { BodyError } from "./errors.js";
 import { reinitialize, reload, restart } from "./node-writes.js";
+import { answerPooler } from "./pooler.js";
 import { json, text } from "./responses.js";
 
 export interface WriteOptions {
@@ -38,6 +39,8 @@ const switchoverSchema = v.strictObject({
   /** Patroni's older name for `candidate`. */
   member: nameField,
   scheduled_at: textField,
+  drain_timeout: v.nullish(v.number()),
+  force: flagField,
 });
 const failoverSchema = v.strictObject({
   ...switchoverSchema.entries,
@@ -50,6 +53,7 @@ const emptySchema = v.strictObject({});
 const handlers: Readonly<Record<string, Handler>> = {
   "POST /switchover": switchover,
   "DELETE /switchover": commanding("unschedule"),
+  "POST /pooler": answerPooler,
   "POST /failover": failover,
   "POST /restart": restart,
   "POST /reload": reload,
@@ -87,7 +91,8 @@ export async function answerWrite(
   const isPrivileged = path === "/config" && (await hasConfigToken(request, options));
   const denial =
     foreignOrigin(request) ??
-    (isPrivileged
+    // Poolers have keys of their own, which the command checks.
+    (isPrivileged || handler === answerPooler
       ? null
       : await authorize(callerOf(request, hasCertificate), options?.token ?? (() => Promise.resolve(null))));
   if (denial !== null || options === null) return denied(denial);
@@ -131,8 +136,13 @@ async function switchover(request: Request, options: WriteOptions): Promise<Resp
   const body = await readBody(request, switchoverSchema);
   const { leader, candidate } = nodesOf(body);
   if (leader === undefined) throw new BodyError(400, 'field "leader" is required; set it to the current primary');
-  if (body.scheduled_at === undefined) return handOver("switchover", { leader, candidate }, options);
-  await options.command("schedule", { target: candidate, from: leader, at: body.scheduled_at });
+  if (body.scheduled_at === undefined) return handOver("switchover", { ...body, leader, candidate }, options);
+  await options.command("schedule", {
+    target: candidate,
+    from: leader,
+    at: body.scheduled_at,
+    ...drainArguments(body),
+  });
   return text(202, "Switchover scheduled");
 }
 
@@ -149,13 +159,19 @@ async function failover(request: Request, options: WriteOptions): Promise<Respon
   const { leader, candidate } = nodesOf(body);
   if (candidate === undefined) throw new BodyError(400, 'field "candidate" is required; set it to the node to promote');
   if (body.scheduled_at !== undefined) throw new BodyError(400, "a failover cannot be scheduled; use /switchover");
-  return handOver("failover", { leader, candidate, allow_data_loss: body.allow_data_loss }, options);
+  return handOver("failover", { ...body, leader, candidate }, options);
 }
 
 interface RoleChange {
   readonly leader: string | undefined;
   readonly candidate: string | undefined;
   readonly allow_data_loss?: boolean;
+  readonly drain_timeout?: number | null | undefined;
+  readonly force?: boolean;
+}
+
+function drainArguments({ drain_timeout, force }: Pick<RoleChange, "drain_timeout" | "force">): object {
+  return { ...(drain_timeout === undefined ? {} : { drain_timeout }), ...(force && { force }) };
 }
 
 function nodesOf({ leader, member, candidate = member }: v.InferOutput<typeof switchoverSchema>): RoleChange {
@@ -175,6 +191,7 @@ async function handOver(kind: "switchover" | "failover", change: RoleChange, opt
     from: change.leader,
     planned: kind === "switchover",
     allow_data_loss: change.allow_data_loss === true,
+    ...drainArguments(change),
   });
   // This agent exits with its server, so it cannot wait for the result.
   if (before.self.name === before.primary) return text(202, `${String(started)}; ask another node for the result`);
@@ -187,8 +204,10 @@ async function result(
   before: NodeView,
   { view, resultTimeoutMs }: WriteOptions,
 ): Promise<Response> {
-  for (const untilMs = performance.now() + (resultTimeoutMs ?? defaultResultTimeoutMs); ; await sleep(pollMs)) {
+  const timeoutMs = resultTimeoutMs ?? defaultResultTimeoutMs;
+  for (let untilMs = performance.now() + timeoutMs; ; await sleep(pollMs)) {
     const now = view();
+    if (now.switchover !== undefined) untilMs = performance.now() + timeoutMs;
     const cancelled = cancellation(before, now);
     if (cancelled !== undefined) return text(503, `the ${kind} was canceled: ${cancelled.text}`);
     if (hasNewPrimary(before, now)) {
@@ -240,6 +259,8 @@ const ofNode: ReadonlySet<string> = new Set(["/restart", "/reload", "/reinitiali
 
 export function statusOf(code: string, path: string): number {
   if (ofNode.has(path) || unavailable.has(code)) return 503;
+  if (path === "/pooler" && code === "not-authenticated") return 401;
+  if (code === "bad-timeout") return 400;
   if (code === "not-scheduled") return 404;
   if (code === "past" || code === "bad-time") return 422;
   if (code === "no-zone" || code === "invalid-config") return 400;
