@@ -30,8 +30,6 @@ export function showCluster(view: NodeView, options: ShowOptions): string {
 function clusterData(view: NodeView, members: readonly MemberView[]): Record<string, unknown> {
   return {
     cluster: view.clusterId,
-    name: view.clusterName ?? null,
-    config_version: view.configVersion ?? 0,
     system_identifier: view.systemIdentifier,
     primary: healthyPrimary(view)?.name ?? null,
     leader: view.leader,
@@ -45,6 +43,8 @@ function clusterData(view: NodeView, members: readonly MemberView[]): Record<str
     waiting_for: view.waitingFor,
     ...(view.switchover && { switchover: view.switchover }),
     ...(view.poolers && { poolers: view.poolers }),
+    name: view.clusterName ?? null,
+    config_version: view.configVersion ?? 0,
     members: members.map(memberData),
   };
 }

@@ -72,9 +72,9 @@ for (const [what, text] of [
   });
 }
 
-test("a request that never ends is cut off at 64 KiB", async (context) => {
+test("a request that never ends is cut off at 256 KiB", async (context) => {
   const socket = await listening(context, async () => assert.fail("no command may run"));
-  const answer = (await ask(socket.path, "x".repeat(70_000))) as { error: { code: string } };
+  const answer = (await ask(socket.path, "x".repeat(270_000))) as { error: { code: string } };
   assert.equal(answer.error.code, "too-large");
 });
 
