@@ -25,5 +25,6 @@ export function drawAgentKnobs(seed: number, leaseMs: number) {
     /** Switchovers wait for a pooler, for transactions, and for checkpoints that take `checkpointMs`. */
     drains: random.chance(0.15),
     checkpointMs: random.pick([1, 1, 400, 20_000]),
+    changesConfig: random.chance(0.15),
   };
 }
