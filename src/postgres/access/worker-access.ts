@@ -49,6 +49,7 @@ export function createWorkerAccess(workers: Workers, options: AccessOptions): Se
   return {
     sql,
     parser,
+    askWorker: (...words) => channel.request(words, probeMs),
     status,
     startupGeneration: async () => (await status()).startupGeneration,
     syncListGeneration: async () => (await status()).syncListGeneration,
