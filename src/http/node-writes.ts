@@ -16,7 +16,7 @@ const restartSchema = v.strictObject({
   schedule: v.nullish(v.string()),
 });
 const emptySchema = v.strictObject({});
-/** Patroni's options are accepted but have no effect: the copy always comes from the primary. */
+/** Patroni's `force` interrupts a long-running action of its own, which has no counterpart here. */
 const reinitializeSchema = v.strictObject({ force: flagField, from_leader: flagField, "from-leader": flagField });
 
 /** 202: the agent that answers here ends with its server. */
@@ -63,7 +63,8 @@ export async function reload(request: Request, { view, command }: NodeWrite): Pr
 }
 
 export async function reinitialize(request: Request, { view, command }: NodeWrite): Promise<Response> {
-  await readBody(request, reinitializeSchema);
-  await command("reinit", { node: view().self.name });
+  const body = await readBody(request, reinitializeSchema);
+  const source = body.from_leader || body["from-leader"] ? { source: "primary" } : {};
+  await command("reinit", { node: view().self.name, ...source });
   return text(200, "reinitialize started");
 }

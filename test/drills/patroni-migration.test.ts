@@ -145,7 +145,8 @@ test("a Patroni cluster keeps its data, settings, slots and health checks", {
     await primary.value("INSERT INTO kept VALUES (0)");
   }
   await primary.step(6);
-  for (const host of hosts) await host.step(7, { "'a', 'b', 'c'": hosts.map(({ name }) => `'${name}'`).join() });
+  for (const host of [primary, ...standbys])
+    await host.step(7, { "'a', 'b', 'c'": hosts.map(({ name }) => `'${name}'`).join() });
   await primary.step(8);
   await primary.waitUntilStreaming();
 
