@@ -291,6 +291,7 @@ export class Agent implements Owner {
           components.leaseMs(),
         ),
       submit: (body) => components.proposer.submit(body),
+      refusalOf: (proposed) => components.driver.refusalOf(proposed),
       voters: () => components.driver.status().config.voters,
       isAlive: (id) => components.peerStatus.mayLive(id),
       selfId: components.selfId,

@@ -16,6 +16,8 @@ export interface CommandContext {
   readonly primaryHealthy: () => Promise<boolean>;
   /** Its standbys can not stream from it, and its commits wait for them. Takes a lease when it is so. */
   readonly primaryStranded: () => Promise<boolean>;
+  /** Returns the refusal that `submit` would give because a member is too old for the command, or null. */
+  readonly refusalOf?: (command: CommandBody & { atMs: number; by: string }) => Outcome | null;
   readonly submit: (command: CommandBody) => Promise<Outcome>;
   /** Of the Raft configuration as this node knows it. */
   readonly voters: () => readonly NodeId[];

@@ -8,6 +8,7 @@ import { historyRow } from "../api/history-row.js";
 import { privilegedConfigCommands } from "../config/commands.js";
 import { CommandError } from "../errors.js";
 import { type Args, accepted, type CommandContext, requireCandidate, resolveTarget, targetName } from "./context.js";
+import { dryRun } from "./dry-run.js";
 import { setMaintenance } from "./maintenance.js";
 import { nodeView, reinitNode, reloadNode, restartNode } from "./node.js";
 import { revokePooler } from "./pooler.js";
@@ -21,7 +22,7 @@ export const changingCommands: ReadonlySet<string> = new Set([
   ...["cancelSwitchover", "configurePooler", "revokePooler"],
   ...privilegedConfigCommands,
   ...["failover", "pause", "resume", "maintenance", "add", "remove", "join", "restart"],
-  ...["reload", "reinit", "schedule", "unschedule", "checkSpace", "lookAtSpace"],
+  ...["reload", "reinit", "schedule", "unschedule", "checkSpace", "lookAtSpace", "dryRun"],
 ]);
 
 /** @throws CommandError with an SQLSTATE and a hint. */
@@ -39,6 +40,8 @@ export async function handleCommand(context: CommandContext, command: string, ar
       return diagnose(context.view());
     case "check":
       return checkNode(context, args);
+    case "dryRun":
+      return dryRun(context, args, handleCommand);
     case "preflight":
       return preflight(context, args);
     case "failover":

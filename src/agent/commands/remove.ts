@@ -33,6 +33,7 @@ function memberToRemove(context: CommandContext, node: unknown): Member {
       "Join another one first.",
     );
   }
+  requireMajority(context, state, member);
   if (member.id === primaryId(state)) {
     throw new CommandError(
       "is-primary",
@@ -40,7 +41,6 @@ function memberToRemove(context: CommandContext, node: unknown): Member {
       "Switch over to another node first (pg_replica switchover), or use pg_replica remove --force, which does it.",
     );
   }
-  requireMajority(context, state, member);
   return member;
 }
 

@@ -15,7 +15,7 @@ import { type AgentClient, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import { tokenText } from "../output/cluster-output.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
-import { preflight } from "./preflight.js";
+import { dryRun } from "./preflight.js";
 
 export interface FailoverOptions extends ChangeOptions {
   readonly kind: "switchover" | "failover";
@@ -33,14 +33,12 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
   const before = await readView(agent);
   checkRequest(before, options);
   const planned = options.kind === "switchover";
-  if (planned && options.dryRun) await preflight(agent, { target: options.candidate }, terminal);
   const what = `${options.kind} from ${before.primary ?? "no primary"} to ${options.candidate ?? "the most advanced standby"}${options.allowDataLoss ? ", accepting the loss of data" : ""}`;
   const left = slotsLeftBehind(before, options.candidate);
   if (left !== "") {
     terminal.note(`these replication slots of ${before.primary} stay there, and have to be made anew: ${left}`);
   }
   const place = ` (in cluster ${before.clusterId ?? "?"}, token ${tokenText(before.token) ?? "-"})`;
-  if (!(await isAgreed(terminal, what, options, place))) return;
   const args = {
     target: options.candidate,
     // The primary may have changed during the prompt, or through an earlier attempt of this request.
@@ -48,6 +46,8 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
     planned,
     allow_data_loss: options.allowDataLoss,
   };
+  if (options.dryRun) await dryRun(agent, "failover", args, terminal);
+  if (!(await isAgreed(terminal, what, options, place))) return;
   const asked = async () => (await readView(agent)).history.some((entry) => isRequest(entry, before));
   const started = await propose(agent, "failover", args, { deadlineMs: options.deadlineMs, terminal, isDone: asked });
   terminal.note(String(started));
@@ -197,6 +197,7 @@ export async function runPause(
     terminal.print(paused ? "automatic failover is paused already" : "automatic failover is on already");
     return;
   }
+  if (options.dryRun) await dryRun(agent, paused ? "pause" : "resume", {}, terminal);
   if (!(await isAgreed(terminal, what, options, ` (in cluster ${view.clusterId ?? "?"})`))) return;
   const isDone = async () => (await readView(agent)).paused === paused;
   const patience = { deadlineMs: pauseDeadlineMs, terminal, isDone };

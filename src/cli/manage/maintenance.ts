@@ -4,6 +4,7 @@ import { type AgentClient, readView } from "../client/agent-client.js";
 import { CliError } from "../errors.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
 import { memberNamed } from "./failover.js";
+import { dryRun } from "./preflight.js";
 
 export async function runMaintenance(
   agent: AgentClient,
@@ -18,6 +19,7 @@ export async function runMaintenance(
     const hint = "Switch over to another node first: pg_replica switchover.";
     throw new CliError("is-primary", `${node} is the primary`, hint);
   }
+  if (options.dryRun) await dryRun(agent, "maintenance", { node, on }, terminal);
   const effect = on
     ? `take ${node} out for maintenance: nobody promotes it, no commit waits for it, load balancers and alerts leave it out`
     : `end the maintenance of ${node}: it may be promoted and commits may wait for it again`;

@@ -6,7 +6,7 @@ import type { MemberView, NodeView } from "../../control/types.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
-import { preflight } from "./preflight.js";
+import { dryRun } from "./preflight.js";
 import { serverNamed, startTime, waitForRestart } from "./restart.js";
 
 /** @param node null: all of them */
@@ -42,7 +42,7 @@ export async function runReinit(
   const { source } = options;
   const why = source === undefined ? null : whyNotCloneSource(view, node, source);
   if (why !== null) throw new CliError("not-copyable", why, cloneSourceHint);
-  if (options.dryRun) await preflight(agent, { restart: node }, terminal);
+  if (options.dryRun) await dryRun(agent, "reinit", source === undefined ? { node } : { node, source }, terminal);
   const what = `discard the data of ${node} and clone it from ${describeCloneSource(source)}`;
   if (!(await isAgreed(terminal, what, options))) return;
   const before = await startTime(agent, node);

@@ -7,9 +7,23 @@ import type { Terminal } from "../output/terminal.js";
 type Operation = { readonly restart: string } | { readonly target: string | null };
 
 /** @throws CliError with the agent's refusal */
-export async function preflight(agent: AgentClient, operation: Operation, terminal: Terminal): Promise<void> {
+export function preflight(agent: AgentClient, operation: Operation, terminal: Terminal): Promise<void> {
+  return check(agent, "preflight", operation, terminal);
+}
+
+/** Has the agent run every check of a command without carrying it out. @throws CliError with the agent's refusal */
+export function dryRun(agent: AgentClient, command: string, args: object, terminal: Terminal): Promise<void> {
+  return check(agent, "dryRun", { ...args, command }, terminal);
+}
+
+async function check(
+  agent: AgentClient,
+  command: string,
+  args: Record<string, unknown>,
+  terminal: Terminal,
+): Promise<void> {
   try {
-    await agent.call("preflight", operation);
+    await agent.call(command, args);
   } catch (error) {
     if (!isUnknownCommand(error)) throw error;
     terminal.note(`readiness was not checked: the agent at ${agent.where} is older than 0.3.0`);

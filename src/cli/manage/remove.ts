@@ -6,6 +6,7 @@ import { missingAfter } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
 import { memberNamed, propose, runFailover } from "./failover.js";
+import { dryRun } from "./preflight.js";
 
 export interface RemoveOptions extends ChangeOptions {
   /** The primary too: it hands over first. */
@@ -29,6 +30,13 @@ export async function runRemove(
   const what = isPrimary
     ? `hand over from the primary ${node} to the most advanced standby, then remove ${node} from ${cluster}`
     : `remove ${node}, ${describe(member)}, from ${cluster}`;
+  if (options.dryRun) {
+    if (isPrimary) await dryRun(agent, "failover", { planned: healthyPrimary(before) !== undefined }, terminal);
+    // The primary will be a standby by the time it is removed.
+    await dryRun(agent, "remove", { node }, terminal).catch((error: unknown) => {
+      if (!(isPrimary && error instanceof CliError && error.code === "is-primary")) throw error;
+    });
+  }
   if (!(await isAgreed(terminal, what, options))) return;
   if (isPrimary) await handOver(agent, before, options.deadlineMs, terminal);
   const isGone = async () => {

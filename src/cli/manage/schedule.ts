@@ -3,7 +3,7 @@ import { type AgentClient, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
 import { checkRequest } from "./failover.js";
-import { preflight } from "./preflight.js";
+import { dryRun } from "./preflight.js";
 
 export interface ScheduleOptions extends ChangeOptions {
   readonly candidate: string | null;
@@ -15,7 +15,7 @@ export async function runSchedule(agent: AgentClient, options: ScheduleOptions, 
   const { at } = options;
   const view = await readView(agent);
   checkRequest(view, { kind: "switchover", candidate: options.candidate });
-  if (options.dryRun) await preflight(agent, { target: options.candidate }, terminal);
+  if (options.dryRun) await dryRun(agent, "schedule", { target: options.candidate, at }, terminal);
   const what = `switch over from ${view.primary} to ${options.candidate ?? "the most advanced standby"} at ${at}`;
   if (!(await isAgreed(terminal, what, options))) return;
   terminal.print(String(await agent.call("schedule", { target: options.candidate, from: view.primary, at })));
@@ -26,6 +26,7 @@ export async function runFlush(agent: AgentClient, options: ChangeOptions, termi
   if (scheduled === null) {
     throw new CliError("not-scheduled", "no switchover is scheduled", "", exitCodes.refused);
   }
+  if (options.dryRun) await dryRun(agent, "unschedule", {}, terminal);
   const what = `take back the switchover that is scheduled for ${new Date(scheduled.atMs).toISOString()}`;
   if (!(await isAgreed(terminal, what, options))) return;
   terminal.print(String(await agent.call("unschedule")));

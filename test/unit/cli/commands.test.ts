@@ -127,7 +127,7 @@ test("a dry run changes nothing", async () => {
   const terminal = fakeTerminal();
   await runFailover(await findAgent({ socket: fake.path }), { ...options, dryRun: true }, terminal);
   await runPause(await findAgent({ socket: fake.path }), true, { yes: true, dryRun: true }, terminal);
-  assert.deepEqual(new Set(fake.calls.map((call) => call.command)), new Set(["view", "preflight"]));
+  assert.deepEqual(new Set(fake.calls.map((call) => call.command)), new Set(["view", "dryRun"]));
   assert.match(terminal.lines.join("\n"), /would do: switchover from a to b .*\nwould do: pause automatic failover/);
 });
 

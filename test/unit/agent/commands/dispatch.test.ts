@@ -93,6 +93,34 @@ function context(options: {
   };
 }
 
+test("a dry run gives the real command's refusal and has no effect", async () => {
+  const attempt = async (args: Record<string, unknown>, changes: Partial<CommandContext> = {}) => {
+    const rebuilds: string[] = [];
+    const { context: base, submitted } = context({ rebuilds });
+    const outcome = await handleCommand({ ...base, view: primaryView, ...changes }, "dryRun", args).catch(
+      (error: CommandError) => error.code ?? error,
+    );
+    assert.deepEqual([submitted, rebuilds], [[], []]);
+    return outcome;
+  };
+  const future = "2999-01-01T00:00Z";
+  for (const command of ["failover", "pause", "maintenance", "remove", "reinit", "schedule"]) {
+    assert.equal(await attempt({ command, node: "b", at: future }, { selfId: 2 }), null, command);
+  }
+  assert.equal(await attempt({ command: "schedule", at: "2001-01-01T00:00Z" }), "past");
+  assert.equal(await attempt({ command: "unschedule" }), "not-scheduled");
+  assert.equal(await attempt({ command: "remove", node: "b" }, { isAlive: (id) => id !== 3 }), "no-majority");
+  assert.equal(await attempt({ command: "pause" }, { view: () => primaryView({ quorum: false }) }), "no-leader");
+  assert.equal(
+    await attempt({ command: "reinit", node: "b" }, { selfId: 2, whyNotCopyable: async () => "no" }),
+    "not-copyable",
+  );
+  assert.equal(await attempt({ command: "reload", node: "a" }), "unknown-command");
+  const forwarded: string[] = [];
+  await attempt({ command: "reinit", node: "b" }, { askMember: async (_, command) => forwarded.push(command) });
+  assert.deepEqual(forwarded, ["dryRun"]);
+});
+
 test("failover() with a healthy primary is a switchover", async () => {
   const { context: ctx, submitted } = context({});
   assert.match(String(await handleCommand(ctx, "failover", { target: "b" })), /switchover from a to b started/);
