@@ -33,6 +33,6 @@ export async function drainingAgentOf(flags: TargetOptions & DrainFlags): Promis
   return {
     ...agent,
     call: (command, args) =>
-      agent.call(command, ["failover", "schedule"].includes(command) ? { ...args, ...drain } : args),
+      agent.call(command, ["failover", "schedule", "dryRun"].includes(command) ? { ...args, ...drain } : args),
   };
 }
