@@ -98,7 +98,7 @@ test("a Patroni cluster keeps its data, settings, slots and health checks", {
   skip: patroniProblem() ?? false,
 }, async (t) => {
   const directory = temporaryDirectory();
-  const times = { ttl: 20, loop_wait: 2, retry_timeout: 8 };
+  const times = { ttl: 20, loop_wait: 2, retry_timeout: 8, primary_start_timeout: 300 };
   const settings = { shared_buffers: "32MB", shared_preload_libraries: "pg_stat_statements" };
   const patroni = await PatroniCluster.prepare({ directory, bindir, times, settings, debianLayout: true });
   const ports = await freePorts(3);

@@ -70,14 +70,19 @@ export function parseSource(file: string, bytes: Uint8Array): Entry {
     new CliError("bad-config", `could not import "${file}": ${cause}`, hint);
   const text = decodeText(bytes);
   if (text === null) throw invalid("the file is not valid UTF-8", "Convert it, for example with iconv.");
+  const lines = text.split(/\r\n?|\n/);
+  for (const [pattern, cause] of pastingErrors) {
+    const index = lines.findIndex((line) => pattern.test(line));
+    if (index >= 0) throw invalid(`${cause} at line ${index + 1}`, correctLine);
+  }
   const lineCounter = new LineCounter();
   const options = { version: "1.1", uniqueKeys: false, prettyErrors: false, logLevel: "error", lineCounter } as const;
-  const document = parseDocument(text.replace(/\r\n?/g, "\n"), options);
+  const document = parseDocument(lines.join("\n"), options);
   const [error] = document.errors;
   if (error !== undefined) {
     // The parser's own message can quote the file, which contains passwords.
     const cause = syntaxErrors[error.code] ?? "invalid YAML";
-    throw invalid(`${cause} at line ${lineCounter.linePos(error.pos[0]).line}`);
+    throw invalid(`${cause} at line ${lineCounter.linePos(error.pos[0]).line}`, correctLine);
   }
   visit(document, {
     Scalar(role, scalar) {
@@ -111,6 +116,12 @@ const typicalKeys = [
   "synchronous_mode",
   "maximum_lag_on_failover",
 ];
+const correctLine = "Correct the line and try again.";
+/** Text copied from a web page often has these. A non-breaking space can even parse, with another meaning. */
+const pastingErrors = [
+  [/^```/, "a Markdown code fence appears"],
+  [/^ *(?:[\w.]+:|-)?\u00a0/, "a non-breaking space is used instead of a space"],
+] as const;
 const syntaxErrors: Readonly<Record<string, string>> = {
   TAB_AS_INDENT: "a tab is used for indentation",
   BAD_INDENT: "inconsistent indentation or an unclosed bracket",

@@ -127,6 +127,7 @@ test("unusable input is rejected with its cause", () => {
   assert.throws(() => convert("ttl: 1\nlisten: *:5432"), /alias/);
   assert.throws(() => convert(Buffer.from("scope: b\xfcro", "latin1")), /not valid UTF-8/);
   for (const text of ["", "port = 5432", "- a"]) assert.throws(() => convert(text), /not a Patroni configuration/);
+  assert.throws(() => convert("ttl: 1\nslots:\n\u00a0\u00a0x: 1"), /non-breaking space .* line 3/);
   assert.throws(() => convert(dynamic, dynamic), /both .* contain a dynamic configuration/);
   assert.throws(() => convert(local("a"), local("A")), /describe node "a"/);
   assert.throws(() => convert(local("a"), local("b", "scope: test")), /different clusters/);
