@@ -351,17 +351,34 @@ require_active(void)
 				 errhint("It needs shared_preload_libraries = 'pg_replica' and pg_replica.enabled = on at server start.")));
 }
 
+/*
+ * Is EXECUTE on pg_replica._call() enough for this command? Others, such as a configuration change or a join token, lead to
+ * running programs on every node. Listing the harmless ones ensures that an upgrade adds no authority to an existing grant.
+ */
+static bool
+is_grantable(const char *command)
+{
+	static const char *const grantable[] = {
+		"status", "members", "view", "nodeView", "history", "readiness", "revisions", "failover", "schedule", "unschedule",
+		"pause", "resume", "maintenance", "add", "remove", "join", "restart", "reload", "reinit"
+	};
+
+	for (int i = 0; i < lengthof(grantable); i++)
+		if (strcmp(command, grantable[i]) == 0)
+			return true;
+	return false;
+}
+
 /* pg_replica._call(command text, args json) RETURNS json */
 Datum
 pg_replica_call(PG_FUNCTION_ARGS)
 {
 	char	   *command = text_to_cstring(PG_GETARG_TEXT_PP(0));
 
-	/* These commands can run programs on every node, so EXECUTE on this function is not enough. */
-	if (strncmp(command, "config", strlen("config")) == 0 && !superuser())
+	if (!superuser() && !is_grantable(command))
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("must be superuser to read or change the cluster configuration")));
+				 errmsg("must be superuser to run pg_replica command \"%s\"", command)));
 	require_active();
 	PG_RETURN_TEXT_P(cstring_to_text(ask_agent(command, text_to_cstring(PG_GETARG_TEXT_PP(1)))));
 }

@@ -156,7 +156,12 @@ scenario("concurrent changes are merged unless they name a version", async () =>
 scenario("existing SQL grants and HTTP tokens cannot change the configuration", async (cluster) => {
   await ask(cluster, "a", "CREATE ROLE operator IN ROLE pg_monitor");
   await ask(cluster, "a", "GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA pg_replica TO operator");
-  for (const call of ["config()", "config_set('jit', 'off')", `_call('configChange', '{"document": {}}')`]) {
+  for (const call of [
+    "config()",
+    "_call('createToken', '{}')",
+    "config_set('jit', 'off')",
+    `_call('configChange', '{"document": {}}')`,
+  ]) {
     const { err } = await psql(
       cluster,
       cluster.nodeConnectionString("a"),

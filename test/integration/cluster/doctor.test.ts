@@ -38,10 +38,13 @@ async function createFile(node: string, file: string, text: string, mode = 0o600
   await chown(pathOf(node, file), uid, gid);
 }
 
-/** Fresh findings, one per line. */
+/** Fresh findings, one per line. Drift is left out, because these tests edit a single node's files. */
 async function check(node: string): Promise<string> {
   const findings = await freshFindings(await findAgent({ socket: running().node(node).socketPath }));
-  return findings.map(({ level, blocks, problem, fix }) => `${level} [${blocks}] ${problem} | ${fix}`).join("\n");
+  return findings
+    .filter((finding) => finding.check !== "drift")
+    .map(({ level, blocks, problem, fix }) => `${level} [${blocks}] ${problem} | ${fix}`)
+    .join("\n");
 }
 
 async function doctor(cluster: DemoCluster, node: string, ...args: string[]) {
