@@ -191,8 +191,7 @@ export class Retention {
 
   async #retainWal(local: LocalSlots, listing: SlotListing, floorLsn: Lsn): Promise<Finding[]> {
     const { slots, archive } = this.#options.state();
-    const copies = listing.inRecovery ? (slots?.slots ?? []) : [];
-    const needs = [archive?.fromLsn, ...copies.map(({ restartLsn }) => restartLsn)].flatMap((lsn) =>
+    const needs = [archive?.fromLsn, ...(slots?.slots ?? []).map(({ restartLsn }) => restartLsn)].flatMap((lsn) =>
       lsn && compareLsn(lsn, floorLsn) >= 0 ? [lsn] : [],
     );
     const oldest = parseLsn(needs.reduce(earlierLsn, listing.lsn));

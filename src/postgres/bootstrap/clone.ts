@@ -11,6 +11,7 @@ import { clearPrimaryConninfo, readNodeSettings } from "../config/settings.js";
 import { emptyDirectory, isThere, moveIn, ownEntries } from "../prepare/entries.js";
 import { acquireToolLock, type ToolLock } from "../prepare/lock.js";
 import { stagingPlace } from "../prepare/mounts.js";
+import { copyWalGuard } from "../prepare/wal-guard.js";
 import { type ControlFileDetails, readControlFile } from "../server/control-file.js";
 import { type Bytes, runBaseBackup } from "../server/tools.js";
 import { leaveCopiedWalToItsSource } from "../wal/archive-status.js";
@@ -127,6 +128,7 @@ async function copy(options: CloneOptions, pgdata: string, lock: ToolLock, step:
   }
   readControlFile(staging);
   leaveCopiedWalToItsSource(staging);
+  await copyWalGuard(options.sourceDsn, staging, (message) => options.log?.(message));
 }
 
 /** @returns whether the command's copy is there and good; false: another one is to be made */
@@ -139,7 +141,8 @@ async function restored(
   const { bindir, log = () => {}, fallback } = options;
   try {
     await restoreCopy({ command, target: staging, bindir, lockFd: lock.fd, log });
-    // In a copied file system these are the source's notes of what it has still to archive.
+    // A file system snapshot also contains the source's slots and its archiver's queue.
+    emptyDirectory(join(staging, "pg_replslot"));
     emptyDirectory(join(staging, "pg_wal", "archive_status"));
     return true;
   } catch (error) {

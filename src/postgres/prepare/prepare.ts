@@ -37,6 +37,7 @@ import { applyRewind, rewind } from "./rewind.js";
 import { leaveNote, type PhaseName, readIntent, readPhase } from "./state.js";
 import type { Assistant, PrepareOptions, PrepareOutcome } from "./types.js";
 import { timelineOf } from "./wal-chain.js";
+import { copyWalGuard } from "./wal-guard.js";
 
 /**
  * @throws PrepareError, ToolError or an I/O error; whatever it is, the next run goes on from the recorded phase
@@ -167,7 +168,9 @@ async function runPhases(rejoin: Rejoin): Promise<PrepareOutcome> {
     rejoin.info(`rejoin: continuing in phase "${found.phase}" (${intent.why})`);
   }
   try {
-    return await converge(rejoin, intent, found?.phase ?? null);
+    const outcome = await converge(rejoin, intent, found?.phase ?? null);
+    if (rejoin.primary !== null) await copyWalGuard(rejoin.primary.dsn, rejoin.pgdata, (text) => rejoin.info(text));
+    return outcome;
   } catch (error) {
     const noSource = error instanceof PrepareError && error.code === "PREPARE_SOURCE_NOT_READY";
     if (!noSource || !rejoin.isIntact()) throw error;

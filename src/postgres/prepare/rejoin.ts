@@ -38,6 +38,8 @@ export class Rejoin {
   readonly tool: ToolOptions & { readonly lockFd: number };
   phase: Phase;
   why = "";
+  /** The last result of `findSource`. */
+  primary: Source | null = null;
 
   constructor(
     readonly options: PrepareOptions,
@@ -116,14 +118,15 @@ export class Rejoin {
     this.info("the data directory is ready to start as a standby");
   }
 
-  findSource(intent: RejoinIntent, check?: SourceWish["check"]): Promise<Source> {
-    return findSource({
+  async findSource(intent: RejoinIntent, check?: SourceWish["check"]): Promise<Source> {
+    this.primary = await findSource({
       intent,
       check,
       major: this.major(),
       deadlineMs: this.isIntact() ? (this.options.giveUpAfterMs ?? 5000) : (this.options.sourceDeadlineMs ?? 60_000),
       log: (message) => this.info(message),
     });
+    return this.primary;
   }
 
   major(): number {
