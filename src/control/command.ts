@@ -15,6 +15,7 @@ import type {
   Durability,
   FailoverReason,
   HistoryEntry,
+  JoinToken,
   Loss,
   Maintenance,
   Member,
@@ -116,6 +117,9 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
   }),
   updateMember: kind("updateMember", { member }),
   removeMember: kind("removeMember", { id: nodeId }),
+  createJoinToken: kind("createJoinToken", { hash: c.name, expiresMs: c.millis, uses: c.integer(1) }),
+  claimJoinToken: kind("claimJoinToken", { hash: c.name, machine: c.name, node: c.name }),
+  revokeJoinToken: kind("revokeJoinToken", { hash: c.name }),
   begin: kind("begin", {
     from: c.nullable(token),
     reason,
@@ -194,6 +198,14 @@ const durability = c.object<Durability>({
   inForce: c.nullable(c.object<NonNullable<Durability["inForce"]>>({ token, lsn })),
 });
 
+const joinToken = c.object<JoinToken>({
+  hash: c.name,
+  expiresMs: c.millis,
+  uses: c.integer(1),
+  revoked: c.boolean,
+  claims: c.list(c.object<JoinToken["claims"][number]>({ machine: c.name, node: c.name })),
+});
+
 const checkState = c.object<ControlState>({
   format: c.oneOf(1),
   clusterId: c.text,
@@ -229,6 +241,7 @@ const checkState = c.object<ControlState>({
   leaving: c.orElse(c.list(nodeId), []),
   superseded: c.orElse(c.list(c.name), []),
   config: c.optional(checkClusterConfig),
+  joinTokens: c.optional(c.list(joinToken)),
   history: c.list(
     c.object<HistoryEntry>({
       index: counter,

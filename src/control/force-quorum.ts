@@ -37,6 +37,8 @@ export function forceQuorum(state: ControlState, options: ForcedQuorum): Control
     handover: null,
     paused: false,
     leaving: [],
+    // The survivor may have missed a claim or a revocation.
+    ...(state.joinTokens && { joinTokens: state.joinTokens.map((token) => ({ ...token, revoked: true })) }),
     superseded: [...state.superseded, state.clusterId],
     // Nobody is left to keep the promise; where quorum mode is asked for, it begins anew with the nodes that join.
     durability: { ...noDurability, mode: state.durability.mode, version: state.durability.version + 1 },

@@ -12,6 +12,7 @@ import {
   promotedIn,
   settleSetChange,
 } from "./durability.js";
+import { claimJoinToken, createJoinToken, revokeJoinToken } from "./join-tokens.js";
 import { loss, withLoss } from "./loss.js";
 import { maintenance, withMaintenanceOf } from "./maintenance.js";
 import { currentHolder, isElectable, memberById, nodeName, showToken } from "./membership.js";
@@ -80,6 +81,12 @@ export function applyCommand(state: ControlState, command: Command, place: Place
       return updateMember(state, command, place);
     case "removeMember":
       return removeMember(state, command, place);
+    case "createJoinToken":
+      return createJoinToken(state, command, place);
+    case "claimJoinToken":
+      return claimJoinToken(state, command, place);
+    case "revokeJoinToken":
+      return revokeJoinToken(state, command, place);
     case "begin":
       return begin(state, command, place);
     case "promote":

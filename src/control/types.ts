@@ -159,6 +159,18 @@ export interface Scheduled {
   readonly due: string;
 }
 
+export interface JoinToken {
+  /** SHA-256 of the token's secret. */
+  readonly hash: string;
+  /** Compared with the wall clock of the node that a joining machine contacts. */
+  readonly expiresMs: Millis;
+  /** How many machines may claim the token. */
+  readonly uses: number;
+  readonly revoked: boolean;
+  /** `machine` is the hash of a secret that only the claimant has. */
+  readonly claims: ReadonlyArray<{ readonly machine: string; readonly node: string }>;
+}
+
 export interface ControlState {
   readonly format: 1;
   readonly clusterId: string;
@@ -193,6 +205,8 @@ export interface ControlState {
   readonly leaving: readonly NodeId[];
   /** Ids of the clusters that an operator gave up and made this one of (force-quorum): their nodes may not go on. */
   readonly superseded: readonly string[];
+  /** Absent until the first one is created. */
+  readonly joinTokens?: readonly JoinToken[];
   /** Absent until the cluster configuration is first changed. */
   readonly config?: ClusterConfig;
   readonly history: readonly HistoryEntry[];
@@ -242,6 +256,9 @@ export type CommandBody =
     }
   | { readonly type: "updateMember"; readonly member: Member }
   | { readonly type: "removeMember"; readonly id: NodeId }
+  | { readonly type: "createJoinToken"; readonly hash: string; readonly expiresMs: Millis; readonly uses: number }
+  | { readonly type: "claimJoinToken"; readonly hash: string; readonly machine: string; readonly node: string }
+  | { readonly type: "revokeJoinToken"; readonly hash: string }
   | {
       readonly type: "begin";
       readonly from: Token | null;

@@ -14,10 +14,12 @@ const versions: CommandVersions = {
 /** @param spoken of the other members, as the transport has heard it */
 export function refusalOf(
   command: Command,
-  { members }: ControlState,
+  { members, joinTokens }: ControlState,
   selfId: NodeId,
   spoken: ReadonlyMap<NodeId, number> = new Map(),
 ): Refusal | null {
-  const { oldest, newest } = spokenProtocol;
+  const { newest } = spokenProtocol;
+  // Every member already has to understand the tokens in the state, so a dead one does not block its own replacement.
+  const oldest = Math.max(spokenProtocol.oldest, joinTokens === undefined ? 0 : 2);
   return notUnderstood(command, { members, spoken: new Map(spoken).set(selfId, newest), oldest }, versions);
 }
