@@ -1,9 +1,10 @@
-/** What a new connection passes before it may say anything: the lobby, then TLS where it is on. */
+/** Admits new connections: first the pre-authentication limits, then TLS if it is enabled. */
 
 import type { Socket } from "node:net";
 import { createServer as createTls, type Server as TlsServer } from "node:tls";
 import { describeError } from "../control/errors.js";
 import type { TlsFiles } from "./credentials.js";
+import { enrollmentPreamble } from "./enrollment.js";
 import type { Lobby, Seat } from "./lobby.js";
 import { TlsQueue } from "./tls-queue.js";
 
@@ -12,24 +13,30 @@ export interface EntranceOptions {
   readonly tls: TlsFiles | null;
   readonly handshakeTimeoutMs: number;
   readonly onSocket: (socket: Socket, seat: Seat) => void;
+  /** Receives TLS connections that have no client certificate. If absent, they are rejected. */
+  readonly onEnrollment?: ((socket: Socket) => void) | undefined;
   readonly onTlsProblem: (remote: string, text: string) => void;
-  /** Told for each connection that was not let in. */
+  /** Called for each connection that exceeds a limit. */
   readonly onCrowded: (remote: string) => void;
 }
 
 export class Entrance {
   readonly #options: EntranceOptions;
-  /** Listens nowhere: it is given the connections that the lobby let in. */
+  /** Does not listen itself; it is handed the admitted connections. */
   readonly #tls: TlsServer | null;
+  /** A separate server, so that a session without a client certificate cannot be resumed as a member's. */
+  readonly #enrollment: TlsServer | null;
   readonly #queue: TlsQueue;
   readonly #seats = new Map<string, Seat>();
 
   constructor(options: EntranceOptions) {
+    const { tls, onSocket, onEnrollment, handshakeTimeoutMs } = options;
     this.#options = options;
-    this.#tls = options.tls === null ? null : this.#makeTls(options.tls);
+    this.#tls = tls === null ? null : this.#createServer(tls, true, onSocket);
+    this.#enrollment = tls === null || onEnrollment === undefined ? null : this.#createServer(tls, false, onEnrollment);
     this.#queue = new TlsQueue({
-      start: (socket) => void this.#tls?.emit("connection", socket),
-      timeoutMs: options.handshakeTimeoutMs,
+      start: (socket) => void this.#serverFor(socket)?.emit("connection", socket),
+      timeoutMs: handshakeTimeoutMs,
     });
   }
 
@@ -37,14 +44,14 @@ export class Entrance {
     const { lobby, onSocket, onCrowded } = this.#options;
     const seat = lobby.admit(socket);
     if (seat === null) {
-      onCrowded(socket.remoteAddress ?? "an address that is gone");
+      onCrowded(socket.remoteAddress ?? "an unknown address");
       return;
     }
     if (this.#tls === null) {
       onSocket(socket, seat);
       return;
     }
-    const key = placeOf(socket);
+    const key = connectionKey(socket);
     this.#seats.set(key, seat);
     socket.once("close", () => {
       if (this.#seats.get(key) === seat) this.#seats.delete(key);
@@ -52,25 +59,26 @@ export class Entrance {
     this.#queue.add(socket);
   }
 
-  /** For connections from now on. @throws when they do not belong together */
+  /** Applies to new connections. @throws if the key does not match the certificate */
   renew(tls: TlsFiles): void {
-    this.#tls?.setSecureContext({ ...tls, minVersion: "TLSv1.3" });
+    for (const server of [this.#tls, this.#enrollment]) server?.setSecureContext({ ...tls, minVersion: "TLSv1.3" });
   }
 
-  #makeTls(tls: TlsFiles): TlsServer {
-    const { handshakeTimeoutMs, onSocket, onTlsProblem } = this.#options;
+  #serverFor(socket: Socket): TlsServer | null {
+    const first: Buffer | null = this.#enrollment === null ? null : socket.read(enrollmentPreamble.length);
+    if (first?.equals(enrollmentPreamble)) return this.#enrollment;
+    if (first !== null) socket.unshift(first);
+    return this.#tls;
+  }
+
+  #createServer(tls: TlsFiles, requestCert: boolean, onSecure: EntranceOptions["onSocket"]): TlsServer {
+    const { handshakeTimeoutMs, onTlsProblem } = this.#options;
     const server = createTls(
-      {
-        ...tls,
-        requestCert: true,
-        rejectUnauthorized: true,
-        minVersion: "TLSv1.3",
-        handshakeTimeout: handshakeTimeoutMs,
-      },
+      { ...tls, requestCert, rejectUnauthorized: true, minVersion: "TLSv1.3", handshakeTimeout: handshakeTimeoutMs },
       (socket) => {
-        const seat = this.#seats.get(placeOf(socket));
+        const seat = this.#seats.get(connectionKey(socket));
         if (seat === undefined) socket.destroy();
-        else onSocket(socket, seat);
+        else onSecure(socket, seat);
       },
     );
     server.on("tlsClientError", (error, socket) => {
@@ -81,6 +89,6 @@ export class Entrance {
   }
 }
 
-function placeOf(socket: Socket): string {
+function connectionKey(socket: Socket): string {
   return `${socket.remoteAddress} ${socket.remotePort} ${socket.localAddress}`;
 }

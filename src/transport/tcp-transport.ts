@@ -6,6 +6,7 @@ import { isIP, type Server, type Socket } from "node:net";
 import { splitAddress } from "../control/view.js";
 import type { Message, NodeId } from "../raft/types.js";
 import type { PeerCredentials } from "./credentials.js";
+import { serveEnrollment } from "./enrollment.js";
 import { Entrance } from "./entrance.js";
 import { IncomingLink } from "./incoming.js";
 import { closeAll, listen } from "./listener.js";
@@ -80,6 +81,7 @@ class TcpTransport implements Transport {
 
   #makeEntrance(): Entrance {
     const { maxStrangers, strangersPerAddress, strangersPerSecond, handshakeTimeoutMs, random } = this.#tuning;
+    const { enroll } = this.#options;
     return new Entrance({
       lobby: new Lobby({
         seats: maxStrangers,
@@ -90,6 +92,8 @@ class TcpTransport implements Transport {
       tls: this.#credentials.tls,
       handshakeTimeoutMs,
       onSocket: (socket, seat) => this.#onSocket(socket, seat),
+      onEnrollment:
+        enroll && ((socket) => serveEnrollment(socket, this.#credentials.tls?.ca ?? "", enroll, handshakeTimeoutMs)),
       onTlsProblem: (remote, text) =>
         this.#problems.report(`stranger ${remote}`, `the peer at ${remote} failed the TLS handshake: ${text}`),
       // One line, whoever they are: there are many of them.

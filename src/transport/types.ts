@@ -31,6 +31,9 @@ export type GuestResponse =
   | { readonly ok: true; readonly result: unknown }
   | { readonly ok: false; readonly code: string; readonly message: string; readonly hint?: string };
 
+/** Answers a machine that presents a join token. Never rejects. */
+export type EnrollmentHandler = (args: Readonly<Record<string, unknown>>, remote: string) => Promise<GuestResponse>;
+
 export interface PeerIdentity {
   readonly clusterId: string;
   /** 0 for a guest. */
@@ -75,6 +78,8 @@ export interface TransportOptions {
   /** Default: what this program speaks. */
   readonly protocol?: ProtocolRange;
   readonly events: TransportEvents;
+  /** If absent, the node accepts no TLS connection without a client certificate. */
+  readonly enroll?: EnrollmentHandler | undefined;
   /** The longest round trip that must work; timeouts are raised to fit it. Default: 0. */
   readonly maxRoundTripMs?: () => number;
   readonly reconnectMinMs: number;
