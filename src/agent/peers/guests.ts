@@ -30,6 +30,9 @@ export async function answerGuest(
     case "register":
       return register(context, request, peer);
     case "command":
+      if (request.command === "signCertificate" && !peer.certifies(String(request.args.node))) {
+        return { ok: false, code: "wrong-certificate", message: "a node can renew only its own certificate" };
+      }
       return command(context, request);
   }
 }

@@ -1,0 +1,136 @@
+/** Creates join tokens, and exchanges them for the cluster's credentials. */
+import { readFile } from "node:fs/promises";
+import * as v from "valibot";
+import {
+  joinTokenId,
+  joinTokenStatus,
+  maxTokenLifetimeSeconds,
+  maxTokenUses,
+  whyNotClaimable,
+} from "../../../control/join-tokens.js";
+import type { AgentConfig } from "../../../control/types.js";
+import { formatJoinToken, generateTokenSecret, sha256 } from "../../../transport/join-token.js";
+import { isCertifiableHost, isCertifiableName, issueCertificate } from "../../../transport/pki.js";
+import { type Args, accepted, type CommandContext } from "../../commands/context.js";
+import { CommandError } from "../../errors.js";
+import { clusterFactsSchema, credentialFiles, readClusterFacts } from "./files.js";
+
+const applicantSchema = v.object({
+  secret: v.string(),
+  /** A secret of the joining machine, with which it can repeat an interrupted enrollment. */
+  machine: v.string(),
+  name: v.pipe(v.string(), v.check(isCertifiableName)),
+  host: v.pipe(v.string(), v.check(isCertifiableHost)),
+  /** Null if the machine brings its own certificate. */
+  certificateRequest: v.nullable(v.string()),
+  /** Null for a witness. The system identifier is known only for an existing standby. */
+  server: v.nullable(v.object({ major: v.number(), systemIdentifier: v.nullable(v.string()) })),
+});
+export type Applicant = v.InferOutput<typeof applicantSchema>;
+
+export const grantSchema = v.object({
+  cluster: clusterFactsSchema,
+  secret: v.string(),
+  cert: v.nullable(v.string()),
+  caKey: v.nullable(v.string()),
+  passwords: v.nullable(v.string()),
+});
+export type Grant = v.InferOutput<typeof grantSchema>;
+
+const upTo = (max: number) => v.pipe(v.number(), v.minValue(1), v.maxValue(max));
+const newTokenSchema = v.object({ uses: v.pipe(upTo(maxTokenUses), v.integer()), ttl: upTo(maxTokenLifetimeSeconds) });
+
+export async function createToken(context: CommandContext, args: Args): Promise<string> {
+  const { uses, ttl } = parseArguments(newTokenSchema, args);
+  const secret = generateTokenSecret();
+  const caHash = sha256(await readFile(credentialFiles.ca, "utf8"));
+  const expiresMs = context.clock.wallMs() + ttl * 1000;
+  accepted(context, await context.submit({ type: "createJoinToken", hash: sha256(secret), expiresMs, uses }));
+  const addresses = context
+    .state()
+    .members.filter(({ kind }) => kind === "data")
+    .sort((a, b) => Number(context.isAlive(b.id)) - Number(context.isAlive(a.id)))
+    .map(({ address }) => address);
+  return formatJoinToken({ secret, caHash, addresses });
+}
+
+export async function listTokens({ state, clock }: CommandContext) {
+  return (state().joinTokens ?? []).map((token) => ({
+    id: joinTokenId(token.hash),
+    status: joinTokenStatus(token, clock.wallMs()),
+    expires: new Date(token.expiresMs).toISOString(),
+    uses: token.uses,
+    used_by: token.claims.map(({ node }) => node),
+  }));
+}
+
+export async function revokeToken(context: CommandContext, { id }: Args): Promise<null> {
+  const token = context.state().joinTokens?.find(({ hash }) => joinTokenId(hash) === id);
+  if (token === undefined) {
+    throw new CommandError("join-token-unknown", "there is no such join token", 'See "pg_replica token list".');
+  }
+  accepted(context, await context.submit({ type: "revokeJoinToken", hash: token.hash }));
+  return null;
+}
+
+/** The caller is unauthenticated. It learns nothing about the cluster, and causes no work, unless its token is valid. */
+export async function enroll(context: CommandContext, config: AgentConfig, args: Args): Promise<Grant> {
+  const applicant = parseArguments(applicantSchema, args);
+  const claim = { hash: sha256(applicant.secret), machine: sha256(applicant.machine), node: applicant.name };
+  const refused = whyNotClaimable(context.state(), claim.hash, claim.machine, context.clock.wallMs());
+  if (refused !== null) throw new CommandError(refused.code, refused.message);
+  requireCompatible(context, applicant);
+  // Prepared first, so that a failure does not use up the token.
+  const grant = await prepareGrant(context, config, applicant);
+  // This node's state may be stale. The log decides between competing claims and a revocation.
+  accepted(context, await context.submit({ type: "claimJoinToken", ...claim }));
+  return grant;
+}
+
+function requireCompatible({ state, isAlive }: CommandContext, { name, server }: Applicant): void {
+  const { members, serverMajor, systemIdentifier } = state();
+  const duplicate = members.find((member) => member.name === name && isAlive(member.id));
+  if (duplicate !== undefined) {
+    const message = `node "${name}" is already running at ${duplicate.address}`;
+    throw new CommandError("duplicate-node", message, "Choose another name with --node-id.");
+  }
+  if (server === null) return;
+  if (server.major !== serverMajor) {
+    const message = `the cluster runs PostgreSQL ${serverMajor}, but this machine has version ${server.major}`;
+    throw new CommandError("wrong-major", message, `Install PostgreSQL ${serverMajor}, or select it with --bindir.`);
+  }
+  if (server.systemIdentifier !== null && server.systemIdentifier !== systemIdentifier) {
+    const message = "the server to adopt is not a standby of this cluster's database";
+    throw new CommandError("wrong-system-identifier", message, "Omit --adopt to clone the primary instead.");
+  }
+}
+
+async function prepareGrant(context: CommandContext, config: AgentConfig, applicant: Applicant): Promise<Grant> {
+  const { certificateRequest: request, server } = applicant;
+  const canIssue = (await readClusterFacts()).issuesCertificates;
+  if (request !== null && !canIssue) {
+    const hint = "Give this node's certificate with --tls-cert-file and --tls-key-file.";
+    throw new CommandError("no-ca-key", "this cluster does not issue certificates", hint);
+  }
+  if (request === null && canIssue) {
+    const hint = "Omit --tls-cert-file and --tls-key-file.";
+    throw new CommandError("bad-request", "this cluster issues its own certificates", hint);
+  }
+  const others = context.state().members.filter(({ name }) => name !== applicant.name);
+  // A node that is being replaced has two member records for a while.
+  const peers = [...new Map(others.map(({ name, address }) => [name, { name, address }])).values()];
+  return {
+    cluster: { replicationUser: config.replicationUser ?? "", issuesCertificates: canIssue, peers },
+    secret: await readFile(credentialFiles.secret, "utf8"),
+    cert: request === null ? null : await issueCertificate(credentialFiles, request, applicant),
+    caKey: server !== null && canIssue ? await readFile(credentialFiles.caKey, "utf8") : null,
+    passwords: server === null ? null : await readFile(credentialFiles.passwords, "utf8"),
+  };
+}
+
+/** The message does not quote the arguments, which may contain a token. */
+function parseArguments<T>(schema: v.GenericSchema<unknown, T>, args: Args): T {
+  const parsed = v.safeParse(schema, args);
+  if (parsed.success) return parsed.output;
+  throw new CommandError("bad-request", `invalid argument "${v.getDotPath(parsed.issues[0])}"`, "", "22023");
+}

@@ -1,0 +1,37 @@
+/** The credentials that `pg_replica setup` creates. They are outside the data directory, so no clone or backup has them. */
+import { readFile } from "node:fs/promises";
+import * as v from "valibot";
+import type { AgentConfig } from "../../../control/types.js";
+
+/** Fixed, because each node's advertised connection string names these files for all of the others. */
+export const credentialsDirectory = "/var/lib/pg_replica";
+
+export const credentialFiles = {
+  ca: `${credentialsDirectory}/ca.crt`,
+  /** On every data node, so that the loss of one node does not stop renewals or joins. */
+  caKey: `${credentialsDirectory}/ca.key`,
+  cert: `${credentialsDirectory}/node.crt`,
+  key: `${credentialsDirectory}/node.key`,
+  secret: `${credentialsDirectory}/cluster.secret`,
+  /** On data nodes only. */
+  passwords: `${credentialsDirectory}/pgpass`,
+  cluster: `${credentialsDirectory}/cluster.json`,
+} as const;
+
+export const clusterFactsSchema = v.object({
+  replicationUser: v.string(),
+  /** False if the operator supplies and renews each node's certificate. */
+  issuesCertificates: v.boolean(),
+  /** The other members at the time this node enrolled. */
+  peers: v.array(v.object({ name: v.string(), address: v.string() })),
+});
+export type ClusterFacts = v.InferOutput<typeof clusterFactsSchema>;
+
+export async function readClusterFacts(): Promise<ClusterFacts> {
+  return v.parse(clusterFactsSchema, JSON.parse(await readFile(credentialFiles.cluster, "utf8")));
+}
+
+/** True if `setup` created this node. */
+export function isProvisioned({ tlsCertFile }: AgentConfig): boolean {
+  return tlsCertFile === credentialFiles.cert;
+}

@@ -1,0 +1,46 @@
+/** The primary's configuration that a clone lacks: pg_replica.conf, and files outside the data directory, as on Debian. */
+import { basename, join } from "node:path";
+import * as v from "valibot";
+import { type Installation, readStartSettings } from "../../../postgres/checks/settings.js";
+import { readAuthFile } from "../../../postgres/checks/syntax.js";
+
+export const inheritedConfigSchema = v.object({
+  /** For pg_replica.conf. */
+  nodeSettings: v.record(v.string(), v.string()),
+  /** For postgresql.conf. */
+  serverSettings: v.record(v.string(), v.string()),
+  /** Null if the clone contains the file. */
+  hba: v.nullable(v.string()),
+  ident: v.nullable(v.string()),
+});
+export type InheritedConfig = v.InferOutput<typeof inheritedConfigSchema>;
+
+/** Settings that identify one node, its files, or its place in replication. */
+const nodeSpecific = [
+  /_file$|^ssl|^primary_|^recovery_(target|min_apply_delay)/,
+  /^(data_directory|stats_temp_directory|log_directory|unix_socket_directories)$/,
+  /^(port|listen_addresses|cluster_name|synchronous_standby_names)$/,
+  /^pg_replica\.(node_id|node_path|peers|bootstrap|advertise_dsn|state_dir|tags|listen_addresses|raft_port|http_.*)$/,
+];
+
+/** `join` would replace these with its defaults, wherever the primary sets them. */
+const setByJoin = ["shared_preload_libraries", "wal_level", "max_replication_slots", "wal_keep_size"];
+
+export async function readInheritedConfig(installation: Installation): Promise<InheritedConfig> {
+  const settings = await readStartSettings(installation);
+  const isCloned = (path: string) => path.startsWith(join(installation.pgdata, "/"));
+  const nodeSettings: Record<string, string> = {};
+  const serverSettings: Record<string, string> = {};
+  for (const [name, value] of settings.values) {
+    const file = /^file "(.*)" line/s.exec(settings.locations.get(name) ?? "")?.[1] ?? "";
+    if (nodeSpecific.some((pattern) => pattern.test(name))) continue;
+    if (setByJoin.includes(name) || basename(file) === "pg_replica.conf") nodeSettings[name] = value;
+    // The cluster configuration reaches the new node through the Raft log.
+    else if (!isCloned(file) && basename(file) !== "pg_replica.cluster.conf") serverSettings[name] = value;
+  }
+  const authFile = async (kind: "hba" | "ident") => {
+    const { path, text } = await readAuthFile(kind, installation, settings);
+    return isCloned(path) ? null : text;
+  };
+  return { nodeSettings, serverSettings, hba: await authFile("hba"), ident: await authFile("ident") };
+}

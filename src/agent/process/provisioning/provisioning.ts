@@ -1,0 +1,147 @@
+/** The agent's duties on a node that `setup` created: enrollment, certificate renewal and the peer list. */
+import { dirname } from "node:path";
+import { describeError } from "../../../control/errors.js";
+import { writeIncludedSettings } from "../../../postgres/config/settings.js";
+import { reloadServer } from "../../../postgres/server/postmaster.js";
+import type { EnrollmentHandler } from "../../../transport/types.js";
+import { type Args, type CommandContext, namedMember } from "../../commands/context.js";
+import type { AgentHandle, Network } from "../../environment.js";
+import { CommandError, describeWithHint } from "../../errors.js";
+import type { Scheduler } from "../../runtime/scheduler.js";
+import { createToken, enroll, listTokens, revokeToken } from "./enroll.js";
+import { isProvisioned } from "./files.js";
+import { readInheritedConfig } from "./inherited-config.js";
+import { updatedPeerList } from "./peer-list.js";
+import { isRenewalDue, renewCertificate, signCertificate } from "./renewal.js";
+
+type Handler = (context: CommandContext, args: Args) => Promise<unknown>;
+
+const tickMs = 5000;
+const checkRenewalEveryMs = 3_600_000;
+/** Anyone can cause a rejection, so they must not be able to fill the log. */
+const logRejectionEveryMs = 10_000;
+
+export class Provisioning {
+  readonly #agent: AgentHandle;
+  readonly #network: Pick<Network, "request">;
+  readonly #reloadCredentials: () => void;
+  #renewal: Promise<string> | null = null;
+  #nextRenewalCheckMs = 0;
+  #nextRejectionLogMs = 0;
+  #writtenPeers: string | null = null;
+
+  constructor(agent: AgentHandle, network: Pick<Network, "request">, reloadCredentials: () => void) {
+    this.#agent = agent;
+    this.#network = network;
+    this.#reloadCredentials = reloadCredentials;
+  }
+
+  commands(): Array<[string, Handler]> {
+    const { config } = this.#agent;
+    const handlers: Record<string, Handler> = {
+      createToken,
+      listTokens,
+      revokeToken,
+      signCertificate,
+      enroll: (context, args) => enroll(context, config(), args),
+      renewCertificate: () => this.#renew(),
+      inheritedConfig: (context, { node = config().nodeId }) =>
+        node === config().nodeId
+          ? readInheritedConfig(config().server)
+          : context.askMember(namedMember(context, node), "inheritedConfig", {}),
+    };
+    return Object.entries(handlers).map(([name, handler]) => [
+      name,
+      async (context, args) => {
+        if (isProvisioned(config())) return handler(context, args);
+        const hint = 'Add nodes with "pg_replica join", and renew certificates by replacing their files.';
+        throw new CommandError(
+          "not-provisioned",
+          `node "${config().nodeId}" was not created by pg_replica setup`,
+          hint,
+        );
+      },
+    ]);
+  }
+
+  /** Undefined if this node has no credentials to hand out. */
+  get enrollmentHandler(): EnrollmentHandler | undefined {
+    const config = this.#agent.config();
+    if (!isProvisioned(config) || config.kind === "witness") return undefined;
+    return async (args, remote) => {
+      try {
+        return { ok: true, result: await this.#agent.command("enroll", args) };
+      } catch (error) {
+        const isRejection = error instanceof CommandError;
+        if (!isRejection || performance.now() >= this.#nextRejectionLogMs) {
+          this.#nextRejectionLogMs = performance.now() + logRejectionEveryMs;
+          this.#agent.log.warning(`could not enroll the machine at ${remote}: ${describeError(error)}`);
+        }
+        if (isRejection) return { ok: false, code: error.code, message: error.message, hint: error.hint };
+        return { ok: false, code: "internal", message: "could not issue credentials", hint: "See that node's log." };
+      }
+    };
+  }
+
+  /** A data node whose certificate expired while it was down renews it before connecting to anyone. */
+  async prepare(): Promise<void> {
+    if (this.#agent.config().kind !== "witness") await this.#renewIfDue();
+  }
+
+  start(scheduler: Scheduler): void {
+    if (!isProvisioned(this.#agent.config())) return;
+    scheduler.every(tickMs, () => {
+      if (performance.now() >= this.#nextRenewalCheckMs) void this.#renewIfDue();
+      this.#updatePeerList().catch((error: unknown) =>
+        this.#agent.log.warning(`could not update pg_replica.peers: ${describeError(error)}`),
+      );
+    });
+  }
+
+  /** The certificate or the node's address may have changed. */
+  reloaded(): void {
+    this.#nextRenewalCheckMs = 0;
+  }
+
+  async #renewIfDue(): Promise<void> {
+    const { config, log } = this.#agent;
+    this.#nextRenewalCheckMs = performance.now() + checkRenewalEveryMs;
+    try {
+      if (isProvisioned(config()) && (await isRenewalDue(config()))) await this.#renew();
+    } catch (error) {
+      log.warning(`could not renew this node's certificate: ${describeWithHint(error)}`);
+    }
+  }
+
+  #renew(): Promise<string> {
+    const agent = this.#agent;
+    this.#renewal ??= renewCertificate(agent.config(), this.#network, agent.state()?.members ?? [])
+      .then(async (expires) => {
+        agent.log.info(`renewed this node's certificate, which now expires at ${expires}`);
+        this.#reloadCredentials();
+        await this.#reloadServer();
+        return expires;
+      })
+      .finally(() => {
+        this.#renewal = null;
+      });
+    return this.#renewal;
+  }
+
+  async #updatePeerList(): Promise<void> {
+    const agent = this.#agent;
+    const state = agent.state();
+    if (!agent.hasServer || state?.phase.kind !== "steady") return;
+    const peers = updatedPeerList(agent.config(), state);
+    // A value that was written without effect is overridden elsewhere.
+    if (peers === null || peers === this.#writtenPeers || !agent.view().quorum) return;
+    this.#writtenPeers = peers;
+    writeIncludedSettings({ "pg_replica.peers": peers }, dirname(agent.config().server.configFile));
+    await this.#reloadServer();
+  }
+
+  async #reloadServer(): Promise<void> {
+    const { pgdata, postmasterPid } = this.#agent.config().server;
+    if (this.#agent.hasServer) await reloadServer(pgdata, postmasterPid);
+  }
+}
