@@ -2,7 +2,7 @@
 
 import { describeError } from "../control/errors.js";
 import { isStranded } from "../control/index.js";
-import type { AgentConfig, NodeView, Token } from "../control/types.js";
+import type { AgentConfig, ControlState, NodeView, Token } from "../control/types.js";
 import type { DisabledLine } from "../postgres/config/rejected-lines.js";
 import { agentVersion } from "./api/view.js";
 import type { CommandContext } from "./commands/context.js";
@@ -308,6 +308,10 @@ export class Agent implements Owner {
   #invited(): Invited {
     const meta = this.#components?.identity.meta;
     return { node: this.#config.nodeId, clusterId: meta?.clusterId ?? null, memberId: meta?.raftId ?? null };
+  }
+
+  state(): ControlState | null {
+    return this.#components?.state() ?? null;
   }
 
   view(): NodeView {

@@ -1,5 +1,5 @@
 /** Everything outside the agent's own memory. Production and the simulator each provide one implementation. */
-import type { AgentConfig, Lsn, NodeView, Token } from "../control/types.js";
+import type { AgentConfig, ControlState, Lsn, NodeView, Token } from "../control/types.js";
 import type { DisabledLine } from "../postgres/config/rejected-lines.js";
 import type { RejoinNote } from "../postgres/prepare/index.js";
 import type { LocalServer } from "../postgres/types.js";
@@ -40,6 +40,8 @@ export interface AgentHandle {
   /** As of the last reload. */
   readonly config: () => AgentConfig;
   view(): NodeView;
+  /** Null until the node has joined its cluster. */
+  state(): ControlState | null;
   command(name: string, args: Args): Promise<unknown>;
   lineDisabled(line: DisabledLine): void;
   terminate(): void;

@@ -15,6 +15,7 @@ import { schedule, unschedule } from "./schedule.js";
 
 /** Commands that change the cluster or probe arbitrary paths. Remote callers must be authenticated. */
 export const changingCommands: ReadonlySet<string> = new Set([
+  ...["createToken", "revokeToken"],
   ...["failover", "pause", "resume", "maintenance", "add", "remove", "join", "restart"],
   ...["reload", "reinit", "schedule", "unschedule", "checkSpace", "lookAtSpace"],
 ]);

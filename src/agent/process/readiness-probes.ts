@@ -7,10 +7,11 @@ import { LocalChecks } from "../../postgres/checks/local-checks.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { checkPeerLogin } from "../../postgres/client/peer-login.js";
 import type { LocalServer } from "../../postgres/types.js";
-import { certificateEndMs, describeExpiry } from "../../transport/index.js";
 import { hintOf } from "../errors.js";
 import type { ReadinessProbes } from "../server/readiness.js";
+import { checkExpiry } from "./certificate-expiry.js";
 import { loadCredentials, loadHttpTls, loadHttpToken } from "./credentials.js";
+import { isProvisioned } from "./provisioning/files.js";
 
 const maxUncopyable = 5;
 
@@ -38,6 +39,19 @@ export function createProbes(config: () => AgentConfig, server: Pick<LocalServer
         ),
       ),
     login: checkLogins,
+  };
+}
+
+/** A witness has only its certificates to check. Returns null for any other agent. */
+export function createWitnessProbes(config: () => AgentConfig): ReadinessProbes | null {
+  if (config().kind !== "witness" || config().tlsCertFile === "") return null;
+  return {
+    local: async () => {
+      const findings = checkExpiry((await loadCredentials(config())).tls, isProvisioned(config()), Date.now());
+      return { findings, hbaText: null, hasPriorityTag: true };
+    },
+    copy: async () => [],
+    login: async () => [],
   };
 }
 
@@ -93,27 +107,12 @@ async function checkCredentials(config: AgentConfig, setting: NextSetting): Prom
   };
   return [
     ...(await loadCredentials(next).then(
-      ({ tls }) => (tls === null ? [] : checkExpiry(tls.cert)),
+      ({ tls }) => checkExpiry(tls, isProvisioned(next), Date.now()),
       failed(restartBlocker),
     )),
     ...(await loadHttpTls(next).then(() => [], failed(restartBlocker))),
     // The agent starts without a usable token, but rejects changes over HTTP.
     ...(await loadHttpToken(next).then(() => [], failed(warning))),
-  ];
-}
-
-function checkExpiry(certificate: string): Finding[] {
-  const endMs = certificateEndMs(certificate);
-  const expiry = describeExpiry(endMs, Date.now());
-  if (expiry === null) return [];
-  const report = endMs <= Date.now() ? restartBlocker : warning;
-  return [
-    report(
-      "credentials",
-      "pg_replica.tls_cert_file",
-      `the peer certificate ${expiry}`,
-      "Replace the certificate and its key, then reload.",
-    ),
   ];
 }
 

@@ -27,7 +27,8 @@ import { Problems } from "../runtime/logger.js";
 import { loadCredentials } from "./credentials.js";
 import { collectEveryMs, garbageCollector } from "./gc.js";
 import { noServer } from "./no-server.js";
-import { createProbes } from "./readiness-probes.js";
+import { Provisioning } from "./provisioning/provisioning.js";
+import { createProbes, createWitnessProbes } from "./readiness-probes.js";
 import { runHook } from "./run-hook.js";
 import { SecretFiles } from "./secret-files.js";
 import type { Link } from "./supervisor-link.js";
@@ -40,8 +41,10 @@ const checkExpiryEveryMs = 3_600_000;
 export function systemEnvironment(link: Link, exit: Environment["exit"]): (agent: AgentHandle) => Environment {
   return (agent) => {
     const server = agent.hasServer ? localServer(agent, link) : noServer;
+    const { network, endpoints, provisioning } = sockets(agent);
     return {
-      ...sockets(agent),
+      network,
+      endpoints,
       clock: systemClock,
       random: Math.random,
       randomUuid: randomUUID,
@@ -50,8 +53,9 @@ export function systemEnvironment(link: Link, exit: Environment["exit"]): (agent
       postmaster: localPostmaster(agent, link),
       link,
       runHook,
-      probes: agent.hasServer ? createProbes(agent.config, server) : null,
+      probes: agent.hasServer ? createProbes(agent.config, server) : createWitnessProbes(agent.config),
       hostCommands: new Map<string, (context: CommandContext, args: Args) => Promise<unknown>>([
+        ...provisioning.commands(),
         ["add", addNode],
         ["checkSpace", checkSpace],
         ["lookAtSpace", (_context, args) => lookAtSpace(args)],
@@ -113,7 +117,7 @@ function localPostmaster({ config, log }: AgentHandle, link: Link): Postmaster {
 }
 
 /** The peer network and the endpoints share one set of credential files. */
-function sockets(agent: AgentHandle): { readonly network: Network; readonly endpoints: Endpoints } {
+function sockets(agent: AgentHandle): { network: Network; endpoints: Endpoints; provisioning: Provisioning } {
   const { config, log } = agent;
   const command = (name: string, args: Args) => agent.command(name, args);
   let transport: Transport | null = null;
@@ -129,7 +133,11 @@ function sockets(agent: AgentHandle): { readonly network: Network; readonly endp
   const network: Network = {
     hostname,
     createTransport(options) {
-      transport = createTransport({ ...options, credentials: () => files.credentials });
+      transport = createTransport({
+        ...options,
+        credentials: () => files.credentials,
+        enroll: provisioning.enrollmentHandler,
+      });
       return transport;
     },
     async request(address, request, timeoutMs, clusterId) {
@@ -147,6 +155,7 @@ function sockets(agent: AgentHandle): { readonly network: Network; readonly endp
     isAuthenticated: () => files.credentials.secrets.length > 0 || files.credentials.tls !== null,
     certificateEndMs: () => files.certificateEndMs,
   };
+  const provisioning = new Provisioning(agent, network, () => files.readAgain());
   const endpoints: Endpoints = {
     async prepare() {
       const { server, listenAddresses: addresses, raftPort, httpPort } = config();
@@ -155,6 +164,7 @@ function sockets(agent: AgentHandle): { readonly network: Network; readonly endp
         problems.tell(text),
       );
       await socket.start();
+      await provisioning.prepare();
       await files.load();
       // A member that cannot be reached would count against the majority.
       await requireFreePort({ addresses, port: raftPort, setting: "pg_replica.raft_port" });
@@ -162,11 +172,15 @@ function sockets(agent: AgentHandle): { readonly network: Network; readonly endp
     },
     async open(scheduler) {
       await http.open();
+      provisioning.start(scheduler);
       scheduler.every(restoreSocketEveryMs, () => void socket?.restore());
       scheduler.every(checkExpiryEveryMs, () => files.warnOfExpiry());
       scheduler.every(collectEveryMs, garbageCollector());
     },
-    reloadCredentials: () => files.readAgain(),
+    reloadCredentials() {
+      files.readAgain();
+      provisioning.reloaded();
+    },
   };
-  return { network, endpoints };
+  return { network, endpoints, provisioning };
 }
