@@ -1,0 +1,100 @@
+/** Finds the server that `setup --adopt` takes over, and works out what that changes. */
+import { existsSync, statSync } from "node:fs";
+import { join } from "node:path";
+import { credentialFiles } from "../../agent/process/provisioning/files.js";
+import {
+  checkedSettings,
+  checkServerSettings,
+  lastConfigFile,
+  readOwnSetting,
+} from "../../postgres/config/settings.js";
+import { majorVersionOf } from "../../postgres/prepare/index.js";
+import { readControlFile } from "../../postgres/server/control-file.js";
+import { isServerRunning } from "../../postgres/server/postmaster.js";
+import { CliError } from "../errors.js";
+import { holdsServer, serverMajor } from "../setup/init.js";
+import { debianClusters, debianFile } from "./debian.js";
+import type { SetupFlags } from "./flags.js";
+import { serverAccount } from "./host.js";
+import { type Plan, serverUser } from "./layout.js";
+
+/** Returns the plan with the existing server's directories and port. */
+export async function planAdoption(draft: Plan, flags: SetupFlags): Promise<Plan> {
+  const plan = { ...draft, ...findServer(flags) };
+  await requireAdoptable(plan);
+  const setting = (name: string) => readOwnSetting({ ...plan, name });
+  const port = Number(await setting("port"));
+  if (flags.port !== undefined && flags.port !== port) {
+    throw new CliError("other-port", `the server to adopt uses port ${port}, not ${flags.port}`, "Omit --port.");
+  }
+  if ((await setting("ssl")) === "on" && flags.replaceCertificate !== true) {
+    for (const name of ["ssl_cert_file", "ssl_ca_file"]) requireReplaceable(name, await setting(name));
+  }
+  const needed: Record<string, string> = {};
+  // A revocation list of another CA would make the server reject every node certificate.
+  for (const name of ["ssl_crl_file", "ssl_crl_dir"]) if ((await setting(name)) !== "") needed[name] = "";
+  // Before PostgreSQL 15, Debian uses a directory that only pg_ctlcluster recreates after a boot.
+  if (/^(\/var)?\/run\//.test(await setting("stats_temp_directory"))) needed.stats_temp_directory = "pg_stat_tmp";
+  return { ...plan, port, set: { ...needed, ...plan.set } };
+}
+
+function findServer({ adopt, pgdata }: SetupFlags): Pick<Plan, "pgdata" | "configFile" | "debianCluster"> {
+  const clusters = debianClusters();
+  const id = typeof adopt === "string" ? adopt.replace(/^(\d+)-/, "$1/") : undefined;
+  const matches = clusters.filter((one) => one.id === (id ?? one.id) && one.pgdata === (pgdata ?? one.pgdata));
+  const [match] = matches;
+  if (match !== undefined && matches.length === 1) {
+    return { pgdata: match.pgdata, configFile: debianFile(match.id, "postgresql.conf"), debianCluster: match.id };
+  }
+  if (pgdata !== undefined && id === undefined) return { pgdata, configFile: lastConfigFile(pgdata) };
+  throw new CliError(
+    "no-server",
+    matches.length === 0 ? "could not find the cluster to adopt" : "this machine has several clusters",
+    `Use ${[...clusters.map((one) => `"--adopt ${one.id}"`), '"--adopt -D DIRECTORY"'].join(" or ")}.`,
+  );
+}
+
+async function requireAdoptable({ pgdata, bindir, role, debianCluster }: Plan): Promise<void> {
+  const refuse = (cause: string, hint: string) =>
+    new CliError("not-adoptable", `cannot adopt "${pgdata}": ${cause}`, hint);
+  if (!holdsServer(pgdata)) throw refuse("it is not a data directory", "Check -D.");
+  if (statSync(pgdata).uid !== serverAccount().uid) {
+    throw refuse(
+      `it does not belong to user "${serverUser}"`,
+      'Use "pg_replica init" or "pg_replica join" as its owner.',
+    );
+  }
+  const major = majorVersionOf(pgdata);
+  if (major !== (await serverMajor(bindir))) {
+    throw refuse(`it needs PostgreSQL ${major}`, "Install pg_replica for that version, and select it with --bindir.");
+  }
+  if (role === "first" && existsSync(join(pgdata, "pg_replica", "meta"))) {
+    throw refuse("it is already a pg_replica node", "It needs no setup.");
+  }
+  if (role === "standby" && !existsSync(join(pgdata, "standby.signal"))) {
+    throw refuse("it is not a standby", "Omit --adopt to clone the primary into a new directory.");
+  }
+  if (debianCluster === undefined && isServerRunning(pgdata)) {
+    throw refuse("its server is running", "Stop the server and disable its service first.");
+  }
+}
+
+function requireReplaceable(setting: string, file: string): void {
+  if (["", "/etc/ssl/certs/ssl-cert-snakeoil.pem", credentialFiles.cert, credentialFiles.ca].includes(file)) return;
+  throw new CliError(
+    "has-certificate",
+    `setup would stop using "${file}" (${setting}), on which clients may depend`,
+    "Add --replace-certificate to accept that. To stay with the same CA, also give --tls-ca-file.",
+  );
+}
+
+/** Lists the server settings that adoption changes, for the plan. */
+export async function describeChangedSettings(plan: Plan): Promise<string[]> {
+  const current: Record<string, string> = { data_checksums: readControlFile(plan.pgdata).dataChecksums ? "on" : "off" };
+  for (const name of checkedSettings) current[name] ??= await readOwnSetting({ ...plan, name });
+  return [
+    ...checkServerSettings({ ...current, ...plan.set }).map(({ name, wanted }) => `${name} = '${wanted}'`),
+    "wal_keep_size of at least 512MB",
+    "ssl = on, with this node's certificate",
+  ];
+}

@@ -1,0 +1,103 @@
+/** Fills the credentials directory, by generating a new cluster's credentials or by redeeming a join token. */
+import { createHmac, randomBytes } from "node:crypto";
+import * as v from "valibot";
+import { type Applicant, type Grant, grantSchema } from "../../agent/process/provisioning/enroll.js";
+import { credentialFiles as files } from "../../agent/process/provisioning/files.js";
+import { readControlFile } from "../../postgres/server/control-file.js";
+import { readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
+import { requestEnrollment } from "../../transport/enrollment.js";
+import { TransportError } from "../../transport/errors.js";
+import type { TokenContents } from "../../transport/join-token.js";
+import {
+  createAuthority,
+  createRequest,
+  generateKey,
+  issueCertificate,
+  verifyCertificate,
+} from "../../transport/pki.js";
+import { refusalExitCode } from "../client/agent-client.js";
+import { CliError, describeError, exitCodes } from "../errors.js";
+import { serverMajor } from "../setup/init.js";
+import type { OwnCertificates } from "./inputs.js";
+import { type Plan, serverUser } from "./layout.js";
+
+const randomHex = (bytes: number) => randomBytes(bytes).toString("hex");
+
+export async function generateCredentials(plan: Plan, own: OwnCertificates): Promise<void> {
+  const caKey = own.cert === null ? (own.caKey ?? generateKey()) : null;
+  store(files.caKey, caKey);
+  const ca = own.ca ?? (await createAuthority(files.caKey));
+  store(files.ca, ca);
+  store(files.key, own.key ?? generateKey());
+  const subject = { name: plan.nodeId, host: plan.address };
+  const cert = own.cert ?? (await issueCertificate(files, await createRequest(files.key), subject));
+  // An adopted database keeps its superuser password, and may already have a "replicator" that others depend on.
+  const replicationUser = plan.adopt ? `replicator_${randomHex(3)}` : "replicator";
+  const roles = plan.adopt ? [replicationUser] : [replicationUser, serverUser];
+  await install(ca, {
+    cluster: { replicationUser, issuesCertificates: caKey !== null, peers: [] },
+    secret: `${randomHex(32)}\n`,
+    passwords: roles.map((role) => `*:*:*:${role}:${randomHex(24)}\n`).join(""),
+    caKey,
+    cert,
+  });
+}
+
+export async function redeemToken(plan: Plan, own: OwnCertificates, token: TokenContents): Promise<void> {
+  // The key identifies this machine to the cluster, so it must be durable before the token is used.
+  const key = own.key ?? readFileIfThere(files.key) ?? generateKey();
+  store(files.key, key);
+  const systemIdentifier = plan.adopt ? readControlFile(plan.pgdata).systemIdentifier : null;
+  const { ca, grant } = await enrollWithAnyNode(token, {
+    secret: token.secret,
+    machine: createHmac("sha256", key).update(token.secret).digest("hex"),
+    name: plan.nodeId,
+    host: plan.address,
+    certificateRequest: own.cert === null ? await createRequest(files.key) : null,
+    server: plan.role === "witness" ? null : { major: await serverMajor(plan.bindir), systemIdentifier },
+  });
+  await install(ca, { ...grant, cert: own.cert ?? grant.cert });
+}
+
+const newTokenHint = 'Run "pg_replica token create" on a node of the cluster.';
+
+/** Tries every node, because one may be down, cut off from the majority, or not have applied the token yet. */
+async function enrollWithAnyNode({ addresses, caHash }: TokenContents, applicant: Applicant) {
+  const failures: CliError[] = [];
+  for (const address of addresses) {
+    try {
+      const { ca, response } = await requestEnrollment(address, caHash, applicant);
+      if (response.ok) return { ca, grant: v.parse(grantSchema, response.result) };
+      const { code, message, hint } = response;
+      const advice = code.startsWith("join-token") ? newTokenHint : hint;
+      failures.unshift(
+        new CliError(code, `${address} refused to enroll this node: ${message}`, advice, refusalExitCode(code)),
+      );
+    } catch (error) {
+      if (!(error instanceof TransportError)) throw error;
+      const hint = "Check that the node is running and that no firewall blocks this port.";
+      failures.push(
+        error.code === "TRANSPORT_DENIED"
+          ? new CliError("wrong-ca", error.message, newTokenHint)
+          : new CliError("no-answer", error.message, hint, exitCodes.failed),
+      );
+    }
+  }
+  throw failures[0];
+}
+
+async function install(ca: string, grant: Grant): Promise<void> {
+  await verifyCertificate(grant.cert ?? "", ca).catch((error: unknown) => {
+    const hint =
+      "Check this machine's clock. With your own CA, the chain must reach a root in --tls-ca-file and allow both server and client use.";
+    throw new CliError("bad-certificate", `cannot use this node's certificate: ${describeError(error)}`, hint);
+  });
+  store(files.ca, ca);
+  for (const name of ["caKey", "cert", "secret", "passwords"] as const) store(files[name], grant[name]);
+  store(files.cluster, `${JSON.stringify(grant.cluster)}\n`);
+}
+
+function store(file: string, text: string | null): void {
+  if (text === null) removeFileDurably(file);
+  else replaceFileDurably(file, text);
+}

@@ -1,0 +1,99 @@
+/** Creates or adopts the data directory with `init` or `join`. Every step can be repeated after an interruption. */
+import { existsSync, readdirSync, readFileSync, renameSync, rmdirSync, rmSync } from "node:fs";
+import { join, resolve } from "node:path";
+import * as v from "valibot";
+import { type ClusterFacts, credentialsDirectory, readClusterFacts } from "../../agent/process/provisioning/files.js";
+import { inheritedConfigSchema } from "../../agent/process/provisioning/inherited-config.js";
+import { isHalfClone } from "../../postgres/bootstrap/clone.js";
+import { findPassword } from "../../postgres/client/conninfo.js";
+import { changeSettings } from "../../postgres/config/parser.js";
+import { ensureHbaLines, readSetting, writeIncludedSettings } from "../../postgres/config/settings.js";
+import { fsyncDirectory, replaceFileDurably } from "../../storage/durable-file.js";
+import { findAgent, readView } from "../client/agent-client.js";
+import { CliError, describeError, exitCodes } from "../errors.js";
+import type { Terminal } from "../output/terminal.js";
+import { holdsServer, runInit } from "../setup/init.js";
+import { runJoin } from "../setup/join.js";
+import type { Plan } from "./layout.js";
+import { credentialFlags, initialHba, nodeFlags, withReplicationRules } from "./node-flags.js";
+
+/** Long enough for a failover to finish. */
+const joinRetrySeconds = 30;
+
+export async function createDataDirectory(plan: Plan, maxRate: number | undefined, terminal: Terminal): Promise<void> {
+  const cluster = await readClusterFacts();
+  if (plan.role === "standby") await joinCluster(plan, cluster, maxRate, terminal);
+  else if (plan.adopt) await runInit(nodeFlags(plan, cluster), terminal);
+  else await initialize(plan, cluster, { ...terminal, note: () => undefined });
+  const hbaFile = resolve(plan.pgdata, await readSetting({ ...plan, name: "hba_file" }));
+  // The entries of init and join would admit the replication role without TLS.
+  ensureHbaLines(hbaFile, []);
+  replaceFileDurably(hbaFile, withReplicationRules(readFileSync(hbaFile, "utf8"), cluster.replicationUser));
+}
+
+/** Works in a subdirectory, so that a second attempt never has to delete anything but its own unfinished files. */
+async function initialize(plan: Plan, cluster: ClusterFacts, terminal: Terminal): Promise<void> {
+  const { pgdata } = plan;
+  const unfinished = join(pgdata, "setup.unfinished");
+  const finished = join(pgdata, "setup.finished");
+  if (!hasDatabase(pgdata)) {
+    // PostgreSQL 13 defaults to MD5 hashes, which the SCRAM entries in pg_hba.conf cannot use.
+    const flags = nodeFlags({ ...plan, pgdata: unfinished }, cluster, { password_encryption: "scram-sha-256" });
+    const pwfile = join(credentialsDirectory, "initdb.password");
+    rmSync(unfinished, { recursive: true, force: true, maxRetries: 5 });
+    replaceFileDurably(pwfile, `${findPassword(flags.advertiseDsn ?? "")}\n`);
+    await runInit({ ...flags, pwfile }, terminal).finally(() => rmSync(pwfile));
+    replaceFileDurably(join(unfinished, "pg_hba.conf"), initialHba);
+    renameSync(unfinished, finished);
+    fsyncDirectory(pgdata);
+  }
+  if (!existsSync(finished)) return;
+  for (const name of readdirSync(finished)) renameSync(join(finished, name), join(pgdata, name));
+  rmdirSync(finished);
+  fsyncDirectory(pgdata);
+}
+
+/** True once `initialize` has produced a database, which contains the generated passwords. */
+export function hasDatabase(pgdata: string): boolean {
+  return holdsServer(pgdata) || existsSync(join(pgdata, "setup.finished"));
+}
+
+async function joinCluster(plan: Plan, cluster: ClusterFacts, maxRate: number | undefined, terminal: Terminal) {
+  const { from, inherited } = await askCluster(cluster);
+  const options = { from, wait: joinRetrySeconds, ...(maxRate === undefined ? {} : { maxRate }) };
+  if (plan.adopt) {
+    await runJoin({ ...nodeFlags(plan, cluster), ...options }, terminal);
+    return;
+  }
+  const { pgdata } = plan;
+  const afterClone = () => {
+    const main = join(pgdata, "postgresql.conf");
+    if (!existsSync(main)) replaceFileDurably(main, changeSettings("", inherited.serverSettings));
+    if (inherited.hba !== null) replaceFileDurably(join(pgdata, "pg_hba.conf"), inherited.hba);
+    if (inherited.ident !== null) replaceFileDurably(join(pgdata, "pg_ident.conf"), inherited.ident);
+  };
+  if (holdsServer(pgdata) && !isHalfClone(pgdata)) {
+    // An earlier run finished the clone. join adopts it, and expects it to have a configuration and its own port.
+    afterClone();
+    writeIncludedSettings({ port: String(plan.port) }, pgdata);
+  }
+  await runJoin({ ...nodeFlags(plan, cluster, inherited.nodeSettings), ...options, afterClone }, terminal);
+}
+
+/** Any member forwards the request to the primary. */
+async function askCluster({ peers }: ClusterFacts) {
+  const problems: string[] = [];
+  for (const { address } of peers) {
+    try {
+      const agent = await findAgent({ host: address, ...credentialFlags });
+      const { primary } = await readView(agent);
+      if (primary === null) throw new Error(`${address} knows no primary`);
+      const inherited = v.parse(inheritedConfigSchema, await agent.call("inheritedConfig", { node: primary }));
+      return { from: address, inherited };
+    } catch (error) {
+      problems.push(describeError(error));
+    }
+  }
+  const message = `could not reach the primary: ${problems.join("; ")}`;
+  throw new CliError("no-primary", message, "Run setup again when the cluster has a primary.", exitCodes.failed);
+}

@@ -1,0 +1,51 @@
+/** Clusters managed by Debian's postgresql-common. Installing PostgreSQL creates one on the default port. */
+import { existsSync, readdirSync } from "node:fs";
+import { join } from "node:path";
+import { readFileIfThere } from "../../storage/durable-file.js";
+import { queryProgram, runSystemCommand } from "./host.js";
+
+export interface DebianCluster {
+  /** As in "15/main". */
+  readonly id: string;
+  readonly port: number;
+  readonly pgdata: string;
+  readonly isRunning: boolean;
+}
+
+/** PostgreSQL gives lower OIDs only to the objects that initdb creates. */
+const firstUserOid = 16_384;
+
+export function debianClusters(): DebianCluster[] {
+  const listing = queryProgram("pg_lsclusters", "--no-header") ?? "";
+  return [...listing.matchAll(/^(\S+) +(\S+) +(\d+) +(\S+) +\S+ +(\/.*?) +\S+ *$/gm)].map(
+    ([, version, name, port, status = "", pgdata = ""]) => ({
+      id: `${version}/${name}`,
+      port: Number(port),
+      pgdata,
+      isRunning: status.startsWith("online"),
+    }),
+  );
+}
+
+export function debianFile(id: string, name: "postgresql.conf" | "start.conf"): string {
+  return join("/etc/postgresql", id, name);
+}
+
+/** True if the cluster holds its port now, or would take it at the next boot. */
+export function isActive({ id, isRunning }: DebianCluster): boolean {
+  return isRunning || !/^\s*(manual|disabled)\b/m.test(readFileIfThere(debianFile(id, "start.conf")) ?? "");
+}
+
+/** True if the cluster is not a standby and has no user-created database, tablespace or table. */
+export function isUnused({ pgdata }: DebianCluster): boolean {
+  if (!existsSync(join(pgdata, "base")) || existsSync(join(pgdata, "standby.signal"))) return false;
+  const hasUserObject = (directory: string) =>
+    readdirSync(join(pgdata, directory)).some((name) => Number.parseInt(name, 10) >= firstUserOid);
+  const databases = readdirSync(join(pgdata, "base")).map((name) => join("base", name));
+  return !["base", "pg_tblspc", ...databases].some(hasUserObject);
+}
+
+export function stopDebianCluster(id: string): void {
+  const cluster = debianClusters().find((one) => one.id === id);
+  if (cluster?.isRunning) runSystemCommand("pg_ctlcluster", ...id.split("/"), "stop");
+}

@@ -1,0 +1,26 @@
+export interface SetupFlags {
+  readonly join?: string;
+  readonly joinFile?: string;
+  readonly witness?: boolean;
+  /** A Debian cluster such as "15/main", or true for the only one or for `pgdata`. */
+  readonly adopt?: string | true;
+  readonly replaceCertificate?: boolean;
+  readonly name?: string;
+  readonly nodeId?: string;
+  readonly address?: string;
+  readonly pgdata?: string;
+  readonly bindir?: string;
+  readonly port?: number;
+  readonly raftPort?: number;
+  readonly httpPort?: number;
+  readonly set?: Readonly<Record<string, string>>;
+  readonly maxRate?: number;
+  readonly tlsCaFile?: string;
+  readonly tlsCaKeyFile?: string;
+  readonly tlsCertFile?: string;
+  readonly tlsKeyFile?: string;
+  /** In seconds. */
+  readonly timeout: number;
+  readonly yes?: boolean;
+  readonly dryRun?: boolean;
+}

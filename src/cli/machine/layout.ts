@@ -1,0 +1,68 @@
+/** What `setup` records in /etc/pg_replica. These files belong to root and contain no secrets. */
+import * as v from "valibot";
+import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
+import { CliError } from "../errors.js";
+
+export const configDirectory = "/etc/pg_replica";
+export const recordFile = `${configDirectory}/setup.json`;
+export const nodeEnvironmentFile = `${configDirectory}/node.env`;
+export const witnessEnvironmentFile = `${configDirectory}/witness.env`;
+export const witnessDirectory = "/var/lib/pg_replica-witness";
+/** Used only without systemd. */
+export const logFile = "/var/log/pg_replica.log";
+export const serverUser = "postgres";
+
+const planSchema = v.object({
+  role: v.picklist(["first", "standby", "witness"]),
+  nodeId: v.string(),
+  address: v.string(),
+  port: v.number(),
+  raftPort: v.number(),
+  httpPort: v.number(),
+  /** The state directory, for a witness. */
+  pgdata: v.string(),
+  /** Empty for a witness. */
+  bindir: v.string(),
+  configFile: v.optional(v.string()),
+  adopt: v.boolean(),
+  /** The Debian cluster that is adopted or that has to give up the port, as in "15/main". */
+  debianCluster: v.optional(v.string()),
+  /** The cluster's name, until it has been set. */
+  name: v.optional(v.string()),
+  set: v.record(v.string(), v.string()),
+  tokenId: v.optional(v.string()),
+  /** True once the node is ready to start. */
+  isCreated: v.boolean(),
+});
+export type Plan = Readonly<v.InferOutput<typeof planSchema>>;
+
+/** Returns the plan of an earlier run, which is saved once the machine has its credentials. */
+export function readPlan(): Plan | null {
+  const text = readFileIfThere(recordFile);
+  try {
+    return text === null ? null : v.parse(planSchema, JSON.parse(text));
+  } catch {
+    throw new CliError("bad-record", `file "${recordFile}" is damaged`, "Restore it from a backup.");
+  }
+}
+
+/** Readable only by root, because a value of --set may contain a password. */
+export function savePlan(plan: Plan): void {
+  replaceFileDurably(recordFile, `${JSON.stringify(plan, null, 2)}\n`);
+}
+
+/** Formats variables so that both systemd and a shell read them back unchanged. */
+export function formatEnvironment(variables: Readonly<Record<string, string>>): string {
+  const lines = Object.entries(variables).map(([name, value]) => `${name}="${value.replace(/["\\$`]/g, "\\$&")}"\n`);
+  return `# Written by pg_replica setup. Read by the service and by pg_replica commands.\n${lines.join("")}`;
+}
+
+export function parseEnvironment(text: string): Record<string, string> {
+  const assignments = text.matchAll(/^[ \t]*(\w+)=(?:"((?:[^"\\]|\\.)*)"|'([^']*)'|(.*))/gm);
+  return Object.fromEntries(
+    [...assignments].map(([, name, double, single, bare = ""]) => [
+      name,
+      double?.replace(/\\(["\\$`])/g, "$1") ?? single ?? bare.trim(),
+    ]),
+  );
+}

@@ -1,0 +1,73 @@
+/** Translates a plan into the options of `init` and `join`, and into pg_hba.conf entries. */
+import { type ClusterFacts, credentialFiles as files } from "../../agent/process/provisioning/files.js";
+import { bracketed } from "../../control/view.js";
+import { withParameters } from "../../postgres/client/conninfo.js";
+import type { NodeFlags } from "../setup/node-options.js";
+import { type Plan, serverUser } from "./layout.js";
+
+export const credentialFlags = {
+  secretFile: files.secret,
+  tlsCertFile: files.cert,
+  tlsKeyFile: files.key,
+  tlsCaFile: files.ca,
+};
+
+export function peerList({ nodeId, address, raftPort }: Plan, { peers }: ClusterFacts): string {
+  const all = [...peers, { name: nodeId, address: `${bracketed(address)}:${raftPort}` }];
+  return all.map((peer) => `${peer.name}=${peer.address}`).join(",");
+}
+
+/** @param inherited settings that apply unless `setup` or the operator sets them */
+export function nodeFlags(plan: Plan, cluster: ClusterFacts, inherited: NodeFlags["set"] = {}): NodeFlags {
+  const { pgdata, bindir, configFile, nodeId, address, port, raftPort, httpPort } = plan;
+  return {
+    pgdata,
+    bindir,
+    nodeId,
+    port,
+    raftPort,
+    httpPort,
+    ...(configFile === undefined ? {} : { configFile }),
+    ...credentialFlags,
+    listenAddresses: "*",
+    failoverTimeoutMs: 3000,
+    peers: peerList(plan, cluster),
+    replicationUser: cluster.replicationUser,
+    advertiseDsn: withParameters("", {
+      host: address,
+      port: String(port),
+      user: serverUser,
+      dbname: "postgres",
+      passfile: files.passwords,
+      sslmode: "verify-full",
+      sslrootcert: files.ca,
+      sslcert: files.cert,
+      sslkey: files.key,
+    }),
+    set: {
+      ...inherited,
+      ssl: "on",
+      ssl_cert_file: files.cert,
+      ssl_key_file: files.key,
+      ssl_ca_file: files.ca,
+      ...plan.set,
+    },
+    yes: true,
+  };
+}
+
+export const initialHba = `# Local connections. Admit applications on all nodes with "pg_replica config allow".
+local all,replication ${serverUser} peer
+local all all scram-sha-256
+host all all 127.0.0.1/32 scram-sha-256
+host all all ::1/128 scram-sha-256
+`;
+
+/** Nodes are recognized by certificate and password instead of by address, so adding one changes no other node's file. */
+export function withReplicationRules(hba: string, role: string): string {
+  const rules = `# Connections between pg_replica nodes need a node certificate and the replication password.
+hostssl all,replication "${role}" all scram-sha-256 clientcert=verify-ca
+hostnossl all,replication "${role}" all reject
+`;
+  return hba.includes(rules) ? hba : `${rules}\n${hba}`;
+}

@@ -1,0 +1,177 @@
+/** Decides what `setup` will do, from its options, the record of an earlier run and the machine. Changes nothing. */
+import { existsSync, readdirSync } from "node:fs";
+import { join } from "node:path";
+import { credentialFiles } from "../../agent/process/provisioning/files.js";
+import { joinTokenId } from "../../control/join-tokens.js";
+import { readFileIfThere } from "../../storage/durable-file.js";
+import { requireFreePort } from "../../transport/index.js";
+import { sha256, type TokenContents } from "../../transport/join-token.js";
+import { isCertifiableHost, isCertifiableName } from "../../transport/pki.js";
+import { CliError } from "../errors.js";
+import { findBindir } from "../setup/bindir.js";
+import { holdsServer } from "../setup/init.js";
+import { planAdoption } from "./adoption.js";
+import { hasDatabase } from "./data-directory.js";
+import { debianClusters, isActive, isUnused } from "./debian.js";
+import type { SetupFlags } from "./flags.js";
+import { defaultAddress, defaultNodeId, requireOwnAddress, serverAccount } from "./host.js";
+import { nodeEnvironmentFile, type Plan, witnessDirectory, witnessEnvironmentFile } from "./layout.js";
+
+const startOverHint = 'To set up this machine differently, see "Starting over" in docs/setup/install.md.';
+
+export async function makePlan(flags: SetupFlags, token: TokenContents | null, saved: Plan | null): Promise<Plan> {
+  requireOwnSettings(flags.set ?? {});
+  if (saved === null) return planNode(flags, token, null);
+  if (isFinal(saved)) {
+    requireSameNode(flags, token, saved);
+    return saved;
+  }
+  if (saved.isCreated && token === null) {
+    const hint = 'Mount its volume, or clone the primary again with "pg_replica setup --join" and a new token.';
+    throw new CliError("no-data", `the data directory "${saved.pgdata}" of node "${saved.nodeId}" is empty`, hint);
+  }
+  // The options of the interrupted run still apply unless they are given again.
+  const { nodeId, address, raftPort, httpPort, pgdata, bindir, port, set, name } = saved;
+  const keepsServer = saved.role !== "witness" && flags.witness !== true && typeof flags.adopt !== "string";
+  const earlier: Partial<SetupFlags> = {
+    ...{ nodeId, address, raftPort, httpPort },
+    ...(saved.role === "witness" && { witness: true }),
+    ...(keepsServer && (saved.adopt || flags.adopt === undefined) && { pgdata, bindir, port, set }),
+    ...(saved.adopt && !saved.isCreated && { adopt: true }),
+    ...(name !== undefined && token === null && { name }),
+  };
+  return planNode({ ...earlier, ...flags }, token, saved);
+}
+
+/** True if the node's identity and credentials can no longer change. */
+export function isFinal({ isCreated, role, adopt, pgdata }: Plan): boolean {
+  if (isCreated) return role === "witness" || !isEmpty(pgdata);
+  return role === "first" && !adopt && hasDatabase(pgdata);
+}
+
+async function planNode(flags: SetupFlags, token: TokenContents | null, saved: Plan | null): Promise<Plan> {
+  if (saved === null) requireNoOtherNode();
+  const tokenId = token === null ? saved?.tokenId : joinTokenId(sha256(token.secret));
+  const role = roleOf(flags, tokenId !== undefined);
+  const draft: Plan = {
+    role,
+    nodeId: flags.nodeId ?? defaultNodeId(),
+    address: flags.address ?? (await defaultAddress(token?.addresses ?? [])),
+    port: flags.port ?? 5432,
+    raftPort: flags.raftPort ?? 7400,
+    httpPort: flags.httpPort ?? 8008,
+    pgdata: role === "witness" ? witnessDirectory : (flags.pgdata ?? join(serverAccount().home, "pg_replica")),
+    bindir: role === "witness" ? "" : findInstallation(flags.bindir),
+    adopt: flags.adopt !== undefined,
+    name: flags.name,
+    set: flags.set ?? {},
+    tokenId,
+    isCreated: false,
+  };
+  await requireIdentity(draft);
+  if (!draft.adopt && saved?.pgdata !== draft.pgdata) requireEmpty(draft);
+  const plan = draft.adopt ? await planAdoption(draft, flags) : { ...draft, debianCluster: displacedCluster(draft) };
+  await requireFreePorts(plan);
+  return plan;
+}
+
+function roleOf({ witness }: SetupFlags, isJoining: boolean): Plan["role"] {
+  if (isJoining) return witness ? "witness" : "standby";
+  if (!witness) return "first";
+  throw new CliError("bad-usage", "a witness cannot be the first node", "Set up a data node first, then add --join.");
+}
+
+function findInstallation(given: string | undefined): string {
+  const bindir = findBindir(given ?? (process.env.PG_REPLICA_BINDIR || undefined));
+  if (existsSync(join(bindir, "pg_replica_libpq"))) return bindir;
+  const hint = "Install it for that version of PostgreSQL, or select another version with --bindir.";
+  throw new CliError("not-installed", `the pg_replica extension is not installed for "${bindir}"`, hint);
+}
+
+async function requireIdentity({ nodeId, address }: Plan): Promise<void> {
+  if (!isCertifiableName(nodeId)) {
+    throw new CliError(
+      "bad-name",
+      `invalid node name "${nodeId}"`,
+      "Choose a --node-id that does not begin with a dot.",
+    );
+  }
+  if (!isCertifiableHost(address)) {
+    throw new CliError(
+      "bad-address",
+      `invalid address "${address}"`,
+      "Give an IP address or host name without a port.",
+    );
+  }
+  await requireOwnAddress(address);
+}
+
+function requireOwnSettings(set: Plan["set"]): void {
+  const reserved =
+    /^(port|data_directory|ssl|ssl_(cert|key|ca)_file|pg_replica\.(node_id|peers|bootstrap|(raft|http)_port|advertise_dsn|replication_user|secret_file|tls_.*))$/;
+  const name = Object.keys(set).find((one) => reserved.test(one));
+  if (name === undefined) return;
+  throw new CliError(
+    "bad-usage",
+    `--set cannot change "${name}", which setup manages`,
+    'See "pg_replica setup --help".',
+  );
+}
+
+function requireNoOtherNode(): void {
+  const file = [nodeEnvironmentFile, witnessEnvironmentFile].find((path) => existsSync(path));
+  if (file !== undefined) throw new CliError("is-node", `a node is already configured in "${file}"`, startOverHint);
+}
+
+function requireSameNode(flags: SetupFlags, token: TokenContents | null, saved: Plan): void {
+  const refuse = (detail: string, hint = startOverHint) =>
+    new CliError("is-node", `this machine is already set up as node "${saved.nodeId}", ${detail}`, hint);
+  for (const name of ["nodeId", "address", "pgdata", "port", "raftPort", "httpPort"] as const) {
+    const option = name.replace(/[A-Z]/, (letter) => `-${letter.toLowerCase()}`);
+    if ((flags[name] ?? saved[name]) !== saved[name]) throw refuse(`with --${option} ${saved[name]}`);
+  }
+  if (flags.witness && saved.role !== "witness") throw refuse("which is a data node");
+  if (flags.adopt !== undefined && !saved.adopt) throw refuse(`with its own data directory "${saved.pgdata}"`);
+  const isNewToken = token !== null && joinTokenId(sha256(token.secret)) !== saved.tokenId;
+  if (isNewToken && token.caHash !== sha256(readFileIfThere(credentialFiles.ca) ?? ""))
+    throw refuse("in another cluster");
+  const changed = Object.entries(flags.set ?? {}).find(([name, value]) => saved.set[name] !== value);
+  if (changed !== undefined) throw refuse(`with another value of "${changed[0]}"`, 'Use "pg_replica config set".');
+}
+
+function isEmpty(directory: string): boolean {
+  return !existsSync(directory) || readdirSync(directory).every((name) => name === "lost+found");
+}
+
+function requireEmpty({ pgdata, role }: Plan): void {
+  if (isEmpty(pgdata)) return;
+  const hint = `Choose another directory with -D${holdsServer(pgdata) ? ", or add --adopt to keep this database" : ""}.`;
+  throw new CliError("not-empty", `directory "${pgdata}" is not empty`, role === "witness" ? startOverHint : hint);
+}
+
+/** Returns the unused Debian cluster that has to give up the port. */
+function displacedCluster({ port, role }: Plan): string | undefined {
+  const cluster = role === "witness" ? undefined : debianClusters().find((one) => one.port === port && isActive(one));
+  if (cluster === undefined || isUnused(cluster)) return cluster?.id;
+  const adopt = role === "first" ? "to make it the first node" : "if it is a standby of the cluster's database";
+  throw new CliError(
+    "port-in-use",
+    `port ${port} belongs to Debian cluster ${cluster.id}, which contains data`,
+    `Add "--adopt ${cluster.id}" ${adopt}, or choose another --port.`,
+  );
+}
+
+async function requireFreePorts(plan: Plan): Promise<void> {
+  const serverPort = plan.role === "witness" ? 0 : plan.port;
+  const options = { "--port": serverPort, "--raft-port": plan.raftPort, "--http-port": plan.httpPort };
+  const willBeFreed = debianClusters().some(({ id, isRunning }) => id === plan.debianCluster && isRunning);
+  const seen = new Set<number>();
+  for (const [option, port] of Object.entries(options).filter(([, number]) => number !== 0)) {
+    if (seen.has(port)) throw new CliError("bad-usage", `port ${port} is given twice`, `Choose another ${option}.`);
+    seen.add(port);
+    if (port === serverPort && willBeFreed) continue;
+    await requireFreePort({ addresses: "*", port, setting: "pg_replica.raft_port" }).catch(() => {
+      throw new CliError("port-in-use", `port ${port} is in use`, `Stop what uses it, or choose another ${option}.`);
+    });
+  }
+}

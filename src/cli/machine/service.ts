@@ -1,0 +1,124 @@
+/** Runs the node: under systemd if its unit is installed, and otherwise as a background process. */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { closeSync, existsSync, fchownSync, openSync, writeFileSync } from "node:fs";
+import { type ClusterFacts, credentialFiles } from "../../agent/process/provisioning/files.js";
+import { isServerRunning } from "../../postgres/server/postmaster.js";
+import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
+import { isLocked } from "../../storage/index.js";
+import { ownProgram } from "../run.js";
+import { configOption } from "../setup/node-options.js";
+import { cleanEnvironment, queryProgram, runSystemCommand, serverAccount } from "./host.js";
+import { formatEnvironment, logFile, nodeEnvironmentFile, type Plan, witnessEnvironmentFile } from "./layout.js";
+import { peerList } from "./node-flags.js";
+
+export interface Service {
+  /** One line for the plan. */
+  readonly summary: string;
+  /** Tells the operator how the node runs. */
+  readonly instructions: string;
+  readonly logCommand: string;
+  readonly stopCommand: string;
+  isActive(): boolean;
+  /** Does nothing if the node is running. */
+  start(): Promise<void>;
+  reload(): void;
+}
+
+const pidFile = "/run/pg_replica.pid";
+
+export function serviceFor(plan: Plan): Service {
+  if (!existsSync("/run/systemd/system")) return backgroundProcess(plan, "systemd is not running");
+  const unit = plan.role === "witness" ? "pg_replica-witness.service" : "pg_replica.service";
+  const definition = queryProgram("systemctl", "cat", unit);
+  if (definition === null) return backgroundProcess(plan, `${unit} is not installed`);
+  const file = environmentFile(plan);
+  return definition.includes(file) ? systemdUnit(unit) : backgroundProcess(plan, `${unit} does not read ${file}`);
+}
+
+function systemdUnit(unit: string): Service {
+  return {
+    summary: `${unit}, started now and at boot`,
+    instructions: `The node runs as ${unit} and starts at boot. For its log, run "journalctl -u ${unit}".`,
+    logCommand: `journalctl -u ${unit}`,
+    stopCommand: `systemctl stop ${unit}`,
+    isActive: () => /=(activ|reloading)/.test(queryProgram("systemctl", "show", "--property=ActiveState", unit) ?? ""),
+    async start() {
+      runSystemCommand("systemctl", "enable", unit);
+      // The unit has no start timeout, so the caller does the waiting.
+      runSystemCommand("systemctl", "start", "--no-block", unit);
+    },
+    reload: () => runSystemCommand("systemctl", "reload", unit),
+  };
+}
+
+function backgroundProcess(plan: Plan, reason: string): Service {
+  const command = plan.role === "witness" ? "witness" : "supervise";
+  const stopCommand = `kill $(cat ${pidFile})`;
+  const runningPid = () => {
+    const pid = Number(readFileIfThere(pidFile));
+    return readFileIfThere(`/proc/${pid}/cmdline`)?.endsWith(`\0${command}\0`) ? pid : null;
+  };
+  return {
+    summary: `"pg_replica ${command}" in the background, because ${reason}`,
+    instructions: [
+      `The node runs as "pg_replica ${command}" in the background, because ${reason}.`,
+      `It logs to ${logFile}, and "${stopCommand}" stops it.`,
+      `It will not start at boot unless your service manager runs "pg_replica ${command}".`,
+    ].join("\n"),
+    logCommand: `tail ${logFile}`,
+    stopCommand,
+    isActive: () => runningPid() !== null,
+    async start() {
+      const runsElsewhere = plan.role === "witness" ? await isLocked(plan.pgdata) : isServerRunning(plan.pgdata);
+      if (runningPid() === null && !runsElsewhere) await spawnDetached(command);
+    },
+    reload() {
+      const pid = runningPid();
+      if (pid !== null) process.kill(pid, "SIGHUP");
+    },
+  };
+}
+
+/** The command takes its options from the environment file and gives up root by itself. */
+async function spawnDetached(command: string): Promise<void> {
+  const { uid, gid } = serverAccount();
+  const [program = "", ...args] = ownProgram();
+  const log = openSync(logFile, "a", 0o600);
+  try {
+    fchownSync(log, uid, gid);
+    const options = { cwd: "/", env: cleanEnvironment(), detached: true };
+    const child = spawn(program, [...args, command], { ...options, stdio: ["ignore", log, log] });
+    await once(child, "spawn");
+    writeFileSync(pidFile, `${child.pid}\n`);
+    child.unref();
+  } finally {
+    closeSync(log);
+  }
+}
+
+function environmentFile({ role }: Plan): string {
+  return role === "witness" ? witnessEnvironmentFile : nodeEnvironmentFile;
+}
+
+export function writeEnvironmentFile(plan: Plan, cluster: ClusterFacts): void {
+  const variables =
+    plan.role === "witness"
+      ? {
+          PG_REPLICA_STATE_DIR: plan.pgdata,
+          PG_REPLICA_NODE_ID: plan.nodeId,
+          PG_REPLICA_PEERS: peerList(plan, cluster),
+          PG_REPLICA_RAFT_PORT: String(plan.raftPort),
+          PG_REPLICA_HTTP_PORT: String(plan.httpPort),
+          PG_REPLICA_SECRET_FILE: credentialFiles.secret,
+          PG_REPLICA_TLS_CERT_FILE: credentialFiles.cert,
+          PG_REPLICA_TLS_KEY_FILE: credentialFiles.key,
+          PG_REPLICA_TLS_CA_FILE: credentialFiles.ca,
+        }
+      : {
+          PGDATA: plan.pgdata,
+          PGBIN: plan.bindir,
+          CONFIG_OPTION: plan.configFile === undefined ? "" : configOption(plan.configFile),
+        };
+  replaceFileDurably(environmentFile(plan), formatEnvironment(variables), 0o644);
+}

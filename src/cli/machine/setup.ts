@@ -1,0 +1,177 @@
+/** `pg_replica setup`: turns this machine into a running node. Repeating it continues where an earlier run stopped. */
+import { once } from "node:events";
+import { chmodSync, chownSync, existsSync, mkdirSync, readFileSync } from "node:fs";
+import { createServer } from "node:net";
+import { localSocketPath } from "../../agent/api/local-socket.js";
+import { credentialFiles, credentialsDirectory, readClusterFacts } from "../../agent/process/provisioning/files.js";
+import { certificateEndMs } from "../../transport/credentials.js";
+import type { TokenContents } from "../../transport/join-token.js";
+import { findAgent, readView, type TargetOptions } from "../client/agent-client.js";
+import { missingAfter } from "../client/wait-until.js";
+import { CliError, exitCodes } from "../errors.js";
+import { freshFindings, runDoctor } from "../inspect/doctor.js";
+import { confirm, type Terminal } from "../output/terminal.js";
+import { stopDebianCluster } from "./debian.js";
+import type { SetupFlags } from "./flags.js";
+import { serverAccount } from "./host.js";
+import { type OwnCertificates, readOwnCertificates, readToken } from "./inputs.js";
+import { configDirectory, type Plan, readPlan, savePlan } from "./layout.js";
+import { isFinal, makePlan } from "./plan.js";
+import { type Service, serviceFor, writeEnvironmentFile } from "./service.js";
+import { runAsServerUser } from "./steps.js";
+import { describeAccess, describeMissingNodes, describePlan } from "./summary.js";
+
+const nodesForFailover = 3;
+const tokenLifetimeSeconds = 3600;
+const socketDirectory = "/var/run/postgresql";
+
+interface Run {
+  readonly flags: SetupFlags;
+  readonly token: TokenContents | null;
+  readonly own: OwnCertificates;
+  readonly plan: Plan;
+  readonly service: Service;
+  readonly terminal: Terminal;
+}
+
+export async function runSetup(flags: SetupFlags, terminal: Terminal): Promise<void> {
+  // Removes the token from the process list.
+  process.title = "pg_replica setup";
+  if (process.geteuid?.() !== 0) {
+    const hint = 'Use sudo. Without root, create nodes with "pg_replica init" and "pg_replica join".';
+    throw new CliError("not-root", "setup must be run as root", hint);
+  }
+  process.umask(0o022);
+  const token = await readToken(flags, terminal);
+  await lockMachine();
+  const saved = readPlan();
+  const plan = await makePlan(flags, token, saved);
+  const run = { flags, token, plan, terminal, own: await readOwnCertificates(flags, plan), service: serviceFor(plan) };
+  const needsCredentials = saved === null || isCredentialChange(run, saved);
+
+  if (plan.isCreated) terminal.print(`This machine is already set up as node "${plan.nodeId}".`);
+  else terminal.print(await describePlan(plan, needsCredentials ? credentialSource(run) : "kept", run.service));
+  if (flags.dryRun === true) return;
+  if (!plan.isCreated) await createNode(run, needsCredentials);
+  else if (plan.role === "witness") await replaceExpiredCertificate(run);
+  await startNode(run);
+  await finish(run);
+}
+
+/** An abstract socket, which the kernel releases however this process ends. */
+async function lockMachine(): Promise<void> {
+  await once(createServer().listen("\0pg_replica.setup").unref(), "listening").catch(() => {
+    throw new CliError(
+      "locked",
+      "setup is already running on this machine",
+      "Wait for it to finish.",
+      exitCodes.failed,
+    );
+  });
+}
+
+/** True if the credentials of an interrupted run do not fit this one. */
+function isCredentialChange({ plan, own, token }: Run, saved: Plan): boolean {
+  if (isFinal(saved)) return false;
+  const differs = (["role", "nodeId", "address", "adopt", "tokenId"] as const).some((key) => plan[key] !== saved[key]);
+  if (!differs && own.ca === null && own.cert === null) return false;
+  if (plan.role === "first" || token !== null) return true;
+  throw new CliError("bad-usage", "these options need new credentials from the cluster", "Add --join with a token.");
+}
+
+function credentialSource({ token, own }: Run): string {
+  if (token !== null) return `from ${token.addresses.join(" or ")}`;
+  if (own.cert !== null) return "your certificate, and new passwords";
+  return own.ca === null ? "a new CA, certificate and passwords" : "your CA, and a new certificate and passwords";
+}
+
+async function createNode({ flags, plan, own, token, service, terminal }: Run, needsCredentials: boolean) {
+  if (service.isActive()) {
+    throw new CliError(
+      "running",
+      "a node is already running on this machine",
+      `Stop it with "${service.stopCommand}".`,
+    );
+  }
+  await confirm(terminal, `set up node "${plan.nodeId}"`, flags.yes === true);
+  createServerDirectory(credentialsDirectory, 0o700);
+  if (needsCredentials) await runAsServerUser({ kind: "credentials", plan, own, token });
+  mkdirSync(configDirectory, { recursive: true });
+  savePlan(plan);
+
+  if (!plan.adopt) createServerDirectory(plan.pgdata, 0o700);
+  if (plan.role !== "witness") {
+    terminal.note(`${plan.adopt ? "adopting" : "creating"} data directory "${plan.pgdata}"`);
+    // join needs a standby to be stopped. Any other server keeps running until its replacement is ready.
+    if (plan.adopt && plan.role === "standby" && plan.debianCluster) stopDebianCluster(plan.debianCluster);
+    await runAsServerUser({ kind: "data", plan, maxRate: flags.maxRate });
+  }
+  writeEnvironmentFile(plan, await readClusterFacts());
+  if (plan.debianCluster) stopDebianCluster(plan.debianCluster);
+  savePlan({ ...plan, isCreated: true });
+}
+
+function createServerDirectory(path: string, mode: number): void {
+  const { uid, gid } = serverAccount();
+  mkdirSync(path, { recursive: true });
+  chmodSync(path, mode);
+  chownSync(path, uid, gid);
+}
+
+/** A witness has no CA key, and cannot ask for a renewal once its certificate has expired. */
+async function replaceExpiredCertificate({ plan, own, token, service }: Run): Promise<void> {
+  if (token === null || certificateEndMs(readFileSync(credentialFiles.cert, "utf8")) > Date.now()) return;
+  await runAsServerUser({ kind: "credentials", plan, own, token });
+  if (service.isActive()) service.reload();
+}
+
+function targetOf({ role, pgdata, raftPort }: Plan): TargetOptions {
+  return role === "witness" ? { socket: localSocketPath(pgdata, raftPort) } : { pgdata };
+}
+
+async function startNode({ flags, plan, service, terminal }: Run): Promise<void> {
+  if (plan.role !== "witness" && !existsSync(socketDirectory)) createServerDirectory(socketDirectory, 0o2775);
+  await service.start();
+  terminal.note(`waiting for node "${plan.nodeId}" (to see its log, run "${service.logCommand}")`);
+  const problem = await missingAfter(flags.timeout * 1000, 250, async () => {
+    const { self, members, quorum } = await readView(await findAgent(targetOf(plan)));
+    const member = members.find(({ id }) => id === self.id);
+    if (!quorum || member === undefined) return "it is not connected to a majority of the cluster";
+    if (member.raftRole !== "voter" && member.raftRole !== "leader") return "it is not a voter yet";
+    return member.role === "witness" || self.writable || member.state === "streaming" || `it is ${member.state}`;
+  });
+  if (problem === null) return;
+  throw new CliError(
+    "timeout",
+    `node "${plan.nodeId}" was not ready after ${flags.timeout} s: ${problem}`,
+    `It keeps trying. See "${service.logCommand}", check that the nodes reach each other's ports, and run setup again.`,
+    exitCodes.failed,
+  );
+}
+
+async function finish({ plan, service, terminal }: Run): Promise<void> {
+  const agent = await findAgent(targetOf(plan));
+  if (plan.name !== undefined) {
+    await agent.call("configChange", { patch: { name: plan.name } });
+    savePlan({ ...plan, isCreated: true, name: undefined });
+  }
+  terminal.print(`\nNode "${plan.nodeId}" is running. Results of "pg_replica doctor":\n`);
+  // A cluster that is still being built cannot fail over, so only this node's own errors make setup fail.
+  const hasErrors = await runDoctor(targetOf(plan), terminal).then(
+    () => false,
+    async (error: unknown) => {
+      if (!(error instanceof CliError) || error.code !== "not-ready") throw error;
+      return (await freshFindings(agent)).some(({ level, peer }) => level === "error" && peer === undefined);
+    },
+  );
+  const view = await readView(agent);
+  const uses = nodesForFailover - view.members.length;
+  if (uses > 0) terminal.print(`\nThe failover error is expected until the cluster has ${nodesForFailover} nodes.`);
+  terminal.print(`\n${service.instructions}\n\n${describeAccess(view)}`);
+  if (uses > 0) {
+    const isFirst = plan.role === "first";
+    const token = isFirst ? String(await agent.call("createToken", { uses, ttl: tokenLifetimeSeconds })) : null;
+    terminal.print(`\n${describeMissingNodes(uses, token)}`);
+  }
+  if (hasErrors) throw new CliError("not-ready", `node "${plan.nodeId}" is running, but doctor found errors on it`);
+}

@@ -1,0 +1,89 @@
+/**
+ * The steps of `setup` that run as the server's user, each in a child process. Root never writes to that user's
+ * directories, and secrets travel over a pipe instead of in arguments.
+ */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { createInterface } from "node:readline";
+import { text } from "node:stream/consumers";
+import { replaceFileDurably } from "../../storage/durable-file.js";
+import type { TokenContents } from "../../transport/join-token.js";
+import { CliError, describeError, exitCodeOf, exitCodes, hintOf } from "../errors.js";
+import type { Terminal } from "../output/terminal.js";
+import { ownProgram } from "../run.js";
+import { generateCredentials, redeemToken } from "./credentials.js";
+import { createDataDirectory } from "./data-directory.js";
+import { debianFile } from "./debian.js";
+import { becomeServerUser, cleanEnvironment } from "./host.js";
+import type { OwnCertificates } from "./inputs.js";
+import type { Plan } from "./layout.js";
+
+export type Step = { readonly plan: Plan } & (
+  | { readonly kind: "credentials"; readonly own: OwnCertificates; readonly token: TokenContents | null }
+  | { readonly kind: "data"; readonly maxRate: number | undefined }
+);
+
+interface Failure {
+  readonly message: string;
+  readonly hint: string;
+}
+
+export async function runAsServerUser(step: Step): Promise<void> {
+  const [program = "", ...args] = ownProgram();
+  const child = spawn(program, [...args, "setup-step"], {
+    cwd: "/",
+    env: cleanEnvironment(),
+    stdio: ["pipe", "pipe", "inherit"],
+    // A process group of its own, which the child ends if this process dies.
+    detached: true,
+  });
+  child.stdin.on("error", () => undefined).write(`${JSON.stringify(step)}\n`);
+  const [output, [status, signal]] = await Promise.all([text(child.stdout), once(child, "exit")]);
+  if (status === exitCodes.done) return;
+  const { message, hint }: Failure =
+    output === ""
+      ? { message: `a setup step ended with ${signal ?? `status ${status}`}`, hint: "Run setup again to continue." }
+      : JSON.parse(output);
+  throw new CliError(
+    "setup-failed",
+    message,
+    hint,
+    status === exitCodes.refused ? exitCodes.refused : exitCodes.failed,
+  );
+}
+
+/** The hidden command "setup-step". Reads a `Step` from standard input and writes any `Failure` to standard output. */
+export async function runStep(terminal: Terminal): Promise<void> {
+  becomeServerUser();
+  const input = createInterface({ input: process.stdin });
+  const [line] = await once(input, "line");
+  // An orphaned initdb or pg_basebackup would interfere with the next attempt.
+  const abort = () => process.kill(-process.pid, "SIGKILL");
+  input.once("close", abort);
+  try {
+    // What init and join print is advice on starting the node, which setup does itself.
+    await perform(JSON.parse(line), {
+      ...terminal,
+      interactive: process.stderr.isTTY === true,
+      print: () => undefined,
+    });
+  } catch (error) {
+    terminal.print(JSON.stringify({ message: describeError(error), hint: hintOf(error) } satisfies Failure));
+    process.exitCode = exitCodeOf(error);
+  } finally {
+    input.off("close", abort);
+    process.stdin.destroy();
+  }
+}
+
+async function perform(step: Step, terminal: Terminal): Promise<void> {
+  const { plan } = step;
+  if (step.kind === "credentials") {
+    await (step.token === null ? generateCredentials(plan, step.own) : redeemToken(plan, step.own, step.token));
+    return;
+  }
+  await createDataDirectory(plan, step.maxRate, terminal);
+  if (plan.debianCluster === undefined) return;
+  const mode = plan.adopt ? "disabled" : "manual";
+  replaceFileDurably(debianFile(plan.debianCluster, "start.conf"), `# Set by pg_replica setup.\n${mode}\n`, 0o644);
+}

@@ -1,0 +1,59 @@
+/** What `setup` prints before and after its work. */
+import { credentialFiles, credentialsDirectory } from "../../agent/process/provisioning/files.js";
+import type { NodeView } from "../../control/types.js";
+import { clientUri } from "../output/cluster-output.js";
+import { describeChangedSettings } from "./adoption.js";
+import type { Plan } from "./layout.js";
+import type { Service } from "./service.js";
+
+const headlines = {
+  first: "This machine will be the first node of a new cluster.",
+  standby: "This machine will join the cluster as a standby.",
+  witness: "This machine will join the cluster as a witness, which votes but holds no data.",
+};
+
+/** @param credentials where they come from */
+export async function describePlan(plan: Plan, credentials: string, service: Service): Promise<string> {
+  const hasServer = plan.role !== "witness";
+  const ports = Object.entries({ PostgreSQL: hasServer ? plan.port : 0, Raft: plan.raftPort, HTTP: plan.httpPort });
+  const settings = [
+    ...(plan.adopt ? await describeChangedSettings(plan) : []),
+    ...Object.entries(plan.set).map(([name, value]) => `${name} = '${value}'`),
+  ];
+  const newData = plan.role === "standby" ? "cloned from the primary" : "new";
+  const debianFate = plan.adopt
+    ? "will be restarted under pg_replica, which disconnects its clients"
+    : "has no tables; it will be stopped and no longer start at boot, and its files are kept";
+  const rows = {
+    "Cluster name": plan.name,
+    "Node name": plan.nodeId,
+    Address: plan.address,
+    Ports: ports.flatMap(([use, port]) => (port === 0 ? [] : [`${port} (${use})`])).join(", "),
+    PostgreSQL: plan.bindir,
+    [hasServer ? "Data directory" : "State directory"]: `${plan.pgdata} (${plan.adopt ? "adopted in place" : newData})`,
+    "Debian cluster": plan.debianCluster && `${plan.debianCluster} ${debianFate}`,
+    Settings: settings.join("\n".padEnd(20)),
+    "pg_hba.conf": plan.adopt && "entries for the cluster's replication role are added; yours are kept",
+    Credentials: `${credentialsDirectory} (${credentials})`,
+    Service: service.summary,
+  };
+  const lines = Object.entries(rows).flatMap(([label, value]) => (value ? [`  ${label.padEnd(17)}${value}`] : []));
+  return [headlines[plan.role], "", ...lines, ""].join("\n");
+}
+
+export function describeAccess(view: NodeView): string {
+  return [
+    'Connection URI ("pg_replica uri" includes nodes that join later):',
+    `  ${clientUri(view, { dbname: "postgres", user: null })}&sslmode=require`,
+    `For sslmode=verify-full, give clients a copy of ${credentialFiles.ca}.`,
+    "",
+    "To admit an application, run this on any node, with its network and role:",
+    "  pg_replica config allow 192.0.2.0/24 --user app",
+  ].join("\n");
+}
+
+export function describeMissingNodes(missing: number, token: string | null): string {
+  const need = `Automatic failover needs ${missing === 1 ? "one more node" : `${missing} more nodes`}.`;
+  if (token === null) return `${need} Run "pg_replica setup --join TOKEN" on another machine.`;
+  return `${need} Within an hour, run this on each new machine, and keep the token secret:\n  pg_replica setup --join ${token}`;
+}

@@ -1,0 +1,90 @@
+/** `setup`, and the commands for the tokens and certificates of a cluster that it created. */
+import { existsSync } from "node:fs";
+import { resolve } from "node:path";
+import { type Command, InvalidArgumentError, Option } from "commander";
+import { maxTokenLifetimeSeconds, maxTokenUses } from "../../control/join-tokens.js";
+import type { SetupFlags } from "../machine/flags.js";
+import type { Terminal } from "../output/terminal.js";
+import { nodeId, setting } from "../setup/node-options.js";
+import { agentOf, type TargetFlags, withChange, withFormat, withTarget } from "./options.js";
+import { copyRate, seconds, wholeNumber } from "./values.js";
+
+export function addMachineCommands(program: Command, terminal: Terminal): void {
+  addSetup(program, terminal);
+  addTokenCommands(program.command("token").description("create, list and revoke join tokens"), terminal);
+  const certificate = program.command("certificate").description("renew a certificate issued by setup");
+  withTarget(certificate.command("renew").description("renew this node's certificate now, without a restart")).action(
+    async (flags: TargetFlags) => {
+      terminal.print(`the new certificate expires at ${await (await agentOf(flags)).call("renewCertificate")}`);
+    },
+  );
+}
+
+/** Makes the node that `setup` created, if there is one, the default target of the other commands. */
+export function withMachineDefaults(program: Command): Command {
+  return program.hook("preSubcommand", async (_, command) => {
+    if (command.options.length + command.commands.length === 0 || !existsSync("/etc/pg_replica/setup.json")) return;
+    (await import("../machine/defaults.js")).applyMachineDefaults(command, program.args.slice(1));
+  });
+}
+
+function addSetup(program: Command, terminal: Terminal): void {
+  const setup = program
+    .command("setup")
+    .description("make this machine a node, with TLS, passwords and a running service")
+    .option("--join <token>", 'join an existing cluster; "-" reads the token from standard input')
+    .addOption(new Option("--join-file <file>", "join with the token in this file").conflicts("join"))
+    .addOption(
+      new Option("--witness", "join as a voter without data").conflicts(["adopt", "pgdata", "port", "set", "maxRate"]),
+    )
+    .option("--adopt [cluster]", "take over a Debian cluster such as 15/main, or the stopped server in -D")
+    .option("--replace-certificate", "with --adopt: replace the server's own TLS certificate and client CA")
+    .addOption(new Option("--name <name>", "name of the new cluster").conflicts(["join", "joinFile"]))
+    .option("--node-id <name>", "permanent name of this node (default: the host name)", nodeId)
+    .option("--address <host>", "IP address or host name that nodes and clients connect to (default: detected)")
+    .option("-D, --pgdata <directory>", "data directory (default: ~postgres/pg_replica)", directory)
+    .option("--bindir <directory>", "directory of the PostgreSQL executables (default: detected)", directory)
+    .option("--port <port>", "PostgreSQL port (default: 5432)", wholeNumber(1, 65535))
+    .option("--raft-port <port>", "port for connections between agents (default: 7400)", wholeNumber(1, 65535))
+    .option("--http-port <port>", "port for health checks; 0 disables it (default: 8008)", wholeNumber(0, 65535))
+    .option("--set <name=value>", "set a server parameter (can be repeated)", setting)
+    .option("--max-rate <rate>", "maximum rate of the clone per second, such as 50MB (default: no limit)", copyRate)
+    .option("--tls-ca-file <file>", "your CA's certificate and its chain up to the root (default: create a CA)")
+    .option("--tls-ca-key-file <file>", "your CA's private key, to issue and renew node certificates with")
+    .option("--tls-cert-file <file>", "this node's certificate, if you issue and renew them yourself")
+    .option("--tls-key-file <file>", "private key for --tls-cert-file")
+    .option("--timeout <seconds>", "how long to wait for the started node", seconds(1, 86_400), 120)
+    .addHelpText(
+      "after",
+      '\nRun "pg_replica setup" as root on the first machine. It prints the command for the others.',
+    );
+  withChange(setup).action(async (flags: SetupFlags) =>
+    (await import("../machine/setup.js")).runSetup(flags, terminal),
+  );
+  program
+    .command("setup-step", { hidden: true })
+    .description("run one step as the server's user (started by setup)")
+    .action(async () => (await import("../machine/steps.js")).runStep(terminal));
+}
+
+function directory(text: string): string {
+  if (text === "" || /\p{Cc}/u.test(text)) throw new InvalidArgumentError("Expected the path of a directory.");
+  return resolve(text);
+}
+
+function addTokenCommands(token: Command, terminal: Terminal): void {
+  withTarget(token.command("create").description('print a new token for "pg_replica setup --join"'))
+    .option("--ttl <seconds>", "how long it is valid, such as 10min or 2h", seconds(1, maxTokenLifetimeSeconds), 3600)
+    .option("--uses <count>", "how many machines can join with it", wholeNumber(1, maxTokenUses), 1)
+    .action(async ({ ttl, uses, ...flags }: TargetFlags & { readonly ttl: number; readonly uses: number }) => {
+      terminal.print(String(await (await agentOf(flags)).call("createToken", { ttl, uses })));
+    });
+  withTarget(withFormat(token.command("list").description("show the tokens, without their secrets"))).action(
+    async (flags: TargetFlags) =>
+      (await import("../machine/tokens.js")).runTokenList(await agentOf(flags), flags.format ?? "pretty", terminal),
+  );
+  withTarget(token.command("revoke <id>").description("revoke a token, given its ID or its text")).action(
+    async (id: string, flags: TargetFlags) =>
+      (await import("../machine/tokens.js")).runTokenRevoke(await agentOf(flags), id, terminal),
+  );
+}
