@@ -5,6 +5,7 @@ import type { Terminal } from "./output/terminal.js";
 import { addConfigCommands } from "./program/config.js";
 import { addFailoverCommands } from "./program/failover.js";
 import { addInspectCommands } from "./program/inspect.js";
+import { addMachineCommands } from "./program/machine.js";
 import { addManageCommands } from "./program/manage.js";
 import { addRoutingCommands } from "./program/routing.js";
 import { addInternalCommands, addServiceCommands } from "./program/service.js";
@@ -34,6 +35,7 @@ export function buildProgram(terminal: Terminal): Command {
   addConfigCommands(program, terminal);
 
   program.commandsGroup("Set up and run a node on this host:");
+  addMachineCommands(program, terminal);
   addSetupCommands(program, terminal);
   addServiceCommands(program, terminal);
 

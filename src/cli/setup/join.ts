@@ -38,6 +38,8 @@ export type JoinFlags = NodeFlags & {
   readonly wait?: number;
   readonly cloneCommand?: string;
   readonly cloneFallback?: boolean;
+  /** Lets `setup` add the configuration files that the clone lacks. */
+  readonly afterClone?: () => void;
 };
 
 const clusterInfoSchema = v.object({
@@ -136,6 +138,7 @@ async function joinOnce(given: JoinFlags, terminal: Terminal): Promise<void> {
     },
   }).finally(() => bar.end());
   checkSystem(control.systemIdentifier, info, primary.dsn);
+  flags.afterClone?.();
   writeNodeConfiguration(flags.pgdata, {
     ...settings,
     // With more than the others have it would stop their replay once it is the primary.

@@ -150,7 +150,7 @@ export function requireReachable({ peers: text = "", advertiseDsn = "" }: Pick<N
   );
 }
 
-function setting(text: string, before: Readonly<Record<string, string>>): Record<string, string> {
+export function setting(text: string, before: Readonly<Record<string, string>> = {}): Record<string, string> {
   const match = /^\s*([A-Za-z_][\w.]*)\s*=(.*)$/s.exec(text);
   if (match?.[1] === undefined || match[2] === undefined) {
     throw new InvalidArgumentError(`"${text}" is not name=value.`);
