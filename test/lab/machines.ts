@@ -1,0 +1,134 @@
+/**
+ * Machines for testing `pg_replica setup`. Each has its own network, processes and host name, and a private /etc, /run,
+ * /var/lib and /var/log in memory, so that default paths never touch the real machine. They have no systemd.
+ */
+import assert from "node:assert/strict";
+import { type ChildProcess, execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
+import { existsSync } from "node:fs";
+import { readFile } from "node:fs/promises";
+import { dirname } from "node:path";
+import { test } from "node:test";
+import { missingAfter, type Predicate } from "../../src/cli/client/wait-until.js";
+import { inLab } from "./in-lab.js";
+import { keepNothing } from "./namespaces.js";
+import type { Network } from "./network.js";
+
+const pgConfig = (option: string) =>
+  execFileSync(process.env.PG_CONFIG ?? "pg_config", [option])
+    .toString()
+    .trim();
+export const bindir = pgConfig("--bindir");
+export const major = /\d+/.exec(pgConfig("--version"))?.[0] ?? "";
+/** True if Debian's tools can create a cluster of the version under test. */
+export const hasDebianTools =
+  existsSync(`/usr/lib/postgresql/${major}/bin/initdb`) && existsSync("/usr/bin/pg_createcluster");
+
+/** Runs as process 1. The stand-in for apt-get does what the packages do: it provides the command and Debian's own cluster. */
+const boot = `
+for directory in /run /var/lib /var/log /dev/shm; do mount -t tmpfs -o mode=755 none $directory; done
+chmod 1777 /dev/shm
+mkdir /run/etc /run/bin
+tar -C /etc --exclude=./postgresql --exclude=./pg_replica -cf - . | tar -C /run/etc -xf -
+mount --bind /run/etc /etc
+hostname "$1"
+install -d -o postgres -g postgres /var/lib/postgresql /var/log/postgresql /run/postgresql /etc/postgresql
+cat > /run/bin/apt-get <<END
+#!/bin/sh -e
+ln -s "$2"/pg_replica "$2"/postgres "$2"/psql "$2"/createuser "$2"/createdb /run/bin
+${hasDebianTools ? `pg_createcluster ${major} main --start > /dev/null` : ""}
+END
+chmod 755 /run/bin/apt-get
+echo ready
+cat
+exit`;
+
+const environment = {
+  PATH: `/run/bin:${dirname(process.execPath)}:/usr/sbin:/usr/bin:/sbin:/bin`,
+  LANG: "C.UTF-8",
+  NO_COLOR: "1",
+};
+
+/** Like `inLab`. Switching between root and postgres needs real root. */
+export function withMachines(what: string, declare: () => void): void {
+  if (process.getuid?.() === 0) inLab(what, declare);
+  else test(what, { skip: "NOT TESTED: this test must run as root" });
+}
+
+export async function eventually(what: string, predicate: Predicate): Promise<void> {
+  const missing = await missingAfter(120_000, 500, predicate);
+  assert.equal(missing, null, `timed out waiting until ${what}: ${missing}`);
+}
+
+export function tokenIn(output: string): string {
+  return /pgr1\.[\w-]+/.exec(output)?.[0] ?? assert.fail(`no token in:\n${output}`);
+}
+
+/** What to type when the output ends with a prompt. */
+type Answers = ReadonlyArray<readonly [prompt: RegExp, answer: string]>;
+
+export class Machine {
+  private constructor(
+    readonly name: string,
+    readonly address: string,
+    private readonly holder: ChildProcess,
+  ) {}
+
+  static async boot(network: Network, name: string): Promise<Machine> {
+    const host = network.host(name);
+    const unshare = ["unshare", "--mount", "--uts", "--ipc", "--pid", "--fork", "--kill-child", "--mount-proc"];
+    const [program = "", ...args] = [
+      ...(host.enter?.(null) ?? assert.fail()),
+      ...unshare,
+      "bash",
+      "-ec",
+      boot,
+      "boot",
+      name,
+      bindir,
+    ];
+    const holder = spawn(program, args, { stdio: ["pipe", "pipe", "inherit"] });
+    const [said] = await Promise.race([once(holder.stdout, "data"), once(holder, "exit")]);
+    assert.equal(String(said), "ready\n", `could not boot ${name}`);
+    holder.stdout.destroy();
+    keepNothing(holder);
+    return new Machine(name, host.address, holder);
+  }
+
+  /** Runs a shell command as root and returns all of its output. With `answers`, it runs on a terminal. */
+  async run(command: string, { status = 0, answers }: { status?: number; answers?: Answers } = {}): Promise<string> {
+    const namespaces = { net: "net", mount: "mnt", uts: "uts", ipc: "ipc", pid: "pid_for_children" };
+    const enter = Object.entries(namespaces).map(([option, file]) => `--${option}=/proc/${this.holder.pid}/ns/${file}`);
+    const shell = answers === undefined ? ["bash", "--norc", "-ec", command] : ["script", "-qec", command, "/dev/null"];
+    const child = spawn("nsenter", [...enter, ...shell], { env: environment });
+    let output = "";
+    const onData = (chunk: Buffer) => {
+      output += chunk;
+      const [, answer] = answers?.find(([prompt]) => prompt.test(String(chunk))) ?? [];
+      if (answer !== undefined) child.stdin.write(`${answer}\n`);
+    };
+    child.stdout.on("data", onData);
+    child.stderr.on("data", onData);
+    const [actual] = await once(child, "close");
+    const transcript = `${this.name}# ${command}\n${output}`;
+    if (process.env.PG_REPLICA_TRANSCRIPT) process.stderr.write(transcript);
+    if (actual !== status) assert.fail(`exit status ${actual}\n${transcript}\n${(await this.log()).slice(-3000)}`);
+    return output.trim();
+  }
+
+  /** Runs a statement as the superuser. */
+  sql(statement: string, database = "postgres"): Promise<string> {
+    return this.run(
+      `runuser -u postgres -- psql -h /run/postgresql -XAtq -v ON_ERROR_STOP=1 ${database} <<'END'\n${statement}\nEND`,
+    );
+  }
+
+  log(): Promise<string> {
+    return readFile(`/proc/${this.holder.pid}/root/var/log/pg_replica.log`, "utf8").catch(() => "");
+  }
+
+  /** Ends the machine's processes and discards its files. */
+  destroy(): void {
+    this.holder.stdin?.end();
+  }
+}
