@@ -24,7 +24,7 @@ export function createTransport(options: TransportOptions, tuning: Partial<Tunin
   );
 }
 
-/** Of the beats: a peer that talks is asked for an answer only then, since a firewall may have forgotten one link of the two. */
+/** Ping even an active peer every Nth interval, because a firewall may have dropped one of the two links. */
 const pingHeardEvery = 4;
 
 class TcpTransport implements Transport {
@@ -37,10 +37,10 @@ class TcpTransport implements Transport {
   readonly #outgoing = new Map<NodeId, OutgoingLink>();
   readonly #incoming = new Map<NodeId, IncomingLink>();
   readonly #strangers = new Set<IncomingLink>();
-  /** Peers with a link whose end was not yet told: both links of a killed process end, and that is one event. */
+  /** Peers not yet reported as disconnected. A killed process closes both links, which must count once. */
   readonly #present = new Set<NodeId>();
   readonly #spoken = new Map<NodeId, number>();
-  /** Links that end meanwhile were closed here for their credentials, which says nothing of the peer. */
+  /** True while this node closes links because of new credentials, which does not indicate a peer failure. */
   #isRenewing = false;
   #beats = 0;
   #stopBeat: (() => void) | null = null;
@@ -68,11 +68,11 @@ class TcpTransport implements Transport {
     this.#stopBeat = (this.#options.repeat ?? byTimer)(this.#tuning.pingIntervalMs, () => this.#beat());
   }
 
-  /** All links at once: each with its own timer would wake this process, and its peers, as many times. */
+  /** One timer serves all links, to reduce wakeups here and on the peers. */
   #beat(): void {
     this.#beats += 1;
     for (const [id, link] of this.#outgoing) {
-      // Who talks is there and hears this node too, most likely; of nine nodes each would else be woken 16 times a second.
+      // Recent traffic from a peer makes most pings unnecessary.
       const isHeard = this.#incoming.get(id)?.isHeard === true && !link.isAwaitingAnswer;
       if (!isHeard || this.#beats % pingHeardEvery === 0) link.ping();
     }
@@ -96,7 +96,7 @@ class TcpTransport implements Transport {
         enroll && ((socket) => serveEnrollment(socket, this.#credentials.tls?.ca ?? "", enroll, handshakeTimeoutMs)),
       onTlsProblem: (remote, text) =>
         this.#problems.report(`stranger ${remote}`, `the peer at ${remote} failed the TLS handshake: ${text}`),
-      // One line, whoever they are: there are many of them.
+      // Use one key for all addresses, so that a flood logs a single line.
       onCrowded: () =>
         this.#problems.report("strangers", "too many new connections that are not members': some are refused"),
     });
@@ -133,8 +133,8 @@ class TcpTransport implements Transport {
   sendRaft(message: Message): void {
     const link = this.#outgoing.get(message.to);
     if (link?.established === true) link.sendRaft(message);
-    // Over its own link: who is no member here is not dialed, but gets its answer, since it may have been removed and not
-    // know it (R38); and who has moved can not be dialed before the log, which it gets this way, has its new address.
+    // Fall back to the peer's own connection. A removed node is not dialed but must learn of its removal (R38),
+    // and a node that has moved cannot be dialed until the log has its new address.
     else this.#incoming.get(message.to)?.answer(message);
   }
 
@@ -209,11 +209,11 @@ class TcpTransport implements Transport {
     this.#incoming.set(peer.id, link);
     this.#present.add(peer.id);
     this.#spoken.set(peer.id, version);
-    // A peer opens one link only: an older one is half open, and its end is no news.
+    // A peer opens only one link, so the older one is half-open and closing it is not a disconnect.
     old?.close();
     const outgoing = this.#outgoing.get(peer.id);
     if (outgoing === undefined) return;
-    // A node that is started while no name is resolved finds the others by this alone.
+    // Lets a node that starts during a DNS outage learn the addresses of its peers.
     if (isIP(link.remote) !== 0) suggest(splitAddress(outgoing.address).host, link.remote.replace(/^::ffff:/, ""));
     outgoing.hurry();
   }

@@ -1,9 +1,9 @@
-/** What the agent needs of the peer transport: TCP, one port a node, length-prefixed JSON frames. */
+/** The interface of the peer transport, which sends length-prefixed JSON frames over one TCP port per node. */
 import type { Command, Gossip, Outcome, Report, Token } from "../control/types.js";
 import type { Message, NodeId } from "../raft/types.js";
 import type { PeerCredentials } from "./credentials.js";
 
-/** Everything members tell each other beside Raft, on the same connections. */
+/** Non-Raft messages between members. They share the Raft connections. */
 export type AppMessage =
   | { readonly kind: "gossip"; readonly gossip: Gossip }
   /** Holder to leader. `stampNs` is opaque to the leader and comes back in the answer. */
@@ -11,17 +11,17 @@ export type AppMessage =
   | { readonly kind: "renewed"; readonly token: Token; readonly stampNs: string }
   | { readonly kind: "renewRefused"; readonly token: Token; readonly why: string }
   | { readonly kind: "report"; readonly token: Token; readonly report: Report }
-  /** A node's answer to the leader's wish, or a node's own command: proposed by the leader, applied by all. */
+  /** A command forwarded to the leader, which proposes it. */
   | { readonly kind: "propose"; readonly requestId: number; readonly command: Command }
   | { readonly kind: "proposed"; readonly requestId: number; readonly outcome: Outcome };
 
-/** Asked by those who are not members (yet): joining nodes and the CLI. One answer each, on the same connection. */
+/** Requests from joining nodes and the CLI. Each connection carries one request and its response. */
 export type GuestRequest =
   | { readonly kind: "clusterInfo" }
   | {
       readonly kind: "register";
       readonly member: Omit<import("../control/types.js").Member, "id">;
-      /** Null, both: a witness. */
+      /** This and `serverMajor` are null for a witness. */
       readonly systemIdentifier: string | null;
       readonly serverMajor: number | null;
     }
@@ -45,7 +45,7 @@ export interface PeerIdentity {
 export interface GuestPeer {
   readonly name: string;
   readonly address: string;
-  /** Whether its certificate was made out for this node name; true without TLS. */
+  /** True if the caller's certificate was issued for this node name, or if TLS is off. */
   readonly certifies: (nodeName: string) => boolean;
 }
 
@@ -53,13 +53,13 @@ export interface TransportEvents {
   onRaft(message: Message): void;
   onApp(from: NodeId, message: AppMessage): void;
   onGuest(request: GuestRequest, peer: GuestPeer): Promise<GuestResponse>;
-  /** What is sent to this member reaches it from now on: it may be another process than before. */
+  /** A connection to the member was established, possibly to a new agent process. */
   onConnect?(peer: NodeId): void;
-  /** An established connection to this member ended (not: a connection attempt failed, or this node has other credentials). */
+  /** An established connection ended. Not called for failed attempts, or when new credentials close it. */
   onDisconnect(peer: NodeId): void;
-  /** A refused or broken peer, once per cause and peer: what was wrong and from where. */
+  /** Reports a rejected or faulty peer, once per peer and cause. */
   onProblem(text: string): void;
-  /** A member that knows the secret says that this node's cluster was given up, and what goes on in its place. */
+  /** An authenticated peer reports that force-quorum has replaced this node's cluster. */
   onSuperseded?(text: string): void;
 }
 
@@ -67,15 +67,15 @@ export interface TransportOptions {
   readonly self: PeerIdentity;
   readonly listenAddresses: string;
   readonly port: number;
-  /** Asked for each connection. Whether there is TLS can not change. */
+  /** Called for each connection. TLS cannot be turned on or off while the transport runs. */
   readonly credentials: () => PeerCredentials;
   /** Whether a member with this id and incarnation is known; others are refused. */
   readonly accepts: (peer: PeerIdentity) => { readonly ok: true } | { readonly ok: false; readonly why: string };
-  /** Where a member may be that is not at its address; null or left out: nowhere else. */
+  /** Returns an alternative address to try for a member, or null. */
   readonly otherAddress?: (id: NodeId) => string | null;
-  /** Whether an operator gave that cluster up and made this one of it: its nodes are told not to go on. */
+  /** True if force-quorum replaced that cluster with this one. Its nodes are told to stop. */
   readonly hasSuperseded?: (clusterId: string) => boolean;
-  /** Default: what this program speaks. */
+  /** Defaults to the versions that this release supports. */
   readonly protocol?: ProtocolRange;
   readonly events: TransportEvents;
   /** If absent, the node accepts no TLS connection without a client certificate. */
@@ -84,7 +84,7 @@ export interface TransportOptions {
   readonly maxRoundTripMs?: () => number;
   readonly reconnectMinMs: number;
   readonly reconnectMaxMs: number;
-  /** Calls `run` again and again until it is stopped. Left out: by a timer, which wakes the process for it. */
+  /** Calls `run` periodically until stopped. Defaults to a separate timer, which costs extra wakeups. */
   readonly repeat?: (everyMs: number, run: () => void) => () => void;
 }
 
@@ -97,13 +97,13 @@ export interface Transport {
   sendRaft(message: Message): void;
   sendApp(to: NodeId, message: AppMessage): void;
   connected(): readonly NodeId[];
-  /** Why there is no connection to a member, in words; null: there is one, or nothing is known. */
+  /** Returns why the member is not connected, or null if it is connected or the cause is unknown. */
   failure(id: NodeId): string | null;
   /** The round-trip time to a member, measured by the handshake and by keepalive pings. Null while not connected. */
   roundTripMs(id: NodeId): number | null;
-  /** The newest version of the peer protocol that each member has said it speaks, since this node was started. */
+  /** The newest protocol version that each member has announced since this agent started. */
   spoken(): ReadonlyMap<NodeId, number>;
-  /** `credentials()` gives others now. Connections made with what is no longer accepted end, and are made again. */
+  /** Call when `credentials()` has changed. Connections that used withdrawn credentials are reopened. */
   credentialsChanged(): void;
   stop(): Promise<void>;
 }

@@ -1,4 +1,4 @@
-/** What a node that is not a member yet, or a command line elsewhere, may ask of this node. */
+/** Answers requests from non-members: joining nodes and remote command-line clients. */
 import { formatToken } from "../../control/index.js";
 import type { CommandBody, ControlState, Member, Outcome } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
@@ -9,11 +9,11 @@ import { CommandError } from "../errors.js";
 export interface GuestContext {
   readonly selfId: NodeId;
   readonly state: ControlState;
-  /** The transport has proven who asks: the cluster has a secret or certificates. */
+  /** True if callers must present the cluster secret or a certificate. */
   readonly isAuthenticated: boolean;
-  /** Heard of within a lease. */
+  /** True if the member was heard from within the last lease. */
   readonly isAlive: (id: NodeId) => boolean;
-  /** The same, or this agent has not listened for a lease yet. */
+  /** Like `isAlive`, but also true until this agent has been listening for a whole lease. */
   readonly mayLive: (id: NodeId) => boolean;
   readonly submit: (command: CommandBody) => Promise<Outcome>;
   readonly command: (name: string, args: Readonly<Record<string, unknown>>) => Promise<unknown>;
@@ -83,7 +83,7 @@ async function command(context: GuestContext, request: Request<"command">): Prom
   }
 }
 
-/** A node that comes back with a new disk replaces its old self; it does not replace one that is alive. */
+/** A node with a new disk may replace the member of the same name, unless that member is alive. */
 function livingNamesake(
   { state, selfId, mayLive }: GuestContext,
   { name, incarnation }: { readonly name: string; readonly incarnation: string },

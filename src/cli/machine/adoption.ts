@@ -12,7 +12,7 @@ import { majorVersionOf } from "../../postgres/prepare/index.js";
 import { readControlFile } from "../../postgres/server/control-file.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { CliError } from "../errors.js";
-import { holdsServer, serverMajor } from "../setup/init.js";
+import { holdsServer, serverMajor } from "../setup/preconditions.js";
 import { debianClusters, debianFile } from "./debian.js";
 import type { SetupFlags } from "./flags.js";
 import { serverAccount } from "./host.js";

@@ -1,19 +1,20 @@
 /** Creates or adopts the data directory with `init` or `join`. Every step can be repeated after an interruption. */
-import { existsSync, readdirSync, readFileSync, renameSync, rmdirSync, rmSync } from "node:fs";
+import { existsSync, readdirSync, renameSync, rmdirSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
 import * as v from "valibot";
 import { type ClusterFacts, credentialsDirectory, readClusterFacts } from "../../agent/process/provisioning/files.js";
 import { inheritedConfigSchema } from "../../agent/process/provisioning/inherited-config.js";
 import { isHalfClone } from "../../postgres/bootstrap/clone.js";
 import { findPassword } from "../../postgres/client/conninfo.js";
-import { changeSettings } from "../../postgres/config/parser.js";
-import { ensureHbaLines, readSetting, writeIncludedSettings } from "../../postgres/config/settings.js";
+import { changeSettings, editRawFile } from "../../postgres/config/parser.js";
+import { readSetting, writeIncludedSettings } from "../../postgres/config/settings.js";
 import { fsyncDirectory, replaceFileDurably } from "../../storage/durable-file.js";
 import { findAgent, readView } from "../client/agent-client.js";
 import { CliError, describeError, exitCodes } from "../errors.js";
 import type { Terminal } from "../output/terminal.js";
-import { holdsServer, runInit } from "../setup/init.js";
+import { runInit } from "../setup/init.js";
 import { runJoin } from "../setup/join.js";
+import { holdsServer } from "../setup/preconditions.js";
 import type { Plan } from "./layout.js";
 import { credentialFlags, initialHba, nodeFlags, withReplicationRules } from "./node-flags.js";
 
@@ -24,11 +25,9 @@ export async function createDataDirectory(plan: Plan, maxRate: number | undefine
   const cluster = await readClusterFacts();
   if (plan.role === "standby") await joinCluster(plan, cluster, maxRate, terminal);
   else if (plan.adopt) await runInit(nodeFlags(plan, cluster), terminal);
-  else await initialize(plan, cluster, { ...terminal, note: () => undefined });
+  else await initialize(plan, cluster, { ...terminal, note: (text) => /^warning/.test(text) && terminal.note(text) });
   const hbaFile = resolve(plan.pgdata, await readSetting({ ...plan, name: "hba_file" }));
-  // The entries of init and join would admit the replication role without TLS.
-  ensureHbaLines(hbaFile, []);
-  replaceFileDurably(hbaFile, withReplicationRules(readFileSync(hbaFile, "utf8"), cluster.replicationUser));
+  editRawFile(hbaFile, (hba) => withReplicationRules(hba ?? "", cluster.replicationUser));
 }
 
 /** Works in a subdirectory, so that a second attempt never has to delete anything but its own unfinished files. */
@@ -66,8 +65,8 @@ async function joinCluster(plan: Plan, cluster: ClusterFacts, maxRate: number | 
     return;
   }
   const { pgdata } = plan;
+  const main = join(pgdata, "postgresql.conf");
   const afterClone = () => {
-    const main = join(pgdata, "postgresql.conf");
     if (!existsSync(main)) replaceFileDurably(main, changeSettings("", inherited.serverSettings));
     if (inherited.hba !== null) replaceFileDurably(join(pgdata, "pg_hba.conf"), inherited.hba);
     if (inherited.ident !== null) replaceFileDurably(join(pgdata, "pg_ident.conf"), inherited.ident);
@@ -75,7 +74,10 @@ async function joinCluster(plan: Plan, cluster: ClusterFacts, maxRate: number | 
   if (holdsServer(pgdata) && !isHalfClone(pgdata)) {
     // An earlier run finished the clone. join adopts it, and expects it to have a configuration and its own port.
     afterClone();
-    writeIncludedSettings({ port: String(plan.port) }, pgdata);
+    writeIncludedSettings({ port: String(plan.port) }, main);
+  } else if (!isHalfClone(pgdata) && !existsSync(join(pgdata, "pg_replica", "meta"))) {
+    // An earlier run may have stopped after creating only its lock file.
+    rmSync(join(pgdata, "pg_replica"), { recursive: true, force: true });
   }
   await runJoin({ ...nodeFlags(plan, cluster, inherited.nodeSettings), ...options, afterClone }, terminal);
 }

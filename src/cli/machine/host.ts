@@ -8,7 +8,7 @@ import { hostname, networkInterfaces } from "node:os";
 import { splitAddress } from "../../control/view.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { CliError, exitCodes } from "../errors.js";
-import { isLoopback } from "../setup/node-options.js";
+import { isLoopback } from "../setup/peers.js";
 import { serverUser } from "./layout.js";
 
 export interface Account {

@@ -2,6 +2,7 @@
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { text } from "node:stream/consumers";
+import { decodeText } from "../../control/text.js";
 import { isMissing } from "../../storage/durable-file.js";
 import { parseJoinToken, type TokenContents } from "../../transport/join-token.js";
 import { coversHost, findIssuer, parseCertificates } from "../../transport/pki.js";
@@ -86,8 +87,11 @@ async function readPem(file: string | undefined, option: string, kind: "certific
 }
 
 function readInput(file: string, option: string): Promise<string> {
-  return readFile(file, "utf8").catch((error: unknown) => {
-    const cause = isMissing(error) ? "it does not exist" : describeError(error);
-    throw new CliError("unreadable", `could not read file "${file}" (${option}): ${cause}`);
-  });
+  return readFile(file).then(
+    (bytes) => decodeText(bytes) ?? "",
+    (error: unknown) => {
+      const cause = isMissing(error) ? "it does not exist" : describeError(error);
+      throw new CliError("unreadable", `could not read file "${file}" (${option}): ${cause}`);
+    },
+  );
 }

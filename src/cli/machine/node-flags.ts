@@ -2,6 +2,7 @@
 import { type ClusterFacts, credentialFiles as files } from "../../agent/process/provisioning/files.js";
 import { bracketed } from "../../control/view.js";
 import { withParameters } from "../../postgres/client/conninfo.js";
+import { withHbaLines } from "../../postgres/config/settings.js";
 import type { NodeFlags } from "../setup/node-options.js";
 import { type Plan, serverUser } from "./layout.js";
 
@@ -63,11 +64,14 @@ host all all 127.0.0.1/32 scram-sha-256
 host all all ::1/128 scram-sha-256
 `;
 
-/** Nodes are recognized by certificate and password instead of by address, so adding one changes no other node's file. */
+/**
+ * Replaces the entries of `init` and `join`, and puts the new ones first so that no other entry can weaken them. Nodes are
+ * recognized by certificate and password instead of by address, so adding one changes no other node's file.
+ */
 export function withReplicationRules(hba: string, role: string): string {
-  const rules = `# Connections between pg_replica nodes need a node certificate and the replication password.
-hostssl all,replication "${role}" all scram-sha-256 clientcert=verify-ca
-hostnossl all,replication "${role}" all reject
-`;
-  return hba.includes(rules) ? hba : `${rules}\n${hba}`;
+  const rules = [
+    `hostssl all,replication "${role}" all scram-sha-256 clientcert=verify-ca`,
+    `hostnossl all,replication "${role}" all reject`,
+  ];
+  return withHbaLines("", rules) + withHbaLines(hba, []);
 }

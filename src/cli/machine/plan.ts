@@ -1,7 +1,7 @@
 /** Decides what `setup` will do, from its options, the record of an earlier run and the machine. Changes nothing. */
-import { existsSync, readdirSync } from "node:fs";
+import { existsSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { credentialFiles } from "../../agent/process/provisioning/files.js";
+import { credentialFiles, credentialsDirectory } from "../../agent/process/provisioning/files.js";
 import { joinTokenId } from "../../control/join-tokens.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { requireFreePort } from "../../transport/index.js";
@@ -9,7 +9,7 @@ import { sha256, type TokenContents } from "../../transport/join-token.js";
 import { isCertifiableHost, isCertifiableName } from "../../transport/pki.js";
 import { CliError } from "../errors.js";
 import { findBindir } from "../setup/bindir.js";
-import { holdsServer } from "../setup/init.js";
+import { holdsServer } from "../setup/preconditions.js";
 import { planAdoption } from "./adoption.js";
 import { hasDatabase } from "./data-directory.js";
 import { debianClusters, isActive, isUnused } from "./debian.js";
@@ -69,7 +69,7 @@ async function planNode(flags: SetupFlags, token: TokenContents | null, saved: P
     isCreated: false,
   };
   await requireIdentity(draft);
-  if (!draft.adopt && saved?.pgdata !== draft.pgdata) requireEmpty(draft);
+  if (!draft.adopt && saved?.pgdata !== draft.pgdata) requireNewDirectory(draft);
   const plan = draft.adopt ? await planAdoption(draft, flags) : { ...draft, debianCluster: displacedCluster(draft) };
   await requireFreePorts(plan);
   return plan;
@@ -143,7 +143,21 @@ function isEmpty(directory: string): boolean {
   return !existsSync(directory) || readdirSync(directory).every((name) => name === "lost+found");
 }
 
-function requireEmpty({ pgdata, role }: Plan): void {
+function requireNewDirectory({ pgdata, role }: Plan): void {
+  if (existsSync(pgdata) && !statSync(pgdata).isDirectory()) {
+    throw new CliError("not-empty", `"${pgdata}" is not a directory`, "Check -D.");
+  }
+  if (role !== "witness" && existsSync(join(pgdata, "lost+found"))) {
+    throw new CliError("not-empty", `directory "${pgdata}" is a mount point`, "Choose a subdirectory of it with -D.");
+  }
+  if (`${credentialsDirectory}/`.startsWith(join(pgdata, "/"))) {
+    const hint = "Choose another directory with -D.";
+    throw new CliError(
+      "bad-usage",
+      `the data directory cannot contain "${credentialsDirectory}", where keys are kept`,
+      hint,
+    );
+  }
   if (isEmpty(pgdata)) return;
   const hint = `Choose another directory with -D${holdsServer(pgdata) ? ", or add --adopt to keep this database" : ""}.`;
   throw new CliError("not-empty", `directory "${pgdata}" is not empty`, role === "witness" ? startOverHint : hint);

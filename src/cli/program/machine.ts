@@ -5,7 +5,8 @@ import { type Command, InvalidArgumentError, Option } from "commander";
 import { maxTokenLifetimeSeconds, maxTokenUses } from "../../control/join-tokens.js";
 import type { SetupFlags } from "../machine/flags.js";
 import type { Terminal } from "../output/terminal.js";
-import { nodeId, setting } from "../setup/node-options.js";
+import { setting } from "../setup/node-options.js";
+import { nodeId } from "../setup/peers.js";
 import { agentOf, type TargetFlags, withChange, withFormat, withTarget } from "./options.js";
 import { copyRate, seconds, wholeNumber } from "./values.js";
 

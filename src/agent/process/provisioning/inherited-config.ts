@@ -23,9 +23,6 @@ const nodeSpecific = [
   /^pg_replica\.(node_id|node_path|peers|bootstrap|advertise_dsn|state_dir|tags|listen_addresses|raft_port|http_.*)$/,
 ];
 
-/** `join` would replace these with its defaults, wherever the primary sets them. */
-const setByJoin = ["shared_preload_libraries", "wal_level", "max_replication_slots", "wal_keep_size"];
-
 export async function readInheritedConfig(installation: Installation): Promise<InheritedConfig> {
   const settings = await readStartSettings(installation);
   const isCloned = (path: string) => path.startsWith(join(installation.pgdata, "/"));
@@ -34,7 +31,7 @@ export async function readInheritedConfig(installation: Installation): Promise<I
   for (const [name, value] of settings.values) {
     const file = /^file "(.*)" line/s.exec(settings.locations.get(name) ?? "")?.[1] ?? "";
     if (nodeSpecific.some((pattern) => pattern.test(name))) continue;
-    if (setByJoin.includes(name) || basename(file) === "pg_replica.conf") nodeSettings[name] = value;
+    if (basename(file) === "pg_replica.conf") nodeSettings[name] = value;
     // The cluster configuration reaches the new node through the Raft log.
     else if (!isCloned(file) && basename(file) !== "pg_replica.cluster.conf") serverSettings[name] = value;
   }

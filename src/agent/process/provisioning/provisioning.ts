@@ -1,5 +1,4 @@
 /** The agent's duties on a node that `setup` created: enrollment, certificate renewal and the peer list. */
-import { dirname } from "node:path";
 import { describeError } from "../../../control/errors.js";
 import { writeIncludedSettings } from "../../../postgres/config/settings.js";
 import { reloadServer } from "../../../postgres/server/postmaster.js";
@@ -136,7 +135,7 @@ export class Provisioning {
     // A value that was written without effect is overridden elsewhere.
     if (peers === null || peers === this.#writtenPeers || !agent.view().quorum) return;
     this.#writtenPeers = peers;
-    writeIncludedSettings({ "pg_replica.peers": peers }, dirname(agent.config().server.configFile));
+    writeIncludedSettings({ "pg_replica.peers": peers }, agent.config().server.configFile);
     await this.#reloadServer();
   }
 
