@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { after, before, describe, test } from "node:test";
 import { formatJoinToken, parseJoinToken } from "../../src/transport/join-token.js";
-import { createRequest, generateKey, issueCertificate } from "../../src/transport/pki.js";
+import { createAuthority, createRequest, generateKey, issueCertificate } from "../../src/transport/pki.js";
 import { bindir, eventually, hasDebianTools, Machine, major, tokenIn, withMachines } from "../lab/machines.js";
 import { Network } from "../lab/network.js";
 
@@ -170,6 +170,20 @@ withMachines("setup", () => {
       await replaceCertificate(w, -0.5);
       const output = await w.run(`pg_replica setup --join ${await c.run("pg_replica token create")}`);
       assert.match(output, /Node "w" is running/);
+    });
+
+    test("the CA is replaced by the documented steps", async () => {
+      writeFileSync(`${shared}/new.key`, generateKey());
+      writeFileSync(`${shared}/new.crt`, await createAuthority(`${shared}/new.key`));
+      const reload = "kill -HUP $(cat /run/pg_replica.pid)";
+      const steps = [
+        `cat ${shared}/new.crt >> ca.crt; ${reload}`,
+        `[ ! -e ca.key ] || cp ${shared}/new.key ca.key`,
+        "pg_replica certificate renew",
+        `cp ${shared}/new.crt ca.crt; ${reload}`,
+      ];
+      for (const step of steps) for (const machine of [b, c, w]) await machine.run(`cd /var/lib/pg_replica; ${step}`);
+      await eventually("all is well", async () => /All checks passed/.test(await w.run("pg_replica doctor --strict")));
     });
   });
 

@@ -1,0 +1,95 @@
+import assert from "node:assert/strict";
+import { X509Certificate } from "node:crypto";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import fc from "fast-check";
+import { checkExpiry } from "../../../src/agent/process/certificate-expiry.js";
+import { requestEnrollment } from "../../../src/transport/enrollment.js";
+import { guestRequest, type TlsFiles } from "../../../src/transport/index.js";
+import { formatJoinToken, parseJoinToken, sha256 } from "../../../src/transport/join-token.js";
+import * as pki from "../../../src/transport/pki.js";
+import { startNode } from "./helpers.js";
+
+const dayMs = 86_400_000;
+
+/** Returns a node's files, issued by a new CA. */
+async function certify(t: TestContext, host: string): Promise<TlsFiles> {
+  const directory = mkdtempSync(join(tmpdir(), "pg_replica-pki-"));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const save = (name: string, text: string) => {
+    writeFileSync(join(directory, name), text);
+    return join(directory, name);
+  };
+  const caKey = save("ca.key", pki.generateKey());
+  const ca = await pki.createAuthority(caKey);
+  const key = pki.generateKey();
+  const request = await pki.createRequest(save("node.key", key));
+  return {
+    ca,
+    key,
+    cert: await pki.issueCertificate({ ca: save("ca.crt", ca), caKey }, request, { name: "n1", host }),
+  };
+}
+
+async function enrollingNode(t: TestContext, tls: TlsFiles) {
+  const received: unknown[] = [];
+  const node = await startNode(t, 1, { tls, enroll: async (args) => ({ ok: true, result: received.push(args) }) });
+  return { received, port: node.port, address: `127.0.0.1:${node.port}` };
+}
+
+test("a token survives line wrapping, and any truncation or changed character is detected", () => {
+  const contents = { secret: "ab".repeat(20), caHash: sha256("ca"), addresses: ["[fd00::1]:7400", "db.example:1"] };
+  const token = formatJoinToken(contents);
+  const property = fc.property(fc.nat(token.length - 1), fc.constantFrom(..."Aa0-_+=."), (at, typo) => {
+    assert.deepEqual(parseJoinToken(`${token.slice(0, at)}\r\n ${token.slice(at)}\n`), contents);
+    assert.equal(parseJoinToken(token.slice(0, at)), null);
+    if (token[at] !== typo) assert.equal(parseJoinToken(token.slice(0, at) + typo + token.slice(at + 1)), null);
+  });
+  fc.assert(property, { seed: 1, numRuns: 500 });
+});
+
+test("certificates cover any kind of address, tolerate clock skew, and take no other names", async (t) => {
+  for (const host of ["fd00::1", "db.example"]) {
+    const { cert, ca } = await certify(t, host);
+    await pki.verifyCertificate(cert, ca);
+    assert(pki.coversHost(new X509Certificate(cert), host));
+    assert(Date.parse(new X509Certificate(cert).validFrom) < Date.now() - dayMs / 2);
+  }
+  await assert.rejects(certify(t, "db, DNS:n2"), /cannot issue a certificate/);
+});
+
+test("the readiness check warns before the certificate or its CA expires", async (t) => {
+  const tls = await certify(t, "127.0.0.1");
+  const after = (days: number) =>
+    checkExpiry(tls, true, Date.now() + days * dayMs).map((one) => `${one.level} ${one.subject}`);
+  assert.deepEqual(after(300), []);
+  assert.deepEqual(after(340), ["warning pg_replica.tls_cert_file"]);
+  assert.deepEqual(after(20 * 365 - 5), ["error pg_replica.tls_cert_file", "warning pg_replica.tls_ca_file"]);
+});
+
+test("enrollment needs no client certificate, but every other request still does", async (t) => {
+  const tls = await certify(t, "127.0.0.1");
+  const { address, port, received } = await enrollingNode(t, tls);
+  assert.equal((await requestEnrollment(address, sha256(tls.ca), { secret: "s" })).ca, tls.ca);
+  assert.deepEqual(received, [{ secret: "s" }]);
+  const ask = (files: TlsFiles) =>
+    guestRequest({ host: "127.0.0.1", port, secret: null, timeoutMs: 10_000, tls: files }, { kind: "clusterInfo" });
+  assert.equal((await ask(tls)).ok, true);
+  await assert.rejects(ask({ ca: tls.ca, cert: "", key: "" }), { name: "TransportError" });
+});
+
+test("the secret is not sent to a node of another CA, or one certified for another address", async (t) => {
+  const [ours, other] = [await certify(t, "db.example"), await certify(t, "127.0.0.1")];
+  const cases: Array<[TlsFiles, RegExp]> = [
+    [other, /does not match the join token/],
+    [{ ...other, ca: ours.ca }, /unable to verify/],
+    [ours, /issued for another address/],
+  ];
+  for (const [tls, message] of cases) {
+    const { address, received } = await enrollingNode(t, tls);
+    await assert.rejects(requestEnrollment(address, sha256(ours.ca), { secret: "s" }), message);
+    assert.deepEqual(received, []);
+  }
+});
