@@ -8,6 +8,7 @@ import {
   maxTokenUses,
   whyNotClaimable,
 } from "../../../control/join-tokens.js";
+import { isAgentAlive } from "../../../control/outlook.js";
 import type { AgentConfig } from "../../../control/types.js";
 import { formatJoinToken, generateTokenSecret, sha256 } from "../../../transport/join-token.js";
 import { isCertifiableHost, isCertifiableName, issueCertificate } from "../../../transport/pki.js";
@@ -87,11 +88,12 @@ export async function enroll(context: CommandContext, config: AgentConfig, args:
   return grant;
 }
 
-function requireCompatible({ state, isAlive }: CommandContext, { name, server }: Applicant): void {
-  const { members, serverMajor, systemIdentifier } = state();
-  const duplicate = members.find((member) => member.name === name && isAlive(member.id));
+function requireCompatible({ state, view }: CommandContext, { name, server }: Applicant): void {
+  const { serverMajor, systemIdentifier } = state();
+  const current = view();
+  const duplicate = current.members.find((member) => member.name === name && isAgentAlive(member, current));
   if (duplicate !== undefined) {
-    const message = `node "${name}" is already running at ${duplicate.address}`;
+    const message = `node "${name}" is already running at ${duplicate.host}`;
     throw new CommandError("duplicate-node", message, "Choose another name with --node-id.");
   }
   if (server === null) return;

@@ -49,3 +49,18 @@ test("an agent that has not listened for a lease gives nobody the name of anothe
     assert.deepEqual(submitted, []);
   }
 });
+
+test("a certificate is renewed only for the node that holds it", async () => {
+  const context: GuestContext = {
+    selfId: 1,
+    state: emptyControlState(),
+    isAuthenticated: true,
+    ...heard(true, true),
+    submit: async () => ({ ok: true }),
+    command: async () => "certificate",
+  };
+  const peer = { certifies: (name: string) => name === "w" };
+  const ask = (node: string) =>
+    answerGuest(context, { kind: "command", command: "signCertificate", args: { node } }, peer);
+  assert.deepEqual([(await ask("w")).ok, (await ask("a")).ok], [true, false]);
+});
