@@ -10,7 +10,7 @@ import type { LocalServer } from "../../postgres/types.js";
 import { hintOf } from "../errors.js";
 import type { ReadinessProbes } from "../server/readiness.js";
 import { checkExpiry } from "./certificate-expiry.js";
-import { loadCredentials, loadHttpTls, loadHttpToken } from "./credentials.js";
+import { loadCredentials, loadHttpConfigToken, loadHttpTls, loadHttpToken } from "./credentials.js";
 import { isProvisioned } from "./provisioning/files.js";
 
 const maxUncopyable = 5;
@@ -90,6 +90,7 @@ async function checkCredentials(config: AgentConfig, setting: NextSetting): Prom
     tlsKeyFile: setting("tls_key_file"),
     tlsCaFile: setting("tls_ca_file"),
     httpTokenFile: setting("http_token_file"),
+    httpConfigTokenFile: setting("http_config_token_file"),
     httpTlsCertFile: setting("http_tls_cert_file"),
     httpTlsKeyFile: setting("http_tls_key_file"),
     httpTlsCaFile: setting("http_tls_ca_file"),
@@ -113,6 +114,7 @@ async function checkCredentials(config: AgentConfig, setting: NextSetting): Prom
     ...(await loadHttpTls(next).then(() => [], failed(restartBlocker))),
     // The agent starts without a usable token, but rejects changes over HTTP.
     ...(await loadHttpToken(next).then(() => [], failed(warning))),
+    ...(await loadHttpConfigToken(next).then(() => [], failed(warning))),
   ];
 }
 
