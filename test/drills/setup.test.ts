@@ -90,9 +90,10 @@ withMachines("setup", () => {
     });
 
     test("adoption keeps the data, and repeating it restarts nothing", async () => {
-      const setup = `pg_replica setup --yes --adopt --tls-ca-file ${authority.ca} --tls-ca-key-file ${authority.caKey} ${slowLease}`;
+      const setup = `pg_replica setup --yes --adopt --name shop --tls-ca-file ${authority.ca} --tls-ca-key-file ${authority.caKey} ${slowLease}`;
       token = tokenIn(await a.run(setup));
       assert.equal(await asShop(b, a), "42\n7MB");
+      assert.match(await a.run("pg_replica config show"), /name: shop/);
       const started = await a.sql("SELECT pg_postmaster_start_time()");
       assert.match(await a.run(setup), /already set up/);
       assert.match(await a.run("pg_replica setup --node-id other", refused), /with --node-id a/);
@@ -162,6 +163,16 @@ withMachines("setup", () => {
       await replaceCertificate(b, -0.5);
       await b.run("pg_replica setup");
       await c.run(`pg_replica setup --yes --node-id a --join ${await w.run("pg_replica token create")}`);
+      assert.equal(await asShop(w, c), "42\n7MB");
+    });
+
+    test("a node that lost its disk joins again, but only with a token", async () => {
+      await c.run(`${stop}; mv /var/lib/postgresql/pg_replica /var/lib/postgresql/lost`);
+      assert.match(await c.run("pg_replica setup --yes", refused), /is empty/);
+      await eventually("it is missed", async () =>
+        /unreachable/.test(await b.run(`pg_replica list | grep -F ${c.address}`)),
+      );
+      await c.run(`pg_replica setup --yes --join ${await b.run("pg_replica token create")}`);
       assert.equal(await asShop(w, c), "42\n7MB");
     });
 

@@ -1,13 +1,15 @@
 /** `setup`, and the commands for the tokens and certificates of a cluster that it created. */
 import { existsSync } from "node:fs";
-import { resolve } from "node:path";
 import { type Command, InvalidArgumentError, Option } from "commander";
+import { parseDocument } from "../../control/cluster-config/input.js";
 import { maxTokenLifetimeSeconds, maxTokenUses } from "../../control/join-tokens.js";
+import { describeError } from "../errors.js";
 import type { SetupFlags } from "../machine/flags.js";
 import type { Terminal } from "../output/terminal.js";
 import { setting } from "../setup/node-options.js";
 import { nodeId } from "../setup/peers.js";
 import { agentOf, type TargetFlags, withChange, withFormat, withTarget } from "./options.js";
+import { absolutePath } from "./paths.js";
 import { copyRate, seconds, wholeNumber } from "./values.js";
 
 export function addMachineCommands(program: Command, terminal: Terminal): void {
@@ -40,7 +42,9 @@ function addSetup(program: Command, terminal: Terminal): void {
     )
     .option("--adopt [cluster]", "take over a Debian cluster such as 15/main, or the stopped server in -D")
     .option("--replace-certificate", "with --adopt: replace the server's own TLS certificate and client CA")
-    .addOption(new Option("--name <name>", "name of the new cluster").conflicts(["join", "joinFile"]))
+    .addOption(
+      new Option("--name <name>", "name of the new cluster").argParser(clusterName).conflicts(["join", "joinFile"]),
+    )
     .option("--node-id <name>", "permanent name of this node (default: the host name)", nodeId)
     .option("--address <host>", "IP address or host name that nodes and clients connect to (default: detected)")
     .option("-D, --pgdata <directory>", "data directory (default: ~postgres/pg_replica)", directory)
@@ -68,9 +72,18 @@ function addSetup(program: Command, terminal: Terminal): void {
     .action(async () => (await import("../machine/steps.js")).runStep(terminal));
 }
 
+function clusterName(name: string): string {
+  try {
+    parseDocument({ name });
+    return name;
+  } catch (error) {
+    throw new InvalidArgumentError(describeError(error));
+  }
+}
+
 function directory(text: string): string {
   if (text === "" || /\p{Cc}/u.test(text)) throw new InvalidArgumentError("Expected the path of a directory.");
-  return resolve(text);
+  return absolutePath(text);
 }
 
 function addTokenCommands(token: Command, terminal: Terminal): void {

@@ -64,12 +64,10 @@ withMachines("the installation guide", () => {
     for (const name of names) machines.set(name, await Machine.boot(network, name));
     let transcript = "";
     for (const { host, command } of guideCommands()) {
-      transcript += await on(host).run(
-        command.replace("TOKEN", () => tokenIn(transcript)),
-        { answers },
-      );
+      const output = await on(host).run(command.replace("TOKEN", token), { answers });
+      if (command === "pg_replica setup") token = tokenIn(output);
+      transcript += `${output}\n`;
     }
-    token = tokenIn(transcript);
     uri = /postgresql:\/\/app@\S+/.exec(transcript)?.[0] ?? "";
     assert.match(transcript, /Failover would work now.*in the background.*postgresql:\/\/.*config allow/s);
     await expectEncryptedStandbys(on("db1"));
@@ -102,6 +100,7 @@ withMachines("the installation guide", () => {
   });
 
   test("the application still connects after a failover with a rewind", async () => {
+    assert.notEqual(uri, "", "the cluster was not built");
     const db1 = on("db1");
     const key = await db1.run("sha256sum /var/lib/pg_replica/node.key");
     for (const name of names) {

@@ -3,6 +3,7 @@ import { basename, join } from "node:path";
 import * as v from "valibot";
 import { type Installation, readStartSettings } from "../../../postgres/checks/settings.js";
 import { readAuthFile } from "../../../postgres/checks/syntax.js";
+import { parameterFileName } from "../../../postgres/cluster-config/render.js";
 
 export const inheritedConfigSchema = v.object({
   /** For pg_replica.conf. */
@@ -33,7 +34,7 @@ export async function readInheritedConfig(installation: Installation): Promise<I
     if (nodeSpecific.some((pattern) => pattern.test(name))) continue;
     if (basename(file) === "pg_replica.conf") nodeSettings[name] = value;
     // The cluster configuration reaches the new node through the Raft log.
-    else if (!isCloned(file) && basename(file) !== "pg_replica.cluster.conf") serverSettings[name] = value;
+    else if (!isCloned(file) && basename(file) !== parameterFileName) serverSettings[name] = value;
   }
   const authFile = async (kind: "hba" | "ident") => {
     const { path, text } = await readAuthFile(kind, installation, settings);
