@@ -91,8 +91,9 @@ withMachines("the installation guide", () => {
 
   test("no secret is in the data directory, the Raft log, a report, the log or a command line", async () => {
     const { secret } = parseJoinToken(token) ?? assert.fail();
+    // Line 3 of a key file holds most of the private part; the next line is public.
     const found = await on("db1").run(`cd /var/lib/pg_replica
-      { cat cluster.secret; cut -d: -f5 pgpass; grep -hv -e ----- node.key ca.key; } > /run/secrets
+      { cat cluster.secret; cut -d: -f5 pgpass; sed -sn 3p node.key ca.key; } > /run/secrets
       pg_replica report --output /run/report.tar.gz > /dev/null && tar -C /var/log -xf /run/report.tar.gz
       grep -lsFf /run/secrets /proc/[0-9]*/cmdline || true
       grep -rlFf /run/secrets -e ${token} -e ${secret} . ~postgres/pg_replica /etc/pg_replica /var/log | sort`);
