@@ -91,8 +91,11 @@ export function modelStore(process: Process): StateStore {
   const persist = (batch: DiskWrite) =>
     new Promise<void>((done) => {
       if (!process.isAlive) return;
-      if (!batch.mustSync) {
+      if (batch.snapshot) world.marks[batch.compaction ? "compacted" : "snapshotInstalled"]++;
+      // The first entry of a new cluster is written before there is a Raft core.
+      if (!batch.mustSync || (machine.core === null && machine.disk.lastIndex === 0)) {
         machine.disk.begin(batch);
+        if (batch.mustSync) machine.disk.sync();
         return done();
       }
       process.later(host.outageMs("storageStall"), "write the log", () => {
@@ -108,7 +111,7 @@ export function modelStore(process: Process): StateStore {
         return !process.hasPostmaster && host.phase !== "down";
       },
     }),
-    markSuperseded: () => Promise.reject(new Error("force-quorum is not modelled")),
+    markSuperseded: () => Promise.reject(new Error("the competing cluster is smaller")),
     readMeta: async () => host.meta,
     format: writeMeta,
     writeMeta,

@@ -21,6 +21,7 @@ export interface SwitchoverOptions extends NodeContext {
   readonly server: Pick<LocalServer, "checkpoint" | "endSessions" | "holdTransactions" | "openTransactions">;
   readonly hooks: Pick<Hooks, "preSwitchover" | "repeatRole">;
   readonly poolers: Pick<Poolers, "areKnown" | "connected" | "undrained">;
+  readonly retention: { beforeSwitchover(): Promise<void> };
   readonly health: { readonly wantsToLeave: boolean };
   readonly exitNotice: Pick<ExitNotice, "ended" | "answered">;
 }
@@ -91,6 +92,7 @@ export class Switchover {
     let hook: AbortController | null = null;
     try {
       while (!poolers.areKnown) await this.#nextPoll(signal);
+      await this.#await(this.#options.retention.beforeSwitchover(), signal);
       await this.#checkpoint(signal);
       if (config().preSwitchover) {
         hook = new AbortController();

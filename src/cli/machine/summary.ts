@@ -1,7 +1,7 @@
 /** What `setup` prints before and after its work. */
 import { credentialFiles, credentialsDirectory } from "../../agent/process/provisioning/files.js";
 import type { NodeView } from "../../control/types.js";
-import { clientUri } from "../output/cluster-output.js";
+import { clientUri } from "../routing/uri.js";
 import { describeChangedSettings } from "./adoption.js";
 import type { Plan } from "./layout.js";
 import type { Service } from "./service.js";

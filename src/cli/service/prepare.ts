@@ -46,7 +46,8 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
   try {
     const configFile = flags.configFile ?? lastConfigFile(pgdata);
     await chooseStartSettings(pgdata, configFile, warn);
-    const settings = readSettings(flags, whereConfigured(pgdata, bindir, configFile));
+    const configured = whereConfigured(pgdata, bindir, configFile);
+    const settings = readSettings(flags, configured);
     const {
       stateDir = usualStateDir,
       maxRateKb,
@@ -62,6 +63,7 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
       maxRateKb,
       stateDir,
       configFile,
+      readSetting: async (name) => (configured === null ? "" : readOwnSetting({ ...configured, name })),
       log: (level, message) => terminal.note(`${level}: ${message}`),
       onProgress: (step, progress) => bar.update(step, progress),
       assist: (directory) => new VoteOnlyAgent({ stateDir: directory, warn }),

@@ -92,6 +92,8 @@ export interface ServerAccess {
   readonly sql: Session;
   /** Absent without workers. */
   readonly parser?: ConfigParser;
+  /** Sends the control worker a command that has no equivalent in SQL. Absent if there are no workers. */
+  readonly askWorker?: <T>(...words: string[]) => Promise<T>;
   status(): Promise<ServerStatus>;
   /** The last pg_replica.reload_generation that the startup process has read; null if the server cannot tell. */
   startupGeneration(): Promise<number | null>;
