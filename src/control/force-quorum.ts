@@ -38,6 +38,8 @@ export function forceQuorum(state: ControlState, options: ForcedQuorum): Control
     handover: null,
     paused: false,
     leaving: [],
+    // The survivor may have missed a claim or a revocation.
+    ...(state.joinTokens && { joinTokens: state.joinTokens.map((token) => ({ ...token, revoked: true })) }),
     // This node's log may be older than its data, from which the catalog rows of a recorded logical slot may be gone.
     ...(state.slots && { slots: withoutLogicalSlots(state.slots) }),
     superseded: [...state.superseded, state.clusterId],

@@ -19,6 +19,7 @@ import { awaitSwitchover, cancelSwitchover, startSwitchover } from "./switchover
 
 /** Commands that change the cluster or probe arbitrary paths. Remote callers must be authenticated. */
 export const changingCommands: ReadonlySet<string> = new Set([
+  ...["createToken", "revokeToken"],
   ...["cancelSwitchover", "configurePooler", "revokePooler"],
   ...privilegedConfigCommands,
   ...["failover", "pause", "resume", "maintenance", "add", "remove", "join", "restart"],

@@ -42,6 +42,8 @@ export type JoinFlags = NodeFlags & {
   readonly wait?: number;
   readonly cloneCommand?: string;
   readonly cloneFallback?: boolean;
+  /** Lets `setup` add the configuration files that the clone lacks. */
+  readonly afterClone?: () => void;
 };
 
 const clusterInfoSchema = v.object({
@@ -146,6 +148,7 @@ async function joinOnce(given: JoinFlags, terminal: Terminal): Promise<void> {
     },
   }).finally(() => bar.end());
   checkSystem(control.systemIdentifier, info, primary.dsn);
+  flags.afterClone?.();
   writeNodeConfiguration(flags.pgdata, {
     ...settings,
     ...(await inheritedSettings(flags, bindir, primarySettings, terminal)),

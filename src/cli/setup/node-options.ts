@@ -188,7 +188,7 @@ export function requireReachable({ peers: text = "", advertiseDsn = "" }: Pick<N
 }
 
 /** Accepts the spellings of postgresql.conf (name = 'value') and of `postgres -c` (dashes in the name). */
-function setting(text: string, before: Readonly<Record<string, string>>): Record<string, string> {
+export function setting(text: string, before: Readonly<Record<string, string>> = {}): Record<string, string> {
   const [, written, rest = ""] = /^\s*([^=]*?)\s*=(.*)$/s.exec(text) ?? [];
   if (written === undefined) throw new InvalidArgumentError("Expected name=value.");
   const name = written.toLowerCase().replaceAll("-", "_");
