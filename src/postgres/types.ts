@@ -4,8 +4,7 @@ import type { Fork } from "../control/lineage.js";
 import type { CollationVersions, ForeignSlot, Lsn, Member, SyncList, Token } from "../control/types.js";
 import type { Marker } from "./replication/marker.js";
 import type { ExpectedMarker } from "./replication/marker-reader.js";
-import type { PledgeOptions } from "./replication/pledge.js";
-import type { MemberSlots, SlotCopies } from "./replication/slots.js";
+import type { MemberSlots } from "./replication/slots.js";
 import type { WalPiece } from "./wal/lost-commits.js";
 
 /**
@@ -149,8 +148,6 @@ export interface LocalServer {
   writeMarker(marker: Marker & { readonly markerKey: string }): Promise<void>;
   /** Member slots: create missing, advance to what members confirmed, drop those of former members and lost ones. */
   maintainSlots(wanted: MemberSlots): Promise<void>;
-  /** Makes these slots and does nothing else. @returns false when it takes `maintainSlots` to make them all */
-  copySlots(copies: SlotCopies): Promise<boolean>;
   /** Does what PostgreSQL 17 asks for to keep logical slots in step. */
   keepLogicalSlots(wish: LogicalSlotWish): Promise<SlotsFound>;
   /** Writes and flushes a WAL record, as a commit does. */
@@ -171,23 +168,6 @@ export interface LocalServer {
   /** Without the sessions of this node's agent. */
   countClients(): Promise<number>;
   close(): Promise<void>;
-}
-
-/** Read straight from global/pg_control; works while the server is down. */
-export interface ControlFile {
-  readonly systemIdentifier: string;
-  readonly state:
-    | "starting up"
-    | "shut down"
-    | "shut down in recovery"
-    | "shutting down"
-    | "in crash recovery"
-    | "in archive recovery"
-    | "in production";
-  readonly checkpointLsn: Lsn;
-  readonly timeline: number;
-  readonly redoLsn: Lsn;
-  readonly dataChecksums: boolean;
 }
 
 /** Written (fsynced) by the agent before it stops the server; read by `pg_replica prepare`. `rejoin.json`. */
@@ -211,4 +191,15 @@ export interface RejoinIntent {
   /** The newest timeline that is known to be in the history of both this node and the source. */
   readonly sharedTimeline?: number;
   readonly systemIdentifier: string;
+}
+
+export interface PledgeOptions {
+  readonly waitLsn: Lsn | null;
+  readonly waitMs: number;
+  readonly deadlineMs: number;
+  /** Resolves when the pledge is on disk. The configuration is written meanwhile, but not reloaded. */
+  readonly recorded?: Promise<void>;
+  /** Keep recovery_min_apply_delay. A delayed standby then only stops its receiver, and its position is not final. */
+  readonly keepsDelay?: boolean;
+  readonly expectedMarker?: ExpectedMarker;
 }
