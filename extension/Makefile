@@ -4,7 +4,7 @@
 # with the points of fault_points.h compiled in, in a directory of its own. A server loads it with
 #   dynamic_library_path = '$libdir/pg_replica_fault_injection:$libdir'
 # The library that is shipped never has them.
-SOURCES = pg_replica guc lease sync_list fence marker_guard sessions repair worker_wait arrivals sync_wait member_names walsenders \
+SOURCES = pg_replica primary_start guc lease sync_list fence marker_guard sessions repair worker_wait arrivals sync_wait member_names walsenders \
 	log_throttle log_relay supervisor agent_process agent_message socket_call \
 	status worker worker_control worker_sql config_files json_writer fence_functions
 

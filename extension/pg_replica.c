@@ -1,6 +1,6 @@
 /*
  * pg_replica.c
- *		_PG_init: finds out which process it is in, and makes every real server start a standby start.
+ *		_PG_init: makes every server start a standby start, unless "pg_replica prepare" has left a ticket.
  *
  * Side effects happen in a real postmaster only. initdb, single-user mode, pg_upgrade and `postgres -C` load the
  * library too, and must see nothing but the definitions of the settings.
@@ -19,6 +19,7 @@
 #include "miscadmin.h"
 #include "postmaster/postmaster.h"
 #include "storage/fd.h"
+#include "storage/ipc.h"
 #include "utils/guc.h"
 
 PG_MODULE_MAGIC;
@@ -185,6 +186,24 @@ create_standby_signal(void)
 	fsync_fname(".", true);
 }
 
+static void
+restore_standby_signal(int code, Datum arg)
+{
+	/* The agent normally restores the file, but the server may exit before then. */
+	if (access(STANDBY_SIGNAL, F_OK) != 0)
+		create_standby_signal();
+}
+
+/* The fence is closed at every start, so clients cannot write until the agent has renewed the lease. */
+static void
+skip_recovery(void)
+{
+	on_proc_exit(restore_standby_signal, 0);
+	if (access(STANDBY_SIGNAL, F_OK) == 0)
+		(void) durable_unlink(STANDBY_SIGNAL, FATAL);
+	ereport(LOG, (errmsg("pg_replica: starting without recovery; writes are rejected until the lease is confirmed")));
+}
+
 /*
  * Start without an upstream: only the agent knows, once it has heard from a majority, whom this node may follow. The
  * file is rewritten and the value in memory cleared as if read from it, so that the agent's ALTER SYSTEM applies.
@@ -315,10 +334,11 @@ ignore_recovery_targets(void)
 }
 
 /*
- * A standby does not start with less of these than the server had whose WAL it replays, and here a primary starts as one too.
+ * A standby cannot start with lower values than the primary whose WAL it replays. A primary can lower them, but not so far
+ * that the agent or replication would stop working.
  */
 static void
-raise_standby_limits(void)
+raise_limits(bool as_primary)
 {
 	/* The server has checked it a moment ago. */
 	bool		crc_is_right;
@@ -327,12 +347,13 @@ raise_standby_limits(void)
 	{
 		const char *name;
 		int			least;
+		int			least_on_primary;
 	}			limits[] = {
-		{"max_connections", recorded->MaxConnections},
-		{"max_worker_processes", recorded->max_worker_processes},
-		{"max_wal_senders", recorded->max_wal_senders},
-		{"max_prepared_transactions", recorded->max_prepared_xacts},
-		{"max_locks_per_transaction", recorded->max_locks_per_xact},
+		{"max_connections", recorded->MaxConnections, 0},
+		{"max_worker_processes", recorded->max_worker_processes, 4},
+		{"max_wal_senders", recorded->max_wal_senders, 2},
+		{"max_prepared_transactions", recorded->max_prepared_xacts, 0},
+		{"max_locks_per_transaction", recorded->max_locks_per_xact, 0},
 	};
 	StringInfoData raised;
 
@@ -341,7 +362,7 @@ raise_standby_limits(void)
 	{
 		int			configured = atoi(GetConfigOption(limits[i].name, false, false));
 
-		if (configured >= limits[i].least)
+		if (configured >= limits[i].least || (as_primary && configured >= limits[i].least_on_primary))
 			continue;
 		appendStringInfo(&raised, "%s%s = %d instead of %d", raised.len == 0 ? "" : ", ", limits[i].name,
 						 limits[i].least, configured);
@@ -350,8 +371,8 @@ raise_standby_limits(void)
 	if (raised.len > 0)
 		ereport(LOG,
 				(errmsg("pg_replica: starting with %s", raised.data),
-				 errdetail("The data directory's pg_control records these, and a standby needs as much: a lower value has no "
-						   "effect.")));
+				 as_primary ? errdetail("The configured values are too low for pg_replica.") :
+				 errdetail("A standby needs at least the values recorded in pg_control. Lower them on the primary first.")));
 }
 
 #if PG_VERSION_NUM >= 140000 && defined(HAVE_SYNCFS)
@@ -400,6 +421,7 @@ void
 _PG_init(void)
 {
 	bool		real;
+	bool		as_primary;
 
 	if (!process_shared_preload_libraries_in_progress)
 		return;
@@ -422,11 +444,15 @@ _PG_init(void)
 	refuse_if_there(pg_replica_state_directory(), "rejoin.json");
 	refuse_if_there(pg_replica_state_directory(), "rejoin.phase");
 	ignore_recovery_targets();
-	create_standby_signal();
+	as_primary = pg_replica_consume_start_ticket();
+	if (as_primary)
+		skip_recovery();
+	else
+		create_standby_signal();
 	clear_upstream();
 	limit_restore_command();
 	force_settings();
-	raise_standby_limits();
+	raise_limits(as_primary);
 	pg_replica_install_log_throttle();
 	pg_replica_install_fault_points();
 	pg_replica_install_commit_fence();

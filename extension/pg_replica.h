@@ -20,6 +20,7 @@
  * agent_message.c	the JSON of that pipe (docs/internals/supervisor-protocol.md)
  * status.c			role, WAL positions and replication state, read from shared memory
  * worker.c			the workers that serve the agent; their commands are in worker_control.c and worker_sql.c
+ * primary_start.c	the ticket for a start outside recovery
  * config_files.c	reading and editing configuration files
  * json_writer.c	JSON output
  * log_throttle.c	one line in 10 s of those that a standby without an upstream repeats
@@ -336,6 +337,10 @@ extern void pg_replica_register_workers(void);
 
 /* The name of the worker's abstract socket, or NULL if the worker could not be registered. */
 extern const char *pg_replica_worker_socket(WorkerKind kind);
+
+/* ---- start outside recovery (primary_start.c) ---- */
+
+extern bool pg_replica_consume_start_ticket(void);
 
 /* ---- configuration files (config_files.c) ---- */
 

@@ -2,6 +2,7 @@
 
 import { describeError } from "../control/errors.js";
 import { isStranded } from "../control/index.js";
+import { surrendersVote } from "../control/surrendered-vote.js";
 import type { AgentConfig, NodeView, Token } from "../control/types.js";
 import type { DisabledLine } from "../postgres/config/rejected-lines.js";
 import { agentVersion } from "./api/view.js";
@@ -25,6 +26,7 @@ import { HistoryNotes } from "./server/history-notes.js";
 /** How long an agent waits for the one before it, which may still have to hand over. */
 const lockWaitMs = 10_000;
 const supervisorGoneMs = 1000;
+const surrenderMs = 3000;
 /** A fast shutdown waits for the standbys and writes a checkpoint. */
 const supervisorGoneStoppingMs = 120_000;
 
@@ -83,6 +85,7 @@ export class Agent implements Owner {
     const identity = await establishIdentity({ env, config, log: this.log, ownMarker, invitation: this.#invitation });
     if (this.hasServer) await this.changed.resume(env.store, () => env.postmaster.runId());
     const components = new Components(this, env, await this.#readPersistedState(identity));
+    await components.inPlace.load();
     await components.transport.start();
     components.peerStatus.listening();
     components.connectPeers(identity.knownPeers);
@@ -94,6 +97,7 @@ export class Agent implements Owner {
       `agent ${agentVersion} of node ${config.nodeId} (member ${identity.meta.raftId}) is up on port ${config.raftPort}${task}`,
     );
     components.start();
+    if (this.hasServer) void components.restartSchedule.load();
     if (identity.meta.raftId === founderId && components.state().members.length === 0) components.driver.campaign();
     // The server may have exited while this agent was starting.
     if (this.#ending) this.#outlive(components);
@@ -180,6 +184,8 @@ export class Agent implements Owner {
   /** The server stops in good order; this agent goes on until it is gone, to hand over. */
   serverStopping(): void {
     this.#stopping = true;
+    this.#components?.inPlace.serverStopping();
+    if (this.#surrendersVote()) this.#components?.announce();
   }
 
   backendsEnded(gone: boolean): void {
@@ -213,7 +219,8 @@ export class Agent implements Owner {
 
   #outlive(components: Components): void {
     components.reconciler.serverDied();
-    if (components.lease.token !== null) components.exitNotice.ended(components.lease.token, null);
+    if (components.lease.token !== null && !components.inPlace.isPlanned)
+      components.exitNotice.ended(components.lease.token, null);
     components.noteRole();
     handleServerExit({
       components,
@@ -232,7 +239,20 @@ export class Agent implements Owner {
   /** SIGTERM: at once, unless the server is stopping; then its end decides. */
   terminate(): void {
     if ((this.#stopping || this.#ending) && !this.#onlyVotes) return;
-    this.#end(0, null);
+    if (this.#config.kind !== "witness" || !this.#surrendersVote()) {
+      this.#end(0, null);
+      return;
+    }
+    // A witness has no server whose shutdown would leave the leader time to take its vote.
+    this.serverStopping();
+    void waitUntil(this.#env.clock, () => !this.#surrendersVote(), surrenderMs).then(() => this.#end(0, null));
+  }
+
+  /** True if this node has a vote that it gives up when it stops. */
+  #surrendersVote(): boolean {
+    if (this.#components === null) return false;
+    const { driver, selfId } = this.#components;
+    return surrendersVote(driver.state, selfId) && driver.status().config.voters.includes(selfId);
   }
 
   fail(problem: string): void {
@@ -294,6 +314,9 @@ export class Agent implements Owner {
         this.log.info("an operator asked for a restart of this server");
         components.reconciler.restartServer();
       },
+      inPlace: components.inPlace,
+      restartSchedule: components.restartSchedule,
+      restartProbes: this.#env.restartProbes,
       reloadServer: () => components.postmaster.reload(),
       rebuildServer: () => {
         this.log.info("an operator asked for a new copy of this server");

@@ -56,6 +56,8 @@ import type { HistoryNotes } from "./server/history-notes.js";
 import { Hooks } from "./server/hooks.js";
 import { ReadinessMonitor } from "./server/readiness.js";
 import { readinessInputs } from "./server/readiness-inputs.js";
+import { RestartInPlace } from "./server/restart-in-place.js";
+import { RestartSchedule } from "./server/restart-schedule.js";
 import { SlotKeeper } from "./server/slots.js";
 import { SmartStop } from "./server/smart-stop.js";
 
@@ -110,6 +112,8 @@ export class Components implements NodeContext {
   readonly connectionHold: ConnectionHold;
   readonly reconciler: Reconciler;
   readonly exitNotice: ExitNotice;
+  readonly inPlace: RestartInPlace;
+  readonly restartSchedule: RestartSchedule;
   readonly health: HealthMonitor;
   readonly slots: SlotKeeper;
   readonly members: MemberKeeper;
@@ -172,6 +176,10 @@ export class Components implements NodeContext {
     this.connectionHold = new ConnectionHold(this);
     this.reconciler = new Reconciler(this);
     this.exitNotice = new ExitNotice(this);
+    this.inPlace = new RestartInPlace(this);
+    this.restartSchedule = new RestartSchedule(this, (request) =>
+      agent.command("restart", { ...request, node: this.selfName }),
+    );
     this.health = new HealthMonitor(this);
     this.slots = new SlotKeeper(this);
     this.members = new MemberKeeper(this);
@@ -471,6 +479,9 @@ export class Components implements NodeContext {
       serverGone: this.reconciler.serverGone,
       removed: this.quorumStatus.isRemoved,
       leaving: this.reconciler.leaving,
+      stopping: this.#agent.isStopping,
+      restartWaitMs: this.inPlace.waitMs(),
+      scheduledRestart: this.restartSchedule.current,
       rejoining: this.reconciler.rejoining,
       rejoinGivenUp: this.reconciler.wasRejoinGivenUp,
       rejoinPercent: this.#agent.rejoinPercent,

@@ -2,7 +2,7 @@
 import type { AgentConfig, Lsn, NodeView, Token } from "../control/types.js";
 import type { DisabledLine } from "../postgres/config/rejected-lines.js";
 import type { RejoinNote } from "../postgres/prepare/index.js";
-import type { LocalServer } from "../postgres/types.js";
+import type { LocalServer, RestartProbes } from "../postgres/types.js";
 import type { Meta, NodeState, RaftStorage } from "../storage/types.js";
 import type { GuestRequest, GuestResponse, Transport, TransportOptions } from "../transport/types.js";
 import type { Args, CommandContext } from "./commands/context.js";
@@ -27,6 +27,8 @@ export interface Environment {
   readonly runHook: (call: HookCall) => Promise<string | null>;
   /** Null on a node without a server. */
   readonly probes: ReadinessProbes | null;
+  /** Absent on a node without a server. */
+  readonly restartProbes?: RestartProbes | undefined;
   readonly endpoints?: Endpoints;
   /** Commands that access arbitrary paths or servers outside the cluster. */
   readonly hostCommands?: ReadonlyMap<string, (context: CommandContext, args: Args) => Promise<unknown>>;

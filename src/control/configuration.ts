@@ -1,10 +1,12 @@
 /** Brings the Raft configuration to the committed members, one change at a time: learner first, voter when caught up. */
+
 import type { ConfOp } from "../raft/types.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
 import { isReplaced } from "./durability.js";
 import { currentHolder, majorityOf, memberById, nodeName, successorOf } from "./membership.js";
 import { isActive } from "./positions.js";
 import { hasCaughtUp } from "./set-change.js";
+import { isAway } from "./surrendered-vote.js";
 import type { Member } from "./types.js";
 
 /** A learner this close to the end of the log, in entries, is caught up; the rest comes with the next append. */
@@ -69,6 +71,7 @@ function addMissing(input: LeaderInput): LeaderAction | null {
 function addVoter(input: LeaderInput): LeaderAction | null {
   const id = input.raft.learners.find((one) => {
     const member = memberById(input.state, one);
+    if (isAway(input, one)) return false;
     return member !== undefined && hasLog(input, one) && (member.kind === "witness" || hasWal(input, member));
   });
   if (id === undefined) return null;

@@ -209,6 +209,8 @@ export type NodeAction =
       readonly loss?: LossClaim | null;
       readonly text: string;
     }
+  /** Propose this node, an adopted database that started outside recovery, as the first primary. */
+  | { readonly type: "adopt"; readonly token: Token; readonly text: string }
   /** No member any more: end streaming, for good. The server stays, as a standby that follows nobody. */
   | { readonly type: "leave"; readonly text: string }
   /** Writable or not, this server must not be out of recovery: expire the word and stop it. */

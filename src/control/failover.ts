@@ -3,6 +3,7 @@
  * Every proposal is a compare-and-set, so repeating one is harmless. Nothing is decided until the leader's own no-op entry
  * is committed and applied.
  */
+
 import type { Millis, NodeId } from "../raft/types.js";
 import { membershipChange } from "./configuration.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
@@ -21,7 +22,9 @@ import {
   unopenedPromotions,
 } from "./membership.js";
 import { electors, heardWithin, isActive, isRejoining, onlyVotes } from "./positions.js";
+import { unclaimedPermit } from "./restart-permit.js";
 import { setChange, whyCommitsWait } from "./set-change.js";
+import { postponesQuorumMode, surrenderVote } from "./surrendered-vote.js";
 import { tokensEqual } from "./token.js";
 import type { FailoverReason, Member, Phase } from "./types.js";
 
@@ -65,6 +68,17 @@ export const failoverTable: readonly FailoverRow[] = [
         : null,
   },
   {
+    name: "permit unused",
+    phases: ["steady"],
+    when: "the holder has started as a standby without claiming its restart permit",
+    act: (input) => {
+      if (unclaimedPermit(input.state) === null || !isHolderBack(input)) return null;
+      const holder = currentHolder(input.state);
+      const text = `Node ${holderName(input)} started as a standby instead of restarting in place.`;
+      return begin(input, "released", text, input.state.paused ? holder : null);
+    },
+  },
+  {
     name: "released",
     phases: ["steady"],
     when: "the holder has released its lease",
@@ -76,9 +90,13 @@ export const failoverTable: readonly FailoverRow[] = [
   {
     name: "lease expired",
     phases: ["steady"],
-    when: "no renewal for 0.9 D, somebody else can be promoted, and neither a handover nor a new leader explains the silence",
+    when: "no renewal for 0.9 D, another node can be promoted, and no switchover, restart or new leader explains the silence",
     act: (input) =>
-      input.now >= input.suspectAtMs && hasAlternative(input) && !isHandingOver(input) && !mayRenewYet(input)
+      input.now >= input.suspectAtMs &&
+      hasAlternative(input) &&
+      !isHandingOver(input) &&
+      !isRestarting(input) &&
+      !mayRenewYet(input)
         ? automatic(
             input,
             "lease-expired",
@@ -154,13 +172,19 @@ export const failoverTable: readonly FailoverRow[] = [
     name: "set change",
     phases: ["steady", "granted"],
     when: "quorum mode, and the durability set is not what it should be or its promise is not in force (section 3a)",
-    act: setChange,
+    act: (input) => (postponesQuorumMode(input) ? null : setChange(input)),
   },
   {
     name: "membership",
     phases: everyPhase,
     when: "the Raft configuration differs from the members, or a learner has caught up",
     act: membershipChange,
+  },
+  {
+    name: "surrender vote",
+    phases: ["steady"],
+    when: "asynchronous mode, the primary renews, and a voter in maintenance has stopped (section 4b)",
+    act: surrenderVote,
   },
   {
     name: "transfer",
@@ -308,6 +332,10 @@ function whyNotOpen(input: LeaderInput): string {
 function whyPrimaryIsAwaited(input: LeaderInput): string | null {
   const name = holderName(input);
   if (isReleased(input.state)) return `${name} has released its lease; waiting for it: automatic failover is paused`;
+  if (isRestarting(input)) return `waiting for ${name} to restart`;
+  if (unclaimedPermit(input.state) !== null && (input.state.paused || !hasAlternative(input))) {
+    return `${name} has shut down; waiting for it: ${whyNobodyElse(input)}`;
+  }
   if (input.now < input.suspectAtMs || mayRenewYet(input)) return reportedWait(input);
   if (isHandingOver(input)) return `waiting for ${name} to shut down for the switchover`;
   return `${name} does not renew its lease; waiting for it: ${whyNobodyElse(input)}`;
@@ -411,6 +439,11 @@ function isHandingOver(input: LeaderInput): boolean {
   if (input.state.handover === null || isHandoverLate(input)) return false;
   const holder = currentHolder(input.state);
   return holder === input.selfId || heardWithin(input, holder, input.state.leaseMs);
+}
+
+function isRestarting(input: LeaderInput): boolean {
+  const heard = heardFromHolder(input);
+  return heard?.gossip.restartWaitMs !== undefined && input.now - heard.receivedAtMs < heard.gossip.restartWaitMs;
 }
 
 function isHandoverLate(input: LeaderInput): boolean {

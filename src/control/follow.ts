@@ -118,9 +118,17 @@ function afterRemoval({ server }: NodeInput): NodeAction {
   return none("this node was removed from the cluster");
 }
 
+/** True if the founding node runs outside recovery and no other node can ever have been the primary. */
+function isAdopting({ state, selfId, server, promotedUnder }: NodeInput): boolean {
+  if (server.inRecovery !== false || server.markerToken !== null || promotedUnder !== null) return false;
+  if (state.phase.kind === "recruit") return state.promotions.length === 0 && state.members[0]?.id === selfId;
+  return state.promotions.length === 1 && currentHolder(state) === selfId;
+}
+
 function whileRecruiting(input: NodeInput, token: Token): NodeAction {
   const { state, server } = input;
   if (state.phase.kind !== "recruit") return none("");
+  if (isAdopting(input)) return { type: "adopt", token, text: "adopting this server as the first primary" };
   if (server.inRecovery === false) {
     return demote(
       `a failover is under way (token ${formatToken(token)}): this server stops and comes back as a standby`,
@@ -160,6 +168,7 @@ function choiceWaitMs(leaseMs: Millis): Millis {
 }
 
 function whilePromoted(input: NodeInput): NodeAction {
+  if (isAdopting(input)) return none("waiting for the first grant");
   if (input.server.inRecovery === false) return demote("another promotion has been committed; this server must stop");
   return latePledge(input) ?? releaseOfOwn(input) ?? none("waiting until no earlier lease can be running");
 }
@@ -214,7 +223,7 @@ function asHolder(input: NodeInput, token: Token): NodeAction {
       : demote("the lease of this server was given back");
   }
   if (server.inRecovery && tokensEqual(input.promotedUnder, token)) return releasing(input, token);
-  if (!server.inRecovery && !tokensEqual(input.promotedUnder, token)) {
+  if (!server.inRecovery && !tokensEqual(input.promotedUnder, token) && !isAdopting(input)) {
     return demote(`this server left recovery, but not by the promotion under ${formatToken(token)}`);
   }
   // The durability set of an older state, or none, in force here: commits would be acknowledged that nobody else has.

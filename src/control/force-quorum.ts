@@ -29,8 +29,10 @@ export function forceQuorum(state: ControlState, options: ForcedQuorum): Control
   const text =
     `An operator made a new cluster of node ${own.name} alone, out of cluster ${state.clusterId}: its majority was given up ` +
     `(${gone.join(", ")}), with whatever only those nodes had.`;
+  // The lost majority may have committed a claim that this node has not seen.
+  const { restartPermit: _, ...kept } = state;
   return {
-    ...state,
+    ...kept,
     clusterId,
     // Whoever worked on it has chosen it now.
     members: [withMaintenanceOf(undefined, { ...own, incarnation })],

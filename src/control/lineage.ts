@@ -145,6 +145,10 @@ export function partingOf(state: ControlState, target: Token, own: Token): { tok
 function judgeUnmarked(state: ControlState, targetChain: Chain, branch: Branch): Verdict {
   const only = state.promotions.length === 1 ? state.promotions[0] : undefined;
   const isTarget = only !== undefined && targetChain.promotions.includes(only);
+  if (isTarget && only.adoptedAt !== undefined && branch.timeline === only.timeline && branch.replayLsn !== null) {
+    // The primary kept its timeline, so a standby from before the adoption shares it.
+    if (compareLsn(branch.replayLsn, only.adoptedAt) <= 0) return { kind: "follow" };
+  }
   if (isTarget && !hasPassed(only, branch.replayLsn) && branch.timeline !== only.timeline) return { kind: "follow" };
   return rebuild("this node carries no marker that tells which history its data belongs to");
 }

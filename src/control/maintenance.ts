@@ -1,8 +1,8 @@
-/** One node that an operator works on: the cluster keeps its vote and asks nothing else of it. */
+/** Maintenance takes one node out of failovers, synchronous commits and load balancing. */
 import { currentHolder, majorityOf, memberById } from "./membership.js";
 import { type Applied, accept, type CommandOf, note, type Place, refuse, refuseUnknown } from "./outcome.js";
 import { whyNotPromoted } from "./progress.js";
-import type { ControlState, Member, NodeView } from "./types.js";
+import type { ControlState, Member, MemberView, NodeView } from "./types.js";
 
 export function maintenance(state: ControlState, command: CommandOf<"maintenance">, place: Place): Applied {
   const { id, on } = command;
@@ -12,7 +12,7 @@ export function maintenance(state: ControlState, command: CommandOf<"maintenance
   if (on && currentHolder(state) === id) {
     return refuse(state, "is-primary", `${member.name} is the primary: switch over to another node first`);
   }
-  // Whoever has most may be the only one that can be chosen.
+  // The node may be the only one that the failover can promote.
   if (on && state.phase.kind !== "steady") {
     return refuse(state, "in-progress", "a failover is in progress: no node can be taken out of it now");
   }
@@ -25,26 +25,47 @@ export function maintenance(state: ControlState, command: CommandOf<"maintenance
   return accept(note(next, command, place, null, member.name, text));
 }
 
-/** It is the operator's word, not the node's: what the node says of itself does not change it. */
+/** Only the operator sets the flag, so a record that a node publishes about itself keeps the existing value. */
 export function withMaintenanceOf(known: Member | undefined, member: Member): Member {
   const { maintenance: _, ...rest } = member;
   return known?.maintenance === undefined ? rest : { ...rest, maintenance: known.maintenance };
 }
 
-/** What the cluster can not bear while `name` is off, in sentences; none: another node may fail as well. */
+/** Describes the risks of putting node `name` in maintenance and stopping it. */
 export function maintenanceRisks(view: NodeView, name: string): string[] {
-  const voters = view.members.filter(({ raftRole }) => raftRole === "voter" || raftRole === "leader");
-  const rest = voters.filter((member) => member.name !== name && member.state !== "unreachable");
-  const spare = rest.length - majorityOf(voters.length);
-  const successors = view.members.filter(
-    (member) => member.name !== name && member.name !== view.primary && member.state === "streaming",
-  );
   const primary = view.primary ?? "the primary";
-  return [
-    ...(spare < 0 ? [`Without ${name} there is no majority: nobody takes writes while it is off.`] : []),
-    ...(spare === 0 && voters.some((member) => member.name === name)
-      ? [`While ${name} is off, the loss of one more node ends writes.`]
-      : []),
-    ...(successors.some((member) => whyNotPromoted(member) === null) ? [] : [`Nobody can take over from ${primary}.`]),
-  ];
+  const successors = view.members.filter(
+    (member) => member.name !== name && member.state === "streaming" && whyNotPromoted(member) === null,
+  );
+  const risks = votingRisks(view, name, primary);
+  if (successors.length === 0) risks.push(`No node can take over from ${primary}.`);
+  if (view.synchronous === "quorum" && successors.every(({ tags }) => tags.nosync)) {
+    risks.push(
+      `No synchronous standby remains, so commits will be acknowledged by ${primary} alone and are lost with it.`,
+    );
+  }
+  return risks;
+}
+
+function votingRisks(view: NodeView, name: string, primary: string): string[] {
+  const voters = view.members.filter(({ raftRole }) => raftRole === "voter" || raftRole === "leader");
+  if (!voters.some((member) => member.name === name)) return [];
+  const isUp = (member: MemberView) => member.name !== name && !["unreachable", "stopped"].includes(member.state);
+  const keepsVotes = view.synchronous === "quorum";
+  const left = voters.filter(
+    (member) => keepsVotes || isUp(member) || (member.name !== name && member.maintenance === undefined),
+  );
+  const spare = left.filter(isUp).length - majorityOf(left.length);
+  if (spare < 0) {
+    const cause = keepsVotes ? ", because a node keeps its vote in quorum mode" : "";
+    return [`Stopping ${name} leaves no majority and stops writes${cause}.`];
+  }
+  if (left.length === 1) {
+    return [
+      `When ${name} stops, ${primary} becomes the only voter. If ${primary} is then lost, so are its new commits, and recovery requires force-quorum.`,
+    ];
+  }
+  if (spare > 0) return [];
+  const vote = `${name} gives up its vote when it stops, and regains it only while the other voters have a majority.`;
+  return [`While ${name} is off, the loss of one more node ends writes.`, ...(keepsVotes ? [] : [vote])];
 }

@@ -13,8 +13,8 @@ import {
 import { formatToken, tokensEqual } from "./token.js";
 import type { CommandBody, ControlState } from "./types.js";
 
-/** One that is overdue by more than this was missed, for want of a leader: nobody wants it at another time. */
-const latestMs = 60_000;
+/** A scheduled operation that is overdue by more than this is dropped, because its maintenance window may have ended. */
+export const latestStartMs = 60_000;
 
 /**
  * What the leader proposes when the time has come; null: nothing is due. `wallMs` is its own wall clock. A failover that is
@@ -22,7 +22,7 @@ const latestMs = 60_000;
  */
 export function dueSwitchover({ scheduled, phase }: ControlState, wallMs: number): CommandBody | null {
   if (scheduled === undefined || wallMs < scheduled.dueMs || phase.kind !== "steady") return null;
-  return { type: "startScheduled", from: scheduled.from, missed: wallMs - scheduled.dueMs > latestMs };
+  return { type: "startScheduled", from: scheduled.from, missed: wallMs - scheduled.dueMs > latestStartMs };
 }
 
 export function scheduleSwitchover(state: ControlState, command: CommandOf<"schedule">, place: Place): Applied {

@@ -2,6 +2,7 @@
  * The replicated state and how each committed command changes it. Every command is a compare-and-set: a late or
  * repeated one is refused at apply, the same way on every node. Refusals change nothing.
  */
+
 import { configure } from "./cluster-config/revisions.js";
 import {
   beginSetChange,
@@ -31,6 +32,7 @@ import {
   refuseToken,
   refuseUnknown,
 } from "./outcome.js";
+import { claimRestart, permitRestart, releasedAtBegin } from "./restart-permit.js";
 import { cancelSchedule, followSchedule, scheduleSwitchover, startScheduled } from "./schedule.js";
 import { formatToken, tokensEqual } from "./token.js";
 import type { Command, ControlState, Member, Promotion, Token } from "./types.js";
@@ -92,6 +94,10 @@ export function applyCommand(state: ControlState, command: Command, place: Place
       return marked(state, command, place);
     case "release":
       return release(state, command, place);
+    case "permitRestart":
+      return permitRestart(state, command, place);
+    case "claimRestart":
+      return claimRestart(state, command, place);
     case "loss":
       return loss(state, command, place);
     case "handover":
@@ -264,6 +270,7 @@ function begin(state: ControlState, command: CommandOf<"begin">, place: Place): 
     ...state,
     current: token,
     phase: { kind: "recruit", from, reason, target, waitLsn, allowDataLoss },
+    released: releasedAtBegin(state),
     handover: null,
   };
   const old = currentHolder(state);
@@ -283,7 +290,8 @@ function promote(state: ControlState, command: CommandOf<"promote">, place: Plac
     const message = `${nodeName(state, node)} is not in the durability set: it may lack acknowledged commits`;
     return refuse(state, "not-in-set", message);
   }
-  const promotion = { token, parent: command.parent, holder: node, timeline: null, forkLsn: null };
+  const adoption = command.adopted === true ? { adoptedAt: command.lsn } : {};
+  const promotion = { token, parent: command.parent, holder: node, timeline: null, forkLsn: null, ...adoption };
   const next: ControlState = {
     ...state,
     phase: { kind: "promoted", holder: node },

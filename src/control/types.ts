@@ -62,6 +62,8 @@ export interface Promotion {
   readonly forkLsn: Lsn | null;
   /** It took writes, by its own word; undefined: it may have, if others had its marker. */
   readonly hasOpened?: boolean;
+  /** Present if an adopted database kept its timeline: the end of the WAL that it wrote before the adoption. */
+  readonly adoptedAt?: Lsn;
   /** What the failover that ended this tenure lost of it; undefined: it goes on, or nothing is known. */
   readonly loss?: Loss;
   /** That failover kept the promise of quorum mode: what was lost had not been acknowledged. */
@@ -159,6 +161,32 @@ export interface Scheduled {
   readonly due: string;
 }
 
+/** Allows one start outside recovery from the shutdown checkpoint that ends at `shutdownLsn`. */
+export interface RestartPermit {
+  readonly token: Token;
+  readonly shutdownLsn: Lsn;
+  /** The random ID of the process that used the permit; null while it is unused. */
+  readonly claim: string | null;
+}
+
+export interface RestartRequest {
+  /** Allows restarting the primary although another node could take over. */
+  readonly inPlace?: boolean;
+  /** How long the leader waits for a restarting primary before it fails over. */
+  readonly timeoutMs?: Millis;
+  /** Restart only if a parameter change requires it. */
+  readonly pendingOnly?: boolean;
+  /** Restart only if the node has this role. */
+  readonly role?: "primary" | "replica";
+  /** Restart only if the running PostgreSQL version is older than this. */
+  readonly olderThan?: string;
+}
+
+export interface ScheduledRestart extends RestartRequest {
+  /** By the node's own wall clock. */
+  readonly dueMs: Millis;
+}
+
 export interface ControlState {
   readonly format: 1;
   readonly clusterId: string;
@@ -188,6 +216,8 @@ export interface ControlState {
   readonly paused: boolean;
   /** A switchover for later; `from` is its primary's promotion: it is dropped as soon as another node has opened. */
   readonly scheduled?: Scheduled;
+  /** The newest permit, which is void unless its token is current. Absent until a primary first restarts in place. */
+  readonly restartPermit?: RestartPermit;
   readonly durability: Durability;
   /** Members that are to be removed as soon as the durability set has let go of them. */
   readonly leaving: readonly NodeId[];
@@ -258,6 +288,8 @@ export type CommandBody =
       /** Token of the chosen node's position. */
       readonly parent: Token | null;
       readonly lsn: Lsn;
+      /** The node is an adopted database that started outside recovery at `lsn`. */
+      readonly adopted?: boolean;
       /** Of the tenure that ends with this; absent: there was none. */
       readonly loss?: Loss;
       readonly text: string;
@@ -296,6 +328,8 @@ export type CommandBody =
       readonly due: string;
     }
   | { readonly type: "unschedule" }
+  | { readonly type: "permitRestart"; readonly token: Token; readonly shutdownLsn: Lsn }
+  | { readonly type: "claimRestart"; readonly token: Token; readonly shutdownLsn: Lsn; readonly claim: string }
   /** Adds a line to the history and changes nothing else. */
   | { readonly type: "notice"; readonly text: string }
   /** The time has come; `missed`: long ago. */
@@ -389,6 +423,11 @@ export interface Gossip {
   readonly pendingSettings?: readonly string[];
   /** Its replay is paused until then, since the primary has more connections or alike. */
   readonly mustRestart?: boolean;
+  /** True once the server, or a witness, has been told to stop. */
+  readonly stopping?: boolean;
+  /** From a primary that is restarting in place: how much longer the leader should wait for it. */
+  readonly restartWaitMs?: Millis;
+  readonly scheduledRestart?: ScheduledRestart;
   readonly applied: LogIndex;
   readonly lease: { readonly token: Token; readonly remainingMs: Millis } | null;
   /**
@@ -535,6 +574,7 @@ export interface MemberView {
   readonly pendingRestart: boolean;
   /** Names of the settings that wait for a restart; empty when its agent does not say. */
   readonly pendingSettings: readonly string[];
+  readonly scheduledRestart?: ScheduledRestart;
   /** Absent: none, or its agent does not say. */
   readonly foreignSlots?: readonly ForeignSlot[];
   /** Results of the member's own readiness checks; absent if it is unreachable or has reported none. */

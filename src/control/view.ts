@@ -61,6 +61,7 @@ function memberView(
     lastSeenMs,
     pendingRestart: said?.pendingRestart ?? false,
     pendingSettings: said?.pendingSettings ?? [],
+    ...(said?.scheduledRestart === undefined ? {} : { scheduledRestart: said.scheduledRestart }),
     ...(said?.foreignSlots === undefined ? {} : { foreignSlots: said.foreignSlots }),
     ...problemsOf(member.name, isSilent ? undefined : said?.readiness?.findings, {
       address: addressProblem(member, state.members),

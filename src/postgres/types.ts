@@ -203,3 +203,29 @@ export interface PledgeOptions {
   readonly keepsDelay?: boolean;
   readonly expectedMarker?: ExpectedMarker;
 }
+
+/** In the state directory. `init` creates it empty; `prepare` adds the shutdown LSN if the first start skips recovery. */
+export const adoptionFile = "adopted";
+/** In the state directory. Not empty while the primary restarts in place. */
+export const restartNoteFile = "restart.json";
+
+export interface PendingRestart {
+  /** The parameters that a restart would change. */
+  readonly settings: readonly string[];
+  /** The parameters that a standby must not have lower than its primary, where the files differ from the running server. */
+  readonly limits: ReadonlyArray<{
+    readonly name: string;
+    readonly running: number;
+    readonly configured: number;
+    /** The last start raised the value to the one in pg_control. */
+    readonly wasRaised: boolean;
+  }>;
+}
+
+/** Uncached facts about the local server, for the commands that reload, restart or demote it. */
+export interface RestartProbes {
+  pending(): Promise<PendingRestart>;
+  /** Changes with every reload that PostgreSQL applies. */
+  loadTime(): Promise<string>;
+  unloggedBytes(): Promise<number>;
+}

@@ -1,9 +1,11 @@
 /** Validates incoming peer messages other than those of Raft (rule 61). */
+
 import * as v from "valibot";
 import { type Check, Mismatch } from "../control/check.js";
 import { checkCommand, checkNewMember } from "../control/command.js";
 import type { Finding } from "../control/findings.js";
 import type { Gossip, Member, Outcome, Report, Token } from "../control/types.js";
+import { scheduledRestartSchema } from "./restart-schemas.js";
 import type { AppMessage, GuestRequest, GuestResponse } from "./types.js";
 
 type Schema<T> = v.GenericSchema<unknown, T>;
@@ -114,6 +116,9 @@ const gossip: Schema<Gossip> = v.object({
   ),
   synchronous: v.exactOptional(v.picklist(["async", "quorum"])),
   waitingFor: v.exactOptional(text),
+  stopping: v.exactOptional(v.boolean()),
+  restartWaitMs: v.exactOptional(integer),
+  scheduledRestart: v.exactOptional(scheduledRestartSchema),
   promotionWait: v.exactOptional(v.object({ token, reason: text })),
   collations: v.exactOptional(v.record(text, text)),
   readiness: v.exactOptional(v.object({ findings, hbaRevision: integer })),

@@ -22,6 +22,7 @@ import type {
   Lsn,
   MemberView,
   NodeView,
+  ScheduledRestart,
   ServerState,
   Token,
 } from "../../control/types.js";
@@ -47,6 +48,9 @@ export interface ViewSources {
   /** This node is no member any more. */
   readonly removed: boolean;
   readonly leaving: boolean;
+  readonly stopping?: boolean;
+  readonly restartWaitMs?: number;
+  readonly scheduledRestart?: ScheduledRestart | null;
   readonly rejoining: boolean;
   readonly rejoinGivenUp?: boolean;
   /** Null: not known. */
@@ -89,6 +93,9 @@ export function buildGossip(sources: ViewSources): Gossip {
     pendingRestart: (observation?.pendingSettings ?? []).length > 0,
     pendingSettings: (observation?.pendingSettings ?? []).slice(0, pendingSettingsTold),
     mustRestart: (observation?.lowerThanPrimary ?? []).length > 0,
+    ...(sources.stopping ? { stopping: true } : {}),
+    ...(sources.restartWaitMs ? { restartWaitMs: sources.restartWaitMs } : {}),
+    ...(sources.scheduledRestart ? { scheduledRestart: sources.scheduledRestart } : {}),
     applied: sources.raft.applied,
     lease:
       lease.token === null || lease.remainingMs === 0 ? null : { token: lease.token, remainingMs: lease.remainingMs },

@@ -3,7 +3,8 @@
 import type { Finding } from "../../control/findings.js";
 import { currentHolder, isElectable, majorityOf, nodeName } from "../../control/index.js";
 import { candidateHint, whyNotPromoted } from "../../control/progress.js";
-import type { CommandBody, ControlState, Member, NodeView, Outcome } from "../../control/types.js";
+import type { CommandBody, ControlState, Member, NodeView, Outcome, ScheduledRestart } from "../../control/types.js";
+import type { RestartProbes } from "../../postgres/types.js";
 import type { NodeId } from "../../raft/types.js";
 import { CommandError } from "../errors.js";
 import type { Clock } from "../runtime/clock.js";
@@ -28,6 +29,15 @@ export interface CommandContext {
   readonly whyNotCopyable: (source: Member) => Promise<string | null>;
   /** Stops the local server in good order; whoever supervises it starts it again. */
   readonly restartServer: () => void;
+  /** See `RestartInPlace`. */
+  readonly inPlace: { whyNot(): string | null; plan(waitMs: number): Promise<boolean> };
+  /** See `RestartSchedule`. */
+  readonly restartSchedule: {
+    requireEmpty(): void;
+    add(restart: ScheduledRestart): Promise<void>;
+    cancel(): Promise<void>;
+  };
+  readonly restartProbes?: RestartProbes | undefined;
   /** Has the local server read its configuration again; false: it does not run. */
   readonly reloadServer: () => Promise<boolean>;
   /** Stops the local server, to be copied from the primary before it is started again. */

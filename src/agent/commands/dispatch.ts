@@ -8,14 +8,18 @@ import { historyRow } from "../api/history-row.js";
 import { CommandError } from "../errors.js";
 import { type Args, accepted, type CommandContext, requireCandidate, resolveTarget, targetName } from "./context.js";
 import { setMaintenance } from "./maintenance.js";
-import { nodeView, reinitNode, reloadNode, restartNode } from "./node.js";
+import { nodeView, reinitNode } from "./node.js";
 import { checkNode, preflight, requireSafeSwitchover } from "./preflight.js";
+import { reloadNode } from "./reload.js";
 import { removeNode } from "./remove.js";
+import { pendingRestart, previewRestart, restartNode, scheduleRestart, unscheduleRestart } from "./restart.js";
 import { schedule, unschedule } from "./schedule.js";
+import { unloggedBytes, unloggedWarning } from "./unlogged.js";
 
 /** Commands that change the cluster or probe arbitrary paths. Remote callers must be authenticated. */
 export const changingCommands: ReadonlySet<string> = new Set([
   ...["failover", "pause", "resume", "maintenance", "add", "remove", "join", "restart"],
+  ...["scheduleRestart", "unscheduleRestart"],
   ...["reload", "reinit", "schedule", "unschedule", "checkSpace", "lookAtSpace"],
 ]);
 
@@ -48,6 +52,18 @@ export async function handleCommand(context: CommandContext, command: string, ar
       return removeNode(context, args);
     case "restart":
       return restartNode(context, args);
+    case "previewRestart":
+      return previewRestart(context, args);
+    case "pendingRestart":
+      return pendingRestart(context, args);
+    case "scheduleRestart":
+      return scheduleRestart(context, args);
+    case "unscheduleRestart":
+      return unscheduleRestart(context, args);
+    case "unloggedBytes":
+      return unloggedBytes(context);
+    case "unloggedWarning":
+      return unloggedWarning(context);
     case "reload":
       return reloadNode(context, args);
     case "reinit":
@@ -147,8 +163,9 @@ async function failover(context: CommandContext, args: Args): Promise<string> {
     requireCandidate(state, state.lastGranted?.holder ?? null, target);
     // An explicit failover may be an emergency even though the primary still holds its lease.
     if (args.planned !== false) await requireSafeSwitchover(context, target);
+    const warning = args.planned === false || args.warned === true ? null : await unloggedWarning(context);
     accepted(context, await context.submit({ type: "handover", from: current, target }));
-    return `switchover from ${holder?.name ?? "?"} to ${targetName(state, target)} started`;
+    return `switchover from ${holder?.name ?? "?"} to ${targetName(state, target)} started${warning === null ? "" : `; ${warning}`}`;
   }
   accepted(
     context,

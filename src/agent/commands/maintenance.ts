@@ -1,4 +1,4 @@
-/** Taking one node out for a while, as SQL, the command line and guests ask for it. */
+/** Starts and ends a node's maintenance. */
 
 import { maintenanceRisks } from "../../control/index.js";
 import type { ControlState, Member } from "../../control/types.js";
@@ -6,8 +6,8 @@ import { CommandError } from "../errors.js";
 import { waitUntil } from "../runtime/clock.js";
 import { type Args, accepted, type CommandContext, namedMember, primaryId } from "./context.js";
 
-/** How long the answer waits until no commit needs the node any more. */
-const letGoMs = 10_000;
+/** How long the answer waits for the node to leave the synchronous set. */
+const leaveSetTimeoutMs = 10_000;
 
 export async function setMaintenance(context: CommandContext, args: Args): Promise<string> {
   const on = args.on !== false;
@@ -16,7 +16,7 @@ export async function setMaintenance(context: CommandContext, args: Args): Promi
   if (on) refusePrimary(context.state(), member);
   accepted(context, await context.submit({ type: "maintenance", id, on }));
   if (!on) return `${name} is in service again`;
-  const isFree = await waitUntil(context.clock, () => !isWaitedFor(context.state(), member), letGoMs);
+  const isFree = await waitUntil(context.clock, () => !isWaitedFor(context.state(), member), leaveSetTimeoutMs);
   const effect = isFree ? `${name} is in maintenance and may be stopped.` : stillNeeded(name);
   return [effect, ...maintenanceRisks(context.view(), name)].join(" ");
 }
@@ -30,7 +30,7 @@ function refusePrimary(state: ControlState, { id, name }: Member): void {
   );
 }
 
-/** Quorum mode: until its set was changed, commits may wait for this node's word. */
+/** In quorum mode, commits may wait for the node until it has left the synchronous set. */
 function isWaitedFor({ durability }: ControlState, { id }: Member): boolean {
   return durability.members.includes(id);
 }

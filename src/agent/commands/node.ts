@@ -1,5 +1,4 @@
-/** What an operator asks of one member's server, whichever node is asked: its own agent does it. */
-import { isElectable } from "../../control/index.js";
+/** Commands that concern one member's server. They are forwarded to that member's agent. */
 import type { ControlState, Member, NodeView } from "../../control/types.js";
 import { CommandError } from "../errors.js";
 import { type Args, type CommandContext, namedMember, primaryId } from "./context.js";
@@ -12,30 +11,7 @@ export async function nodeView(context: CommandContext, args: Args): Promise<Nod
   return (await context.askMember(member, "nodeView", { node: member.name })) as NodeView;
 }
 
-export async function restartNode(context: CommandContext, args: Args): Promise<unknown> {
-  const member = namedMember(context, args.node);
-  if (member.id !== context.selfId) return context.askMember(member, "restart", { node: member.name });
-  checkRestart(context.state(), member);
-  requireServer(context, member);
-  await requireRestartable(context, member);
-  // A failover may have begun while the checks ran.
-  checkRestart(context.state(), member);
-  context.restartServer();
-  return `the server of ${member.name} stops, and is started again by its service manager`;
-}
-
-export async function reloadNode(context: CommandContext, args: Args): Promise<unknown> {
-  const member = namedMember(context, args.node);
-  if (member.id !== context.selfId) return context.askMember(member, "reload", { node: member.name });
-  if (member.kind === "witness") throw witness(member);
-  requireServer(context, member);
-  if (!(await context.reloadServer())) {
-    throw new CommandError("no-server", `the server of ${member.name} does not run`, "See its log.");
-  }
-  return `the server of ${member.name} reads its configuration again`;
-}
-
-/** A full copy of the primary, whatever the node has. */
+/** Replaces a standby's data with a new copy of the primary. */
 export async function reinitNode(context: CommandContext, args: Args): Promise<unknown> {
   const member = namedMember(context, args.node);
   if (member.id !== context.selfId) return context.askMember(member, "reinit", { node: member.name });
@@ -72,7 +48,9 @@ function witness({ name }: Member): CommandError {
   return new CommandError("witness", `${name} is a witness: it has no server`, "Restart it as a service.");
 }
 
-function requireServer(context: CommandContext, { name }: Member): void {
+export function requireServer(context: CommandContext, member: Member): void {
+  const { name, kind } = member;
+  if (kind === "witness") throw witness(member);
   if (!context.rejoining()) return;
   throw new CommandError(
     "no-server",
@@ -81,20 +59,7 @@ function requireServer(context: CommandContext, { name }: Member): void {
   );
 }
 
-function requireSteady(state: ControlState): void {
+export function requireSteady(state: ControlState): void {
   if (state.phase.kind === "steady" && state.handover === null) return;
   throw new CommandError("in-progress", "a failover or switchover is in progress", "Try again when it is over.");
-}
-
-function checkRestart(state: ControlState, member: Member): void {
-  if (member.kind === "witness") throw witness(member);
-  requireSteady(state);
-  if (primaryId(state) !== member.id || state.paused) return;
-  const others = state.members.filter((other) => other.id !== member.id && isElectable(other));
-  if (others.length === 0) return;
-  throw new CommandError(
-    "is-primary",
-    `${member.name} is the primary: its restart would be a failover`,
-    "Use pg_replica restart --rolling, switch over first, or pause automatic failover.",
-  );
 }

@@ -34,7 +34,7 @@ export async function schedule(context: CommandContext, args: Args): Promise<str
   return `switchover from ${name} to ${targetName(state, target)} scheduled for ${due}`;
 }
 
-function dueTime(at: unknown, nowMs: number): number {
+export function dueTime(at: unknown, nowMs: number): number {
   const dueMs = parseTime(at);
   if (dueMs > nowMs) return dueMs;
   throw new CommandError("past", `${String(at)} is over already`, "Name a time to come.", "22023");

@@ -93,6 +93,11 @@ export class NodeRecord {
     await this.#save({ promotedUnder: formatToken(token), promotedIn: this.#options.bootId });
   }
 
+  /** Records whether the lease of `promotedUnder` can only be held in this boot of this machine. */
+  saveLeaseBoot(isThisBoot: boolean): Promise<void> {
+    return this.#save({ promotedIn: isThisBoot ? this.#options.bootId : "" });
+  }
+
   /** One after the other, each on top of the one before: two at once would lose one of the two. */
   #save(change: Partial<NodeState>): Promise<void> {
     const saved = this.#saving.then(async () => {

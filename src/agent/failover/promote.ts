@@ -8,8 +8,9 @@ import { describeError } from "../../control/errors.js";
 import { formatToken, promotionOf, tokensEqual } from "../../control/index.js";
 import type { CommandBody, Lsn, PromotionWait, SyncList, Token } from "../../control/types.js";
 import { ServerError } from "../../postgres/errors.js";
-import type { LocalServer } from "../../postgres/types.js";
+import { adoptionFile, type LocalServer } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
+import type { StateStore } from "../environment.js";
 import type { GossipTable } from "../peers/gossip.js";
 import type { Link } from "../process/supervisor-link.js";
 import { withTimeout } from "../runtime/clock.js";
@@ -27,6 +28,7 @@ export interface PromoterOptions extends NodeContext {
   readonly server: Pick<LocalServer, "promote" | "writeMarker">;
   readonly link: Pick<Link, "expire" | "allowRepair">;
   readonly lease: LeaseKeeper;
+  readonly store: Pick<StateStore, "readFile">;
   readonly hooks: Hooks;
   readonly connectionHold: Pick<ConnectionHold, "promoting">;
   readonly peerStatus: Pick<GossipTable, "newestTimeline">;
@@ -88,6 +90,20 @@ export class Promoter {
     await this.#components.record
       .saveNewestTimeline(newest)
       .catch((error: unknown) => this.#problems.tell(`could not record timeline ${newest}: ${describeError(error)}`));
+  }
+
+  /** Proposes this server as the first primary. Returns false unless `prepare` started it outside recovery. */
+  async adopt(token: Token): Promise<boolean> {
+    const { store, selfId, selfName, submit } = this.#options;
+    const lsn = await store.readFile(adoptionFile);
+    if (!lsn) return false;
+    const text = `Node ${selfName} was adopted at ${lsn} and keeps its timeline.`;
+    const command = { type: "promote", token, node: selfId, parent: null, lsn, text } as const;
+    let outcome = await submit({ ...command, adopted: true });
+    // The flag only spares existing standbys a re-clone, so do not wait for a member that cannot decode it.
+    if (!outcome.ok && outcome.code === "old-member") outcome = await submit(command);
+    if (!outcome.ok) this.#problems.tell(`could not adopt this server: ${outcome.message}`);
+    return true;
   }
 
   async promote({ token, parent, list }: Extract<NodeAction, { type: "promote" }>): Promise<void> {
@@ -248,7 +264,7 @@ export class Promoter {
     if (isInRecovery) connectionHold.promoting(token);
     if (isInRecovery && this.#wasPrimaryOf(parent)) await this.#dismissStandbys();
     // Durable first: found in recovery afterwards, this node knows that the promotion did not hold, and releases.
-    if (isInRecovery) await this.#components.record.savePromotion(token);
+    await this.#components.record.savePromotion(token);
     if (!this.#isGranted(token)) return null;
     const parentTimeline = this.#timelineOf(parent);
     // A server that has its timeline already needs no other number.

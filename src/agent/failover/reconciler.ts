@@ -370,6 +370,9 @@ export class Reconciler {
         return this.pledger.answer(action);
       case "promote":
         return this.#promoter.promote(action);
+      case "adopt":
+        if (!(await this.#promoter.adopt(action.token))) await this.#shutdown.demote();
+        return;
       case "follow":
         return this.#follow(action);
       case "rejoin":

@@ -1,5 +1,5 @@
 /** After the server has exited, the agent releases the lease and keeps voting until the next agent takes over. */
-import { currentHolder, leaseTimings } from "../../control/index.js";
+import { currentHolder, leaseTimings, tokensEqual } from "../../control/index.js";
 import type { Token } from "../../control/types.js";
 import type { Components } from "../components.js";
 import { provenEnd } from "./exit-proof.js";
@@ -59,6 +59,9 @@ async function giveBack(options: ServerExitOptions, token: Token): Promise<void>
   const proof = await nobodyWrites(options, components.lease.remainingMs());
   // Forgotten before the release is sent: a confirmation that is still on its way moves nothing.
   components.lease.forget();
+  if (proof?.shutdownLsn && (await components.inPlace.keepToken(token, proof.shutdownLsn))) return;
+  components.inPlace.cancel();
+  if (!tokensEqual(components.exitNotice.token, token)) components.exitNotice.ended(token, null);
   if (proof === null) {
     log.warning("not every backend of the dead server was seen to have ended: the lease has to run out");
     return;

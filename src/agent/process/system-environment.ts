@@ -28,6 +28,7 @@ import { loadCredentials } from "./credentials.js";
 import { collectEveryMs, garbageCollector } from "./gc.js";
 import { noServer } from "./no-server.js";
 import { createProbes } from "./readiness-probes.js";
+import { createRestartProbes } from "./restart-probes.js";
 import { runHook } from "./run-hook.js";
 import { SecretFiles } from "./secret-files.js";
 import type { Link } from "./supervisor-link.js";
@@ -51,6 +52,7 @@ export function systemEnvironment(link: Link, exit: Environment["exit"]): (agent
       link,
       runHook,
       probes: agent.hasServer ? createProbes(agent.config, server) : null,
+      restartProbes: agent.hasServer ? createRestartProbes(agent.config().server.pgdata, server) : undefined,
       hostCommands: new Map<string, (context: CommandContext, args: Args) => Promise<unknown>>([
         ["add", addNode],
         ["checkSpace", checkSpace],

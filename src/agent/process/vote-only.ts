@@ -4,9 +4,11 @@
  * without a server.
  */
 
+import { randomUUID } from "node:crypto";
 import { createInterface } from "node:readline";
 import { describeError } from "../../control/errors.js";
 import type { AgentConfig } from "../../control/types.js";
+import { cleanShutdownLsn, writeStartTicket } from "../../postgres/server/primary-start.js";
 import { readMeta } from "../../storage/index.js";
 import { Agent } from "../agent.js";
 import { AgentError } from "../errors.js";
@@ -24,7 +26,12 @@ const firstWordMs = 1000;
 const lookEveryMs = 200;
 
 /** Ends the process: with 0 when it is told to or is not needed, with `refused` when it never can run, else with 1. */
-export async function runVoteOnlyAgent(stateDir: string, task: Task, refused: number): Promise<void> {
+export async function runVoteOnlyAgent(
+  stateDir: string,
+  task: Task,
+  refused: number,
+  claimFor?: string,
+): Promise<void> {
   // Whoever has started this is gone, however it ended: the next one, or the server, needs the state directory.
   for (const event of ["end", "close", "error"]) process.stdin.on(event, () => process.exit(0));
   const input = createInterface({ input: process.stdin });
@@ -37,11 +44,21 @@ export async function runVoteOnlyAgent(stateDir: string, task: Task, refused: nu
     process.on("SIGTERM", () => agent.terminate());
     process.on("SIGHUP", () => agent.filesMayHaveChanged());
     await agent.start();
-    if (task === "start") endUnlessMissed(agent);
+    if (claimFor !== undefined) await claimRestart(agent, claimFor, stateDir);
+    else if (task === "start") endUnlessMissed(agent);
   } catch (error) {
     link.log("warning", `this node does not vote while its server is down: ${describeError(error)}`);
     process.exit(error instanceof AgentError && finalCodes.has(error.code) ? refused : 1);
   }
+}
+
+/** Claims the restart permit for the data directory `pgdata`, and exits. */
+async function claimRestart(agent: Agent, pgdata: string, stateDir: string): Promise<void> {
+  const lsn = await cleanShutdownLsn(pgdata);
+  const isClaimed = lsn !== null && (await agent.components?.inPlace.claim(lsn, randomUUID())) === true;
+  // The claim can take a while, during which someone may have started the server.
+  if (isClaimed && (await cleanShutdownLsn(pgdata)) === lsn) await writeStartTicket(pgdata, stateDir);
+  agent.terminate();
 }
 
 /** A start that may succeed this time is worth more than a vote that nobody needs. */

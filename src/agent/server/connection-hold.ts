@@ -27,7 +27,8 @@ export class ConnectionHold {
   }
 
   /** From the moment that the primary stops, nobody is kept from it by waiting here. */
-  heard(from: NodeId, { state: said }: Gossip): void {
+  heard(from: NodeId, { state: said, restartWaitMs }: Gossip): void {
+    if (restartWaitMs !== undefined) return;
     if (said !== "stopping" && said !== "stopped") return;
     const { selfId, gossip, clock, hooks } = this.#options;
     const state = this.#options.state();

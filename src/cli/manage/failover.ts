@@ -17,6 +17,7 @@ import { CliError, exitCodes } from "../errors.js";
 import { tokenText } from "../output/cluster-output.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
 import { preflight } from "./preflight.js";
+import { warnOfUnloggedData } from "./unlogged.js";
 
 export interface FailoverOptions extends ChangeOptions {
   readonly kind: "switchover" | "failover";
@@ -39,6 +40,7 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
   if (left !== "") {
     terminal.note(`these replication slots of ${before.primary} stay there, and have to be made anew: ${left}`);
   }
+  if (planned) await warnOfUnloggedData(agent, terminal);
   const place = ` (in cluster ${before.clusterId ?? "?"}, token ${tokenText(before.token) ?? "-"})`;
   if (!(await isAgreed(terminal, what, options, place))) return;
   const args = {
@@ -46,6 +48,7 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
     // Another one may have taken over while somebody thought about it, or by the first of two attempts.
     from: before.primary,
     planned,
+    ...(planned ? { warned: true } : {}),
     allow_data_loss: options.allowDataLoss,
   };
   const asked = async () => (await readView(agent)).history.some((entry) => isRequest(entry, before));

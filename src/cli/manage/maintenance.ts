@@ -1,4 +1,4 @@
-/** `maintenance`: one node is out of the cluster's plans while somebody works on it. */
+/** `maintenance`: takes a node out of service or returns it. */
 import { maintenanceRisks } from "../../control/maintenance.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
 import { CliError } from "../errors.js";
@@ -19,9 +19,11 @@ export async function runMaintenance(
     throw new CliError("is-primary", `${node} is the primary`, hint);
   }
   const effect = on
-    ? `take ${node} out for maintenance: nobody promotes it, no commit waits for it, load balancers and alerts leave it out`
+    ? `take ${node} out for maintenance: it is not promoted, does not confirm commits, and is left out of load balancing and alerts`
     : `end the maintenance of ${node}: it may be promoted and commits may wait for it again`;
-  const risks = on ? maintenanceRisks(view, node).map((risk) => `\n${risk}`) : [];
-  if (!(await isAgreed(terminal, effect, options, risks.join("")))) return;
+  const risks = on ? maintenanceRisks(view, node) : [];
+  // The agent's answer states the risks too, but that is too late for an operator who has to confirm.
+  if (!options.yes && !options.dryRun) for (const risk of risks) terminal.note(risk);
+  if (!(await isAgreed(terminal, effect, options, risks.map((risk) => `\n${risk}`).join("")))) return;
   terminal.print(String(await agent.call("maintenance", { node, on })));
 }

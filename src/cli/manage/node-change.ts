@@ -1,17 +1,21 @@
-/** `reload` and `reinit`: what is asked of single servers. */
+/** `reload` and `reinit`. */
 import { describeError } from "../../control/errors.js";
 import type { MemberView, NodeView } from "../../control/types.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
 import { preflight } from "./preflight.js";
-import { serverNamed, startTime, waitForRestart } from "./restart.js";
+import { startTime, waitForRestart } from "./restart.js";
+import { serverNamed } from "./restart-plan.js";
 
-/** @param node null: all of them */
+/** @param node null for every running server */
 export async function runReload(agent: AgentClient, node: string | null, terminal: Terminal): Promise<void> {
   const view = await readView(agent);
   const members = node === null ? view.members.filter(isServer) : [serverNamed(view, node)];
-  // One that can not keeps no other from it.
+  for (const { name, role, state } of view.members.filter((member) => node === null && !isServer(member))) {
+    if (role !== "witness") terminal.note(`warning: node "${name}" was not reloaded because it is ${state}`);
+  }
+  // A failure on one node does not stop the others.
   const answers = await Promise.allSettled(members.map(({ name }) => agent.call("reload", { node: name })));
   for (const answer of answers) if (answer.status === "fulfilled") terminal.print(String(answer.value));
   const [first, ...others] = answers.flatMap((answer) => (answer.status === "rejected" ? [answer.reason] : []));
@@ -42,8 +46,7 @@ export async function runReinit(
   const before = await startTime(agent, node);
   terminal.print(String(await agent.call("reinit", { node })));
   if (!options.wait) return;
-  await waitForRestart(agent, node, before, options.deadlineMs);
-  const { self } = (await agent.call("nodeView", { node })) as NodeView;
+  const { self } = await waitForRestart(agent, node, before, options.deadlineMs);
   if (self.rejoinGivenUp === true) {
     const message = `could not copy the primary: node "${node}" was restarted with its old data`;
     throw new CliError("not-copyable", message, "See that node's log for the cause.", exitCodes.failed);

@@ -1,155 +1,180 @@
-/** `restart`: one server, or all of them in an order that costs the clients one switchover. */
-import { whyNotPromoted } from "../../control/progress.js";
-import type { MemberView, NodeView } from "../../control/types.js";
+/** `restart`: restarts one server or all of them in turn, or schedules a restart. */
+import { compareLsn } from "../../control/lsn.js";
+import type { NodeView, RestartRequest } from "../../control/types.js";
+import type { PendingRestart } from "../../postgres/types.js";
 import { type AgentClient, parseView, readView } from "../client/agent-client.js";
 import { missingAfter } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
-import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
-import { memberNamed, runFailover } from "./failover.js";
-import { preflight } from "./preflight.js";
-
-export interface RestartOptions extends ChangeOptions {
-  /** Null: needs `rolling`. */
-  readonly node: string | null;
-  readonly rolling: boolean;
-  /** Only servers that wait for a restart. */
-  readonly pendingOnly: boolean;
-  readonly candidate: string | null;
-  /** For each server. */
-  readonly deadlineMs: number;
-}
-
-/** What is done, in this order. */
-export interface RestartPlan {
-  readonly restarts: readonly string[];
-  /** Afterwards the primary hands over; its own restart comes with that. */
-  readonly switchover: { readonly from: string; readonly to: string } | null;
-}
+import { isAgreed, type Terminal } from "../output/terminal.js";
+import { runFailover } from "./failover.js";
+import { isUnknownCommand, preflight } from "./preflight.js";
+import {
+  isFollowing,
+  loweredLimits,
+  type PendingByNode,
+  planRestart,
+  type RestartOptions,
+  type RestartPlan,
+  serversInService,
+} from "./restart-plan.js";
+import { warnOfUnloggedData } from "./unlogged.js";
 
 const pollMs = 200;
+/** The wait for replay on a standby that may be delayed on purpose. */
+const delayedReplayMs = 5000;
 
 export async function runRestart(agent: AgentClient, options: RestartOptions, terminal: Terminal): Promise<void> {
   const view = await readView(agent);
-  const plan = planRestart(view, options);
-  const steps = [
-    ...plan.restarts.map((name) => `restart ${name}`),
-    ...(plan.switchover === null
-      ? []
-      : [`switch over from ${plan.switchover.from} to ${plan.switchover.to}, which restarts ${plan.switchover.from}`]),
-  ];
-  if (steps.length === 0) {
-    terminal.print("no server waits for a restart");
+  if (options.at !== undefined) return scheduleRestart(agent, view, options, terminal);
+  const pending = await readPending(agent, view, options);
+  const plan = planRestart(view, options, pending);
+  if (plan.restarts.length === 0 && plan.switchover === null) {
+    terminal.print("no restart is pending");
     return;
   }
+  const requestFor = (node: string) => ({ node, inPlace: node === view.primary, timeoutMs: options.deadlineMs });
   // The agent checks each step when it is requested. Check the whole plan first, so that it is not abandoned halfway.
   if (options.dryRun || options.rolling) {
-    for (const name of plan.restarts) await preflight(agent, { restart: name }, terminal);
+    for (const name of new Set(plan.restarts)) await preview(agent, requestFor(name), terminal);
     if (plan.switchover !== null) await preflight(agent, { target: plan.switchover.to }, terminal);
   }
-  if (!(await isAgreed(terminal, steps.join("; "), options))) return;
+  // With --yes, the switchover itself prints the warning.
+  if (plan.switchover !== null && (options.dryRun || !options.yes)) await warnOfUnloggedData(agent, terminal);
+  if (!(await isAgreed(terminal, describePlan(plan, view.primary, pending), options))) return;
+  let restartedPrimary: string | null = null;
   for (const name of plan.restarts) {
-    await restartOne(agent, name, options.deadlineMs);
-    terminal.print(`${name} was restarted`);
+    if (restartedPrimary !== null) await waitForReplay(agent, restartedPrimary, name, options.deadlineMs);
+    const before = await nodeView(agent, name);
+    await agent.call("restart", requestFor(name));
+    const after = await waitForRestart(agent, name, before.self.postmasterStartTime, options.deadlineMs);
+    reportRestart(after, terminal);
+    if (name !== view.primary) continue;
+    checkRestartInPlace(before, after, terminal);
+    restartedPrimary = name;
   }
-  if (plan.switchover === null) return;
-  const { from, to } = plan.switchover;
+  if (plan.switchover !== null) await switchOver(agent, plan.switchover, options, terminal);
+  if (options.rolling) await reportUnchangedLimits(agent, pending, terminal);
+}
+
+async function scheduleRestart(
+  agent: AgentClient,
+  view: NodeView,
+  options: RestartOptions,
+  terminal: Terminal,
+): Promise<void> {
+  const { at, pendingOnly, inPlace = false, deadlineMs } = options;
+  // The node evaluates --pending when the restart is due.
+  const [node] = planRestart(view, { ...options, pendingOnly: false }).restarts;
+  const request = { node, at, pendingOnly, inPlace, timeoutMs: deadlineMs };
+  await agent.call("previewRestart", request).catch((error: unknown) => {
+    if (!isUnknownCommand(error)) throw error;
+    throw new CliError("old-member", "scheduled restarts require pg_replica 0.3.0", "Upgrade the nodes first.");
+  });
+  if (!(await isAgreed(terminal, `restart ${node} at ${at}`, options))) return;
+  terminal.print(String(await agent.call("scheduleRestart", request)));
+}
+
+/** Gossip can predate the last reload, so each node is asked. */
+async function readPending(agent: AgentClient, view: NodeView, options: RestartOptions): Promise<PendingByNode> {
+  const members = options.rolling
+    ? serversInService(view).filter((member) => member.role === "primary" || isFollowing(member))
+    : view.members.filter(({ name }) => options.pendingOnly && name === options.node);
+  const pending = new Map<string, PendingRestart>();
+  for (const { name } of members) {
+    try {
+      pending.set(name, await pendingOn(agent, name));
+    } catch (error) {
+      if (!isUnknownCommand(error)) throw error;
+    }
+  }
+  return pending;
+}
+
+async function pendingOn(agent: AgentClient, node: string): Promise<PendingRestart> {
+  return (await agent.call("pendingRestart", { node })) as PendingRestart;
+}
+
+async function preview(
+  agent: AgentClient,
+  request: RestartRequest & { node: string },
+  terminal: Terminal,
+): Promise<void> {
+  await agent.call("previewRestart", { ...request }).catch((error: unknown) => {
+    if (!isUnknownCommand(error)) throw error;
+    terminal.note(`readiness of node "${request.node}" was not checked: an agent is older than 0.3.0`);
+  });
+}
+
+function describePlan({ restarts, switchover }: RestartPlan, primary: string | null, pending: PendingByNode): string {
+  const steps = restarts.map((name) => {
+    if (name !== primary) return `restart ${name}`;
+    const lowered = loweredLimits(pending.get(name));
+    return `restart ${name} in place${lowered.length === 0 ? "" : ` to lower ${lowered.join(", ")}`}, which interrupts writes`;
+  });
+  if (switchover !== null) {
+    steps.push(`switch over from ${switchover.from} to ${switchover.to}, which restarts ${switchover.from}`);
+  }
+  return steps.join("; ");
+}
+
+async function switchOver(
+  agent: AgentClient,
+  { from, to }: NonNullable<RestartPlan["switchover"]>,
+  { deadlineMs }: RestartOptions,
+  terminal: Terminal,
+): Promise<void> {
+  await preflight(agent, { restart: from }, terminal);
   const before = await startTime(agent, from);
-  const { deadlineMs } = options;
   const change = { candidate: to, allowDataLoss: false, deadlineMs, yes: true, dryRun: false };
   await runFailover(agent, { kind: "switchover", ...change }, terminal);
-  await waitForRestart(agent, from, before, deadlineMs);
-  terminal.print(`${from} was restarted`);
+  reportRestart(await waitForRestart(agent, from, before, deadlineMs), terminal);
 }
 
-/** Pure. @throws CliError when the cluster is not in a state for it, or the options do not fit */
-export function planRestart(view: NodeView, options: RestartOptions): RestartPlan {
-  const { node, rolling } = options;
-  if ((node === null) === !rolling) {
-    throw new CliError("bad-usage", "name one node, or use --rolling for all of them", "See pg_replica list.");
-  }
-  if (!rolling && (options.pendingOnly || options.candidate !== null)) {
-    throw new CliError("bad-usage", "--pending and --candidate belong to --rolling", "");
-  }
-  return node === null ? planRolling(view, options) : planOne(view, node);
+function reportRestart({ self }: NodeView, terminal: Terminal): void {
+  terminal.print(`${self.name} was restarted`);
 }
 
-function planOne(view: NodeView, node: string): RestartPlan {
-  const member = serverNamed(view, node);
-  const others = view.members.filter((other) => other.name !== node && canTakeOver(other));
-  if (member.name === view.primary && others.length > 0 && !view.paused) {
+function checkRestartInPlace(before: NodeView, { self, primary }: NodeView, terminal: Terminal): void {
+  if (primary !== self.name) {
+    const message = `node "${primary}" was promoted while node "${self.name}" was restarting`;
     throw new CliError(
-      "is-primary",
-      `${node} is the primary: its restart would be a failover`,
-      "Use pg_replica restart --rolling, switch over first, or pause automatic failover.",
-    );
-  }
-  return { restarts: [node], switchover: null };
-}
-
-function planRolling(view: NodeView, { pendingOnly, candidate }: RestartOptions): RestartPlan {
-  // Who is in maintenance is in other hands.
-  const servers = view.members.filter(({ role, maintenance }) => role !== "witness" && maintenance === undefined);
-  const primary = servers.find(({ name, role }) => name === view.primary && role === "primary");
-  if (primary === undefined || view.phase !== "steady") {
-    throw new CliError("no-primary", "there is no healthy primary", "See pg_replica list.", exitCodes.failed);
-  }
-  const lame = servers.find((member) => member !== primary && !isBack(member));
-  if (lame !== undefined) {
-    throw new CliError(
-      "not-streaming",
-      `${lame.name} does not stream (${lame.state}): restarting others now could leave no standby`,
-      "Wait until it streams, or remove it from the cluster, then run this again.",
+      "other-primary",
+      message,
+      "No further node was restarted. See pg_replica history.",
       exitCodes.failed,
     );
   }
-  const waits = (member: MemberView) => !pendingOnly || member.pendingRestart;
-  const standbys = servers.filter((member) => member !== primary);
-  const restarts = standbys
-    .filter(waits)
-    .map(({ name }) => name)
-    .sort();
-  if (!waits(primary)) return { restarts, switchover: null };
-  const able = standbys
-    .filter(canTakeOver)
-    .map(({ name }) => name)
-    .sort();
-  if (candidate !== null && !able.includes(candidate)) {
-    const why = candidate === primary.name ? "it is the primary" : whyNotPromoted(serverNamed(view, candidate));
-    throw new CliError("not-electable", `${candidate} may not become primary: ${why}`, "Name another node.");
+  if (self.timeline !== before.self.timeline) {
+    terminal.note(`warning: node "${self.name}" went through recovery, which empties unlogged tables; see its log`);
   }
-  const to = candidate ?? able[0];
-  const away = view.members.find(({ maintenance }) => maintenance !== undefined);
-  if (to === undefined && away !== undefined) {
-    throw new CliError(
-      "no-candidate",
-      `nobody can take over from ${primary.name} while ${away.name} is in maintenance`,
-      `End that first: pg_replica maintenance off ${away.name}.`,
-    );
+}
+
+/** A standby accepts a lower limit only after it has replayed the record that the primary wrote at its start. */
+async function waitForReplay(agent: AgentClient, primary: string, node: string, deadlineMs: number): Promise<void> {
+  const target = (await nodeView(agent, primary)).self.flushLsn ?? "0/0";
+  const mayBeDelayed = (await nodeView(agent, node)).self.tags.nofailover;
+  const missing = await missingAfter(mayBeDelayed ? delayedReplayMs : deadlineMs, pollMs, async () => {
+    const { replayLsn } = (await nodeView(agent, node)).self;
+    return replayLsn !== null && compareLsn(replayLsn, target) >= 0;
+  });
+  if (missing === null || mayBeDelayed) return;
+  throw new CliError(
+    "timeout",
+    `node "${node}" did not replay the primary's restart within ${deadlineMs} ms`,
+    'When it has caught up, run "pg_replica restart --rolling --pending".',
+    exitCodes.failed,
+  );
+}
+
+async function reportUnchangedLimits(agent: AgentClient, before: PendingByNode, terminal: Terminal): Promise<void> {
+  for (const [node, pending] of before) {
+    if (loweredLimits(pending).length === 0) continue;
+    for (const { name, running, configured } of (await pendingOn(agent, node)).limits) {
+      terminal.note(
+        `warning: node "${node}" still runs with ${name} = ${running} instead of ${configured}; the primary must be restarted in place with the lower value first`,
+      );
+    }
   }
-  // Alone it has nobody to hand over to: its restart is an outage, which the plan says.
-  if (to === undefined) return { restarts: [...restarts, primary.name], switchover: null };
-  return { restarts, switchover: { from: primary.name, to } };
-}
-
-/** A delayed standby replays what it has before it streams, for as long as it delays; nobody counts on one that is tagged so. */
-function isBack({ state, tags }: Pick<MemberView, "state" | "tags">): boolean {
-  return state === "streaming" || (state === "in recovery" && tags.nofailover);
-}
-
-function canTakeOver(member: MemberView): boolean {
-  return whyNotPromoted(member) === null;
-}
-
-export function serverNamed(view: NodeView, node: string): MemberView {
-  const member = memberNamed(view, node);
-  if (member.role !== "witness") return member;
-  throw new CliError("witness", `${node} is a witness: it has no server`, "Restart it as a service.");
-}
-
-async function restartOne(agent: AgentClient, node: string, deadlineMs: number): Promise<void> {
-  const before = await startTime(agent, node);
-  await agent.call("restart", { node });
-  await waitForRestart(agent, node, before, deadlineMs);
 }
 
 async function nodeView(agent: AgentClient, node: string): Promise<NodeView> {
@@ -160,25 +185,25 @@ export async function startTime(agent: AgentClient, node: string): Promise<strin
   return (await nodeView(agent, node)).self.postmasterStartTime;
 }
 
-/** Until the server has another start time and is of use again: streams, or is the primary. */
+/** Waits until the server has a new start time and either streams or accepts writes. Returns that node's view. */
 export async function waitForRestart(
   agent: AgentClient,
   node: string,
   before: string | null,
   deadlineMs: number,
-): Promise<void> {
-  // Its agent ends with it, and so may the one that is asked.
+): Promise<NodeView> {
+  // Errors are retried, because the agent that is asked may be restarting too.
   const missing = await missingAfter(deadlineMs, pollMs, async () => {
     const { self } = await nodeView(agent, node);
     const isNew = self.postmasterStartTime !== null && self.postmasterStartTime !== before;
     if (!isNew) return `it is ${self.state}, not restarted yet`;
-    return isBack(self) || self.writable || `it is started, and ${self.state}`;
+    return isFollowing(self) || self.writable || `it has started and is ${self.state}`;
   });
-  if (missing === null) return;
+  if (missing === null) return nodeView(agent, node);
   throw new CliError(
     "timeout",
     `${node} was not back within ${deadlineMs} ms: ${missing}`,
-    "No other server is restarted after it. Does its service manager start it again (Restart=always)? See its log.",
+    "No further node was restarted. Check that its service manager restarts it (Restart=always), and see its log.",
     exitCodes.failed,
   );
 }

@@ -1,9 +1,11 @@
-/** `switchover --scheduled` and `flush`: a switchover for later, and taking it back. */
+/** `switchover --scheduled`, and `flush`, which cancels scheduled operations. */
+
 import { type AgentClient, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
-import { checkRequest } from "./failover.js";
+import { checkRequest, memberNamed } from "./failover.js";
 import { preflight } from "./preflight.js";
+import { warnOfUnloggedData } from "./unlogged.js";
 
 export interface ScheduleOptions extends ChangeOptions {
   readonly candidate: string | null;
@@ -16,6 +18,7 @@ export async function runSchedule(agent: AgentClient, options: ScheduleOptions, 
   const view = await readView(agent);
   checkRequest(view, { kind: "switchover", candidate: options.candidate });
   if (options.dryRun) await preflight(agent, { target: options.candidate }, terminal);
+  await warnOfUnloggedData(agent, terminal);
   const what = `switch over from ${view.primary} to ${options.candidate ?? "the most advanced standby"} at ${at}`;
   if (!(await isAgreed(terminal, what, options))) return;
   terminal.print(String(await agent.call("schedule", { target: options.candidate, from: view.primary, at })));
@@ -29,4 +32,19 @@ export async function runFlush(agent: AgentClient, options: ChangeOptions, termi
   const what = `take back the switchover that is scheduled for ${new Date(scheduled.atMs).toISOString()}`;
   if (!(await isAgreed(terminal, what, options))) return;
   terminal.print(String(await agent.call("unschedule")));
+}
+
+/** @param node null for every node that has a scheduled restart */
+export async function runFlushRestarts(
+  agent: AgentClient,
+  node: string | null,
+  options: ChangeOptions,
+  terminal: Terminal,
+): Promise<void> {
+  const view = await readView(agent);
+  const members = node === null ? view.members : [memberNamed(view, node)];
+  const names = members.filter(({ scheduledRestart }) => scheduledRestart !== undefined).map(({ name }) => name);
+  if (names.length === 0) throw new CliError("not-scheduled", "no restart is scheduled", "", exitCodes.refused);
+  if (!(await isAgreed(terminal, `cancel the scheduled restart of ${names.join(", ")}`, options))) return;
+  for (const name of names) terminal.print(String(await agent.call("unscheduleRestart", { node: name })));
 }

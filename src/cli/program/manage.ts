@@ -1,5 +1,7 @@
 /** Commands that add, remove, restart and maintain nodes. */
+
 import { Argument, type Command } from "commander";
+import { CliError } from "../errors.js";
 import type { Terminal } from "../output/terminal.js";
 import {
   agentOf,
@@ -19,6 +21,8 @@ interface ReinitFlags extends TimedFlags {
 interface RestartFlags extends TimedFlags {
   readonly rolling?: boolean;
   readonly pending?: boolean;
+  readonly inPlace?: boolean;
+  readonly scheduled?: string;
   readonly candidate?: string;
 }
 
@@ -55,11 +59,15 @@ export function addManageCommands(program: Command, terminal: Terminal): void {
       const options = { ...changeOf(flags), force: flags.force === true, deadlineMs: flags.timeout * 1000 };
       await runRemove(await agentOf(flags), node, options, terminal);
     });
-  withChange(withTarget(program.command("flush").description("cancel the scheduled switchover"))).action(
-    async (flags: ChangeFlags) => {
-      await (await import("../manage/schedule.js")).runFlush(await agentOf(flags), changeOf(flags), terminal);
-    },
-  );
+  withChange(withTarget(program.command("flush").description("cancel the scheduled switchover or scheduled restarts")))
+    .addArgument(new Argument("[what]", "what to cancel").choices(["switchover", "restart"]).default("switchover"))
+    .argument("[node]", "with restart: only on this node")
+    .action(async (what: string, node: string | undefined, flags: ChangeFlags) => {
+      const { runFlush, runFlushRestarts } = await import("../manage/schedule.js");
+      if (what === "restart") await runFlushRestarts(await agentOf(flags), node ?? null, changeOf(flags), terminal);
+      else if (node === undefined) await runFlush(await agentOf(flags), changeOf(flags), terminal);
+      else throw new CliError("bad-usage", '"flush switchover" does not take a node name', "");
+    });
   withTarget(
     program.command("reload [node]").description("reload the configuration files of one node or all nodes"),
   ).action(async (node: string | undefined, flags: TargetFlags) => {
@@ -76,7 +84,9 @@ export function addManageCommands(program: Command, terminal: Terminal): void {
     });
   withChange(withTarget(program.command("restart [node]").description("restart one node, or all nodes in turn")))
     .option("--rolling", "restart each standby in turn, then switch over and restart the old primary")
-    .option("--pending", "with --rolling: skip nodes that have no pending restart")
+    .option("--pending", "skip nodes that have no pending restart")
+    .option("--in-place", "restart the primary without a switchover, which keeps unlogged tables")
+    .option("--scheduled <time>", "restart the node at this time, such as 2030-01-31T03:00+01:00")
     .option("--candidate <node>", "with --rolling: standby to promote")
     .option("--timeout <seconds>", "how long to wait for each server", seconds(1, 3600), 120)
     .action(async (node: string | undefined, flags: RestartFlags) => {
@@ -86,6 +96,8 @@ export function addManageCommands(program: Command, terminal: Terminal): void {
         node: node ?? null,
         rolling: flags.rolling === true,
         pendingOnly: flags.pending === true,
+        inPlace: flags.inPlace === true,
+        at: flags.scheduled === "now" ? undefined : flags.scheduled,
         candidate: flags.candidate ?? null,
         deadlineMs: flags.timeout * 1000,
       };

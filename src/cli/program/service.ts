@@ -137,8 +137,14 @@ export function addInternalCommands(program: Command): void {
     .command("stand-in <state-directory>", { hidden: true })
     .description("vote for a node while its server cannot run (started by prepare)")
     .option("--while-missed", "exit once the other nodes form a majority without this one")
-    .action(async (stateDir: string, { whileMissed }: { whileMissed?: true }) => {
+    .option("--claim-restart <pgdata>", "claim the permit to restart as the primary, and exit")
+    .action(async (stateDir: string, { whileMissed, claimRestart }: { whileMissed?: true; claimRestart?: string }) => {
       const { runVoteOnlyAgent } = await import("../../agent/process/vote-only.js");
-      await runVoteOnlyAgent(stateDir, whileMissed ? "start" : "rejoin", exitCodes.refused);
+      await runVoteOnlyAgent(
+        stateDir,
+        whileMissed || claimRestart ? "start" : "rejoin",
+        exitCodes.refused,
+        claimRestart,
+      );
     });
 }

@@ -13,6 +13,7 @@ import type { Terminal } from "../output/terminal.js";
 import type { PrepareFlags } from "../program/options.js";
 import { findBindir } from "../setup/bindir.js";
 import { configuredRate } from "../setup/rate.js";
+import { preparePrimaryStart } from "./primary-start.js";
 import { VoteOnlyAgent, type VoteOnlyAgentOptions, voteWhileMissed } from "./vote-only.js";
 
 /** Another run can not mend these. */
@@ -72,6 +73,7 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
     }
     if (outcome.action !== "none") terminal.note(describeOutcome(outcome));
     await voteAfterFailure(pgdata, { stateDir, warn });
+    await preparePrimaryStart(pgdata, stateDir, terminal);
   } catch (error) {
     bar.end();
     if (error instanceof CliError) throw error;

@@ -26,6 +26,7 @@ const maxRestartDelayMs = 10_000;
 /** A start that lasts this long, including `prepare`, resets the restart backoff. */
 const stableMs = 3000;
 const slowStopMs = 30_000;
+const agentGraceMs = 1000;
 
 /** @throws CliError if a server is already running, because two supervisors would compete to restart it */
 export async function supervise(options: SuperviseOptions): Promise<number> {
@@ -76,6 +77,8 @@ class Supervisor {
       const delayMs = this.#options.restartDelayMs * 1.5 ** Math.max(0, quickEnds - 1);
       await this.#pause(Math.min(delayMs, maxRestartDelayMs));
     }
+    // A container kills its remaining processes when this one exits, including an agent that is recording the shutdown.
+    if (process.pid === 1 || process.ppid === 1) await this.#pause(agentGraceMs);
     this.#say("stopped");
     return exitCodes.done;
   }

@@ -9,6 +9,8 @@ export interface VoteOnlyAgentOptions {
   readonly stateDir: string;
   /** Before a start: it ends by itself when the others can do without its vote, and has one attempt. */
   readonly whileMissed?: boolean;
+  /** A data directory. The agent makes one attempt to claim its restart permit, and exits. */
+  readonly claimFor?: string;
   /** Program and first arguments of pg_replica. */
   readonly program?: readonly string[];
   readonly warn: (text: string) => void;
@@ -66,8 +68,9 @@ export class VoteOnlyAgent implements Assistant {
   #start(): void {
     const [program = process.execPath, ...first] = this.#options.program ?? ownProgram();
     // Its standard input ends with this process, whatever ends it.
-    const { stateDir, whileMissed } = this.#options;
+    const { stateDir, whileMissed, claimFor } = this.#options;
     const args = [...first, "stand-in", stateDir, ...(whileMissed ? ["--while-missed"] : [])];
+    if (claimFor !== undefined) args.push("--claim-restart", claimFor);
     const child = spawn(program, args, { stdio: ["pipe", "ignore", "inherit"] });
     child.stdin?.on("error", () => undefined);
     if (this.#percent !== null) child.stdin?.write(`${this.#percent}\n`);
@@ -83,7 +86,7 @@ export class VoteOnlyAgent implements Assistant {
   /** It costs a vote, and nothing else. */
   #lost(how: string): void {
     this.#child = null;
-    if (this.#ended || this.#options.whileMissed) {
+    if (this.#ended || this.#options.whileMissed || this.#options.claimFor !== undefined) {
       this.#finish();
       return;
     }

@@ -1,4 +1,5 @@
 /** Observes the local server, whether it is a standby or a primary. */
+
 import { describeError } from "../../control/errors.js";
 import { compareLsn } from "../../control/lsn.js";
 import type { Lsn, Token } from "../../control/types.js";
@@ -13,6 +14,7 @@ import type { ServerObservation } from "../types.js";
 import { keepReservedFromArchive } from "../wal/timeline-history.js";
 import { isInProduction } from "./control-file.js";
 import { ServerDetails } from "./details.js";
+import { pendingOnStandby } from "./pending-restart.js";
 import { isReady } from "./postmaster.js";
 
 /** The startup process has replayed all the WAL it can find, and no receiver is running or requested. */
@@ -68,6 +70,8 @@ export class Observer {
   #observationOf(status: ServerStatus, markerToken: Token | null): ServerObservation {
     const { inRecovery, receiver, settings, startupWaitEvent, replayPaused = false } = status;
     const lowerThanPrimary = replayPaused ? lowerThanRecorded(status.limits, this.#options.pgdata) : [];
+    const { pending } = this.#details;
+    const pendingSettings = inRecovery ? pendingOnStandby(pending, this.#options.pgdata) : pending.settings;
     return {
       reachable: true,
       why: null,
@@ -91,7 +95,7 @@ export class Observer {
       readsArchive: settings.hasRestoreCommand && status.versionNum >= firstWithReloadableArchive,
       waitsForArchive: startupWaitEvent === archiveWaitEvent,
       markerToken,
-      pendingSettings: [...new Set([...this.#details.pendingSettings, ...lowerThanPrimary])],
+      pendingSettings: [...new Set([...pendingSettings, ...lowerThanPrimary])],
       collations: this.#details.collations,
       postmasterStartTime: formatTimestamp(status.startedAtUs),
       checkpointTimeoutMs: settings.checkpointTimeoutMs,

@@ -1,0 +1,67 @@
+/** Reloads one member's configuration and reports what PostgreSQL accepted. */
+import { describeFinding, type Finding, isProblem } from "../../control/findings.js";
+import { CommandError } from "../errors.js";
+import { sleep, withTimeout } from "../runtime/clock.js";
+import { type Args, type CommandContext, namedMember } from "./context.js";
+import { requireServer } from "./node.js";
+
+/** For each question to the server. Together with the readiness checks, they must fit in a request between agents. */
+const probeTimeoutMs = 1000;
+const pollMs = 20;
+
+export async function reloadNode(context: CommandContext, args: Args): Promise<unknown> {
+  const member = namedMember(context, args.node);
+  if (member.id !== context.selfId) return context.askMember(member, "reload", { node: member.name });
+  const node = `node "${member.name}"`;
+  requireServer(context, member);
+  const before = await optional(context, context.restartProbes?.loadTime());
+  if (!(await context.reloadServer())) {
+    throw new CommandError("no-server", `the server of ${node} is not running`, "See that node's log.");
+  }
+  const [isLoaded, findings] = await Promise.all([hasReloaded(context, before), context.checkReadiness([])]);
+  const rejected = findings.filter(isRejectedByReload);
+  if (rejected.length > 0) {
+    throw new CommandError(
+      "reload-rejected",
+      `PostgreSQL rejected configuration changes on ${node}: ${rejected.map(({ problem }) => problem).join("; ")}`,
+      [...new Set(rejected.map(({ fix }) => fix))].join(" "),
+      "F0000",
+    );
+  }
+  if (!isLoaded || !findings.every(isProblem)) {
+    return `${node} was signaled to reload, but the result could not be verified; see its log`;
+  }
+  const pending = (await optional(context, context.restartProbes?.pending()))?.settings ?? [];
+  const warnings = findings.filter(({ check, blocks }) => check === "configuration" || blocks.includes("restart"));
+  return [
+    `${node} reloaded its configuration${pending.length === 0 ? "" : `; restart required for ${pending.join(", ")}`}`,
+    ...warnings.map((finding) => `warning: ${node} ${describeFinding(finding)}`),
+  ].join("\n");
+}
+
+/** A warning that names a line is an entry that a reload rejects, although it would not prevent a start. */
+function isRejectedByReload({ check, level, subject, problem }: Finding): boolean {
+  const isReloaded = ["configuration", "hba", "ident"].includes(check) || subject.startsWith("ssl");
+  return isReloaded && (level === "error" || (level === "warning" && /line \d+/.test(problem)));
+}
+
+async function hasReloaded(context: CommandContext, before: string | undefined): Promise<boolean> {
+  const { clock, restartProbes } = context;
+  if (before === undefined) return false;
+  for (const untilMs = clock.now() + 2 * probeTimeoutMs; clock.now() < untilMs; await sleep(clock, pollMs)) {
+    if (((await optional(context, restartProbes?.loadTime())) ?? before) !== before) return true;
+  }
+  return false;
+}
+
+/** A reload may be the remedy for a server that does not answer, so it must not depend on an answer. */
+async function optional<T>({ clock }: CommandContext, answer: Promise<T> | undefined): Promise<T | undefined> {
+  if (answer === undefined) return undefined;
+  return (
+    (await withTimeout(
+      clock,
+      probeTimeoutMs,
+      answer.catch(() => undefined),
+    )) ?? undefined
+  );
+}

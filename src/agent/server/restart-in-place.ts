@@ -1,0 +1,196 @@
+/**
+ * Restarts the primary under its current token (docs/internals/protocol.md section 4a). Three agent processes take part
+ * and share a note in the state directory: the one that sees the server stop, a vote-only agent that claims the permit,
+ * and the one that starts with the server.
+ */
+import * as v from "valibot";
+import { describeError } from "../../control/errors.js";
+import { wouldFailOver } from "../../control/restart-permit.js";
+import { tokensEqual } from "../../control/token.js";
+import type { CommandBody, Lsn, Outcome, Token } from "../../control/types.js";
+import { restartNoteFile, type ServerObservation } from "../../postgres/types.js";
+import type { RaftDriver } from "../consensus/raft-driver.js";
+import type { NodeContext } from "../context.js";
+import type { StateStore } from "../environment.js";
+import type { LeaseKeeper } from "../failover/lease.js";
+import type { NodeRecord } from "../failover/node-record.js";
+import { sleep } from "../runtime/clock.js";
+
+export interface RestartInPlaceOptions extends NodeContext {
+  readonly store: Pick<StateStore, "readFile" | "writeFile">;
+  readonly driver: Pick<RaftDriver, "refusalOf" | "status" | "campaign">;
+  readonly lease: Pick<LeaseKeeper, "token" | "live">;
+  readonly reconciler: {
+    readonly record: Pick<NodeRecord, "saveLeaseBoot">;
+    readonly observation: ServerObservation | null;
+    readonly serverGone: boolean;
+    readonly leaving: boolean;
+  };
+}
+
+const noteSchema = v.pipe(
+  v.string(),
+  v.parseJson(),
+  v.object({
+    token: v.object({ term: v.number(), index: v.number() }),
+    /** The wall-clock time until which the leader is asked not to fail over. */
+    awaitedUntilMs: v.number(),
+    /** Present once the server has stopped and its agent has committed itself not to release the lease. */
+    shutdownLsn: v.exactOptional(v.string()),
+    claimed: v.exactOptional(v.boolean()),
+  }),
+);
+type Note = v.InferOutput<typeof noteSchema>;
+
+/** How long the leader waits for a restarting primary whose agents have gone silent. */
+const longestSilenceMs = 30_000;
+const shortestClaimTimeoutMs = 30_000;
+const claimRetryMs = 100;
+const finalRefusals: ReadonlySet<string> = new Set(["stale-token", "no-permit"]);
+
+export class RestartInPlace {
+  readonly #options: RestartInPlaceOptions;
+  #note: Note | null = null;
+  #writing: Promise<unknown> = Promise.resolve();
+
+  constructor(options: RestartInPlaceOptions) {
+    this.#options = options;
+  }
+
+  /** Reads the previous agent's note. Call this before the first gossip. */
+  async load(): Promise<void> {
+    const { store, config } = this.#options;
+    const parsed = v.safeParse(noteSchema, await store.readFile(restartNoteFile).catch(() => null));
+    if (!parsed.success) return;
+    const hasServer = config().standsInFor === undefined;
+    if (hasServer) await this.#save(null);
+    if ((parsed.output.claimed === true) === hasServer) this.#note = parsed.output;
+  }
+
+  /** True if the server is stopping and is meant to come back as the primary. */
+  get isPlanned(): boolean {
+    return this.#note !== null && this.#note.claimed !== true;
+  }
+
+  /** `Gossip.restartWaitMs`; zero once the restart has succeeded or failed. */
+  waitMs(): number {
+    const { clock, lease, reconciler, config } = this.#options;
+    if (this.#note?.claimed === true && config().standsInFor === undefined) {
+      if (lease.live || reconciler.serverGone || reconciler.observation?.inRecovery === true) this.#note = null;
+    }
+    if (this.#note === null) return 0;
+    return Math.max(0, Math.min(longestSilenceMs, Math.floor(this.#note.awaitedUntilMs - clock.wallMs())));
+  }
+
+  /** Returns why this server cannot restart as the primary, or null. */
+  whyNot(): string | null {
+    const { lease, driver, selfName } = this.#options;
+    const { phase, handover, current } = this.#options.state();
+    const { token } = lease;
+    if (token === null || !tokensEqual(token, current)) return "it does not hold the primary lease";
+    if (phase.kind !== "steady" || handover !== null) return "a failover or switchover is in progress";
+    return (
+      driver.refusalOf({ type: "permitRestart", token, shutdownLsn: "0/0", atMs: 0, by: selfName })?.message ?? null
+    );
+  }
+
+  /**
+   * Call this before the server stops. The note tells `prepare`, which may run before this agent has seen the exit, to
+   * wait for the outcome. Returns false if the restart cannot be made in place.
+   * @param waitMs how long the leader should refrain from a failover
+   */
+  async plan(waitMs: number): Promise<boolean> {
+    const { lease, clock, announce } = this.#options;
+    if (lease.token === null || this.whyNot() !== null) return false;
+    const isSaved = await this.#save({ token: lease.token, awaitedUntilMs: waitMs > 0 ? clock.wallMs() + waitMs : 0 });
+    if (isSaved) announce();
+    else this.#note = null;
+    return isSaved;
+  }
+
+  /** A primary that its service manager stops also keeps its token, provided that no other node would take over. */
+  serverStopping(): void {
+    const { state, selfId, reconciler } = this.#options;
+    if (!this.isPlanned && !reconciler.leaving && !wouldFailOver(state(), selfId)) void this.plan(0);
+  }
+
+  cancel(): void {
+    if (this.isPlanned) void this.#save(null);
+  }
+
+  /**
+   * Call this after a clean shutdown, once the token is forgotten. If it returns true, the caller must neither release
+   * the lease nor announce the exit: either could take effect after the server has resumed writing.
+   */
+  async keepToken(token: Token, shutdownLsn: Lsn): Promise<boolean> {
+    const { state, reconciler, submit, log } = this.#options;
+    const note = this.#note;
+    if (note === null || !this.isPlanned || !tokensEqual(state().current, token) || state().handover !== null)
+      return false;
+    // A clone of this machine could claim the permit, so a standby start here no longer proves that the lease has ended.
+    await reconciler.record.saveLeaseBoot(false);
+    // A write that reports an error may still have reached the disk.
+    await this.#save({ ...note, token, shutdownLsn });
+    const outcome = await submit({ type: "permitRestart", token, shutdownLsn });
+    if (!outcome.ok) log.info(`the restart permit will be requested again at the next start: ${outcome.message}`);
+    return true;
+  }
+
+  /**
+   * Runs in a vote-only agent. Returns true if the server may start outside recovery once.
+   * @param shutdownLsn the end of the shutdown checkpoint that is now in the data directory
+   * @param claim a random ID that is never stored locally, so that no copy of the disk can repeat the claim
+   */
+  async claim(shutdownLsn: Lsn, claim: string): Promise<boolean> {
+    const note = this.#note;
+    const refusal =
+      note?.shutdownLsn === shutdownLsn
+        ? await this.#commitClaim(note.token, shutdownLsn, claim)
+        : "the agent did not record this shutdown";
+    if (note === null || refusal !== null) {
+      this.#options.log.warning(`cannot restart as the primary, so starting as a standby: ${refusal}`);
+      await this.#save(null);
+      return false;
+    }
+    await this.#options.reconciler.record.saveLeaseBoot(true);
+    await this.#save({ ...note, claimed: true });
+    return true;
+  }
+
+  /** Returns the reason for a refusal, or null. */
+  async #commitClaim(token: Token, shutdownLsn: Lsn, claim: string): Promise<string | null> {
+    const { clock, leaseMs, driver, selfId } = this.#options;
+    if (driver.status().config.voters.every((id) => id === selfId)) driver.campaign();
+    const untilMs = clock.now() + Math.max(shortestClaimTimeoutMs, 3 * leaseMs());
+    let outcome = await this.#submitUntil(untilMs, { type: "permitRestart", token, shutdownLsn });
+    if (outcome.ok) outcome = await this.#submitUntil(untilMs, { type: "claimRestart", token, shutdownLsn, claim });
+    if (outcome.ok) return null;
+    return outcome.code === "stale-token" ? "a failover has begun since the shutdown" : outcome.message;
+  }
+
+  async #submitUntil(untilMs: number, command: CommandBody): Promise<Outcome> {
+    const { clock, submit } = this.#options;
+    for (;;) {
+      const outcome = await submit(command);
+      if (outcome.ok || finalRefusals.has(outcome.code) || clock.now() >= untilMs) return outcome;
+      await sleep(clock, claimRetryMs);
+    }
+  }
+
+  /** Writes are queued, so that the last note wins. Returns false if the write failed. */
+  #save(note: Note | null): Promise<boolean> {
+    const { store, log } = this.#options;
+    this.#note = note;
+    const saved = this.#writing.then(async () => {
+      try {
+        await store.writeFile(restartNoteFile, note === null ? "" : `${JSON.stringify(note)}\n`);
+        return true;
+      } catch (error) {
+        log.warning(`could not write "${restartNoteFile}" in the state directory: ${describeError(error)}`);
+        return false;
+      }
+    });
+    this.#writing = saved;
+    return saved;
+  }
+}

@@ -1,0 +1,113 @@
+/** This node's scheduled restart. It is kept in the state directory, so it survives restarts of the agent and the server. */
+import * as v from "valibot";
+import { describeError } from "../../control/errors.js";
+import { latestStartMs } from "../../control/schedule.js";
+import type { RestartRequest, ScheduledRestart } from "../../control/types.js";
+import { scheduledRestartSchema } from "../../transport/restart-schemas.js";
+import type { NodeContext } from "../context.js";
+import type { StateStore } from "../environment.js";
+import { CommandError } from "../errors.js";
+
+export interface RestartScheduleOptions
+  extends Pick<NodeContext, "clock" | "log" | "selfName" | "submit" | "announce"> {
+  readonly store: Pick<StateStore, "readFile" | "writeFile">;
+}
+
+const scheduleFile = "scheduled-restart.json";
+/** The wall clock can be stepped, so no timer runs for longer than this. */
+const longestTimerMs = 10_000;
+
+export class RestartSchedule {
+  readonly #options: RestartScheduleOptions;
+  readonly #restart: (request: RestartRequest) => Promise<unknown>;
+  #current: ScheduledRestart | null = null;
+  #isWriting = false;
+  #stopTimer: (() => void) | null = null;
+
+  constructor(options: RestartScheduleOptions, restart: (request: RestartRequest) => Promise<unknown>) {
+    this.#options = options;
+    this.#restart = restart;
+  }
+
+  get current(): ScheduledRestart | null {
+    return this.#current;
+  }
+
+  async load(): Promise<void> {
+    const { store, log } = this.#options;
+    try {
+      const text = await store.readFile(scheduleFile);
+      if (text) this.#current = v.parse(scheduledRestartSchema, JSON.parse(text));
+    } catch {
+      log.warning(`ignoring unreadable file "${scheduleFile}" in the state directory; schedule the restart again`);
+    }
+    this.#setTimer();
+  }
+
+  requireEmpty(): void {
+    const { selfName } = this.#options;
+    if (this.#current !== null) {
+      const message = `a restart of node "${selfName}" is already scheduled for ${dueText(this.#current)}`;
+      throw new CommandError("already-scheduled", message, `Cancel it first: pg_replica flush restart ${selfName}.`);
+    }
+  }
+
+  async add(restart: ScheduledRestart): Promise<void> {
+    this.requireEmpty();
+    await this.#save(restart);
+  }
+
+  async cancel(): Promise<void> {
+    if (this.#current === null) {
+      throw new CommandError("not-scheduled", `no restart of node "${this.#options.selfName}" is scheduled`, "");
+    }
+    await this.#save(null);
+  }
+
+  async #save(restart: ScheduledRestart | null): Promise<void> {
+    if (this.#isWriting) throw new CommandError("in-progress", "the restart schedule is being changed", "Try again.");
+    this.#isWriting = true;
+    try {
+      await this.#options.store.writeFile(scheduleFile, restart === null ? "" : `${JSON.stringify(restart)}\n`);
+      this.#current = restart;
+    } finally {
+      this.#isWriting = false;
+    }
+    this.#setTimer();
+    this.#options.announce();
+  }
+
+  #setTimer(): void {
+    const { clock } = this.#options;
+    const restart = this.#current;
+    this.#stopTimer?.();
+    if (restart === null) return;
+    this.#stopTimer = clock.after(Math.max(1, Math.min(longestTimerMs, restart.dueMs - clock.wallMs())), () => {
+      if (clock.wallMs() < restart.dueMs) this.#setTimer();
+      else void this.#run(restart);
+    });
+  }
+
+  async #run(restart: ScheduledRestart): Promise<void> {
+    const { clock, log, selfName, submit } = this.#options;
+    const { dueMs, ...request } = restart;
+    let cause = "the node was not running at that time";
+    try {
+      // The schedule is removed first, so that the next agent cannot repeat the restart.
+      await this.#save(null);
+      if (clock.wallMs() - dueMs <= latestStartMs) {
+        await this.#restart(request);
+        return;
+      }
+    } catch (error) {
+      cause = describeError(error);
+    }
+    const text = `The restart of node ${selfName} scheduled for ${dueText(restart)} was skipped: ${cause}.`;
+    log.warning(text);
+    await submit({ type: "notice", text });
+  }
+}
+
+function dueText({ dueMs }: ScheduledRestart): string {
+  return new Date(dueMs).toISOString();
+}

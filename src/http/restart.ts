@@ -1,0 +1,57 @@
+/** Patroni's POST and DELETE /restart, which apply to the node that receives them. */
+import * as v from "valibot";
+import type { RestartRequest } from "../control/types.js";
+import { readBody } from "./body.js";
+import type { NodeWrite } from "./node-writes.js";
+import { text } from "./responses.js";
+
+const unitsMs: Readonly<Record<string, number>> = { ms: 1, s: 1000, min: 60_000, h: 3_600_000, d: 86_400_000 };
+
+function toMilliseconds(duration: string | number): number {
+  const [, amount, unit = "s"] = /^\s*([\d.]+)\s*(ms|s|min|h|d)?\s*$/.exec(String(duration)) ?? [];
+  return Number(amount) * (unitsMs[unit] ?? Number.NaN);
+}
+
+const restartSchema = v.strictObject({
+  restart_pending: v.nullish(v.boolean()),
+  role: v.nullish(v.picklist(["leader", "primary", "master", "replica", "standby"])),
+  postgres_version: v.nullish(v.pipe(v.string(), v.regex(/^\d{1,4}(\.\d{1,4}){1,2}$/, 'a version such as "15.18"'))),
+  schedule: v.nullish(v.string()),
+  timeout: v.nullish(
+    v.pipe(
+      v.union([v.number(), v.string()]),
+      v.transform(toMilliseconds),
+      v.check((ms) => ms >= 1 && Number.isFinite(ms), 'a positive number of seconds or a duration such as "2min"'),
+    ),
+  ),
+});
+
+/** Answers 202 instead of waiting, because this agent exits with its server. */
+export async function restart(request: Request, { view, command }: NodeWrite): Promise<Response> {
+  const { restart_pending, role, postgres_version, schedule, timeout } = await readBody(request, restartSchema);
+  const args: RestartRequest & { node: string } = {
+    node: view().self.name,
+    inPlace: true,
+    ...(restart_pending ? { pendingOnly: true } : {}),
+    ...(role ? { role: role === "replica" || role === "standby" ? "replica" : "primary" } : {}),
+    ...(postgres_version ? { olderThan: postgres_version } : {}),
+    ...(timeout ? { timeoutMs: timeout } : {}),
+  };
+  if (typeof schedule === "string") {
+    await command("scheduleRestart", { ...args, at: schedule });
+    return text(202, "Restart scheduled");
+  }
+  try {
+    // Scripts may rely on a bare request never interrupting writes.
+    return text(202, String(await command("restart", { ...args, inPlace: args.role === "primary" })));
+  } catch (error) {
+    if (error instanceof Error && "code" in error && error.code === "conditions-not-met")
+      return text(503, error.message);
+    throw error;
+  }
+}
+
+export async function cancelRestart(_request: Request, { view, command }: NodeWrite): Promise<Response> {
+  await command("unscheduleRestart", { node: view().self.name });
+  return text(200, "scheduled restart deleted");
+}
