@@ -24,6 +24,7 @@ const exitDelayMs = 20;
 export class AgentProcess extends Process {
   readonly id = this.machine.id;
   readonly #votesOnly = this.host.phase === "preparing";
+  readonly #claims = this.host.primaryStart.isClaiming;
   readonly #processes = this.host.cluster.processes;
   readonly agent = new Agent(this.#config(), (agent) => this.#environment(agent));
   /** Null until the transport is listening. */
@@ -33,6 +34,13 @@ export class AgentProcess extends Process {
   lastAction = "none";
   #approved = "";
   #lastError = "";
+
+  async start(): Promise<void> {
+    const { primaryStart } = this.host;
+    if (this.#claims) primaryStart.beforeClaim();
+    await this.agent.start();
+    if (this.#claims) await primaryStart.claim(this.agent);
+  }
 
   get state(): ControlState {
     return this.agent.components?.state() ?? emptyControlState();
@@ -84,7 +92,7 @@ export class AgentProcess extends Process {
 
   #config(): AgentConfig {
     return this.#votesOnly
-      ? { ...this.host.config, standsInFor: "rejoin", onRoleChange: "", prePromote: "" }
+      ? { ...this.host.config, standsInFor: this.#claims ? "start" : "rejoin", onRoleChange: "", prePromote: "" }
       : this.host.config;
   }
 

@@ -1,4 +1,5 @@
 /** A modelled server, together with the files and faults of its machine that outlive an agent process. */
+
 import { unfitSource } from "../../src/control/lineage.js";
 import { formatToken, parseToken } from "../../src/control/token.js";
 import type { AgentConfig, Member } from "../../src/control/types.js";
@@ -9,6 +10,7 @@ import type { Meta } from "../../src/storage/types.js";
 import { Server } from "../postgres/server.js";
 import { branchAt, commonEnd } from "../postgres/wal.js";
 import type { AgentKnobs, Outage } from "./knobs.js";
+import { PrimaryStart } from "./primary-start.js";
 
 /** How long `prepare` looks for a source before it starts the server with its old data. */
 const findSourceMs = 5000;
@@ -23,6 +25,7 @@ export class AgentHost extends Server {
   meta!: Meta;
   nodeState = emptyNodeState;
   readonly stateFiles = new Map<string, string>();
+  readonly primaryStart: PrimaryStart = new PrimaryStart(this);
   rejoinNote: RejoinNote | null = null;
   primaryConninfo = "";
   /** The last role passed to `on_role_change`. */

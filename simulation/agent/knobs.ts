@@ -22,5 +22,12 @@ export function drawAgentKnobs(seed: number, leaseMs: number) {
     isolatesPrimary: random.chance(0.15),
     /** After this long without a writable primary, faults pause until there is one. A cluster that stays down tests little. */
     pauseFaultsAfterMs: leaseMs * random.pick([1.5, 2, 4, Number.POSITIVE_INFINITY]),
+    restartInPlaceEveryMs: random.chance(0.25) ? leaseMs * random.between(0.5, 4) : Number.POSITIVE_INFINITY,
+    claimToStartMeanMs: leaseMs * random.pick([0.01, 0.3, 2]),
+    /** A stopped primary's data and restart note are replaced by those of an earlier shutdown. */
+    permitRollbackChance: random.pick([0, 0, 0.3]),
+    /** Node 1 is an adopted database that starts outside recovery. */
+    adoptsFirstNode: random.chance(0.1),
+    nodeMaintenanceEveryMs: random.chance(0.2) ? leaseMs * random.between(0.3, 2) : Number.POSITIVE_INFINITY,
   };
 }

@@ -1,4 +1,5 @@
 /** Runs the real agent on every node, and checks what it does. */
+
 import {
   compareTokens,
   encodeState,
@@ -17,6 +18,7 @@ import { startFaults } from "../cluster/faults.js";
 import type { ClusterKnobs } from "../cluster/knobs.js";
 import { whyNotRecovered } from "../cluster/liveness.js";
 import { repair, startOperator } from "../cluster/operator.js";
+import { endMaintenance, startRestarts, whyVoteIsMissing } from "../cluster/restarts.js";
 import type { AgentRunner, Layer, Scope } from "../engine/layer.js";
 import { start } from "../engine/lifecycle.js";
 import type { SimulatedNode } from "../engine/simulated-node.js";
@@ -55,6 +57,7 @@ export class AgentLayer implements Layer, AgentRunner {
     startClients(this.cluster);
     startOperator(this.cluster);
     startFaults(this.cluster);
+    startRestarts(this.cluster);
     return encodeState(this.cluster.truth);
   }
 
@@ -84,7 +87,7 @@ export class AgentLayer implements Layer, AgentRunner {
     const process = new AgentProcess(this.#world, this.#world.nodes[id] as SimulatedNode, this.#host(id), this.knobs);
     this.cluster.processes[id] = process;
     this.#launchedBy[id] = launcherOf(process.host);
-    process.later(0, "start", () => process.agent.start().catch((error: unknown) => this.#world.fail(error)));
+    process.later(0, "start", () => process.start().catch((error: unknown) => this.#world.fail(error)));
   }
 
   nodeCrashed(node: SimulatedNode, scope: Scope): void {
@@ -129,6 +132,15 @@ export class AgentLayer implements Layer, AgentRunner {
         "reports a pledge that it has not recorded",
       );
     }
+    const ended = components.exitNotice.token;
+    process.require(
+      ended === null ||
+        !this.cluster.servers.some(
+          (one) => one?.phase === "primary" && one.mayWrite() && tokensEqual(one.lease.token, ended),
+        ),
+      "ended-but-writable",
+      "reports its position as final while that primary accepts writes",
+    );
     const { action } = components.reconciler;
     if (action !== process.lastAction && action !== "none") {
       world.marks.count(`action:${action}`);
@@ -209,6 +221,7 @@ export class AgentLayer implements Layer, AgentRunner {
     if (process === undefined || world.nowMs < this.#servedAtMs + 2 * world.knobs.leaseMs) return;
     this.#servedAtMs = world.nowMs;
     repair(this.cluster, process);
+    endMaintenance(process);
     process.later(0, "resume", async () => {
       const outcome = await process.agent.components?.submit({ type: "pause", paused: false });
       if (outcome?.ok) world.acknowledged(process.machine.applied);
@@ -216,7 +229,7 @@ export class AgentLayer implements Layer, AgentRunner {
   }
 
   whyNotRecovered(): string | null {
-    return whyNotRecovered(this.cluster);
+    return whyNotRecovered(this.cluster) ?? whyVoteIsMissing(this.cluster);
   }
 
   dump({ id }: SimulatedNode): string {

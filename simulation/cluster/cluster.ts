@@ -1,4 +1,5 @@
 /** The servers, agents and committed state of one simulated cluster, shared by its models, faults and checks. */
+
 import { decodeCommand } from "../../src/control/command.js";
 import { currentHolder } from "../../src/control/membership.js";
 import { applyCommand } from "../../src/control/state.js";
@@ -17,6 +18,7 @@ import { initialState } from "./initial-state.js";
 import type { ClusterKnobs } from "./knobs.js";
 import { type ClusterMarks, clusterMarks } from "./marks.js";
 import { PromotionWaits } from "./promotion-waits.js";
+import { checkVoters } from "./restarts.js";
 
 export class Cluster {
   readonly marks: ClusterMarks;
@@ -31,6 +33,8 @@ export class Cluster {
   /** The newest state that any node has applied, computed independently of the agents. */
   truth: ControlState;
   applied = 1;
+  /** The voters of the newest committed Raft configuration. */
+  voters: readonly NodeId[];
   /** The nodes on one side of a partition of the replication network. */
   dataPartition = new Set<NodeId>();
   #hadSyncStandbys = false;
@@ -42,6 +46,7 @@ export class Cluster {
     this.random = new Random(world.seed, 21);
     this.marks = Object.assign(world.marks, clusterMarks());
     this.truth = initialState(world.knobs.initialVoters, world.knobs.leaseMs, knobs);
+    this.voters = this.truth.members.map(({ id }) => id);
   }
 
   /** True once the faults of this layer may begin. */
@@ -131,6 +136,10 @@ export class Cluster {
   apply(entry: Entry): void {
     if (entry.index <= this.applied) return;
     this.applied = entry.index;
+    if (entry.type === "config") {
+      checkVoters(this, this.voters, entry.config);
+      this.voters = entry.config.voters;
+    }
     if (entry.type !== "data") return;
     const { marks, world, truth: before } = this;
     const command = decodeCommand(entry.data);

@@ -56,6 +56,7 @@ export abstract class Server {
   files: WalFiles | null;
   /** End of the shutdown checkpoint, while pg_control says that the server was shut down. */
   shutdownAt: number | null = null;
+  stoppedAsPrimary = false;
   /** This machine has no server: a witness. */
   readonly absent: boolean;
   /** When a leader last accepted a renewal of it, true time. */
@@ -373,6 +374,7 @@ export abstract class Server {
       if (wasPrimary) this.append();
       this.flushed = this.written;
       this.shutdownAt = this.flushed;
+      this.stoppedAsPrimary = wasPrimary;
       ship(cluster, this);
       // Walsenders go on until their standbys have everything, or for a while.
       this.later(cluster.delay(cluster.knobs.shipMeanMs) * 2 + 1, "postmaster ends", () => this.#end(true));
@@ -475,6 +477,11 @@ export abstract class Server {
       this.later(cluster.delay(cluster.knobs.recoveryMeanMs), "prepare", () => this.prepare());
       return;
     }
+    const mode = this.primaryStart.decide();
+    if (mode === "claim") {
+      this.phase = "preparing";
+      return;
+    }
     this.life++;
     this.phase = "starting";
     const lacksWal = this.#lacksWal();
@@ -493,6 +500,15 @@ export abstract class Server {
     this.checkpointerGeneration = 1;
     this.later(cluster.delay(cluster.knobs.recoveryMeanMs), "recovery", () => {
       if (isInconsistent) return;
+      if (mode === "primary") {
+        if (this.phase !== "starting") return;
+        // PostgreSQL writes WAL without a lease, for example to record changed parameters.
+        this.phase = "primary";
+        this.visible = this.written;
+        this.append();
+        this.flush(() => {});
+        return;
+      }
       this.phase = "recovery";
       if (rejects) cluster.marks.startedRejecting++;
       this.rejectingSinceMs = rejects ? cluster.world.nowMs : null;
@@ -549,6 +565,8 @@ export abstract class Server {
 
   /** Carries out `rejoin` before a start. */
   protected abstract prepare(): void;
+
+  abstract readonly primaryStart: { decide(): "claim" | "primary" | "standby" };
 
   // ---- receiving
 

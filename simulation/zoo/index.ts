@@ -1,4 +1,5 @@
 /** The bug zoo: a checker that never saw a bug proves nothing. */
+
 import { agent } from "./agent.js";
 import { elections } from "./elections.js";
 import { failover } from "./failover.js";
@@ -8,6 +9,7 @@ import type { Mutant } from "./mutant.js";
 import { persistence } from "./persistence.js";
 import { reads } from "./reads.js";
 import { replication } from "./replication.js";
+import { restarts } from "./restarts.js";
 import { snapshots } from "./snapshots.js";
 import { storage } from "./storage.js";
 
@@ -24,4 +26,5 @@ export const mutants: readonly Mutant[] = [
   ...lease,
   ...failover,
   ...agent,
+  ...restarts,
 ];

@@ -4,6 +4,7 @@ import { decodeState, encodeState } from "../../../src/control/command.js";
 import type { LeaderInput } from "../../../src/control/decisions.js";
 import { decideLeader } from "../../../src/control/failover.js";
 import { maintenanceRisks } from "../../../src/control/maintenance.js";
+import { postponesQuorumMode, surrenderVote } from "../../../src/control/surrendered-vote.js";
 import type { CommandBody } from "../../../src/control/types.js";
 import { fakeMember, primaryView } from "../http/fake-view.js";
 import { type Cluster, gossip, leaderInput, newMember, position, quorumCluster, steadyCluster } from "./fixtures.js";
@@ -88,16 +89,55 @@ test("quorum mode: commits stop waiting for it; what only it has is not given up
   assert.match(action.text, /^.*c has the best position but is in maintenance; end the maintenance or allow data loss/);
 });
 
-test("what the cluster can not bear meanwhile is said in sentences", () => {
+test("the risks of stopping a node are stated", () => {
   const members = (...names: string[]) => names.map((name, index) => fakeMember(index + 1, name));
   const three = members("a", "b", "c");
   assert.deepEqual(maintenanceRisks(primaryView({ members: three }), "b"), [
     "While b is off, the loss of one more node ends writes.",
+    "b gives up its vote when it stops, and regains it only while the other voters have a majority.",
   ]);
   assert.deepEqual(maintenanceRisks(primaryView({ members: members("a", "b", "c", "d", "e") }), "b"), []);
   const lame = three.map((member) => (member.name === "c" ? fakeMember(3, "c", { state: "unreachable" }) : member));
   assert.deepEqual(maintenanceRisks(primaryView({ members: lame }), "b"), [
-    "Without b there is no majority: nobody takes writes while it is off.",
-    "Nobody can take over from a.",
+    "Stopping b leaves no majority and stops writes.",
+    "No node can take over from a.",
   ]);
+});
+
+test("taking out the last synchronous standby states what quorum mode no longer guarantees", () => {
+  const members = [
+    fakeMember(1, "a"),
+    fakeMember(2, "b", { state: "unreachable", maintenance: { sinceMs: 1 } }),
+    fakeMember(3, "c"),
+  ];
+  const risks = maintenanceRisks(primaryView({ members, synchronous: "quorum" }), "c").join(" ");
+  assert.match(risks, /keeps its vote in quorum mode.*acknowledged by a alone/);
+});
+
+function whileStopping(cluster: Cluster): LeaderInput {
+  return leaderInput(cluster.state, {
+    gossip: new Map([[3, { receivedAtMs: 100_000, gossip: gossip(3, { stopping: true }) }]]),
+  });
+}
+
+test("a stopping node gives up its vote only in maintenance, with a live primary and a remaining majority", () => {
+  const cluster = steadyCluster();
+  assert.equal(surrenderVote(whileStopping(cluster)), null);
+  cluster.apply(on(3));
+  const input = whileStopping(cluster);
+  const action = surrenderVote(input);
+  assert.deepEqual(action?.type === "confChange" && action.change.ops, [{ type: "addLearner", id: 3 }]);
+  assert.equal(surrenderVote({ ...input, suspectAtMs: input.now }), null);
+  const progress = input.raft.progress.filter(({ id }) => id === 3);
+  assert.equal(surrenderVote({ ...input, raft: { ...input.raft, progress } }), null);
+  cluster.apply({ type: "durabilityMode", mode: "quorum" });
+  assert.equal(surrenderVote(whileStopping(cluster)), null);
+});
+
+test("quorum mode does not come into force while every standby has given up its vote", () => {
+  const cluster = steadyCluster();
+  cluster.apply(on(3));
+  const input = leaderInput(cluster.state);
+  assert.equal(postponesQuorumMode({ ...input, raft: { ...input.raft, voters: [1], learners: [2, 3] } }), true);
+  assert.equal(postponesQuorumMode({ ...input, raft: { ...input.raft, voters: [1, 2], learners: [3] } }), false);
 });

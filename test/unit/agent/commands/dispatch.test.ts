@@ -80,6 +80,8 @@ function context(options: {
       checkReadiness: async () => [],
       rejoining: () => options.rejoining ?? false,
       restartServer: () => options.restarts?.push("a"),
+      inPlace: { whyNot: () => null, plan: async () => true },
+      restartSchedule: { requireEmpty: () => {}, add: async () => {}, cancel: async () => {} },
       reloadServer: async () => options.isRunning ?? true,
       whyNotCopyable: async () => null,
       rebuildServer: () => options.rebuilds?.push("a"),
@@ -285,7 +287,7 @@ test("restart() stops the own server, asks the others' agents, and makes no fail
   );
   assert.deepEqual(restarts, []);
   const { context: paused } = context({ restarts, state: state({ paused: true }) });
-  assert.match(String(await handleCommand(paused, "restart", { node: "a" })), /the server of a stops/);
+  assert.match(String(await handleCommand(paused, "restart", { node: "a" })), /node "a" is shutting down/);
   assert.deepEqual(restarts, ["a"]);
   const handover = { from: token, target: 2, atIndex: 9 };
   const { context: leaving } = context({ restarts, state: state({ handover }) });
@@ -297,8 +299,8 @@ test("reload() and reinit() are done by the node's own agent, and no primary is 
   const standby = (changes: Parameters<typeof context>[0]) =>
     context({ rebuilds, state: state({ lastGranted: { token, holder: 2 }, promotions: [] }), ...changes }).context;
   assert.equal(await handleCommand(standby({}), "reload", { node: "b" }), "b was asked for reload");
-  assert.match(String(await handleCommand(standby({}), "reload", { node: "a" })), /the server of a reads/);
-  await assert.rejects(handleCommand(standby({ isRunning: false }), "reload", { node: "a" }), /does not run/);
+  assert.match(String(await handleCommand(standby({}), "reload", { node: "a" })), /result could not be verified/);
+  await assert.rejects(handleCommand(standby({ isRunning: false }), "reload", { node: "a" }), /is not running/);
   assert.equal(await handleCommand(standby({}), "reinit", { node: "b" }), "b was asked for reinit");
   await assert.rejects(handleCommand(context({ rebuilds }).context, "reinit", { node: "a" }), /a is the primary/);
   await assert.rejects(handleCommand(standby({ healthy: false }), "reinit", { node: "a" }), /no healthy primary/);

@@ -214,6 +214,7 @@ class Node {
           this.saved = state;
           this.events.push(`saved ${state.pledge} ${state.pointedAt} ${state.promotedUnder}`);
         },
+        readFile: async () => null,
         writeFile: async (_name, text) => {
           this.intents.push(JSON.parse(text));
         },

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { CliError } from "../../../../src/cli/errors.js";
-import { planRestart, type RestartOptions } from "../../../../src/cli/manage/restart.js";
+import { planRestart, type RestartOptions } from "../../../../src/cli/manage/restart-plan.js";
 import type { NodeView } from "../../../../src/control/types.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";
 
@@ -40,7 +40,7 @@ test("a rolling restart takes the standbys first and ends with a switchover", ()
   });
 });
 
-test("only what waits for a restart is restarted when that is asked for", () => {
+test("--pending skips nodes without a pending restart", () => {
   const members = [fakeMember(1, "a", primary), fakeMember(2, "b", { ...streaming, pendingRestart: true })];
   assert.deepEqual(planRestart(view({ members }), { ...options, pendingOnly: true }), {
     restarts: ["b"],
@@ -48,15 +48,15 @@ test("only what waits for a restart is restarted when that is asked for", () => 
   });
 });
 
-test("a node in maintenance is in other hands: it is neither waited for nor restarted", () => {
+test("a node in maintenance is neither waited for nor restarted", () => {
   const away = fakeMember(2, "b", { role: "stopped", state: "unreachable", maintenance: { sinceMs: 1 } });
   const members = [fakeMember(1, "a", primary), away, fakeMember(3, "c", streaming)];
   assert.deepEqual(planRestart(view({ members }), options), { restarts: ["c"], switchover: { from: "a", to: "c" } });
   const alone = view({ members: [fakeMember(1, "a", primary), away] });
-  assert.throws(() => planRestart(alone, options), /nobody can take over from a while b is in maintenance/);
+  assert.throws(() => planRestart(alone, options), /no node can take over from a while b is in maintenance/);
 });
 
-test("a primary that is alone is restarted as it is", () => {
+test("a primary without standbys is restarted in place", () => {
   const members = [fakeMember(1, "a", primary)];
   assert.deepEqual(planRestart(view({ members }), options), { restarts: ["a"], switchover: null });
   assert.deepEqual(planRestart(view({ members }), { ...options, rolling: false, node: "a" }), {
@@ -65,14 +65,14 @@ test("a primary that is alone is restarted as it is", () => {
   });
 });
 
-test("a delayed standby, which nobody promotes, need not stream", () => {
+test("a delayed standby tagged nofailover need not stream", () => {
   const { tags } = fakeMember(2, "b", {});
   const delayed = { role: "standby", state: "in recovery", tags: { ...tags, nofailover: true } } as const;
   const members = [fakeMember(1, "a", primary), fakeMember(2, "b", delayed), fakeMember(3, "c", streaming)];
   assert.deepEqual(planRestart(view({ members }), options).restarts, ["b", "c"]);
 });
 
-test("what can not work is refused before anything is restarted", () => {
+test("an impossible plan is refused before anything is restarted", () => {
   const refusal = (change: Partial<RestartOptions>, changed: Partial<NodeView> = {}) => {
     try {
       planRestart(view(changed), { ...options, ...change });
@@ -85,17 +85,45 @@ test("what can not work is refused before anything is restarted", () => {
   const lame = [fakeMember(1, "a", primary), fakeMember(2, "b", { role: "standby", state: "in recovery" })];
   assert.equal(
     refusal({}, { members: lame }),
-    "1: b does not stream (in recovery): restarting others now could leave no standby",
+    "1: b is not streaming (in recovery): restarting others now could leave no standby",
   );
   assert.equal(refusal({}, { phase: "recruit" }), "1: there is no healthy primary");
-  assert.equal(refusal({ candidate: "a" }), "2: a may not become primary: it is the primary");
+  assert.equal(refusal({ candidate: "a" }), '2: cannot promote node "a": it is the primary');
   assert.equal(refusal({ candidate: "w" }), "2: w is a witness: it has no server");
   assert.equal(refusal({ rolling: false }), "2: name one node, or use --rolling for all of them");
   assert.equal(refusal({ node: "b" }), "2: name one node, or use --rolling for all of them");
   assert.equal(refusal({ rolling: false, node: "a" }), "2: a is the primary: its restart would be a failover");
   assert.equal(refusal({ rolling: false, node: "x" }), '2: there is no node "x"');
-  assert.equal(
-    refusal({ rolling: false, node: "b", pendingOnly: true }),
-    "2: --pending and --candidate belong to --rolling",
+  assert.equal(refusal({ rolling: false, node: "b", candidate: "c" }), "2: --candidate requires --rolling");
+});
+
+test("a node's own answer overrides its gossip", () => {
+  const pending = new Map(
+    ["a", "b", "c"].map((name) => [name, { settings: name === "b" ? ["port"] : [], limits: [] }]),
   );
+  assert.deepEqual(planRestart(view(), { ...options, pendingOnly: true }, pending), {
+    restarts: ["b"],
+    switchover: null,
+  });
+});
+
+test("every combination of raised and lowered limits takes effect without leaving a standby below the primary", () => {
+  const nodes = ["a", "b", "c"];
+  const values = [50, 100, 200];
+  for (const wanted of values.flatMap((first) => values.map((second) => [first, second]))) {
+    const limits = wanted
+      .map((configured, index) => ({ name: `limit${index}`, running: 100, configured, wasRaised: false }))
+      .filter(({ configured }) => configured !== 100);
+    const pending = new Map(nodes.map((node) => [node, { limits, settings: limits.map(({ name }) => name) }]));
+    const { restarts, switchover } = planRestart(view(), { ...options, pendingOnly: true }, pending);
+    for (const configured of wanted) {
+      const running = new Map(nodes.map((node) => [node, 100]));
+      for (const node of restarts) {
+        running.set(node, node === "a" ? configured : Math.max(configured, running.get("a")!));
+        assert.equal(running.get("a"), Math.min(...running.values()), `${wanted}: ${restarts}`);
+      }
+      if (switchover !== null) running.set("a", Math.max(configured, running.get(switchover.to)!));
+      assert.deepEqual([...running.values()], [configured, configured, configured], `${wanted}: ${restarts}`);
+    }
+  }
 });

@@ -1,0 +1,24 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Marks } from "../../../simulation/engine/marks.js";
+import { simulate } from "../../../simulation/engine/world.js";
+import { restartSchedules } from "../../../simulation/zoo/restarts.js";
+
+const expected = {
+  restarts: ["restartedInPlace", "restartedAfterFailover", "crashAfterClaim"],
+  rollbacks: ["permitRolledBack"],
+  maintenance: ["voteSurrendered", "writableAsOnlyVoter"],
+} as const;
+
+for (const name of ["restarts", "rollbacks", "maintenance"] as const) {
+  test(`real agents keep every guarantee in schedules with ${name}`, async () => {
+    const marks = new Marks();
+    const missing = () => expected[name].filter((mark) => !(Reflect.get(marks, mark) > 0));
+    for (let seed = 1; seed <= 100 && missing().length > 0; seed++) {
+      const result = await simulate({ seed, nodes: 3, stack: "agent", clusterKnobs: restartSchedules[name] });
+      assert.equal(result.violation, null, `seed ${seed}: ${result.violation?.message}`);
+      marks.add(result.marks);
+    }
+    assert.deepEqual(missing(), []);
+  });
+}
