@@ -29,6 +29,7 @@ export class PrimaryStart {
       return "primary";
     }
     if (this.#preparedIn === host.life) return this.#hasTicket ? this.#startAsPrimary() : "standby";
+    if (!host.machine.running) this.#maybeRollBack();
     const mayClaim = host.stoppedAsPrimary && host.shutdownAt !== null && host.stateFiles.get(restartNoteFile);
     // pg_ctl starts a server without running `prepare`.
     return mayClaim && !host.cluster.chance(0.05) ? "claim" : "standby";
@@ -71,6 +72,10 @@ export class PrimaryStart {
     cluster.world.marks.count(
       tokensEqual(markerToken, cluster.truth.current) ? "restartedInPlace" : "restartedAfterFailover",
     );
+    // A crash leaves the used permit as the newest one, for a rolled-back disk to claim again.
+    this.host.later(cluster.delay(cluster.world.knobs.leaseMs / 2), "crash", () => {
+      if (cluster.chance(cluster.knobs.permitRollbackChance)) cluster.crashHost(id);
+    });
     return "primary";
   }
 
@@ -86,6 +91,7 @@ export class PrimaryStart {
       cluster.world.marks.count("permitRolledBack");
       host.restore(snapshot.data);
       host.shutdownAt = host.flushed;
+      host.stoppedAsPrimary = true;
       host.stateFiles.set(restartNoteFile, snapshot.note);
     }
   }
