@@ -22,6 +22,7 @@
  * worker.c			the workers that serve the agent; their commands are in worker_control.c and worker_sql.c
  * primary_start.c	the ticket for a start outside recovery
  * config_files.c	reading and editing configuration files
+ * cluster_config.c	checking proposed parameters, and hiding sensitive ones in the log
  * json_writer.c	JSON output
  * log_throttle.c	one line in 10 s of those that a standby without an upstream repeats
  * socket_call.c	SQL function -> agent over its local socket
@@ -85,6 +86,7 @@ extern char *pg_replica_tls_cert_file;
 extern char *pg_replica_tls_key_file;
 extern char *pg_replica_tls_ca_file;
 extern char *pg_replica_http_token_file;
+extern char *pg_replica_http_config_token_file;
 extern char *pg_replica_http_tls_cert_file;
 extern char *pg_replica_http_tls_key_file;
 extern char *pg_replica_http_tls_ca_file;
@@ -341,6 +343,11 @@ extern const char *pg_replica_worker_socket(WorkerKind kind);
 /* ---- start outside recovery (primary_start.c) ---- */
 
 extern bool pg_replica_consume_start_ticket(void);
+
+/* ---- cluster configuration (cluster_config.c) ---- */
+
+extern void pg_replica_check_setting(List *arguments, StringInfo result);
+extern void pg_replica_install_log_filter(void);
 
 /* ---- configuration files (config_files.c) ---- */
 

@@ -14,12 +14,12 @@ const versions: CommandVersions = {
 /** @param spoken of the other members, as the transport has heard it */
 export function refusalOf(
   command: Command,
-  { members, restartPermit }: ControlState,
+  { members, config, restartPermit }: ControlState,
   selfId: NodeId,
   spoken: ReadonlyMap<NodeId, number> = new Map(),
 ): Refusal | null {
   const { newest } = spokenProtocol;
-  // A committed permit shows that every member, including those now down, has been upgraded to protocol 2.
-  const oldest = Math.max(spokenProtocol.oldest, restartPermit === undefined ? 1 : 2);
+  // Every member understood the first configuration change or restart permit, so one that is down now need not say so again.
+  const oldest = Math.max(spokenProtocol.oldest, (config ?? restartPermit) === undefined ? 0 : 2);
   return notUnderstood(command, { members, spoken: new Map(spoken).set(selfId, newest), oldest }, versions);
 }
