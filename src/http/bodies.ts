@@ -24,6 +24,7 @@ export function nodeBody(view: NodeView): Record<string, unknown> {
     tags: patroniTags(self.tags),
     ...(self.diverged ? { diverged: true } : {}),
     ...(self.pendingRestart ? { pending_restart: true } : {}),
+    ...scheduledRestartBody(ownMember(view)),
     ...(view.paused ? { pause: true } : {}),
     ...(ownMember(view)?.maintenance === undefined ? {} : { maintenance: true }),
     cluster_unlocked: isUnlocked(view),
@@ -67,6 +68,13 @@ export function clusterBody(view: NodeView, nowMs: number = Date.now()): Record<
   };
 }
 
+function scheduledRestartBody(member: MemberView | undefined): Record<string, unknown> {
+  if (member?.scheduledRestart === undefined) return {};
+  const { dueMs, pendingOnly, role, olderThan } = member.scheduledRestart;
+  const schedule = new Date(dueMs).toISOString();
+  return { scheduled_restart: { schedule, restart_pending: pendingOnly, role, postgres_version: olderThan } };
+}
+
 function scheduledBody({ atMs, from, to }: NonNullable<NodeView["scheduled"]>): Record<string, unknown> {
   return { at: new Date(atMs).toISOString(), from, ...(to === null ? {} : { to }) };
 }
@@ -87,6 +95,7 @@ function clusterMember(member: MemberView, view: NodeView, nowMs: number): Recor
     ...(leader ? {} : { lag: member.lagBytes ?? "unknown" }),
     ...(leader || member.role === "witness" ? {} : positions(member)),
     ...(member.pendingRestart ? { pending_restart: true } : {}),
+    ...scheduledRestartBody(member),
     tags: patroniTags(member.tags),
     ...(member.maintenance === undefined ? {} : { maintenance: true }),
     raft_role: member.raftRole,

@@ -1,7 +1,7 @@
 /** Patroni's POST and DELETE /restart, which apply to the node that receives them. */
 import * as v from "valibot";
 import type { RestartRequest } from "../control/types.js";
-import { readBody } from "./body.js";
+import { flagField, readBody } from "./body.js";
 import type { NodeWrite } from "./node-writes.js";
 import { text } from "./responses.js";
 
@@ -13,7 +13,7 @@ function toMilliseconds(duration: string | number): number {
 }
 
 const restartSchema = v.strictObject({
-  restart_pending: v.nullish(v.boolean()),
+  restart_pending: flagField,
   role: v.nullish(v.picklist(["leader", "primary", "master", "replica", "standby"])),
   postgres_version: v.nullish(v.pipe(v.string(), v.regex(/^\d{1,4}(\.\d{1,4}){1,2}$/, 'a version such as "15.18"'))),
   schedule: v.nullish(v.string()),

@@ -10,8 +10,9 @@ import { authorize, type Caller, type Denial, type TokenSource } from "./auth.js
 import { readBody, textField } from "./body.js";
 import { hasConfigToken, writeConfig } from "./config.js";
 import { BodyError } from "./errors.js";
-import { reinitialize, reload, restart } from "./node-writes.js";
+import { reinitialize, reload } from "./node-writes.js";
 import { json, text } from "./responses.js";
+import { cancelRestart, restart } from "./restart.js";
 
 export interface WriteOptions {
   readonly view: () => NodeView;
@@ -52,6 +53,7 @@ const handlers: Readonly<Record<string, Handler>> = {
   "DELETE /switchover": commanding("unschedule"),
   "POST /failover": failover,
   "POST /restart": restart,
+  "DELETE /restart": cancelRestart,
   "POST /reload": reload,
   "POST /reinitialize": reinitialize,
   "POST /pause": commanding("pause"),
@@ -239,10 +241,11 @@ const unavailable: ReadonlySet<string> = new Set([
 const ofNode: ReadonlySet<string> = new Set(["/restart", "/reload", "/reinitialize"]);
 
 export function statusOf(code: string, path: string): number {
-  if (ofNode.has(path) || unavailable.has(code)) return 503;
+  if (code === "already-scheduled") return 409;
   if (code === "not-scheduled") return 404;
   if (code === "past" || code === "bad-time") return 422;
   if (code === "no-zone" || code === "invalid-config") return 400;
+  if (ofNode.has(path) || unavailable.has(code)) return 503;
   return precondition.has(code) ? 412 : 409;
 }
 

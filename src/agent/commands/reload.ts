@@ -25,7 +25,7 @@ export async function reloadNode(context: CommandContext, args: Args): Promise<u
       "reload-rejected",
       `PostgreSQL rejected configuration changes on ${node}: ${rejected.map(({ problem }) => problem).join("; ")}`,
       [...new Set(rejected.map(({ fix }) => fix))].join(" "),
-      "F0000",
+      "22023",
     );
   }
   if (!isLoaded || !findings.every(isProblem)) {

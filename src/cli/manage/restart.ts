@@ -130,7 +130,15 @@ async function switchOver(
   reportRestart(await waitForRestart(agent, from, before, deadlineMs), terminal);
 }
 
-function reportRestart({ self }: NodeView, terminal: Terminal): void {
+function reportRestart({ self, members }: NodeView, terminal: Terminal): void {
+  if (members.find(({ id }) => id === self.id)?.config?.failed === true) {
+    throw new CliError(
+      "not-ready",
+      `node "${self.name}" could not start with the new settings and has returned to the last ones that worked`,
+      'No further node was restarted. See that node\'s log, then correct the settings or run "pg_replica config rollback".',
+      exitCodes.failed,
+    );
+  }
   terminal.print(`${self.name} was restarted`);
 }
 

@@ -41,6 +41,7 @@ function clusterData(view: NodeView, members: readonly MemberView[]): Record<str
     synchronous: view.synchronous,
     paused: view.paused,
     scheduled_switchover: view.scheduled ? scheduledText(view.scheduled) : null,
+    scheduled_restarts: scheduledRestarts(view),
     quorum: view.quorum,
     failover_ready: failoverOutlook(view).ready,
     waiting_for: view.waitingFor,
@@ -194,6 +195,9 @@ function footer(view: NodeView, colors: Colors): string[] {
     lines.push(colors.yellow(` A failover is in progress (${view.phase})`));
   }
   if (view.waitingFor !== null) lines.push(colors.yellow(` ${printable(view.waitingFor)}`));
+  for (const { member, at } of scheduledRestarts(view)) {
+    lines.push(colors.yellow(` Restart of ${printable(member)} scheduled at: ${at}`));
+  }
   if (view.scheduled) lines.push(colors.yellow(` ${printable(scheduledText(view.scheduled))}`));
   for (const { name, problem, maintenance } of view.members) {
     if (problem) lines.push(colors.yellow(` ${printable(name)} ${printable(problem)}`));
@@ -216,6 +220,12 @@ function readinessFooter(view: NodeView, colors: Colors): string[] {
 
 function isoTime(atMs: number): string {
   return new Date(atMs).toISOString();
+}
+
+function scheduledRestarts({ members }: NodeView): Array<{ member: string; at: string }> {
+  return members.flatMap(({ name, scheduledRestart }) =>
+    scheduledRestart === undefined ? [] : [{ member: name, at: isoTime(scheduledRestart.dueMs) }],
+  );
 }
 
 function scheduledText({ atMs, from, to }: NonNullable<NodeView["scheduled"]>): string {

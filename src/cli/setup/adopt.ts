@@ -2,6 +2,7 @@
  * Adopts an existing data directory: a primary becomes the first node (`init`), and a standby becomes another node (`join`).
  * The whole plan is checked and shown before anything is changed.
  */
+
 import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
@@ -23,6 +24,7 @@ import {
 import { lowLimits } from "../../postgres/config/standby-limits.js";
 import { serversIn } from "../../postgres/prepare/processes.js";
 import { readControlFile } from "../../postgres/server/control-file.js";
+import { noteAdoption } from "../../postgres/server/primary-start.js";
 import { runSingleUserRecovery, runTool } from "../../postgres/server/tools.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { readMeta } from "../../storage/index.js";
@@ -60,7 +62,9 @@ export async function adoptDatabase(flags: NodeFlags, bindir: string, terminal: 
     );
   }
   const adoption = await planAdoption(flags, bindir, true, terminal);
-  return carryOut(flags, adoption, [], terminal);
+  const isAdopted = await carryOut(flags, adoption, [], terminal);
+  if (isAdopted) noteAdoption(stateDirectory(flags));
+  return isAdopted;
 }
 
 /** Makes a stopped standby of the cluster's database a member, without copying any data. */

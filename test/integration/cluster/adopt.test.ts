@@ -1,4 +1,5 @@
 // Adopts an existing primary and standby in place.
+
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { appendFileSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
@@ -12,6 +13,7 @@ import { own, run } from "../prepare/servers.js";
 import { ask, expectIdentical } from "./checks.js";
 import { command } from "./commands.js";
 import { failoverTimeoutMs } from "./scenario.js";
+import { fillUnlogged, unloggedRows } from "./unlogged.js";
 
 const role = "replicator";
 let made: DemoCluster | null = null;
@@ -83,6 +85,7 @@ test("a running database and its standby are adopted in place, and only after co
   made = cluster;
   const [a, b] = [cluster.node("a"), cluster.node("b")];
   await plainServers(cluster, a, b);
+  await fillUnlogged(cluster, "a");
 
   const before = unchanged(a);
   const dry = await pgReplica(cluster, "init", ...cluster.nodeArguments(a), "--dry-run");
@@ -130,6 +133,7 @@ test("a running database and its standby are adopted in place, and only after co
   stop(a);
   a.startHost();
   await cluster.waitForPrimary(["a"]);
+  assert.equal(await unloggedRows(cluster, "a"), 1000);
   const again = await pgReplica(cluster, "init", ...cluster.nodeArguments(a), "--yes");
   assert.equal(again.code, 2, again.text);
   assert.match(again.text, /is already node "a" of cluster [0-9a-f-]+\nhint: See pg_replica list/);

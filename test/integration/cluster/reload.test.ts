@@ -114,45 +114,20 @@ underLoad(
     }
     expectOnePromotion(before, await standing(cluster));
     const again = await pgReplica(cluster, asked, "restart", "--rolling", "--pending", "--yes");
-    assert.deepEqual([again.code, again.out], [0, "no server waits for a restart"], again.err);
+    assert.deepEqual([again.code, again.out], [0, "no restart is pending"], again.err);
     await settle(load, "none");
   },
 );
 
-underLoad(
-  "a limit that is lowered stops no server, and nothing waits for a restart for ever",
-  async (cluster, load) => {
-    const { primary } = await standing(cluster);
-    const setLimit = async (limit: string) => {
-      for (const name of names(cluster)) await set(cluster, name, `max_connections = ${limit}`);
-    };
-    const expectPending = (settings: string) =>
-      cluster.waitFor(
-        `every server to wait for a restart for ${settings === "" ? "nothing" : settings}`,
-        async () => {
-          const sql = "SELECT DISTINCT array_to_string(pending_restart, ' ') AS settings FROM pg_replica.members()";
-          const rows = await ask<{ settings: string }>(cluster, primary, sql);
-          return (rows.length === 1 && rows[0]?.settings === settings) || JSON.stringify(rows);
-        },
-        deadlineMs,
-      );
-    await setLimit("50");
-    await expectPending("max_connections");
-    const done = await pgReplica(cluster, primary, "restart", "--rolling", "--pending", "--yes");
-    assert.equal(done.code, 0, done.err);
-    await cluster.waitForHealthy();
-    for (const name of names(cluster)) {
-      const [row] = await ask<{ limit: string }>(cluster, name, "SELECT current_setting('max_connections') AS limit");
-      assert.equal(row?.limit, "120", name);
-      await ask(cluster, name, "SELECT pg_reload_conf()");
-    }
-    await expectPending("");
-    await setLimit("130");
-    await expectPending("max_connections");
-    await setLimit("50");
-    await settle(load, "none");
-  },
-);
+underLoad("a limit that is lowered on a standby alone is reported and does not stay pending", async (cluster, load) => {
+  const { primary } = await standing(cluster);
+  await set(cluster, names(cluster).find((name) => name !== primary) as string, "max_connections = 50");
+  const restart = () => pgReplica(cluster, primary, "restart", "--rolling", "--pending", "--yes");
+  assert.match((await restart()).err, /still runs with max_connections = 120 instead of 50/);
+  await cluster.waitForHealthy();
+  assert.equal((await restart()).out, "no restart is pending");
+  await settle(load, "none");
+});
 
 underLoad("tags are changed by a reload", async (cluster, load) => {
   const { primary } = await standing(cluster);

@@ -202,7 +202,7 @@ test("a wrong method gets the list of allowed methods", async () => {
   assert.equal(status, 405);
   assert.equal(headers.get("allow"), "POST, DELETE");
   assert.equal((await send("/config", {}, bearer, "POST")).headers.get("allow"), "GET, HEAD, OPTIONS, PATCH, PUT");
-  assert.equal((await send("/restart", {}, bearer, "DELETE")).status, 405);
+  assert.equal((await send("/restart", {}, bearer, "PUT")).status, 405);
 });
 
 test("a switchover can be scheduled, and canceled with DELETE", async () => {
@@ -238,7 +238,7 @@ test("restart, reload and reinitialize are asked of the node itself, with Patron
   const { status, text } = await send("/reinitialize", { force: true });
   assert.deepEqual([status, text], [200, "reinitialize started"]);
   assert.deepEqual(commands, [
-    ["restart", { node: "b" }],
+    ["restart", { node: "b", inPlace: false }],
     ["reload", { node: "b" }],
     ["reinit", { node: "b" }],
   ]);
@@ -250,17 +250,18 @@ test("restart, reload and reinitialize are asked of the node itself, with Patron
   assert.equal((await setup().send("/restart", {}, {})).status, 401);
 });
 
-test("a restart happens only under the conditions that it names", async () => {
+test("the conditions, timeout and schedule of a restart are passed to the agent", async () => {
   const { send, commands } = setup();
-  for (const body of [{ restart_pending: true }, { role: "primary" }, { postgres_version: "15.18" }]) {
-    const { status, text } = await send("/restart", body);
-    assert.equal(status, 503, JSON.stringify(body));
-    assert.match(text, /^restart conditions are not satisfied: /);
+  for (const body of [{ role: "witch" }, { timeout: 0 }, { timeout: "soon" }, { postgres_version: "new" }]) {
+    assert.equal((await send("/restart", body)).status, 400, JSON.stringify(body));
   }
-  assert.equal((await send("/restart", { role: "witch" })).status, 400);
-  assert.equal((await send("/restart", { schedule: "2030-01-01T04:00Z" })).status, 501);
-  assert.deepEqual(commands, []);
-  for (const body of [{ role: "replica" }, { postgres_version: "15.19" }, {}]) {
-    assert.equal((await send("/restart", body)).status, 202, JSON.stringify(body));
-  }
+  await send("/restart", { restart_pending: true, role: "master", postgres_version: "15.19", timeout: "2min" });
+  await send("/restart", { schedule: "2030-01-01T04:00Z", timeout: 30 });
+  assert.deepEqual(commands, [
+    [
+      "restart",
+      { node: "b", inPlace: true, pendingOnly: true, role: "primary", olderThan: "15.19", timeoutMs: 120_000 },
+    ],
+    ["scheduleRestart", { node: "b", inPlace: true, timeoutMs: 30_000, at: "2030-01-01T04:00Z" }],
+  ]);
 });
