@@ -80,7 +80,7 @@ for (const [kind, problem, field] of [
 }
 
 scenario("a server that starts outside recovery after a failover is stopped and rewound", async (cluster) => {
-  await ask(cluster, "a", "CREATE TABLE kept (id int)");
+  await ask(cluster, "a", "CREATE TABLE kept (id int, at timestamptz DEFAULT now())");
   const { node } = await stopAndClaim(cluster);
   await ask(cluster, "b", "SELECT pg_replica.resume()");
   const { primary } = await standing(
