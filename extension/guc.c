@@ -41,12 +41,16 @@ char	   *pg_replica_node_path = NULL;
 int			pg_replica_log_level = 1;
 int			pg_replica_maximum_lag_kb = 1024;
 static int	pg_replica_rebuild_max_rate_kb = 0;
+static char *pg_replica_clone_command = NULL;
+static int	pg_replica_clone_from = 0;
 int			pg_replica_wal_space_reserve_mb = 64;
 int			pg_replica_connection_wait_ms = 1000;
 int			pg_replica_unresponsive_timeout_ms = 15000;
 int			pg_replica_pre_promote_timeout_ms = 30000;
 char	   *pg_replica_on_role_change = NULL;
 char	   *pg_replica_pre_promote = NULL;
+char	   *pg_replica_pre_switchover = NULL;
+int			pg_replica_drain_timeout_ms = -1;
 char *pg_replica_marker_key = NULL;
 int			pg_replica_reload_generation = 0;
 int pg_replica_required_standbys = -1;
@@ -57,6 +61,12 @@ int pg_replica_required_standbys = -1;
 static const struct config_enum_entry synchronous_options[] = {
 	{"async", SYNCHRONOUS_ASYNC, false},
 	{"quorum", SYNCHRONOUS_QUORUM, false},
+	{NULL, 0, false}
+};
+
+static const struct config_enum_entry clone_from_options[] = {
+	{"primary", 0, false},
+	{"standby", 1, false},
 	{NULL, 0, false}
 };
 
@@ -521,6 +531,14 @@ define_failover(void)
 							"Read by pg_replica prepare. 0: no limit. A number without a unit is in kilobytes.",
 							&pg_replica_rebuild_max_rate_kb, 0, 0, REBUILD_RATE_MAX, PGC_SIGHUP, GUC_UNIT_KB,
 							check_rebuild_max_rate, NULL, NULL);
+	define_string("pg_replica.clone_command",
+				  "Shell command that restores a backup when this node is re-cloned.",
+				  "If it is empty or fails, the server named by pg_replica.clone_from is copied.",
+				  &pg_replica_clone_command, "", PGC_SIGHUP, GUC_SUPERUSER_ONLY, NULL);
+	DefineCustomEnumVariable("pg_replica.clone_from",
+							 "The kind of server that is copied when this node is re-cloned.",
+							 "If no standby can be copied, the primary is.",
+							 &pg_replica_clone_from, 0, clone_from_options, PGC_SIGHUP, 0, NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.wal_space_reserve",
 							"How much of the volume that holds pg_wal is to stay free on the primary.",
 							"With less, or when it would be used up within 10 seconds, the primary hands over to a standby "
@@ -535,6 +553,16 @@ define_failover(void)
 				  "Shell command that the agent runs after this node's role has changed.",
 				  "A failure is logged and changes nothing. Empty: none.",
 				  &pg_replica_on_role_change, "", PGC_SIGHUP, GUC_SUPERUSER_ONLY, NULL);
+	define_string("pg_replica.pre_switchover",
+				  "Shell command that must succeed before this primary stops for a switchover.",
+				  "If it fails or runs for more than a minute, the switchover is canceled unless forced. Empty: none.",
+				  &pg_replica_pre_switchover, "", PGC_SIGHUP, GUC_SUPERUSER_ONLY, NULL);
+	DefineCustomIntVariable("pg_replica.drain_timeout",
+							"How long a switchover waits for running transactions.",
+							"After this time the switchover is canceled unless forced. 0 disables draining. -1 means 5 s "
+							"while a pooler is connected, and 0 otherwise.",
+							&pg_replica_drain_timeout_ms, -1, -1, 3600000, PGC_SIGHUP, GUC_UNIT_MS,
+							NULL, NULL, NULL);
 	define_string("pg_replica.pre_promote",
 				  "Shell command that must succeed before this node is promoted.",
 				  "If it fails, times out or cannot be run, the node is not promoted. Empty: none.",
@@ -584,8 +612,10 @@ static const char *const all_settings[] = {
 	"pg_replica.http_port", "pg_replica.secret_file", "pg_replica.tls_cert_file", "pg_replica.tls_key_file",
 	"pg_replica.tls_ca_file", "pg_replica.http_token_file", "pg_replica.http_config_token_file", "pg_replica.http_tls_cert_file",
 	"pg_replica.http_tls_key_file", "pg_replica.http_tls_ca_file", "pg_replica.http_protect_reads", "pg_replica.synchronous", "pg_replica.failover_timeout_ms",
+	"pg_replica.clone_command", "pg_replica.clone_from",
 	"pg_replica.maximum_lag_on_failover", "pg_replica.rebuild_max_rate", "pg_replica.wal_space_reserve",
 	"pg_replica.connection_wait", "pg_replica.on_role_change", "pg_replica.pre_promote",
+	"pg_replica.pre_switchover", "pg_replica.drain_timeout",
 	"pg_replica.pre_promote_timeout", "pg_replica.unresponsive_timeout",
 	"pg_replica.node_path", "pg_replica.log_level", "pg_replica.reload_generation",
 	"pg_replica.required_standbys"

@@ -18,9 +18,12 @@
 #include "common/controldata_utils.h"
 #include "miscadmin.h"
 #include "postmaster/bgwriter.h"
+#include "postmaster/pgarch.h"
 #include "replication/walreceiver.h"
+#include "storage/buf_internals.h"
 #include "storage/fd.h"
 #include "storage/lwlock.h"
+#include "storage/pmsignal.h"
 #include "storage/proc.h"
 #include "utils/builtins.h"
 #include "utils/pg_lsn.h"
@@ -167,10 +170,40 @@ report_last_checkpoint(List *arguments, StringInfo result)
 	appendStringInfoChar(result, '}');
 }
 
+/* Returns how many buffers the running checkpoint has yet to write. The statistics views show this only afterwards. */
+static void
+report_checkpoint_progress(List *arguments, StringInfo result)
+{
+	int			count = 0;
+
+	for (int i = 0; i < NBuffers; i++)
+		if (pg_atomic_read_u32(&GetBufferDescriptor(i)->state) & BM_CHECKPOINT_NEEDED)
+			count++;
+	appendStringInfo(result, "%d", count);
+}
+
+/* hold-transactions MILLISECONDS */
+static void
+hold_transactions(List *arguments, StringInfo result)
+{
+	pg_replica_hold_transactions(pg_strtoint32(linitial(arguments)));
+}
+
+static void
+wake_archiver(List *arguments, StringInfo result)
+{
+#if PG_VERSION_NUM >= 140000
+	PgArchWakeup();
+#else
+	SendPostmasterSignal(PMSIGNAL_WAKEN_ARCHIVER);
+#endif
+}
+
 void
 pg_replica_control_clean_up(void)
 {
 	LWLockReleaseAll();
+	pg_replica_end_slot_change();
 	AtEOXact_Files(false);
 }
 
@@ -187,6 +220,12 @@ const WorkerCommand pg_replica_control_commands[] = {
 	{"flush-record", 0, flush_record},
 	{"switch-wal", 0, switch_wal},
 	{"request-checkpoint", 0, request_checkpoint},
+	{"checkpoint-progress", 0, report_checkpoint_progress},
+	{"hold-transactions", 1, hold_transactions},
 	{"last-checkpoint", 0, report_last_checkpoint},
+	{"list-slots", 0, pg_replica_list_slots},
+	{"write-slot", 9, pg_replica_write_slot},
+	{"drop-slot", 1, pg_replica_drop_slot},
+	{"wake-archiver", 0, wake_archiver},
 	{NULL}
 };

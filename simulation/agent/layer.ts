@@ -15,6 +15,7 @@ import type { AppMessage } from "../../src/transport/types.js";
 import { startClients } from "../cluster/clients.js";
 import { Cluster } from "../cluster/cluster.js";
 import { startFaults } from "../cluster/faults.js";
+import { newMember } from "../cluster/initial-state.js";
 import type { ClusterKnobs } from "../cluster/knobs.js";
 import { whyNotRecovered } from "../cluster/liveness.js";
 import { repair, startOperator } from "../cluster/operator.js";
@@ -25,6 +26,7 @@ import type { SimulatedNode } from "../engine/simulated-node.js";
 import { Violation } from "../engine/violation.js";
 import type { World } from "../engine/world.js";
 import { AgentProcess } from "./agent-process.js";
+import { ConfigChanges } from "./configuration.js";
 import { AgentHost } from "./host.js";
 
 export class AgentLayer implements Layer, AgentRunner {
@@ -34,6 +36,7 @@ export class AgentLayer implements Layer, AgentRunner {
   /** The open timeout may have doubled several times before the faults ended. */
   readonly recoveryLimitMs = 120_000;
   readonly #world: World;
+  readonly #configChanges: ConfigChanges;
   /** For each node, the start of the server or of `prepare` that last launched an agent. */
   readonly #launchedBy: number[] = [];
   readonly #lastArrivalMs = new Float64Array(32 * 32);
@@ -47,18 +50,21 @@ export class AgentLayer implements Layer, AgentRunner {
     this.#world = world;
     this.cluster = new Cluster(world, knobs);
     this.disks = this.cluster.disks;
+    this.#configChanges = new ConfigChanges(this.cluster);
   }
 
   get electionTimeoutMs(): number {
     return leaseTimings(longestLeaseMs(this.cluster.truth)).electionTimeoutMs + 2 * this.knobs.roundTripMs;
   }
 
-  begin(): Uint8Array {
+  begin(): Uint8Array | null {
     startClients(this.cluster);
     startOperator(this.cluster);
+    this.cluster.switchoverWaits.start();
     startFaults(this.cluster);
     startRestarts(this.cluster);
-    return encodeState(this.cluster.truth);
+    this.#configChanges.start();
+    return this.cluster.truth.clusterId === "" ? null : encodeState(this.cluster.truth);
   }
 
   #host(id: NodeId): AgentHost {
@@ -67,7 +73,7 @@ export class AgentLayer implements Layer, AgentRunner {
 
   nodeAdded({ id }: SimulatedNode): void {
     const { cluster } = this;
-    const member = memberById(cluster.truth, id);
+    const member = id === 1 ? { id, ...newMember(id, "data") } : memberById(cluster.truth, id);
     const isFirst = id <= this.#world.knobs.initialVoters;
     const host = new AgentHost(cluster, id, cluster.root, isFirst ? cluster.root.end : 0, member?.kind === "witness");
     cluster.servers[id] = host;
@@ -80,14 +86,14 @@ export class AgentLayer implements Layer, AgentRunner {
 
   mayLaunch({ id }: SimulatedNode): boolean {
     const host = this.#host(id);
-    return !host.retired && (host.absent || host.alive || (host.phase === "preparing" && host.meta.raftId !== 0));
+    return !host.retired && (host.absent || host.alive || (host.phase === "preparing" && Boolean(host.meta?.raftId)));
   }
 
   launch({ id }: SimulatedNode): void {
     const process = new AgentProcess(this.#world, this.#world.nodes[id] as SimulatedNode, this.#host(id), this.knobs);
     this.cluster.processes[id] = process;
     this.#launchedBy[id] = launcherOf(process.host);
-    process.later(0, "start", () => process.start().catch((error: unknown) => this.#world.fail(error)));
+    process.later(0, "start", () => process.start());
   }
 
   nodeCrashed(node: SimulatedNode, scope: Scope): void {
@@ -229,7 +235,12 @@ export class AgentLayer implements Layer, AgentRunner {
   }
 
   whyNotRecovered(): string | null {
-    return whyNotRecovered(this.cluster) ?? whyVoteIsMissing(this.cluster);
+    return (
+      whyNotRecovered(this.cluster) ??
+      whyVoteIsMissing(this.cluster) ??
+      this.cluster.switchoverWaits.whyNotRecovered() ??
+      this.#configChanges.whyNotConverged()
+    );
   }
 
   dump({ id }: SimulatedNode): string {

@@ -19,6 +19,7 @@ import type { ClusterKnobs } from "./knobs.js";
 import { type ClusterMarks, clusterMarks } from "./marks.js";
 import { PromotionWaits } from "./promotion-waits.js";
 import { checkVoters } from "./restarts.js";
+import { SwitchoverWaits } from "./switchover-waits.js";
 
 export class Cluster {
   readonly marks: ClusterMarks;
@@ -26,13 +27,14 @@ export class Cluster {
   readonly checker = new Checker(this);
   readonly disks = new Disks(this);
   readonly promotionWaits = new PromotionWaits(this);
+  readonly switchoverWaits = new SwitchoverWaits(this);
   /** Indexed by node ID, like `processes`. */
   readonly servers: Array<AgentHost | undefined> = [undefined];
   readonly processes: Array<AgentProcess | undefined> = [undefined];
   readonly root = new Branch(null, 16, 1, 0);
   /** The newest state that any node has applied, computed independently of the agents. */
   truth: ControlState;
-  applied = 1;
+  applied = 0;
   /** The voters of the newest committed Raft configuration. */
   voters: readonly NodeId[];
   /** The nodes on one side of a partition of the replication network. */
@@ -46,12 +48,18 @@ export class Cluster {
     this.random = new Random(world.seed, 21);
     this.marks = Object.assign(world.marks, clusterMarks());
     this.truth = initialState(world.knobs.initialVoters, world.knobs.leaseMs, knobs);
-    this.voters = this.truth.members.map(({ id }) => id);
+    this.voters = Array.from({ length: world.knobs.initialVoters }, (_, index) => index + 1);
   }
 
   /** True once the faults of this layer may begin. */
   get isWarm(): boolean {
     return this.#hadSyncStandbys || this.world.nowMs >= this.knobs.warmUpMs;
+  }
+
+  /** True if a primary is writable and, in quorum mode, a synchronous standby could replace it. */
+  get canFailOver(): boolean {
+    const { durability, members } = this.truth;
+    return this.writable !== undefined && (durability.mode === "async" || durability.acks > 0 || members.length < 3);
   }
 
   get writable(): AgentHost | undefined {
@@ -67,9 +75,9 @@ export class Cluster {
     return this.random.pick(this.processes.filter((one) => one && one.machine.pausedUntilMs <= this.world.nowMs));
   }
 
-  /** An exponentially distributed delay, which is short once the faults have ended. */
+  /** An exponentially distributed delay, which is short while no faults are injected. */
   delay(meanMs: number): number {
-    return this.random.exponential(this.world.healed ? Math.min(meanMs, 5) : meanMs);
+    return this.random.exponential(this.world.faultsPaused ? Math.min(meanMs, 5) : meanMs);
   }
 
   /** Decides whether a fault happens now. */
@@ -155,6 +163,7 @@ export class Cluster {
     }
     if (command.type === "beginSetChange") this.disks.setChangeBegan(currentHolder(before));
     if (command.type === "settleSetChange" && state.durability.acks > 0) this.#hadSyncStandbys = true;
-    if (state.nextNodeId > before.nextNodeId) world.after(0, "new machine", () => world.addMachine());
+    if (command.type === "addMember" && state.nextNodeId > before.nextNodeId)
+      world.after(0, "new machine", () => world.addMachine());
   }
 }

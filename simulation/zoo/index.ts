@@ -1,6 +1,7 @@
 /** The bug zoo: a checker that never saw a bug proves nothing. */
 
 import { agent } from "./agent.js";
+import { configuration } from "./configuration.js";
 import { elections } from "./elections.js";
 import { failover } from "./failover.js";
 import { lease } from "./lease.js";
@@ -12,6 +13,7 @@ import { replication } from "./replication.js";
 import { restarts } from "./restarts.js";
 import { snapshots } from "./snapshots.js";
 import { storage } from "./storage.js";
+import { switchover } from "./switchover.js";
 
 export type { Mutant } from "./mutant.js";
 
@@ -25,6 +27,8 @@ export const mutants: readonly Mutant[] = [
   ...reads,
   ...lease,
   ...failover,
+  ...switchover,
   ...agent,
   ...restarts,
+  ...configuration,
 ];

@@ -119,6 +119,7 @@ const gossip: Schema<Gossip> = v.object({
   stopping: v.exactOptional(v.boolean()),
   restartWaitMs: v.exactOptional(integer),
   scheduledRestart: v.exactOptional(scheduledRestartSchema),
+  switchover: v.exactOptional(v.object({ text, draining: v.boolean() })),
   promotionWait: v.exactOptional(v.object({ token, reason: text })),
   collations: v.exactOptional(v.record(text, text)),
   readiness: v.exactOptional(v.object({ findings, hbaRevision: integer })),

@@ -14,12 +14,12 @@ const versions: CommandVersions = {
 /** @param spoken of the other members, as the transport has heard it */
 export function refusalOf(
   command: Command,
-  { members, config, restartPermit }: ControlState,
+  { members, config, slots, archive, restartPermit }: ControlState,
   selfId: NodeId,
   spoken: ReadonlyMap<NodeId, number> = new Map(),
 ): Refusal | null {
   const { newest } = spokenProtocol;
-  // Every member understood the first configuration change or restart permit, so one that is down now need not say so again.
-  const oldest = Math.max(spokenProtocol.oldest, (config ?? restartPermit) === undefined ? 0 : 2);
+  // Every member understood the commands that set these fields, so one that is down now need not say so again.
+  const oldest = Math.max(spokenProtocol.oldest, (config ?? slots ?? archive ?? restartPermit) === undefined ? 0 : 2);
   return notUnderstood(command, { members, spoken: new Map(spoken).set(selfId, newest), oldest }, versions);
 }

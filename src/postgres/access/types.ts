@@ -92,6 +92,8 @@ export interface ServerAccess {
   readonly sql: Session;
   /** Absent without workers. */
   readonly parser?: ConfigParser;
+  /** Sends the control worker a command that has no equivalent in SQL. Absent if there are no workers. */
+  readonly askWorker?: <T>(...words: string[]) => Promise<T>;
   status(): Promise<ServerStatus>;
   /** The last pg_replica.reload_generation that the startup process has read; null if the server cannot tell. */
   startupGeneration(): Promise<number | null>;
@@ -120,7 +122,9 @@ export interface ServerAccess {
   /** True if PostgreSQL skips checkpoints because nothing has happened since the last one. */
   isIdle(): Promise<boolean>;
   switchWal(): Promise<void>;
-  checkpoint(): Promise<void>;
+  checkpoint(onProgress?: (buffersLeft: number) => void): Promise<void>;
+  /** Absent without the workers. A drain then has to find a moment at which no transaction is running. */
+  holdTransactions?(ms: number): Promise<void>;
   /** Closes the agent's client connections, so that a shutdown does not wait for them. They reopen on demand. */
   disconnect(): Promise<void>;
   close(): void;

@@ -84,6 +84,7 @@ function context(options: {
       restartSchedule: { requireEmpty: () => {}, add: async () => {}, cancel: async () => {} },
       reloadServer: async () => options.isRunning ?? true,
       whyNotCopyable: async () => null,
+      inspect: async () => [],
       rebuildServer: () => options.rebuilds?.push("a"),
       askMember: async (one, command) => `${one.name} was asked for ${command}`,
       submit: async (command) => {
@@ -294,6 +295,22 @@ test("restart() stops the own server, asks the others' agents, and makes no fail
   await assert.rejects(handleCommand(leaving, "restart", { node: "a" }), /a failover or switchover is in progress/);
 });
 
+test("a switchover whose primary has failed does not block a failover", async () => {
+  const stuck = state({ handover: { from: token, target: null, atIndex: 9 } });
+  for (const [dead, args] of [
+    [[1], {}],
+    [[], { allow_data_loss: true }],
+  ] as const) {
+    const made = context({ state: stuck, healthy: false, dead });
+    await assert.rejects(handleCommand(made.context, "failover", { ...args, planned: true }), { code: "in-progress" });
+    await handleCommand(made.context, "failover", args);
+    assert.deepEqual(
+      made.submitted.map(({ type }) => type),
+      ["begin"],
+    );
+  }
+});
+
 test("reload() and reinit() are done by the node's own agent, and no primary is copied from another node", async () => {
   const rebuilds: string[] = [];
   const standby = (changes: Parameters<typeof context>[0]) =>
@@ -305,7 +322,7 @@ test("reload() and reinit() are done by the node's own agent, and no primary is 
   await assert.rejects(handleCommand(context({ rebuilds }).context, "reinit", { node: "a" }), /a is the primary/);
   await assert.rejects(handleCommand(standby({ healthy: false }), "reinit", { node: "a" }), /no healthy primary/);
   assert.deepEqual(rebuilds, []);
-  assert.match(String(await handleCommand(standby({}), "reinit", { node: "a" })), /is copied from the primary again/);
+  assert.match(String(await handleCommand(standby({}), "reinit", { node: "a" })), /will be cloned from/);
   assert.deepEqual(rebuilds, ["a"]);
 });
 
