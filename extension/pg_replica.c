@@ -151,9 +151,8 @@ check_configuration(void)
 }
 
 /*
- * Switched off in the configuration, perhaps by a tool that manages it, the last primary would be writable again beside
- * the present one, without a fence. Whoever really wants that server on its own says so where no file can say it by
- * accident.
+ * With pg_replica.enabled off, a former primary would accept writes without a fence. A configuration tool could do that
+ * by accident, so it requires the environment variable.
  */
 static void
 refuse_second_primary(void)
@@ -235,8 +234,8 @@ is_unfinished_copy(void)
 }
 
 /*
- * PostgreSQL aims for the newest timeline of which the archive has a history. It may be that of a standby that somebody has promoted
- * by hand, where no copy belongs: it would end at each start. Without the next one it looks no further than the copy's own.
+ * PostgreSQL targets the newest timeline in the archive, which may be that of a manually promoted standby. Hiding the
+ * next history file keeps a new copy on its own timeline.
  */
 static char *
 without_newer_timelines(const char *command)
@@ -249,8 +248,8 @@ without_newer_timelines(const char *command)
 }
 
 /*
- * Start without the archive: an old primary would find its successor's history there, which it is no part of before it is
- * rewound, and end. In memory only: the next reload, that of `follow` at the latest, gives it back (from PostgreSQL 14 on).
+ * A former primary would find its successor's history in the archive and exit. The setting is cleared in memory only, so
+ * the next reload restores it (PostgreSQL 14 and later).
  */
 static void
 limit_restore_command(void)
@@ -278,11 +277,11 @@ force_settings(void)
 	/* pg_rewind needs hint bits in the WAL, by this or by checksums. */
 	if (!DataChecksumsEnabled())
 		force_setting("wal_log_hints", "on");
-	/* With less in its WAL, which max_wal_senders = 0 allows, neither this server nor a standby could ever start as one again. */
+	/* No standby can replay WAL written at level minimal. */
 	if (strcmp(GetConfigOption("wal_level", false, false), "minimal") == 0)
 		force_setting("wal_level", "replica");
 #if PG_VERSION_NUM < 140000
-	/* Without it nobody is told what the startup process waits for, and no pledge can be proven. */
+	/* A pledge needs the startup process's wait event. */
 	force_setting("track_activities", "on");
 #endif
 	/* A standby that lost its receiver would sleep 5 s before it looks at a promotion request. */
@@ -290,8 +289,8 @@ force_settings(void)
 }
 
 /*
- * Where a restore up to a point in time has ended. PostgreSQL heeds what is left of it in each recovery that a signal file
- * asks for: here in every start, which would end there and never be promoted. With recovery.signal it is not over yet.
+ * Targets left over from a point-in-time recovery would stop every standby start. If recovery.signal exists, that
+ * recovery is unfinished.
  */
 static void
 ignore_recovery_targets(void)
@@ -399,9 +398,8 @@ is_on_one_volume(void)
 #endif
 
 /*
- * Before it recovers from a crash the server makes sure that all of its files are on disk, one by one: a failed primary is
- * no standby yet for seconds, or minutes with many tables. One request for the whole file system does the same, unless the
- * operator has chosen. Before Linux 5.8 it could hide an error of the disk.
+ * Crash recovery first syncs every file, which takes minutes with many tables. syncfs() is faster, but could hide I/O
+ * errors before Linux 5.8.
  */
 static void
 prefer_syncfs(void)

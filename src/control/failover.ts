@@ -251,7 +251,7 @@ function promoteBest(input: LeaderInput): LeaderAction | null {
   if (phase.kind !== "recruit" || current === null) return null;
   const election = elect(input, phase);
   if (!election.ready) return null;
-  // What stands in the log before it could change on what terms it was decided: an acceptance of loss may be withdrawn.
+  // An unapplied entry could change the terms of the election, for example by withdrawing the acceptance of loss.
   if (input.raft.applied < input.raft.lastIndex) return wait("waiting until everything in the log is applied");
   const { member, report } = election.best;
   const { token: parent, lsn } = report;
@@ -399,7 +399,7 @@ function aliveElectors(input: LeaderInput): readonly Member[] {
   return electors(input).filter(({ id }) => id !== holder && isActive(input, id) && !onlyVotes(input, id));
 }
 
-/** The opening may wait for the only others, which are rewound or copied from the promoted node: they would have to begin anew. */
+/** True if the only standbys are rejoining from the promoted node. Replacing it would make them start again. */
 function isBeingCopied(input: LeaderInput): boolean {
   const holder = currentHolder(input.state);
   if (holder === null || !isActive(input, holder)) return false;
@@ -409,8 +409,8 @@ function isBeingCopied(input: LeaderInput): boolean {
 }
 
 /**
- * It has yet to start and to stream, and has as long for that as an opening has: counted from the grant, the time would be over the
- * moment that a long copy is. Not one that is back with an older marker: its rejoin came to nothing.
+ * A node that has just rejoined gets a full open timeout to start streaming, unless an older marker shows that the
+ * rejoin failed.
  */
 function isJustCopied(input: LeaderInput, id: NodeId): boolean {
   const heard = input.gossip.get(id);
@@ -434,7 +434,7 @@ function acknowledgers({ state }: LeaderInput): string {
   return `: its marker has to reach ${describeSet(state, durability.target ?? durability)}`;
 }
 
-/** While it hands over in time and is heard of, the holder's silence about its lease is what was asked for. */
+/** A live holder is expected to stop renewing during a switchover. */
 function isHandingOver(input: LeaderInput): boolean {
   if (input.state.handover === null || isHandoverLate(input)) return false;
   const holder = currentHolder(input.state);
@@ -452,9 +452,8 @@ function isHandoverLate(input: LeaderInput): boolean {
 }
 
 /**
- * Nothing was heard of the promoted node: no renewal, no gossip, no answer of its Raft. As with an open primary this only
- * begins the next election; whether a lease of it may still be running is what its grant waits for. A node that is heard
- * of and does not renew may be busy with its promotion, for which it has more time.
+ * True if the promoted node has sent no renewal, gossip or Raft reply. This only starts an election; the grant still
+ * waits for its lease.
  */
 function isPromotedSilent(input: LeaderInput): boolean {
   const { state, phaseSinceMs, now } = input;
@@ -465,11 +464,7 @@ function isPromotedSilent(input: LeaderInput): boolean {
   return now - heardMs >= leaseTimings(longestLeaseMs(state)).suspectAfterMs;
 }
 
-/**
- * There was no leader to renew with, the new one has just been elected, and the holder is there with its server, or its next
- * word may say so: it goes on as soon as it has renewed. Replacing it would end a server that works, perhaps the only one
- * that others can follow.
- */
+/** True if the primary may have missed its renewals only for lack of a Raft leader. A new leader gives it time for one. */
 function mayRenewYet(input: LeaderInput): boolean {
   const leaseMs = longestLeaseMs(input.state);
   const { gossipEveryMs } = leaseTimings(leaseMs);

@@ -1,6 +1,6 @@
 /**
- * What a node does to its local PostgreSQL to converge on the committed state. Idempotent: asked again after a restart
- * in the middle, it says how to go on. Whether local WAL belongs to the new primary's history is `lineage.ts`.
+ * Decides how a node brings its server in line with the committed state. Actions are idempotent, so a restarted agent
+ * resumes where it stopped. `lineage.ts` decides whether local WAL belongs to the new primary's history.
  */
 import type { Millis } from "../raft/types.js";
 import type { NodeAction, NodeInput } from "./decisions.js";
@@ -22,7 +22,7 @@ import type { ControlState, Lsn, Member, Promotion, SyncList, Token } from "./ty
 
 export function decideNode(input: NodeInput): NodeAction {
   const { state } = input;
-  // It will never catch up with a log that it gets no more of.
+  // A removed node receives no more entries, so it must not wait to catch up.
   if (isRemoved(input)) return afterRemoval(input);
   if (state.clusterId === "" || state.current === null) {
     return isBehind(input) ? behind() : none("waiting for the cluster's first primary");
@@ -45,9 +45,8 @@ export function decideNode(input: NodeInput): NodeAction {
 }
 
 /**
- * A recruit or a promotion does not wait for another look at the server: the last one, at most a gossip interval old, will do. Nor
- * does an opening whose proof the server has just given.
- * @param before the action that was carried out last
+ * True if the action can use the last observation, which is at most one gossip interval old. `before` is the previous
+ * action.
  */
 export function isUrgent({ type }: NodeAction, before: NodeAction["type"], { phase }: ControlState): boolean {
   const isRecruited = type === "pledge" && phase.kind === "recruit";
@@ -56,15 +55,15 @@ export function isUrgent({ type }: NodeAction, before: NodeAction["type"], { pha
 }
 
 /**
- * The node's own durable state knows of something newer than the log that is applied here: an agent that was just
- * started has not caught up yet. Acting on such a state could stop a healthy primary.
+ * True if the node's durable state is newer than its applied log, as after an agent restart. Acting on the stale state
+ * could stop a healthy primary.
  */
 function isBehind({ state, pledge, pointedAt, promotedUnder, server }: NodeInput): boolean {
   const { current } = state;
   const newer = (token: Token | null) => token !== null && (current === null || compareTokens(token, current) > 0);
   if (newer(pledge) || newer(pointedAt) || newer(promotedUnder)) return true;
-  // So do its data: a marker is written only after its token is granted. A fresh clone that replays the log from its
-  // beginning would else take an old primary for the present one, and its own data for strangers'.
+  // A marker is written only after its grant. Without this check, a new clone that replays the Raft log would mistake an
+  // old primary for the current one.
   if (newer(server.markerToken)) return true;
   if (current === null) return false;
   const { kind } = state.phase;
@@ -103,7 +102,7 @@ function notMemberYet({ server }: NodeInput): NodeAction {
     : none("waiting to catch up with the replicated log: this node is not in it yet");
 }
 
-/** By the log; or the others say so, since this node was away when it happened. */
+/** A node that was down during its removal learns of it from its peers. */
 function isRemoved({ state, selfId, removedAt = 0 }: NodeInput): boolean {
   return removedAt > 0 || isFormerMember(state, selfId);
 }
@@ -139,9 +138,8 @@ function whileRecruiting(input: NodeInput, token: Token): NodeAction {
 }
 
 /**
- * A position is frozen so that nobody acknowledges with what is received after it was counted. A primary that has given
- * its lease back acknowledges nothing any more: the position counts as it stands, and the receiver, which takes a while to
- * end, is ended when another node is promoted, or when no choice comes.
+ * A pledge prevents the old primary from getting a commit confirmed after this position was counted. A released primary
+ * acknowledges nothing, so the position is reported first and the receiver is stopped later.
  */
 function pledgeTo(input: NodeInput, token: Token, waitLsn: Lsn | null): NodeAction {
   const { state, reportedFor } = input;
@@ -157,7 +155,7 @@ function pledging(input: NodeInput, token: Token, text: string): Extract<NodeAct
   return { type: "pledge", token, waitLsn: null, mayMove: false, keepsDelay: isSpare(input), text };
 }
 
-/** Nobody is promoted here, and no commit waits for this node. */
+/** True if this node can neither be promoted nor confirm commits. */
 function isSpare({ state, selfId }: NodeInput): boolean {
   const { members, target } = state.durability;
   return !isElectable(memberById(state, selfId)) && ![...members, ...(target?.members ?? [])].includes(selfId);
@@ -179,18 +177,18 @@ function latePledge(input: NodeInput): NodeAction | null {
   const { current } = state;
   const { followingToken } = server;
   if (current === null || tokensEqual(pledgedFor, current)) return null;
-  // It streams under the name of the node that this one was: nobody counts on what it acknowledges.
+  // The server still streams under its former member ID, whose confirmations do not count.
   if (server.followsUnknown === true) {
     const text = "leaving the primary that this server has followed since before this node's state directory was made";
     return pledging(input, current, text);
   }
   if (followingToken === null || tokensEqual(followingToken, current)) return null;
-  // Judging a position that an old primary can still move would be judging nothing.
+  // The position cannot be judged while the old primary can still advance it.
   const text = `leaving the primary of ${formatToken(followingToken)}: ${formatToken(current)} has replaced it`;
   return pledging(input, current, text);
 }
 
-/** This node held the newest granted token and is in recovery again: its lease is over, nobody need wait for it. */
+/** Releases the lease of a former primary that is back in recovery, so that the grant need not wait. */
 function releaseOfOwn(input: NodeInput): NodeAction | null {
   const { state, selfId, server, promotedUnder } = input;
   const { lastGranted } = state;
@@ -213,7 +211,7 @@ function releasing({ state, selfId, promotedElsewhere }: NodeInput, token: Token
 
 function asHolder(input: NodeInput, token: Token): NodeAction {
   const { state, server, lease } = input;
-  // One that lets nobody in can be promoted all the same, once it is known where it stands.
+  // A server that rejects connections can be promoted once its position is known.
   if (server.inRecovery === null || !(server.reachable || server.inRecovery)) {
     return none("the local server does not answer");
   }
@@ -226,7 +224,7 @@ function asHolder(input: NodeInput, token: Token): NodeAction {
   if (!server.inRecovery && !tokensEqual(input.promotedUnder, token) && !isAdopting(input)) {
     return demote(`this server left recovery, but not by the promotion under ${formatToken(token)}`);
   }
-  // The durability set of an older state, or none, in force here: commits would be acknowledged that nobody else has.
+  // Installing a stale synchronous list could acknowledge commits that no standby has.
   if (!input.caughtUp) return none("waiting to catch up with the replicated log since the start of this agent");
   if (server.inRecovery) return promotion(input, token, `promoting this server under token ${formatToken(token)}`);
   // A restarted agent resumes the lease first, because preparing a switchover can take minutes.
@@ -249,7 +247,7 @@ function listOf({ state, selfId }: NodeInput): SyncList | null {
   return hasSet(state.durability) ? wantedList(state.durability, selfId) : null;
 }
 
-/** The promise has ended in the log: what is left of it in the server goes now, not earlier. */
+/** Removes the synchronous list, but only after quorum mode has ended in the log. */
 function leftoverList(sync: NodeInput["sync"], token: Token): NodeAction | null {
   if (sync.list === null || sync.list.acks === 0) return null;
   const text = "commits of this server wait for no standby any more";
@@ -308,13 +306,13 @@ function asStandby(input: NodeInput, token: Token): NodeAction {
   const { timeline, forkLsn } = current;
   if (timeline === null || forkLsn === null) {
     const waiting = none(`waiting for ${primary.name} to write its marker under token ${formatToken(token)}`);
-    // Nothing comes from the old primary, and nobody's write waits for this node: it leaves when it can follow the new one.
+    // No WAL is arriving and no commit waits for this node, so it can switch upstream in one step.
     const isAtRest = followsEnded(input, current) || (!server.streaming && !hasSet(state.durability));
-    // Not for longer than it takes to start the old primary's server again: as a standby it would serve what it wrote last.
+    // The wait is short, because the old primary may return as a standby and serve diverged WAL.
     if (isAtRest && input.currentForMs < choiceWaitMs(state.leaseMs)) return waiting;
     return latePledge(input) ?? waiting;
   }
-  // Of a server that does not start or lets nobody in, too.
+  // This also applies to a server that fails to start or rejects connections.
   if (input.rebuildAsked === true && state.phase.kind === "steady") {
     const text = `an operator asked for a new copy of ${primary.name}`;
     return { type: "rejoin", token, primary, method: "rebuild", timeline, text };
@@ -335,7 +333,7 @@ function asStandby(input: NodeInput, token: Token): NodeAction {
     const text = `${primary.name} no longer has the WAL that comes after ${server.replayLsn ?? "this node's position"}; rebuilding from it`;
     return { type: "rejoin", token, primary, method: "rebuild", timeline, text };
   }
-  // One that goes on with its delay would come back to the old primary at the end of it, and delay what it gets there, too.
+  // A delayed standby would reconnect to the old primary when its delay ends.
   const turnsAtOnce = followsEnded(input, current) && !server.streaming && !isSpare(input);
   const late = turnsAtOnce ? null : latePledge(input);
   if (late !== null) return late;
@@ -343,7 +341,7 @@ function asStandby(input: NodeInput, token: Token): NodeAction {
 }
 
 function joining(input: NodeInput, token: Token, primary: Member, timeline: number): NodeAction {
-  // Rejoined from this primary, it streams from it until it is consistent; what it took from another one is half a node.
+  // An unfinished rejoin can only be completed from the primary that it began with.
   if (input.server.rejoining === true && !tokensEqual(input.pointedAt, token)) {
     const text = `a rejoin was not completed before ${primary.name} became primary; rebuilding from it`;
     return { type: "rejoin", token, primary, method: "rebuild", timeline, text };
@@ -355,9 +353,8 @@ function joining(input: NodeInput, token: Token, primary: Member, timeline: numb
 const startPatienceMs = 3000;
 
 /**
- * It has all that came before a fork, and nothing after it. PostgreSQL aims for the newest timeline that it has heard of. When that
- * was the one of a primary that ended before this standby had come to its fork, the server never turns to the timeline of the next
- * one, which may even have the same number. Only a start makes it look anew.
+ * True if the standby is stuck at a switch point. PostgreSQL targets the newest timeline that it has seen, and keeps
+ * that target until a restart even if the timeline has been abandoned.
  */
 function isStranded({ receiverWaitsForMs = 0 }: NodeInput["server"]): boolean {
   return receiverWaitsForMs >= startPatienceMs;
@@ -369,16 +366,16 @@ function startingAgain(token: Token, primary: Member, timeline: number, unpromot
 }
 
 /**
- * After a start a standby follows nobody, and PostgreSQL may let nobody in before more WAL comes: while a transaction with more
- * than 64 subtransactions was open at the last checkpoint. Told before to follow this very primary, it needs no judging. Otherwise
- * it is judged as any other, once it is known where it stands; by pg_rewind where the log does not tell what its WAL belongs to.
+ * Handles a standby that rejects connections until it receives more WAL, as after a checkpoint with overflowed
+ * subtransactions. If it already followed this primary, it resumes. Otherwise it is judged by its position, or by
+ * pg_rewind if the log cannot identify its WAL.
  */
 function unasked(input: NodeInput, token: Token, primary: Member, timeline: number): NodeAction {
   const { server, caughtUp, pointedAt } = input;
   const silent = none("the local server does not answer");
   if (!caughtUp) return silent;
   if (tokensEqual(server.followingToken, token)) {
-    // Told where to get more, it has found none: stranded at a fork, as far as anybody can see.
+    // The server has an upstream but receives nothing, so it is presumably stuck at a switch point.
     const isAtFork = server.inRecovery === true && server.timeline !== null && server.timeline !== timeline;
     return isAtFork ? startingAgain(token, primary, timeline, server.timeline) : silent;
   }
@@ -395,20 +392,14 @@ function unasked(input: NodeInput, token: Token, primary: Member, timeline: numb
   return { type: "rejoin", token, primary, method, timeline, text };
 }
 
-/**
- * The primary that this standby follows still has given its lease back: it acknowledges nothing any more, and what came from
- * it can be judged as it stands. Such a standby turns to the new primary in one step, without a pledge in between.
- */
+/** True if the current upstream has released its lease, so the standby can switch without a pledge. */
 function followsEnded({ state, server }: NodeInput, { parent }: Promotion): boolean {
   return (
     parent !== null && tokensEqual(server.followingToken, parent) && tokensEqual(state.released?.token ?? null, parent)
   );
 }
 
-/**
- * A standby keeps the list that it would need as primary: it binds nobody before, and to put it in force takes as long as a
- * promotion. Whether it is still the right one is looked at again when this node is promoted.
- */
+/** Installs in advance the synchronous list that this standby would need as primary. A promotion checks it again. */
 function preparedList({ state, selfId, sync, caughtUp }: NodeInput, token: Token): NodeAction | null {
   const { durability } = state;
   if (state.phase.kind !== "steady" || !caughtUp) return null;
@@ -452,8 +443,8 @@ function joinPrimary(input: NodeInput, token: Token, primary: Member, timeline: 
 }
 
 /**
- * This node was chosen, and is in recovery on the timeline that it was on then. Whether its server was promoted can not be
- * told while it runs: it may have been asked to and not have heeded it yet.
+ * True if only an attempted promotion calls for a rewind. Whether the server acted on it is known only once it has
+ * stopped.
  */
 function mayNeedNoRewind(
   state: ControlState,
@@ -464,15 +455,14 @@ function mayNeedNoRewind(
   return judgeLineage(state, token, { ...branch, promotedUnder: null }).kind === "follow";
 }
 
-/** One after the other, but all of them sooner than the old primary's server can be back, whom they would follow again. */
+/** Short enough for all standbys to switch before the old primary can return. */
 function turnMs(leaseMs: Millis): Millis {
   return Math.min(leaseMs / 20, 75);
 }
 
 /**
- * The standbys of the old primary come to the new one in turns, as many at once as commits wait for: its first moments are for
- * the clients, who all come back too. Nobody waits before the opening, which may wait for these very standbys, nor who had another
- * part in this than to follow.
+ * Staggers the standbys' connections to a new primary, to leave its CPU to reconnecting clients. Those needed to confirm
+ * commits go first, and none waits before the opening.
  */
 function untilTurnMs({ state, selfId, pointedAt, currentForMs }: NodeInput, token: Token): Millis {
   const promotion = promotionOf(state, token);

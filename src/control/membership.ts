@@ -17,10 +17,7 @@ export function promotionOf(state: ControlState, token: Token | null): Promotion
   return state.promotions.find((promotion) => tokensEqual(promotion.token, token));
 }
 
-/**
- * The newest promotion up to `token` whose primary a node can have followed: before its fork is in the log nobody does. Null:
- * none is known.
- */
+/** Returns the newest promotion up to `token` whose switch point is in the log, which a standby needs in order to follow. */
 export function lastFollowable(state: ControlState, token: Token): Token | null {
   const until = state.promotions.filter((promotion) => compareTokens(promotion.token, token) <= 0);
   return until.findLast(({ forkLsn }) => forkLsn !== null)?.token ?? null;
@@ -33,12 +30,12 @@ export function currentHolder(state: ControlState): number | null {
   return promotionOf(state, state.current)?.holder ?? null;
 }
 
-/** It was a member once, as far as this state goes: ids are never used again. */
+/** Relies on member IDs never being reused. */
 export function isFormerMember(state: ControlState, id: number): boolean {
   return id < state.nextNodeId && memberById(state, id) === undefined;
 }
 
-/** May be promoted: holds data, is not tagged nofailover, and nobody works on it. */
+/** True for a data node that is neither tagged nofailover nor in maintenance. */
 export function isElectable(member: Member | undefined): member is Member {
   return member !== undefined && member.kind === "data" && !member.tags.nofailover && member.maintenance === undefined;
 }
@@ -90,10 +87,7 @@ export function showToken(token: Token | null): string {
   return token === null ? "none" : formatToken(token);
 }
 
-/**
- * Whom a leader that has to go names, of the other voters: the primary, which leads in the end anyway, or else who has most
- * of the log. Null: nobody is there.
- */
+/** Chooses the next Raft leader among live voters: the primary, or else the one with the longest log. */
 export function successorOf(
   progress: ReadonlyArray<Readonly<Pick<Status["progress"][number], "id" | "match" | "recentActive">>>,
   others: readonly NodeId[],

@@ -1,4 +1,4 @@
-/** A switchover that is to happen later: kept in the log, so that it survives whoever took the order. */
+/** Scheduled switchovers. They are stored in the Raft log, so they survive the loss of any node. */
 import { currentHolder, isElectable, memberById, nodeName, promotionOf } from "./membership.js";
 import {
   type Applied,
@@ -17,8 +17,8 @@ import type { CommandBody, ControlState } from "./types.js";
 export const latestStartMs = 60_000;
 
 /**
- * What the leader proposes when the time has come; null: nothing is due. `wallMs` is its own wall clock. A failover that is
- * under way then is waited for: it tells whether the primary stays the one that the switchover was ordered from.
+ * Returns the command that starts a due switchover, or null. It waits for a running failover, which may replace the
+ * primary.
  */
 export function dueSwitchover({ scheduled, phase }: ControlState, wallMs: number): CommandBody | null {
   if (scheduled === undefined || wallMs < scheduled.dueMs || phase.kind !== "steady") return null;
@@ -46,7 +46,7 @@ export function cancelSchedule(state: ControlState, command: CommandOf<"unschedu
   return accept(note(withoutSchedule(state), command, place, scheduled.from, null, text));
 }
 
-/** The schedule goes in any case; `handover` is tried when the primary is still the one it was made for. */
+/** Removes the schedule, and starts the switchover if the primary is unchanged. */
 export function startScheduled(
   state: ControlState,
   command: CommandOf<"startScheduled">,
@@ -63,7 +63,7 @@ export function startScheduled(
     const text = `The switchover that was scheduled for ${scheduled.due} was dropped: ${why}.`;
     return accept(note(cleared, command, place, from, null, text));
   };
-  // Nobody could decide then, or the clocks of the nodes differ.
+  // There was no leader at the time, or the clocks differ.
   if (missed) return drop(`by the clock of ${by}, which decides, that was more than a minute ago`);
   if (!tokensEqual(from, state.current)) return drop("a failover had begun");
   const { target, drain } = scheduled;
@@ -77,8 +77,8 @@ export function startScheduled(
 }
 
 /**
- * A primary has opened. The order holds when it is the one that it was for, back under a new token; else nobody could carry
- * it out any more, and it would only be in the way of the next one. `dropped` says so, for history.
+ * Keeps the schedule if the same node has opened under a new token, and drops it otherwise. `dropped` is the text for
+ * history.
  */
 export function followSchedule(state: ControlState): { readonly state: ControlState; readonly dropped: string } {
   const { scheduled, current } = state;

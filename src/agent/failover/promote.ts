@@ -257,8 +257,8 @@ export class Promoter {
   }
 
   /**
-   * Needs no lease yet: the token is granted, so that no earlier lease can be running, and without a lease nobody writes
-   * here, in recovery or not. @returns null when the token was replaced meanwhile
+   * Needs no lease, because the grant rules out earlier leases and the fence rejects writes. Returns null if the token
+   * was replaced.
    */
   async #endRecovery(token: Token, parent: Token | null): Promise<Fork | null> {
     const { server, peerStatus, connectionHold } = this.#options;
@@ -266,7 +266,7 @@ export class Promoter {
     if (isInRecovery) connectionHold.promoting(token);
     if (isInRecovery && this.#wasPrimaryOf(parent)) await this.#dismissStandbys();
     if (isInRecovery) await this.#options.retention.takeOver(token, parent);
-    // Durable first: found in recovery afterwards, this node knows that the promotion did not hold, and releases.
+    // Recorded first, so that a node that later finds itself in recovery releases the token.
     await this.#components.record.savePromotion(token);
     if (!this.#isGranted(token)) return null;
     const parentTimeline = this.#timelineOf(parent);
@@ -276,8 +276,8 @@ export class Promoter {
       try {
         return await server.promote(this.#patienceMs, parentTimeline, newestTimeline);
       } catch (error) {
-        // A new timeline begins with a copy of the last WAL file, which may be large. Left alone here, the server would pass for
-        // one that was restarted. How long is too long is the leader's decision.
+        // Promotion copies the last WAL segment, which can be slow. Giving up would make the server look restarted, so
+        // the timeout is left to the leader.
         const isUnderWay = error instanceof ServerError && error.code === "PROMOTION_NOT_DONE";
         if (!isUnderWay || !this.#isGranted(token)) throw error;
         this.#problems.tell(`still promoting this server: ${error.message}`);
@@ -290,16 +290,16 @@ export class Promoter {
   }
 
   /**
-   * Standbys that have not pledged yet stream from their restarted primary. One whose pledge came between the new timeline and its
-   * marker could not tell whose timeline that is, and would be copied. That costs time and no data, so the promotion does not wait long.
+   * Disconnects standbys that still stream from this restarted primary. One that pledged between the new timeline and
+   * its marker would need a re-clone.
    */
   async #dismissStandbys(): Promise<void> {
     await withTimeout(this.#options.clock, dismissPatienceMs, this.#options.slots.maintain());
   }
 
   /**
-   * Left recovery, but not open: with its fork in the log nobody is rewound without need. Not waited for, since the
-   * leader may be out of reach; refused when another failover has begun.
+   * Publishes the switch point of an unopened promotion to avoid needless rewinds. It is not awaited, because the leader
+   * may be unreachable.
    */
   #tellFork(token: Token, fork: Fork): void {
     this.#components.reconciler
@@ -313,7 +313,7 @@ export class Promoter {
     return this.#isGranted(token) && this.#options.lease.live;
   }
 
-  /** To this node, and not replaced by a newer one. */
+  /** True if the token is granted to this node and still current. */
   #isGranted(token: Token): boolean {
     const { current, lastGranted } = this.#options.state();
     const isHolder = lastGranted?.holder === this.#options.selfId && tokensEqual(lastGranted.token, token);

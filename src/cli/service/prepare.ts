@@ -17,7 +17,7 @@ import { configuredRate } from "../setup/rate.js";
 import { preparePrimaryStart } from "./primary-start.js";
 import { VoteOnlyAgent, type VoteOnlyAgentOptions, voteWhileMissed } from "./vote-only.js";
 
-/** Another run can not mend these. */
+/** Errors that a retry cannot fix. */
 const refusals: ReadonlySet<string> = new Set([
   "PREPARE_NOT_A_DATA_DIRECTORY",
   "PREPARE_WRONG_USER",
@@ -95,7 +95,7 @@ function describeOutcome({ action, sourceNode, why }: PrepareOutcome): string {
     : `${action}${sourceNode === null ? "" : ` from ${sourceNode}`}: ${why}`;
 }
 
-/** Right before a start, which is put off when the last one has failed and the others need this node's vote. */
+/** Delays the start if the previous one failed and the cluster needs this node's vote. */
 async function voteAfterFailure(pgdata: string, options: VoteOnlyAgentOptions): Promise<void> {
   const { failedStartAgoMs, noteStart } = await import("../../postgres/prepare/index.js");
   try {
@@ -103,24 +103,24 @@ async function voteAfterFailure(pgdata: string, options: VoteOnlyAgentOptions): 
     if (failedAgoMs !== null) await vote(options, failedAgoMs);
     noteStart(pgdata, options.stateDir);
   } catch (error) {
-    // On a full disk, say. The server may start all the same.
+    // The server may still start, for example on a full disk.
     options.warn(`if this start fails, this node may not vote afterwards: ${describeError(error)}`);
   }
 }
 
 async function vote(options: VoteOnlyAgentOptions, failedAgoMs: number): Promise<void> {
   const { voteOnlyFile } = await import("../../postgres/prepare/index.js");
-  // Else this is no member yet.
+  // The file exists only on a member.
   if (existsSync(join(options.stateDir, voteOnlyFile))) await voteWhileMissed(options, failedAgoMs);
 }
 
-/** What the configuration says; null: there is none to start with. */
+/** `configured` is null if there is no configuration file. */
 async function readSettings(flags: PrepareFlags, configured: Configured | null) {
   // The default place is looked at then; the server itself refuses to start while a rejoin is due.
   if (configured === null) return { stateDir: flags.stateDir, maxRateKb: flags.maxRate ?? 0, libraries: null };
   const [stateDir, maxRateKb, libraries] = await Promise.all([
     flags.stateDir ?? readStateDirectory(configured),
-    // Also when nothing is to be done: a value that is refused is told at once, not on the day of a rejoin.
+    // Checked at every start, so that an invalid value is found before a rejoin needs it.
     flags.maxRate ?? readOwnSetting({ ...configured, name: rateSetting }).then(configuredRate),
     readOwnSetting({ ...configured, name: "shared_preload_libraries" }),
   ]);

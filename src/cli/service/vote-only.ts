@@ -7,7 +7,7 @@ import { ownProgram } from "../run.js";
 
 export interface VoteOnlyAgentOptions {
   readonly stateDir: string;
-  /** Before a start: it ends by itself when the others can do without its vote, and has one attempt. */
+  /** Exit when the other nodes no longer need this vote, and do not restart after a failure. */
   readonly whileMissed?: boolean;
   /** A data directory. The agent makes one attempt to claim its restart permit, and exits. */
   readonly claimFor?: string;
@@ -30,7 +30,7 @@ export class VoteOnlyAgent implements Assistant {
   #percent: number | null = null;
   #finish: () => void = () => {};
   readonly #reload = () => this.#child?.kill("SIGHUP");
-  /** Its process is gone, and there will be no other one. */
+  /** Resolves when the process has exited and will not be restarted. */
   readonly finished: Promise<void>;
 
   constructor(options: VoteOnlyAgentOptions) {
@@ -43,7 +43,7 @@ export class VoteOnlyAgent implements Assistant {
     this.#start();
   }
 
-  /** For the others to see. */
+  /** Passes the progress to the agent, which gossips it. */
   tell({ doneBytes, totalBytes }: CopyProgress): void {
     const percent = totalBytes <= 0 ? 0 : Math.floor((100 * doneBytes) / totalBytes);
     if (percent === this.#percent) return;
@@ -83,7 +83,7 @@ export class VoteOnlyAgent implements Assistant {
     });
   }
 
-  /** It costs a vote, and nothing else. */
+  /** A failure of the agent does not fail `prepare`. */
   #lost(how: string): void {
     this.#child = null;
     if (this.#ended || this.#options.whileMissed || this.#options.claimFor !== undefined) {
@@ -98,7 +98,7 @@ export class VoteOnlyAgent implements Assistant {
   }
 }
 
-/** Between two starts that fail, at random: two standbys that are tried at the same moments would be missing together. */
+/** The pause between failed starts is random, so that two standbys do not lose their votes at the same moment. */
 const leastPauseMs = 10_000;
 const mostPauseMs = 20_000;
 

@@ -1,7 +1,6 @@
 /**
- * The settings that a standby may not have lower than pg_control records, or it does not start ("insufficient parameter
- * settings"). With pg_replica each start is a standby start, and raises lower ones; whoever writes a configuration says so first.
- * A running standby that replays such a change pauses for good (PostgreSQL 14; before, it ends).
+ * The parameters that a standby must not have lower than pg_control records. The extension raises them at a standby start.
+ * A running standby that replays an increase pauses until it is restarted, or exits on PostgreSQL 13.
  */
 
 import { readControlFile, recordedLimits, type StandbyLimits } from "../server/control-file.js";
