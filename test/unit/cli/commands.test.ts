@@ -77,7 +77,11 @@ test("reload asks the servers that run, and not one that is being copied", async
   );
   const terminal = fakeTerminal();
   await runReload(await findAgent({ socket: agent.path }), null, terminal);
-  assert.deepEqual(terminal.lines, ["a reads"]);
+  assert.deepEqual(terminal.lines, [
+    'note: warning: node "b" was not reloaded because it is rejoining',
+    'note: warning: node "c" was not reloaded because it is unreachable',
+    "a reads",
+  ]);
 });
 
 test("a failed reload does not prevent the other reloads", async () => {
@@ -99,6 +103,7 @@ test("switchover waits until the new primary is open and prints the timeline", a
     target: "b",
     from: "a",
     planned: true,
+    warned: true,
     allow_data_loss: false,
   });
   assert.deepEqual(terminal.lines, [
@@ -127,7 +132,7 @@ test("a dry run changes nothing", async () => {
   const terminal = fakeTerminal();
   await runFailover(await findAgent({ socket: fake.path }), { ...options, dryRun: true }, terminal);
   await runPause(await findAgent({ socket: fake.path }), true, { yes: true, dryRun: true }, terminal);
-  assert.deepEqual(new Set(fake.calls.map((call) => call.command)), new Set(["view", "preflight"]));
+  assert.deepEqual(new Set(fake.calls.map((call) => call.command)), new Set(["view", "preflight", "unloggedWarning"]));
   assert.match(terminal.lines.join("\n"), /would do: switchover from a to b .*\nwould do: pause automatic failover/);
 });
 

@@ -70,7 +70,7 @@ function context(options: {
     submitted,
     context: {
       clock: systemClock,
-      view: () => assert.fail("the view is not needed here") as unknown as NodeView,
+      view: () => ({ members: [] }) as unknown as NodeView,
       state: () => options.state ?? state(),
       primaryHealthy: async () => options.healthy ?? true,
       primaryStranded: async () => options.stranded ?? false,
@@ -379,7 +379,7 @@ test("maintenance is asked for by name, and refused for the primary", async () =
   const viewing = { ...ctx, view: () => primaryView() };
   assert.equal(
     await handleCommand(viewing, "maintenance", { node: "b", on: true }),
-    "b is in maintenance and may be stopped. While b is off, the loss of one more node ends writes.",
+    "b is in maintenance and may be stopped. While b is off, the loss of one more node ends writes. b gives up its vote when it stops, and regains it only while the other voters have a majority.",
   );
   assert.equal(await handleCommand(ctx, "maintenance", { node: "b", on: false }), "b is in service again");
   assert.deepEqual(submitted, [
