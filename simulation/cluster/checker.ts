@@ -254,7 +254,9 @@ export class Checker {
     const server = this.#cluster.servers[node];
     // No pledge is needed after a release, and a rolled-back disk may have lost it.
     const needsPledge = server !== undefined && !isReleased(before) && this.#cluster.world.marks.diskRolledBack === 0;
-    if (needsPledge && compareTokens(parseToken(server.nodeState.pledge), token) < 0) {
+    // An adopted server has no earlier primary to leave.
+    const isAdopted = this.#cluster.truth.promotions.at(-1)?.adoptedAt !== undefined;
+    if (needsPledge && !isAdopted && compareTokens(parseToken(server.nodeState.pledge), token) < 0) {
       throw new Violation("no-pledge", `node ${node} was chosen without a pledge for ${key}`);
     }
     const promised = this.#promised;
