@@ -20,6 +20,7 @@
  * agent_message.c	the JSON of that pipe (docs/internals/supervisor-protocol.md)
  * status.c			role, WAL positions and replication state, read from shared memory
  * worker.c			the workers that serve the agent; their commands are in worker_control.c and worker_sql.c
+ * primary_start.c	the ticket for a start outside recovery
  * config_files.c	reading and editing configuration files
  * cluster_config.c	checking proposed parameters, and hiding sensitive ones in the log
  * slot_copies.c	reads and writes replication slots for the agent
@@ -348,6 +349,10 @@ extern void pg_replica_register_workers(void);
 
 /* The name of the worker's abstract socket, or NULL if the worker could not be registered. */
 extern const char *pg_replica_worker_socket(WorkerKind kind);
+
+/* ---- start outside recovery (primary_start.c) ---- */
+
+extern bool pg_replica_consume_start_ticket(void);
 
 /* ---- cluster configuration (cluster_config.c) ---- */
 

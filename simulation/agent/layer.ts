@@ -1,4 +1,5 @@
 /** Runs the real agent on every node, and checks what it does. */
+
 import {
   compareTokens,
   encodeState,
@@ -18,6 +19,7 @@ import { newMember } from "../cluster/initial-state.js";
 import type { ClusterKnobs } from "../cluster/knobs.js";
 import { whyNotRecovered } from "../cluster/liveness.js";
 import { repair, startOperator } from "../cluster/operator.js";
+import { endMaintenance, startRestarts, whyVoteIsMissing } from "../cluster/restarts.js";
 import type { AgentRunner, Layer, Scope } from "../engine/layer.js";
 import { start } from "../engine/lifecycle.js";
 import type { SimulatedNode } from "../engine/simulated-node.js";
@@ -60,6 +62,7 @@ export class AgentLayer implements Layer, AgentRunner {
     startOperator(this.cluster);
     this.cluster.switchoverWaits.start();
     startFaults(this.cluster);
+    startRestarts(this.cluster);
     this.#configChanges.start();
     return this.cluster.truth.clusterId === "" ? null : encodeState(this.cluster.truth);
   }
@@ -135,6 +138,15 @@ export class AgentLayer implements Layer, AgentRunner {
         "reports a pledge that it has not recorded",
       );
     }
+    const ended = components.exitNotice.token;
+    process.require(
+      ended === null ||
+        !this.cluster.servers.some(
+          (one) => one?.phase === "primary" && one.mayWrite() && tokensEqual(one.lease.token, ended),
+        ),
+      "ended-but-writable",
+      "reports its position as final while that primary accepts writes",
+    );
     const { action } = components.reconciler;
     if (action !== process.lastAction && action !== "none") {
       world.marks.count(`action:${action}`);
@@ -215,6 +227,7 @@ export class AgentLayer implements Layer, AgentRunner {
     if (process === undefined || world.nowMs < this.#servedAtMs + 2 * world.knobs.leaseMs) return;
     this.#servedAtMs = world.nowMs;
     repair(this.cluster, process);
+    endMaintenance(process);
     process.later(0, "resume", async () => {
       const outcome = await process.agent.components?.submit({ type: "pause", paused: false });
       if (outcome?.ok) world.acknowledged(process.machine.applied);
@@ -224,6 +237,7 @@ export class AgentLayer implements Layer, AgentRunner {
   whyNotRecovered(): string | null {
     return (
       whyNotRecovered(this.cluster) ??
+      whyVoteIsMissing(this.cluster) ??
       this.cluster.switchoverWaits.whyNotRecovered() ??
       this.#configChanges.whyNotConverged()
     );

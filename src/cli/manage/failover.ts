@@ -16,6 +16,7 @@ import { CliError, exitCodes } from "../errors.js";
 import { tokenText } from "../output/cluster-output.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
 import { dryRun } from "./preflight.js";
+import { warnOfUnloggedData } from "./unlogged.js";
 
 export interface FailoverOptions extends ChangeOptions {
   readonly kind: "switchover" | "failover";
@@ -38,12 +39,14 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
   if (left !== "") {
     terminal.note(`these replication slots of ${before.primary} stay there, and have to be made anew: ${left}`);
   }
+  if (planned) await warnOfUnloggedData(agent, terminal);
   const place = ` (in cluster ${before.clusterId ?? "?"}, token ${tokenText(before.token) ?? "-"})`;
   const args = {
     target: options.candidate,
     // The primary may have changed during the prompt, or through an earlier attempt of this request.
     from: before.primary,
     planned,
+    ...(planned ? { warned: true } : {}),
     allow_data_loss: options.allowDataLoss,
   };
   if (options.dryRun) await dryRun(agent, "failover", args, terminal);
