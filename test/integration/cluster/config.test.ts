@@ -206,11 +206,11 @@ scenario("a node that was down catches up, and an overwritten file is restored",
 
 scenario("a server that cannot start with new settings falls back, and the rollout stops", async (cluster) => {
   // The file exists, so only a start finds out that it is not a library.
-  const { nodes } = await set({ shared_preload_libraries: join(cluster.directory, "bad.yaml"), work_mem: "8MB" });
+  const { nodes } = await set({ shared_preload_libraries: pathOf("a", "PG_VERSION"), work_mem: "8MB" });
   assert.deepEqual(nodes[0]?.pending_restart, ["shared_preload_libraries"]);
   const startTimes = () => Promise.all(names.map((node) => value(node, "pg_postmaster_start_time()::text")));
   const before = await startTimes();
-  assert.match(await cli("restart", "--rolling", "--yes"), /^[12] .*did not start with the/s);
+  assert.match(await cli("restart", "--rolling", "--yes"), /^1 .*could not start with the new settings/s);
   await cluster.waitForHealthy();
   const restarted = (await startTimes()).flatMap((time, index) => (time === before[index] ? [] : [names[index] ?? ""]));
   assert.equal(restarted.length, 1);
