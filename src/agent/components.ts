@@ -464,6 +464,7 @@ export class Components implements NodeContext {
       state: this.state(),
       gossip: this.peerStatus.gossip,
       observation: this.reconciler.observation,
+      upstream: this.reconciler.upstreamName,
       lineage: this.reconciler.record,
       readiness: this.readiness.current,
       oldestLsn: this.slots.oldestLsn,

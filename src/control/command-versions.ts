@@ -19,13 +19,15 @@ export type CommandVersions = {
     : Versions<K>;
 };
 
+const memberVersions = { "member.tags.site": 2, "member.tags.novote": 2, "member.tags.replicatefrom": 2, "member.tags.custom": 2 };
+
 export const commandVersions: CommandVersions = {
   bootstrap: 1,
-  addMember: { command: 1, serverMajor: 1 },
-  updateMember: 1,
+  addMember: { command: 1, serverMajor: 1, ...memberVersions },
+  updateMember: { command: 1, ...memberVersions },
   removeMember: 1,
   begin: 1,
-  promote: { command: 1, loss: 1 },
+  promote: { command: 1, loss: 1, set: 2, interim: 2 },
   grant: 1,
   marked: 1,
   opened: 1,

@@ -62,12 +62,17 @@ const loss = c.object<Loss>({
   transactions: c.nullable(counter),
   exact: c.boolean,
 });
-const tags = c.object<Tags>({
+export const checkTags = c.object<Tags>({
   nofailover: c.boolean,
   failoverPriority: c.integer(Number.MIN_SAFE_INTEGER),
   nosync: c.boolean,
   noloadbalance: c.boolean,
+  site: c.optional(c.name),
+  novote: c.optional(c.boolean),
+  replicatefrom: c.optional(c.name),
+  custom: c.optional(c.record(c.text)),
 });
+const syncSet = c.object<SyncSet>({ members: c.list(nodeId), acks: counter });
 const maintenance = c.object<Maintenance>({ sinceMs: c.millis });
 const memberFields = {
   name: c.name,
@@ -76,7 +81,7 @@ const memberFields = {
   dsn: c.text,
   httpAddress: c.nullable(c.text),
   kind: c.oneOf("data", "witness"),
-  tags,
+  tags: checkTags,
   maintenance: c.optional(maintenance),
 };
 export const checkNewMember = c.object<Omit<Member, "id">>(memberFields);
@@ -130,6 +135,8 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
     parent: c.nullable(token),
     lsn,
     loss: c.optional(loss),
+    set: c.optional(syncSet),
+    interim: c.optional(c.boolean),
     text: c.text,
   }),
   grant: kind("grant", { token }),
@@ -190,7 +197,7 @@ const durability = c.object<Durability>({
   version: counter,
   members: c.list(nodeId),
   acks: counter,
-  target: c.nullable(c.object<SyncSet>({ members: c.list(nodeId), acks: counter })),
+  target: c.nullable(syncSet),
   inForce: c.nullable(c.object<NonNullable<Durability["inForce"]>>({ token, lsn })),
 });
 
@@ -213,6 +220,7 @@ const checkState = c.object<ControlState>({
       holder: nodeId,
       timeline: c.nullable(c.integer(1)),
       forkLsn: c.nullable(lsn),
+      interim: c.optional(c.boolean),
       hasOpened: c.optional(c.boolean),
       loss: c.optional(loss),
       promised: c.optional(c.boolean),

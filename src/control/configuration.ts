@@ -13,7 +13,7 @@ const logSlack = 64;
 export function membershipChange(input: LeaderInput): LeaderAction | null {
   const registered = removeReplaced(input) ?? removeLeaving(input);
   if (registered !== null || isJoint(input)) return registered;
-  return removeStrangers(input) ?? addMissing(input) ?? addVoter(input);
+  return removeStrangers(input) ?? addMissing(input) ?? withdrawVote(input) ?? addVoter(input);
 }
 
 function isJoint(input: LeaderInput): boolean {
@@ -66,10 +66,21 @@ function addMissing(input: LeaderInput): LeaderAction | null {
   return change({ type: "addLearner", id: member.id }, `${member.name} becomes a learner (id ${member.id})`);
 }
 
+/** A tagged primary keeps its vote until it is a standby. Leadership moves to the primary, so a tagged leader only waits. */
+function withdrawVote(input: LeaderInput): LeaderAction | null {
+  const { state, raft, selfId } = input;
+  const isBusy = (id: number) => id === selfId || id === currentHolder(state) || state.durability.members.includes(id);
+  const member = state.members.find(({ id, tags }) => tags.novote && raft.voters.includes(id) && !isBusy(id));
+  if (member === undefined || state.phase.kind !== "steady") return null;
+  const rest = raft.voters.filter((id) => id !== member.id);
+  if (rest.filter((id) => isActive(input, id)).length < majorityOf(rest.length)) return null;
+  return change({ type: "addLearner", id: member.id }, `node "${member.name}" is tagged novote and stops voting`);
+}
+
 function addVoter(input: LeaderInput): LeaderAction | null {
   const id = input.raft.learners.find((one) => {
     const member = memberById(input.state, one);
-    return member !== undefined && hasLog(input, one) && (member.kind === "witness" || hasWal(input, member));
+    return member !== undefined && !member.tags.novote && hasLog(input, one) && (member.kind === "witness" || hasWal(input, member));
   });
   if (id === undefined) return null;
   return change({ type: "addVoter", id }, `${nodeName(input.state, id)} has caught up and becomes a voter`);

@@ -1,4 +1,5 @@
 /** Combines the nodes' own findings with the problems that are visible only in the cluster's view. */
+import { policyProblems } from "./sites/refusal.js";
 import { bySeverity, type Finding, skipped, warning } from "./findings.js";
 import { failoverOutlook, isAgentAlive } from "./outlook.js";
 import { healthyPrimary } from "./progress.js";
@@ -30,7 +31,7 @@ export function diagnose(view: NodeView): Diagnosis[] {
       fix,
     });
   return [
-    ...clusterFindings(view).map(on(null)),
+    ...[...clusterFindings(view), ...topologyFindings(view)].map(on(null)),
     ...view.members.flatMap((member) => memberFindings(member, view).map(on(member.name))),
   ].sort(bySeverity);
 }
@@ -49,6 +50,20 @@ function clusterFindings(view: NodeView): Finding[] {
       },
     ];
   return view.waitingFor ? [warning("waiting", "cluster", view.waitingFor, 'Run "pg_replica explain".')] : [];
+}
+
+/** A policy is checked when it is set, but the members and their tags can change afterwards. */
+function topologyFindings({ policies = {}, members, synchronous }: NodeView): Finding[] {
+  const nodes = members.filter(({ role }) => role !== "witness");
+  const orphans = nodes.filter(({ tags }) => tags.replicatefrom && !nodes.some(({ name }) => name === tags.replicatefrom));
+  return [
+    ...policyProblems(policies, nodes, synchronous === "quorum").map(({ path, cause, hint }) =>
+      warning("topology", path.join("."), `${path.join(".")}: ${cause}`, hint),
+    ),
+    ...orphans.map(({ name, tags }) =>
+      warning("topology", name, `node "${name}" is tagged replicatefrom=${tags.replicatefrom}, which is not a data node`, "Correct pg_replica.tags on that node."),
+    ),
+  ];
 }
 
 function memberFindings(member: MemberView, view: NodeView): readonly Finding[] {

@@ -112,22 +112,22 @@ export function durabilityMode(state: ControlState, command: CommandOf<"durabili
   return accept(note(next, command, place, null, null, text));
 }
 
+/** Until the change is settled, elections must cover commits that were acknowledged under either set. */
+export function changingTo(durability: Durability, target: SyncSet): Durability {
+  const isFirst = !hasSet(durability);
+  return {
+    ...durability,
+    version: durability.version + 1,
+    members: isFirst ? target.members : union(durability.members, target.members),
+    acks: isFirst ? target.acks : Math.min(durability.acks, target.acks),
+    target,
+  };
+}
+
 export function beginSetChange(state: ControlState, command: CommandOf<"beginSetChange">, place: Place): Applied {
   const wrong = unfitMoment(state, command) ?? unfitSet(state, command);
   if (wrong !== null) return { state, outcome: wrong };
-  const { durability } = state;
-  const target: SyncSet = { members: command.members, acks: command.acks };
-  const isFirst = !hasSet(durability);
-  const next: ControlState = {
-    ...state,
-    durability: {
-      ...durability,
-      version: durability.version + 1,
-      members: isFirst ? target.members : union(durability.members, target.members),
-      acks: isFirst ? target.acks : Math.min(durability.acks, target.acks),
-      target,
-    },
-  };
+  const next = { ...state, durability: changingTo(state.durability, { members: command.members, acks: command.acks }) };
   return accept(note(next, command, place, command.token, null, command.text), { ok: true, token: command.token });
 }
 

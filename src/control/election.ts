@@ -2,6 +2,7 @@
  * Who is promoted: whether enough nodes have reported, and which of them is the best. A report is a frozen position: its
  * node has pledged and follows nobody any more.
  */
+import { isReserve } from "./sites/sync-set.js";
 import type { Millis, NodeId } from "../raft/types.js";
 import type { LeaderInput } from "./decisions.js";
 import { hasSet } from "./durability.js";
@@ -57,10 +58,15 @@ function decide(input: LeaderInput, recruit: Recruit): Choice {
   const found = positionsOf(input, electorate);
   const missing = tooFew(input, found);
   if (missing !== null) return acceptsLoss(input, recruit) ? electWithLoss(input, recruit, missing) : notYet(missing);
-  const late = isBeyondCompare(input, electorate, found) ? null : stragglers(input, electorate);
+  const contenders = [...electorate, ...reserves(input)];
+  const late = isBeyondCompare(input, contenders, found) ? null : stragglers(input, contenders);
   const why = holderAfterRestart(input, recruit, found) ?? late ?? plannedTarget(input, recruit);
   if (why !== null) return notYet(why);
   return hasSet(input.state.durability) ? electOfSet(input, recruit, found) : choose(input, recruit, found);
+}
+
+function reserves(input: LeaderInput): readonly Member[] {
+  return dataVoters(input).filter((member) => isReserve(input.state, member));
 }
 
 function notYet(why: string): Choice & { readonly ready: false } {
@@ -87,10 +93,11 @@ function electWithLoss(input: LeaderInput, recruit: Recruit, missing: string): C
 
 /** By what their positions prove; whose WAL it continues is what history and log are told. */
 function electOfSet(input: LeaderInput, recruit: Recruit, found: readonly Candidate[]): Choice {
-  const proven = found.map(({ member, report }) => ({ member, report: provenReport(input, found, report) }));
+  const all = [...found, ...positionsOf(input, reserves(input))];
+  const proven = all.map(({ member, report }) => ({ member, report: provenReport(input, found, report) }));
   const choice = chooseOfSet(input, recruit, proven);
   if ("ready" in choice) return choice;
-  const own = found.find(({ member }) => member.id === choice.best.member.id);
+  const own = all.find(({ member }) => member.id === choice.best.member.id);
   return { ...choice, best: own ?? choice.best };
 }
 
@@ -196,7 +203,7 @@ function preferred(input: LeaderInput, recruit: Recruit, eligible: readonly Cand
     if (byPosition !== 0) return byPosition;
     const byTurn = failed.lastIndexOf(a.member.id) - failed.lastIndexOf(b.member.id);
     if (byTurn !== 0) return byTurn;
-    return byPreference(a.member, b.member);
+    return byPreference(input.state, a.member, b.member);
   });
   const first = ranked[0] as Candidate;
   const target = ranked.find(({ member }) => member.id === recruit.target);

@@ -3,6 +3,8 @@
  * Every proposal is a compare-and-set, so repeating one is harmless. Nothing is decided until the leader's own no-op entry
  * is committed and applied.
  */
+import { isInterim, returnToPreferredSite } from "./sites/preference.js";
+import { setForPromotion } from "./sites/sync-set.js";
 import type { Millis, NodeId } from "../raft/types.js";
 import { membershipChange } from "./configuration.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
@@ -157,6 +159,12 @@ export const failoverTable: readonly FailoverRow[] = [
     act: setChange,
   },
   {
+    name: "preferred site",
+    phases: ["steady"],
+    when: "the holder is an interim primary, and a node in the preferred site has caught up within a minute",
+    act: returnToPreferredSite,
+  },
+  {
     name: "membership",
     phases: everyPhase,
     when: "the Raft configuration differs from the members, or a learner has caught up",
@@ -232,7 +240,8 @@ function promoteBest(input: LeaderInput): LeaderAction | null {
   const { member, report } = election.best;
   const { token: parent, lsn } = report;
   const { text, loss } = election;
-  const told = loss === undefined ? {} : { loss };
+  const set = setForPromotion(input, member);
+  const told = { ...(loss && { loss }), ...(set && { set }), ...(isInterim(input, phase, member) && { interim: true }) };
   const command = { type: "promote", token: current, node: member.id, parent, lsn, ...told, text } as const;
   // Whether an earlier lease can be running does not depend on who is promoted: no commit need lie between the two.
   return input.mayGrant.ok ? { type: "propose", command, next: { type: "grant", token: current } } : propose(command);

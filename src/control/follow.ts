@@ -137,12 +137,14 @@ function whileRecruiting(input: NodeInput, token: Token): NodeAction {
  */
 function pledgeTo(input: NodeInput, token: Token, waitLsn: Lsn | null): NodeAction {
   const { state, reportedFor } = input;
+  // A cascaded receiver outlives the primary, and would get the next timeline through its upstream.
+  const isCascaded = memberById(state, input.selfId)?.tags.replicatefrom !== undefined;
   const isReported = tokensEqual(reportedFor?.token ?? null, token);
   if (isReported && (reportedFor?.agoMs ?? 0) < choiceWaitMs(state.leaseMs)) {
     return none(`its position is reported for ${formatToken(token)}, waiting for the choice of the new primary`);
   }
   const text = `pledging to token ${formatToken(token)}: this node follows no older primary any more`;
-  return { ...pledging(input, token, text), waitLsn, mayMove: isReleased(state) && !isReported };
+  return { ...pledging(input, token, text), waitLsn, mayMove: isReleased(state) && !isReported && !isCascaded };
 }
 
 function pledging(input: NodeInput, token: Token, text: string): Extract<NodeAction, { type: "pledge" }> {

@@ -1,4 +1,5 @@
 /** Whether a switchover may stop the primary: somebody it may go to has everything, by its own word, and replays. */
+import { isReserve } from "./sites/sync-set.js";
 import type { Millis, NodeId } from "../raft/types.js";
 import type { LeaderInput } from "./decisions.js";
 import { hasSet } from "./durability.js";
@@ -41,7 +42,7 @@ export function expectedSuccessor(input: Omit<HandoverInput, "lsn">): NodeId | n
   const { members, handover, paused } = input.state;
   if (paused && handover === null) return null;
   const able = members.filter((member) => missingOf({ ...input, lsn: "0/0" }, member, null) === null);
-  return (able.find(({ id }) => id === handover?.target) ?? able.sort(byPreference)[0])?.id ?? null;
+  return (able.find(({ id }) => id === handover?.target) ?? able.sort((a, b) => byPreference(input.state, a, b))[0])?.id ?? null;
 }
 
 /** Replayed, not received: a node whose receiver, replay or agent stands still has not. */
@@ -50,7 +51,7 @@ function missingOf(input: HandoverInput, member: Member | undefined, target: Nod
   if (member === undefined || !isElectable(member))
     return `${nodeName(state, target ?? 0)} may not become primary any more`;
   const { id, name } = member;
-  if (hasSet(state.durability) && !state.durability.members.includes(id)) {
+  if (hasSet(state.durability) && !state.durability.members.includes(id) && !isReserve(state, member)) {
     return `${name} is not in the durability set, so that it may lack acknowledged commits`;
   }
   const heard = input.gossip.get(id);

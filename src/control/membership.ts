@@ -44,17 +44,19 @@ export function isElectable(member: Member | undefined): member is Member {
 }
 
 /**
- * Returns the tags that a node publishes: `failover_priority=0` implies `nofailover`. The rule cannot be part of `isElectable`,
+ * Returns the tags that a node publishes, including the implied ones. The rule cannot be part of `isElectable`,
  * which runs when commands are applied and must give the same answer in every release.
  */
 export function effectiveTags(tags: Tags): Tags {
-  return tags.failoverPriority === 0 ? { ...tags, nofailover: true } : tags;
+  const nofailover = tags.nofailover || tags.failoverPriority === 0 || tags.novote === true;
+  return { ...tags, nofailover, nosync: tags.nosync || tags.replicatefrom !== undefined };
 }
 
 /** Returns the cause that makes `isElectable` false, as a phrase to follow the node's name, or null. */
 export function whyNotElectable(member: Member | undefined): string | null {
   if (member === undefined) return "is not a member of the cluster";
   if (member.kind !== "data") return "is a witness";
+  if (member.tags.novote) return "is tagged novote";
   if (member.tags.nofailover)
     return `is tagged ${member.tags.failoverPriority === 0 ? "failover_priority=0" : "nofailover"}`;
   return member.maintenance === undefined ? null : "is in maintenance";
@@ -71,8 +73,18 @@ export function unopenedPromotions({ promotions }: ControlState): readonly Promo
 }
 
 /** Orders members with equal positions, the preferred one first. */
-export function byPreference(a: Member, b: Member): number {
-  return b.tags.failoverPriority - a.tags.failoverPriority || a.id - b.id;
+export function byPreference(state: ControlState, a: Member, b: Member): number {
+  return comparePreference(state, a, b) || a.id - b.id;
+}
+
+/** Negative if the operator prefers `a`, first by site and then by priority. */
+export function comparePreference(state: ControlState, a: Member, b: Member): number {
+  const bySite = Number(isInPreferredSite(state, b)) - Number(isInPreferredSite(state, a));
+  return bySite || b.tags.failoverPriority - a.tags.failoverPriority;
+}
+
+export function isInPreferredSite({ config }: ControlState, { tags }: Member): boolean {
+  return tags.site !== undefined && tags.site === config?.document.sites?.preferred;
 }
 
 /** The holder of the newest granted token has given it back, so that no lease of it can be running. */

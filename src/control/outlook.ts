@@ -68,9 +68,10 @@ export function exceedsLagLimit({ receiveLagBytes, lagBytes }: MemberView, { sel
 }
 
 /** In quorum mode the election needs enough positions, and the new primary needs enough standbys to confirm commits. */
-function quorumObstacleOf({ id, name }: MemberView, { syncSet, members }: NodeView): string | null {
+function quorumObstacleOf({ id, name, tags }: MemberView, { syncSet, members, policies }: NodeView): string | null {
   if (syncSet === undefined) return null;
-  if (!syncSet.members.includes(id)) return `${name} is not a synchronous standby`;
+  const isReserve = policies?.quorum?.second_site !== undefined && !tags.nosync;
+  if (!syncSet.members.includes(id) && !isReserve) return `${name} is not a synchronous standby`;
   const standbys = members.filter((member) => member.role === "standby" && syncSet.members.includes(member.id));
   if (standbys.length < syncSet.members.length - syncSet.acks) {
     return `too few synchronous standbys are running to prove that ${name} has every commit`;
@@ -78,8 +79,8 @@ function quorumObstacleOf({ id, name }: MemberView, { syncSet, members }: NodeVi
   const followers = standbys.filter(
     (other) => other.id !== id && blockerOf(other.findings, "replication", id) === undefined,
   );
-  // A set that is too small without the old primary is reduced after the failover.
-  return followers.length < Math.min(syncSet.acks, syncSet.members.length - 2)
+  // The set is reduced to the running standbys after the failover.
+  return followers.length < Math.min(syncSet.acks, standbys.length - 1)
     ? `too few standbys could replicate from ${name} to confirm its commits`
     : null;
 }

@@ -24,6 +24,7 @@ export function cancellation(before: NodeView, view: NodeView): HistoryEntry | u
 /** Why the cluster never chooses this member, whatever it has; null: it may be chosen. */
 export function whyNotPromoted(member: MemberView | Member): string | null {
   if (("kind" in member ? member.kind : member.role) === "witness") return "it is a witness";
+  if (member.tags.novote) return "it has the tag novote";
   if (member.tags.nofailover && member.tags.failoverPriority === 0) return "it has the tag failover_priority=0";
   if (member.tags.nofailover) return "it has the tag nofailover";
   return member.maintenance === undefined ? null : "it is in maintenance";

@@ -1,4 +1,6 @@
 /** Which data nodes the durability set should have, and the change that leads there. */
+import type { QuorumPolicy } from "./sites/policy.js";
+import { keepsPolicy, quorumPolicy, strongestSet } from "./sites/sync-set.js";
 import type { Millis, NodeId } from "../raft/types.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
 import { acksFor, canSync, describeSet, hasSet, neededPositions, sameSet, wantedList } from "./durability.js";
@@ -23,7 +25,9 @@ export function setChange(input: LeaderInput): LeaderAction | null {
   if (state.handover !== null || isReleased(state) || input.raft.votersOutgoing.length > 0) return null;
   // Nor does one that is gone, and then a smaller k would only take from those who have everything the right to be chosen.
   if (!renews(input)) return null;
-  const wanted = wantedSet(input, holder);
+  const policy = quorumPolicy(state);
+  const wanted = policy === undefined ? wantedSet(input, holder) : wantedUnder(policy, input, holder);
+  if (wanted === null) return null;
   const aim = durability.target ?? (durability.inForce === null ? null : durability);
   if (aim !== null && sameSet(aim, wanted)) return null;
   const { members, acks } = wanted;
@@ -57,6 +61,28 @@ function wantedSet(input: LeaderInput, holder: NodeId): SyncSet {
   const living = livingOf(input, standbys, withAll.acks === able.length);
   if (living.length >= withAll.acks) return withoutCopied(input, holder, standbys, withAll);
   return hasWorkingMajority(input) ? setOf(input, holder, living) : withAll;
+}
+
+/**
+ * Under a policy k does not grow with the set, so an absent standby leaves at once: the next election would need its position.
+ * Standbys may enter as learners and before the primary opens, because a strict primary cannot open without them.
+ * Returns null to keep the present set.
+ */
+function wantedUnder(policy: QuorumPolicy, input: LeaderInput, holder: NodeId): SyncSet | null {
+  const { state, raft, gossip, now } = input;
+  const primary = memberById(state, holder);
+  if (primary === undefined) return null;
+  const present = state.durability.target ?? state.durability;
+  const able = state.members.filter((one) => one !== primary && canSync(one) && !state.leaving.includes(one.id));
+  const mayEnter = (id: NodeId) =>
+    state.phase.kind === "steady" ? hasCaughtUp(input, id) : isStreaming(state, gossip.get(id), now);
+  const standbys = able.map(({ id }) => id).filter((id) => present.members.includes(id) || mayEnter(id));
+  const streaming = standbys.filter((id) => !isLate(input, id));
+  // If no standby streams although several are alive, the fault is likely the primary's, which must not continue alone.
+  const living = streaming.length > 0 ? streaming : livingOf(input, standbys, able.length === 1);
+  const set = strongestSet(policy, primary, able.filter(({ id }) => living.includes(id)), raft.voters);
+  if (set !== null && (set.acks > 0 || hasWorkingMajority(input))) return set;
+  return keepsPolicy(state, primary, present) ? null : strongestSet(policy, primary, able, raft.voters);
 }
 
 /** In leases: a rewind is over by then, a copy may take hours. */

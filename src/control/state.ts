@@ -2,10 +2,13 @@
  * The replicated state and how each committed command changes it. Every command is a compare-and-set: a late or
  * repeated one is refused at apply, the same way on every node. Refusals change nothing.
  */
+import { checkTags } from "./command.js";
 import { configure } from "./cluster-config/revisions.js";
 import {
   beginSetChange,
+  changingTo,
   durabilityMode,
+  hasSet,
   isNeeded,
   isReplaced,
   noDurability,
@@ -210,10 +213,7 @@ function sameMember(a: Member, b: Member): boolean {
     a.address === b.address &&
     a.dsn === b.dsn &&
     a.httpAddress === b.httpAddress &&
-    a.tags.nofailover === b.tags.nofailover &&
-    a.tags.failoverPriority === b.tags.failoverPriority &&
-    a.tags.nosync === b.tags.nosync &&
-    a.tags.noloadbalance === b.tags.noloadbalance
+    JSON.stringify(checkTags(a.tags, "")) === JSON.stringify(checkTags(b.tags, ""))
   );
 }
 
@@ -278,12 +278,14 @@ function promote(state: ControlState, command: CommandOf<"promote">, place: Plac
   if (!tokensEqual(token, state.current)) return refuseToken(state, "promote", token);
   if (state.phase.kind !== "recruit") return refusePhase(state, "promote");
   if (!isElectable(memberById(state, node))) return refuseTarget(state, node);
-  const durability = promotedIn(state.durability, node, state.phase.allowDataLoss);
+  const { set } = command;
+  const before = set !== undefined && hasSet(state.durability) ? changingTo(state.durability, set) : state.durability;
+  const durability = promotedIn(before, node, state.phase.allowDataLoss);
   if (durability === null) {
     const message = `${nodeName(state, node)} is not in the durability set: it may lack acknowledged commits`;
     return refuse(state, "not-in-set", message);
   }
-  const promotion = { token, parent: command.parent, holder: node, timeline: null, forkLsn: null };
+  const promotion = { token, parent: command.parent, holder: node, timeline: null, forkLsn: null, ...(command.interim && { interim: true }) };
   const next: ControlState = {
     ...state,
     phase: { kind: "promoted", holder: node },

@@ -2,7 +2,7 @@
 import type { Millis, NodeId } from "../raft/types.js";
 import type { LeaderInput } from "./decisions.js";
 import { hasSet, neededPositions } from "./durability.js";
-import { isElectable, majorityOf, memberById, nodeName } from "./membership.js";
+import { comparePreference, isElectable, majorityOf, memberById, nodeName } from "./membership.js";
 import {
   type Candidate,
   dataVoters,
@@ -118,11 +118,10 @@ export function isBeyondCompare(
 ): boolean {
   const { released, lastGranted } = input.state;
   if (released === null || released.shutdownLsn === null) return false;
-  const preferences = electorate.filter(isElectable).map(({ tags }) => tags.failoverPriority);
   return found.some((candidate) => {
-    const { id, tags } = candidate.member;
+    const { id } = candidate.member;
     if (!isElectable(candidate.member) || id === lastGranted?.holder || !hasEverything(input, candidate)) return false;
-    return preferences.every((priority) => priority <= tags.failoverPriority);
+    return electorate.filter(isElectable).every((other) => comparePreference(input.state, candidate.member, other) <= 0);
   });
 }
 

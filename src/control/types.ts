@@ -25,6 +25,14 @@ export interface Tags {
   readonly failoverPriority: number;
   readonly nosync: boolean;
   readonly noloadbalance: boolean;
+  /** The value of pg_replica.site. This and the following fields are absent unless set, because 0.1.0 rejects them. */
+  readonly site?: string;
+  /** The node stays a Raft learner. Implies `nofailover`. */
+  readonly novote?: boolean;
+  /** The name of the standby to stream from. Implies `nosync`. */
+  readonly replicatefrom?: string;
+  /** The operator's own tags, without their prefix `tag_`. */
+  readonly custom?: Readonly<Record<string, string>>;
 }
 
 /** A member of the cluster. `id` is the Raft id; voters and learners are told apart by the Raft configuration. */
@@ -62,6 +70,8 @@ export interface Promotion {
   readonly forkLsn: Lsn | null;
   /** It took writes, by its own word; undefined: it may have, if others had its marker. */
   readonly hasOpened?: boolean;
+  /** True if a node in the preferred site takes over once it has caught up. */
+  readonly interim?: boolean;
   /** What the failover that ended this tenure lost of it; undefined: it goes on, or nothing is known. */
   readonly loss?: Loss;
   /** That failover kept the promise of quorum mode: what was lost had not been acknowledged. */
@@ -253,6 +263,10 @@ export type CommandBody =
     }
   | {
       readonly type: "promote";
+      /** Begins a change to this synchronous set, as `beginSetChange` does. */
+      readonly set?: SyncSet;
+      /** See `Promotion.interim`. */
+      readonly interim?: boolean;
       readonly token: Token;
       readonly node: NodeId;
       /** Token of the chosen node's position. */
@@ -490,6 +504,7 @@ export interface NodeView {
   readonly synchronous: "async" | "quorum";
   /** The synchronous set that an election would count with; absent in asynchronous mode. */
   readonly syncSet?: SyncSet;
+  readonly policies?: Pick<ConfigDocument, "sites" | "quorum">;
   readonly paused: boolean;
   /** A switchover for later. */
   readonly scheduled: { readonly atMs: Millis; readonly from: string; readonly to: string | null } | null;

@@ -126,8 +126,13 @@ export function tagsMatch(view: NodeView, wanted: HealthQuery["tags"]): boolean 
 }
 
 /** Tags by the names that operators write. */
-export function patroniTags(tags: NodeView["self"]["tags"]): Record<string, boolean | number> {
+export function patroniTags(tags: NodeView["self"]["tags"]): Record<string, boolean | number | string> {
+  const { site, novote, replicatefrom } = tags;
   return {
+    ...tags.custom,
+    ...(site && { site }),
+    ...(novote && { novote }),
+    ...(replicatefrom && { replicatefrom }),
     nofailover: tags.nofailover,
     failover_priority: tags.failoverPriority,
     nosync: tags.nosync,

@@ -39,6 +39,8 @@ export interface ViewSources {
   readonly state: ControlState;
   readonly gossip: HeardGossip;
   readonly observation: ServerObservation | null;
+  /** Undefined until this agent has pointed the server at a node. */
+  readonly upstream?: string | undefined;
   readonly lineage: Pick<Branch, "pointedAt" | "promotedUnder">;
   readonly readiness: Readiness | undefined;
   readonly oldestLsn: Lsn | null;
@@ -85,7 +87,7 @@ export function buildGossip(sources: ViewSources): Gossip {
     writeLsn: sources.exitNotice.lsn ?? observation?.writeLsn ?? null,
     oldestLsn: sources.oldestLsn,
     token: observation?.markerToken ?? null,
-    upstream: observation?.receiver?.status === "streaming" ? holderName(state) : null,
+    upstream: observation?.receiver?.status === "streaming" ? (sources.upstream ?? holderName(state)) : null,
     pendingRestart: (observation?.pendingSettings ?? []).length > 0,
     pendingSettings: (observation?.pendingSettings ?? []).slice(0, pendingSettingsTold),
     mustRestart: (observation?.lowerThanPrimary ?? []).length > 0,
@@ -152,6 +154,7 @@ export function buildView(sources: ViewSources): NodeView {
     token: state.current,
     phase: state.phase.kind,
     ...durabilityView(state),
+    ...policiesView(state),
     paused: state.paused,
     scheduled: scheduledView(state),
     waitingFor: gossip.get(raft.leader)?.gossip.waitingFor || null,
@@ -179,6 +182,11 @@ function isDiverged({ state, lineage }: ViewSources, { token, replayLsn, timelin
 function durabilityView({ durability }: ControlState): Pick<NodeView, "synchronous" | "syncSet"> {
   const { inForce, members, acks } = durability;
   return inForce === null ? { synchronous: "async" } : { synchronous: "quorum", syncSet: { members, acks } };
+}
+
+function policiesView({ config }: ControlState): Pick<NodeView, "policies"> {
+  const { sites, quorum } = config?.document ?? {};
+  return sites || quorum ? { policies: { ...(sites && { sites }), ...(quorum && { quorum }) } } : {};
 }
 
 function scheduledView(state: ControlState): NodeView["scheduled"] {

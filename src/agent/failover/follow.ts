@@ -1,5 +1,6 @@
 /** The primary that the local server is pointed at, and whether what it needs comes from there. */
 
+import { Cascade } from "./cascade.js";
 import { compareLsn, memberById, promotionOf, tokensEqual } from "../../control/index.js";
 import { type Fork, forksTo } from "../../control/lineage.js";
 import type { Lsn, Token } from "../../control/types.js";
@@ -44,6 +45,7 @@ export class Upstream {
   readonly #options: UpstreamOptions;
   readonly #record: NodeRecord;
   readonly #watch: ServerMonitor;
+  readonly #cascade: Cascade;
   #target: Target | null = null;
   #lacksWalSinceMs: number | null = null;
 
@@ -51,11 +53,17 @@ export class Upstream {
     this.#options = options;
     this.#record = record;
     this.#watch = watch;
+    this.#cascade = new Cascade(options, watch);
   }
 
   /** Whose primary the server follows. A conninfo that is set was set in this life of the server: every start clears it. */
   get token(): Token | null {
     return this.#watch.last?.primaryConninfo ? this.#record.pointedAt : null;
+  }
+
+  /** The name of the node that this agent has pointed the server at. */
+  get name(): string | undefined {
+    return this.#options.state().members.find(({ dsn }) => dsn === this.#target?.dsn)?.name;
   }
 
   /** Not pointed there by pg_replica. */
@@ -92,18 +100,18 @@ export class Upstream {
     const state = this.#options.state();
     const token = this.token;
     if (token === null || state.phase.kind !== "steady" || !tokensEqual(state.current, token)) return;
-    const primary = memberById(state, promotionOf(state, token)?.holder ?? 0);
-    if (primary === undefined) return;
+    const source = this.#cascade.choose(this.#target?.dsn) ?? memberById(state, promotionOf(state, token)?.holder ?? 0);
+    if (source === undefined) return;
     const target = this.#target;
     const isArchiveOutOfPlace = target !== null && this.#isArchiveOutOfPlace(target);
-    const hasMoved = isArchiveOutOfPlace || (await this.#isElsewhere(target, primary.dsn));
+    const hasMoved = isArchiveOutOfPlace || (await this.#isElsewhere(target, source.dsn));
     if (!hasMoved && (target === null || !this.#isChanged(target))) return;
     if (!hasMoved) {
       this.#options.log.warning(
-        `somebody has changed primary_conninfo or primary_slot_name, which pg_replica sets: this server follows ${primary.name} again`,
+        `somebody has changed primary_conninfo or primary_slot_name, which pg_replica sets: this server follows ${source.name} again`,
       );
     }
-    await this.pointAt(token, primary.dsn);
+    await this.pointAt(token, source.dsn);
   }
 
   /** Records the new upstream durably before any of its WAL can arrive. */

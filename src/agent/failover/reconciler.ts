@@ -105,6 +105,10 @@ export class Reconciler {
     return this.#action;
   }
 
+  get upstreamName(): string | undefined {
+    return this.#upstream.name;
+  }
+
   get promotionWait(): PromotionWait | null {
     return this.#action === "none" ? null : this.#promoter.wait;
   }

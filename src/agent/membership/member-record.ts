@@ -1,5 +1,6 @@
 /** Keeps what the log says of this node, and of the cluster's mode, as this node's settings say. */
 
+import { checkTags } from "../../control/command.js";
 import { modeDisagreement, wantedMode } from "../../control/index.js";
 import type { AgentConfig, CommandBody } from "../../control/types.js";
 import type { ChangedSettings } from "../config/changed-settings.js";
@@ -53,7 +54,7 @@ export class MemberKeeper {
     if (known === undefined) return;
     // That one is the operator's word, not this node's.
     const { maintenance: _, ...own } = known;
-    const record = { ...wanted, id: meta.raftId };
+    const record = { ...wanted, id: meta.raftId, tags: checkTags(wanted.tags, "") };
     if (JSON.stringify(sorted(record)) !== JSON.stringify(sorted(own))) {
       this.#submit({ type: "updateMember", member: record });
     }

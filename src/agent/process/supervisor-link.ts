@@ -38,6 +38,10 @@ const tagsSchema = v.object({
   failoverPriority: v.number(),
   nosync: v.boolean(),
   noloadbalance: v.boolean(),
+  site: v.exactOptional(v.string()),
+  novote: v.exactOptional(v.boolean()),
+  replicatefrom: v.exactOptional(v.string()),
+  custom: v.exactOptional(v.record(v.string(), v.string())),
 });
 
 export const configSchema = v.object({

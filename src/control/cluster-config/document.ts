@@ -4,6 +4,7 @@
  * To add a section, add it to `ConfigDocument` and `checkDocument` here and to `sections` in `input.ts`. Once a release
  * exists that does not know the section, also list it in `commandVersions`.
  */
+import { checkQuorumPolicy, checkSitePolicy, type QuorumPolicy, type SitePolicy } from "../sites/policy.js";
 import type { Millis } from "../../raft/types.js";
 import * as c from "../check.js";
 
@@ -15,6 +16,8 @@ export interface ConfigDocument {
   readonly nodes?: Readonly<Record<string, ServerConfig>>;
   /** Permanent replication slots by name. */
   readonly slots?: Readonly<Record<string, SlotConfig>>;
+  readonly sites?: SitePolicy;
+  readonly quorum?: QuorumPolicy;
 }
 
 export interface ServerConfig {
@@ -70,6 +73,8 @@ export const checkDocument = c.object<ConfigDocument>({
   postgresql: c.optional(serverConfig),
   nodes: c.optional(c.record(serverConfig)),
   slots: c.optional(c.record(slot)),
+  sites: c.optional(checkSitePolicy),
+  quorum: c.optional(checkQuorumPolicy),
 });
 
 const revision = { version: c.integer(1), atMs: c.millis, by: c.text, summary: c.text, document: checkDocument };
