@@ -244,6 +244,20 @@ append_tags(StringInfo json)
 	json_append_number(json, "failoverPriority", tags.failover_priority);
 	json_append_flag(json, "nosync", tags.nosync);
 	json_append_flag(json, "noloadbalance", tags.noloadbalance);
+	if (pg_replica_site[0] != '\0')
+		json_append_text(json, "site", pg_replica_site);
+	if (tags.novote)
+		json_append_flag(json, "novote", true);
+	if (tags.replicatefrom != NULL)
+		json_append_text(json, "replicatefrom", tags.replicatefrom);
+	if (tags.custom != NIL)
+	{
+		json_begin_field(json, "custom");
+		appendStringInfoChar(json, '{');
+		for (int i = 0; i < list_length(tags.custom); i += 2)
+			json_append_text(json, list_nth(tags.custom, i), list_nth(tags.custom, i + 1));
+		appendStringInfoChar(json, '}');
+	}
 	appendStringInfoChar(json, '}');
 }
 

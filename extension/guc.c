@@ -7,6 +7,7 @@
  */
 #include "pg_replica.h"
 
+#include <ctype.h>
 #include <limits.h>
 
 #include "miscadmin.h"
@@ -27,6 +28,7 @@ char	   *pg_replica_advertise_dsn = NULL;
 char	   *pg_replica_replication_user = NULL;
 char	   *pg_replica_state_dir = NULL;
 char	   *pg_replica_tags = NULL;
+char	   *pg_replica_site = NULL;
 char	   *pg_replica_secret_file = NULL;
 char	   *pg_replica_tls_cert_file = NULL;
 char	   *pg_replica_tls_key_file = NULL;
@@ -74,7 +76,8 @@ static const struct config_enum_entry log_level_options[] = {
 #define MAX_REQUIRED_STANDBYS 1000
 #define NODE_ID_ADVICE "Use 1 to 63 of the characters a-z, 0-9, \"_\", \".\" and \"-\", for example \"db1\"."
 #define PEERS_ADVICE "Write \"name=host:port,name=host:port\", for example \"a=10.0.0.1:7400,b=[fd00::2]:7400\"."
-#define TAGS_ADVICE "Write for example \"nofailover, failover_priority=50, nosync, noloadbalance\"."
+#define CUSTOM_TAGS_MAX 16
+#define TAGS_ADVICE "Write for example \"nofailover, failover_priority=50, nosync, noloadbalance, tag_rack=r1\"."
 
 static bool
 valid_node_id(const char *name, size_t length)
@@ -252,6 +255,17 @@ parse_flag(const char *value, bool *flag)
 	return true;
 }
 
+static bool
+is_tag_word(const char *word, const char *punctuation)
+{
+	for (const char *c = word; *c != '\0'; c++)
+	{
+		if (IS_HIGHBIT_SET(*c) || !(isalnum((unsigned char) *c) || (c != word && strchr(punctuation, *c) != NULL)))
+			return false;
+	}
+	return word[0] != '\0' && strlen(word) <= NODE_ID_MAX;
+}
+
 bool
 pg_replica_parse_tags(const char *text, PgReplicaTags *tags, char **problem, char **advice)
 {
@@ -274,6 +288,31 @@ pg_replica_parse_tags(const char *text, PgReplicaTags *tags, char **problem, cha
 			ok = parse_flag(value, &tags->nosync);
 		else if (strcmp(name, "noloadbalance") == 0)
 			ok = parse_flag(value, &tags->noloadbalance);
+		else if (strcmp(name, "novote") == 0)
+			ok = parse_flag(value, &tags->novote);
+		else if (strcmp(name, "replicatefrom") == 0)
+		{
+			ok = value != NULL && valid_node_id(value, strlen(value));
+			if (!ok)
+			{
+				*problem = psprintf("\"%s\" needs a node name, as in \"replicatefrom=db2\".", entry);
+				return false;
+			}
+			tags->replicatefrom = value;
+		}
+		else if (strncmp(name, "tag_", 4) == 0)
+		{
+			ok = is_tag_word(name + 4, "_") && (value == NULL || is_tag_word(value, "_.:/-")) &&
+				list_length(tags->custom) < 2 * CUSTOM_TAGS_MAX;
+			if (!ok)
+			{
+				*problem = psprintf("\"%s\" is not a valid custom tag.", entry);
+				*advice = "A node can have 16 tags like \"tag_rack=r1\". Names and values have up to 63 letters, digits and "
+					"underscores; values can also contain \".:/-\".";
+				return false;
+			}
+			tags->custom = lappend(lappend(tags->custom, name + 4), value ? value : "true");
+		}
 		else if (strcmp(name, "failover_priority") == 0)
 		{
 			ok = value != NULL && parse_whole_number(value, 0, INT_MAX, &tags->failover_priority);
@@ -332,6 +371,15 @@ check_node_id(char **value, void **extra, GucSource source)
 		return true;
 	GUC_check_errdetail("\"%s\" is not a valid node name.", *value);
 	GUC_check_errhint("%s", NODE_ID_ADVICE);
+	return false;
+}
+
+static bool
+check_site(char **value, void **extra, GucSource source)
+{
+	if ((*value)[0] == '\0' || valid_node_id(*value, strlen(*value)))
+		return true;
+	GUC_check_errdetail("A site name has up to 63 lower-case letters, digits, \"_\", \".\" and \"-\".");
 	return false;
 }
 
@@ -433,8 +481,13 @@ define_identity(void)
 	define_string("pg_replica.tags",
 				  "What this node may be used for.",
 				  "A list of nofailover (never promoted), failover_priority=N (higher wins an exact tie; default 100; "
-				  "0 means never promoted), nosync (never waited for) and noloadbalance.",
+				  "0 means never promoted), nosync (never waited for), noloadbalance, novote (a read replica without a vote), "
+				  "replicatefrom=NODE (streams from that standby) and custom tags written as tag_NAME=VALUE.",
 				  &pg_replica_tags, "", PGC_SIGHUP, 0, check_tags);
+	define_string("pg_replica.site",
+				  "Sets the name of the data center or zone that this node runs in.",
+				  "Nodes with the same site are assumed to fail together.",
+				  &pg_replica_site, "", PGC_SIGHUP, 0, check_site);
 }
 
 static void

@@ -63,7 +63,10 @@ typedef struct PgReplicaTags
 	bool		nofailover;
 	bool		nosync;
 	bool		noloadbalance;
+	bool		novote;
 	int			failover_priority;
+	char	   *replicatefrom;	/* or NULL */
+	List	   *custom;			/* names and values, alternating */
 } PgReplicaTags;
 
 extern bool pg_replica_enabled;
@@ -79,6 +82,7 @@ extern char *pg_replica_advertise_dsn;
 extern char *pg_replica_replication_user;
 extern char *pg_replica_state_dir;
 extern char *pg_replica_tags;
+extern char *pg_replica_site;
 extern char *pg_replica_secret_file;
 extern char *pg_replica_tls_cert_file;
 extern char *pg_replica_tls_key_file;

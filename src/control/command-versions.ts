@@ -19,7 +19,12 @@ export type CommandVersions = {
     : Versions<K>;
 };
 
-const memberVersions = { "member.tags.site": 2, "member.tags.novote": 2, "member.tags.replicatefrom": 2, "member.tags.custom": 2 };
+const memberVersions = {
+  "member.tags.site": 2,
+  "member.tags.novote": 2,
+  "member.tags.replicatefrom": 2,
+  "member.tags.custom": 2,
+};
 
 export const commandVersions: CommandVersions = {
   bootstrap: 1,

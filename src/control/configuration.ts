@@ -80,7 +80,12 @@ function withdrawVote(input: LeaderInput): LeaderAction | null {
 function addVoter(input: LeaderInput): LeaderAction | null {
   const id = input.raft.learners.find((one) => {
     const member = memberById(input.state, one);
-    return member !== undefined && !member.tags.novote && hasLog(input, one) && (member.kind === "witness" || hasWal(input, member));
+    return (
+      member !== undefined &&
+      !member.tags.novote &&
+      hasLog(input, one) &&
+      (member.kind === "witness" || hasWal(input, member))
+    );
   });
   if (id === undefined) return null;
   return change({ type: "addVoter", id }, `${nodeName(input.state, id)} has caught up and becomes a voter`);

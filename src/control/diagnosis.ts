@@ -1,8 +1,9 @@
 /** Combines the nodes' own findings with the problems that are visible only in the cluster's view. */
-import { policyProblems } from "./sites/refusal.js";
+
 import { bySeverity, type Finding, skipped, warning } from "./findings.js";
 import { failoverOutlook, isAgentAlive } from "./outlook.js";
 import { healthyPrimary } from "./progress.js";
+import { policyProblems } from "./sites/refusal.js";
 import type { MemberView, NodeView } from "./types.js";
 
 /** The public form of a finding, as `doctor`, `pg_replica.readiness()` and the page show it. */
@@ -55,13 +56,20 @@ function clusterFindings(view: NodeView): Finding[] {
 /** A policy is checked when it is set, but the members and their tags can change afterwards. */
 function topologyFindings({ policies = {}, members, synchronous }: NodeView): Finding[] {
   const nodes = members.filter(({ role }) => role !== "witness");
-  const orphans = nodes.filter(({ tags }) => tags.replicatefrom && !nodes.some(({ name }) => name === tags.replicatefrom));
+  const orphans = nodes.filter(
+    ({ tags }) => tags.replicatefrom && !nodes.some(({ name }) => name === tags.replicatefrom),
+  );
   return [
     ...policyProblems(policies, nodes, synchronous === "quorum").map(({ path, cause, hint }) =>
       warning("topology", path.join("."), `${path.join(".")}: ${cause}`, hint),
     ),
     ...orphans.map(({ name, tags }) =>
-      warning("topology", name, `node "${name}" is tagged replicatefrom=${tags.replicatefrom}, which is not a data node`, "Correct pg_replica.tags on that node."),
+      warning(
+        "topology",
+        name,
+        `node "${name}" is tagged replicatefrom=${tags.replicatefrom}, which is not a data node`,
+        "Correct pg_replica.tags on that node.",
+      ),
     ),
   ];
 }

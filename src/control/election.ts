@@ -2,7 +2,7 @@
  * Who is promoted: whether enough nodes have reported, and which of them is the best. A report is a frozen position: its
  * node has pledged and follows nobody any more.
  */
-import { isReserve } from "./sites/sync-set.js";
+
 import type { Millis, NodeId } from "../raft/types.js";
 import type { LeaderInput } from "./decisions.js";
 import { hasSet } from "./durability.js";
@@ -33,6 +33,7 @@ import {
   provenReport,
   type Recruit,
 } from "./positions.js";
+import { isReserve } from "./sites/sync-set.js";
 import { absent, holderAfterRestart, holderWaitMs, isBeyondCompare, stragglers, tooFew } from "./sufficiency.js";
 import { tokensEqual } from "./token.js";
 import type { FailoverReason, Loss, Lsn, Member } from "./types.js";

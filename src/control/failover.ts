@@ -3,8 +3,7 @@
  * Every proposal is a compare-and-set, so repeating one is harmless. Nothing is decided until the leader's own no-op entry
  * is committed and applied.
  */
-import { isInterim, returnToPreferredSite } from "./sites/preference.js";
-import { setForPromotion } from "./sites/sync-set.js";
+
 import type { Millis, NodeId } from "../raft/types.js";
 import { membershipChange } from "./configuration.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
@@ -24,6 +23,8 @@ import {
 } from "./membership.js";
 import { electors, heardWithin, isActive, isRejoining, onlyVotes } from "./positions.js";
 import { setChange, whyCommitsWait } from "./set-change.js";
+import { isInterim, returnToPreferredSite } from "./sites/preference.js";
+import { setForPromotion } from "./sites/sync-set.js";
 import { tokensEqual } from "./token.js";
 import type { FailoverReason, Member, Phase } from "./types.js";
 
@@ -241,7 +242,11 @@ function promoteBest(input: LeaderInput): LeaderAction | null {
   const { token: parent, lsn } = report;
   const { text, loss } = election;
   const set = setForPromotion(input, member);
-  const told = { ...(loss && { loss }), ...(set && { set }), ...(isInterim(input, phase, member) && { interim: true }) };
+  const told = {
+    ...(loss && { loss }),
+    ...(set && { set }),
+    ...(isInterim(input, phase, member) && { interim: true }),
+  };
   const command = { type: "promote", token: current, node: member.id, parent, lsn, ...told, text } as const;
   // Whether an earlier lease can be running does not depend on who is promoted: no commit need lie between the two.
   return input.mayGrant.ok ? { type: "propose", command, next: { type: "grant", token: current } } : propose(command);

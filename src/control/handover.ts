@@ -1,10 +1,11 @@
 /** Whether a switchover may stop the primary: somebody it may go to has everything, by its own word, and replays. */
-import { isReserve } from "./sites/sync-set.js";
+
 import type { Millis, NodeId } from "../raft/types.js";
 import type { LeaderInput } from "./decisions.js";
 import { hasSet } from "./durability.js";
 import { compareLsn } from "./lsn.js";
 import { byPreference, currentHolder, isElectable, memberById, nodeName } from "./membership.js";
+import { isReserve } from "./sites/sync-set.js";
 import { tokensEqual } from "./token.js";
 import type { ControlState, Lsn, Member } from "./types.js";
 
@@ -42,7 +43,10 @@ export function expectedSuccessor(input: Omit<HandoverInput, "lsn">): NodeId | n
   const { members, handover, paused } = input.state;
   if (paused && handover === null) return null;
   const able = members.filter((member) => missingOf({ ...input, lsn: "0/0" }, member, null) === null);
-  return (able.find(({ id }) => id === handover?.target) ?? able.sort((a, b) => byPreference(input.state, a, b))[0])?.id ?? null;
+  return (
+    (able.find(({ id }) => id === handover?.target) ?? able.sort((a, b) => byPreference(input.state, a, b))[0])?.id ??
+    null
+  );
 }
 
 /** Replayed, not received: a node whose receiver, replay or agent stands still has not. */

@@ -1,6 +1,5 @@
 /** Which data nodes the durability set should have, and the change that leads there. */
-import type { QuorumPolicy } from "./sites/policy.js";
-import { keepsPolicy, quorumPolicy, strongestSet } from "./sites/sync-set.js";
+
 import type { Millis, NodeId } from "../raft/types.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
 import { acksFor, canSync, describeSet, hasSet, neededPositions, sameSet, wantedList } from "./durability.js";
@@ -9,6 +8,8 @@ import { leaseTimings, longestLeaseMs } from "./lease.js";
 import { lsnDifference } from "./lsn.js";
 import { currentHolder, isElectable, isReleased, majorityOf, memberById, nodeName, promotionOf } from "./membership.js";
 import { isActive, onlyVotes } from "./positions.js";
+import type { QuorumPolicy } from "./sites/policy.js";
+import { keepsPolicy, quorumPolicy, strongestSet } from "./sites/sync-set.js";
 import { formatToken, tokensEqual } from "./token.js";
 import type { ControlState, SyncSet } from "./types.js";
 
@@ -80,7 +81,12 @@ function wantedUnder(policy: QuorumPolicy, input: LeaderInput, holder: NodeId): 
   const streaming = standbys.filter((id) => !isLate(input, id));
   // If no standby streams although several are alive, the fault is likely the primary's, which must not continue alone.
   const living = streaming.length > 0 ? streaming : livingOf(input, standbys, able.length === 1);
-  const set = strongestSet(policy, primary, able.filter(({ id }) => living.includes(id)), raft.voters);
+  const set = strongestSet(
+    policy,
+    primary,
+    able.filter(({ id }) => living.includes(id)),
+    raft.voters,
+  );
   if (set !== null && (set.acks > 0 || hasWorkingMajority(input))) return set;
   return keepsPolicy(state, primary, present) ? null : strongestSet(policy, primary, able, raft.voters);
 }

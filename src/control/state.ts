@@ -2,8 +2,9 @@
  * The replicated state and how each committed command changes it. Every command is a compare-and-set: a late or
  * repeated one is refused at apply, the same way on every node. Refusals change nothing.
  */
-import { checkTags } from "./command.js";
+
 import { configure } from "./cluster-config/revisions.js";
+import { checkTags } from "./command.js";
 import {
   beginSetChange,
   changingTo,
@@ -285,7 +286,14 @@ function promote(state: ControlState, command: CommandOf<"promote">, place: Plac
     const message = `${nodeName(state, node)} is not in the durability set: it may lack acknowledged commits`;
     return refuse(state, "not-in-set", message);
   }
-  const promotion = { token, parent: command.parent, holder: node, timeline: null, forkLsn: null, ...(command.interim && { interim: true }) };
+  const promotion = {
+    token,
+    parent: command.parent,
+    holder: node,
+    timeline: null,
+    forkLsn: null,
+    ...(command.interim && { interim: true }),
+  };
   const next: ControlState = {
     ...state,
     phase: { kind: "promoted", holder: node },

@@ -121,7 +121,9 @@ export function isBeyondCompare(
   return found.some((candidate) => {
     const { id } = candidate.member;
     if (!isElectable(candidate.member) || id === lastGranted?.holder || !hasEverything(input, candidate)) return false;
-    return electorate.filter(isElectable).every((other) => comparePreference(input.state, candidate.member, other) <= 0);
+    return electorate
+      .filter(isElectable)
+      .every((other) => comparePreference(input.state, candidate.member, other) <= 0);
   });
 }
 

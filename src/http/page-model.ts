@@ -8,6 +8,7 @@ import { isWritablePrimary, patroniTags } from "./health.js";
 
 export interface PageMember {
   readonly name: string;
+  readonly site: string | null;
   readonly host: string;
   readonly port: number;
   readonly role: MemberView["role"];
@@ -95,10 +96,11 @@ function pageMember(member: MemberView): PageMember {
   const maintenance = member.maintenance !== undefined;
   const tags = Object.entries({ maintenance, ...patroniTags(member.tags) }).flatMap(([name, value]) => {
     if (value === true) return [name];
-    return typeof value === "number" && value !== 100 ? [`${name}=${value}`] : [];
+    return value !== false && value !== 100 ? [`${name}=${value}`] : [];
   });
   return {
     name: member.name,
+    site: member.tags.site ?? null,
     host: member.host,
     port: member.port,
     role: member.role,

@@ -1,4 +1,5 @@
 /** Where the members stand in the picture, what the arrows say, and the sentence above it. Pure. */
+import { replicationTree } from "../control/sites/tree.js";
 import type { PageMember, PageState } from "../http/page-model.js";
 
 export type Tone = "good" | "warn" | "bad" | "idle";
@@ -24,22 +25,24 @@ export interface Layout {
   readonly arrows: ReadonlyArray<{ readonly from: Place; readonly to: Place; readonly label: string }>;
 }
 
-/** The primary above, everybody else below in a row, by name; without a primary all in one row. */
+/** Places the primary at the top, and each standby one row below its upstream, sorted by site and name. */
 export function layOut(state: PageState): Layout {
-  const members = [...state.members].sort((a, b) => (a.name < b.name ? -1 : 1));
+  const members = [...state.members].sort((a, b) => (`${a.site} ${a.name}` < `${b.site} ${b.name}` ? -1 : 1));
   const isChosen = state.phase === "promoted" || state.phase === "granted";
   const top =
     members.find((member) => member.role === "primary" || member.role === "promoting") ??
     (isChosen ? members.find((member) => member.name === state.primary) : undefined);
-  const below = members.filter((member) => member !== top);
-  const columns = Math.max(below.length, 1);
-  const width = columns * boxWidth + (columns - 1) * gap + 2 * margin;
-  const lower = margin + boxHeight + rowGap;
-  const places: Place[] = below.map((member, index) => ({
-    member,
-    x: margin + index * (boxWidth + gap),
-    y: lower,
-  }));
+  let columns = 0;
+  let previousDepth = 1;
+  const below = [...replicationTree(members, top)].filter(([member]) => member !== top);
+  const places = below.map(([member, depth]): Place => {
+    // A first child shares its upstream's column.
+    if (depth <= previousDepth) columns += 1;
+    previousDepth = depth;
+    return { member, x: margin + (columns - 1) * (boxWidth + gap), y: margin + depth * (boxHeight + rowGap) };
+  });
+  const width = Math.max(columns, 1) * (boxWidth + gap) - gap + 2 * margin;
+  const lower = Math.max(margin + boxHeight + rowGap, ...places.map(({ y }) => y));
   if (top !== undefined) places.unshift({ member: top, x: (width - boxWidth) / 2, y: margin });
   const arrows = places.flatMap((to) => {
     const from = places.find(({ member }) => member.name === to.member.upstream);

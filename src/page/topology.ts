@@ -67,7 +67,7 @@ export class Topology {
     const role = roleText(member);
     setText(box.role, role);
     box.roleBox.setAttribute("width", String(role.length * 7 + 16));
-    setText(box.host, `${member.host}:${member.port}`);
+    setText(box.host, `${member.host}:${member.port}${member.site ? ` · ${member.site}` : ""}`);
     const leads = member.raftRole === "leader" ? "Raft leader" : member.raftRole;
     setText(box.state, `${member.maintenance ? "maintenance" : member.state} · ${leads}`);
     setText(box.lsn, member.lsn === null ? "position unknown" : `TL ${member.timeline ?? "?"} · ${member.lsn}`);

@@ -1,6 +1,5 @@
 /** The primary that the local server is pointed at, and whether what it needs comes from there. */
 
-import { Cascade } from "./cascade.js";
 import { compareLsn, memberById, promotionOf, tokensEqual } from "../../control/index.js";
 import { type Fork, forksTo } from "../../control/lineage.js";
 import type { Lsn, Token } from "../../control/types.js";
@@ -14,6 +13,7 @@ import type { Network } from "../environment.js";
 import type { GossipTable } from "../peers/gossip.js";
 import type { Hooks } from "../server/hooks.js";
 import type { ServerMonitor } from "../server/monitor.js";
+import { Cascade } from "./cascade.js";
 import type { NodeRecord } from "./node-record.js";
 
 export interface UpstreamOptions extends NodeContext {

@@ -1,7 +1,9 @@
 /** `pg_replica doctor`: has every node run its readiness checks now, and prints the cause and fix of each problem. */
+
 import { type Diagnosis, diagnose } from "../../control/diagnosis.js";
 import { type Finding, skipped } from "../../control/findings.js";
 import { describeOutlook, failoverOutlook } from "../../control/outlook.js";
+import { siteLosses } from "../../control/sites/site-loss.js";
 import type { MemberView } from "../../control/types.js";
 import { parseFindings } from "../../transport/schemas.js";
 import { type AgentClient, findAgent, readView, type TargetOptions } from "../client/agent-client.js";
@@ -28,16 +30,19 @@ export async function runDoctor(flags: DoctorFlags, terminal: Terminal): Promise
   const outlook = failoverOutlook(view);
   const findings = diagnose(view);
   const summary = describeOutlook(outlook);
+  const sites = siteLosses(view);
   const report = {
     failover_ready: outlook.ready,
     candidates: outlook.ready ? outlook.candidates : [],
     summary,
     findings,
+    sites,
   };
   const rows = findings.map((finding) => ({ ...finding, blocks: finding.blocks.join(",") }));
   const pretty = () =>
     [
       terminal.colors[outlook.ready ? "green" : "red"](printable(summary)),
+      ...sites.map(({ text }) => printable(text)),
       ...(findings.length === 0
         ? [`All checks passed on ${printable(members.map(({ name }) => name).join(", "))}.`]
         : []),

@@ -1,8 +1,10 @@
 /** Formats the output of `list`, `topology`, `history` and `uri`. */
+
 import type { Colors } from "picocolors/types.js";
 import { historyRow } from "../../agent/api/history-row.js";
 import { describeOutlook, failoverOutlook } from "../../control/outlook.js";
 import { healthyPrimary } from "../../control/progress.js";
+import { replicationTree } from "../../control/sites/tree.js";
 import type { MemberView, NodeView } from "../../control/types.js";
 import { bracketed } from "../../control/view.js";
 import { CliError } from "../errors.js";
@@ -11,7 +13,7 @@ import { type Cell, type Format, formatBytes, formatted, prettyTable, printable,
 export interface ShowOptions {
   readonly format: Format;
   readonly colors: Colors;
-  /** Indents the standbys below their primary, as in patronictl topology. */
+  /** Indents the standbys below their upstreams, as in patronictl topology. */
   readonly topology?: boolean;
 }
 
@@ -65,20 +67,26 @@ const dataOf: Readonly<Record<string, (member: MemberView) => Cell>> = {
   version: ({ version }) => version,
   problem: ({ problem }) => problem,
   maintenance_since: ({ maintenance }) => (maintenance === undefined ? null : isoTime(maintenance.sinceMs)),
+  site: ({ tags }) => tags.site ?? null,
+  upstream: ({ upstream }) => upstream,
 };
 
 function memberData(member: MemberView): Record<string, Cell> {
   return Object.fromEntries(Object.entries(dataOf).map(([key, of]) => [key, of(member)]));
 }
 
-function prettyCluster(view: NodeView, members: readonly MemberView[], options: ShowOptions): string {
+function prettyCluster(view: NodeView, byName: readonly MemberView[], options: ShowOptions): string {
   const { colors } = options;
-  const rows = members.map((member) => prettyMember(member, options.topology === true));
+  const depths = options.topology ? replicationTree(byName, healthyPrimary(view)) : null;
+  const members = depths === null ? byName : [...depths.keys()];
+  const rows = members.map((member) => prettyMember(member, depths?.get(member) ?? 0));
   const columns = [
     { key: "member", title: "Member" },
+    ...optionalColumn(rows, "site", "Site"),
     { key: "host", title: "Host" },
     { key: "role", title: "Role" },
     { key: "state", title: "State" },
+    ...(members.some(({ tags }) => tags.replicatefrom) ? [{ key: "upstream", title: "Upstream" }] : []),
     { key: "timeline", title: "TL", right: true },
     { key: "receiveLsn", title: "Receive LSN", right: true },
     { key: "receiveLag", title: "Lag", right: true },
@@ -99,10 +107,11 @@ function optionalColumn(rows: ReadonlyArray<Record<string, Cell>>, key: string, 
   return rows.some((row) => row[key] !== "") ? [{ key, title }] : [];
 }
 
-function prettyMember(member: MemberView, topology: boolean): Record<string, Cell> {
-  const primary = member.role === "primary";
+function prettyMember(member: MemberView, depth: number): Record<string, Cell> {
   return {
-    member: topology && !primary ? `+ ${member.name}` : member.name,
+    member: depth > 0 ? `${"  ".repeat(depth - 1)}+ ${member.name}` : member.name,
+    site: member.tags.site ?? "",
+    upstream: member.upstream ?? "",
     host: `${bracketed(member.host)}:${member.port}`,
     role: roleText(member),
     state: stateText(member),
@@ -158,13 +167,16 @@ function roleText(member: MemberView): string {
 }
 
 function tagText(member: MemberView): string {
-  const { nofailover, nosync, noloadbalance, failoverPriority } = member.tags;
+  const { nofailover, nosync, noloadbalance, failoverPriority, novote, replicatefrom, custom = {} } = member.tags;
   return [
     member.maintenance === undefined ? "" : "maintenance",
     nofailover ? "nofailover" : "",
     nosync ? "nosync" : "",
     noloadbalance ? "noloadbalance" : "",
     failoverPriority === 100 ? "" : `failover_priority=${failoverPriority}`,
+    novote ? "novote" : "",
+    replicatefrom === undefined ? "" : `replicatefrom=${replicatefrom}`,
+    ...Object.entries(custom).map(([name, value]) => `tag_${name}=${value}`),
   ]
     .filter((tag) => tag !== "")
     .join(", ");

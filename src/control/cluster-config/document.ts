@@ -4,9 +4,10 @@
  * To add a section, add it to `ConfigDocument` and `checkDocument` here and to `sections` in `input.ts`. Once a release
  * exists that does not know the section, also list it in `commandVersions`.
  */
-import { checkQuorumPolicy, checkSitePolicy, type QuorumPolicy, type SitePolicy } from "../sites/policy.js";
+
 import type { Millis } from "../../raft/types.js";
 import * as c from "../check.js";
+import { checkQuorumPolicy, checkSitePolicy, type QuorumPolicy, type SitePolicy } from "../sites/policy.js";
 
 /** Empty sections are absent, so that equivalent documents are equal. */
 export interface ConfigDocument {

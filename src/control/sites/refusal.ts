@@ -34,7 +34,12 @@ export function policyProblems(
   const standbys = Math.max(0, synchronous.length - 1);
   const addStandby = "Add a standby. Nodes tagged nosync, nofailover, novote or replicatefrom do not count.";
   if ((quorum.acks ?? 1) > standbys) {
-    add("quorum", key, `synchronous_standby_names can list only ${standbys} of the nodes, which is too few`, addStandby);
+    add(
+      "quorum",
+      key,
+      `synchronous_standby_names can list only ${standbys} of the nodes, which is too few`,
+      addStandby,
+    );
   }
   if (quorum.second_site === undefined) return problems;
   const unplaced = electable.find(({ tags }) => tags.site === undefined);

@@ -11,7 +11,7 @@ import { acksFor, canSync, hasSet } from "../durability.js";
 import { memberById } from "../membership.js";
 import { heardWithin, positionOf } from "../positions.js";
 import type { ControlState, Member, SyncSet } from "../types.js";
-import { inOtherSites, inSameSite, type QuorumPolicy } from "./policy.js";
+import { inOtherSites, type QuorumPolicy } from "./policy.js";
 
 export function quorumPolicy(state: ControlState): QuorumPolicy | undefined {
   return state.config?.document.quorum;
