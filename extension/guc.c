@@ -633,7 +633,7 @@ define_agent(void)
 static const char *const all_settings[] = {
 	"pg_replica.enabled", "pg_replica.node_id", "pg_replica.peers", "pg_replica.bootstrap", "pg_replica.advertise_dsn",
 	"pg_replica.replication_user",
-	"pg_replica.state_dir", "pg_replica.tags", "pg_replica.raft_port", "pg_replica.listen_addresses",
+	"pg_replica.state_dir", "pg_replica.tags", "pg_replica.site", "pg_replica.raft_port", "pg_replica.listen_addresses",
 	"pg_replica.http_port", "pg_replica.secret_file", "pg_replica.tls_cert_file", "pg_replica.tls_key_file",
 	"pg_replica.tls_ca_file", "pg_replica.http_token_file", "pg_replica.http_config_token_file", "pg_replica.http_tls_cert_file",
 	"pg_replica.http_tls_key_file", "pg_replica.http_tls_ca_file", "pg_replica.http_protect_reads", "pg_replica.synchronous", "pg_replica.failover_timeout_ms",

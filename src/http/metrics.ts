@@ -324,6 +324,11 @@ export function renderMetrics(view: NodeView, nowMs: number = Date.now()): Promi
 function addInfo(registry: Registry, view: NodeView, labels: Record<string, string>): void {
   const all = { ...labels, version: view.version, server_version: view.self.serverVersion ?? "" };
   gauge(registry, "pg_replica_info", "Versions of this node; always 1.", Object.keys(all)).set(all, 1);
+  const names = [...Object.keys(labels), "member", "site", "upstream"];
+  const info = gauge(registry, "pg_replica_member_info", "Site and upstream of a member; always 1.", names);
+  for (const { name, tags, upstream } of isRemoved(view) ? [] : view.members) {
+    info.set({ ...labels, member: name, site: tags.site ?? "", upstream: upstream ?? "" }, 1);
+  }
 }
 
 function addSample(

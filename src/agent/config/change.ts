@@ -1,10 +1,13 @@
 /** Changes the cluster configuration: validates on every affected node, commits, and waits for the nodes to reload. */
+
 import { withAdmission } from "../../control/cluster-config/allow.js";
 import { type Difference, diffDocuments, summarize } from "../../control/cluster-config/diff.js";
 import { type ClusterConfig, type ConfigDocument, nodeConfig } from "../../control/cluster-config/document.js";
 import { ConfigError, type Path, parseDocument, patchDocument } from "../../control/cluster-config/input.js";
+import { declaredSettings } from "../../control/cluster-config/parameters.js";
 import { revisionsOf } from "../../control/cluster-config/revisions.js";
 import { describeError } from "../../control/errors.js";
+import { policyProblems } from "../../control/sites/refusal.js";
 import type { Member } from "../../control/types.js";
 import type { Objection, Validation } from "../../postgres/cluster-config/types.js";
 import { accepted, type CommandContext } from "../commands/context.js";
@@ -39,6 +42,7 @@ export async function changeConfig(context: ChangeContext, request: ChangeReques
     const document = requestedDocument(config, request);
     const differences = diffDocuments(config?.document ?? {}, document);
     const isRollback = request.rollback !== undefined;
+    refuseImpossiblePolicy(context, document, differences);
     const warnings = await validate(context, config?.document ?? {}, document, isRollback);
     const result = { changed: differences.length > 0, version: base, differences, warnings, nodes: [] };
     if (request.dry_run) return result;
@@ -55,6 +59,18 @@ export async function changeConfig(context: ChangeContext, request: ChangeReques
       dataNodes(context).map((member) => resultOn(context, member, version, differences)),
     );
     return { ...result, version, nodes };
+  }
+}
+
+/** Only changed rules are checked, so that a rule which the members have outgrown does not block other changes. */
+function refuseImpossiblePolicy(
+  context: ChangeContext,
+  document: ConfigDocument,
+  differences: readonly Difference[],
+): void {
+  const mode = declaredSettings(document).mode ?? context.state().durability.mode;
+  for (const { path, cause, hint } of policyProblems(document, dataNodes(context), mode === "quorum")) {
+    if (differences.some((one) => one.path === path.join("."))) throw new ConfigError(path, cause, hint);
   }
 }
 

@@ -1,7 +1,7 @@
 /** Keeps what the log says of this node, and of the cluster's mode, as this node's settings say. */
 
-import { checkTags } from "../../control/command.js";
 import { declaredSettings } from "../../control/cluster-config/parameters.js";
+import { checkTags } from "../../control/command.js";
 import { currentHolder, modeDisagreement, wantedMode } from "../../control/index.js";
 import type { AgentConfig, CommandBody } from "../../control/types.js";
 import type { ChangedSettings } from "../config/changed-settings.js";

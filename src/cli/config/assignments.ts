@@ -8,6 +8,8 @@ type Patch = Record<string, unknown>;
 const patroniKeys: ReadonlyMap<string, string> = new Map([
   ["ttl", "Set pg_replica.failover_timeout_ms instead."],
   ["synchronous_mode", "Set pg_replica.synchronous to quorum or async instead."],
+  ["synchronous_node_count", "Set quorum.acks instead."],
+  ["synchronous_mode_strict", "Set quorum.strict instead."],
   ["maximum_lag_on_failover", "Set pg_replica.maximum_lag_on_failover instead."],
   ["pause", 'Use "pg_replica pause" or "pg_replica resume".'],
 ]);

@@ -1,11 +1,12 @@
 /** Commands that run or recover a node on its own host. */
+
 import { type Command, Option } from "commander";
 import { exitCodes } from "../errors.js";
 import type { ForceQuorumFlags } from "../manage/force-quorum.js";
 import type { Terminal } from "../output/terminal.js";
 import { ownProgram } from "../run.js";
 import type { WitnessFlags } from "../service/witness.js";
-import { nodeId, normalizePeers } from "../setup/peers.js";
+import { nodeId, normalizePeers, siteName } from "../setup/peers.js";
 import { configFileOption, type PrepareFlags, withChange, withDataDirectory } from "./options.js";
 import { bytes, copyRate, isEnabledInEnvironment, keyword, milliseconds, wholeNumber } from "./values.js";
 
@@ -80,6 +81,7 @@ function addWitness(program: Command): void {
     .addOption(
       option("--node-id <name>", "permanent name of this node", "NODE_ID").argParser(nodeId).makeOptionMandatory(),
     )
+    .addOption(option("--site <name>", "data center or zone that this node runs in", "SITE").argParser(siteName))
     .addOption(
       option(
         "--peers <list>",

@@ -7,6 +7,7 @@ import { parsePeers } from "../setup/peers.js";
 export interface WitnessFlags {
   readonly stateDir: string;
   readonly nodeId: string;
+  readonly site?: string;
   readonly peers: string;
   readonly raftPort: number;
   readonly httpPort: number;
@@ -60,7 +61,13 @@ export function witnessConfig(flags: WitnessFlags): AgentConfig {
     failoverTimeoutMs: firstFailoverTimeoutMs,
     advertiseDsn: "",
     stateDir,
-    tags: { nofailover: false, failoverPriority: 100, nosync: false, noloadbalance: false },
+    tags: {
+      nofailover: false,
+      failoverPriority: 100,
+      nosync: false,
+      noloadbalance: false,
+      ...(flags.site && { site: flags.site }),
+    },
     secretFile: file(flags.secretFile),
     httpTokenFile: file(flags.httpTokenFile),
     httpTlsCertFile: file(flags.httpTlsCertFile),

@@ -15,12 +15,13 @@ import { CliError } from "../errors.js";
 import { configFileOption } from "../program/options.js";
 import { absolutePath, expandHome } from "../program/paths.js";
 import { milliseconds, wholeNumber } from "../program/values.js";
-import { isLoopback, nodeId, normalizePeers, parsePeers } from "./peers.js";
+import { isLoopback, nodeId, normalizePeers, parsePeers, siteName } from "./peers.js";
 
 export interface NodeFlags {
   readonly pgdata: string;
   readonly bindir?: string;
   readonly nodeId: string;
+  readonly site?: string;
   readonly port: number;
   readonly raftPort: number;
   readonly httpPort: number;
@@ -51,6 +52,7 @@ export function configOption(configFile: string): string {
 export function addNodeOptions(command: Command): Command {
   return command
     .requiredOption("--node-id <name>", "permanent name of this node, such as db1 (a-z, 0-9, _, . and -)", nodeId)
+    .option("--site <name>", "data center or zone that this node runs in", siteName)
     .option("--port <port>", "PostgreSQL port", wholeNumber(1, 65535), 5432)
     .option("--raft-port <port>", "port for connections between agents", wholeNumber(1, 65535), 7400)
     .option(
@@ -108,6 +110,7 @@ export function normalizeFlags<T extends NodeFlags>(given: T): T {
     ...given,
     pgdata,
     raftPort,
+    site: take("site") ?? given.site,
     nodeId: take("node_id") ?? given.nodeId,
     peers: normalizePeers(take("peers") ?? given.peers ?? "", raftPort),
     advertiseDsn: dsn ? normalizeDsn(dsn) : undefined,
@@ -205,6 +208,7 @@ export function nodeSettings(flags: NodeFlags, bootstrap: boolean): Record<strin
     hot_standby: "on",
     wal_log_hints: "on",
     "pg_replica.node_id": flags.nodeId,
+    ...(flags.site ? { "pg_replica.site": flags.site } : {}),
     "pg_replica.peers": flags.peers ?? "",
     "pg_replica.raft_port": String(flags.raftPort),
     "pg_replica.http_port": String(flags.httpPort),

@@ -16,10 +16,17 @@ export function nodeId(text: string): string {
   throw new InvalidArgumentError(`A ${problem}.`);
 }
 
+export function siteName(text: string): string {
+  const problem = nameProblem(text, "site");
+  if (problem === null) return text;
+  throw new InvalidArgumentError(`A ${problem}.`);
+}
+
 /** Case is not folded, because the name must also match certificates and the other nodes' settings. */
-function nameProblem(name: string): string | null {
-  if (!/^[\w.-]{1,63}$/.test(name)) return 'node name consists of 1 to 63 of the characters a-z, 0-9, "_", "." and "-"';
-  return /[A-Z]/.test(name) ? `node name must be in lower case: use "${name.toLowerCase()}"` : null;
+function nameProblem(name: string, of = "node"): string | null {
+  if (!/^[\w.-]{1,63}$/.test(name))
+    return `${of} name consists of 1 to 63 of the characters a-z, 0-9, "_", "." and "-"`;
+  return /[A-Z]/.test(name) ? `${of} name must be in lower case: use "${name.toLowerCase()}"` : null;
 }
 
 /** Parses pg_replica.peers. Without `defaultPort`, each entry needs a port, as it does in the server. */

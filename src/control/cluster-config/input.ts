@@ -1,4 +1,5 @@
 /** Turns a document or a patch, as a user wrote it, into a canonical `ConfigDocument`. */
+import type { QuorumPolicy, SitePolicy } from "../sites/policy.js";
 import {
   type ConfigDocument,
   checkDocument,
@@ -7,7 +8,7 @@ import {
   type ServerConfig,
   type SlotConfig,
 } from "./document.js";
-import { whyRefused } from "./parameters.js";
+import { parseBoolean, whyRefused } from "./parameters.js";
 import { hidden } from "./secrets.js";
 
 /** Keys, and list positions counted from 0. */
@@ -51,6 +52,11 @@ const sections: Fields<ConfigDocument> = {
     return serverConfig(value, path, "node");
   }),
   slots: mapping(slot),
+  sites: (value, path) =>
+    fields<SitePolicy>(value, path, {
+      preferred: (item, at) => matching(item, at, /^[a-z0-9_.-]{1,63}$/, "invalid site name"),
+    }),
+  quorum: quorumPolicy,
 };
 
 export const sectionNames: readonly string[] = Object.keys(sections);
@@ -170,4 +176,23 @@ function slot(value: unknown, path: Path, name: string): SlotConfig {
   if (type === "physical") throw new ConfigError(path, "a physical slot has no database or plugin");
   if (!database || !plugin) throw new ConfigError(path, "a logical slot needs a database and a plugin");
   return { type: "logical", database, plugin };
+}
+
+/** A rule that is switched off is left out, so that equivalent documents are equal. */
+function quorumPolicy(value: unknown, path: Path): QuorumPolicy | undefined {
+  return fields<QuorumPolicy>(value, path, {
+    acks: (item, at) => Number(matching(item, at, /^[1-9]\d?$/, "expected a number of standbys from 1 to 99")),
+    second_site: (item, at) => {
+      const word = text(item, at).toLowerCase();
+      if (word === "preferred" || word === "required") return word;
+      if (parseBoolean(word) === false) return undefined;
+      const hint = 'Without another site, commits continue under "preferred" and wait under "required".';
+      throw new ConfigError(at, 'expected "preferred", "required" or "off"', hint);
+    },
+    strict: (item, at) => {
+      const isStrict = parseBoolean(text(item, at));
+      if (isStrict === null) throw new ConfigError(at, 'expected "on" or "off"');
+      return isStrict || undefined;
+    },
+  });
 }

@@ -26,20 +26,16 @@ export function policyProblems(
   if (sites?.preferred !== undefined && !electable.some(({ tags }) => tags.site === sites.preferred)) {
     add("sites", "preferred", "no node that can be promoted is in this site", setSite);
   }
-  const [key] = Object.keys(quorum);
-  if (key === undefined) return problems;
-  if (!isQuorumMode) {
-    add("quorum", key, "commits wait for no standby in asynchronous mode", "Set pg_replica.synchronous to quorum.");
-  }
   const standbys = Math.max(0, synchronous.length - 1);
   const addStandby = "Add a standby. Nodes tagged nosync, nofailover, novote or replicatefrom do not count.";
-  if ((quorum.acks ?? 1) > standbys) {
-    add(
-      "quorum",
-      key,
-      `synchronous_standby_names can list only ${standbys} of the nodes, which is too few`,
-      addStandby,
-    );
+  for (const [key, value] of Object.entries(quorum)) {
+    const needed = typeof value === "number" ? value : 1;
+    if (!isQuorumMode) {
+      add("quorum", key, "commits wait for no standby in asynchronous mode", "Set pg_replica.synchronous to quorum.");
+    } else if (needed > standbys) {
+      const cause = `commits would wait for ${needed} of the standbys, but synchronous_standby_names can list only ${standbys}`;
+      add("quorum", key, cause, addStandby);
+    }
   }
   if (quorum.second_site === undefined) return problems;
   const unplaced = electable.find(({ tags }) => tags.site === undefined);
