@@ -41,6 +41,8 @@ const aliases: readonly Alias[] = [
 
 /** pg_replica derives its intervals from the lease. */
 const ignoredKeys = ["loop_wait", "retry_timeout"];
+/** Accepted as input; GET shows them in the section `quorum`. */
+const quorumKeys = { synchronous_node_count: "acks", synchronous_mode_strict: "strict" };
 const alwaysOn = ["use_pg_rewind", "use_slots"];
 
 /** A declared setting is shown even if it is not in force yet. */
@@ -83,7 +85,13 @@ function nativePart(body: Body): Body {
       throw new ConfigError(["pg_replica", key], "unrecognized key", "Set it in postgresql.parameters.");
     }
   }
-  const rest = without(body, [...ignoredKeys, ...aliases.map(({ path }) => path[0])]);
+  const rules = Object.entries(quorumKeys).flatMap(([key, rule]) => (key in body ? [[rule, body[key]]] : []));
+  const quorum = { ...(isMapping(body.quorum) && body.quorum), ...Object.fromEntries(rules) };
+  const rest = without(rules.length === 0 ? body : { ...body, quorum }, [
+    ...Object.keys(quorumKeys),
+    ...ignoredKeys,
+    ...aliases.map(({ path }) => path[0]),
+  ]);
   return isMapping(rest.postgresql) ? { ...rest, postgresql: without(rest.postgresql, alwaysOn) } : rest;
 }
 

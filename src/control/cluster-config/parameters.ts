@@ -47,7 +47,7 @@ export function whyRefused(name: string, value: string, scope: "cluster" | "node
   if (scope === "node") {
     return [leaseParameter, modeParameter].includes(name) ? "this parameter cannot differ between nodes" : null;
   }
-  return name === "pg_replica.tags" ? "this parameter can be set only for a single node" : null;
+  return /^pg_replica\.(tags|site)$/.test(name) ? "this parameter can be set only for a single node" : null;
 }
 
 /** The settings that the Raft state also holds. While the document declares one, the nodes' own values do not count. */

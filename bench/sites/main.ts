@@ -1,0 +1,60 @@
+/** The entry point of `bench/sites.sh`. */
+import { loadavg } from "node:os";
+import { parseArgs } from "node:util";
+import { findBindir } from "../../src/cli/setup/bindir.js";
+import { describeError } from "../../src/control/errors.js";
+import { enterLab, labProblem } from "../../test/lab/enter.js";
+import { Network } from "../../test/lab/network.js";
+import { machine } from "../lib/machine.js";
+import { inDirectory, wholeNumber } from "../lib/run.js";
+import { round } from "../lib/statistics.js";
+import { measureLatency } from "./latency.js";
+import { measureSiteLoss } from "./site-loss.js";
+import { hosts, leaseMs, roundTripMs, type Stage, withStretchedCluster } from "./stage.js";
+
+const parts = ["latency", "site-loss"];
+
+async function measure(stage: Stage, only: readonly string[]) {
+  return withStretchedCluster(stage, async (cluster) => ({
+    latency: only.includes("latency") ? await measureLatency(stage, cluster) : null,
+    siteLoss: only.includes("site-loss") ? await measureSiteLoss(stage, cluster) : null,
+  }));
+}
+
+async function main(): Promise<number> {
+  const { values } = parseArgs({
+    options: {
+      json: { type: "boolean", default: false },
+      keep: { type: "boolean", default: false },
+      rounds: { type: "string", default: "5" },
+      only: { type: "string", default: parts.join(",") },
+      bindir: { type: "string" },
+    },
+  });
+  const [rounds, only, bindir] = [
+    wholeNumber("--rounds", values.rounds),
+    values.only.split(","),
+    findBindir(values.bindir),
+  ];
+  if (!only.every((part) => parts.includes(part))) throw new Error(`--only takes ${parts.join(", ")}`);
+  const problem = labProblem();
+  if (problem !== null) throw new Error(problem);
+  enterLab();
+  const loadBefore = loadavg().map((load) => round(load, 2));
+  const network = await Network.create(hosts);
+  const results = await inDirectory(values.keep, (directory) => measure({ network, directory, bindir, rounds }, only));
+  network.close();
+  const { lost = null, overlaps = null } = results.siteLoss ?? {};
+  const held = Object.values(results).every((result) => result?.held !== false);
+  const result = { rounds, lost, overlaps, roundTripMs, leaseMs, ...results, held };
+  console.log(values.json ? JSON.stringify({ ...result, machine: machine(bindir), loadBefore }) : result);
+  return held ? 0 : 1;
+}
+
+main().then(
+  (code) => process.exit(code),
+  (error: unknown) => {
+    console.error(`sites: ${describeError(error)}`);
+    process.exit(2);
+  },
+);
