@@ -20,7 +20,7 @@ const members = ["a", "b", "c"].map((name, at): Member => ({ id: at + 1, ...newM
 const later: CommandVersions = {
   ...commandVersions,
   pause: 3,
-  promote: { command: 1, loss: 2 },
+  promote: { command: 1, set: 2, interim: 2, loss: 2 },
   updateMember: { command: 1, "member.tags.nosync": 2, "member.tags.quiet": 3 },
 };
 const refusalOf = (command: CommandBody, spoken: Array<[number, number]>, oldest = 1) =>
