@@ -22,6 +22,8 @@
  * worker.c			the workers that serve the agent; their commands are in worker_control.c and worker_sql.c
  * config_files.c	reading and editing configuration files
  * cluster_config.c	checking proposed parameters, and hiding sensitive ones in the log
+ * slot_copies.c	reads and writes replication slots for the agent
+ * stream_wait.c	logical WAL senders wait for the standbys
  * json_writer.c	JSON output
  * log_throttle.c	one line in 10 s of those that a standby without an upstream repeats
  * socket_call.c	SQL function -> agent over its local socket
@@ -103,6 +105,8 @@ extern int	pg_replica_unresponsive_timeout_ms;
 extern int	pg_replica_pre_promote_timeout_ms;
 extern char *pg_replica_on_role_change;
 extern char *pg_replica_pre_promote;
+extern char *pg_replica_pre_switchover;
+extern int	pg_replica_drain_timeout_ms;
 extern char *pg_replica_marker_key;
 extern int	pg_replica_reload_generation;
 extern int	pg_replica_required_standbys;
@@ -291,6 +295,12 @@ extern uint64 pg_replica_connection_wait_limit_ns(void);
 extern void pg_replica_hold_arrivals(void);
 extern void pg_replica_admit_arrivals(void);
 
+/* New transactions wait while a switchover drains. The start time is stored beside the lease (lease.c). */
+extern void pg_replica_hold_transactions(int ms);
+extern void pg_replica_await_drain(void);
+extern TimestampTz pg_replica_drain_since(void);
+extern void pg_replica_set_drain_since(TimestampTz since);
+
 /* ---- waiting for a standby (sync_wait.c) ---- */
 
 /* Before the fence's hooks for statements, whose refusal then comes first. */
@@ -354,6 +364,18 @@ extern char *pg_replica_read_file(const char *path, size_t *length);
 extern void pg_replica_edit_auto_conf(List *changes);
 extern void pg_replica_append_file_settings(StringInfo json);
 extern void pg_replica_append_loaded_settings(StringInfo json);
+
+/* ---- replication slots (slot_copies.c, stream_wait.c) ---- */
+
+struct ReplicationSlot;
+extern bool pg_replica_read_slot(int index, struct ReplicationSlot *copy);
+extern bool pg_replica_find_slot(const char *name, struct ReplicationSlot *copy);
+extern void pg_replica_list_slots(List *arguments, StringInfo result);
+extern void pg_replica_write_slot(List *arguments, StringInfo result);
+extern void pg_replica_drop_slot(List *arguments, StringInfo result);
+extern void pg_replica_end_slot_change(void);
+extern XLogRecPtr pg_replica_replicated_lsn(void);
+extern void pg_replica_install_stream_wait(void);
 
 /* ---- JSON output (json_writer.c) ---- */
 

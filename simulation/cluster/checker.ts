@@ -1,16 +1,16 @@
-/** What the cluster promises, looked at after every event. */
+/** The safety invariants of the failover protocol. */
 import { hasSet } from "../../src/control/durability.js";
 import { longestLeaseMs } from "../../src/control/lease.js";
-import { currentHolder } from "../../src/control/membership.js";
-import { compareTokens, formatToken, tokensEqual } from "../../src/control/token.js";
-import type { Command, ControlState, Token } from "../../src/control/types.js";
+import { currentHolder, isReleased } from "../../src/control/membership.js";
+import { compareTokens, formatToken, parseToken, tokensEqual } from "../../src/control/token.js";
+import type { Command, ControlState, SyncList, Token } from "../../src/control/types.js";
 import type { NodeId } from "../../src/raft/types.js";
 import { Violation } from "../engine/violation.js";
 import type { Server } from "../postgres/server.js";
 import { type Branch, commonEnd, fromLsn, holds, markerAt } from "../postgres/wal.js";
 import type { Cluster } from "./cluster.js";
 
-/** A record that somebody was told of. */
+/** A record that a client has read or had acknowledged. */
 interface Observed {
   readonly branch: Branch;
   readonly at: number;
@@ -44,6 +44,14 @@ export class Checker {
       if (live !== 0) throw new Violation("two-leases", this.#bothLive(live, server.id));
       live = server.id;
     }
+  }
+
+  #checkLeasesEndWithin(limitMs: number, code: string): void {
+    const { servers, world } = this.#cluster;
+    const holder = servers.find(
+      (one) => one?.isLive() && one.lease.deadlineMs > one.machine.clock(world.nowMs) + limitMs,
+    );
+    if (holder !== undefined) throw new Violation(code, `the lease of node ${holder.id} has over ${limitMs} ms left`);
   }
 
   #bothLive(a: NodeId, b: NodeId): string {
@@ -113,7 +121,7 @@ export class Checker {
     this.#pledged.set(server.id, token);
   }
 
-  /** Its state directory went back in time, and the pledge with it. */
+  /** A rolled-back state directory loses its pledge. */
   rolledBack(id: NodeId): void {
     this.#pledged.delete(id);
   }
@@ -136,7 +144,13 @@ export class Checker {
     }
   }
 
-  /** The lease is opened: from here on clients write. */
+  settingList(server: Server, { acks }: SyncList): void {
+    const { durability } = this.#cluster.truth;
+    if (!server.mayWrite() || durability.inForce === null || acks >= durability.acks) return;
+    throw new Violation("weak-list", `node ${server.id} waits for ${acks} standbys instead of ${durability.acks}`);
+  }
+
+  /** Called when a server begins to accept writes. */
   opening(server: Server): void {
     const { token } = server.lease;
     this.#firstPrimary ||= server.id;
@@ -144,6 +158,11 @@ export class Checker {
     const promoted = this.#cluster.truth.promotions.find((promotion) => tokensEqual(promotion.token, token));
     if (promoted !== undefined && promoted.holder !== server.id) {
       throw new Violation("wrong-holder", `node ${server.id} opens under ${show(token)} of node ${promoted.holder}`);
+    }
+    const { durability, current } = this.#cluster.truth;
+    const needsStandby = tokensEqual(current, token) && durability.inForce !== null && durability.acks > 0;
+    if (needsStandby && !tokensEqual(markerAt(server.branch, server.confirmed), token)) {
+      throw new Violation("open-unconfirmed", `node ${server.id} opens before any standby has its marker`);
     }
     const promised = this.#promised;
     if (promised !== null && !holds(server.branch, server.written, promised.branch, promised.at)) {
@@ -188,8 +207,12 @@ export class Checker {
     if (command.type === "begin" && command.reason === "open-timeout") {
       this.#cluster.promotionWaits.checkOpenTimeout(before, command.atMs);
     }
+    if (command.type === "cancelHandover")
+      this.#cluster.switchoverWaits.checkCancellation(before, command.text, command.atMs);
     if (command.type === "beginSetChange") this.#setChangeBegan(before, command.atMs);
     if (command.type === "promote") this.#promoteCommitted(command.token, command.node, command.lsn, before);
+    if (command.type === "grant") this.#checkLeasesEndWithin(0, "early-grant");
+    if (command.type === "settleLease") this.#checkLeasesEndWithin(state.leaseMs, "early-settlement");
     const was = before.durability;
     const is = state.durability;
     if (was.inForce === null && is.inForce !== null) {
@@ -202,14 +225,11 @@ export class Checker {
     }
   }
 
-  /**
-   * From here on the smaller k of both sets counts in elections. Only a primary that lives can end that again, and one
-   * that does not may have to be asked.
-   */
+  /** A set change can make the primary's own position necessary, so it must not begin after the primary has failed. */
   #setChangeBegan(before: ControlState, atMs: number): void {
     const { servers, world } = this.#cluster;
     const server = servers[currentHolder(before) ?? 0];
-    // A leader that slept does not know for how long.
+    // A suspended leader cannot measure the silence.
     if (server === undefined || world.knobs.suspendChance > 0) return;
     const silentMs = atMs - server.renewedAtMs;
     if (silentMs > longestLeaseMs(before) * (1 + 2 * world.knobs.clockRateBound)) {
@@ -232,6 +252,11 @@ export class Checker {
     const complete = phase.waitLsn !== null && fromLsn(lsn) >= fromLsn(phase.waitLsn);
     if (phase.reason === "switchover" && complete && !phase.allowDataLoss) this.#planned = token;
     const server = this.#cluster.servers[node];
+    // No pledge is needed after a release, and a rolled-back disk may have lost it.
+    const needsPledge = server !== undefined && !isReleased(before) && this.#cluster.world.marks.diskRolledBack === 0;
+    if (needsPledge && compareTokens(parseToken(server.nodeState.pledge), token) < 0) {
+      throw new Violation("no-pledge", `node ${node} was chosen without a pledge for ${key}`);
+    }
     const promised = this.#promised;
     if (promised === null || server === undefined || durability.inForce === null || phase.allowDataLoss) return;
     if (!tokensEqual(this.#pledged.get(node) ?? null, token)) return;
@@ -247,7 +272,7 @@ export class Checker {
   }
 }
 
-/** Elections count with the sets: the primary, who acknowledges with the others, has to be in each of them (I26). */
+/** The primary must belong to both the current and the target set (I26). */
 function checkSets(state: ControlState): void {
   const { durability } = state;
   const holder = currentHolder(state);

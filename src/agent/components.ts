@@ -19,6 +19,7 @@ import { createRaftNode } from "../raft/index.js";
 import type { Millis, NodeId } from "../raft/types.js";
 import type { NodeState } from "../storage/types.js";
 import type { Transport } from "../transport/types.js";
+import { Poolers } from "./api/poolers.js";
 import { buildGossip, buildView } from "./api/view.js";
 import { ScheduledSwitchovers } from "./commands/schedule.js";
 import { ConfigApplier, type ConfigContext } from "./config/applier.js";
@@ -46,6 +47,7 @@ import { acceptPeer } from "./peers/peer-check.js";
 import { QuorumStatus } from "./peers/quorum-status.js";
 import { Router } from "./peers/router.js";
 import { askMember } from "./peers/rpc.js";
+import { Retention } from "./retention/retention.js";
 import type { Clock } from "./runtime/clock.js";
 import { idleOf } from "./runtime/idle.js";
 import type { Logger } from "./runtime/logger.js";
@@ -109,11 +111,13 @@ export class Components implements NodeContext {
   readonly leader: LeaderLoop;
   readonly lease: LeaseKeeper;
   readonly hooks: Hooks;
+  readonly poolers: Poolers;
   readonly connectionHold: ConnectionHold;
   readonly reconciler: Reconciler;
   readonly exitNotice: ExitNotice;
   readonly health: HealthMonitor;
   readonly slots: SlotKeeper;
+  readonly retention: Retention;
   readonly members: MemberKeeper;
   readonly configuration: ConfigContext["configuration"];
   readonly applier: ConfigApplier;
@@ -174,11 +178,13 @@ export class Components implements NodeContext {
     this.leader = new LeaderLoop(this);
     this.lease = new LeaseKeeper(this);
     this.hooks = new Hooks(this);
+    this.poolers = new Poolers(this);
     this.connectionHold = new ConnectionHold(this);
     this.reconciler = new Reconciler(this);
     this.exitNotice = new ExitNotice(this);
     this.health = new HealthMonitor(this);
     this.slots = new SlotKeeper(this);
+    this.retention = new Retention(this);
     this.members = new MemberKeeper(this);
     this.configuration = env.configuration ?? null;
     this.applier = new ConfigApplier(this);
@@ -265,6 +271,7 @@ export class Components implements NodeContext {
     this.connectPeers([]);
     this.#followLease();
     if (this.state().clusterId === "" && !this.#votesOnly) this.members.keepRecord();
+    this.poolers.notify();
     this.connectionHold.stateChanged();
     this.slots.maintainIfPromoted();
     this.leader.evaluate();
@@ -334,6 +341,7 @@ export class Components implements NodeContext {
     onServer(1000, () => this.drift.poll());
     onServer(2000, () => smartStop.look());
     onServer(3000, () => this.slots.regularRound());
+    onServer(2000, () => this.retention.tick());
     periodic.every(500, () => switchovers.look());
     periodic.every(500, () => void agent.notes.flush(submit));
     periodic.every(1000, () => this.latency.check());
@@ -467,6 +475,7 @@ export class Components implements NodeContext {
   }
 
   #sendGossip(): void {
+    this.poolers.notify();
     const { promotionWait } = this.reconciler;
     const gossip = buildGossip(this.#viewSources());
     this.router.sendGossip(Object.assign(gossip, this.health.gossip(), promotionWait && { promotionWait }));
@@ -485,7 +494,7 @@ export class Components implements NodeContext {
       readiness: this.readiness.current,
       configStatus: this.configuration === null ? undefined : { ...this.applier.status, digest: this.drift.digest },
       oldestLsn: this.slots.oldestLsn,
-      slots: this.slots.found,
+      slots: this.retention.uncarried,
       serverGone: this.reconciler.serverGone,
       removed: this.quorumStatus.isRemoved,
       leaving: this.reconciler.leaving,
@@ -493,6 +502,8 @@ export class Components implements NodeContext {
       rejoinGivenUp: this.reconciler.wasRejoinGivenUp,
       rejoinPercent: this.#agent.rejoinPercent,
       waitingFor: this.leader.waitingFor,
+      switchover: this.reconciler.switchover.progress,
+      poolers: this.poolers.connected(),
       lease: { token: this.lease.token, remainingMs: this.lease.remainingMs(), open: this.lease.open },
       leaderSeenAgoMs: this.quorumStatus.leaderSeenAgoMs,
       loopAgeMs: this.clock.now() - Math.max(this.#stalledAtMs, this.reconciler.progressAtMs),

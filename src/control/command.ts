@@ -9,9 +9,11 @@ import { noDurability } from "./durability.js";
 import { ControlError, describeError } from "./errors.js";
 import { parseLsn } from "./lsn.js";
 import type { CommandOf } from "./outcome.js";
+import { checkArchiveRecord, checkSlotRecord } from "./retention/record.js";
 import type {
   Command,
   ControlState,
+  DrainOptions,
   Durability,
   FailoverReason,
   HistoryEntry,
@@ -48,6 +50,7 @@ export function decodeState(data: Uint8Array): ControlState {
 
 const counter = c.integer(0);
 const nodeId = c.integer(1);
+const drain = c.optional(c.object<DrainOptions>({ timeoutMs: c.nullable(c.integer(0)), force: c.boolean }));
 const token = c.object<Token>({ term: counter, index: counter });
 const lsn: c.Check<string> = (value, path) => {
   try {
@@ -151,11 +154,14 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
     endLsn: lsn,
     transactions: c.nullable(counter),
   }),
-  handover: kind("handover", { from: token, target: c.nullable(nodeId), why: c.optional(c.text) }),
+  handover: kind("handover", { from: token, target: c.nullable(nodeId), why: c.optional(c.text), drain }),
+  poolerKey: kind("poolerKey", { digest: c.name, valid: c.boolean }),
   cancelHandover: kind("cancelHandover", { from: token, text: c.text }),
-  schedule: kind("schedule", { from: token, target: c.nullable(nodeId), dueMs: c.millis, due: c.text }),
+  schedule: kind("schedule", { from: token, target: c.nullable(nodeId), dueMs: c.millis, due: c.text, drain }),
   unschedule: kind("unschedule", {}),
   notice: kind("notice", { text: c.text }),
+  recordSlots: kind("recordSlots", { token, record: checkSlotRecord, text: c.text }),
+  recordArchive: kind("recordArchive", { token, record: c.nullable(checkArchiveRecord) }),
   startScheduled: kind("startScheduled", { from: token, missed: c.boolean }),
   pause: kind("pause", { paused: c.boolean }),
   maintenance: kind("maintenance", { id: nodeId, on: c.boolean }),
@@ -229,14 +235,24 @@ const checkState = c.object<ControlState>({
   lastGranted: c.nullable(c.object<NonNullable<ControlState["lastGranted"]>>({ token, holder: nodeId })),
   released: c.nullable(c.object<NonNullable<ControlState["released"]>>({ token, shutdownLsn: c.nullable(lsn) })),
   handover: c.nullable(
-    c.object<NonNullable<ControlState["handover"]>>({ from: token, target: c.nullable(nodeId), atIndex: counter }),
+    c.object<NonNullable<ControlState["handover"]>>({
+      from: token,
+      target: c.nullable(nodeId),
+      atIndex: counter,
+      drain,
+    }),
   ),
+  poolerKeys: c.optional(c.list(c.name)),
   paused: c.boolean,
-  scheduled: c.optional(c.object<Scheduled>({ from: token, target: c.nullable(nodeId), dueMs: c.millis, due: c.text })),
+  scheduled: c.optional(
+    c.object<Scheduled>({ from: token, target: c.nullable(nodeId), dueMs: c.millis, due: c.text, drain }),
+  ),
   durability: c.orElse(durability, noDurability),
   leaving: c.orElse(c.list(nodeId), []),
   superseded: c.orElse(c.list(c.name), []),
   config: c.optional(checkClusterConfig),
+  slots: c.optional(checkSlotRecord),
+  archive: c.optional(checkArchiveRecord),
   history: c.list(
     c.object<HistoryEntry>({
       index: counter,

@@ -1,6 +1,7 @@
 /** The operations that the agent performs on its own running PostgreSQL server. */
 import { countClients } from "./access/end-clients.js";
 import { createLoginAccess } from "./access/login-access.js";
+import { openTransactions } from "./access/open-transactions.js";
 import type { Deadlines, ServerAccess } from "./access/types.js";
 import { canUseWorkers, createWorkerAccess, type Workers } from "./access/worker-access.js";
 import { probeConnection } from "./client/connection-probe.js";
@@ -14,6 +15,7 @@ import { writeMarker } from "./replication/marker.js";
 import { MarkerReader } from "./replication/marker-reader.js";
 import { pledge } from "./replication/pledge.js";
 import { promote } from "./replication/promotion.js";
+import { createSlotAccess } from "./replication/slot-access.js";
 import { maintainSlots } from "./replication/slots.js";
 import { isFlushedBy, setSyncList } from "./replication/sync-standbys.js";
 import { Observer } from "./server/observe.js";
@@ -100,6 +102,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
     maintainSlots: async (wanted) => {
       if (await maintainSlots(access.sql, wanted, log)) await access.checkpoint();
     },
+    slotAccess: createSlotAccess(access, common),
     keepLogicalSlots: (wish) => keepLogicalSlots(context, wish),
     probeCommit: async () => {
       await access.flushRecord();
@@ -107,12 +110,14 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
       idle = { isIdle: await access.isIdle().catch(() => false), checkAtMs: performance.now() + idleCheckEveryMs };
     },
     probeConnection: () => probeConnection(options.socketDirectory, options.port, deadlines.probeMs),
-    checkpoint: async () => {
-      await access.checkpoint();
+    checkpoint: async (onProgress) => {
+      await access.checkpoint(onProgress);
       const { flushLsn } = await access.status();
       if (flushLsn === undefined) throw new ServerError("SERVER_STATE", "the server is in recovery");
       return flushLsn;
     },
+    holdTransactions: async (ms) => access.holdTransactions?.(ms),
+    openTransactions: () => openTransactions(access.sql),
     endSessions: () => access.disconnect(),
     countCommits: (piece, deadlineMs) => countCommits(options, piece, deadlineMs),
     inspect: async <T>(text: string, values: readonly unknown[] = []) =>

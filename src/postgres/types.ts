@@ -5,6 +5,7 @@ import type { CollationVersions, ForeignSlot, Lsn, Member, SyncList, Token } fro
 import type { ConfigParser } from "./access/types.js";
 import type { Marker } from "./replication/marker.js";
 import type { ExpectedMarker } from "./replication/marker-reader.js";
+import type { SlotAccess } from "./replication/slot-access-types.js";
 import type { MemberSlots } from "./replication/slots.js";
 import type { WalPiece } from "./wal/lost-commits.js";
 
@@ -104,6 +105,15 @@ export interface SlotsFound {
   readonly foreign: readonly ForeignSlot[];
 }
 
+export type OpenTransaction = {
+  readonly pid: number;
+  readonly user: string;
+  readonly database: string;
+  readonly application: string;
+  readonly state: string;
+  readonly seconds: number;
+};
+
 export interface LocalServer {
   /**
    * @param isRoutine no failover is under way, so there is time to refresh the details that are only displayed
@@ -149,6 +159,8 @@ export interface LocalServer {
   writeMarker(marker: Marker & { readonly markerKey: string }): Promise<void>;
   /** Member slots: create missing, advance to what members confirmed, drop those of former members and lost ones. */
   maintainSlots(wanted: MemberSlots): Promise<void>;
+  /** Absent if the node cannot have slots other than those of its members. */
+  readonly slotAccess?: SlotAccess;
   /** Does what PostgreSQL 17 asks for to keep logical slots in step. */
   keepLogicalSlots(wish: LogicalSlotWish): Promise<SlotsFound>;
   /** Writes and flushes a WAL record, as a commit does. */
@@ -156,7 +168,10 @@ export interface LocalServer {
   /** Resolves when the postmaster has answered a new connection, in whatever state the server is. */
   probeConnection(): Promise<void>;
   /** @returns a position behind the checkpoint: whoever has replayed it has everything that was written before. */
-  checkpoint(): Promise<Lsn>;
+  checkpoint(onProgress?: (buffersLeft: number) => void): Promise<Lsn>;
+  /** Makes new client transactions wait for the next `ms`; 0 releases them. */
+  holdTransactions(ms: number): Promise<void>;
+  openTransactions(): Promise<OpenTransaction[]>;
   /**
    * Ends this agent's own connections, which are made anew when they are needed, and waits a moment for their processes: a
    * server that is stopped next has that many fewer to wait for.
@@ -181,6 +196,11 @@ export interface RejoinIntent {
   /** Other members, for when the cluster has failed over meanwhile and `source` is no primary any more. */
   readonly candidates?: ReadonlyArray<{ readonly node: string; readonly dsn: string }>;
   readonly method: "rewind" | "rebuild";
+  /** The argument of `reinit --source`. */
+  readonly cloneSource?: string;
+  /** This field and the next are passed to the clone command. Version 0.1.0 wrote neither. */
+  readonly node?: string;
+  readonly clusterId?: string;
   readonly why: string;
   /** Token of an earlier rejoin that was not complete yet when this one was asked for; missing: there was none. */
   readonly unfinished?: string;

@@ -1,66 +1,239 @@
 /**
- * What comes before a primary fences itself for a switchover, while it goes on serving: a checkpoint, so that the shutdown
- * is short, a candidate that has replayed it, and no sessions of its own. Whatever goes wrong up to there costs nothing.
+ * The primary's part in every kind of switchover: checkpoints, the `pre_switchover` hook, draining, shutdown and release. The
+ * primary keeps its lease until the shutdown, so a cancellation at any earlier step ends no session.
  */
 
-import { candidateLimitMs, notReadyFor } from "../../control/handover.js";
-import { tokensEqual } from "../../control/index.js";
-import type { ControlState, Token } from "../../control/types.js";
-import type { LocalServer } from "../../postgres/types.js";
+import { describeError } from "../../control/errors.js";
+import { candidateLimitMs, drainTimeoutMs, isCheckpointWorthwhile, notReadyFor } from "../../control/handover.js";
+import type { CommandBody, ControlState, Lsn, SwitchoverProgress } from "../../control/types.js";
+import { isSlotOf } from "../../postgres/replication/slots.js";
+import type { LocalServer, OpenTransaction } from "../../postgres/types.js";
+import type { Poolers } from "../api/poolers.js";
 import type { NodeContext } from "../context.js";
-import { type Clock, sleep } from "../runtime/clock.js";
+import type { Cancellation } from "../runtime/cancellation.js";
+import { sleep, withTimeout } from "../runtime/clock.js";
+import type { Hooks } from "../server/hooks.js";
+import type { ServerMonitor } from "../server/monitor.js";
+import type { Shutdown } from "../server/shutdown.js";
+import type { ExitNotice } from "./exit-notice.js";
 
-export interface HandoverOptions extends NodeContext {
-  readonly server: Pick<LocalServer, "checkpoint" | "endSessions">;
+export interface SwitchoverOptions extends NodeContext {
+  readonly server: Pick<LocalServer, "checkpoint" | "endSessions" | "holdTransactions" | "openTransactions">;
+  readonly hooks: Pick<Hooks, "preSwitchover" | "repeatRole">;
+  readonly poolers: Pick<Poolers, "areKnown" | "connected" | "undrained">;
+  readonly retention: { beforeSwitchover(): Promise<void> };
+  readonly health: { readonly wantsToLeave: boolean };
+  readonly exitNotice: Pick<ExitNotice, "ended" | "answered">;
 }
 
-const pollMs = 10;
+interface SwitchoverParts {
+  readonly watch: Pick<ServerMonitor, "last" | "look">;
+  readonly shutdown: Pick<Shutdown, "handOver">;
+  readonly reconciler: { readonly cancellation: Cancellation; propose(command: CommandBody): Promise<void> };
+}
 
-/** @returns whether to go on: false when the switchover was given up, by the leader, an operator or here. */
-export async function prepareHandover(options: HandoverOptions, token: Token): Promise<boolean> {
-  const { clock, log, server, state, gossip, submit, selfName } = options;
-  const lsn = await whileAskedFor(clock, server.checkpoint(), () => isAskedFor(state(), token));
-  const untilMs = clock.now() + candidateLimitMs(state().leaseMs);
-  let isAlone = false;
-  for (;;) {
-    if (lsn === null || !isAskedFor(state(), token)) {
-      const step = lsn === null ? "the checkpoint before it was written" : "this server was stopped";
-      log.info(`the switchover was given up before ${step}; it goes on as primary`);
-      return false;
+type Handover = NonNullable<ControlState["handover"]>;
+
+const pollMs = 10;
+const observeEveryMs = 500;
+/** Renewed at every poll, so the server releases its clients by itself if this agent dies. */
+const transactionHoldMs = 2000;
+const namedSessions = 5;
+
+export class Switchover {
+  readonly #options: SwitchoverOptions;
+  readonly #parts: SwitchoverParts;
+  #progress: SwitchoverProgress | null = null;
+  #observedAtMs = 0;
+  #candidateSeenAtMs = 0;
+  /** Prevents a second pause if the cancellation has to be proposed again. */
+  #failure: { readonly atIndex: number; readonly text: string } | null = null;
+
+  constructor(options: SwitchoverOptions, parts: SwitchoverParts) {
+    this.#options = options;
+    this.#parts = parts;
+  }
+
+  /** Gossiped. The leader does not time out a switchover while the primary reports this. */
+  get progress(): SwitchoverProgress | null {
+    return this.#progress;
+  }
+
+  async run(): Promise<void> {
+    const { state, log, selfName } = this.#options;
+    const { reconciler } = this.#parts;
+    const { handover } = state();
+    if (handover === null) return;
+    const { from, atIndex } = handover;
+    const isCanceled = () => state().handover?.atIndex !== atIndex;
+    if (this.#failure?.atIndex !== atIndex) {
+      const why = await reconciler.cancellation
+        .run(isCanceled, (signal) => this.#prepare(handover, signal))
+        .then(() => null, describeError);
+      if (why === null) return this.#stop(handover);
+      if (isCanceled()) return log.info("the switchover was canceled before this server was stopped");
+      this.#failure = { atIndex, text: `The switchover was canceled: ${why}. Node "${selfName}" remains the primary.` };
+      log.warning(this.#failure.text);
     }
-    const why = notReadyFor({ now: clock.now(), state: state(), gossip, lsn });
-    if (why === null && isAlone) return true;
-    if (why === null) {
+    await reconciler.propose({ type: "cancelHandover", from, text: this.#failure.text });
+  }
+
+  /** @throws why the switchover cannot continue, after releasing all clients */
+  async #prepare({ from, drain }: Handover, signal: AbortSignal): Promise<void> {
+    const { server, hooks, poolers, health, config, log, announce, clock } = this.#options;
+    const isForced = drain?.force === true || health.wantsToLeave;
+    const failUnlessForced = (why: string | null) => {
+      if (why === null) return;
+      if (!isForced) throw new Error(why);
+      log.warning(`forcing the switchover although ${why}`);
+    };
+    this.#observedAtMs = clock.now();
+    this.#candidateSeenAtMs = clock.now();
+    let hook: AbortController | null = null;
+    try {
+      while (!poolers.areKnown) await this.#nextPoll(signal);
+      await this.#await(this.#options.retention.beforeSwitchover(), signal);
+      await this.#checkpoint(signal);
+      if (config().preSwitchover) {
+        hook = new AbortController();
+        this.#report("running pg_replica.pre_switchover");
+        failUnlessForced(await this.#await(hooks.preSwitchover(from, hook.signal), signal));
+      }
+      const timeoutMs = drainTimeoutMs(drain, config().drainTimeoutMs, poolers.connected().length > 0);
+      if (timeoutMs > 0) failUnlessForced(await this.#drain(timeoutMs, signal));
       await server.endSessions();
-      isAlone = true;
-      // That took a while, in which it may have been given up.
-      continue;
+      signal.throwIfAborted();
+      const why = this.#whyNoCandidate();
+      if (why !== null) throw new Error(why);
+      this.#progress = null;
+    } catch (error) {
+      // If this fails, the hold expires.
+      if (this.#progress?.draining) server.holdTransactions(0).catch(() => undefined);
+      this.#progress = null;
+      announce();
+      hook?.abort();
+      if (hook !== null) hooks.repeatRole();
+      throw error;
     }
-    if (clock.now() >= untilMs) {
-      const text = `The switchover was given up: ${why}. ${selfName} goes on as primary.`;
-      log.warning(text);
-      await submit({ type: "cancelHandover", from: token, text });
-      return false;
+  }
+
+  async #stop({ from: token }: Handover): Promise<void> {
+    const { state, exitNotice, selfName } = this.#options;
+    const { watch, shutdown, reconciler } = this.#parts;
+    const isMember = (slotName: string) => state().members.some(({ id }) => isSlotOf(id, slotName));
+    const others = watch.last?.standbys.filter(({ slotName }) => !isMember(slotName)) ?? [];
+    const shutdownLsn = await shutdown.handOver(others.map(({ pid }) => pid));
+    if (shutdownLsn === null) return;
+    exitNotice.ended(token, shutdownLsn);
+    await exitNotice.answered();
+    const text = `${selfName} shut down at ${shutdownLsn} for the switchover`;
+    await reconciler.propose({ type: "release", token, shutdownLsn, text });
+  }
+
+  /**
+   * Clients wait while the shutdown checkpoint writes every buffer dirtied since the last checkpoint began. On a busy
+   * server, each further round is shorter and so leaves less to write.
+   */
+  async #checkpoint(signal: AbortSignal): Promise<void> {
+    const { server, clock, health } = this.#options;
+    const roundsMs: number[] = [];
+    let previousLsn: Lsn | null = null;
+    do {
+      const startMs = clock.now();
+      let text = "writing a checkpoint";
+      this.#report(text);
+      const written = server.checkpoint((buffersLeft) => {
+        text = `writing a checkpoint: ${buffersLeft > 0 ? `${buffersLeft} buffers left` : "syncing files"}`;
+      });
+      const lsn = await this.#await(written, signal, () => this.#report(text));
+      // Replay positions arrive by gossip, and dirty buffers pile up meanwhile. Later rounds therefore let replay trail by one.
+      await this.#awaitReplay(previousLsn ?? lsn, signal);
+      previousLsn = lsn;
+      roundsMs.push(clock.now() - startMs);
+      // Checkpoints cause full-page writes, which a primary that is short of WAL space cannot afford.
+    } while (isCheckpointWorthwhile(roundsMs) && !health.wantsToLeave);
+  }
+
+  async #awaitReplay(lsn: Lsn, signal: AbortSignal): Promise<void> {
+    const { clock, state } = this.#options;
+    const untilMs = clock.now() + candidateLimitMs(state().leaseMs);
+    for (let why = this.#whyNoCandidate(lsn); why !== null; why = this.#whyNoCandidate(lsn)) {
+      if (clock.now() >= untilMs) throw new Error(why);
+      this.#report("waiting for the candidate to replay the checkpoint");
+      await this.#nextPoll(signal);
     }
-    await sleep(clock, pollMs);
+  }
+
+  /** Returns what was still running at the timeout, or null. */
+  async #drain(timeoutMs: number, signal: AbortSignal): Promise<string | null> {
+    const { clock, server, poolers } = this.#options;
+    const untilMs = clock.now() + timeoutMs;
+    this.#report("waiting for running transactions to finish", true);
+    // Poolers come first: one whose transaction the server held back could never finish pausing.
+    while (poolers.undrained().length > 0 && clock.now() < untilMs) await this.#nextPoll(signal);
+    const late = poolers.undrained();
+    for (; ; await this.#nextPoll(signal)) {
+      const open = await server
+        .holdTransactions(transactionHoldMs)
+        .then(() => server.openTransactions())
+        .catch(describeError);
+      if (typeof open !== "string" && open.length + late.length === 0) return null;
+      if (clock.now() < untilMs) continue;
+      if (typeof open === "string") return `running transactions could not be listed: ${open}`;
+      return `the drain timed out after ${timeoutMs / 1000} s waiting for ${describeBlockers(open, late)}`;
+    }
+  }
+
+  /** Stops waiting when the switchover is canceled. The work itself continues. */
+  async #await<T>(work: Promise<T>, signal: AbortSignal, onPoll?: () => void): Promise<T> {
+    const done = work.then((value) => ({ value }));
+    for (;;) {
+      const result = await withTimeout(this.#options.clock, 10 * pollMs, done);
+      await this.#check(signal);
+      if (result !== undefined) return result.value;
+      onPoll?.();
+    }
+  }
+
+  async #nextPoll(signal: AbortSignal): Promise<void> {
+    await sleep(this.#options.clock, pollMs);
+    await this.#check(signal);
+  }
+
+  /** A switchover blocks changes of the synchronous set, so it must not outlast its candidates. */
+  async #check(signal: AbortSignal): Promise<void> {
+    const { clock, state } = this.#options;
+    if (clock.now() - this.#observedAtMs >= observeEveryMs) {
+      // The reconciler does not observe the server while it waits here.
+      await this.#parts.watch.look();
+      this.#observedAtMs = clock.now();
+    }
+    signal.throwIfAborted();
+    const why = this.#whyNoCandidate();
+    if (why === null) this.#candidateSeenAtMs = clock.now();
+    else if (clock.now() - this.#candidateSeenAtMs >= candidateLimitMs(state().leaseMs)) throw new Error(why);
+  }
+
+  #whyNoCandidate(lsn: Lsn = "0/0"): string | null {
+    const { clock, state, gossip } = this.#options;
+    return notReadyFor({ now: clock.now(), state: state(), gossip, lsn });
+  }
+
+  #report(text: string, draining = false): void {
+    this.#progress = { text, draining };
+    if (draining) this.#options.announce();
   }
 }
 
-/**
- * A checkpoint may take minutes, and one that nobody waits for any more goes on by itself: the primary has other work.
- * @returns null when the switchover was given up first
- */
-async function whileAskedFor<T>(clock: Clock, work: Promise<T>, isWanted: () => boolean): Promise<T | null> {
-  let isDone = false;
-  const noted = work.finally(() => {
-    isDone = true;
-  });
-  // Its error comes out below, unless nobody wants to know.
-  noted.catch(() => undefined);
-  while (!isDone && isWanted()) await Promise.race([noted, sleep(clock, pollMs)]);
-  return isDone ? noted : null;
-}
-
-function isAskedFor({ handover }: ControlState, token: Token): boolean {
-  return handover !== null && tokensEqual(handover.from, token);
+/** Leaves out query texts, because history is readable without database privileges. */
+function describeBlockers(open: readonly OpenTransaction[], poolers: readonly string[]): string {
+  const all = [
+    ...open.map(
+      ({ pid, user, database, application, state, seconds }) =>
+        `process ${pid} (user "${user}", database "${database}", application "${application}", ${state}, open for ${seconds} s)`,
+    ),
+    ...poolers.map((name) => `pooler ${name}`),
+  ];
+  const more = all.length - namedSessions;
+  return all.slice(0, namedSessions).join(", ") + (more > 0 ? ` and ${more} more` : "");
 }

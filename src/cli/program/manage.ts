@@ -1,6 +1,7 @@
 /** Commands that add, remove, restart and maintain nodes. */
 import { Argument, type Command } from "commander";
 import type { Terminal } from "../output/terminal.js";
+import { drainingAgentOf, withDrain } from "./drain.js";
 import {
   agentOf,
   type ChangeFlags,
@@ -14,6 +15,7 @@ import { seconds } from "./values.js";
 
 interface ReinitFlags extends TimedFlags {
   readonly wait?: boolean;
+  readonly source?: string;
 }
 
 interface RestartFlags extends TimedFlags {
@@ -65,16 +67,22 @@ export function addManageCommands(program: Command, terminal: Terminal): void {
   ).action(async (node: string | undefined, flags: TargetFlags) => {
     await (await import("../manage/node-change.js")).runReload(await agentOf(flags), node ?? null, terminal);
   });
-  withChange(
-    withTarget(program.command("reinit <node>").description("replace a standby's data with a new copy of the primary")),
-  )
+  withChange(withTarget(program.command("reinit <node>").description("replace a standby's data with a new copy")))
+    .option("--source <source>", "primary, standby, command (pg_replica.clone_command) or a node's name")
     .option("--wait", "wait until the standby is streaming again")
     .option("--timeout <seconds>", "with --wait: how long to wait", seconds(1, 604_800), 86_400)
     .action(async (node: string, flags: ReinitFlags) => {
-      const options = { ...changeOf(flags), wait: flags.wait === true, deadlineMs: flags.timeout * 1000 };
+      const options = {
+        ...changeOf(flags),
+        source: flags.source,
+        wait: flags.wait === true,
+        deadlineMs: flags.timeout * 1000,
+      };
       await (await import("../manage/node-change.js")).runReinit(await agentOf(flags), node, options, terminal);
     });
-  withChange(withTarget(program.command("restart [node]").description("restart one node, or all nodes in turn")))
+  withDrain(
+    withChange(withTarget(program.command("restart [node]").description("restart one node, or all nodes in turn"))),
+  )
     .option("--rolling", "restart each standby in turn, then switch over and restart the old primary")
     .option("--pending", "with --rolling: skip nodes that have no pending restart")
     .option("--candidate <node>", "with --rolling: standby to promote")
@@ -89,6 +97,6 @@ export function addManageCommands(program: Command, terminal: Terminal): void {
         candidate: flags.candidate ?? null,
         deadlineMs: flags.timeout * 1000,
       };
-      await runRestart(await agentOf(flags), options, terminal);
+      await runRestart(await drainingAgentOf(flags), options, terminal);
     });
 }

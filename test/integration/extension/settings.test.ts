@@ -95,7 +95,10 @@ describe("settings", () => {
       [
         "advertise_dsn",
         "bootstrap",
+        "clone_command",
+        "clone_from",
         "connection_wait",
+        "drain_timeout",
         "enabled",
         "failover_timeout_ms",
         "http_config_token_file",
@@ -114,6 +117,7 @@ describe("settings", () => {
         "peers",
         "pre_promote",
         "pre_promote_timeout",
+        "pre_switchover",
         "raft_port",
         "rebuild_max_rate",
         "replication_user",

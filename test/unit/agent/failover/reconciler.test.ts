@@ -145,6 +145,8 @@ class Node {
       countCommits: unexpected,
       inspect: async () => [],
       countClients: unexpected,
+      holdTransactions: unexpected,
+      openTransactions: unexpected,
       close: async () => undefined,
     };
     this.lease = new LeaseKeeper({
@@ -194,9 +196,11 @@ class Node {
         },
         addressesOf: async () => this.addresses,
       },
+      retention: { takeOver: async () => undefined, beforeSwitchover: async () => undefined },
       slots: { maintain: () => this.maintainSlots() },
       peerStatus: live(() => ({ newestTimeline: this.heardTimeline, oldestLsn: () => this.oldestLsn })),
-      health: { unfit: () => this.unhealthy },
+      health: { unfit: () => this.unhealthy, wantsToLeave: false },
+      poolers: { areKnown: true, connected: () => [], undrained: () => [] },
       exitNotice: { ended: (_token, lsn) => this.ends.push(String(lsn)), answered: async () => undefined },
       submit: async (command) => {
         this.events.push(command.type);
@@ -663,10 +667,11 @@ test("a switchover that was given up while the checkpoint was written does not s
   node.apply((cluster) => cluster.apply({ type: "handover", from: token, target: 1 }));
   node.server.checkpoint = async () => {
     node.apply((cluster) => cluster.apply({ type: "cancelHandover", from: token, text: "given up" }));
+    node.reconciler.stateChanged();
     return "0/280";
   };
   node.reconciler.kick();
-  await until(() => node.log.has("was given up before"), "it notices");
+  await until(() => node.log.has("was canceled before"), "it notices");
   await settle();
   assert.deepEqual(node.stops, []);
   assert.ok(node.supervisor.writable, "it goes on as primary");
@@ -684,7 +689,8 @@ test("a primary whose checkpoint takes long goes on with its work when the switc
   node.reconciler.kick();
   await until(() => isWriting, "it writes its checkpoint");
   node.apply((cluster) => cluster.apply({ type: "cancelHandover", from: token, text: "given up" }));
-  await until(() => node.log.has("was given up before the checkpoint before it was written"), "it notices");
+  node.reconciler.stateChanged();
+  await until(() => node.log.has("was canceled before"), "it notices");
   assert.deepEqual(node.stops, []);
   node.lease.forget();
 });
@@ -696,9 +702,10 @@ test("a primary ends its agent's sessions before it fences itself, and notices t
   node.endSessions = () => {
     assert.ok(node.supervisor.writable, "it still serves");
     node.apply((cluster) => cluster.apply({ type: "cancelHandover", from: token, text: "given up" }));
+    node.reconciler.stateChanged();
   };
   node.reconciler.kick();
-  await until(() => node.log.has("was given up before"), "it notices");
+  await until(() => node.log.has("was canceled before"), "it notices");
   await settle();
   assert.deepEqual(node.stops, []);
   assert.ok(node.supervisor.writable, "it goes on as primary");
@@ -862,6 +869,28 @@ test("a standby to which the old primary's server has sent more, on the way to t
   await until(() => node.reconciler.rejoining, "it is rewound");
   assert.equal(node.saved.pointedAt, pointedAt);
   assert.ok(node.log.has("past 0/100 where"));
+});
+
+test("a standby that still uses the old primary's slot after a failed reload is pointed again", async () => {
+  const cluster = steadyCluster();
+  const { first } = cluster;
+  const node = new Node(cluster, 2, { pointedAt: formatToken(first) }, { markerToken: first, timeline: 2 });
+  let failures = 0;
+  node.server.follow = async (target) => {
+    if (failures-- > 0) throw new ServerError("SERVER_STATE", "the reload was rejected");
+    Object.assign(node.seen, { primaryConninfo: receiverConninfo(target), primarySlotName: target.slotName });
+  };
+  const changesSlot = (from: string | null) => () => {
+    node.reconciler.kick();
+    return node.seen.primarySlotName !== from;
+  };
+  await until(changesSlot(""), "it follows the first primary");
+  cluster.apply({ type: "release", token: first, shutdownLsn: null, text: "" });
+  cluster.failover(1, first, 3, "0/100");
+  node.state = cluster.state;
+  failures = 1;
+  await until(changesSlot(node.seen.primarySlotName), "it uses the slot of the new promotion");
+  assert.ok(node.log.has("the reload was rejected"));
 });
 
 test("a standby that follows is told of all forks on its way, but not when the primary has no more of the WAL there", async () => {
