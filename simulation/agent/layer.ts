@@ -24,6 +24,7 @@ import type { SimulatedNode } from "../engine/simulated-node.js";
 import { Violation } from "../engine/violation.js";
 import type { World } from "../engine/world.js";
 import { AgentProcess } from "./agent-process.js";
+import { ConfigChanges } from "./configuration.js";
 import { AgentHost } from "./host.js";
 
 export class AgentLayer implements Layer, AgentRunner {
@@ -33,6 +34,7 @@ export class AgentLayer implements Layer, AgentRunner {
   /** The open timeout may have doubled several times before the faults ended. */
   readonly recoveryLimitMs = 120_000;
   readonly #world: World;
+  readonly #configChanges: ConfigChanges;
   /** For each node, the start of the server or of `prepare` that last launched an agent. */
   readonly #launchedBy: number[] = [];
   readonly #lastArrivalMs = new Float64Array(32 * 32);
@@ -46,6 +48,7 @@ export class AgentLayer implements Layer, AgentRunner {
     this.#world = world;
     this.cluster = new Cluster(world, knobs);
     this.disks = this.cluster.disks;
+    this.#configChanges = new ConfigChanges(this.cluster);
   }
 
   get electionTimeoutMs(): number {
@@ -57,6 +60,7 @@ export class AgentLayer implements Layer, AgentRunner {
     startOperator(this.cluster);
     this.cluster.switchoverWaits.start();
     startFaults(this.cluster);
+    this.#configChanges.start();
     return this.cluster.truth.clusterId === "" ? null : encodeState(this.cluster.truth);
   }
 
@@ -218,7 +222,11 @@ export class AgentLayer implements Layer, AgentRunner {
   }
 
   whyNotRecovered(): string | null {
-    return whyNotRecovered(this.cluster) ?? this.cluster.switchoverWaits.whyNotRecovered();
+    return (
+      whyNotRecovered(this.cluster) ??
+      this.cluster.switchoverWaits.whyNotRecovered() ??
+      this.#configChanges.whyNotConverged()
+    );
   }
 
   dump({ id }: SimulatedNode): string {
