@@ -5,7 +5,7 @@ import { compareTokens, parseToken } from "../../src/control/token.js";
 import type { Acknowledged } from "../../test/integration/cluster/session-writer.js";
 import type { Way } from "../../test/lab/cuts.js";
 import type { Network } from "../../test/lab/network.js";
-import { addWitness, siteArguments, siteOf, waitForSecondSite } from "../../test/lab/sites.js";
+import { addWitness, preferSecondSite, siteArguments, siteOf } from "../../test/lab/sites.js";
 import { unlessStopped } from "../lib/run.js";
 
 export const roundTripMs = 80;
@@ -42,15 +42,7 @@ export async function withStretchedCluster<T>(
   const run = async () => {
     await cluster.start();
     await addWitness(cluster, network.host("w"));
-    await cluster.run([
-      "config",
-      "set",
-      "quorum.second_site=preferred",
-      "--yes",
-      "--socket",
-      cluster.node("a").socketPath,
-    ]);
-    await waitForSecondSite(cluster);
+    await preferSecondSite(cluster);
     return use(cluster);
   };
   try {

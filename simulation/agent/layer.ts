@@ -1,4 +1,5 @@
 /** Runs the real agent on every node, and checks what it does. */
+
 import {
   compareTokens,
   encodeState,
@@ -14,10 +15,11 @@ import type { AppMessage } from "../../src/transport/types.js";
 import { startClients } from "../cluster/clients.js";
 import { Cluster } from "../cluster/cluster.js";
 import { startFaults } from "../cluster/faults.js";
-import { newMember } from "../cluster/initial-state.js";
+import { clearedTags, newMember } from "../cluster/initial-state.js";
 import type { ClusterKnobs } from "../cluster/knobs.js";
 import { whyNotRecovered } from "../cluster/liveness.js";
 import { repair, startOperator } from "../cluster/operator.js";
+import { startSiteFaults } from "../cluster/sites.js";
 import type { AgentRunner, Layer, Scope } from "../engine/layer.js";
 import { start } from "../engine/lifecycle.js";
 import type { SimulatedNode } from "../engine/simulated-node.js";
@@ -60,6 +62,7 @@ export class AgentLayer implements Layer, AgentRunner {
     startOperator(this.cluster);
     this.cluster.switchoverWaits.start();
     startFaults(this.cluster);
+    startSiteFaults(this.cluster);
     this.#configChanges.start();
     return this.cluster.truth.clusterId === "" ? null : encodeState(this.cluster.truth);
   }
@@ -70,7 +73,7 @@ export class AgentLayer implements Layer, AgentRunner {
 
   nodeAdded({ id }: SimulatedNode): void {
     const { cluster } = this;
-    const member = id === 1 ? { id, ...newMember(id, "data") } : memberById(cluster.truth, id);
+    const member = memberById(cluster.truth, id) ?? (id === 1 ? { id, ...newMember(id, "data") } : undefined);
     const isFirst = id <= this.#world.knobs.initialVoters;
     const host = new AgentHost(cluster, id, cluster.root, isFirst ? cluster.root.end : 0, member?.kind === "witness");
     cluster.servers[id] = host;
@@ -201,7 +204,7 @@ export class AgentLayer implements Layer, AgentRunner {
       host.config = {
         ...host.config,
         maximumLagOnFailover: -1,
-        tags: { ...host.config.tags, nofailover: false, nosync: false },
+        tags: clearedTags(host.config.tags),
       };
       this.cluster.processes[host.id]?.reload({});
     }

@@ -1,4 +1,5 @@
 /** The safety invariants of the failover protocol. */
+
 import { hasSet } from "../../src/control/durability.js";
 import { longestLeaseMs } from "../../src/control/lease.js";
 import { currentHolder, isReleased } from "../../src/control/membership.js";
@@ -9,6 +10,7 @@ import { Violation } from "../engine/violation.js";
 import type { Server } from "../postgres/server.js";
 import { type Branch, commonEnd, fromLsn, holds, markerAt } from "../postgres/wal.js";
 import type { Cluster } from "./cluster.js";
+import { checkCopies } from "./sites.js";
 
 /** A record that a client has read or had acknowledged. */
 interface Observed {
@@ -74,6 +76,7 @@ export class Checker {
       );
     }
     this.#newestAckToken = token;
+    checkCopies(this.#cluster, server, at);
     const told: Observed = { branch: server.branch, at, what: "write" };
     if (this.#cluster.world.healed) this.acknowledgedSinceHeal++;
     if (this.#cluster.truth.durability.inForce !== null) this.#promise(told, server);

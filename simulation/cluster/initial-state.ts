@@ -1,7 +1,9 @@
 /** The replicated state that a simulated cluster starts with. */
+import { effectiveTags } from "../../src/control/membership.js";
 import { applyCommand, emptyControlState } from "../../src/control/state.js";
-import type { CommandBody, ControlState, Member } from "../../src/control/types.js";
+import type { CommandBody, ControlState, Member, Tags } from "../../src/control/types.js";
 import type { ClusterKnobs } from "./knobs.js";
+import { withSite } from "./sites.js";
 
 export const defaultTags = { nofailover: false, failoverPriority: 100, nosync: false, noloadbalance: false };
 export const system = { systemIdentifier: "1", serverMajor: 15 };
@@ -23,6 +25,15 @@ export function initialState(voters: number, leaseMs: number, knobs: ClusterKnob
   for (let id = 2; id <= voters; id++) {
     apply({ type: "addMember", ...system, member: newMember(id, id > voters - knobs.witnesses ? "witness" : "data") });
   }
+  if (knobs.sites !== null) {
+    for (const member of state.members) apply({ type: "updateMember", member: withSite(member, member.id) });
+    apply({ type: "configure", base: 0, document: knobs.sites.document, summary: "" });
+  }
   if (knobs.quorum) apply({ type: "durabilityMode", mode: "quorum" });
   return knobs.wasForced ? { ...state, superseded: ["old"] } : state;
+}
+
+/** Makes a node electable again. It keeps its site and its upstream. */
+export function clearedTags({ novote: _, ...tags }: Tags): Tags {
+  return effectiveTags({ ...tags, nofailover: false, nosync: false });
 }

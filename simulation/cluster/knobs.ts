@@ -1,9 +1,11 @@
 /** The parameters of a schedule with the real agent. Most times are multiples of the lease duration. */
+
 import { type AgentKnobs, drawAgentKnobs } from "../agent/knobs.js";
 import type { Knobs } from "../engine/knobs.js";
 import { Random } from "../engine/random.js";
 import type { ScheduleOptions } from "../engine/world.js";
 import { drawProfile, profileNames, stableRaftKnobs } from "./profiles.js";
+import { drawSites, type SiteKnobs } from "./sites.js";
 
 const never = Number.POSITIVE_INFINITY;
 
@@ -33,7 +35,7 @@ const steps = [
   "shutdown checkpoint",
 ] as const;
 
-export type ClusterKnobs = Readonly<ReturnType<typeof drawClusterKnobs> & AgentKnobs>;
+export type ClusterKnobs = Readonly<ReturnType<typeof drawClusterKnobs> & AgentKnobs & { sites: SiteKnobs | null }>;
 
 /** Draws the cluster's knobs and adapts the world's to them. Values in `options` take precedence. */
 export function drawAgentSchedule({ seed, set, clusterKnobs: given }: ScheduleOptions, drawn: Knobs) {
@@ -50,11 +52,16 @@ export function drawAgentSchedule({ seed, set, clusterKnobs: given }: ScheduleOp
     duplicateChance: 0,
     ...set,
   };
+  const sites =
+    given?.sites ?? (Object.keys(given ?? {}).length === 0 && knobs.initialVoters >= 3 ? drawSites(seed) : null);
   const clusterKnobs: ClusterKnobs = {
     ...drawClusterKnobs(random, knobs.initialVoters, knobs.leaseMs),
     ...drawAgentKnobs(seed, knobs.leaseMs),
     ...drawProfile(profile, random, knobs),
     profile,
+    sites,
+    // The rules block writes by design once the nodes that they need are gone for good.
+    ...(sites && { diskFaults: false, membershipEveryMs: never, changesConfig: false, changesMode: false }),
     ...given,
     ...(set?.faultsMs === undefined ? {} : { faultsMs: set.faultsMs }),
   };

@@ -7,6 +7,7 @@ import type { NodeId } from "../../src/raft/types.js";
 import type { Server } from "../postgres/server.js";
 import type { Cluster } from "./cluster.js";
 import { foreverMs } from "./profiles.js";
+import { mayStayOutside, sourceOf } from "./sites.js";
 
 /** The lag, in records, that is tolerated while clients keep writing. */
 const slack = 20;
@@ -40,13 +41,15 @@ function standbyProblem(cluster: Cluster, primary: Server, id: NodeId): string |
   // Only an operator can repair a server that hangs in its promotion.
   if (server.phase === "promoting" && cluster.knobs.promoteHangMs >= foreverMs) return null;
   if (server.rejoin !== null) return `node ${id} is still in its rejoin (${server.rejoin.phase})`;
-  if (server.upstream?.upstream !== primary) {
+  const source = cluster.servers[id]?.config.tags.replicatefrom ? sourceOf(server) : server.upstream?.upstream;
+  if (server.upstream === null || source !== primary) {
     const action = cluster.processes[id]?.lastAction ?? "no agent";
     return `node ${id} does not stream from the primary ${primary.id} (${server.phase}, ${action})`;
   }
   if (server.upstream.name !== id) return `node ${id} streams as node ${server.upstream.name}: nobody counts on it`;
   const { mode, members } = cluster.truth.durability;
-  if (mode === "quorum" && !members.includes(id)) return `node ${id} is not in the synchronous set`;
+  if (mode === "quorum" && !members.includes(id) && !mayStayOutside(cluster, primary.id, id))
+    return `node ${id} is not in the synchronous set`;
   if (server.flushed < primary.flushed - slack) {
     return `node ${id} is at ${server.flushed}, the primary ${primary.id} at ${primary.flushed}`;
   }

@@ -1,8 +1,8 @@
 /** An operator who sends commands to random nodes and edits their settings. */
-import { currentHolder, memberById } from "../../src/control/membership.js";
+import { currentHolder, effectiveTags, memberById } from "../../src/control/membership.js";
 import type { AgentProcess } from "../agent/agent-process.js";
 import type { Cluster } from "./cluster.js";
-import { defaultTags, newMember } from "./initial-state.js";
+import { clearedTags, newMember } from "./initial-state.js";
 
 export function startOperator(cluster: Cluster): void {
   const { knobs, random, world } = cluster;
@@ -53,7 +53,7 @@ function toggleTag({ random, knobs }: Cluster, agent: AgentProcess): void {
   const member = memberById(agent.state, agent.id);
   if (member?.kind !== "data") return;
   const name = random.chance(knobs.nofailoverShare) ? "nofailover" : "nosync";
-  const tags = { ...member.tags, [name]: !member.tags[name] };
+  const tags = effectiveTags({ ...member.tags, [name]: !member.tags[name] });
   agent.reload({ tags });
   // The agent would announce the change only with its next periodic check.
   agent.propose({ type: "updateMember", member: { ...member, tags } });
@@ -63,8 +63,8 @@ function toggleTag({ random, knobs }: Cluster, agent: AgentProcess): void {
 export function repair({ disks }: Cluster, agent: AgentProcess): void {
   const { state } = agent;
   for (const member of state.members) {
-    if (member.tags.nofailover || member.tags.nosync)
-      agent.propose({ type: "updateMember", member: { ...member, tags: defaultTags } });
+    if (member.tags.nofailover || member.tags.nosync !== clearedTags(member.tags).nosync)
+      agent.propose({ type: "updateMember", member: { ...member, tags: clearedTags(member.tags) } });
   }
   const isLost = (id: number) => memberById(state, id) === undefined || disks.isMissed(id);
   const isBlocked =

@@ -1,4 +1,5 @@
 /** The bug zoo: a checker that never saw a bug proves nothing. */
+
 import { agent } from "./agent.js";
 import { configuration } from "./configuration.js";
 import { elections } from "./elections.js";
@@ -9,6 +10,7 @@ import type { Mutant } from "./mutant.js";
 import { persistence } from "./persistence.js";
 import { reads } from "./reads.js";
 import { replication } from "./replication.js";
+import { sites } from "./sites.js";
 import { snapshots } from "./snapshots.js";
 import { storage } from "./storage.js";
 import { switchover } from "./switchover.js";
@@ -26,6 +28,7 @@ export const mutants: readonly Mutant[] = [
   ...lease,
   ...failover,
   ...switchover,
+  ...sites,
   ...agent,
   ...configuration,
 ];

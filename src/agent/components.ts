@@ -13,6 +13,7 @@ import {
   parseToken,
   whyNotRenewed,
 } from "../control/index.js";
+import { hasCaughtUp } from "../control/set-change.js";
 import type { AgentConfig, CommandBody, ControlState, NodeView, Outcome } from "../control/types.js";
 import type { LocalServer } from "../postgres/types.js";
 import { createRaftNode } from "../raft/index.js";
@@ -434,6 +435,7 @@ export class Components implements NodeContext {
       state: this.state(),
       isAuthenticated: this.network.isAuthenticated(),
       isAlive: (id) => this.peerStatus.isAlive(id),
+      hasCaughtUp: (id) => hasCaughtUp({ state: this.state(), gossip: this.gossip, now: this.clock.now() }, id),
       mayLive: (id) => this.peerStatus.mayLive(id),
       submit: this.submit,
       command: (name, args) => this.#agent.command(name, args),

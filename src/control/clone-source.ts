@@ -17,6 +17,8 @@ export interface CloneRequest {
   /** The previous copy or rewind did not bring the node back, or its data is already deleted. */
   readonly isRetry: boolean;
   readonly primary: string;
+  /** The other data nodes in this node's site. */
+  readonly nearby?: readonly string[] | undefined;
 }
 
 export type CloneSource<T> =
@@ -26,8 +28,11 @@ export type CloneSource<T> =
 const keywords: readonly string[] = ["primary", "standby", "command"];
 
 /** False if the choice does not depend on the standbys, which then need not be contacted. */
-export function considersStandbys({ requested, prefersStandby, primary }: CloneRequest): boolean {
-  return requested === undefined ? prefersStandby : !["primary", "command", primary].includes(requested);
+export function considersStandbys({ requested, prefersStandby, primary, nearby = [] }: CloneRequest): boolean {
+  const isPrimaryRemote = nearby.length > 0 && !nearby.includes(primary);
+  return requested === undefined
+    ? prefersStandby || isPrimaryRemote
+    : !["primary", "command", primary].includes(requested);
 }
 
 /**
@@ -38,15 +43,17 @@ export function chooseCloneSources<T extends CloneStandby>(
   request: CloneRequest,
   standbys: readonly T[],
 ): CloneSource<T>[] {
-  const { requested, hasCommand, isRetry, primary } = request;
+  const { requested, hasCommand, isRetry, primary, prefersStandby, nearby = [] } = request;
+  const isNear = ({ node }: CloneStandby) => nearby.includes(node);
+  const isPreferred = (standby: CloneStandby) => isNear(standby) || (prefersStandby && !nearby.includes(primary));
   const sources: CloneSource<T>[] = [];
   const isAutomatic = requested === undefined;
   // Using the same backup again could fail in the same way for ever.
   if (isAutomatic && isRetry) return [{ kind: "primary" }];
   if (hasCommand && (isAutomatic || requested === "command")) sources.push({ kind: "command" });
   const [standby] = standbys
-    .filter(({ node }) => isAutomatic || requested === "standby" || requested === node)
-    .sort((a, b) => compareLsn(b.replayLsn, a.replayLsn));
+    .filter((one) => (isAutomatic ? isPreferred(one) : requested === "standby" || requested === one.node))
+    .sort((a, b) => Number(isNear(b)) - Number(isNear(a)) || compareLsn(b.replayLsn, a.replayLsn));
   if (standby !== undefined && considersStandbys(request)) sources.push({ kind: "standby", standby });
   if (isAutomatic || isRetry || requested === "primary" || requested === primary) sources.push({ kind: "primary" });
   return sources;

@@ -198,6 +198,8 @@ export interface RejoinIntent {
   readonly method: "rewind" | "rebuild";
   /** The argument of `reinit --source`. */
   readonly cloneSource?: string;
+  /** The other data nodes in this node's site, which a full copy prefers. */
+  readonly nearby?: readonly string[];
   /** This field and the next are passed to the clone command. Version 0.1.0 wrote neither. */
   readonly node?: string;
   readonly clusterId?: string;

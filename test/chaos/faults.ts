@@ -14,6 +14,7 @@ import { freeze, freezeHost } from "../integration/cluster/freeze.js";
 import type { Quality } from "../lab/bad-links.js";
 import { deafness, isolation, muteness, split, type Way } from "../lab/cuts.js";
 import { outside } from "../lab/network.js";
+import { siteOf } from "../lab/sites.js";
 import type { Mode } from "./mode.js";
 import type { FaultName, Plan } from "./plan.js";
 import type { Lab, Stage } from "./stage.js";
@@ -44,6 +45,20 @@ const faults: Record<FaultName, Fault> = {
     await node.killHost();
     await delay(lastsMs);
     node.startHost();
+  },
+  siteDies: async (hit) => {
+    const nodes = hit.cluster.nodes.filter(({ name }) => siteOf(name) === siteOf(hit.node.name));
+    await Promise.all(nodes.map((node) => faults.hostDies({ ...hit, node })));
+  },
+  siteCut: (hit) => {
+    const remote = hit.others.filter((name) => siteOf(name) !== siteOf(hit.node.name));
+    return cutFor(
+      hit,
+      split(
+        names(hit.cluster).filter((name) => !remote.includes(name)),
+        remote,
+      ),
+    );
   },
   hostFreezes: async ({ node, lastsMs }) => {
     const thaw = freezeHost(node);

@@ -17,6 +17,7 @@ import {
 } from "../integration/cluster/checks.js";
 import { Load } from "../integration/cluster/load.js";
 import { enterLab, isInLab, labProblem } from "../lab/enter.js";
+import { preferSecondSite } from "../lab/sites.js";
 import { describeAccidents, planAccidents } from "./accident-plan.js";
 import { inflictAccidents } from "./accident-round.js";
 import { ConfigChanges } from "./config-changes.js";
@@ -162,6 +163,7 @@ async function play(stage: Stage, options: ChaosOptions, totals: Totals): Promis
   await stage.cluster.start();
   // From here on every row counts that was acknowledged in quorum mode.
   await stage.mode.settle();
+  if (options.sites && options.mode === "quorum") await preferSecondSite(stage.cluster);
   while (totals.rounds < options.rounds && performance.now() < untilMs) {
     const held = await runRound(stage, options, random, totals);
     totals.rounds++;

@@ -12,6 +12,7 @@ export const usage = `usage: npm run chaos -- [options]
   --only LIST     comma-separated faults or families (default: failures,accidents, which alternate by round)
                   failures: ${faultNames.join(", ")}
                   accidents, each overlapping with a crash of the primary: ${accidentNames.join(", ")}
+  --sites         put a and b, c and d, and the other nodes in three sites; adds siteDies and siteCut
   --mode MODE     quorum or async (default quorum)
   --network NET   namespaces: each node on a host of its own, needed for ${[...faultNames, ...accidentNames].filter(needsLab).join(", ")};
                   loopback: without them (default: namespaces where this user can make them)
@@ -29,6 +30,7 @@ export interface ChaosOptions {
   readonly faults: number;
   readonly only: readonly FaultName[];
   readonly accidents: readonly AccidentName[];
+  readonly sites: boolean;
   readonly mode: ModeName;
   /** Null: whatever works here. */
   readonly network: "namespaces" | "loopback" | null;
@@ -50,6 +52,7 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
       nodes: { type: "string", default: "3" },
       faults: { type: "string", default: "2" },
       only: { type: "string", default: "failures,accidents" },
+      sites: { type: "boolean", default: false },
       mode: { type: "string", default: "quorum" },
       network: { type: "string" },
       lease: { type: "string", default: "2000" },
@@ -71,7 +74,10 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
     seed: whole("seed", values.seed, 0, 4294967295),
     names: ["a", "b", "c", "d", "e", "f", "g"].slice(0, whole("nodes", values.nodes, 3, 7)),
     faults: whole("faults", values.faults, 1, 7),
-    only: selected.flatMap((item) => faultNames.filter((name) => item === name || item === "failures")),
+    only: selected.flatMap((item) =>
+      faultNames.filter((name) => item === name || (item === "failures" && (values.sites || !name.startsWith("site")))),
+    ),
+    sites: values.sites || selected.some((name) => name.startsWith("site")),
     accidents: accidentNames.filter((name) => selected.includes(name) || selected.includes("accidents")),
     mode: oneOf("mode", values.mode, ["quorum", "async"] as const),
     network:

@@ -11,6 +11,7 @@ const labFaults = [
   "bridge",
   "split",
   "flap",
+  "siteCut",
   "lossyNetwork",
   "slowNetwork",
   "fullDisk",
@@ -20,6 +21,7 @@ const labFaults = [
 
 export const faultNames = [
   "hostDies",
+  "siteDies",
   "hostFreezes",
   "serverDies",
   "serverFreezes",
@@ -88,7 +90,9 @@ export function planRound(random: Random, { nodes, primary, count, faults, small
       seed: random.integer(0, 4294967295),
     });
   }
-  return plans;
+  // A node cannot be hit by a second fault while its site is switched off.
+  const siteDies = plans.find(({ fault }) => fault === "siteDies");
+  return siteDies === undefined ? plans : [{ ...siteDies, startsAfterMs: 0 }];
 }
 
 export function describePlan(plans: readonly Plan[]): string {

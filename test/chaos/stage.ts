@@ -1,4 +1,5 @@
 // What a chaos run plays on: the cluster, and where there is a lab its network, small disks and clocks that jump.
+
 import { execFileSync } from "node:child_process";
 import { chmodSync, cpSync, mkdirSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -9,6 +10,7 @@ import { ShiftedClocks, unshiftedNs } from "../integration/extension/clock-shim.
 import { SmallDisk } from "../lab/disk.js";
 import { isInLab } from "../lab/enter.js";
 import { Network } from "../lab/network.js";
+import { siteArguments } from "../lab/sites.js";
 import { SlowDisk } from "../lab/slow-disk.js";
 import { Mode } from "./mode.js";
 import type { ChaosOptions } from "./options.js";
@@ -44,6 +46,7 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
     bindir: options.bindir,
     names: options.names,
     ...(lab === null ? {} : { host: (name) => hostOf(lab, name) }),
+    ...(options.sites && { moreArguments: siteArguments }),
     failoverTimeoutMs: options.leaseMs,
     settings: {
       log_min_error_statement: "panic",

@@ -35,3 +35,15 @@ export function waitForSecondSite(cluster: DemoCluster): Promise<void> {
   };
   return cluster.waitFor("commits to wait for the second site", isInForce, 60_000);
 }
+
+export async function preferSecondSite(cluster: DemoCluster): Promise<void> {
+  await cluster.run([
+    "config",
+    "set",
+    "quorum.second_site=preferred",
+    "--yes",
+    "--socket",
+    cluster.node("a").socketPath,
+  ]);
+  await waitForSecondSite(cluster);
+}

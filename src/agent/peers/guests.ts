@@ -15,6 +15,8 @@ export interface GuestContext {
   readonly isAlive: (id: NodeId) => boolean;
   /** The same, or this agent has not listened for a lease yet. */
   readonly mayLive: (id: NodeId) => boolean;
+  /** True for a standby that streams and has the current marker, so that a new node can copy it. */
+  readonly hasCaughtUp?: (id: NodeId) => boolean;
   readonly submit: (command: CommandBody) => Promise<Outcome>;
   readonly command: (name: string, args: Readonly<Record<string, unknown>>) => Promise<unknown>;
 }
@@ -89,7 +91,7 @@ function livingNamesake(
   return others.find(({ id }) => id === selfId || mayLive(id)) ?? null;
 }
 
-function clusterInfo({ state, selfId, isAlive }: GuestContext): unknown {
+function clusterInfo({ state, selfId, isAlive, hasCaughtUp }: GuestContext): unknown {
   const holder = state.members.find((member) => member.id === state.lastGranted?.holder);
   return {
     clusterId: state.clusterId,
@@ -98,8 +100,15 @@ function clusterInfo({ state, selfId, isAlive }: GuestContext): unknown {
     leaseMs: state.leaseMs,
     primary: holder === undefined ? null : { name: holder.name, dsn: holder.dsn },
     token: state.phase.kind === "steady" && state.current !== null ? formatToken(state.current) : null,
-    members: state.members.map(({ id, name, address, dsn }) => {
-      return { id, name, address, dsn, alive: id === selfId || isAlive(id) };
+    members: state.members.map(({ id, name, address, dsn, tags: { site } }) => {
+      return {
+        id,
+        name,
+        address,
+        dsn,
+        alive: id === selfId || isAlive(id),
+        ...(site && { site, caughtUp: hasCaughtUp?.(id) }),
+      };
     }),
   };
 }

@@ -3,6 +3,7 @@
 import type { NodeAction } from "../../control/decisions.js";
 import { describeError } from "../../control/errors.js";
 import { formatToken } from "../../control/index.js";
+import { inSameSite } from "../../control/sites/policy.js";
 import type { Lsn, Report, Token } from "../../control/types.js";
 import type { RejoinIntent } from "../../postgres/types.js";
 import type { NodeContext } from "../context.js";
@@ -81,12 +82,16 @@ export class Shutdown {
     const state = this.#options.state();
     const { primary } = action;
     const others = state.members.filter(({ kind, id }) => kind === "data" && id !== selfId && id !== primary.id);
+    const nearby = [primary, ...others]
+      .filter((one) => inSameSite(one, this.#options.config()))
+      .map(({ name }) => name);
     const intent: RejoinIntent = {
       format: 1,
       token: formatToken(action.token),
       source: { node: primary.name, dsn: primary.dsn },
       candidates: others.map(({ name, dsn }) => ({ node: name, dsn })),
       method: action.method,
+      ...(nearby.length === 0 ? {} : { nearby }),
       ...(cloneSource === undefined ? {} : { cloneSource }),
       node: this.#options.selfName,
       clusterId: state.clusterId,

@@ -76,6 +76,14 @@ export class SlotKeeper {
     return walSpace !== null && mustLetGo(walSpace);
   }
 
+  /** True if the member streams from another standby, and so does not use its slot on the primary. */
+  #isCascaded(id: NodeId): boolean {
+    const state = this.#options.state();
+    const upstream = this.#options.gossip.get(id)?.gossip.upstream;
+    const isStandby = state.members.some((one) => one.name === upstream && one.id !== currentHolder(state));
+    return isStandby && memberById(state, id)?.tags.replicatefrom !== undefined;
+  }
+
   #isHere(id: NodeId): boolean {
     const said = this.#options.gossip.get(id)?.gossip;
     return this.#options.peerStatus.isAlive(id) && (said?.role === "primary" || said?.state === "streaming");
@@ -116,7 +124,13 @@ export class SlotKeeper {
       const noReceiverForMs = isAway && said?.state === "in recovery" ? 2 * state().leaseMs : undefined;
       // An absent member's slot is not touched, so that idle_replication_slot_timeout applies to it.
       const confirmedLsn = peerStatus.isAlive(id) ? this.#confirmedLsn(id, token) : null;
-      return { id, confirmedLsn, letGo: isAway && isFull, hasNoReaders: isDown || isStandby, noReceiverForMs };
+      return {
+        id,
+        confirmedLsn,
+        letGo: isAway && isFull,
+        hasNoReaders: isDown || isStandby || this.#isCascaded(id),
+        noReceiverForMs,
+      };
     });
     await server
       .maintainSlots({ token, members, isChosen: this.#isChosen(token) })
@@ -179,12 +193,17 @@ export class SlotKeeper {
     const holder = currentHolder(state());
     const { observation } = reconciler;
     const streaming = [...gossip].flatMap(([id, { gossip: said }]) =>
-      said.state === "streaming" && tokensEqual(said.token, token) && peerStatus.isAlive(id) ? [id] : [],
+      said.state === "streaming" && tokensEqual(said.token, token) && peerStatus.isAlive(id) && !this.#isCascaded(id)
+        ? [id]
+        : [],
     );
     this.#found = await server.keepLogicalSlots({
       token,
       streaming,
-      following: observation?.receiver?.status === "streaming" && tokensEqual(observation.markerToken, state().current),
+      following:
+        !this.#isCascaded(this.#options.selfId) &&
+        observation?.receiver?.status === "streaming" &&
+        tokensEqual(observation.markerToken, state().current),
       upstreamHasFailoverSlots: holder !== null && gossip.get(holder)?.gossip.failoverSlots === true,
     });
   }

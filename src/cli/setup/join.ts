@@ -53,7 +53,15 @@ const clusterInfoSchema = v.object({
   /** The token of the writable primary. Older releases do not send it. */
   token: v.optional(v.nullable(v.string()), null),
   members: v.array(
-    v.object({ id: v.number(), name: v.string(), address: v.string(), dsn: v.string(), alive: v.boolean() }),
+    v.object({
+      id: v.number(),
+      name: v.string(),
+      address: v.string(),
+      dsn: v.string(),
+      alive: v.boolean(),
+      site: v.optional(v.string()),
+      caughtUp: v.optional(v.boolean()),
+    }),
   ),
 });
 export type ClusterInfo = v.InferOutput<typeof clusterInfoSchema>;
@@ -118,15 +126,16 @@ async function joinOnce(given: JoinFlags, terminal: Terminal): Promise<void> {
   const settings = nodeSettings(flags, false);
   await requireValidSettings(flags, { bindir, settings }, terminal);
   await requireUnusedState(flags);
+  const source = (isHalfClone(flags.pgdata) ? null : await nearbyStandby(flags, info, terminal)) ?? primary;
   const how = flags.cloneCommand === undefined ? "" : ` with the command "${flags.cloneCommand}"`;
   if (flags.dryRun === true) {
     if (flags.cloneCommand === undefined) await requireReplicationLogin(primary);
-    terminal.print(`would do: clone ${primary.name} of cluster ${info.clusterId} into ${flags.pgdata}${how}`);
+    terminal.print(`would do: clone ${source.name} of cluster ${info.clusterId} into ${flags.pgdata}${how}`);
     return;
   }
   // An interrupted run may have copied an earlier primary.
   const isNewCopy = flags.cloneCommand === undefined && !isHalfClone(flags.pgdata);
-  terminal.note(`cloning ${primary.name} of cluster ${info.clusterId} into ${flags.pgdata}${how}`);
+  terminal.note(`cloning ${source.name} of cluster ${info.clusterId} into ${flags.pgdata}${how}`);
   const bar = new ProgressBar(terminal);
   let primarySettings: ReadonlyMap<string, string> = new Map();
   // A directory created with mkdir usually has a mode that PostgreSQL refuses.
@@ -134,7 +143,7 @@ async function joinOnce(given: JoinFlags, terminal: Terminal): Promise<void> {
   const control = await clone({
     pgdata: flags.pgdata,
     bindir,
-    sourceDsn: primary.dsn,
+    sourceDsn: source.dsn,
     maxRateKb: flags.maxRate,
     ...(flags.cloneCommand === undefined
       ? {}
@@ -158,7 +167,7 @@ async function joinOnce(given: JoinFlags, terminal: Terminal): Promise<void> {
   const left = [...primarySettings.keys()].filter((name) => !(name in settings) && isForEachNode(name));
   if (left.length > 0) {
     terminal.note(
-      `warning: pg_replica.conf on node "${primary.name}" sets ${left.join(", ")}, but is not cloned; add the settings that this node needs to ${flags.pgdata}/pg_replica.conf`,
+      `warning: pg_replica.conf on node "${source.name}" sets ${left.join(", ")}, but is not cloned; add the settings that this node needs to ${flags.pgdata}/pg_replica.conf`,
     );
   }
   await raiseLimits(flags.pgdata, bindir, [...left, ...Object.keys(flags.set)], terminal);
@@ -166,6 +175,21 @@ async function joinOnce(given: JoinFlags, terminal: Terminal): Promise<void> {
   const copiedUnder = isNewCopy ? await tokenSince(flags, info) : null;
   await formatState(flags, info, copiedUnder);
   terminal.print(nextSteps(flags, bindir));
+}
+
+/** A standby in the new node's site spares the link between sites. A run that follows a failed one copies the primary. */
+async function nearbyStandby(flags: JoinFlags, info: ClusterInfo, terminal: Terminal): Promise<ClusterInfo["primary"]> {
+  if (!flags.site || flags.cloneCommand !== undefined) return null;
+  const nearby = info.members.filter(({ site, name }) => site === flags.site && name !== flags.nodeId);
+  const standby = nearby.find(({ caughtUp }) => caughtUp);
+  if (standby === undefined || nearby.some(({ name }) => name === info.primary?.name)) return null;
+  try {
+    await requireReplicationLogin(standby);
+    return standby;
+  } catch (error) {
+    terminal.note(`warning: cannot copy node "${standby.name}" in the same site: ${describeError(error)}`);
+    return null;
+  }
 }
 
 async function requireUnusedState(flags: NodeFlags): Promise<void> {

@@ -50,6 +50,7 @@ export async function reclone(rejoin: Rejoin, intent: RejoinIntent, reason: stri
   const command = await readSetting("pg_replica.clone_command");
   const preferences = {
     requested: intent.cloneSource,
+    nearby: intent.nearby,
     hasCommand: command !== "",
     prefersStandby: (await readSetting("pg_replica.clone_from")).toLowerCase() === "standby",
     isRetry: intent.unfinished !== undefined || rejoin.phase.phase === "rebuild",

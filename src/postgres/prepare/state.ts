@@ -52,6 +52,7 @@ const intentSchema = v.object({
   candidates: v.exactOptional(v.array(nodeSchema)),
   method: v.picklist(["rewind", "rebuild"]),
   why: v.string(),
+  nearby: v.exactOptional(v.array(v.string())),
   cloneSource: v.exactOptional(v.string()),
   node: v.exactOptional(v.string()),
   clusterId: v.exactOptional(v.string()),

@@ -25,7 +25,7 @@ test("the faults of a round hit different nodes, the primary more often than not
   let primary = 0;
   for (let at = 0; at < 200; at++) {
     const plans = planRound(random, { ...round, primary: "c" });
-    assert.equal(plans.length, 2);
+    assert.equal(plans.length, plans[0]?.fault === "siteDies" ? 1 : 2);
     assert.equal(new Set(plans.map(({ node }) => node)).size, 2);
     if (plans.some(({ node }) => node === "c")) primary++;
   }

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
+import { chooseCloneSources } from "../../../../src/control/clone-source.js";
 import type { ConfigDocument } from "../../../../src/control/cluster-config/document.js";
 import { parseDocument } from "../../../../src/control/cluster-config/input.js";
 import { versionNeeded } from "../../../../src/control/command-versions.js";
@@ -199,4 +200,19 @@ test("policies are parsed as typed, and checked against the members", () => {
 test("a site is not announced until every member understands it", () => {
   assert.equal(versionNeeded({ type: "updateMember", member: { id: 1, ...newMember("a") } }), 1);
   assert.equal(versionNeeded({ type: "updateMember", member: located("east", 0) }), 2);
+});
+
+test("a full copy comes from the same site if it can", () => {
+  const request = { requested: undefined, hasCommand: false, prefersStandby: false, isRetry: false, primary: "a" };
+  const standbys = [
+    { node: "b", replayLsn: "0/300" },
+    { node: "c", replayLsn: "0/200" },
+  ];
+  const sources = (nearby: string[]) =>
+    chooseCloneSources({ ...request, nearby }, standbys).map((one) =>
+      one.kind === "standby" ? one.standby.node : one.kind,
+    );
+  assert.deepEqual(sources(["c"]), ["c", "primary"]);
+  assert.deepEqual(sources(["a", "b"]), ["primary"]);
+  assert.deepEqual(sources(["down"]), ["primary"]);
 });

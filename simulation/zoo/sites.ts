@@ -1,0 +1,86 @@
+/** Bugs in quorum rules, the preferred site and cascading. */
+import type { ConfigDocument } from "../../src/control/cluster-config/document.js";
+import { bug, type Mutant } from "./mutant.js";
+import { failovers, lagging, never } from "./scenarios.js";
+
+const under = (document: ConfigDocument) => ({ ...lagging, sites: { document, cascades: false } });
+const required = under({ quorum: { second_site: "required" } });
+const syncSet = "src/control/sites/sync-set.js";
+
+export const sites: readonly Mutant[] = [
+  bug(
+    "site-local-standbys-suffice",
+    "3a",
+    "The list has as many local standbys as acknowledgements.",
+    syncSet,
+    { ".slice(0, acks - 1)": ".slice(0, acks)" },
+    required,
+  ),
+  bug(
+    "site-required-falls-back",
+    "3a",
+    "A required second site is given up when it is lost.",
+    syncSet,
+    { 'if (policy.second_site === "required" || ': "if (" },
+    required,
+  ),
+  bug(
+    "site-set-not-changed-at-promotion",
+    "3a",
+    "A new primary keeps the synchronous set of the other site.",
+    syncSet,
+    {
+      "const policy = quorumPolicy(state); if (!hasSet(state.durability) ||":
+        "const policy = quorumPolicy(state); if (state.durability.members.includes(chosen.id) || !hasSet(state.durability) ||",
+    },
+    { ...required, stepMeanMs: 1, roundTripMs: 300, tagEveryMs: 2000 },
+  ),
+  bug(
+    "site-reserve-counts",
+    "3a",
+    "The position of a standby outside the set counts towards an election.",
+    "src/control/election.js",
+    {
+      "const found = positionsOf(input, electorate);":
+        "const found = positionsOf(input, [...electorate, ...reserves(input)]);",
+    },
+    { ...required, hostCrashEveryMs: 6000, postmasterCrashEveryMs: 4000, serverRestartMeanMs: 9000 },
+  ),
+  bug(
+    "site-preferred-when-behind",
+    "3",
+    "The preferred site wins although it lacks commits.",
+    "src/control/election.js",
+    {
+      "const level = electable.filter(({ report }) => comparePositions(report, first.report) === 0);":
+        "const level = electable.sort((a, b) => byPreference(input.state, a.member, b.member)).slice(0, 1);",
+    },
+    under({ sites: { preferred: "west" } }),
+  ),
+  bug(
+    "site-strict-continues-alone",
+    "3a",
+    "A strict primary falls back to one copy.",
+    syncSet,
+    { "policy.strict === true && acks === 0": "false" },
+    { ...under({ quorum: { strict: true } }), witnesses: 1 },
+  ),
+  bug(
+    "site-cascade-loop",
+    "5",
+    "A cascaded node follows its tag wherever it leads.",
+    "src/control/sites/cascade.js",
+    {
+      "const ancestors = ancestorsOf(state, self);":
+        "return state.members.find((one) => one !== self && one.name === self.tags.replicatefrom); const ancestors = [];",
+    },
+    {
+      ...failovers,
+      quorum: false,
+      primaryFaultEveryMs: never,
+      faultsMs: 20_000,
+      sites: { document: {}, cascades: true },
+    },
+    { nodes: 5 },
+  ),
+];
