@@ -44,7 +44,16 @@ export const sites: readonly Mutant[] = [
       "const found = positionsOf(input, electorate);":
         "const found = positionsOf(input, [...electorate, ...reserves(input)]);",
     },
-    { ...required, hostCrashEveryMs: 6000, postmasterCrashEveryMs: 4000, serverRestartMeanMs: 9000 },
+    {
+      ...required,
+      outages: ["failedLogin"],
+      outageEveryMs: 2000,
+      outageMeanMs: 3000,
+      shipMeanMs: 400,
+      shipRecords: 3,
+      witnesses: 1,
+    },
+    { nodes: 5, initialVoters: 5 },
   ),
   bug(
     "site-preferred-when-behind",
