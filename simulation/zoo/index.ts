@@ -11,6 +11,7 @@ import { persistence } from "./persistence.js";
 import { reads } from "./reads.js";
 import { replication } from "./replication.js";
 import { restarts } from "./restarts.js";
+import { sites } from "./sites.js";
 import { snapshots } from "./snapshots.js";
 import { storage } from "./storage.js";
 import { switchover } from "./switchover.js";
@@ -28,6 +29,7 @@ export const mutants: readonly Mutant[] = [
   ...lease,
   ...failover,
   ...switchover,
+  ...sites,
   ...agent,
   ...restarts,
   ...configuration,

@@ -13,6 +13,7 @@ import type { Network } from "../environment.js";
 import type { GossipTable } from "../peers/gossip.js";
 import type { Hooks } from "../server/hooks.js";
 import type { ServerMonitor } from "../server/monitor.js";
+import { Cascade } from "./cascade.js";
 import type { NodeRecord } from "./node-record.js";
 
 export interface UpstreamOptions extends NodeContext {
@@ -44,6 +45,7 @@ export class Upstream {
   readonly #options: UpstreamOptions;
   readonly #record: NodeRecord;
   readonly #watch: ServerMonitor;
+  readonly #cascade: Cascade;
   #target: Target | null = null;
   #lacksWalSinceMs: number | null = null;
 
@@ -51,6 +53,7 @@ export class Upstream {
     this.#options = options;
     this.#record = record;
     this.#watch = watch;
+    this.#cascade = new Cascade(options, watch);
   }
 
   /** Whose primary the server follows. A conninfo that is set was set in this life of the server: every start clears it. */
@@ -63,6 +66,11 @@ export class Upstream {
     const { selfId, state } = this.#options;
     const used = state().promotions.findLast(({ token }) => memberSlotName(selfId, token) === seen.primarySlotName);
     return used?.token ?? pointedAt;
+  }
+
+  /** The name of the node that this agent has pointed the server at. */
+  get name(): string | undefined {
+    return this.#options.state().members.find(({ dsn }) => dsn === this.#target?.dsn)?.name;
   }
 
   /** Not pointed there by pg_replica. */
@@ -99,18 +107,18 @@ export class Upstream {
     const state = this.#options.state();
     const token = this.token;
     if (token === null || state.phase.kind !== "steady" || !tokensEqual(state.current, token)) return;
-    const primary = memberById(state, promotionOf(state, token)?.holder ?? 0);
-    if (primary === undefined) return;
+    const source = this.#cascade.choose(this.#target?.dsn) ?? memberById(state, promotionOf(state, token)?.holder ?? 0);
+    if (source === undefined) return;
     const target = this.#target;
     const isArchiveOutOfPlace = target !== null && this.#isArchiveOutOfPlace(target);
-    const hasMoved = isArchiveOutOfPlace || (await this.#isElsewhere(target, primary.dsn));
+    const hasMoved = isArchiveOutOfPlace || (await this.#isElsewhere(target, source.dsn));
     if (!hasMoved && (target === null || !this.#isChanged(target))) return;
     if (!hasMoved) {
       this.#options.log.warning(
-        `somebody has changed primary_conninfo or primary_slot_name, which pg_replica sets: this server follows ${primary.name} again`,
+        `somebody has changed primary_conninfo or primary_slot_name, which pg_replica sets: this server follows ${source.name} again`,
       );
     }
-    await this.pointAt(token, primary.dsn);
+    await this.pointAt(token, source.dsn);
   }
 
   /** Records the new upstream durably before any of its WAL can arrive. */

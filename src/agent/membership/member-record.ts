@@ -1,6 +1,7 @@
 /** Keeps what the log says of this node, and of the cluster's mode, as this node's settings say. */
 
 import { declaredSettings } from "../../control/cluster-config/parameters.js";
+import { checkTags } from "../../control/command.js";
 import { currentHolder, modeDisagreement, wantedMode } from "../../control/index.js";
 import type { AgentConfig, CommandBody } from "../../control/types.js";
 import type { ChangedSettings } from "../config/changed-settings.js";
@@ -54,7 +55,7 @@ export class MemberKeeper {
     if (known === undefined) return;
     // That one is the operator's word, not this node's.
     const { maintenance: _, ...own } = known;
-    const record = { ...wanted, id: meta.raftId };
+    const record = { ...wanted, id: meta.raftId, tags: checkTags(wanted.tags, "") };
     if (JSON.stringify(sorted(record)) !== JSON.stringify(sorted(own))) {
       this.#submit({ type: "updateMember", member: record });
     }
