@@ -7,6 +7,7 @@ export interface SetupFlags {
   readonly replaceCertificate?: boolean;
   readonly name?: string;
   readonly nodeId?: string;
+  readonly site?: string;
   readonly address?: string;
   readonly pgdata?: string;
   readonly bindir?: string;

@@ -15,6 +15,7 @@ export const serverUser = "postgres";
 const planSchema = v.object({
   role: v.picklist(["first", "standby", "witness"]),
   nodeId: v.string(),
+  site: v.exactOptional(v.string()),
   address: v.string(),
   port: v.number(),
   raftPort: v.number(),

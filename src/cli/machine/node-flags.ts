@@ -25,6 +25,7 @@ export function nodeFlags(plan: Plan, cluster: ClusterFacts, inherited: NodeFlag
     pgdata,
     bindir,
     nodeId,
+    ...(plan.site && { site: plan.site }),
     port,
     raftPort,
     httpPort,

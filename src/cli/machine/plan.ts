@@ -35,6 +35,7 @@ export async function makePlan(flags: SetupFlags, token: TokenContents | null, s
   const keepsServer = saved.role !== "witness" && flags.witness !== true && typeof flags.adopt !== "string";
   const earlier: Partial<SetupFlags> = {
     ...{ nodeId, address, raftPort, httpPort },
+    ...(saved.site && { site: saved.site }),
     ...(saved.role === "witness" && { witness: true }),
     ...(keepsServer && (saved.adopt || flags.adopt === undefined) && { pgdata, bindir, port, set }),
     ...(saved.adopt && !saved.isCreated && { adopt: true }),
@@ -56,6 +57,7 @@ async function planNode(flags: SetupFlags, token: TokenContents | null, saved: P
   const draft: Plan = {
     role,
     nodeId: flags.nodeId ?? defaultNodeId(),
+    ...(flags.site && { site: flags.site }),
     address: flags.address ?? (await defaultAddress(token?.addresses ?? [])),
     port: flags.port ?? 5432,
     raftPort: flags.raftPort ?? 7400,
@@ -126,7 +128,7 @@ function requireNoOtherNode(): void {
 function requireSameNode(flags: SetupFlags, token: TokenContents | null, saved: Plan): void {
   const refuse = (detail: string, hint = startOverHint) =>
     new CliError("is-node", `this machine is already set up as node "${saved.nodeId}", ${detail}`, hint);
-  for (const name of ["nodeId", "address", "pgdata", "port", "raftPort", "httpPort"] as const) {
+  for (const name of ["nodeId", "site", "address", "pgdata", "port", "raftPort", "httpPort"] as const) {
     const option = name.replace(/[A-Z]/, (letter) => `-${letter.toLowerCase()}`);
     if ((flags[name] ?? saved[name]) !== saved[name]) throw refuse(`with --${option} ${saved[name]}`);
   }

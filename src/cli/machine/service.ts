@@ -107,6 +107,7 @@ export function writeEnvironmentFile(plan: Plan, cluster: ClusterFacts): void {
       ? {
           PG_REPLICA_STATE_DIR: plan.pgdata,
           PG_REPLICA_NODE_ID: plan.nodeId,
+          ...(plan.site && { PG_REPLICA_SITE: plan.site }),
           PG_REPLICA_PEERS: peerList(plan, cluster),
           PG_REPLICA_RAFT_PORT: String(plan.raftPort),
           PG_REPLICA_HTTP_PORT: String(plan.httpPort),

@@ -7,7 +7,7 @@ import { describeError } from "../errors.js";
 import type { SetupFlags } from "../machine/flags.js";
 import type { Terminal } from "../output/terminal.js";
 import { setting } from "../setup/node-options.js";
-import { nodeId } from "../setup/peers.js";
+import { nodeId, siteName } from "../setup/peers.js";
 import { agentOf, type TargetFlags, withChange, withFormat, withTarget } from "./options.js";
 import { absolutePath } from "./paths.js";
 import { copyRate, seconds, wholeNumber } from "./values.js";
@@ -46,6 +46,7 @@ function addSetup(program: Command, terminal: Terminal): void {
       new Option("--name <name>", "name of the new cluster").argParser(clusterName).conflicts(["join", "joinFile"]),
     )
     .option("--node-id <name>", "permanent name of this node (default: the host name)", nodeId)
+    .option("--site <name>", "data center or zone that this node runs in", siteName)
     .option("--address <host>", "IP address or host name that nodes and clients connect to (default: detected)")
     .option("-D, --pgdata <directory>", "data directory (default: ~postgres/pg_replica)", directory)
     .option("--bindir <directory>", "directory of the PostgreSQL executables (default: detected)", directory)

@@ -122,6 +122,7 @@ describe("settings", () => {
         "rebuild_max_rate",
         "replication_user",
         "secret_file",
+        "site",
         "state_dir",
         "synchronous",
         "tags",
