@@ -1,4 +1,6 @@
 /** bench/clients.sh. It runs in the lab, whose end also ends every process that it started. */
+
+import { loadavg } from "node:os";
 import { describeError } from "../../src/control/errors.js";
 import { enterLab, labProblem } from "../../test/lab/enter.js";
 import { Network } from "../../test/lab/network.js";
@@ -6,6 +8,7 @@ import { patroniProblem, patroniVersion } from "../failover/patroni-cluster.js";
 import { machine } from "../lib/machine.js";
 import { note } from "../lib/run.js";
 import { measureProfiles } from "./busy.js";
+import { measureChangeStreams } from "./change-streams.js";
 import { leaseMs, parseOptions } from "./options.js";
 import { evaluate, type Gaps, type PgbenchRun } from "./result.js";
 import { measurePgbench, measureRouting } from "./routing.js";
@@ -20,6 +23,7 @@ async function main(): Promise<number> {
   const managers = wanted.filter((manager) => manager !== "patroni" || patroniProblem() === null);
   if (managers.length < wanted.length) note("NOT MEASURED: Patroni; install patroni, etcd-server and python3-etcd");
 
+  const loadBefore = loadavg();
   const network = await Network.create(["a", "b", "c"]);
   const pgbench: PgbenchRun[] = [];
   for (const mode of parts.includes("pgbench") ? ["async", "quorum"] : [])
@@ -27,15 +31,18 @@ async function main(): Promise<number> {
   const routing = parts.includes("routing") ? await measureRouting(options, network) : {};
   const profiles: Gaps = {};
   for (const manager of managers) profiles[manager] = await measureProfiles(manager, options);
+  const { bindir, failovers } = options;
+  const streams = parts.includes("streams") ? await measureChangeStreams({ bindir, failovers, onStep: note }) : null;
 
-  const measured = { pgbench, routing, profiles };
+  const measured = { pgbench, routing, profiles, streams };
   const verdict = evaluate(measured);
   if (pgbench.length > 0) console.table(pgbench.map((run) => ({ ...run, pauseMs: run.pauseMs.median })));
   showMedians(routing);
   showMedians(profiles);
+  if (streams !== null) console.table({ subscriber: streams.subscriber, pg_recvlogical: streams.recvlogical });
   for (const target of verdict.missed) console.log(`MISSED: ${target}`);
   const patroni = managers.includes("patroni") ? patroniVersion() : null;
-  const conditions = { leaseMs, rounds, scale, clients, patroni, machine: machine(options.bindir) };
+  const conditions = { leaseMs, rounds, scale, clients, patroni, loadBefore, machine: machine(options.bindir) };
   if (options.json) console.log(JSON.stringify({ ...verdict, ...measured, ...conditions }));
   return verdict.missed.length === 0 ? 0 : 1;
 }

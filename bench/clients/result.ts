@@ -1,5 +1,6 @@
 /** The result of bench/clients.sh and its targets. */
 import type { Summary } from "../lib/statistics.js";
+import type { ChangeStreamResult } from "./change-streams.js";
 import { leaseMs } from "./options.js";
 
 export interface PgbenchRun {
@@ -19,9 +20,10 @@ export interface Measured {
   readonly routing: Gaps;
   /** By manager, `idle` and `busy`. */
   readonly profiles: Gaps;
+  readonly streams: ChangeStreamResult | null;
 }
 
-export function evaluate({ pgbench, routing, profiles }: Measured) {
+export function evaluate({ pgbench, routing, profiles, streams }: Measured) {
   const missed = pgbench.flatMap(({ mode, clientErrors }) =>
     clientErrors > 0 ? [`${clientErrors} client errors in ${mode} mode`] : [],
   );
@@ -32,6 +34,8 @@ export function evaluate({ pgbench, routing, profiles }: Measured) {
       if (fault === "silent" && max > leaseMs + 3000) missed.push(`silent: ${client} exceeds the lease plus 3 s`);
     }
   }
+  if (streams !== null && streams.subscriber.missed + streams.recvlogical.missed > 0)
+    missed.push("a change stream missed acknowledged rows");
   const [own, patroni] = [profiles.pg_replica?.busy, profiles.patroni?.busy];
   return {
     switchovers: pgbench.reduce((sum, run) => sum + run.switchovers, 0),

@@ -20,6 +20,7 @@ const commands: Readonly<Record<keyof Results, string>> = {
   "failover-quorum": "bench/failover.sh --quorum --rounds 31 --cause postmaster,host,switchover --json",
   sizes: "bench/failover.sh --sizes --rounds 61 --json",
   patroni: "bench/failover.sh --with-patroni --json",
+  clients: "bench/clients.sh --json",
   saturated: "bench/saturated.sh --json",
   soak: "bench/soak.sh --minutes 120 --json",
 };

@@ -5,6 +5,7 @@ import type { MeasuredSizes } from "../failover/sizes-result.js";
 import type { FootprintResult } from "../resources/footprint-result.js";
 import { partNames, parts } from "../resources/footprint-result.js";
 import type { SaturatedResult, SoakResult } from "../resources/soak-result.js";
+import { type ClientsResult, clientsSection } from "./clients.js";
 import {
   type FailoverResult,
   failoverQuorumParagraph,
@@ -33,6 +34,7 @@ export interface Results {
   readonly sizes?: Kept<MeasuredSizes>;
   readonly quorum?: Kept<QuorumResult>;
   readonly patroni?: Kept<Comparison>;
+  readonly clients?: Kept<ClientsResult>;
   readonly saturated?: Kept<SaturatedResult>;
   readonly soak?: Kept<SoakResult>;
 }
@@ -47,6 +49,7 @@ export const resultNames = [
   "failover-quorum",
   "sizes",
   "patroni",
+  "clients",
   "saturated",
   "soak",
 ] as const satisfies ReadonlyArray<keyof Results>;
@@ -72,6 +75,7 @@ export function report(results: Results): Report {
     ...(results["failover-quorum"] === undefined ? [] : [failoverQuorumParagraph(results["failover-quorum"])]),
     ...(results.sizes === undefined ? [] : [sizesSection(results.sizes, plots)]),
     ...(results.patroni === undefined ? [] : [patroniSection(results.patroni, plots)]),
+    ...(results.clients === undefined ? [] : [clientsSection(results.clients)]),
     ...(results.saturated === undefined ? [] : [saturatedSection(results.saturated)]),
     ...(results.soak === undefined ? [] : [soakSection(results.soak)]),
     again,

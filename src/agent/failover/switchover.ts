@@ -165,6 +165,8 @@ export class Switchover {
   /** Returns what was still running at the timeout, or null. */
   async #drain(timeoutMs: number, signal: AbortSignal): Promise<string | null> {
     const { clock, server, poolers } = this.#options;
+    // The first run of this query loads catalogs. Get that done before any client waits.
+    await server.openTransactions().catch(() => undefined);
     const untilMs = clock.now() + timeoutMs;
     this.#report("waiting for running transactions to finish", true);
     // Poolers come first: one whose transaction the server held back could never finish pausing.
