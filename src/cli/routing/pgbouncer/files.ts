@@ -69,6 +69,8 @@ auth_file = ${paths.users}
 client_tls_sslmode = require
 client_tls_cert_file = ${paths.cert}
 client_tls_key_file = ${paths.key}
+; Without a CA file, every RELOAD parses the system's CA bundle while clients wait.
+client_tls_ca_file = ${paths.cert}
 server_tls_sslmode = ${verifiesServers ? `verify-full\nserver_tls_ca_file = ${paths.serverCa}` : "prefer"}
 
 ; Give up on a silent host after one lease, and retry at once.
