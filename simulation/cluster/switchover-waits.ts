@@ -84,7 +84,7 @@ export class SwitchoverWaits {
     const holder = this.#cluster.processes[currentHolder(before) ?? 0];
     if (!this.#cluster.knobs.drains || !text.includes("not ready to stop")) return;
     if (!holder?.isLeaseLive || !holder.agent.components?.reconciler.switchover.progress) return;
-    if (decidedAtMs - this.#lastFaultyMs < 4 * longestLeaseMs(before)) return;
+    if (decidedAtMs - this.#lastFaultyMs < 2 * longestLeaseMs(before)) return;
     throw new Violation(
       "switchover-aborted",
       `the leader canceled the switchover that node ${holder.id} was preparing`,
