@@ -31,6 +31,7 @@ const pureImports = new Set([
   ...["ServerError", "isFullDisk", "checkMeta", "spokenProtocol", "parseFindings", "replayedAll"],
   ...["parseConninfo", "secretsIn", "withoutSecrets", "withParameters", "receiverConninfo"],
   ...["isSlotOf", "memberName", "memberSlotName", "formatSyncList", "parseSyncList"],
+  ...["adoptionFile", "restartNoteFile", "restartRequestSchema", "scheduledRestartSchema"],
 ]);
 const ambientIo =
   /\b(?:set(?:Timeout|Interval|Immediate)|Date\.now|new Date\(\)|Math\.random|AbortSignal\.timeout|(?:fetch|import)\(|(?:process|performance|crypto|console)\.\w+)/g;

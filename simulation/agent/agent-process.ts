@@ -29,6 +29,7 @@ const competingCluster = { clusterId: "a", ...system, members: [{}], self: { wri
 export class AgentProcess extends Process {
   readonly id = this.machine.id;
   readonly #votesOnly = this.host.phase === "preparing";
+  readonly #claims = this.host.primaryStart.isClaiming;
   readonly #processes = this.host.cluster.processes;
   readonly #wrongSettings = drawWrongSettings(this.host);
   readonly agent = new Agent(this.#config(), (agent) => this.#environment(agent));
@@ -52,7 +53,9 @@ export class AgentProcess extends Process {
     const { world, machine, host, agent } = this;
     if (this.#wrongSettings === null) {
       const note = agent.hasServer ? host.rejoinNote : null;
+      if (this.#claims) host.primaryStart.beforeClaim();
       await agent.start();
+      if (this.#claims) await host.primaryStart.claim(agent);
       const isIntact = note !== null && note.ending !== "complete" && note.unfinished === null;
       return this.require(
         !isIntact || host.nodeState.rejoin !== note.token,
@@ -109,7 +112,7 @@ export class AgentProcess extends Process {
 
   #config(): AgentConfig {
     return this.#votesOnly
-      ? { ...this.host.config, standsInFor: "rejoin", onRoleChange: "", prePromote: "" }
+      ? { ...this.host.config, standsInFor: this.#claims ? "start" : "rejoin", onRoleChange: "", prePromote: "" }
       : { ...this.host.config, ...this.#wrongSettings };
   }
 

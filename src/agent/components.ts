@@ -13,6 +13,7 @@ import {
   parseToken,
   whyNotRenewed,
 } from "../control/index.js";
+import { hasCaughtUp } from "../control/set-change.js";
 import type { AgentConfig, CommandBody, ControlState, NodeView, Outcome } from "../control/types.js";
 import type { LocalServer } from "../postgres/types.js";
 import { createRaftNode } from "../raft/index.js";
@@ -60,6 +61,8 @@ import type { HistoryNotes } from "./server/history-notes.js";
 import { Hooks } from "./server/hooks.js";
 import { ReadinessMonitor } from "./server/readiness.js";
 import { readinessInputs } from "./server/readiness-inputs.js";
+import { RestartInPlace } from "./server/restart-in-place.js";
+import { RestartSchedule } from "./server/restart-schedule.js";
 import { SlotKeeper } from "./server/slots.js";
 import { SmartStop } from "./server/smart-stop.js";
 
@@ -115,6 +118,8 @@ export class Components implements NodeContext {
   readonly connectionHold: ConnectionHold;
   readonly reconciler: Reconciler;
   readonly exitNotice: ExitNotice;
+  readonly inPlace: RestartInPlace;
+  readonly restartSchedule: RestartSchedule;
   readonly health: HealthMonitor;
   readonly slots: SlotKeeper;
   readonly retention: Retention;
@@ -182,6 +187,10 @@ export class Components implements NodeContext {
     this.connectionHold = new ConnectionHold(this);
     this.reconciler = new Reconciler(this);
     this.exitNotice = new ExitNotice(this);
+    this.inPlace = new RestartInPlace(this);
+    this.restartSchedule = new RestartSchedule(this, (request) =>
+      agent.command("restart", { ...request, node: this.selfName }),
+    );
     this.health = new HealthMonitor(this);
     this.slots = new SlotKeeper(this);
     this.retention = new Retention(this);
@@ -434,6 +443,7 @@ export class Components implements NodeContext {
       state: this.state(),
       isAuthenticated: this.network.isAuthenticated(),
       isAlive: (id) => this.peerStatus.isAlive(id),
+      hasCaughtUp: (id) => hasCaughtUp({ state: this.state(), gossip: this.gossip, now: this.clock.now() }, id),
       mayLive: (id) => this.peerStatus.mayLive(id),
       submit: this.submit,
       command: (name, args) => this.#agent.command(name, args),
@@ -489,6 +499,7 @@ export class Components implements NodeContext {
       state: this.state(),
       gossip: this.peerStatus.gossip,
       observation: this.reconciler.observation,
+      upstream: this.reconciler.upstreamName,
       lineage: this.reconciler.record,
       readiness: this.readiness.current,
       configStatus: this.configuration === null ? undefined : { ...this.applier.status, digest: this.drift.digest },
@@ -497,6 +508,9 @@ export class Components implements NodeContext {
       serverGone: this.reconciler.serverGone,
       removed: this.quorumStatus.isRemoved,
       leaving: this.reconciler.leaving,
+      stopping: this.#agent.isStopping,
+      restartWaitMs: this.inPlace.waitMs(),
+      scheduledRestart: this.restartSchedule.current,
       rejoining: this.reconciler.rejoining,
       rejoinGivenUp: this.reconciler.wasRejoinGivenUp,
       rejoinPercent: this.#agent.rejoinPercent,

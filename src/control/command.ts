@@ -17,11 +17,13 @@ import type {
   Durability,
   FailoverReason,
   HistoryEntry,
+  JoinToken,
   Loss,
   Maintenance,
   Member,
   Phase,
   Promotion,
+  RestartPermit,
   Scheduled,
   SyncSet,
   Tags,
@@ -65,12 +67,17 @@ const loss = c.object<Loss>({
   transactions: c.nullable(counter),
   exact: c.boolean,
 });
-const tags = c.object<Tags>({
+export const checkTags = c.object<Tags>({
   nofailover: c.boolean,
   failoverPriority: c.integer(Number.MIN_SAFE_INTEGER),
   nosync: c.boolean,
   noloadbalance: c.boolean,
+  site: c.optional(c.name),
+  novote: c.optional(c.boolean),
+  replicatefrom: c.optional(c.name),
+  custom: c.optional(c.record(c.text)),
 });
+const syncSet = c.object<SyncSet>({ members: c.list(nodeId), acks: counter });
 const maintenance = c.object<Maintenance>({ sinceMs: c.millis });
 const memberFields = {
   name: c.name,
@@ -79,7 +86,7 @@ const memberFields = {
   dsn: c.text,
   httpAddress: c.nullable(c.text),
   kind: c.oneOf("data", "witness"),
-  tags,
+  tags: checkTags,
   maintenance: c.optional(maintenance),
 };
 export const checkNewMember = c.object<Omit<Member, "id">>(memberFields);
@@ -119,6 +126,9 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
   }),
   updateMember: kind("updateMember", { member }),
   removeMember: kind("removeMember", { id: nodeId }),
+  createJoinToken: kind("createJoinToken", { hash: c.name, expiresMs: c.millis, uses: c.integer(1) }),
+  claimJoinToken: kind("claimJoinToken", { hash: c.name, machine: c.name, node: c.name }),
+  revokeJoinToken: kind("revokeJoinToken", { hash: c.name }),
   begin: kind("begin", {
     from: c.nullable(token),
     reason,
@@ -132,7 +142,10 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
     node: nodeId,
     parent: c.nullable(token),
     lsn,
+    adopted: c.optional(c.boolean),
     loss: c.optional(loss),
+    set: c.optional(syncSet),
+    interim: c.optional(c.boolean),
     text: c.text,
   }),
   grant: kind("grant", { token }),
@@ -152,6 +165,8 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
   cancelHandover: kind("cancelHandover", { from: token, text: c.text }),
   schedule: kind("schedule", { from: token, target: c.nullable(nodeId), dueMs: c.millis, due: c.text, drain }),
   unschedule: kind("unschedule", {}),
+  permitRestart: kind("permitRestart", { token, shutdownLsn: lsn }),
+  claimRestart: kind("claimRestart", { token, shutdownLsn: lsn, claim: c.name }),
   notice: kind("notice", { text: c.text }),
   recordSlots: kind("recordSlots", { token, record: checkSlotRecord, text: c.text }),
   recordArchive: kind("recordArchive", { token, record: c.nullable(checkArchiveRecord) }),
@@ -196,8 +211,16 @@ const durability = c.object<Durability>({
   version: counter,
   members: c.list(nodeId),
   acks: counter,
-  target: c.nullable(c.object<SyncSet>({ members: c.list(nodeId), acks: counter })),
+  target: c.nullable(syncSet),
   inForce: c.nullable(c.object<NonNullable<Durability["inForce"]>>({ token, lsn })),
+});
+
+const joinToken = c.object<JoinToken>({
+  hash: c.name,
+  expiresMs: c.millis,
+  uses: c.integer(1),
+  revoked: c.boolean,
+  claims: c.list(c.object<JoinToken["claims"][number]>({ machine: c.name, node: c.name })),
 });
 
 const checkState = c.object<ControlState>({
@@ -219,7 +242,9 @@ const checkState = c.object<ControlState>({
       holder: nodeId,
       timeline: c.nullable(c.integer(1)),
       forkLsn: c.nullable(lsn),
+      interim: c.optional(c.boolean),
       hasOpened: c.optional(c.boolean),
+      adoptedAt: c.optional(lsn),
       loss: c.optional(loss),
       promised: c.optional(c.boolean),
     }),
@@ -239,10 +264,12 @@ const checkState = c.object<ControlState>({
   scheduled: c.optional(
     c.object<Scheduled>({ from: token, target: c.nullable(nodeId), dueMs: c.millis, due: c.text, drain }),
   ),
+  restartPermit: c.optional(c.object<RestartPermit>({ token, shutdownLsn: lsn, claim: c.nullable(c.name) })),
   durability: c.orElse(durability, noDurability),
   leaving: c.orElse(c.list(nodeId), []),
   superseded: c.orElse(c.list(c.name), []),
   config: c.optional(checkClusterConfig),
+  joinTokens: c.optional(c.list(joinToken)),
   slots: c.optional(checkSlotRecord),
   archive: c.optional(checkArchiveRecord),
   history: c.list(

@@ -30,14 +30,18 @@ export function forceQuorum(state: ControlState, options: ForcedQuorum): Control
   const text =
     `An operator made a new cluster of node ${own.name} alone, out of cluster ${state.clusterId}: its majority was given up ` +
     `(${gone.join(", ")}), with whatever only those nodes had.`;
+  // The lost majority may have committed a claim that this node has not seen.
+  const { restartPermit: _, ...kept } = state;
   return {
-    ...state,
+    ...kept,
     clusterId,
     // Whoever worked on it has chosen it now.
     members: [withMaintenanceOf(undefined, { ...own, incarnation })],
     handover: null,
     paused: false,
     leaving: [],
+    // The survivor may have missed a claim or a revocation.
+    ...(state.joinTokens && { joinTokens: state.joinTokens.map((token) => ({ ...token, revoked: true })) }),
     // This node's log may be older than its data, from which the catalog rows of a recorded logical slot may be gone.
     ...(state.slots && { slots: withoutLogicalSlots(state.slots) }),
     superseded: [...state.superseded, state.clusterId],

@@ -4,6 +4,7 @@ import type { LeaderInput } from "./decisions.js";
 import { hasSet } from "./durability.js";
 import { compareLsn } from "./lsn.js";
 import { byPreference, currentHolder, isElectable, memberById, nodeName } from "./membership.js";
+import { isReserve } from "./sites/sync-set.js";
 import { tokensEqual } from "./token.js";
 import type { ControlState, DrainOptions, Lsn, Member } from "./types.js";
 
@@ -70,7 +71,10 @@ export function expectedSuccessor(input: Omit<HandoverInput, "lsn">): NodeId | n
   const { members, handover, paused } = input.state;
   if (paused && handover === null) return null;
   const able = members.filter((member) => missingOf({ ...input, lsn: "0/0" }, member, null) === null);
-  return (able.find(({ id }) => id === handover?.target) ?? able.sort(byPreference)[0])?.id ?? null;
+  return (
+    (able.find(({ id }) => id === handover?.target) ?? able.sort((a, b) => byPreference(input.state, a, b))[0])?.id ??
+    null
+  );
 }
 
 /** Compares the replayed position, which shows that the receiver, replay and the agent all work. */
@@ -78,7 +82,7 @@ function missingOf(input: HandoverInput, member: Member | undefined, target: Nod
   const { state, lsn } = input;
   if (member === undefined || !isElectable(member)) return `${nodeName(state, target ?? 0)} can no longer be promoted`;
   const { id, name } = member;
-  if (hasSet(state.durability) && !state.durability.members.includes(id)) {
+  if (hasSet(state.durability) && !state.durability.members.includes(id) && !isReserve(state, member)) {
     return `${name} is not in the synchronous set, so it may lack acknowledged commits`;
   }
   const heard = input.gossip.get(id);

@@ -17,10 +17,7 @@ export function promotionOf(state: ControlState, token: Token | null): Promotion
   return state.promotions.find((promotion) => tokensEqual(promotion.token, token));
 }
 
-/**
- * The newest promotion up to `token` whose primary a node can have followed: before its fork is in the log nobody does. Null:
- * none is known.
- */
+/** Returns the newest promotion up to `token` whose switch point is in the log, which a standby needs in order to follow. */
 export function lastFollowable(state: ControlState, token: Token): Token | null {
   const until = state.promotions.filter((promotion) => compareTokens(promotion.token, token) <= 0);
   return until.findLast(({ forkLsn }) => forkLsn !== null)?.token ?? null;
@@ -33,28 +30,30 @@ export function currentHolder(state: ControlState): number | null {
   return promotionOf(state, state.current)?.holder ?? null;
 }
 
-/** It was a member once, as far as this state goes: ids are never used again. */
+/** Relies on member IDs never being reused. */
 export function isFormerMember(state: ControlState, id: number): boolean {
   return id < state.nextNodeId && memberById(state, id) === undefined;
 }
 
-/** May be promoted: holds data, is not tagged nofailover, and nobody works on it. */
+/** True for a data node that is neither tagged nofailover nor in maintenance. */
 export function isElectable(member: Member | undefined): member is Member {
   return member !== undefined && member.kind === "data" && !member.tags.nofailover && member.maintenance === undefined;
 }
 
 /**
- * Returns the tags that a node publishes: `failover_priority=0` implies `nofailover`. The rule cannot be part of `isElectable`,
+ * Returns the tags that a node publishes, including the implied ones. The rule cannot be part of `isElectable`,
  * which runs when commands are applied and must give the same answer in every release.
  */
 export function effectiveTags(tags: Tags): Tags {
-  return tags.failoverPriority === 0 ? { ...tags, nofailover: true } : tags;
+  const nofailover = tags.nofailover || tags.failoverPriority === 0 || tags.novote === true;
+  return { ...tags, nofailover, nosync: tags.nosync || tags.replicatefrom !== undefined };
 }
 
 /** Returns the cause that makes `isElectable` false, as a phrase to follow the node's name, or null. */
 export function whyNotElectable(member: Member | undefined): string | null {
   if (member === undefined) return "is not a member of the cluster";
   if (member.kind !== "data") return "is a witness";
+  if (member.tags.novote) return "is tagged novote";
   if (member.tags.nofailover)
     return `is tagged ${member.tags.failoverPriority === 0 ? "failover_priority=0" : "nofailover"}`;
   return member.maintenance === undefined ? null : "is in maintenance";
@@ -71,8 +70,18 @@ export function unopenedPromotions({ promotions }: ControlState): readonly Promo
 }
 
 /** Orders members with equal positions, the preferred one first. */
-export function byPreference(a: Member, b: Member): number {
-  return b.tags.failoverPriority - a.tags.failoverPriority || a.id - b.id;
+export function byPreference(state: ControlState, a: Member, b: Member): number {
+  return comparePreference(state, a, b) || a.id - b.id;
+}
+
+/** Negative if the operator prefers `a`, first by site and then by priority. */
+export function comparePreference(state: ControlState, a: Member, b: Member): number {
+  const bySite = Number(isInPreferredSite(state, b)) - Number(isInPreferredSite(state, a));
+  return bySite || b.tags.failoverPriority - a.tags.failoverPriority;
+}
+
+export function isInPreferredSite({ config }: ControlState, { tags }: Member): boolean {
+  return tags.site !== undefined && tags.site === config?.document.sites?.preferred;
 }
 
 /** The holder of the newest granted token has given it back, so that no lease of it can be running. */
@@ -90,10 +99,7 @@ export function showToken(token: Token | null): string {
   return token === null ? "none" : formatToken(token);
 }
 
-/**
- * Whom a leader that has to go names, of the other voters: the primary, which leads in the end anyway, or else who has most
- * of the log. Null: nobody is there.
- */
+/** Chooses the next Raft leader among live voters: the primary, or else the one with the longest log. */
 export function successorOf(
   progress: ReadonlyArray<Readonly<Pick<Status["progress"][number], "id" | "match" | "recentActive">>>,
   others: readonly NodeId[],

@@ -107,6 +107,10 @@ export class Reconciler {
     return this.#action;
   }
 
+  get upstreamName(): string | undefined {
+    return this.#upstream.name;
+  }
+
   get promotionWait(): PromotionWait | null {
     return this.#action === "none" ? null : this.#promoter.wait;
   }
@@ -373,6 +377,9 @@ export class Reconciler {
         return this.pledger.answer(action);
       case "promote":
         return this.#promoter.promote(action);
+      case "adopt":
+        if (!(await this.#promoter.adopt(action.token))) await this.#shutdown.demote();
+        return;
       case "follow":
         return this.#follow(action);
       case "rejoin":

@@ -1,4 +1,4 @@
-/** What a node that is not a member yet, or a command line elsewhere, may ask of this node. */
+/** Answers requests from non-members: joining nodes and remote command-line clients. */
 import { formatToken } from "../../control/index.js";
 import type { CommandBody, ControlState, Member, Outcome } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
@@ -9,12 +9,14 @@ import { CommandError } from "../errors.js";
 export interface GuestContext {
   readonly selfId: NodeId;
   readonly state: ControlState;
-  /** The transport has proven who asks: the cluster has a secret or certificates. */
+  /** True if callers must present the cluster secret or a certificate. */
   readonly isAuthenticated: boolean;
-  /** Heard of within a lease. */
+  /** True if the member was heard from within the last lease. */
   readonly isAlive: (id: NodeId) => boolean;
-  /** The same, or this agent has not listened for a lease yet. */
+  /** Like `isAlive`, but also true until this agent has been listening for a whole lease. */
   readonly mayLive: (id: NodeId) => boolean;
+  /** True for a standby that streams and has the current marker, so that a new node can copy it. */
+  readonly hasCaughtUp?: (id: NodeId) => boolean;
   readonly submit: (command: CommandBody) => Promise<Outcome>;
   readonly command: (name: string, args: Readonly<Record<string, unknown>>) => Promise<unknown>;
 }
@@ -30,6 +32,9 @@ export async function answerGuest(
     case "register":
       return register(context, request, peer);
     case "command":
+      if (request.command === "signCertificate" && !peer.certifies(String(request.args.node))) {
+        return { ok: false, code: "wrong-certificate", message: "a node can renew only its own certificate" };
+      }
       return command(context, request);
   }
 }
@@ -80,7 +85,7 @@ async function command(context: GuestContext, request: Request<"command">): Prom
   }
 }
 
-/** A node that comes back with a new disk replaces its old self; it does not replace one that is alive. */
+/** A node with a new disk may replace the member of the same name, unless that member is alive. */
 function livingNamesake(
   { state, selfId, mayLive }: GuestContext,
   { name, incarnation }: { readonly name: string; readonly incarnation: string },
@@ -89,7 +94,7 @@ function livingNamesake(
   return others.find(({ id }) => id === selfId || mayLive(id)) ?? null;
 }
 
-function clusterInfo({ state, selfId, isAlive }: GuestContext): unknown {
+function clusterInfo({ state, selfId, isAlive, hasCaughtUp }: GuestContext): unknown {
   const holder = state.members.find((member) => member.id === state.lastGranted?.holder);
   return {
     clusterId: state.clusterId,
@@ -98,8 +103,15 @@ function clusterInfo({ state, selfId, isAlive }: GuestContext): unknown {
     leaseMs: state.leaseMs,
     primary: holder === undefined ? null : { name: holder.name, dsn: holder.dsn },
     token: state.phase.kind === "steady" && state.current !== null ? formatToken(state.current) : null,
-    members: state.members.map(({ id, name, address, dsn }) => {
-      return { id, name, address, dsn, alive: id === selfId || isAlive(id) };
+    members: state.members.map(({ id, name, address, dsn, tags: { site } }) => {
+      return {
+        id,
+        name,
+        address,
+        dsn,
+        alive: id === selfId || isAlive(id),
+        ...(site && { site, caughtUp: hasCaughtUp?.(id) }),
+      };
     }),
   };
 }

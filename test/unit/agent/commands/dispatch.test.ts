@@ -70,7 +70,7 @@ function context(options: {
     submitted,
     context: {
       clock: systemClock,
-      view: () => assert.fail("the view is not needed here") as unknown as NodeView,
+      view: () => ({ members: [] }) as unknown as NodeView,
       state: () => options.state ?? state(),
       primaryHealthy: async () => options.healthy ?? true,
       primaryStranded: async () => options.stranded ?? false,
@@ -80,6 +80,8 @@ function context(options: {
       checkReadiness: async () => [],
       rejoining: () => options.rejoining ?? false,
       restartServer: () => options.restarts?.push("a"),
+      inPlace: { whyNot: () => null, plan: async () => true },
+      restartSchedule: { requireEmpty: () => {}, add: async () => {}, cancel: async () => {} },
       reloadServer: async () => options.isRunning ?? true,
       whyNotCopyable: async () => null,
       inspect: async () => [],
@@ -92,6 +94,34 @@ function context(options: {
     },
   };
 }
+
+test("a dry run gives the real command's refusal and has no effect", async () => {
+  const attempt = async (args: Record<string, unknown>, changes: Partial<CommandContext> = {}) => {
+    const rebuilds: string[] = [];
+    const { context: base, submitted } = context({ rebuilds });
+    const outcome = await handleCommand({ ...base, view: primaryView, ...changes }, "dryRun", args).catch(
+      (error: CommandError) => error.code ?? error,
+    );
+    assert.deepEqual([submitted, rebuilds], [[], []]);
+    return outcome;
+  };
+  const future = "2999-01-01T00:00Z";
+  for (const command of ["failover", "pause", "maintenance", "remove", "reinit", "schedule"]) {
+    assert.equal(await attempt({ command, node: "b", at: future }, { selfId: 2 }), null, command);
+  }
+  assert.equal(await attempt({ command: "schedule", at: "2001-01-01T00:00Z" }), "past");
+  assert.equal(await attempt({ command: "unschedule" }), "not-scheduled");
+  assert.equal(await attempt({ command: "remove", node: "b" }, { isAlive: (id) => id !== 3 }), "no-majority");
+  assert.equal(await attempt({ command: "pause" }, { view: () => primaryView({ quorum: false }) }), "no-leader");
+  assert.equal(
+    await attempt({ command: "reinit", node: "b" }, { selfId: 2, whyNotCopyable: async () => "no" }),
+    "not-copyable",
+  );
+  assert.equal(await attempt({ command: "reload", node: "a" }), "unknown-command");
+  const forwarded: string[] = [];
+  await attempt({ command: "reinit", node: "b" }, { askMember: async (_, command) => forwarded.push(command) });
+  assert.deepEqual(forwarded, ["dryRun"]);
+});
 
 test("failover() with a healthy primary is a switchover", async () => {
   const { context: ctx, submitted } = context({});
@@ -286,7 +316,7 @@ test("restart() stops the own server, asks the others' agents, and makes no fail
   );
   assert.deepEqual(restarts, []);
   const { context: paused } = context({ restarts, state: state({ paused: true }) });
-  assert.match(String(await handleCommand(paused, "restart", { node: "a" })), /the server of a stops/);
+  assert.match(String(await handleCommand(paused, "restart", { node: "a" })), /node "a" is shutting down/);
   assert.deepEqual(restarts, ["a"]);
   const handover = { from: token, target: 2, atIndex: 9 };
   const { context: leaving } = context({ restarts, state: state({ handover }) });
@@ -314,8 +344,8 @@ test("reload() and reinit() are done by the node's own agent, and no primary is 
   const standby = (changes: Parameters<typeof context>[0]) =>
     context({ rebuilds, state: state({ lastGranted: { token, holder: 2 }, promotions: [] }), ...changes }).context;
   assert.equal(await handleCommand(standby({}), "reload", { node: "b" }), "b was asked for reload");
-  assert.match(String(await handleCommand(standby({}), "reload", { node: "a" })), /the server of a reads/);
-  await assert.rejects(handleCommand(standby({ isRunning: false }), "reload", { node: "a" }), /does not run/);
+  assert.match(String(await handleCommand(standby({}), "reload", { node: "a" })), /result could not be verified/);
+  await assert.rejects(handleCommand(standby({ isRunning: false }), "reload", { node: "a" }), /is not running/);
   assert.equal(await handleCommand(standby({}), "reinit", { node: "b" }), "b was asked for reinit");
   await assert.rejects(handleCommand(context({ rebuilds }).context, "reinit", { node: "a" }), /a is the primary/);
   await assert.rejects(handleCommand(standby({ healthy: false }), "reinit", { node: "a" }), /no healthy primary/);
@@ -377,7 +407,7 @@ test("maintenance is asked for by name, and refused for the primary", async () =
   const viewing = { ...ctx, view: () => primaryView() };
   assert.equal(
     await handleCommand(viewing, "maintenance", { node: "b", on: true }),
-    "b is in maintenance and may be stopped. While b is off, the loss of one more node ends writes.",
+    "b is in maintenance and may be stopped. While b is off, the loss of one more node ends writes. b gives up its vote when it stops, and regains it only while the other voters have a majority.",
   );
   assert.equal(await handleCommand(ctx, "maintenance", { node: "b", on: false }), "b is in service again");
   assert.deepEqual(submitted, [
