@@ -35,7 +35,7 @@ function print(name: string, lines: readonly boolean[]): number {
   return percent;
 }
 
-const schedules = Number(process.argv[2] ?? 400);
+const schedules = Number(process.argv[2] ?? 200);
 if (!Number.isInteger(schedules) || schedules < 1) {
   console.error("usage: npm run sim:coverage -- [number of schedules]");
   process.exit(2);

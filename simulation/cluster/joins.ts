@@ -25,8 +25,8 @@ export function chooseJoinMethod(host: AgentHost): void {
   if (cluster.random.chance(0.5)) {
     host.config = { ...config, peers: config.peers.filter(({ name }) => name === config.nodeId) };
     invite(host, config.peers);
-  } else if (host.rejoin !== null) {
-    // The first node's configuration file was copied with its data.
+  } else if (host.rejoin !== null && cluster.knobs.rejectConnectionsChance === 0) {
+    // The first node's configuration file was copied with its data. The agent then joins only once it can read the marker.
     host.config = { ...config, bootstrap: cluster.random.chance(0.5) };
   }
 }
