@@ -9,6 +9,7 @@ import { noDurability } from "./durability.js";
 import { ControlError, describeError } from "./errors.js";
 import { parseLsn } from "./lsn.js";
 import type { CommandOf } from "./outcome.js";
+import { checkArchiveRecord, checkSlotRecord } from "./retention/record.js";
 import type {
   Command,
   ControlState,
@@ -152,6 +153,8 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
   schedule: kind("schedule", { from: token, target: c.nullable(nodeId), dueMs: c.millis, due: c.text, drain }),
   unschedule: kind("unschedule", {}),
   notice: kind("notice", { text: c.text }),
+  recordSlots: kind("recordSlots", { token, record: checkSlotRecord, text: c.text }),
+  recordArchive: kind("recordArchive", { token, record: c.nullable(checkArchiveRecord) }),
   startScheduled: kind("startScheduled", { from: token, missed: c.boolean }),
   pause: kind("pause", { paused: c.boolean }),
   maintenance: kind("maintenance", { id: nodeId, on: c.boolean }),
@@ -240,6 +243,8 @@ const checkState = c.object<ControlState>({
   leaving: c.orElse(c.list(nodeId), []),
   superseded: c.orElse(c.list(c.name), []),
   config: c.optional(checkClusterConfig),
+  slots: c.optional(checkSlotRecord),
+  archive: c.optional(checkArchiveRecord),
   history: c.list(
     c.object<HistoryEntry>({
       index: counter,

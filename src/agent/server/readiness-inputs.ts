@@ -35,6 +35,7 @@ export function readinessInputs(
     reconciler,
     applier,
     drift,
+    retention,
   }: {
     selfId: NodeId;
     driver: RaftDriver;
@@ -42,6 +43,7 @@ export function readinessInputs(
     reconciler: Reconciler;
     applier: Reporter;
     drift: Reporter;
+    retention: Reporter;
   },
   roundTripMs: RoundTrip,
 ): Pick<ReadinessOptions, "observed" | "peers" | "transition" | "serverStopped"> {
@@ -49,6 +51,7 @@ export function readinessInputs(
     observed: (hasPriorityTag) => [
       ...applier.findings,
       ...drift.findings,
+      ...retention.findings,
       ...checkLatency(driver.state, roundTripMs),
       ...(hasPriorityTag ? [] : checkDefaultPriority(driver.state, selfId)),
       ...(reconciler.observation?.usesLogin ? [loginFallback] : []),
