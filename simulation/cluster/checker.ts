@@ -1,4 +1,5 @@
 /** The safety invariants of the failover protocol. */
+
 import { hasSet } from "../../src/control/durability.js";
 import { longestLeaseMs } from "../../src/control/lease.js";
 import { currentHolder, isReleased } from "../../src/control/membership.js";
@@ -9,6 +10,7 @@ import { Violation } from "../engine/violation.js";
 import type { Server } from "../postgres/server.js";
 import { type Branch, commonEnd, fromLsn, holds, markerAt } from "../postgres/wal.js";
 import type { Cluster } from "./cluster.js";
+import { checkCopies } from "./sites.js";
 
 /** A record that a client has read or had acknowledged. */
 interface Observed {
@@ -74,6 +76,7 @@ export class Checker {
       );
     }
     this.#newestAckToken = token;
+    checkCopies(this.#cluster, server, at);
     const told: Observed = { branch: server.branch, at, what: "write" };
     if (this.#cluster.world.healed) this.acknowledgedSinceHeal++;
     if (this.#cluster.truth.durability.inForce !== null) this.#promise(told, server);
@@ -254,7 +257,9 @@ export class Checker {
     const server = this.#cluster.servers[node];
     // No pledge is needed after a release, and a rolled-back disk may have lost it.
     const needsPledge = server !== undefined && !isReleased(before) && this.#cluster.world.marks.diskRolledBack === 0;
-    if (needsPledge && compareTokens(parseToken(server.nodeState.pledge), token) < 0) {
+    // An adopted server has no earlier primary to leave.
+    const isAdopted = this.#cluster.truth.promotions.at(-1)?.adoptedAt !== undefined;
+    if (needsPledge && !isAdopted && compareTokens(parseToken(server.nodeState.pledge), token) < 0) {
       throw new Violation("no-pledge", `node ${node} was chosen without a pledge for ${key}`);
     }
     const promised = this.#promised;

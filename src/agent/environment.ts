@@ -1,9 +1,9 @@
 /** Everything outside the agent's own memory. Production and the simulator each provide one implementation. */
-import type { AgentConfig, Lsn, NodeView, Token } from "../control/types.js";
+import type { AgentConfig, ControlState, Lsn, NodeView, Token } from "../control/types.js";
 import type { ServerConfiguration } from "../postgres/cluster-config/types.js";
 import type { DisabledLine } from "../postgres/config/rejected-lines.js";
 import type { RejoinNote } from "../postgres/prepare/index.js";
-import type { LocalServer } from "../postgres/types.js";
+import type { LocalServer, RestartProbes } from "../postgres/types.js";
 import type { Meta, NodeState, RaftStorage } from "../storage/types.js";
 import type { GuestRequest, GuestResponse, Transport, TransportOptions } from "../transport/types.js";
 import type { Args, CommandContext } from "./commands/context.js";
@@ -29,6 +29,8 @@ export interface Environment {
   /** Null on a node without a server. */
   readonly probes: ReadinessProbes | null;
   /** Absent on a node without a server. */
+  readonly restartProbes?: RestartProbes | undefined;
+  /** Absent on a node without a server. */
   readonly configuration?: ServerConfiguration | undefined;
   readonly endpoints?: Endpoints;
   /** Commands that access arbitrary paths or servers outside the cluster. */
@@ -43,6 +45,8 @@ export interface AgentHandle {
   /** As of the last reload. */
   readonly config: () => AgentConfig;
   view(): NodeView;
+  /** Null until the node has joined its cluster. */
+  state(): ControlState | null;
   command(name: string, args: Args): Promise<unknown>;
   lineDisabled(line: DisabledLine): void;
   terminate(): void;

@@ -6,6 +6,7 @@ import { addConfigCommands } from "./program/config.js";
 import { addFailoverCommands } from "./program/failover.js";
 import { addInspectCommands } from "./program/inspect.js";
 import { addInstallCommands } from "./program/install.js";
+import { addMachineCommands } from "./program/machine.js";
 import { addManageCommands } from "./program/manage.js";
 import { normalizePaths } from "./program/paths.js";
 import { addRoutingCommands } from "./program/routing.js";
@@ -37,6 +38,7 @@ export function buildProgram(terminal: Terminal): Command {
   addConfigCommands(program, terminal);
 
   program.commandsGroup("Set up and run a node on this host:");
+  addMachineCommands(program, terminal);
   addSetupCommands(program, terminal);
   addServiceCommands(program, terminal);
 

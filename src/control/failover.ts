@@ -3,6 +3,7 @@
  * Every proposal is a compare-and-set, so repeating one is harmless. Nothing is decided until the leader's own no-op entry
  * is committed and applied.
  */
+
 import type { Millis, NodeId } from "../raft/types.js";
 import { membershipChange } from "./configuration.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
@@ -21,7 +22,11 @@ import {
   unopenedPromotions,
 } from "./membership.js";
 import { electors, heardWithin, isActive, isRejoining, onlyVotes } from "./positions.js";
+import { unclaimedPermit } from "./restart-permit.js";
 import { setChange, whyCommitsWait } from "./set-change.js";
+import { isInterim, returnToPreferredSite } from "./sites/preference.js";
+import { setForPromotion } from "./sites/sync-set.js";
+import { postponesQuorumMode, surrenderVote } from "./surrendered-vote.js";
 import { tokensEqual } from "./token.js";
 import type { FailoverReason, Member, Phase } from "./types.js";
 
@@ -65,6 +70,17 @@ export const failoverTable: readonly FailoverRow[] = [
         : null,
   },
   {
+    name: "permit unused",
+    phases: ["steady"],
+    when: "the holder has started as a standby without claiming its restart permit",
+    act: (input) => {
+      if (unclaimedPermit(input.state) === null || !isHolderBack(input)) return null;
+      const holder = currentHolder(input.state);
+      const text = `Node ${holderName(input)} started as a standby instead of restarting in place.`;
+      return begin(input, "released", text, input.state.paused ? holder : null);
+    },
+  },
+  {
     name: "released",
     phases: ["steady"],
     when: "the holder has released its lease",
@@ -76,9 +92,13 @@ export const failoverTable: readonly FailoverRow[] = [
   {
     name: "lease expired",
     phases: ["steady"],
-    when: "no renewal for 0.9 D, somebody else can be promoted, and neither a handover nor a new leader explains the silence",
+    when: "no renewal for 0.9 D, another node can be promoted, and no switchover, restart or new leader explains the silence",
     act: (input) =>
-      input.now >= input.suspectAtMs && hasAlternative(input) && !isHandingOver(input) && !mayRenewYet(input)
+      input.now >= input.suspectAtMs &&
+      hasAlternative(input) &&
+      !isHandingOver(input) &&
+      !isRestarting(input) &&
+      !mayRenewYet(input)
         ? automatic(
             input,
             "lease-expired",
@@ -154,13 +174,25 @@ export const failoverTable: readonly FailoverRow[] = [
     name: "set change",
     phases: ["steady", "granted"],
     when: "quorum mode, and the durability set is not what it should be or its promise is not in force (section 3a)",
-    act: setChange,
+    act: (input) => (postponesQuorumMode(input) ? null : setChange(input)),
+  },
+  {
+    name: "preferred site",
+    phases: ["steady"],
+    when: "the holder is an interim primary, and a node in the preferred site has caught up within a minute",
+    act: returnToPreferredSite,
   },
   {
     name: "membership",
     phases: everyPhase,
     when: "the Raft configuration differs from the members, or a learner has caught up",
     act: membershipChange,
+  },
+  {
+    name: "surrender vote",
+    phases: ["steady"],
+    when: "asynchronous mode, the primary renews, and a voter in maintenance has stopped (section 4b)",
+    act: surrenderVote,
   },
   {
     name: "transfer",
@@ -227,12 +259,17 @@ function promoteBest(input: LeaderInput): LeaderAction | null {
   if (phase.kind !== "recruit" || current === null) return null;
   const election = elect(input, phase);
   if (!election.ready) return null;
-  // What stands in the log before it could change on what terms it was decided: an acceptance of loss may be withdrawn.
+  // An unapplied entry could change the terms of the election, for example by withdrawing the acceptance of loss.
   if (input.raft.applied < input.raft.lastIndex) return wait("waiting until everything in the log is applied");
   const { member, report } = election.best;
   const { token: parent, lsn } = report;
   const { text, loss } = election;
-  const told = loss === undefined ? {} : { loss };
+  const set = setForPromotion(input, member);
+  const told = {
+    ...(loss && { loss }),
+    ...(set && { set }),
+    ...(isInterim(input, phase, member) && { interim: true }),
+  };
   const command = { type: "promote", token: current, node: member.id, parent, lsn, ...told, text } as const;
   // Whether an earlier lease can be running does not depend on who is promoted: no commit need lie between the two.
   return input.mayGrant.ok ? { type: "propose", command, next: { type: "grant", token: current } } : propose(command);
@@ -308,6 +345,10 @@ function whyNotOpen(input: LeaderInput): string {
 function whyPrimaryIsAwaited(input: LeaderInput): string | null {
   const name = holderName(input);
   if (isReleased(input.state)) return `${name} has released its lease; waiting for it: automatic failover is paused`;
+  if (isRestarting(input)) return `waiting for ${name} to restart`;
+  if (unclaimedPermit(input.state) !== null && (input.state.paused || !hasAlternative(input))) {
+    return `${name} has shut down; waiting for it: ${whyNobodyElse(input)}`;
+  }
   if (input.now < input.suspectAtMs || mayRenewYet(input)) return reportedWait(input);
   if (isHandingOver(input)) return `waiting for ${name} to shut down for the switchover`;
   return `${name} does not renew its lease; waiting for it: ${whyNobodyElse(input)}`;
@@ -371,7 +412,7 @@ function aliveElectors(input: LeaderInput): readonly Member[] {
   return electors(input).filter(({ id }) => id !== holder && isActive(input, id) && !onlyVotes(input, id));
 }
 
-/** The opening may wait for the only others, which are rewound or copied from the promoted node: they would have to begin anew. */
+/** True if the only standbys are rejoining from the promoted node. Replacing it would make them start again. */
 function isBeingCopied(input: LeaderInput): boolean {
   const holder = currentHolder(input.state);
   if (holder === null || !isActive(input, holder)) return false;
@@ -381,8 +422,8 @@ function isBeingCopied(input: LeaderInput): boolean {
 }
 
 /**
- * It has yet to start and to stream, and has as long for that as an opening has: counted from the grant, the time would be over the
- * moment that a long copy is. Not one that is back with an older marker: its rejoin came to nothing.
+ * A node that has just rejoined gets a full open timeout to start streaming, unless an older marker shows that the
+ * rejoin failed.
  */
 function isJustCopied(input: LeaderInput, id: NodeId): boolean {
   const heard = input.gossip.get(id);
@@ -406,11 +447,16 @@ function acknowledgers({ state }: LeaderInput): string {
   return `: its marker has to reach ${describeSet(state, durability.target ?? durability)}`;
 }
 
-/** While it hands over in time and is heard of, the holder's silence about its lease is what was asked for. */
+/** A live holder is expected to stop renewing during a switchover. */
 function isHandingOver(input: LeaderInput): boolean {
   if (input.state.handover === null || isHandoverLate(input)) return false;
   const holder = currentHolder(input.state);
   return holder === input.selfId || heardWithin(input, holder, input.state.leaseMs);
+}
+
+function isRestarting(input: LeaderInput): boolean {
+  const heard = heardFromHolder(input);
+  return heard?.gossip.restartWaitMs !== undefined && input.now - heard.receivedAtMs < heard.gossip.restartWaitMs;
 }
 
 function isHandoverLate(input: LeaderInput): boolean {
@@ -419,9 +465,8 @@ function isHandoverLate(input: LeaderInput): boolean {
 }
 
 /**
- * Nothing was heard of the promoted node: no renewal, no gossip, no answer of its Raft. As with an open primary this only
- * begins the next election; whether a lease of it may still be running is what its grant waits for. A node that is heard
- * of and does not renew may be busy with its promotion, for which it has more time.
+ * True if the promoted node has sent no renewal, gossip or Raft reply. This only starts an election; the grant still
+ * waits for its lease.
  */
 function isPromotedSilent(input: LeaderInput): boolean {
   const { state, phaseSinceMs, now } = input;
@@ -432,11 +477,7 @@ function isPromotedSilent(input: LeaderInput): boolean {
   return now - heardMs >= leaseTimings(longestLeaseMs(state)).suspectAfterMs;
 }
 
-/**
- * There was no leader to renew with, the new one has just been elected, and the holder is there with its server, or its next
- * word may say so: it goes on as soon as it has renewed. Replacing it would end a server that works, perhaps the only one
- * that others can follow.
- */
+/** True if the primary may have missed its renewals only for lack of a Raft leader. A new leader gives it time for one. */
 function mayRenewYet(input: LeaderInput): boolean {
   const leaseMs = longestLeaseMs(input.state);
   const { gossipEveryMs } = leaseTimings(leaseMs);

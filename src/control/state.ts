@@ -2,16 +2,21 @@
  * The replicated state and how each committed command changes it. Every command is a compare-and-set: a late or
  * repeated one is refused at apply, the same way on every node. Refusals change nothing.
  */
+
 import { configure } from "./cluster-config/revisions.js";
+import { checkTags } from "./command.js";
 import {
   beginSetChange,
+  changingTo,
   durabilityMode,
+  hasSet,
   isNeeded,
   isReplaced,
   noDurability,
   promotedIn,
   settleSetChange,
 } from "./durability.js";
+import { claimJoinToken, createJoinToken, revokeJoinToken } from "./join-tokens.js";
 import { loss, withLoss } from "./loss.js";
 import { maintenance, withMaintenanceOf } from "./maintenance.js";
 import { currentHolder, isElectable, memberById, nodeName, showToken } from "./membership.js";
@@ -32,6 +37,7 @@ import {
   refuseUnknown,
 } from "./outcome.js";
 import { setPoolerKey } from "./pooler-keys.js";
+import { claimRestart, permitRestart, releasedAtBegin } from "./restart-permit.js";
 import { recordArchive, recordSlots } from "./retention/apply.js";
 import { cancelSchedule, followSchedule, scheduleSwitchover, startScheduled } from "./schedule.js";
 import { formatToken, tokensEqual } from "./token.js";
@@ -82,6 +88,12 @@ export function applyCommand(state: ControlState, command: Command, place: Place
       return updateMember(state, command, place);
     case "removeMember":
       return removeMember(state, command, place);
+    case "createJoinToken":
+      return createJoinToken(state, command, place);
+    case "claimJoinToken":
+      return claimJoinToken(state, command, place);
+    case "revokeJoinToken":
+      return revokeJoinToken(state, command, place);
     case "begin":
       return begin(state, command, place);
     case "promote":
@@ -94,6 +106,10 @@ export function applyCommand(state: ControlState, command: Command, place: Place
       return marked(state, command, place);
     case "release":
       return release(state, command, place);
+    case "permitRestart":
+      return permitRestart(state, command, place);
+    case "claimRestart":
+      return claimRestart(state, command, place);
     case "loss":
       return loss(state, command, place);
     case "handover":
@@ -218,10 +234,7 @@ function sameMember(a: Member, b: Member): boolean {
     a.address === b.address &&
     a.dsn === b.dsn &&
     a.httpAddress === b.httpAddress &&
-    a.tags.nofailover === b.tags.nofailover &&
-    a.tags.failoverPriority === b.tags.failoverPriority &&
-    a.tags.nosync === b.tags.nosync &&
-    a.tags.noloadbalance === b.tags.noloadbalance
+    JSON.stringify(checkTags(a.tags, "")) === JSON.stringify(checkTags(b.tags, ""))
   );
 }
 
@@ -272,6 +285,7 @@ function begin(state: ControlState, command: CommandOf<"begin">, place: Place): 
     ...state,
     current: token,
     phase: { kind: "recruit", from, reason, target, waitLsn, allowDataLoss },
+    released: releasedAtBegin(state),
     handover: null,
   };
   const old = currentHolder(state);
@@ -286,12 +300,22 @@ function promote(state: ControlState, command: CommandOf<"promote">, place: Plac
   if (!tokensEqual(token, state.current)) return refuseToken(state, "promote", token);
   if (state.phase.kind !== "recruit") return refusePhase(state, "promote");
   if (!isElectable(memberById(state, node))) return refuseTarget(state, node);
-  const durability = promotedIn(state.durability, node, state.phase.allowDataLoss);
+  const { set } = command;
+  const before = set !== undefined && hasSet(state.durability) ? changingTo(state.durability, set) : state.durability;
+  const durability = promotedIn(before, node, state.phase.allowDataLoss);
   if (durability === null) {
     const message = `${nodeName(state, node)} is not in the durability set: it may lack acknowledged commits`;
     return refuse(state, "not-in-set", message);
   }
-  const promotion = { token, parent: command.parent, holder: node, timeline: null, forkLsn: null };
+  const promotion = {
+    token,
+    parent: command.parent,
+    holder: node,
+    timeline: null,
+    forkLsn: null,
+    ...(command.interim && { interim: true }),
+    ...(command.adopted && { adoptedAt: command.lsn }),
+  };
   const next: ControlState = {
     ...state,
     phase: { kind: "promoted", holder: node },

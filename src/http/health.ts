@@ -122,12 +122,17 @@ function unappliedBytes(view: NodeView): number {
 /** A tag that the node does not have never matches (Patroni's rule). */
 export function tagsMatch(view: NodeView, wanted: HealthQuery["tags"]): boolean {
   const tags = patroniTags(view.self.tags);
-  return wanted.every(({ name, value }) => Object.hasOwn(tags, name) && String(tags[name]) === value);
+  return wanted.every(({ name, value }) => Object.hasOwn(tags, name) && String(tags[name]) === value.toLowerCase());
 }
 
 /** Tags by the names that operators write. */
-export function patroniTags(tags: NodeView["self"]["tags"]): Record<string, boolean | number> {
+export function patroniTags(tags: NodeView["self"]["tags"]): Record<string, boolean | number | string> {
+  const { site, novote, replicatefrom } = tags;
   return {
+    ...tags.custom,
+    ...(site && { site }),
+    ...(novote && { novote }),
+    ...(replicatefrom && { replicatefrom }),
     nofailover: tags.nofailover,
     failover_priority: tags.failoverPriority,
     nosync: tags.nosync,

@@ -1,11 +1,12 @@
 /** Commands that run or recover a node on its own host. */
+
 import { type Command, Option } from "commander";
 import { exitCodes } from "../errors.js";
 import type { ForceQuorumFlags } from "../manage/force-quorum.js";
 import type { Terminal } from "../output/terminal.js";
 import { ownProgram } from "../run.js";
 import type { WitnessFlags } from "../service/witness.js";
-import { nodeId, normalizePeers } from "../setup/peers.js";
+import { nodeId, normalizePeers, siteName } from "../setup/peers.js";
 import { configFileOption, type PrepareFlags, withChange, withDataDirectory } from "./options.js";
 import { bytes, copyRate, isEnabledInEnvironment, keyword, milliseconds, wholeNumber } from "./values.js";
 
@@ -80,6 +81,7 @@ function addWitness(program: Command): void {
     .addOption(
       option("--node-id <name>", "permanent name of this node", "NODE_ID").argParser(nodeId).makeOptionMandatory(),
     )
+    .addOption(option("--site <name>", "data center or zone that this node runs in", "SITE").argParser(siteName))
     .addOption(
       option(
         "--peers <list>",
@@ -148,8 +150,14 @@ export function addInternalCommands(program: Command): void {
     .command("stand-in <state-directory>", { hidden: true })
     .description("vote for a node while its server cannot run (started by prepare)")
     .option("--while-missed", "exit once the other nodes form a majority without this one")
-    .action(async (stateDir: string, { whileMissed }: { whileMissed?: true }) => {
+    .option("--claim-restart <pgdata>", "claim the permit to restart as the primary, and exit")
+    .action(async (stateDir: string, { whileMissed, claimRestart }: { whileMissed?: true; claimRestart?: string }) => {
       const { runVoteOnlyAgent } = await import("../../agent/process/vote-only.js");
-      await runVoteOnlyAgent(stateDir, whileMissed ? "start" : "rejoin", exitCodes.refused);
+      await runVoteOnlyAgent(
+        stateDir,
+        whileMissed || claimRestart ? "start" : "rejoin",
+        exitCodes.refused,
+        claimRestart,
+      );
     });
 }
