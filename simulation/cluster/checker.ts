@@ -5,6 +5,7 @@ import { longestLeaseMs } from "../../src/control/lease.js";
 import { currentHolder, isReleased } from "../../src/control/membership.js";
 import { compareTokens, formatToken, parseToken, tokensEqual } from "../../src/control/token.js";
 import type { Command, ControlState, SyncList, Token } from "../../src/control/types.js";
+import { historyForks } from "../../src/postgres/prepare/wal-chain.js";
 import type { NodeId } from "../../src/raft/types.js";
 import { Violation } from "../engine/violation.js";
 import type { Server } from "../postgres/server.js";
@@ -132,6 +133,12 @@ export class Checker {
   promoted(server: Server): void {
     const { timeline } = server.branch;
     this.#cluster.marks.promoted++;
+    if (historyForks(server.files?.historyOf(timeline) ?? "").some(({ lsn }) => lsn > server.branch.forkAt)) {
+      throw new Violation(
+        "wrong-history",
+        `the history of timeline ${timeline} claims WAL that node ${server.id} never had`,
+      );
+    }
     for (const other of this.#cluster.servers) {
       if (other === undefined || other === server || other.branch.timeline !== timeline) continue;
       if (other.branch !== server.branch) this.#cluster.marks.sameTimelineTwice++;

@@ -514,6 +514,7 @@ export abstract class Server {
       this.rejectingSinceMs = rejects ? cluster.world.nowMs : null;
       this.#activeAtMs = cluster.world.nowMs;
       this.replayed = this.flushed;
+      this.reconnect(0);
       // The agent may have set an upstream during a long start.
       this.reconnect(0);
     });

@@ -38,7 +38,7 @@ export const lagging: Scenario = {
   machineFaultShare: 1,
 };
 
-const livePrimary: Scenario = {
+export const livePrimary: Scenario = {
   ...failovers,
   quorum: false,
   warmUpMs: 0,

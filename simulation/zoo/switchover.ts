@@ -1,8 +1,9 @@
 /** Bugs in the preparation of a switchover. */
 import { bug, type Mutant } from "./mutant.js";
+import { livePrimary } from "./scenarios.js";
 
 const file = "src/agent/failover/switchover.js";
-const drains = { drains: true, checkpointMs: 1, faultsMs: 15_000 };
+const drains = { ...livePrimary, drains: true, checkpointMs: 1, faultsMs: 15_000 };
 
 export const switchover: readonly Mutant[] = [
   bug(
