@@ -130,7 +130,8 @@ function requireSameNode(flags: SetupFlags, token: TokenContents | null, saved: 
     new CliError("is-node", `this machine is already set up as node "${saved.nodeId}", ${detail}`, hint);
   for (const name of ["nodeId", "site", "address", "pgdata", "port", "raftPort", "httpPort"] as const) {
     const option = name.replace(/[A-Z]/, (letter) => `-${letter.toLowerCase()}`);
-    if ((flags[name] ?? saved[name]) !== saved[name]) throw refuse(`with --${option} ${saved[name]}`);
+    if ((flags[name] ?? saved[name]) !== saved[name])
+      throw refuse(name in saved ? `with --${option} ${saved[name]}` : `without --${option}`);
   }
   if (flags.witness && saved.role !== "witness") throw refuse("which is a data node");
   if (flags.adopt !== undefined && !saved.adopt) throw refuse(`with its own data directory "${saved.pgdata}"`);
