@@ -24,6 +24,8 @@ import {
 import { electors, heardWithin, isActive, isRejoining, onlyVotes } from "./positions.js";
 import { unclaimedPermit } from "./restart-permit.js";
 import { setChange, whyCommitsWait } from "./set-change.js";
+import { isInterim, returnToPreferredSite } from "./sites/preference.js";
+import { setForPromotion } from "./sites/sync-set.js";
 import { postponesQuorumMode, surrenderVote } from "./surrendered-vote.js";
 import { tokensEqual } from "./token.js";
 import type { FailoverReason, Member, Phase } from "./types.js";
@@ -175,6 +177,12 @@ export const failoverTable: readonly FailoverRow[] = [
     act: (input) => (postponesQuorumMode(input) ? null : setChange(input)),
   },
   {
+    name: "preferred site",
+    phases: ["steady"],
+    when: "the holder is an interim primary, and a node in the preferred site has caught up within a minute",
+    act: returnToPreferredSite,
+  },
+  {
     name: "membership",
     phases: everyPhase,
     when: "the Raft configuration differs from the members, or a learner has caught up",
@@ -256,7 +264,12 @@ function promoteBest(input: LeaderInput): LeaderAction | null {
   const { member, report } = election.best;
   const { token: parent, lsn } = report;
   const { text, loss } = election;
-  const told = loss === undefined ? {} : { loss };
+  const set = setForPromotion(input, member);
+  const told = {
+    ...(loss && { loss }),
+    ...(set && { set }),
+    ...(isInterim(input, phase, member) && { interim: true }),
+  };
   const command = { type: "promote", token: current, node: member.id, parent, lsn, ...told, text } as const;
   // Whether an earlier lease can be running does not depend on who is promoted: no commit need lie between the two.
   return input.mayGrant.ok ? { type: "propose", command, next: { type: "grant", token: current } } : propose(command);
