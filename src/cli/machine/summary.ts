@@ -48,7 +48,7 @@ export function describeAccess(view: NodeView): string {
     `For sslmode=verify-full, give clients a copy of ${credentialFiles.ca}.`,
     "",
     "To admit an application, run this on any node, with its network and role:",
-    "  pg_replica config allow 192.0.2.0/24 --user app",
+    "  pg_replica config allow 192.0.2.0/24 --ssl --user app",
   ].join("\n");
 }
 
