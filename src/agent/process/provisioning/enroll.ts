@@ -88,11 +88,12 @@ export async function enroll(context: CommandContext, config: AgentConfig, args:
   return grant;
 }
 
-function requireCompatible({ state, view }: CommandContext, { name, server }: Applicant): void {
+function requireCompatible({ state, view }: CommandContext, { name, host, server }: Applicant): void {
   const { serverMajor, systemIdentifier } = state();
   const current = view();
   const duplicate = current.members.find((member) => member.name === name && isAgentAlive(member, current));
-  if (duplicate !== undefined) {
+  // At the same address it is the node itself, which needs new credentials.
+  if (duplicate !== undefined && duplicate.host !== host) {
     const message = `node "${name}" is already running at ${duplicate.host}`;
     throw new CommandError("duplicate-node", message, "Choose another name with --node-id.");
   }
