@@ -1,6 +1,6 @@
 /*
  * pg_replica.c
- *		_PG_init: finds out which process it is in, and makes every real server start a standby start.
+ *		_PG_init: makes every server start a standby start, unless "pg_replica prepare" has left a ticket.
  *
  * Side effects happen in a real postmaster only. initdb, single-user mode, pg_upgrade and `postgres -C` load the
  * library too, and must see nothing but the definitions of the settings.
@@ -19,6 +19,7 @@
 #include "miscadmin.h"
 #include "postmaster/postmaster.h"
 #include "storage/fd.h"
+#include "storage/ipc.h"
 #include "utils/guc.h"
 
 PG_MODULE_MAGIC;
@@ -150,9 +151,8 @@ check_configuration(void)
 }
 
 /*
- * Switched off in the configuration, perhaps by a tool that manages it, the last primary would be writable again beside
- * the present one, without a fence. Whoever really wants that server on its own says so where no file can say it by
- * accident.
+ * With pg_replica.enabled off, a former primary would accept writes without a fence. A configuration tool could do that
+ * by accident, so it requires the environment variable.
  */
 static void
 refuse_second_primary(void)
@@ -183,6 +183,24 @@ create_standby_signal(void)
 				 errmsg("pg_replica: could not create \"%s\": %m", STANDBY_SIGNAL),
 				 errdetail("Without it this server could start as a second primary.")));
 	fsync_fname(".", true);
+}
+
+static void
+restore_standby_signal(int code, Datum arg)
+{
+	/* The agent normally restores the file, but the server may exit before then. */
+	if (access(STANDBY_SIGNAL, F_OK) != 0)
+		create_standby_signal();
+}
+
+/* The fence is closed at every start, so clients cannot write until the agent has renewed the lease. */
+static void
+skip_recovery(void)
+{
+	on_proc_exit(restore_standby_signal, 0);
+	if (access(STANDBY_SIGNAL, F_OK) == 0)
+		(void) durable_unlink(STANDBY_SIGNAL, FATAL);
+	ereport(LOG, (errmsg("pg_replica: starting without recovery; writes are rejected until the lease is confirmed")));
 }
 
 /*
@@ -216,8 +234,8 @@ is_unfinished_copy(void)
 }
 
 /*
- * PostgreSQL aims for the newest timeline of which the archive has a history. It may be that of a standby that somebody has promoted
- * by hand, where no copy belongs: it would end at each start. Without the next one it looks no further than the copy's own.
+ * PostgreSQL targets the newest timeline in the archive, which may be that of a manually promoted standby. Hiding the
+ * next history file keeps a new copy on its own timeline.
  */
 static char *
 without_newer_timelines(const char *command)
@@ -230,8 +248,8 @@ without_newer_timelines(const char *command)
 }
 
 /*
- * Start without the archive: an old primary would find its successor's history there, which it is no part of before it is
- * rewound, and end. In memory only: the next reload, that of `follow` at the latest, gives it back (from PostgreSQL 14 on).
+ * A former primary would find its successor's history in the archive and exit. The setting is cleared in memory only, so
+ * the next reload restores it (PostgreSQL 14 and later).
  */
 static void
 limit_restore_command(void)
@@ -259,11 +277,11 @@ force_settings(void)
 	/* pg_rewind needs hint bits in the WAL, by this or by checksums. */
 	if (!DataChecksumsEnabled())
 		force_setting("wal_log_hints", "on");
-	/* With less in its WAL, which max_wal_senders = 0 allows, neither this server nor a standby could ever start as one again. */
+	/* No standby can replay WAL written at level minimal. */
 	if (strcmp(GetConfigOption("wal_level", false, false), "minimal") == 0)
 		force_setting("wal_level", "replica");
 #if PG_VERSION_NUM < 140000
-	/* Without it nobody is told what the startup process waits for, and no pledge can be proven. */
+	/* A pledge needs the startup process's wait event. */
 	force_setting("track_activities", "on");
 #endif
 	/* A standby that lost its receiver would sleep 5 s before it looks at a promotion request. */
@@ -271,8 +289,8 @@ force_settings(void)
 }
 
 /*
- * Where a restore up to a point in time has ended. PostgreSQL heeds what is left of it in each recovery that a signal file
- * asks for: here in every start, which would end there and never be promoted. With recovery.signal it is not over yet.
+ * Targets left over from a point-in-time recovery would stop every standby start. If recovery.signal exists, that
+ * recovery is unfinished.
  */
 static void
 ignore_recovery_targets(void)
@@ -315,10 +333,11 @@ ignore_recovery_targets(void)
 }
 
 /*
- * A standby does not start with less of these than the server had whose WAL it replays, and here a primary starts as one too.
+ * A standby cannot start with lower values than the primary whose WAL it replays. A primary can lower them, but not so far
+ * that the agent or replication would stop working.
  */
 static void
-raise_standby_limits(void)
+raise_limits(bool as_primary)
 {
 	/* The server has checked it a moment ago. */
 	bool		crc_is_right;
@@ -327,12 +346,13 @@ raise_standby_limits(void)
 	{
 		const char *name;
 		int			least;
+		int			least_on_primary;
 	}			limits[] = {
-		{"max_connections", recorded->MaxConnections},
-		{"max_worker_processes", recorded->max_worker_processes},
-		{"max_wal_senders", recorded->max_wal_senders},
-		{"max_prepared_transactions", recorded->max_prepared_xacts},
-		{"max_locks_per_transaction", recorded->max_locks_per_xact},
+		{"max_connections", recorded->MaxConnections, 0},
+		{"max_worker_processes", recorded->max_worker_processes, 4},
+		{"max_wal_senders", recorded->max_wal_senders, 2},
+		{"max_prepared_transactions", recorded->max_prepared_xacts, 0},
+		{"max_locks_per_transaction", recorded->max_locks_per_xact, 0},
 	};
 	StringInfoData raised;
 
@@ -341,7 +361,7 @@ raise_standby_limits(void)
 	{
 		int			configured = atoi(GetConfigOption(limits[i].name, false, false));
 
-		if (configured >= limits[i].least)
+		if (configured >= limits[i].least || (as_primary && configured >= limits[i].least_on_primary))
 			continue;
 		appendStringInfo(&raised, "%s%s = %d instead of %d", raised.len == 0 ? "" : ", ", limits[i].name,
 						 limits[i].least, configured);
@@ -350,8 +370,8 @@ raise_standby_limits(void)
 	if (raised.len > 0)
 		ereport(LOG,
 				(errmsg("pg_replica: starting with %s", raised.data),
-				 errdetail("The data directory's pg_control records these, and a standby needs as much: a lower value has no "
-						   "effect.")));
+				 as_primary ? errdetail("The configured values are too low for pg_replica.") :
+				 errdetail("A standby needs at least the values recorded in pg_control. Lower them on the primary first.")));
 }
 
 #if PG_VERSION_NUM >= 140000 && defined(HAVE_SYNCFS)
@@ -378,9 +398,8 @@ is_on_one_volume(void)
 #endif
 
 /*
- * Before it recovers from a crash the server makes sure that all of its files are on disk, one by one: a failed primary is
- * no standby yet for seconds, or minutes with many tables. One request for the whole file system does the same, unless the
- * operator has chosen. Before Linux 5.8 it could hide an error of the disk.
+ * Crash recovery first syncs every file, which takes minutes with many tables. syncfs() is faster, but could hide I/O
+ * errors before Linux 5.8.
  */
 static void
 prefer_syncfs(void)
@@ -400,6 +419,7 @@ void
 _PG_init(void)
 {
 	bool		real;
+	bool		as_primary;
 
 	if (!process_shared_preload_libraries_in_progress)
 		return;
@@ -422,11 +442,15 @@ _PG_init(void)
 	refuse_if_there(pg_replica_state_directory(), "rejoin.json");
 	refuse_if_there(pg_replica_state_directory(), "rejoin.phase");
 	ignore_recovery_targets();
-	create_standby_signal();
+	as_primary = pg_replica_consume_start_ticket();
+	if (as_primary)
+		skip_recovery();
+	else
+		create_standby_signal();
 	clear_upstream();
 	limit_restore_command();
 	force_settings();
-	raise_standby_limits();
+	raise_limits(as_primary);
 	pg_replica_install_log_throttle();
 	pg_replica_install_log_filter();
 	pg_replica_install_fault_points();

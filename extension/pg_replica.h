@@ -20,6 +20,7 @@
  * agent_message.c	the JSON of that pipe (docs/internals/supervisor-protocol.md)
  * status.c			role, WAL positions and replication state, read from shared memory
  * worker.c			the workers that serve the agent; their commands are in worker_control.c and worker_sql.c
+ * primary_start.c	the ticket for a start outside recovery
  * config_files.c	reading and editing configuration files
  * cluster_config.c	checking proposed parameters, and hiding sensitive ones in the log
  * slot_copies.c	reads and writes replication slots for the agent
@@ -66,7 +67,10 @@ typedef struct PgReplicaTags
 	bool		nofailover;
 	bool		nosync;
 	bool		noloadbalance;
+	bool		novote;
 	int			failover_priority;
+	char	   *replicatefrom;	/* or NULL */
+	List	   *custom;			/* names and values, alternating */
 } PgReplicaTags;
 
 extern bool pg_replica_enabled;
@@ -82,6 +86,7 @@ extern char *pg_replica_advertise_dsn;
 extern char *pg_replica_replication_user;
 extern char *pg_replica_state_dir;
 extern char *pg_replica_tags;
+extern char *pg_replica_site;
 extern char *pg_replica_secret_file;
 extern char *pg_replica_tls_cert_file;
 extern char *pg_replica_tls_key_file;
@@ -348,6 +353,10 @@ extern void pg_replica_register_workers(void);
 
 /* The name of the worker's abstract socket, or NULL if the worker could not be registered. */
 extern const char *pg_replica_worker_socket(WorkerKind kind);
+
+/* ---- start outside recovery (primary_start.c) ---- */
+
+extern bool pg_replica_consume_start_ticket(void);
 
 /* ---- cluster configuration (cluster_config.c) ---- */
 

@@ -1,14 +1,17 @@
 /** The safety invariants of the failover protocol. */
+
 import { hasSet } from "../../src/control/durability.js";
 import { longestLeaseMs } from "../../src/control/lease.js";
 import { currentHolder, isReleased } from "../../src/control/membership.js";
 import { compareTokens, formatToken, parseToken, tokensEqual } from "../../src/control/token.js";
 import type { Command, ControlState, SyncList, Token } from "../../src/control/types.js";
+import { historyForks } from "../../src/postgres/prepare/wal-chain.js";
 import type { NodeId } from "../../src/raft/types.js";
 import { Violation } from "../engine/violation.js";
 import type { Server } from "../postgres/server.js";
 import { type Branch, commonEnd, fromLsn, holds, markerAt } from "../postgres/wal.js";
 import type { Cluster } from "./cluster.js";
+import { checkCopies } from "./sites.js";
 
 /** A record that a client has read or had acknowledged. */
 interface Observed {
@@ -74,6 +77,7 @@ export class Checker {
       );
     }
     this.#newestAckToken = token;
+    checkCopies(this.#cluster, server, at);
     const told: Observed = { branch: server.branch, at, what: "write" };
     if (this.#cluster.world.healed) this.acknowledgedSinceHeal++;
     if (this.#cluster.truth.durability.inForce !== null) this.#promise(told, server);
@@ -129,6 +133,12 @@ export class Checker {
   promoted(server: Server): void {
     const { timeline } = server.branch;
     this.#cluster.marks.promoted++;
+    if (historyForks(server.files?.historyOf(timeline) ?? "").some(({ lsn }) => lsn > server.branch.forkAt)) {
+      throw new Violation(
+        "wrong-history",
+        `the history of timeline ${timeline} claims WAL that node ${server.id} never had`,
+      );
+    }
     for (const other of this.#cluster.servers) {
       if (other === undefined || other === server || other.branch.timeline !== timeline) continue;
       if (other.branch !== server.branch) this.#cluster.marks.sameTimelineTwice++;
@@ -254,7 +264,9 @@ export class Checker {
     const server = this.#cluster.servers[node];
     // No pledge is needed after a release, and a rolled-back disk may have lost it.
     const needsPledge = server !== undefined && !isReleased(before) && this.#cluster.world.marks.diskRolledBack === 0;
-    if (needsPledge && compareTokens(parseToken(server.nodeState.pledge), token) < 0) {
+    // An adopted server has no earlier primary to leave.
+    const isAdopted = this.#cluster.truth.promotions.at(-1)?.adoptedAt !== undefined;
+    if (needsPledge && !isAdopted && compareTokens(parseToken(server.nodeState.pledge), token) < 0) {
       throw new Violation("no-pledge", `node ${node} was chosen without a pledge for ${key}`);
     }
     const promised = this.#promised;

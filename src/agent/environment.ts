@@ -3,7 +3,7 @@ import type { AgentConfig, ControlState, Lsn, NodeView, Token } from "../control
 import type { ServerConfiguration } from "../postgres/cluster-config/types.js";
 import type { DisabledLine } from "../postgres/config/rejected-lines.js";
 import type { RejoinNote } from "../postgres/prepare/index.js";
-import type { LocalServer } from "../postgres/types.js";
+import type { LocalServer, RestartProbes } from "../postgres/types.js";
 import type { Meta, NodeState, RaftStorage } from "../storage/types.js";
 import type { GuestRequest, GuestResponse, Transport, TransportOptions } from "../transport/types.js";
 import type { Args, CommandContext } from "./commands/context.js";
@@ -28,6 +28,8 @@ export interface Environment {
   readonly runHook: (call: HookCall) => Promise<string | null>;
   /** Null on a node without a server. */
   readonly probes: ReadinessProbes | null;
+  /** Absent on a node without a server. */
+  readonly restartProbes?: RestartProbes | undefined;
   /** Absent on a node without a server. */
   readonly configuration?: ServerConfiguration | undefined;
   readonly endpoints?: Endpoints;

@@ -26,6 +26,14 @@ export interface Tags {
   readonly failoverPriority: number;
   readonly nosync: boolean;
   readonly noloadbalance: boolean;
+  /** The value of pg_replica.site. This and the following fields are absent unless set, because 0.1.0 rejects them. */
+  readonly site?: string;
+  /** The node stays a Raft learner. Implies `nofailover`. */
+  readonly novote?: boolean;
+  /** The name of the standby to stream from. Implies `nosync`. */
+  readonly replicatefrom?: string;
+  /** The operator's own tags, without their prefix `tag_`. */
+  readonly custom?: Readonly<Record<string, string>>;
 }
 
 /** A member of the cluster. `id` is the Raft id; voters and learners are told apart by the Raft configuration. */
@@ -63,6 +71,10 @@ export interface Promotion {
   readonly forkLsn: Lsn | null;
   /** It took writes, by its own word; undefined: it may have, if others had its marker. */
   readonly hasOpened?: boolean;
+  /** Present if an adopted database kept its timeline: the end of the WAL that it wrote before the adoption. */
+  readonly adoptedAt?: Lsn;
+  /** True if a node in the preferred site takes over once it has caught up. */
+  readonly interim?: boolean;
   /** What the failover that ended this tenure lost of it; undefined: it goes on, or nothing is known. */
   readonly loss?: Loss;
   /** That failover kept the promise of quorum mode: what was lost had not been acknowledged. */
@@ -188,6 +200,32 @@ export interface JoinToken {
   readonly claims: ReadonlyArray<{ readonly machine: string; readonly node: string }>;
 }
 
+/** Allows one start outside recovery from the shutdown checkpoint that ends at `shutdownLsn`. */
+export interface RestartPermit {
+  readonly token: Token;
+  readonly shutdownLsn: Lsn;
+  /** The random ID of the process that used the permit; null while it is unused. */
+  readonly claim: string | null;
+}
+
+export interface RestartRequest {
+  /** Allows restarting the primary although another node could take over. */
+  readonly inPlace?: boolean;
+  /** How long the leader waits for a restarting primary before it fails over. */
+  readonly timeoutMs?: Millis;
+  /** Restart only if a parameter change requires it. */
+  readonly pendingOnly?: boolean;
+  /** Restart only if the node has this role. */
+  readonly role?: "primary" | "replica";
+  /** Restart only if the running PostgreSQL version is older than this. */
+  readonly olderThan?: string;
+}
+
+export interface ScheduledRestart extends RestartRequest {
+  /** By the node's own wall clock. */
+  readonly dueMs: Millis;
+}
+
 export interface ControlState {
   readonly format: 1;
   readonly clusterId: string;
@@ -224,6 +262,8 @@ export interface ControlState {
   readonly paused: boolean;
   /** A switchover for later; `from` is its primary's promotion: it is dropped as soon as another node has opened. */
   readonly scheduled?: Scheduled;
+  /** The newest permit, which is void unless its token is current. Absent until a primary first restarts in place. */
+  readonly restartPermit?: RestartPermit;
   readonly durability: Durability;
   /** Members that are to be removed as soon as the durability set has let go of them. */
   readonly leaving: readonly NodeId[];
@@ -298,11 +338,17 @@ export type CommandBody =
     }
   | {
       readonly type: "promote";
+      /** Begins a change to this synchronous set, as `beginSetChange` does. */
+      readonly set?: SyncSet;
+      /** See `Promotion.interim`. */
+      readonly interim?: boolean;
       readonly token: Token;
       readonly node: NodeId;
       /** Token of the chosen node's position. */
       readonly parent: Token | null;
       readonly lsn: Lsn;
+      /** The node is an adopted database that started outside recovery at `lsn`. */
+      readonly adopted?: boolean;
       /** Of the tenure that ends with this; absent: there was none. */
       readonly loss?: Loss;
       readonly text: string;
@@ -344,6 +390,8 @@ export type CommandBody =
       readonly drain?: DrainOptions;
     }
   | { readonly type: "unschedule" }
+  | { readonly type: "permitRestart"; readonly token: Token; readonly shutdownLsn: Lsn }
+  | { readonly type: "claimRestart"; readonly token: Token; readonly shutdownLsn: Lsn; readonly claim: string }
   /** From the holder of `token`. A non-empty `text` is added to the history. */
   | { readonly type: "recordSlots"; readonly token: Token; readonly record: SlotRecord; readonly text: string }
   | { readonly type: "recordArchive"; readonly token: Token; readonly record: ArchiveRecord | null }
@@ -448,6 +496,11 @@ export interface Gossip {
   readonly pendingSettings?: readonly string[];
   /** Its replay is paused until then, since the primary has more connections or alike. */
   readonly mustRestart?: boolean;
+  /** True once the server, or a witness, has been told to stop. */
+  readonly stopping?: boolean;
+  /** From a primary that is restarting in place: how much longer the leader should wait for it. */
+  readonly restartWaitMs?: Millis;
+  readonly scheduledRestart?: ScheduledRestart;
   readonly applied: LogIndex;
   readonly lease: { readonly token: Token; readonly remainingMs: Millis } | null;
   /**
@@ -555,6 +608,7 @@ export interface NodeView {
   readonly synchronous: "async" | "quorum";
   /** The synchronous set that an election would count with; absent in asynchronous mode. */
   readonly syncSet?: SyncSet;
+  readonly policies?: Pick<ConfigDocument, "sites" | "quorum">;
   readonly paused: boolean;
   /** A switchover for later. */
   readonly scheduled: { readonly atMs: Millis; readonly from: string; readonly to: string | null } | null;
@@ -604,6 +658,7 @@ export interface MemberView {
   readonly pendingRestart: boolean;
   /** Names of the settings that wait for a restart; empty when its agent does not say. */
   readonly pendingSettings: readonly string[];
+  readonly scheduledRestart?: ScheduledRestart;
   /** Absent: none, or its agent does not say. */
   readonly foreignSlots?: readonly ForeignSlot[];
   /** Absent if it is unreachable or has no server. */

@@ -30,6 +30,7 @@ import { collectEveryMs, garbageCollector } from "./gc.js";
 import { noServer } from "./no-server.js";
 import { Provisioning } from "./provisioning/provisioning.js";
 import { createProbes, createWitnessProbes } from "./readiness-probes.js";
+import { createRestartProbes } from "./restart-probes.js";
 import { runHook } from "./run-hook.js";
 import { SecretFiles } from "./secret-files.js";
 import type { Link } from "./supervisor-link.js";
@@ -58,6 +59,7 @@ export function systemEnvironment(link: Link, exit: Environment["exit"]): (agent
       link,
       runHook,
       probes: agent.hasServer ? createProbes(agent.config, server) : createWitnessProbes(agent.config),
+      restartProbes: agent.hasServer ? createRestartProbes(agent.config().server.pgdata, server) : undefined,
       hostCommands: new Map<string, (context: CommandContext, args: Args) => Promise<unknown>>([
         ...provisioning.commands(),
         ["add", addNode],

@@ -2,11 +2,12 @@
  * Adopts an existing data directory: a primary becomes the first node (`init`), and a standby becomes another node (`join`).
  * The whole plan is checked and shown before anything is changed.
  */
+
 import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { describeError } from "../../control/errors.js";
-import { commandLineSettings, parseList } from "../../postgres/checks/settings.js";
+import { commandLineSettings, parseList, readStartSettings } from "../../postgres/checks/settings.js";
 import { readRawFile } from "../../postgres/config/parser.js";
 import {
   type Configured,
@@ -23,6 +24,7 @@ import {
 import { lowLimits } from "../../postgres/config/standby-limits.js";
 import { serversIn } from "../../postgres/prepare/processes.js";
 import { readControlFile } from "../../postgres/server/control-file.js";
+import { noteAdoption } from "../../postgres/server/primary-start.js";
 import { runSingleUserRecovery, runTool } from "../../postgres/server/tools.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { readMeta } from "../../storage/index.js";
@@ -60,7 +62,9 @@ export async function adoptDatabase(flags: NodeFlags, bindir: string, terminal: 
     );
   }
   const adoption = await planAdoption(flags, bindir, true, terminal);
-  return carryOut(flags, adoption, [], terminal);
+  const isAdopted = await carryOut(flags, adoption, [], terminal);
+  if (isAdopted) noteAdoption(stateDirectory(flags));
+  return isAdopted;
 }
 
 /** Makes a stopped standby of the cluster's database a member, without copying any data. */
@@ -147,6 +151,12 @@ async function planSettings(
   if (Number(current.wal_keep_size) < 512) {
     const [name, why] = ["wal_keep_size", "a joining node has no slot until it starts"];
     needed.set(name, { name, value: `${current.wal_keep_size}MB`, wanted: "512MB", why });
+  }
+  // Patroni writes these to postgresql.conf, from where they would take effect again after ALTER SYSTEM RESET ALL.
+  const { values, locations } = await readStartSettings({ ...place, configFile: configFileOf(place) });
+  for (const name of ["primary_conninfo", "primary_slot_name"]) {
+    if (!values.get(name) || locations.get(name)?.includes("postgresql.auto.conf")) continue;
+    needed.set(name, { name, value: "(set)", wanted: "", why: "pg_replica chooses the upstream server" });
   }
   const required = [...needed.values()].filter(({ name }) => !(name in own));
   const describe = ([name, value]: [string, string]) =>
