@@ -140,7 +140,7 @@ export class Agent implements Owner {
     this.log.level = config.logLevel;
     if (this.changed.note(config)) this.#components?.members.keepSettings();
     if (this.#components === null && JSON.stringify(config.peers) !== JSON.stringify(before.peers)) {
-      this.log.info("pg_replica.peers changed before this node has found its cluster: starting this agent again");
+      this.log.info("restarting the agent because pg_replica.peers changed before this node joined a cluster");
       this.terminate();
     }
     if (
@@ -148,7 +148,7 @@ export class Agent implements Owner {
       config.httpPort !== before.httpPort ||
       config.listenAddresses !== before.listenAddresses
     ) {
-      this.log.info("a port or listen address changed: starting this agent again");
+      this.log.info("restarting the agent because a port or listen address changed");
       this.terminate();
     }
     this.filesMayHaveChanged();
@@ -170,7 +170,7 @@ export class Agent implements Owner {
       requireReadableDsn(config);
       return config;
     } catch (error) {
-      this.log.error(`${describeError(error)} (it stays as it was)`);
+      this.log.error(`${describeError(error)} (keeping the previous value)`);
       return { ...config, advertiseDsn: this.#config.advertiseDsn };
     }
   }
@@ -204,7 +204,7 @@ export class Agent implements Owner {
     if (this.#stopping && !this.#env.postmaster.isStoppingOrGone()) this.#stopping = false;
     const patienceMs = this.#stopping ? supervisorGoneStoppingMs : supervisorGoneMs;
     this.#env.clock.after(patienceMs, () => {
-      if (!this.#ending) this.#end(1, "the supervisor is gone and the postmaster is not");
+      if (!this.#ending) this.#end(1, "the supervisor exited while the postmaster is still running");
     });
   }
 
@@ -237,7 +237,7 @@ export class Agent implements Owner {
       },
     }).then(
       () => this.#end(0, null),
-      (error: unknown) => this.#end(1, `handing over failed: ${describeError(error)}`),
+      (error: unknown) => this.#end(1, `could not hand over after the server exited: ${describeError(error)}`),
     );
   }
 
@@ -277,8 +277,9 @@ export class Agent implements Owner {
     this.#ending = true;
     this.#components?.lease.forget();
     this.#env.store.markSuperseded(text).then(
-      () => this.#end(1, `${text}: this node does not go on`),
-      (error: unknown) => this.#end(1, `${text}, and that could not be recorded: ${describeError(error)}`),
+      () => this.#end(1, `${text}; this agent is stopping`),
+      (error: unknown) =>
+        this.#end(1, `${text}; could not record this in the state directory: ${describeError(error)}`),
     );
   }
 
@@ -289,7 +290,7 @@ export class Agent implements Owner {
       throw new CommandError(
         "starting",
         "this node has not joined its cluster yet",
-        "See the server's log for what it waits for.",
+        "The server log shows what the node is waiting for.",
       );
     }
     if (command === "pooler") return components.poolers.poll(args);

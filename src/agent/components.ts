@@ -393,7 +393,7 @@ export class Components implements NodeContext {
         this.leader.roundConfirmed(readState);
         if (this.readBarrier.confirmed(readState)) this.reconciler.kick();
       },
-      onFatal: (error) => this.#agent.fail(`the control plane of this node can not go on: ${describeError(error)}`),
+      onFatal: (error) => this.#agent.fail(`the control plane of this node cannot continue: ${describeError(error)}`),
       idle: () =>
         idleOf({
           state: this.state(),
@@ -481,7 +481,9 @@ export class Components implements NodeContext {
 
   #noteLag(lagMs: number): void {
     if (lagMs <= this.leaseMs() / 4) return;
-    this.log.warning(`the agent's event loop stood still for ${lagMs} ms: is this machine out of memory or CPU?`);
+    this.log.warning(
+      `the agent's event loop stalled for ${lagMs} ms; check whether this machine is short of memory or CPU`,
+    );
   }
 
   #sendGossip(): void {

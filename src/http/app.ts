@@ -165,7 +165,7 @@ function methodNotAllowed(method: string, path: string, readable: boolean): Resp
     405,
     {
       error: "method-not-allowed",
-      message: `${method.slice(0, 20)} ${path} is not offered`,
+      message: `${method.slice(0, 20)} ${path} is not supported`,
       hint: `use one of: ${allowed}`,
     },
     { Allow: allowed },

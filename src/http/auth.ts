@@ -37,7 +37,7 @@ export async function authorize({ header, hasCertificate }: Caller, source: Toke
     return {
       status: 403,
       error: "read-only",
-      message: "this endpoint takes no such requests: no token is configured",
+      message: "this request is disabled because no token is configured",
       hint: "Set pg_replica.http_token_file on this node and reload, or use the pg_replica command or SQL.",
     };
   }

@@ -33,7 +33,10 @@ export class EventStream {
   /** @param headers more headers of the answer */
   open(headers: Readonly<Record<string, string>>): Response {
     if (this.#readers.size >= maxReaders) {
-      return json(503, { error: "too-many", message: `${maxReaders} readers follow the events of this node already` });
+      return json(503, {
+        error: "too-many",
+        message: `too many event stream clients on this node (limit ${maxReaders})`,
+      });
     }
     let reader: Reader | null = null;
     const stream = new ReadableStream<Uint8Array>(
@@ -86,7 +89,7 @@ export class EventStream {
       if ((reader.desiredSize ?? 0) > 0) reader.enqueue(chunk);
       else {
         this.#remove(reader);
-        reader.error(new Error("the reader does not keep up"));
+        reader.error(new Error("the client is reading too slowly"));
       }
     }
   }

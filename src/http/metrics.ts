@@ -58,7 +58,7 @@ const findingCount = (level: Finding["level"]) =>
   });
 
 const ownMetrics: readonly Metric[] = [
-  { name: "up", help: "1 if the local PostgreSQL server answers; no sample of a witness.", value: up },
+  { name: "up", help: "1 if the local PostgreSQL server answers; absent on a witness.", value: up },
   {
     name: "writable",
     help: "1 if ordinary clients may write here: the lease is live and open.",
@@ -125,7 +125,7 @@ const ownMetrics: readonly Metric[] = [
     help: "Age of the last replayed transaction; 0 when it streams and has replayed all.",
     value: (view) => view.self.lagSeconds,
   },
-  { name: "raft_term", help: "Raft term that this node knows.", value: (view) => view.self.term },
+  { name: "raft_term", help: "Current Raft term of this node.", value: (view) => view.self.term },
   {
     name: "raft_leader",
     help: "1 if this node leads the control plane.",
@@ -135,7 +135,7 @@ const ownMetrics: readonly Metric[] = [
   { name: "raft_applied_index", help: "Index of the last applied entry.", value: (view) => view.applied },
   {
     name: "quorum",
-    help: "1 if a majority has confirmed what this node knows within a lease; no sample when it was removed.",
+    help: "1 if a majority confirmed this node's state within the last lease period; absent on a removed node.",
     value: ofCluster((view) => flag(view.quorum)),
   },
   { name: "token_term", help: "Term of the fencing token in force.", value: (view) => view.token?.term ?? null },
@@ -147,13 +147,13 @@ const ownMetrics: readonly Metric[] = [
   },
   {
     name: "waiting",
-    help: "1 while the cluster waits for something, as commits for standbys: pg_replica list says for what.",
+    help: "1 while the cluster is blocked, for example when commits wait for standbys; pg_replica list shows the cause.",
     value: ofCluster((view) => flag(view.waitingFor !== null)),
   },
   { name: "paused", help: "1 if automatic failover is paused.", value: ofCluster((view) => flag(view.paused)) },
   {
     name: "maintenance",
-    help: "1 while an operator works on this node (pg_replica maintenance): alerts about it are not wanted.",
+    help: "1 while this node is in maintenance (pg_replica maintenance); use it to silence alerts.",
     value: (view) => flag(ownMember(view)?.maintenance !== undefined),
   },
   { name: "members", help: "Number of members of the cluster.", value: (view) => view.members.length },
@@ -169,7 +169,7 @@ const ownMetrics: readonly Metric[] = [
   },
   {
     name: "loop_lag_seconds",
-    help: "For how long, at worst, the agent's event loop stood still within the last 10 seconds.",
+    help: "Longest stall of the agent's event loop in the last 10 seconds.",
     value: (view) => seconds(view.self.loopLagMs),
   },
   {
@@ -184,7 +184,7 @@ const ownMetrics: readonly Metric[] = [
   },
   {
     name: "certificate_expiry_timestamp_seconds",
-    help: "When the certificate that this node shows to the others expires (Unix time); no sample without TLS.",
+    help: "Expiry of this node's peer certificate (Unix time); absent without TLS.",
     value: (view) => seconds(view.self.certificateEndMs),
   },
   { name: "postmaster_start_time_seconds", help: "When the local server was started (Unix time).", value: startTime },
@@ -198,17 +198,17 @@ const memberMetrics: readonly MemberMetric[] = [
   },
   {
     name: "member_last_seen_timestamp_seconds",
-    help: "When this node last heard of a member (Unix time).",
+    help: "When this node last heard from a member (Unix time).",
     value: (member, nowMs) => (member.lastSeenMs === null ? null : seconds(nowMs - member.lastSeenMs)),
   },
   {
     name: "member_reachable",
-    help: "1 if a member was heard of within a lease.",
+    help: "1 if a member was heard from within the last lease period.",
     value: (member) => flag(member.state !== "unreachable"),
   },
   {
     name: "member_maintenance",
-    help: "1 while an operator works on a member.",
+    help: "1 while a member is in maintenance.",
     value: (member) => flag(member.maintenance !== undefined),
   },
   {

@@ -79,7 +79,7 @@ export class LocalSocket {
     try {
       await this.start();
     } catch (error) {
-      this.onProblem(`the local socket was removed, and can not be made again: ${describeError(error)}`);
+      this.onProblem(`could not re-create the local socket after it was removed: ${describeError(error)}`);
     }
   }
 
@@ -157,10 +157,18 @@ export function failure(error: unknown): {
 async function refuseOther(path: string): Promise<void> {
   const found = await lstat(path).catch((error: NodeJS.ErrnoException) => {
     if (error.code === "ENOENT") return null;
-    throw new AgentError("socket-path", `the agent's socket: ${error.message}`, "Check unix_socket_directories.");
+    throw new AgentError(
+      "socket-path",
+      `could not listen on the agent's socket: ${error.message}`,
+      "Check unix_socket_directories.",
+    );
   });
   if (found === null || found.isSocket()) return;
-  throw new AgentError("socket-path", `${path} is there and is no socket`, "Move it away: the agent needs this name.");
+  throw new AgentError(
+    "socket-path",
+    `"${path}" exists but is not a socket`,
+    "Move or remove the file; the agent needs this path.",
+  );
 }
 
 function answers(path: string): Promise<boolean> {

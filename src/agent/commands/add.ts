@@ -73,27 +73,28 @@ export async function addNode(
 
 function candidateDsn(value: unknown): string {
   const wrong = (why: string, hint: string) => new CommandError("bad-dsn", why, hint, "22023");
-  const example = "Give it as in 'host=10.0.0.4 port=5432 user=postgres dbname=postgres passfile=/path'.";
+  const example =
+    "Use a connection string such as 'host=10.0.0.4 port=5432 user=postgres dbname=postgres passfile=/path'.";
   if (typeof value !== "string" || value.trim() === "") {
-    throw wrong("no connection string of the new server was given", example);
+    throw wrong("no connection string was given for the new server", example);
   }
   try {
     const parameters = parseConninfo(value);
     if (secretsIn(value).length > 0) {
       throw wrong(
-        "the connection string holds a password, which logs and statistics of statements would show",
-        "Put it into a file that this node's server can read, and name that: passfile=FILE. Other secrets belong in a service file.",
+        "the connection string contains a password, which would appear in logs and statement statistics",
+        "Store the password in a file that this node's server can read, and use passfile=FILE. Other secrets belong in a service file.",
       );
     }
     if (!["host", "hostaddr", "service"].some((keyword) => parameters.get(keyword))) {
-      throw wrong("the connection string names no host: it would lead to this node itself", example);
+      throw wrong("the connection string names no host, so it would connect to this node", example);
     }
     if (expandHosts(value).length > 1) {
       throw wrong("the connection string names several hosts", "One node is added at a time: name one host.");
     }
   } catch (error) {
     if (!(error instanceof ConninfoError)) throw error;
-    throw wrong(`the connection string is not understood: ${error.message}`, example);
+    throw wrong(`invalid connection string: ${error.message}`, example);
   }
   return value;
 }
@@ -103,7 +104,7 @@ function requireOneChange(context: CommandContext): void {
   const state = context.state();
   const view = context.view();
   if (!view.quorum) {
-    const why = noMajority(context) ?? "this node knows no leader at the moment";
+    const why = noMajority(context) ?? "no Raft leader is known to this node";
     throw new CommandError("no-leader", why, "Try again when pg_replica list shows a leader.");
   }
   const leaving = state.members.filter(({ id }) => state.leaving.includes(id)).map(({ name }) => name);
@@ -112,10 +113,10 @@ function requireOneChange(context: CommandContext): void {
     .map(({ name }) => name);
   if (leaving.length === 0 && joining.length === 0) return;
   const what =
-    joining.length > 0 ? `${joining.join(", ")} is being added still` : `${leaving.join(", ")} is being removed still`;
+    joining.length > 0 ? `${joining.join(", ")} is still being added` : `${leaving.join(", ")} is still being removed`;
   throw new CommandError(
     "in-progress",
-    `${what}, and the members are changed one at a time`,
+    `${what}, and only one membership change can run at a time`,
     "Wait until pg_replica list shows only voters, then try again.",
   );
 }
@@ -124,8 +125,8 @@ async function reached<T>(place: string, answer: Promise<T>): Promise<T> {
   return answer.catch((error: unknown) => {
     throw new CommandError(
       "unreachable",
-      `the server at ${place} can not be asked: ${describeError(error)}`,
-      "It has to run, and to let this node's server in (pg_hba.conf). On a machine without one, run pg_replica join there: it copies the primary and adds itself.",
+      `could not query the server at ${place}: ${describeError(error)}`,
+      "Check that the server is running and that its pg_hba.conf admits this node. If that machine has no server yet, run pg_replica join there to clone the primary and add the node.",
       "08001",
     );
   });
@@ -140,14 +141,14 @@ function checkCandidate(candidate: Candidate, state: ControlState, place: string
   if (major !== state.serverMajor) {
     refuse(
       "wrong-major",
-      `the server at ${place} is PostgreSQL ${major}, the cluster runs ${state.serverMajor}`,
+      `the server at ${place} is PostgreSQL ${major}, but the cluster runs ${state.serverMajor}`,
       "Physical replication needs the same major version on all nodes.",
     );
   }
   if (candidate.systemIdentifier !== state.systemIdentifier) {
     refuse(
       "wrong-system",
-      `the server at ${place} has system identifier ${candidate.systemIdentifier}, the cluster ${state.systemIdentifier}: it is no copy of this database`,
+      `the server at ${place} is not a copy of this database: it has system identifier ${candidate.systemIdentifier}, but the cluster has ${state.systemIdentifier}`,
       "Stop it, empty its data directory and run pg_replica join there.",
     );
   }
@@ -155,7 +156,7 @@ function checkCandidate(candidate: Candidate, state: ControlState, place: string
     refuse(
       "not-loaded",
       `the server at ${place} runs without pg_replica`,
-      "Stop it and run pg_replica join there: it adopts a standby in place, says what changes, and adds it.",
+      "Stop it and run pg_replica join there, which adopts the standby in place, lists the changes and adds the node.",
     );
   }
   if (candidate.nodeId === "") {
@@ -168,15 +169,15 @@ function checkCandidate(candidate: Candidate, state: ControlState, place: string
   if (!candidate.isSuperuser) {
     refuse(
       "no-superuser",
-      `${candidate.role} is no superuser of the server at ${place}, and only one may tell its agent to join`,
-      "Name the user that the other nodes' pg_replica.advertise_dsn names.",
+      `role "${candidate.role}" is not a superuser on the server at ${place}, so it cannot ask the agent to join`,
+      "Connect as the user in the other nodes' pg_replica.advertise_dsn.",
     );
   }
   if (!candidate.hasExtension) {
     refuse(
       "no-extension",
-      `the database that ${place} names has no extension pg_replica`,
-      "Name the database of the other nodes' pg_replica.advertise_dsn: dbname=postgres, unless it says another.",
+      `extension pg_replica is not installed in the specified database at ${place}`,
+      "Connect to the database in the other nodes' pg_replica.advertise_dsn (dbname=postgres by default).",
     );
   }
 }
@@ -186,14 +187,14 @@ async function told(node: string, answer: Promise<unknown>): Promise<v.InferOutp
   const parsed = v.safeParse(
     invitedSchema,
     await answer.catch((error: unknown) => {
-      const hint = hintOf(error) || "See its server's log.";
+      const hint = hintOf(error) || "See that node's server log.";
       throw new CommandError("refused", `node ${node}: ${describeError(error)}`, hint);
     }),
   );
   if (parsed.success) return parsed.output;
   throw new CommandError(
     "not-understood",
-    `the answer of node ${node} is not understood: ${v.summarize(parsed.issues).replaceAll("\n", " ")}`,
+    `node ${node} sent an invalid reply (at "${v.getDotPath(parsed.issues[0]) ?? "top level"}")`,
     "Install the same version of pg_replica there.",
     "08P01",
   );
@@ -202,7 +203,7 @@ async function told(node: string, answer: Promise<unknown>): Promise<v.InferOutp
 function checkMembership(clusterId: string | null, state: ControlState, node: string, place: string): void {
   if (clusterId === null) return;
   if (clusterId === state.clusterId) {
-    throw new CommandError("is-member", `the server at ${place} is node ${node} of this cluster already`, "");
+    throw new CommandError("is-member", `the server at ${place} is already node ${node} of this cluster`, "");
   }
   throw new CommandError(
     "other-cluster",
@@ -216,7 +217,7 @@ function refusePrimary({ inRecovery, nodeId }: Candidate, place: string): void {
   if (inRecovery) return;
   throw new CommandError(
     "not-a-standby",
-    `the server at ${place} (node ${nodeId}) is not in recovery: what it has of its own would be thrown away`,
+    `the server at ${place} (node ${nodeId}) is not in recovery, so adding it would discard its own changes`,
     "Stop it, empty its data directory and run pg_replica join there.",
   );
 }
@@ -226,7 +227,7 @@ function refuseNamesake(context: CommandContext, node: string): void {
   if (namesake === undefined) return;
   throw new CommandError(
     "duplicate-node",
-    `the cluster has a node "${node}" already, and it is alive at ${namesake.address}`,
+    `node "${node}" is already running at ${namesake.address}`,
     "Give the new server another pg_replica.node_id, and restart it.",
   );
 }
@@ -236,7 +237,7 @@ function checkJoined(clusterId: string | null, state: ControlState, node: string
   if (clusterId === state.clusterId) return;
   throw new CommandError(
     "other-cluster",
-    `node ${node} has joined cluster ${clusterId ?? "?"}, which its pg_replica.peers name, and not this one (${state.clusterId})`,
+    `node ${node} joined cluster ${clusterId ?? "?"} through its pg_replica.peers, instead of this cluster (${state.clusterId})`,
     "Stop it, correct its pg_replica.peers, remove its state directory and start it again.",
   );
 }

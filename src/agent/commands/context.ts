@@ -90,7 +90,7 @@ export function noMajority({ state, voters, isAlive }: CommandContext): string |
   const needed = majorityOf(voters().length) - alive.length;
   if (needed <= 0) return null;
   return (
-    `no majority of the members is reached: of ${named(voters())} only ${named(alive)} can be reached, ` +
+    `no majority of the members is reachable: of ${named(voters())}, only ${named(alive)} can be reached, ` +
     `and at least ${needed} of ${named(missing)} must come back before anything can be decided`
   );
 }
@@ -99,7 +99,7 @@ export function accepted(context: CommandContext, outcome: Outcome): void {
   if (outcome.ok) return;
   const lonely = outcome.code === "no-leader" || outcome.code === "timeout" ? noMajority(context) : null;
   if (lonely !== null) {
-    const hint = "Nobody can be promoted by less than a majority, not with allow_data_loss either: start those nodes.";
+    const hint = "Start the missing nodes. A promotion requires a majority, even with allow_data_loss.";
     throw new CommandError(outcome.code, lonely, hint);
   }
   throw new CommandError(outcome.code, outcome.message, "See pg_replica.status() and history().");
@@ -112,7 +112,7 @@ export function requireCandidate(state: ControlState, holder: NodeId | null, tar
     throw new CommandError(
       "no-candidate",
       "there is no other node that may become primary",
-      "Join one first, or let one that there is: pg_replica list shows tags and maintenance.",
+      "Add a standby, or make an existing one eligible; pg_replica list shows tags and maintenance.",
     );
   }
   const named = others.find(({ id }) => id === target);

@@ -154,7 +154,7 @@ async function failover(context: CommandContext, args: Args): Promise<string> {
   if (state.handover !== null && !overridesSwitchover) {
     throw new CommandError(
       "in-progress",
-      "a switchover is in progress already",
+      "a switchover is already in progress",
       "Wait, or run pg_replica switchover --cancel.",
     );
   }
@@ -165,7 +165,7 @@ async function failover(context: CommandContext, args: Args): Promise<string> {
     return amendRecruit(context, { current, target, allowDataLoss });
   }
   if (state.phase.kind === "recruit" || isOpening(context, target !== null, allowDataLoss)) {
-    throw new CommandError("in-progress", "a failover is in progress already", "See pg_replica.history().");
+    throw new CommandError("in-progress", "a failover is already in progress", "See pg_replica.history().");
   }
   requirePrimary(args.from, holder?.name);
   // Accepting data loss always forces a failover, so there is no need to wait for the primary's health.
@@ -179,7 +179,7 @@ async function failover(context: CommandContext, args: Args): Promise<string> {
     );
   }
   if (target !== null && target === holder?.id) {
-    throw new CommandError("is-primary", `${holder.name} is the primary already`, "Name another node.", "22023");
+    throw new CommandError("is-primary", `${holder.name} is already the primary`, "Name another node.", "22023");
   }
   if (isHealthy && !allowDataLoss) {
     requireCandidate(state, state.lastGranted?.holder ?? null, target);
@@ -209,7 +209,7 @@ function requirePrimary(expected: unknown, actual: string | undefined): void {
   if (typeof expected !== "string" || expected === actual) return;
   throw new CommandError(
     "other-primary",
-    `${expected} is not the primary: it is ${actual ?? "unknown"}`,
+    `${expected} is not the primary: the primary is ${actual ?? "unknown"}`,
     "See pg_replica.status().",
   );
 }
@@ -231,9 +231,9 @@ async function amendRecruit(
   { current, target, allowDataLoss }: { current: Token; target: NodeId | null; allowDataLoss: boolean },
 ): Promise<string> {
   const wish = `to ${targetName(context.state(), target)}${allowDataLoss ? ", accepting the loss of data" : ""}`;
-  const text = `An operator asked for the failover under way to go ${wish}.`;
+  const text = `An operator redirected the failover in progress ${wish}.`;
   accepted(context, await context.submit({ type: "amendRecruit", token: current, target, allowDataLoss, text }));
-  return `the failover under way goes ${wish}`;
+  return `the failover in progress was redirected ${wish}`;
 }
 
 async function pause(context: CommandContext, paused: boolean): Promise<string> {

@@ -22,7 +22,7 @@ export async function reinitNode(context: CommandContext, args: Args): Promise<u
   if (primaryId(state) === member.id) {
     throw new CommandError(
       "is-primary",
-      `${member.name} is the primary: the others are copied from it`,
+      `${member.name} is the primary and cannot be reinitialized`,
       "Switch over to another node first: pg_replica switchover.",
     );
   }
@@ -42,7 +42,7 @@ export async function reinitNode(context: CommandContext, args: Args): Promise<u
 async function requireCopyable(context: CommandContext): Promise<void> {
   const state = context.state();
   const primary = state.members.find(({ id }) => id === primaryId(state));
-  const why = primary === undefined ? "there is none" : await context.whyNotCopyable(primary);
+  const why = primary === undefined ? "the cluster has no primary" : await context.whyNotCopyable(primary);
   if (why === null) return;
   const hint = "Nothing was changed. Fix this on the primary and try again.";
   throw new CommandError("not-copyable", `cannot copy the primary: ${why}`, hint);
@@ -65,5 +65,5 @@ export function requireServer(context: CommandContext, member: Member): void {
 
 export function requireSteady(state: ControlState): void {
   if (state.phase.kind === "steady" && state.handover === null) return;
-  throw new CommandError("in-progress", "a failover or switchover is in progress", "Try again when it is over.");
+  throw new CommandError("in-progress", "a failover or switchover is in progress", "Try again when it has finished.");
 }

@@ -19,7 +19,7 @@ export async function removeNode(context: CommandContext, args: Args): Promise<s
     removalWaitMs,
   );
   if (isRemoved) return `node ${member.name} was removed`;
-  return `node ${member.name} is removed as soon as the other standbys can acknowledge commits without it`;
+  return `node ${member.name} will be removed as soon as the other standbys can acknowledge commits without it`;
 }
 
 /** What can be told before anything is proposed, with what to do about it. */
@@ -38,7 +38,7 @@ function memberToRemove(context: CommandContext, node: unknown): Member {
     throw new CommandError(
       "is-primary",
       `${member.name} is the primary`,
-      "Switch over to another node first (pg_replica switchover), or use pg_replica remove --force, which does it.",
+      "Switch over to another node first (pg_replica switchover), or use pg_replica remove --force to do both.",
     );
   }
   return member;

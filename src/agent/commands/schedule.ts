@@ -22,12 +22,12 @@ export async function schedule(context: CommandContext, args: Args): Promise<str
   }
   const name = nodeName(state, holder);
   if (typeof args.from === "string" && args.from !== name) {
-    throw new CommandError("other-primary", `${args.from} is not the primary: it is ${name}`, "");
+    throw new CommandError("other-primary", `${args.from} is not the primary: the primary is ${name}`, "");
   }
   const dueMs = dueTime(args.at, context.clock.wallMs());
   const target = resolveTarget(state, args.target);
   if (target === holder) {
-    throw new CommandError("is-primary", `${name} is the primary already`, "Name another node.", "22023");
+    throw new CommandError("is-primary", `${name} is already the primary`, "Name another node.", "22023");
   }
   await requireSafeSwitchover(context, target);
   const due = new Date(dueMs).toISOString();
@@ -41,7 +41,7 @@ export async function schedule(context: CommandContext, args: Args): Promise<str
 export function dueTime(at: unknown, nowMs: number): number {
   const dueMs = parseTime(at);
   if (dueMs > nowMs) return dueMs;
-  throw new CommandError("past", `${String(at)} is over already`, "Name a time to come.", "22023");
+  throw new CommandError("past", `${String(at)} is in the past`, "Specify a time in the future.", "22023");
 }
 
 export async function unschedule(context: CommandContext): Promise<string> {

@@ -47,15 +47,15 @@ function refuse(location: string, members: readonly Member[], why: "missing" | "
   if (why === "missing") {
     throw new CommandError(
       "no-directory",
-      `directory "${location}" is not there on ${names}`,
-      "Make it on every node first, owned by the server's user: a standby without it would end.",
+      `directory "${location}" does not exist on ${names}`,
+      "Create it on every node first, owned by the server's user. A standby that lacks the directory would shut down.",
       "58P01",
     );
   }
   throw new CommandError(
     "shared-directory",
     `${names} would use the same files in "${location}" as this server`,
-    "Servers on one machine need directories of their own: with allow_in_place_tablespaces = on and LOCATION '' they have them.",
+    "Servers on one machine need separate directories. Use allow_in_place_tablespaces = on and LOCATION ''.",
     "55006",
   );
 }

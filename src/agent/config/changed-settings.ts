@@ -97,7 +97,9 @@ export class ChangedSettings {
   }
 
   #warnOfLoss(error: unknown): void {
-    this.#log.warning(`a reload while this agent is restarted may go unnoticed: ${describeError(error)}`);
+    this.#log.warning(
+      `could not save the current settings, so a reload during an agent restart may go unnoticed: ${describeError(error)}`,
+    );
   }
 }
 

@@ -115,7 +115,7 @@ export class Upstream {
     if (!hasMoved && (target === null || !this.#isChanged(target))) return;
     if (!hasMoved) {
       this.#options.log.warning(
-        `somebody has changed primary_conninfo or primary_slot_name, which pg_replica sets: this server follows ${source.name} again`,
+        `primary_conninfo or primary_slot_name was changed outside pg_replica; restoring them to follow ${source.name}`,
       );
     }
     await this.pointAt(token, source.dsn);

@@ -77,7 +77,7 @@ export class LeaseKeeper {
     const [word, stampNs] = await Promise.all([link.token(token), link.stamp()]);
     if (!tokensEqual(word.token, token)) {
       this.#options.log.error(
-        `the lease word of this server carries a newer token than ${token.term}.${token.index}; not holding the lease`,
+        `not holding the lease: this server's shared-memory lease has a newer token than ${token.term}.${token.index}`,
       );
       return;
     }
@@ -91,7 +91,7 @@ export class LeaseKeeper {
   #send(token: Token, stampNs: string): void {
     this.#sentAtMs = this.#options.clock.now();
     if (this.#holder.accepts(token) && !this.#options.router.sendRenewal(token, stampNs)) {
-      this.#problems.tell("the lease is not renewed: no Raft leader is known");
+      this.#problems.tell("could not renew the lease: no Raft leader is known");
     }
   }
 
@@ -122,7 +122,7 @@ export class LeaseKeeper {
     this.#options.link
       .stamp()
       .then((stampNs) => this.#send(token, stampNs))
-      .catch((error: unknown) => this.#problems.tell(`the lease is not renewed: ${describeError(error)}`))
+      .catch((error: unknown) => this.#problems.tell(`could not renew the lease: ${describeError(error)}`))
       .finally(() => {
         this.#renewing = false;
       });

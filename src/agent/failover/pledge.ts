@@ -201,7 +201,7 @@ export class Pledger {
       this.#reportPosition(token, { lsn, timeline: timeline ?? 0, markerToken, lastPrimaryLsn: null }, null);
       return;
     }
-    this.#reportUnable(seen?.why ?? "the server was not looked at yet");
+    this.#reportUnable(seen?.why ?? "the server has not been checked yet");
   }
 
   /**

@@ -305,7 +305,9 @@ export class Promoter {
     this.#components.reconciler
       .propose({ type: "marked", token, ...fork })
       .catch((error: unknown) =>
-        this.#problems.tell(`the fork of ${formatToken(token)} could not be told: ${describeError(error)}`),
+        this.#problems.tell(
+          `could not report the timeline switch point of token ${formatToken(token)}: ${describeError(error)}`,
+        ),
       );
   }
 

@@ -259,9 +259,7 @@ export class Reconciler {
   /** Only a start helps, and after it no archive is read. */
   #leaveHangingArchive(): void {
     if (this.leaving) return;
-    this.#options.log.warning(
-      "replay hangs in a restore_command that does not end: starting this server again without it",
-    );
+    this.#options.log.warning("restore_command is hanging and blocks replay; restarting this server without it");
     this.restartServer();
   }
 
@@ -273,7 +271,7 @@ export class Reconciler {
     if (waitedMs === 0 || this.leaving || !isTurnToRestart(input, waitedMs)) return;
     const names = this.#watch.last?.lowerThanPrimary.join(", ");
     log.warning(
-      `PostgreSQL has paused replay, since the primary has more ${names}: starting this server again with as much`,
+      `PostgreSQL has paused replay because the primary has a higher ${names}; restarting this server with the primary's settings`,
     );
     this.restartServer();
   }

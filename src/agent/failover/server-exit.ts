@@ -63,13 +63,14 @@ async function giveBack(options: ServerExitOptions, token: Token): Promise<void>
   components.inPlace.cancel();
   if (!tokensEqual(components.exitNotice.token, token)) components.exitNotice.ended(token, null);
   if (proof === null) {
-    log.warning("not every backend of the dead server was seen to have ended: the lease has to run out");
+    log.warning("could not confirm that all backends of the crashed server have exited; the lease must expire first");
     return;
   }
   await components.reconciler.record.renounce(token);
   await components.exitNotice.answered();
   const outcome = await components.submit({ type: "release", token, ...proof });
-  if (!outcome.ok) log.warning(`the lease was not given back: ${outcome.message}; the others wait it out`);
+  if (!outcome.ok)
+    log.warning(`could not release the lease: ${outcome.message}; the other nodes will wait for it to expire`);
 }
 
 /** The primary is another one, and so is the leader that the others need. */
@@ -88,7 +89,7 @@ async function nobodyWrites(
   if (wasStopping()) {
     const shutdownLsn = await postmaster.waitForShutdownCheckpoint(200).catch(() => null);
     if (shutdownLsn !== null) {
-      return { shutdownLsn, text: `${nodeName} was shut down in good order at ${shutdownLsn}.` };
+      return { shutdownLsn, text: `${nodeName} was shut down cleanly at ${shutdownLsn}.` };
     }
   }
   // Where a backend has crashed, the postmaster has ended the supervisor too, and nobody tells.
@@ -96,6 +97,6 @@ async function nobodyWrites(
   if (!(await provenEnd(clock, haveEnded, leaseRemainingMs))) return null;
   return {
     shutdownLsn: null,
-    text: `The server of ${nodeName} died, and all of its backends were seen to have ended.`,
+    text: `The server of ${nodeName} died, and all of its backends have exited.`,
   };
 }

@@ -80,8 +80,8 @@ export async function establishIdentity(options: IdentityOptions): Promise<Ident
     }
     options.log.warning(
       found !== undefined
-        ? "pg_replica.bootstrap is on, but a peer knows a cluster already: joining that one"
-        : `pg_replica.bootstrap is on, but the data of this server belong to a cluster already (token ${formatToken(marker)}), which may have another primary: waiting for a peer that knows it. To make a new cluster of these data, remove standby.signal, start the server with PG_REPLICA_DISABLE=1 and run DROP EXTENSION pg_replica`,
+        ? "pg_replica.bootstrap is on, but a peer already belongs to a cluster; joining that cluster"
+        : `pg_replica.bootstrap is on, but this data directory already belongs to a cluster (token ${formatToken(marker)}), which may have another primary; waiting for a peer from that cluster. To create a new cluster from this data, remove standby.signal, start the server with PG_REPLICA_DISABLE=1 and run DROP EXTENSION pg_replica`,
     );
   }
   const info = await findCluster(options);
@@ -100,9 +100,9 @@ export async function establishIdentity(options: IdentityOptions): Promise<Ident
 async function stayOut(options: IdentityOptions, info: ClusterInfo): Promise<never> {
   const { config, log, invitation } = options;
   checkCluster(config, newMeta(options, info.clusterId, 0), info);
-  invitation.problem = `pg_replica.bootstrap is on and the data of this server belong to no cluster, but its peers know cluster ${info.clusterId}: joining that one would overwrite them`;
+  invitation.problem = `pg_replica.bootstrap is on and this data directory belongs to no cluster, but the peers belong to cluster ${info.clusterId}; joining it would overwrite the data`;
   log.error(
-    `${invitation.problem}. To make a new cluster of these data, set pg_replica.secret_file to a new secret and pg_replica.peers to its own nodes only. To join that cluster, run pg_replica join on an empty data directory`,
+    `${invitation.problem}. To create a new cluster from this data, set pg_replica.secret_file to a new secret and list only the new cluster's nodes in pg_replica.peers. To join the existing cluster, run pg_replica join on an empty data directory`,
   );
   return new Promise<never>(() => undefined);
 }
@@ -154,8 +154,8 @@ export function requireReadableDsn({ advertiseDsn }: Pick<AgentConfig, "advertis
   } catch (error) {
     throw new AgentError(
       "bad-dsn",
-      `pg_replica.advertise_dsn can not be read: ${describeError(error)}`,
-      "Write it as in: host=10.0.0.1 port=5432 user=postgres dbname=postgres passfile=/path",
+      `invalid pg_replica.advertise_dsn: ${describeError(error)}`,
+      "Use a connection string such as: host=10.0.0.1 port=5432 user=postgres dbname=postgres passfile=/path",
       { cause: error },
     );
   }
@@ -186,7 +186,7 @@ export const founderId = 1;
 async function bootstrap(options: IdentityOptions): Promise<Identity> {
   const meta = newMeta(options, options.env.randomUuid(), founderId);
   await options.env.store.format(meta);
-  options.log.info(`made cluster ${meta.clusterId} with this node as its first member`);
+  options.log.info(`created cluster ${meta.clusterId} with this node as its first member`);
   return withStorage(options, meta, []);
 }
 
@@ -230,7 +230,7 @@ async function register(options: IdentityOptions, meta: Meta, info: ClusterInfo)
       return withStorage(options, registered, info.members);
     }
     options.invitation.problem = answer.why;
-    if (answer.why !== last) log.warning(`the cluster did not register this node yet: ${answer.why}`);
+    if (answer.why !== last) log.warning(`the cluster has not registered this node yet: ${answer.why}`);
     last = answer.why;
   }
 }
@@ -247,14 +247,14 @@ function checkCluster(config: AgentConfig, meta: Meta, info: ClusterInfo): void 
   if (info.systemIdentifier !== config.server.systemIdentifier) {
     throw new AgentError(
       "wrong-system",
-      `this server has system identifier ${config.server.systemIdentifier}, the cluster ${info.systemIdentifier}: it is not a copy of the cluster's database`,
+      `this server has system identifier ${config.server.systemIdentifier}, but the cluster has ${info.systemIdentifier}: it is not a copy of the cluster's database`,
       "Run pg_replica join on an empty data directory.",
     );
   }
   if (info.serverMajor !== serverMajor(config.server.versionNum)) {
     throw new AgentError(
       "wrong-major",
-      `this server is PostgreSQL ${serverMajor(config.server.versionNum)}, the cluster runs PostgreSQL ${info.serverMajor}`,
+      `this server is PostgreSQL ${serverMajor(config.server.versionNum)}, but the cluster runs PostgreSQL ${info.serverMajor}`,
       "Physical replication needs the same major version on all nodes.",
     );
   }

@@ -37,8 +37,8 @@ export class Invitation {
       const why = this.problem === "" ? problem : this.problem;
       throw new CommandError(
         "not-joined",
-        `it was told where the cluster is and has not joined within ${joinWaitMs / 1000} s${why === "" ? "" : `: ${why}`}`,
-        "It goes on trying; its server's log says what it waits for. Do its secret and TLS files fit, and are the raft ports open?",
+        `the node received the cluster's addresses but has not joined within ${joinWaitMs / 1000} s${why === "" ? "" : `: ${why}`}`,
+        "The node keeps trying; see its server log. Check that its secret and TLS files match the cluster's and that the Raft ports are open.",
       );
     }
     return current();

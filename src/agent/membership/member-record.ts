@@ -65,7 +65,7 @@ export class MemberKeeper {
     const holds = holdsPassword(config);
     if (holds && !this.#passwordSaid) {
       this.#options.log.warning(
-        "pg_replica.advertise_dsn holds a password, which the other nodes are not told: use passfile=FILE, a file that each node has",
+        "pg_replica.advertise_dsn contains a password, which is not sent to the other nodes; use passfile=FILE with a file that exists on every node",
       );
     }
     this.#passwordSaid = holds;
@@ -100,7 +100,7 @@ export class MemberKeeper {
     } else if (this.#leaseSaid !== state.leaseMs) {
       this.#leaseSaid = state.leaseMs;
       log.warning(
-        `pg_replica.failover_timeout_ms is ${wantedMs} ms here, but ${state.leaseMs} ms in the cluster, which counts. Set it to that, or change it and reload to change it for all nodes`,
+        `pg_replica.failover_timeout_ms is ${wantedMs} ms here, but ${state.leaseMs} ms in the cluster, whose value applies. Set it to the cluster's value, or change it and reload to change it for all nodes`,
       );
     }
   }

@@ -53,7 +53,7 @@ export class SplitBrainDetector {
     const { clusterId, superseded } = state();
     if (!goesOnInstead(other, view(), superseded)) return;
     stepDown(
-      `force-quorum has made two clusters of one, ${clusterId} of this node and ${other.clusterId} of ${name}, and only that one goes on`,
+      `force-quorum has split the cluster in two: this node's cluster ${clusterId} is superseded by cluster ${other.clusterId} of node ${name}`,
     );
   }
 }

@@ -50,8 +50,8 @@ async function register(
     return {
       ok: false,
       code: "wrong-certificate",
-      message: `the certificate of this node is not made out for the name "${request.member.name}" (SAN)`,
-      hint: `Give it one with subjectAltName=DNS:${request.member.name}.`,
+      message: `this node's certificate is not valid for the name "${request.member.name}" (SAN)`,
+      hint: `Issue a certificate with subjectAltName=DNS:${request.member.name}.`,
     };
   }
   const namesake = livingNamesake(context, request.member);
@@ -59,7 +59,7 @@ async function register(
     return {
       ok: false,
       code: "duplicate-node",
-      message: `the cluster has a node "${namesake.name}" already, and it is alive at ${namesake.address}: give this node another pg_replica.node_id`,
+      message: `node "${namesake.name}" is already running at ${namesake.address}: give this node another pg_replica.node_id`,
     };
   }
   const { systemIdentifier, serverMajor, member } = request;
@@ -73,7 +73,7 @@ async function command(context: GuestContext, request: Request<"command">): Prom
     return {
       ok: false,
       code: "not-authenticated",
-      message: `${request.command} is not accepted from elsewhere, since this cluster has no secret`,
+      message: `${request.command} is not accepted from remote clients because this cluster has no secret`,
       hint: "Run it on a node, or set pg_replica.secret_file on all nodes.",
     };
   }

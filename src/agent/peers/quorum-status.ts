@@ -48,7 +48,7 @@ export class QuorumStatus {
     if (this.#isRemovalSaid || !this.isRemoved) return;
     this.#isRemovalSaid = true;
     log.error(
-      `this node was removed from the cluster: it takes no part in elections and follows no primary any more. Stop its server; or stop it, remove its state directory ${config().stateDir} and start it, so that it joins again as a new member`,
+      `this node was removed from the cluster and no longer votes or follows a primary. Stop its server. To join again as a new member, also remove its state directory ${config().stateDir} and start the server`,
     );
   }
 
@@ -56,11 +56,11 @@ export class QuorumStatus {
     const { driver, peerStatus, log, clock, selfId } = this.#options;
     const leaseMs = this.#options.leaseMs();
     const isLost = !isLed && clock.now() - Math.max(this.#leaderSeenAtMs, this.#sinceMs) > leaseMs;
-    if (isLed && this.#isMajorityLost) log.info("a majority of the members is reached again");
+    if (isLed && this.#isMajorityLost) log.info("a majority of the members is reachable again");
     if (isLost && !this.#isMajorityLost && !this.isRemoved) {
       const silent = driver.state.members.filter(({ id }) => id !== selfId && !peerStatus.isAlive(id));
       log.warning(
-        `no majority of the members was reached for ${leaseMs} ms (not heard of: ${silent.map(({ name }) => name).join(", ") || "none"}): nobody is promoted, and no primary takes writes, until it is`,
+        `no majority of the members has been reachable for ${leaseMs} ms (no contact with: ${silent.map(({ name }) => name).join(", ") || "none"}); promotions and writes are blocked until a majority returns`,
       );
     }
     this.#isMajorityLost = isLost || (this.#isMajorityLost && !isLed);

@@ -23,7 +23,7 @@ export async function askMember(
     throw new CommandError(
       "unreachable",
       `${member.name}: ${describeError(error)}`,
-      `Does ${member.name} run?`,
+      `Check that node ${member.name} is running.`,
       "08001",
     );
   }

@@ -98,8 +98,8 @@ function requireUsable(tls: HttpTls, settings: string): void {
   } catch (error) {
     throw new AgentError(
       "bad-tls",
-      `the files of ${settings} can not be used: ${describeError(error)}`,
-      "They must be PEM files, and the key must be the certificate's.",
+      `could not use the files in ${settings}: ${describeError(error)}`,
+      "They must be PEM files, and the key must match the certificate.",
       { cause: error },
     );
   }
@@ -119,7 +119,7 @@ async function readText(config: AgentConfig, setting: string, file: string): Pro
 function unreadable(path: string, setting: string, cause: unknown): AgentError {
   return new AgentError(
     "unreadable-file",
-    `the file ${path} (${setting}) can not be read: ${describeError(cause)}`,
+    `could not read file ${path} (${setting}): ${describeError(cause)}`,
     `Correct ${setting}, or let the server's operating system user read the file.`,
     { cause },
   );

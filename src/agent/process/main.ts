@@ -40,7 +40,7 @@ export async function runAgent(): Promise<void> {
     const config = await new Promise<AgentConfig>((resolve, reject) => {
       firstConfig = resolve;
       setTimeout(
-        () => reject(new AgentError("no-config", `no configuration came within ${configDeadlineMs} ms`)),
+        () => reject(new AgentError("no-config", `no configuration was received within ${configDeadlineMs} ms`)),
         configDeadlineMs,
       ).unref();
     });
@@ -51,7 +51,7 @@ export async function runAgent(): Promise<void> {
     );
     await agent.start();
   } catch (error) {
-    end(link, 1, `the agent can not start: ${describeWithHint(error)}`);
+    end(link, 1, `the agent cannot start: ${describeWithHint(error)}`);
   }
 }
 

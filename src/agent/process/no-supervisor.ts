@@ -3,7 +3,7 @@ import { AgentError } from "../errors.js";
 import type { Link } from "./supervisor-link.js";
 
 async function refuse(): Promise<never> {
-  throw new AgentError("no-supervisor", "there is no server here, and no lease word");
+  throw new AgentError("no-supervisor", "this node has no server and therefore no shared-memory lease");
 }
 
 /** The service manager takes what is said there. */

@@ -52,7 +52,7 @@ export class SecretFiles {
     if (text === null || nowMs - this.#expiryToldAtMs < dayMs) return;
     this.#expiryToldAtMs = nowMs;
     this.#options.log.warning(
-      `the certificate in ${this.#options.config().tlsCertFile} (pg_replica.tls_cert_file) ${text}, and the other nodes take no expired one: replace it and its key, and reload`,
+      `the certificate in ${this.#options.config().tlsCertFile} (pg_replica.tls_cert_file) ${text}, and the other nodes reject expired certificates: replace it and its key, and reload`,
     );
   }
 
@@ -70,7 +70,7 @@ export class SecretFiles {
   readAgain(): void {
     this.#reading = this.#reading.then(() =>
       this.#takeChanges().catch((error: unknown) =>
-        this.#options.log.error(`${describeWithHint(error)} (the secret and the certificates stay as they were)`),
+        this.#options.log.error(`${describeWithHint(error)} (keeping the previous secret and certificates)`),
       ),
     );
   }
@@ -84,7 +84,7 @@ export class SecretFiles {
       (credentials.tls === null) !== (this.#credentials.tls === null) ||
       (httpTls === null) !== (this.#httpTls === null)
     ) {
-      log.info("TLS was turned on or off: starting this agent again");
+      log.info("restarting the agent because TLS was turned on or off");
       onOtherKind();
       return;
     }
@@ -115,7 +115,7 @@ export class SecretFiles {
     const { secrets, tls } = this.#credentials;
     if (secrets.length > 0 || tls !== null) return;
     this.#options.log.warning(
-      `whoever reaches port ${this.#options.config().raftPort} can take part in this cluster: it has no secret (pg_replica.secret_file) and no certificates`,
+      `anyone who can reach port ${this.#options.config().raftPort} can join this cluster: it has no secret (pg_replica.secret_file) and no certificates`,
     );
   }
 }

@@ -48,7 +48,7 @@ async function refuseSuperseded(stateDir: string, pgdata: string): Promise<void>
   if (await storage.isHalfRefounded(stateDir)) {
     throw new AgentError(
       "half-refounded",
-      `force-quorum was interrupted before it was done with ${stateDir}`,
+      `force-quorum was interrupted while updating ${stateDir}`,
       `Stop the server and run it again: pg_replica force-quorum -D ${pgdata}`,
     );
   }
@@ -56,7 +56,7 @@ async function refuseSuperseded(stateDir: string, pgdata: string): Promise<void>
   if (why === null) return;
   throw new AgentError(
     "superseded",
-    `${why}. This node has no part in either`,
-    `Stop its server, and run pg_replica join on it (a standby is adopted in place) or on an emptied directory; or remove ${stateDir}, let pg_replica.peers name a node of that cluster, and start it.`,
+    `${why}. This node is no longer a member of either cluster`,
+    `Stop its server and run pg_replica join on its data directory (a standby is adopted in place) or on an empty one. Alternatively, remove ${stateDir}, list a node of the surviving cluster in pg_replica.peers, and start the server.`,
   );
 }

@@ -42,6 +42,8 @@ export async function readVoteOnlyConfig(
     // The directory may have been moved, and is named anew for each run.
     return { ...config, stateDir, standsInFor };
   } catch (error) {
-    throw new AgentError("no-configuration", `${path} can not be used: ${describeError(error)}`, "", { cause: error });
+    throw new AgentError("no-configuration", `could not use file ${path}: ${describeError(error)}`, "", {
+      cause: error,
+    });
   }
 }

@@ -73,5 +73,5 @@ async function memberConfig(stateDir: string, task: Task): Promise<AgentConfig> 
   const config = await readVoteOnlyConfig(stateDir, task);
   const meta = await readMeta(stateDir);
   if (meta !== null && meta.raftId !== 0) return config;
-  throw new AgentError("no-member", `${stateDir} belongs to no member of a cluster`);
+  throw new AgentError("no-member", `state directory ${stateDir} does not belong to a cluster member`);
 }

@@ -18,7 +18,7 @@ export async function runWitness(config: AgentConfig): Promise<void> {
   try {
     await agent.start();
   } catch (error) {
-    link.log("error", `the witness can not start: ${describeWithHint(error)}`);
+    link.log("error", `the witness cannot start: ${describeWithHint(error)}`);
     process.exit(1);
   }
 }

@@ -147,7 +147,7 @@ export class ServerMonitor {
     this.#last = seen;
     this.#isSeen = true;
     this.#isDoubtful = false;
-    if (seen.refusing) this.#problems.tell(`this server does not let its own agent in: ${seen.why}`);
+    if (seen.refusing) this.#problems.tell(`the agent cannot log in to the local server: ${seen.why}`);
     this.#noteTimes(seen);
     if (seen.reachable) await this.#record.forgetRejoin(seen.markerToken);
     this.#noteReceiver(seen);

@@ -143,7 +143,7 @@ export class Shutdown {
     await sleep(clock, receiverPatienceMs);
     // A walsender that is blocked in a send exits only on the second signal.
     for (let left = postmaster.endBackends(receivers); left > 0; left = postmaster.endBackends(receivers)) {
-      log.warning(`ending ${left} replication connections that have not received all WAL in time`);
+      log.warning(`terminating ${left} replication connections that have not received all WAL in time`);
       await sleep(clock, insistEveryMs);
     }
   }

@@ -145,7 +145,7 @@ export class SlotKeeper {
   }
 
   #tell(error: unknown): void {
-    this.#problems.tell(`replication slots: ${describeError(error)}`);
+    this.#problems.tell(`could not maintain replication slots: ${describeError(error)}`);
   }
 
   /** The members that have a slot here. */

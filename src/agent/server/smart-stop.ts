@@ -30,7 +30,7 @@ export class SmartStop {
     this.#endWhenAlone()
       // A fast shutdown is under way already, and ends these sessions too.
       .catch((error: unknown) =>
-        log.debug(`the clients of the stopping server were not counted: ${describeError(error)}`),
+        log.debug(`could not count the clients of the stopping server: ${describeError(error)}`),
       )
       .finally(() => {
         this.#isLooking = false;
@@ -40,7 +40,7 @@ export class SmartStop {
   async #endWhenAlone(): Promise<void> {
     const { log, isStopping } = this.#options;
     if (!(await isStopping())) return;
-    if (!this.#isNoticed) log.info("a shutdown was asked for: it waits until the last client has left");
+    if (!this.#isNoticed) log.info("smart shutdown requested; waiting for all clients to disconnect");
     this.#isNoticed = true;
     if ((await this.#options.countClients()) === 0) this.#options.stopFast();
   }

@@ -84,7 +84,7 @@ test("readers of /events are counted, limited, and cut off when they do not keep
   await assert.rejects(async () => {
     const reader = first?.body?.getReader();
     for (;;) if ((await reader?.read())?.done !== false) return;
-  }, /does not keep up/);
+  }, /reading too slowly/);
 });
 
 test("the picture: the primary above, arrows to whom it streams, a place kept for one that is missing", () => {

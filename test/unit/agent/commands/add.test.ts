@@ -114,13 +114,16 @@ test("a dry run asks everything and tells nothing", async () => {
 });
 
 const dsns: ReadonlyArray<readonly [unknown, RegExp]> = [
-  [undefined, /no connection string of the new server was given \| Give it as in 'host=/],
+  [undefined, /no connection string was given for the new server \| Use a connection string such as 'host=/],
   ["  ", /no connection string/],
-  ["host=h password=x", /holds a password, which logs .* would show \| Put it into a file .*passfile=FILE/],
-  ["port=5432", /names no host: it would lead to this node itself/],
+  [
+    "host=h password=x",
+    /contains a password, which would appear in logs .* \| Store the password in a file .*passfile=FILE/,
+  ],
+  ["port=5432", /names no host, so it would connect to this node/],
   ["host=a,b", /names several hosts \| One node is added at a time/],
-  ["host=a hots=b", /not understood: .*hots/],
-  ["host='a", /not understood: /],
+  ["host=a hots=b", /invalid connection string: .*hots/],
+  ["host='a", /invalid connection string: /],
 ];
 for (const [text, wanted] of dsns) {
   test(`the connection string ${JSON.stringify(text)} is refused with what to write`, async () => {
@@ -132,36 +135,40 @@ const servers: ReadonlyArray<readonly [string, World, RegExp]> = [
   [
     "that can not be reached",
     { unreachable: "connect ECONNREFUSED 10.0.0.4:5432" },
-    /can not be asked: connect ECONNREFUSED .* \| It has to run, and to let this node's server in/,
+    /could not query .*: connect ECONNREFUSED .* \| Check that the server is running and that its pg_hba\.conf admits/,
   ],
   [
     "of another major version",
     { candidate: { versionNum: 160001 } },
-    /is PostgreSQL 16, the cluster runs 15 \| Physical replication/,
+    /is PostgreSQL 16, but the cluster runs 15 \| Physical replication/,
   ],
   [
     "of another database",
     { candidate: { systemIdentifier: "8" } },
-    /has system identifier 8, the cluster 7: it is no copy of this database \| Stop it, empty/,
+    /is not a copy of this database: it has system identifier 8, but the cluster has 7 \| Stop it, empty/,
   ],
   [
     "without the library",
     { candidate: { isLoaded: false } },
-    /runs without pg_replica \| Stop it and run pg_replica join there: it adopts/,
+    /runs without pg_replica \| Stop it and run pg_replica join there, which adopts/,
   ],
   ["without a name", { candidate: { nodeId: "" } }, /has no pg_replica\.node_id \| Set it there/],
-  ["out of recovery", { candidate: { inRecovery: false } }, /\(node d\) is not in recovery: what it has of its own/],
+  [
+    "out of recovery",
+    { candidate: { inRecovery: false } },
+    /\(node d\) is not in recovery, so adding it would discard its own changes/,
+  ],
   [
     "asked by an ordinary user",
     { candidate: { isSuperuser: false, role: "joe" } },
-    /joe is no superuser of the server/,
+    /"joe" is not a superuser on the server/,
   ],
   [
     "in a database without the extension",
     { candidate: { hasExtension: false } },
-    /has no extension pg_replica \| Name the database/,
+    /extension pg_replica is not installed .* \| Connect to the database/,
   ],
-  ["that is a member", { before: { clusterId: "c1", memberId: 2 } }, /is node d of this cluster already/],
+  ["that is a member", { before: { clusterId: "c1", memberId: 2 } }, /is already node d of this cluster/],
   [
     "of another cluster",
     { before: { clusterId: "c2", memberId: 2 } },
@@ -170,12 +177,12 @@ const servers: ReadonlyArray<readonly [string, World, RegExp]> = [
   [
     "under a living node's name",
     { candidate: { nodeId: "b" } },
-    /has a node "b" already, and it is alive at 10\.0\.0\.2:7400 \| Give the new server another/,
+    /node "b" is already running at 10\.0\.0\.2:7400 \| Give the new server another/,
   ],
   [
     "that joined where its peers led it",
     { after: { clusterId: "c2" } },
-    /has joined cluster c2, which its pg_replica\.peers name/,
+    /joined cluster c2 through its pg_replica\.peers/,
   ],
 ];
 for (const [what, options, wanted] of servers) {
@@ -199,15 +206,15 @@ test("the name of a dead node is taken over", async () => {
 test("members are changed one at a time", async () => {
   const learner = fakeMember(3, "c", { raftRole: "learner" });
   const members = [fakeMember(1, "a"), fakeMember(2, "b"), learner];
-  assert.match(await refused({ members }), /^c is being added still, and .* one at a time \| Wait until/);
-  assert.match(await refused({ state: { leaving: [2] } }), /^b is being removed still/);
+  assert.match(await refused({ members }), /^c is still being added, and only one .* at a time \| Wait until/);
+  assert.match(await refused({ state: { leaving: [2] } }), /^b is still being removed/);
   // A dead one that never voted stands in nobody's way.
   assert.equal((await world({ members, dead: [3] }).add()).memberId, 4);
 });
 
 test("without a leader nothing is begun", async () => {
-  assert.match(await refused({ quorum: false, dead: [2] }), /no majority of the members is reached/);
-  assert.match(await refused({ quorum: false }), /knows no leader at the moment/);
+  assert.match(await refused({ quorum: false, dead: [2] }), /no majority of the members is reachable/);
+  assert.match(await refused({ quorum: false }), /no Raft leader is known/);
 });
 
 test("a node that is told to join answers when it has joined", async () => {

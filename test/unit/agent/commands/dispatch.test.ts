@@ -206,7 +206,7 @@ test("a planned switchover is not made a failover, and only from the primary tha
   const isNoPrimary = (error: CommandError) => error.code === "no-primary";
   await assert.rejects(handleCommand(unhealthy.context, "failover", { planned: true, target: "b" }), isNoPrimary);
   const other = context({});
-  const isOther = (error: CommandError) => error.code === "other-primary" && /it is a/.test(error.message);
+  const isOther = (error: CommandError) => error.code === "other-primary" && /the primary is a/.test(error.message);
   await assert.rejects(handleCommand(other.context, "failover", { from: "c", target: "b" }), isOther);
   assert.deepEqual([...unhealthy.submitted, ...other.submitted], []);
   await handleCommand(other.context, "failover", { from: "a", planned: true, target: "b" });
@@ -227,7 +227,7 @@ test("failover() while a recruit is under way changes its target or accepts the 
   await assert.rejects(handleCommand(ctx, "failover", {}), isInProgress);
   assert.equal(
     await handleCommand(ctx, "failover", { target: "b", allow_data_loss: true }),
-    "the failover under way goes to b, accepting the loss of data",
+    "the failover in progress was redirected to b, accepting the loss of data",
   );
   const [amended] = submitted;
   assert.ok(amended?.type === "amendRecruit" && submitted.length === 1);
@@ -278,7 +278,7 @@ test("remove() refuses the primary, the last data node, a stranger, and what wou
   };
   assert.equal(
     await refusal("a"),
-    "is-primary: a is the primary. Switch over to another node first (pg_replica switchover), or use pg_replica remove --force, which does it.",
+    "is-primary: a is the primary. Switch over to another node first (pg_replica switchover), or use pg_replica remove --force to do both.",
   );
   assert.equal(await refusal("x"), 'unknown-node: there is no node "x". The nodes are: a, b, c.');
   assert.equal(await refusal(""), "no-node: no node was named. The nodes are: a, b, c.");
@@ -393,8 +393,8 @@ test("without a majority a failover says who can not be reached and how many of 
   await assert.rejects(
     handleCommand(given, "failover", { target: "b", allow_data_loss: true }),
     (error: CommandError) => {
-      assert.match(error.message, /of a, b, c only b can be reached, and at least 1 of a, c must come back/);
-      assert.match(error.hint, /not with allow_data_loss either/);
+      assert.match(error.message, /of a, b, c, only b can be reached, and at least 1 of a, c must come back/);
+      assert.match(error.hint, /even with allow_data_loss/);
       return true;
     },
   );

@@ -211,7 +211,7 @@ test("a token that is older than the word's is not held", async () => {
   await settle();
   assert.equal(lease.token, null);
   assert.deepEqual(sent, []);
-  assert.ok(log.has("carries a newer token"));
+  assert.ok(log.has("has a newer token"));
 });
 
 test("an unfit server's lease is not renewed, and neither is one without a leader; both are said once", async () => {

@@ -53,7 +53,7 @@ test("the others are told to come as the replication user, where there is one", 
 });
 
 test("a connection string that nobody could read is refused by name, without what is in it", () => {
-  const refused = { code: "bad-dsn", message: /pg_replica\.advertise_dsn can not be read/ };
+  const refused = { code: "bad-dsn", message: /invalid pg_replica\.advertise_dsn/ };
   assert.throws(() => requireReadableDsn({ advertiseDsn: "host=b prot=5432" }), refused);
   requireReadableDsn({ advertiseDsn: "" });
 });
@@ -123,7 +123,7 @@ test("bootstrap left on makes no second cluster of data that belong to one, thou
     ownMarker: async () => marker,
   });
   await until(() => log.has("no peer knows one"), "it waits for a peer");
-  assert.ok(log.has("belong to a cluster already (token 1.4)"));
+  assert.ok(log.has("already belongs to a cluster (token 1.4)"));
   assert.equal(await readMeta(dir), null, "nothing is written");
   // The peer comes back: this node joins the cluster that its data belong to.
   await startNode(t, 1, {
@@ -157,7 +157,7 @@ test("bootstrap with data that belong to no cluster joins none that a peer knows
   const server = { ...config(dir, peer.port).server, systemIdentifier: "8" };
   await assert.rejects(start({ server }), { code: "wrong-system" });
   void start();
-  await until(() => log.has("cluster c1: joining that one would overwrite them"), "it says why it stays out");
+  await until(() => log.has("cluster c1; joining it would overwrite the data"), "it says why it stays out");
   assert.deepEqual(asked, ["clusterInfo", "clusterInfo"], "it does not register");
   assert.equal(await readMeta(dir), null, "nothing is written");
 });

@@ -54,6 +54,6 @@ test("the leader of a cluster made by force-quorum asks those who were given up,
   await settle();
   assert.deepEqual(asked, ["a", "c"], "each once at a time");
   assert.deepEqual(said, [
-    "force-quorum has made two clusters of one, new of this node and another of c, and only that one goes on",
+    "force-quorum has split the cluster in two: this node's cluster new is superseded by cluster another of node c",
   ]);
 });

@@ -69,12 +69,15 @@ test("a lost majority, its return and a removal are logged once each, with who i
     return lines.splice(0).join("\n");
   };
   assert.equal(look(0, 1000), "");
-  assert.match(look(0, 1), /^warning: no majority of the members was reached for 1000 ms \(not heard of: c\)/);
+  assert.match(
+    look(0, 1),
+    /^warning: no majority of the members has been reachable for 1000 ms \(no contact with: c\)/,
+  );
   assert.equal(look(0, 5000), "");
-  assert.equal(look(2, 1), "info: a majority of the members is reached again");
+  assert.equal(look(2, 1), "info: a majority of the members is reachable again");
   assert.equal(quorumStatus.leaderSeenAgoMs, 0);
   status.removedAt = 7;
-  assert.match(look(2, 1), /^error: this node was removed from the cluster: .* remove its state directory \/state/);
+  assert.match(look(2, 1), /^error: this node was removed from the cluster .* remove its state directory \/state/);
   assert.equal(look(2, 1), "");
   assert.equal(quorumStatus.ledForMs, 2);
   look(0, 1);

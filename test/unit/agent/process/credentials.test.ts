@@ -34,7 +34,7 @@ test("a file that others can read, that is missing, short or no token is refused
   await assert.rejects(load(await file("0123456789abcdef", 0o644)), /pg_replica\.http_token_file.*mode 644/);
   await assert.rejects(load(await file("short", 0o600)), /pg_replica\.http_token_file\) is shorter than 16 bytes/);
   await assert.rejects(load(await file("two words, long enough", 0o600)), /holds blanks/);
-  await assert.rejects(load("missing"), /missing \(pg_replica\.http_token_file\) can not be read/);
+  await assert.rejects(load("missing"), /could not read file .*missing \(pg_replica\.http_token_file\)/);
 });
 
 test("a file of another user is refused", () => {

@@ -53,7 +53,7 @@ test("an agent that everybody can talk to says so, at its start and when its sec
       onOtherKind: nothing,
     });
   const warning = () => once(log, "warning", { signal: AbortSignal.timeout(10_000) });
-  const said = /whoever reaches port 7400 can take part in this cluster/;
+  const said = /anyone who can reach port 7400 can join this cluster/;
   const guarded = files();
   const early = (text: string) => assert.fail(text);
   log.on("warning", early);
@@ -70,11 +70,8 @@ test("a key that is open, of another certificate, or no key at all is refused be
   const [a, b] = [authority.issue("DNS:a"), authority.issue("DNS:b")];
   const files = { tlsCertFile: a.cert, tlsKeyFile: a.key, tlsCaFile: a.ca };
   assert.deepEqual((await loadCredentials(await config(files))).tls, a);
-  await assert.rejects(
-    loadCredentials(await config({ ...files, tlsKeyFile: b.key })),
-    /tls_cert_file.* can not be used/,
-  );
-  await assert.rejects(loadCredentials(await config({ ...files, tlsKeyFile: "no key" })), /can not be used/);
+  await assert.rejects(loadCredentials(await config({ ...files, tlsKeyFile: b.key })), /could not use .*tls_cert_file/);
+  await assert.rejects(loadCredentials(await config({ ...files, tlsKeyFile: "no key" })), /could not use/);
   await assert.rejects(loadCredentials(await config(files, 0o644)), /tls_key_file\) can be read or written by others/);
   const http = { httpTlsCertFile: a.cert, httpTlsKeyFile: a.key };
   assert.deepEqual(await loadHttpTls(await config(http)), { cert: a.cert, key: a.key });
@@ -82,7 +79,7 @@ test("a key that is open, of another certificate, or no key at all is refused be
   await assert.rejects(loadHttpTls(await config({ httpTlsCaFile: a.ca })), /must be set together/);
   await assert.rejects(
     loadHttpTls(await config({ ...http, httpTlsKeyFile: b.key })),
-    /http_tls_cert_file.* can not be used/,
+    /could not use .*http_tls_cert_file/,
   );
 });
 

@@ -37,7 +37,7 @@ test("a configuration that is missing or not understood is an error that names t
   const stateDir = await temporaryDir(t);
   await assert.rejects(readVoteOnlyConfig(stateDir, "rejoin"), {
     code: "no-configuration",
-    message: /rejoin\.agent can not be used/,
+    message: /could not use file .*rejoin\.agent/,
   });
   for (const text of ["{", "{}", '{"nodeId":1}']) {
     await writeFile(join(stateDir, "rejoin.agent"), text);
