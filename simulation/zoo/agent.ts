@@ -146,7 +146,7 @@ export const agent: readonly Mutant[] = [
     "4.2",
     "A holder that knows no Raft leader confirms its own renewal.",
     "src/agent/failover/lease.js",
-    { 'this.#problems.tell("the lease is not renewed: no Raft leader is known");': "this.confirmed(token, stampNs);" },
+    { 'this.#problems.tell("could not renew the lease: no Raft leader is known");': "this.confirmed(token, stampNs);" },
     isolated,
   ),
   bug(

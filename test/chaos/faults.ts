@@ -219,7 +219,7 @@ async function addAgain(cluster: DemoCluster, node: DemoNode, others: readonly s
     const sql = `SELECT pg_replica.add_node('${cluster.nodeConnectionString(node.name)}')`;
     await ask(cluster, name, sql).catch((error: unknown) => {
       // An earlier attempt whose answer was lost.
-      if (!/of this cluster already/.test(describeError(error))) throw error;
+      if (!/is already node \S+ of this cluster/.test(describeError(error))) throw error;
     });
   });
 }

@@ -66,7 +66,7 @@ describe("bad input: files and ports of a node", () => {
 
   it("raft_port in use", async () => {
     await block(node.raftPort);
-    const said = await startsInVain(/the agent can not start: .*/);
+    const said = await startsInVain(/the agent cannot start: .*/);
     assert.match(said, /port \d+ on "127\.0\.0\.1" \(pg_replica\.raft_port\) is in use by another process/);
     assert.match(said, /stop it, or set pg_replica\.raft_port to a free port/);
     await unblock();
@@ -75,7 +75,7 @@ describe("bad input: files and ports of a node", () => {
 
   it("http_port in use", async () => {
     await block(node.httpPort);
-    const said = await startsInVain(/the agent can not start: .*/);
+    const said = await startsInVain(/the agent cannot start: .*/);
     assert.match(said, /port \d+ on "127\.0\.0\.1" \(pg_replica\.http_port\) is in use by another process/);
     assert.match(said, /set pg_replica\.http_port to a free port, or to 0 to turn HTTP off/);
     await unblock();
@@ -86,7 +86,7 @@ describe("bad input: files and ports of a node", () => {
     // What the last agent left.
     rmSync(node.socketPath, { force: true });
     await block(node.socketPath);
-    const said = await startsInVain(/the agent can not start: .*/);
+    const said = await startsInVain(/the agent cannot start: .*/);
     assert.match(said, /another agent answers on \/\S+\.s\.pg_replica\.\d+\. Stop it, or use another port/);
     await unblock();
     await comesUp();
@@ -95,8 +95,8 @@ describe("bad input: files and ports of a node", () => {
   it("a file in the place of the local socket is left alone", async () => {
     rmSync(node.socketPath, { force: true });
     writeFileSync(node.socketPath, "somebody's");
-    const said = await startsInVain(/the agent can not start: .*/);
-    assert.match(said, /\.s\.pg_replica\.\d+ is there and is no socket\. Move it away/);
+    const said = await startsInVain(/the agent cannot start: .*/);
+    assert.match(said, /\.s\.pg_replica\.\d+" exists but is not a socket\. Move or remove/);
     assert.equal(readFileSync(node.socketPath, "utf8"), "somebody's");
     rmSync(node.socketPath);
     await comesUp();
@@ -125,7 +125,7 @@ describe("bad input: files and ports of a node", () => {
     chownSync(node.stateDir, 0, 0);
     chmodSync(node.stateDir, 0o755);
     try {
-      const said = await startsInVain(/the agent can not start: .*/);
+      const said = await startsInVain(/the agent cannot start: .*/);
       assert.match(said, /\/pg_replica: preparing the state directory failed: EPERM/);
       assert.match(said, /Make the state directory and its files owned by the server's operating system user/);
     } finally {
@@ -160,7 +160,7 @@ describe("bad input: files and ports of a node", () => {
 
   it("corrupt meta", async () => {
     const mend = damage("meta", 20);
-    const said = await startsInVain(/the agent can not start: .*/);
+    const said = await startsInVain(/the agent cannot start: .*/);
     assert.match(said, /\/pg_replica\/meta: the checksum is wrong: the file was edited or damaged/);
     assert.match(
       said,
@@ -172,7 +172,7 @@ describe("bad input: files and ports of a node", () => {
 
   it("corrupt raft-log", async () => {
     const mend = damage("raft-log", 100);
-    const said = await startsInVain(/the agent can not start: .*/);
+    const said = await startsInVain(/the agent cannot start: .*/);
     assert.match(
       said,
       /\/pg_replica\/raft-log: the first batch, which was durable before the file got its name, is damaged/,
@@ -185,7 +185,7 @@ describe("bad input: files and ports of a node", () => {
   it("a lost raft-log is not taken for a new one", async () => {
     const path = join(node.stateDir, "raft-log");
     renameSync(path, `${path}.aside`);
-    const said = await startsInVain(/the agent can not start: .*/);
+    const said = await startsInVain(/the agent cannot start: .*/);
     assert.match(said, /raft-log: the Raft log is missing although meta is there/);
     renameSync(`${path}.aside`, path);
     await comesUp();
@@ -194,7 +194,7 @@ describe("bad input: files and ports of a node", () => {
   it("a secret that others can read, and one that is not there", async () => {
     chmodSync(cluster.secretFile, 0o644);
     try {
-      const said = await startsInVain(/the agent can not start: .*/);
+      const said = await startsInVain(/the agent cannot start: .*/);
       assert.match(said, /\/secret \(pg_replica\.secret_file\) can be read or written by others \(mode 644\)/);
       assert.match(said, /Run: chmod 600 \/\S+\/secret/);
     } finally {
@@ -204,8 +204,8 @@ describe("bad input: files and ports of a node", () => {
     await node.stop();
     rmSync(node.logFile);
     node.set({ "pg_replica.secret_file": "/nowhere/secret" });
-    const said = await startsInVain(/the agent can not start: .*/);
-    assert.match(said, /the file \/nowhere\/secret \(pg_replica\.secret_file\) can not be read: ENOENT/);
+    const said = await startsInVain(/the agent cannot start: .*/);
+    assert.match(said, /could not read file \/nowhere\/secret \(pg_replica\.secret_file\): ENOENT/);
     await node.stop();
     node.set({ "pg_replica.secret_file": cluster.secretFile });
   });

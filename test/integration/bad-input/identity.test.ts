@@ -75,7 +75,7 @@ describe("bad input: who a node is", () => {
     const before = await members();
     node.start();
     await node.says(
-      /the cluster did not register this node yet: 127\.0\.0\.1:\d+: the cluster has a node "a" already, and it is alive at 127\.0\.0\.1:\d+: give this node another pg_replica\.node_id/,
+      /the cluster has not registered this node yet: 127\.0\.0\.1:\d+: node "a" is already running at 127\.0\.0\.1:\d+: give this node another pg_replica\.node_id/,
     );
     assert.deepEqual(await members(), before);
     await node.stop();
@@ -105,7 +105,7 @@ describe("bad input: who a node is", () => {
     original.start();
     const before = identityOf(copy);
     copy.start();
-    const [said] = await copy.says(/the agent can not start: .*meta: this state directory is a copy.*/);
+    const [said] = await copy.says(/the agent cannot start: .*meta: this state directory is a copy.*/);
     assert.match(said, /the node's own one was inode \d+.*, this one is inode \d+/);
     assert.match(said, /make another node with "pg_replica join"/);
     await copy.says(/starting it again in \d+ ms/);
@@ -119,8 +119,11 @@ describe("bad input: who a node is", () => {
     const before = identityOf(node);
     const known = await members();
     node.start();
-    const [said] = await node.says(/the agent can not start: this server has system identifier.*/);
-    assert.match(said, /system identifier \d{19}, the cluster \d{19}: it is not a copy of the cluster's database/);
+    const [said] = await node.says(/the agent cannot start: this server has system identifier.*/);
+    assert.match(
+      said,
+      /system identifier \d{19}, but the cluster has \d{19}: it is not a copy of the cluster's database/,
+    );
     assert.match(said, /Run pg_replica join on an empty data directory/);
     await node.stop();
     assert.deepEqual(identityOf(node), before);
@@ -146,7 +149,7 @@ describe("bad input: who a node is", () => {
       const before = identityOf(node);
       node.start();
       await node.says(
-        /the agent can not start: this server is PostgreSQL \d+, the cluster runs PostgreSQL 99\. Physical replication needs the same major version on all nodes/,
+        /the agent cannot start: this server is PostgreSQL \d+, but the cluster runs PostgreSQL 99\. Physical replication needs the same major version on all nodes/,
       );
       await node.stop();
       assert.deepEqual(identityOf(node), before);
@@ -238,7 +241,7 @@ describe("bad input: who a node is", () => {
       "pg_replica.peers": "",
     });
     low.start();
-    await low.says(/made cluster/);
+    await low.says(/created cluster/);
     await cluster.waitFor("the new cluster's node to be open", () => asksFor(low, "writable: true"), 30_000);
     const high = use(await BadNode.create(cluster, "high"));
     const joined = await high.pgReplica(

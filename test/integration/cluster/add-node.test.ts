@@ -63,16 +63,16 @@ underLoad(
   async (cluster, load) => {
     const dsn = (name: string) => cluster.nodeConnectionString(name);
     const withPassword = `host=127.0.0.1 port=${cluster.node("b").port} password=secret`;
-    assert.match(await addNode(cluster, withPassword), /^22023 the connection string holds a password.*passfile=FILE/);
     assert.match(
-      await addNode(cluster, "host=127.0.0.1 hots=x"),
-      /^22023 the connection string is not understood: .*hots/,
+      await addNode(cluster, withPassword),
+      /^22023 the connection string contains a password.*passfile=FILE/,
     );
+    assert.match(await addNode(cluster, "host=127.0.0.1 hots=x"), /^22023 invalid connection string: .*hots/);
     assert.match(
       await addNode(cluster, dsn("b")),
-      /^08001 the server at host=127\.0\.0\.1 .* can not be asked: .*Connection refused/,
+      /^08001 could not query the server at host=127\.0\.0\.1 .*: .*Connection refused/,
     );
-    assert.match(await addNode(cluster, dsn("a")), /is node a of this cluster already/);
+    assert.match(await addNode(cluster, dsn("a")), /is already node a of this cluster/);
 
     await makeUnjoined(cluster, "b");
     await startUnjoined(cluster, "b");
@@ -82,7 +82,7 @@ underLoad(
       /^node b joined as member 2(, has caught up and votes|; it becomes a voter when it has caught up)$/,
     );
     await cluster.waitForHealthy(deadlineMs, ["a", "b"]);
-    assert.match(await addNode(cluster, dsn("b")), /is node b of this cluster already/);
+    assert.match(await addNode(cluster, dsn("b")), /is already node b of this cluster/);
 
     // Under a living node's name it stays outside; under its own it comes in.
     const c = cluster.node("c");
@@ -90,7 +90,7 @@ underLoad(
     await startUnjoined(cluster, "c", "b");
     assert.match(
       await addNode(cluster, dsn("c")),
-      /the cluster has a node "b" already, and it is alive at 127\.0\.0\.1:\d+ \| Give the new server another pg_replica\.node_id/,
+      /node "b" is already running at 127\.0\.0\.1:\d+ \| Give the new server another pg_replica\.node_id/,
     );
     await c.stopHost();
     await startUnjoined(cluster, "c");
@@ -108,7 +108,7 @@ underLoad(
     assert.deepEqual([refused, breaks], [[], 0], "no write was refused while nodes were added");
     const again = await pgReplica(cluster, "a", "add", dsn("c"), "--yes");
     assert.equal(again.code, 2, again.err);
-    assert.match(again.err, /error: the server at .* is node c of this cluster already/);
+    assert.match(again.err, /error: the server at .* is already node c of this cluster/);
 
     const said = async (...args: string[]) => {
       const { code, out, err } = await pgReplica(cluster, "b", ...args);

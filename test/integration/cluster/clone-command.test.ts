@@ -184,7 +184,7 @@ scenario("a backup that is restored beside its cluster is not overwritten by it"
   b.startHost();
   await cluster.waitFor(
     "b to stay out",
-    async () => /joining that one would overwrite them\. To make/.test(await b.logTail(1000)),
+    async () => /joining it would overwrite the data\. To create/.test(await b.logTail(1000)),
     deadlineMs,
   );
   assert.deepEqual(

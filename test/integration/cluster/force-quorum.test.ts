@@ -79,9 +79,9 @@ async function expectTold(cluster: DemoCluster, name: string): Promise<void> {
     `${name} to be told that its cluster was given up, and to know it at its next start`,
     async () => {
       const log = await cluster.node(name).logTail(400);
-      const told = /which an operator gave up with force-quorum: it goes on as cluster .*: this node does not go on/;
+      const told = /which an operator gave up with force-quorum: it goes on as cluster .*; this agent is stopping/;
       const kept =
-        /the agent can not start: .*gave up with force-quorum.*This node has no part in either\. Stop its server/;
+        /the agent cannot start: .*gave up with force-quorum.*This node is no longer a member of either cluster\. Stop its server/;
       return (told.test(log) && kept.test(log)) || log.slice(-600);
     },
     deadlineMs,
@@ -129,7 +129,7 @@ underLoad(
     node.startHost();
     await cluster.waitFor(
       "the half-made node to refuse",
-      async () => /force-quorum was interrupted before it was done with .*run it again/.test(await node.logTail(60)),
+      async () => /force-quorum was interrupted while updating .*run it again/.test(await node.logTail(60)),
       deadlineMs,
     );
     await node.stopHost();

@@ -46,7 +46,7 @@ scenario(
     signal(postmaster, "SIGTERM");
     await cluster.waitFor(
       "the agent to notice",
-      async () => /until the last client has left/.test(await log()),
+      async () => /waiting for all clients to disconnect/.test(await log()),
       30_000,
     );
     await client.query("CREATE TABLE late AS SELECT 1 AS id");
@@ -148,7 +148,7 @@ underLoad(
       const other = standbys.find((name) => name !== caught) as string;
       log = await watchLog(cluster, other);
       // Who is in a hurry does not make it last longer.
-      await assert.rejects(ask(cluster, other, "SELECT pg_replica.failover()"), /a failover is in progress already/);
+      await assert.rejects(ask(cluster, other, "SELECT pg_replica.failover()"), /a failover is already in progress/);
       await cluster.waitFor(
         `${other} to follow nobody`,
         async () => {

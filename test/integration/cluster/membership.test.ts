@@ -72,7 +72,7 @@ async function expectLeft(cluster: DemoCluster, name: string): Promise<void> {
   assert.equal(replica.status, 503);
   const list = await pgReplica(cluster, name, "list");
   assert.match(list.out, new RegExp(`${name} was removed from this cluster`));
-  assert.match(await cluster.node(name).logTail(200), /this node was removed from the cluster: it takes no part/);
+  assert.match(await cluster.node(name).logTail(200), /this node was removed from the cluster and no longer votes/);
 }
 
 underLoad(

@@ -52,7 +52,7 @@ scenario(
       cluster,
       moved,
       new RegExp(
-        `the agent can not start: .*the state directory belongs to node "${moved}", but pg_replica\\.node_id says "renamed".*Correct the setting .*or remove the state directory`,
+        `the agent cannot start: .*the state directory belongs to node "${moved}", but pg_replica\\.node_id says "renamed".*Correct the setting .*or remove the state directory`,
       ),
     );
     await node.stopHost();
@@ -94,7 +94,7 @@ scenario("a node restored from a backup of another one is told, and comes in as 
   const text = await startAndRead(
     cluster,
     moved,
-    /the agent can not start: .*this state directory is a copy or was restored/,
+    /the agent cannot start: .*this state directory is a copy or was restored/,
   );
   assert.match(
     text,

@@ -110,7 +110,7 @@ scenario("with two of three hosts gone an operator is told which to bring back",
         error.message,
         new RegExp(`only ${left} can be reached, and at least 1 of ${needed} must come back`),
       );
-      assert.match(error.hint ?? "", /start those nodes/);
+      assert.match(error.hint ?? "", /Start the missing nodes/);
       return true;
     },
   );

@@ -186,7 +186,7 @@ underLoad("no standby's server starts, for a new tablespace's sake, and the prim
   // On this one machine a directory of its own for each server: they work in their data directories.
   const location = "/proc/self/cwd/space";
   ownSpace(before.primary);
-  await assert.rejects(create(location), { code: "58P01", message: /is not there on ., .$/ });
+  await assert.rejects(create(location), { code: "58P01", message: /does not exist on ., .$/ });
   const shared = makeDirectory(cluster, join(cluster.directory, "shared"));
   await assert.rejects(create(shared), { code: "55006", message: /would use the same files/ });
 

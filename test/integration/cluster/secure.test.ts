@@ -530,7 +530,9 @@ scenario(
     await cluster.waitFor(
       "b to refuse a key that others can read, and to go on with the old one",
       async () =>
-        /key\.pem .*can be read or written by others.*stay as they were/.test(await cluster.node("b").logTail(200)),
+        /key\.pem .*can be read or written by others.*keeping the previous secret and certificates/.test(
+          await cluster.node("b").logTail(200),
+        ),
       deadlineMs,
     );
     chmodSync(files.path("b", "key.pem"), 0o600);

@@ -293,14 +293,14 @@ scenario("a node that is left alone says so, and does not say it again and again
     const text = line.slice(line.indexOf("pg_replica: ")).replaceAll(/\d+/g, "N");
     counts.set(text, (counts.get(text) ?? 0) + 1);
   }
-  const lonely = agentLines.filter((line) => line.includes("no majority of the members was reached"));
+  const lonely = agentLines.filter((line) => line.includes("no majority of the members has been reachable"));
   assert.equal(lonely.length, 1, agentLines.join("\n"));
   for (const name of others) assert(lonely[0]?.includes(name), lonely[0]);
   assert(agentLines.length <= 40, agentLines.join("\n"));
   for (const [text, count] of counts) assert(count <= 6, `${count} times: ${text}`);
   for (const name of others) cluster.node(name).startHost();
   await cluster.waitForHealthy();
-  assert.match(await said(), /a majority of the members is reached again/);
+  assert.match(await said(), /a majority of the members is reachable again/);
 });
 
 underLoad("a paused cluster does not fail over by itself, a resumed one does", async (cluster, load) => {

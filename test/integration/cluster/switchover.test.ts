@@ -160,7 +160,7 @@ scenario("a switchover to an unknown node or to the primary itself is refused an
   const standby = standbyOf(cluster, before);
   const refusals: Array<[string, RegExp]> = [
     ["nobody", /there is no node "nobody"/],
-    [before.primary, new RegExp(`${before.primary} is the primary already`)],
+    [before.primary, new RegExp(`${before.primary} is already the primary`)],
   ];
   for (const [target, message] of refusals) {
     for (const node of [before.primary, standby]) {

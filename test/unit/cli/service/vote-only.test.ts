@@ -154,11 +154,11 @@ test("nobody votes for a node without a configuration, or that is no member; it 
   };
   assert.match(
     await run(),
-    /^2: pg_replica: warning: this node does not vote while its server is down: .*rejoin\.agent can not/,
+    /^2: pg_replica: warning: this node does not vote while its server is down: could not use file .*rejoin\.agent/,
   );
   const flags = { nodeId: "b", peers: "a=h1:7400,b=h2:7400", raftPort: 7400, httpPort: 0, listenAddresses: "*" };
   await saveVoteOnlyConfig(witnessConfig({ ...flags, stateDir, logLevel: "info", maximumLagOnFailover: 1 }));
-  assert.match(await run(), /^2: .* belongs to no member of a cluster\n$/);
+  assert.match(await run(), /^2: .* does not belong to a cluster member\n$/);
 });
 
 test("members that have all moved at once find each other by pg_replica.peers", async (t) => {
