@@ -22,9 +22,9 @@ tests() { find "build/test/$1" -name '*.test.js' | sort; }
 
 # Nobody finds a failure in thousands of lines of TAP: each is shown again at the end, as the runner does it on a terminal.
 run_tests() {
-  local run=(node --test --enable-source-maps "$@") log=build/tests.tap
-  if [ -t 1 ]; then "${run[@]}"; return; fi
-  "${run[@]}" | tee "$log" && return
+  local run=(--test --enable-source-maps "$@") log=build/tests.tap
+  if [ -t 1 ]; then node "${run[@]}"; return; fi
+  node --test-reporter=tap "${run[@]}" | tee "$log" && return
   say "what failed (all of it is in $log)"
   grep -A 14 '^ *not ok' "$log" | grep -Ev '^ *(---|duration_ms|failureType)' | sed 's/^ */# /' || true
   tail -n 8 "$log"

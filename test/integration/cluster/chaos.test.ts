@@ -7,8 +7,8 @@ import { promisify } from "node:util";
 
 const program = fileURLToPath(new URL("../../chaos/main.js", import.meta.url));
 
-test("three minutes of failures and operator accidents on five hosts lose nothing, and every node comes back", async (context) => {
-  const args = ["--minutes", "3", "--nodes", "5", "--seed", "5", "--json"];
+test("four rounds of failures and operator accidents on five hosts lose nothing, and every node comes back", async (context) => {
+  const args = ["--rounds", "4", "--nodes", "5", "--seed", "5", "--json"];
   const { stdout, stderr } = await promisify(execFile)(process.execPath, [program, ...args]).catch(
     (error: { stdout: string; stderr: string }) => error,
   );

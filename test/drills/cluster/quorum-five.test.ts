@@ -1,9 +1,9 @@
 // Five nodes in quorum mode: each commit waits for two standbys, and any three nodes are enough to go on without loss.
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { ask, names, settle, standing } from "./checks.js";
-import { trapPromotion } from "./promotion-trap.js";
-import { useCluster } from "./scenario.js";
+import { ask, names, settle, standing } from "../../integration/cluster/checks.js";
+import { trapPromotion } from "../../integration/cluster/promotion-trap.js";
+import { useCluster } from "../../integration/cluster/scenario.js";
 
 /** So long that a promoted node's silence is told apart from one that takes too long to open, by what history says. */
 const failoverTimeoutMs = 3000;

@@ -15,10 +15,10 @@ import {
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { waitForQuorum } from "../../../src/cli/demo/demo-failover.js";
-import { ask, names, type PrimaryStatus, settle, standing } from "./checks.js";
-import { pgReplica } from "./commands.js";
-import type { Load } from "./load.js";
-import { useCluster } from "./scenario.js";
+import { ask, names, type PrimaryStatus, settle, standing } from "../../integration/cluster/checks.js";
+import { pgReplica } from "../../integration/cluster/commands.js";
+import type { Load } from "../../integration/cluster/load.js";
+import { useCluster } from "../../integration/cluster/scenario.js";
 
 // Of some 25 MB: the copies last for several leases, and do not end together.
 const rates: Readonly<Record<string, string>> = { a: "1MB", b: "1500kB", c: "2MB" };

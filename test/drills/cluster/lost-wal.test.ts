@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
-import { ask, settle, standing } from "./checks.js";
-import { useCluster, watchLog } from "./scenario.js";
+import { ask, settle, standing } from "../../integration/cluster/checks.js";
+import { useCluster, watchLog } from "../../integration/cluster/scenario.js";
 
 const { underLoad } = useCluster({
   settings: { wal_keep_size: "0", max_slot_wal_keep_size: "1MB", min_wal_size: "32MB", max_wal_size: "64MB" },

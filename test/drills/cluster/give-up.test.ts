@@ -4,10 +4,10 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { waitForQuorum } from "../../../src/cli/demo/demo-failover.js";
-import { ask, names, settle, standing } from "./checks.js";
-import { freezeReceivers } from "./freeze.js";
-import { useCluster, watchLog } from "./scenario.js";
-import { configure } from "./settings.js";
+import { ask, names, settle, standing } from "../../integration/cluster/checks.js";
+import { freezeReceivers } from "../../integration/cluster/freeze.js";
+import { useCluster, watchLog } from "../../integration/cluster/scenario.js";
+import { configure } from "../../integration/cluster/settings.js";
 
 const { underLoad } = useCluster({ settings: { "pg_replica.synchronous": "quorum" } });
 const deadlineMs = 60_000;

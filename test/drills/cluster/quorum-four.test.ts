@@ -2,8 +2,8 @@
 // loss; with two gone nothing is acknowledged, nothing is promoted, and nothing that was acknowledged is lost.
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { ask, expectOnePromotion, names, settle, standing } from "./checks.js";
-import { failoverTimeoutMs, useCluster } from "./scenario.js";
+import { ask, expectOnePromotion, names, settle, standing } from "../../integration/cluster/checks.js";
+import { failoverTimeoutMs, useCluster } from "../../integration/cluster/scenario.js";
 
 const { underLoad } = useCluster({
   names: ["a", "b", "c", "d"],

@@ -4,10 +4,10 @@ import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
-import { ask, expectOnePromotion, names, standing } from "./checks.js";
-import { freezeReceivers } from "./freeze.js";
-import { useCluster, watchLog } from "./scenario.js";
-import { checkpointWithSubtransactions } from "./subtransactions.js";
+import { ask, expectOnePromotion, names, standing } from "../../integration/cluster/checks.js";
+import { freezeReceivers } from "../../integration/cluster/freeze.js";
+import { useCluster, watchLog } from "../../integration/cluster/scenario.js";
+import { checkpointWithSubtransactions } from "../../integration/cluster/subtransactions.js";
 
 // One of them has the old primary write more than a failover may lose.
 const { scenario } = useCluster({ settings: { "pg_replica.maximum_lag_on_failover": "-1" } });

@@ -6,11 +6,11 @@ import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { writeNodeConfiguration } from "../../../src/postgres/config/settings.js";
-import { run, user } from "../prepare/servers.js";
-import { ask } from "./checks.js";
-import { command, pgReplica, psql } from "./commands.js";
-import { useCluster } from "./scenario.js";
-import { configure } from "./settings.js";
+import { ask } from "../../integration/cluster/checks.js";
+import { command, pgReplica, psql } from "../../integration/cluster/commands.js";
+import { useCluster } from "../../integration/cluster/scenario.js";
+import { configure } from "../../integration/cluster/settings.js";
+import { run, user } from "../../integration/prepare/servers.js";
 
 const { scenario } = useCluster({
   names: ["a", "b"],

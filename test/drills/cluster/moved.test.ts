@@ -6,10 +6,10 @@ import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { freePort } from "../../../src/cli/demo/free-ports.js";
 import { writeNodeConfiguration } from "../../../src/postgres/config/settings.js";
-import { run } from "../prepare/servers.js";
-import { ask, standing } from "./checks.js";
-import { pgReplica } from "./commands.js";
-import { useCluster, watchLog } from "./scenario.js";
+import { ask, standing } from "../../integration/cluster/checks.js";
+import { pgReplica } from "../../integration/cluster/commands.js";
+import { useCluster, watchLog } from "../../integration/cluster/scenario.js";
+import { run } from "../../integration/prepare/servers.js";
 
 const { scenario } = useCluster({ failoverTimeoutMs: 4000 });
 

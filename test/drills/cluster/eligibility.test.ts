@@ -3,12 +3,12 @@ import assert from "node:assert/strict";
 import pg from "pg";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
-import { leaveBehind } from "./behind.js";
-import { ask, expectOnePromotion, names, settle, standing } from "./checks.js";
-import { pgReplica } from "./commands.js";
-import { freezeReceivers } from "./freeze.js";
-import { useCluster } from "./scenario.js";
-import { configure, tag } from "./settings.js";
+import { leaveBehind } from "../../integration/cluster/behind.js";
+import { ask, expectOnePromotion, names, settle, standing } from "../../integration/cluster/checks.js";
+import { pgReplica } from "../../integration/cluster/commands.js";
+import { freezeReceivers } from "../../integration/cluster/freeze.js";
+import { useCluster } from "../../integration/cluster/scenario.js";
+import { configure, tag } from "../../integration/cluster/settings.js";
 
 const { scenario, underLoad } = useCluster({
   // Replay waits for readers for ever, and what is behind by this much is not promoted. A killed server can end in the middle

@@ -1,9 +1,9 @@
 // Two of three hosts are gone: nobody writes, the one that is left says why, and one more is enough to go on.
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { ask, names, settle, standing } from "./checks.js";
-import { pgReplica } from "./commands.js";
-import { failoverTimeoutMs, useCluster } from "./scenario.js";
+import { ask, names, settle, standing } from "../../integration/cluster/checks.js";
+import { pgReplica } from "../../integration/cluster/commands.js";
+import { failoverTimeoutMs, useCluster } from "../../integration/cluster/scenario.js";
 
 const { underLoad } = useCluster();
 

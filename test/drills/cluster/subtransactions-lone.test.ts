@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
-import { ask } from "./checks.js";
-import { useCluster } from "./scenario.js";
-import { checkpointWithSubtransactions } from "./subtransactions.js";
+import { ask } from "../../integration/cluster/checks.js";
+import { useCluster } from "../../integration/cluster/scenario.js";
+import { checkpointWithSubtransactions } from "../../integration/cluster/subtransactions.js";
 
 const { scenario } = useCluster({ names: ["a"] });
 

@@ -4,10 +4,10 @@ import { chmod, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import type { ProtocolRange } from "../../../src/transport/types.js";
-import { ask, expectOnePromotion, names, settle, standing } from "./checks.js";
-import { pgReplica } from "./commands.js";
-import { useCluster, watchLog } from "./scenario.js";
-import { configure } from "./settings.js";
+import { ask, expectOnePromotion, names, settle, standing } from "../../integration/cluster/checks.js";
+import { pgReplica } from "../../integration/cluster/commands.js";
+import { useCluster, watchLog } from "../../integration/cluster/scenario.js";
+import { configure } from "../../integration/cluster/settings.js";
 
 const { underLoad } = useCluster({ failoverTimeoutMs: 5000 });
 
