@@ -34,8 +34,6 @@ export class AgentLayer implements Layer, AgentRunner {
   readonly cluster: Cluster;
   readonly disks: Cluster["disks"];
   readonly runner = this;
-  /** The open timeout may have doubled several times before the faults ended. */
-  readonly recoveryLimitMs = 120_000;
   readonly #world: World;
   readonly #configChanges: ConfigChanges;
   /** For each node, the start of the server or of `prepare` that last launched an agent. */
@@ -52,6 +50,10 @@ export class AgentLayer implements Layer, AgentRunner {
     this.cluster = new Cluster(world, knobs);
     this.disks = this.cluster.disks;
     this.#configChanges = new ConfigChanges(this.cluster);
+  }
+
+  get recoveryLimitMs(): number {
+    return this.knobs.recoveryLimitMs;
   }
 
   get electionTimeoutMs(): number {

@@ -80,6 +80,8 @@ function drawClusterKnobs(random: Random, nodes: number, leaseMs: number) {
     faultsMs: random.chance(0.08) ? d(15, 30) : d(5, 9),
     /** Faults begin when commits first wait for standbys, or at this time. */
     warmUpMs: 0,
+    /** The open timeout may have doubled several times before the faults ended. */
+    recoveryLimitMs: 120_000,
     quorum: random.chance(0.6),
     /** The cluster came from force-quorum, and a lost node may answer as the only member of a competing cluster. */
     wasForced: random.chance(0.1),

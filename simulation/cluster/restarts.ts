@@ -49,7 +49,11 @@ export function checkVoters(
   const demoted = learners.find((id) => votersBefore.includes(id));
   if (demoted === undefined) return;
   world.marks.count("voteSurrendered");
-  if (hasSet(truth.durability))
+  // The novote tag withdraws a vote in either mode.
+  const isForMaintenance = truth.members.some(
+    ({ id, tags, maintenance }) => id === demoted && maintenance && !tags.novote,
+  );
+  if (isForMaintenance && hasSet(truth.durability))
     throw new Violation("quorum-weakened", `node ${demoted} gives up its vote in quorum mode`);
 }
 

@@ -13,7 +13,9 @@ export interface Kill {
 }
 
 export function runMutant(mutant: Mutant, options: ScheduleOptions): Promise<ScheduleResult> {
-  const { patches, stack = "raft", knobs: clusterKnobs = {} } = mutant;
+  const { patches, stack = "raft", knobs } = mutant;
+  // Waiting out this limit is most of the cost of a liveness bug.
+  const clusterKnobs = { recoveryLimitMs: 60_000, ...knobs };
   const set = { ...mutant.set, ...options.set };
   return withPatches(patches, ({ simulate }) => simulate({ ...options, stack, clusterKnobs, set }));
 }

@@ -36,6 +36,6 @@ export const switchover: readonly Mutant[] = [
     "The leader times out a primary that reports progress.",
     "src/control/handover.js",
     { "heard.gossip.switchover?.text ?? null": "null" },
-    { ...drains, checkpointMs: 40_000 },
+    { ...drains, checkpointMs: 40_000, faultsMs: 6000 },
   ),
 ];

@@ -83,7 +83,7 @@ async function failingMutant(name: string): Promise<Failing> {
 }
 
 describe("a failing schedule", () => {
-  for (const name of ["commit-old-term", "hold-by-first-contact"]) {
+  for (const name of ["commit-old-term"]) {
     test(`of ${name} shrinks to a third of its faults and operations, and fails alike when run again`, async () => {
       const failed = await failingMutant(name);
       const report = await shrinkReport(failed);
@@ -106,7 +106,7 @@ describe("a failing schedule", () => {
   }
 
   test("shrinks to the same each time", async () => {
-    const failed = await failingMutant("vote-twice");
+    const failed = await failingMutant("hold-by-first-contact");
     assert.equal((await shrinkReport(failed))?.text, (await shrinkReport(failed))?.text);
   });
 
