@@ -231,7 +231,7 @@ async function amendRecruit(
   { current, target, allowDataLoss }: { current: Token; target: NodeId | null; allowDataLoss: boolean },
 ): Promise<string> {
   const wish = `to ${targetName(context.state(), target)}${allowDataLoss ? ", accepting the loss of data" : ""}`;
-  const text = `An operator redirected the failover in progress ${wish}.`;
+  const text = `An operator asked for the failover in progress to be redirected ${wish}.`;
   accepted(context, await context.submit({ type: "amendRecruit", token: current, target, allowDataLoss, text }));
   return `the failover in progress was redirected ${wish}`;
 }
