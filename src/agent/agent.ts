@@ -25,7 +25,7 @@ import { sleep, waitUntil } from "./runtime/clock.js";
 import { Logger } from "./runtime/logger.js";
 import { HistoryNotes } from "./server/history-notes.js";
 
-/** How long an agent waits for the one before it, which may still have to hand over. */
+/** How long to wait for the previous agent, which may still be handing over. */
 const lockWaitMs = 10_000;
 const supervisorGoneMs = 1000;
 const surrenderMs = 3000;
@@ -103,7 +103,7 @@ export class Agent implements Owner {
     if (this.hasServer) void components.restartSchedule.load();
     if (identity.meta.raftId === founderId && components.state().members.length === 0) components.driver.campaign();
     // The server may have exited while this agent was starting.
-    if (this.#ending) this.#outlive(components);
+    if (this.#ending) this.#handleServerExit(components);
   }
 
   /** Waits until the server is readable. Needed only before bootstrapping a cluster. */
@@ -155,7 +155,7 @@ export class Agent implements Owner {
     if (this.#components !== null) this.#saveVoteOnlyConfig();
   }
 
-  /** Whoever votes for this node when its server is down has no other way to know. */
+  /** Saves the settings for the vote-only agent, which cannot get them from a stopped server. */
   #saveVoteOnlyConfig(): void {
     if (!this.hasServer) return;
     this.#keeping = this.#keeping
@@ -186,7 +186,7 @@ export class Agent implements Owner {
     return this.#components?.isMissed(0) ?? false;
   }
 
-  /** The server stops in good order; this agent goes on until it is gone, to hand over. */
+  /** Called when a clean shutdown begins. The agent keeps running until the server has exited, in order to hand over. */
   serverStopping(): void {
     this.#stopping = true;
     this.#components?.inPlace.serverStopping();
@@ -199,8 +199,8 @@ export class Agent implements Owner {
 
   supervisorGone(): void {
     if (this.#ending) return;
-    // In a server that stops, or that crashes, the postmaster's own end comes next, and that is what counts. A worker that
-    // ended alone, by a signal perhaps, is started again after a second, and its agent needs this one's place.
+    // If the server is stopping or crashing, the postmaster's exit follows and decides what happens. If only the
+    // supervisor exited, perhaps on a signal, it restarts after a second and its new agent needs this agent's lock.
     if (this.#stopping && !this.#env.postmaster.isStoppingOrGone()) this.#stopping = false;
     const patienceMs = this.#stopping ? supervisorGoneStoppingMs : supervisorGoneMs;
     this.#env.clock.after(patienceMs, () => {
@@ -208,21 +208,21 @@ export class Agent implements Owner {
     });
   }
 
-  /** The postmaster is gone: give the lease back if it is sure that nobody writes any more, hand over, and end. */
+  /** Releases the lease if no backend can still write, hands over, and exits. */
   postmasterGone(): void {
     if (this.#ending) return;
     this.#ending = true;
     if (this.#components === null) void this.#endUnlessStarted();
-    else this.#outlive(this.#components);
+    else this.#handleServerExit(this.#components);
   }
 
-  /** The agent before this one has already left its place to it: who ended now would leave this node without a vote. */
+  /** Lets startup finish first. The previous agent has already yielded, so exiting now would lose this node's vote. */
   async #endUnlessStarted(): Promise<void> {
     await waitUntil(this.#env.clock, () => this.#components !== null || this.#lock?.wanted === true, lockWaitMs);
     if (this.#components === null) this.#end(0, null);
   }
 
-  #outlive(components: Components): void {
+  #handleServerExit(components: Components): void {
     components.reconciler.serverDied();
     if (components.lease.token !== null && !components.inPlace.isPlanned)
       components.exitNotice.ended(components.lease.token, null);
@@ -241,7 +241,7 @@ export class Agent implements Owner {
     );
   }
 
-  /** SIGTERM: at once, unless the server is stopping; then its end decides. */
+  /** Handles SIGTERM. Exits immediately unless the server is stopping, in which case `postmasterGone` takes over. */
   terminate(): void {
     if ((this.#stopping || this.#ending) && !this.#onlyVotes) return;
     if (this.#config.kind !== "witness" || !this.#surrendersVote()) {
@@ -271,7 +271,7 @@ export class Agent implements Owner {
     this.#env.exit(code);
   }
 
-  /** Recorded first: two old nodes that meet later without anybody who tells them would be a majority. */
+  /** Records that the cluster was superseded, then exits. Without the record, two old nodes could later form a majority. */
   superseded(text: string): void {
     if (this.#ending) return;
     this.#ending = true;

@@ -235,7 +235,7 @@ export class Components implements NodeContext {
     return buildView(this.#viewSources());
   }
 
-  /** The others have no majority without this node, whose server has ended at `sinceMs`. */
+  /** True if the other nodes have no majority without this one, whose server exited at `sinceMs`. */
   isMissed(sinceMs: Millis): boolean {
     const { selfId, driver, peerStatus } = this;
     const isAlive = (id: NodeId) => peerStatus.isAlive(id);
@@ -450,7 +450,7 @@ export class Components implements NodeContext {
     };
   }
 
-  /** Renews the lease while this node is its committed holder; stops the moment the state moved on. */
+  /** Stops renewing the lease as soon as this node is no longer its committed holder. */
   #followLease(): void {
     const { token } = this.lease;
     if (token === null || whyNotRenewed(this.state(), { from: this.selfId, token }) === null) return;
@@ -467,12 +467,15 @@ export class Components implements NodeContext {
     if ((peers.length === 0 && members.length === 0) || key === this.#peersKey) return;
     this.#peersKey = key;
     this.transport.setPeers(peers);
-    // A new member can not stream before its slot is there.
+    // A new member cannot stream until its slot exists.
     void this.slots.maintain();
     this.peerStatus.keepOnly(new Set(peers.map((peer) => peer.id)));
   }
 
-  /** Several members may have moved at once: without a leader no log tells where they are. */
+  /**
+   * Looks a member up in pg_replica.peers. If several members move at once, there is no leader to record their
+   * addresses.
+   */
   #configuredAddress(id: NodeId): string | null {
     const name = memberById(this.state(), id)?.name;
     const peer = this.config().peers.find((one) => one.name === name);

@@ -1,6 +1,6 @@
 import { describeError } from "../control/errors.js";
 
-/** Why the agent can not start or go on; the message says what was wrong, where, and what to do. */
+/** An error that prevents the agent from starting or continuing. It states the problem, its location and the remedy. */
 export class AgentError extends Error {
   override readonly name = "AgentError";
   constructor(
@@ -13,7 +13,7 @@ export class AgentError extends Error {
   }
 }
 
-/** A command that came in by SQL, CLI or a peer and can not be carried out; shown to whoever asked. */
+/** The failure of a command from SQL, the CLI or a peer. It is shown to the caller. */
 export class CommandError extends Error {
   override readonly name = "CommandError";
   constructor(
@@ -27,13 +27,13 @@ export class CommandError extends Error {
   }
 }
 
-/** What to do about it, if the error says so. */
+/** Returns the error's hint, or "" if it has none. */
 export function hintOf(error: unknown): string {
   const hint = error !== null && typeof error === "object" && "hint" in error ? error.hint : "";
   return typeof hint === "string" ? hint : "";
 }
 
-/** Some errors have their hint at the end of the message already. */
+/** Appends the hint unless the message already contains it. */
 export function describeWithHint(error: unknown): string {
   const [message, hint] = [describeError(error), hintOf(error)];
   return message.includes(hint) ? message : `${message}. ${hint}`;

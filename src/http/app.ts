@@ -17,9 +17,9 @@ export interface AppOptions {
   readonly view: () => NodeView;
   /** Whether reads need the token or a certificate too. */
   readonly protectReads?: (() => boolean) | undefined;
-  /** Told of a request that failed inside (500): a bug of this program. */
+  /** Called when a request fails with status 500, which indicates a bug. */
   readonly onRequestError: (text: string) => void;
-  /** Absent: reads only. */
+  /** If absent, the endpoint is read-only. */
   readonly writes?: (Omit<WriteOptions, "view"> & { readonly isConfigured: () => boolean }) | undefined;
 }
 
@@ -28,9 +28,9 @@ const allow = "GET, HEAD, OPTIONS";
 
 type Page = (view: NodeView, query: URLSearchParams) => Promise<Response> | Response;
 
-/** What the server knows of a request beside the request. */
+/** Connection details that the server passes with each request. */
 interface Bindings {
-  /** Absent where there is no server, in tests. */
+  /** Absent in tests that run without a server. */
   readonly incoming?: { readonly socket: object };
 }
 
@@ -39,7 +39,7 @@ export function createApp(options: AppOptions): Hono<{ Bindings: Bindings }> {
   const events = new EventStream(options.view, () => options.writes?.isConfigured() ?? false);
   app.all("*", async (context) => {
     const { method } = context.req;
-    // A Host that is none ("008") is the client's mistake, and no news for the log.
+    // An invalid Host header, such as "008", is a client error and is not logged.
     if (!URL.canParse(context.req.url))
       return json(400, { error: "bad-request", message: "the Host header names no host" });
     const url = new URL(context.req.url);
@@ -70,7 +70,7 @@ export function createApp(options: AppOptions): Hono<{ Bindings: Bindings }> {
       path,
       url.searchParams,
     );
-    // OPTIONS as HAProxy's httpchk sends it wants the status only; HEAD may not have a body.
+    // HAProxy's httpchk sends OPTIONS and needs only the status. A reply to HEAD must not have a body.
     return method === "GET" || response.status === 405
       ? response
       : new Response(null, { status: response.status, headers: response.headers });
@@ -87,8 +87,8 @@ function hasCertificate(socket: object | undefined): boolean {
 }
 
 /**
- * `versions`: whether the versions of the programs are told: to those who have proved something, and to all where nothing
- * can be proved.
+ * `versions` is true if software versions may be shown: to authenticated clients, or to all if no authentication is
+ * configured.
  */
 async function readAccess(
   { protectReads, writes }: AppOptions,
@@ -101,7 +101,10 @@ async function readAccess(
   return { denial: isProtected ? denial : null, versions: denial === null };
 }
 
-/** A browser asks for the token then, and sends it along with what the page reads; changes are safe from other sites. */
+/**
+ * A Basic challenge makes a browser prompt for the token and send it with the page's reads. Cross-origin changes are
+ * still rejected.
+ */
 function deniedRead(denial: Denial, accept: string | null): Response {
   const response = denied(denial);
   if (denial.status === 401 && /\btext\/html\b/.test(accept ?? "")) {
@@ -110,7 +113,7 @@ function deniedRead(denial: Denial, accept: string | null): Response {
   return response;
 }
 
-/** The status, for load balancers; nothing else is anybody's business. */
+/** Returns only the status, which is all that a load balancer needs. */
 function bare({ status }: Response): Response {
   return new Response(null, { status, headers: always });
 }

@@ -1,6 +1,6 @@
-/** Why a request is not answered. */
+/** Errors that reject an HTTP request. */
 
-/** A query parameter that is not understood (400): ignoring it would give a health check another meaning. */
+/** An invalid query parameter (400). Ignoring it would change the meaning of a health check. */
 export class QueryError extends Error {
   override readonly name = "QueryError";
   readonly code = "bad-parameter";
@@ -12,7 +12,7 @@ export class QueryError extends Error {
   }
 }
 
-/** A request's body that is not taken; `status` is the answer's code. */
+/** A rejected request body. `status` is the HTTP status of the response. */
 export class BodyError extends Error {
   override readonly name = "BodyError";
   readonly code = "bad-body";

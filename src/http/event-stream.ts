@@ -1,6 +1,6 @@
 /**
- * /events: the cluster's state as server-sent events. One timer and one text serve all readers, so that they cost the
- * agent no more than one does; a reader that does not keep up is cut off, and comes back by itself.
+ * /events streams the cluster's state as server-sent events. All clients share one timer and one payload, so many cost
+ * no more than one. A slow client is disconnected and reconnects by itself.
  */
 import type { NodeView } from "../control/types.js";
 import { pageEvents, pageState } from "./page-model.js";
@@ -30,7 +30,7 @@ export class EventStream {
     return this.#readers.size;
   }
 
-  /** @param headers more headers of the answer */
+  /** @param headers additional response headers */
   open(headers: Readonly<Record<string, string>>): Response {
     if (this.#readers.size >= maxReaders) {
       return json(503, {

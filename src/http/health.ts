@@ -18,24 +18,27 @@ const upStates: ReadonlySet<ServerState> = new Set([
   "removed",
 ]);
 
-/** The local server answers queries, also as a primary whose lease is over. A witness has none, and so no start of one. */
+/**
+ * True if the local server answers queries, even as a primary whose lease has expired. A witness has no server start
+ * time.
+ */
 export function isUp({ self }: NodeView): boolean {
   return upStates.has(self.state) && self.postmasterStartTime !== null;
 }
 
-/** Up and not on its way to another role. */
+/** States in which the server is up and not changing its role. */
 const replicaStates: ReadonlySet<ServerState> = new Set(["running", "streaming", "catching up", "in recovery"]);
 
 /**
- * Ordinary clients may write here now: the lease is live, which a quorum confirmed within the lease time, and the
- * promotion is open (its marker is in the WAL). A leader election alone does not end that, so it does not end the 200.
+ * True if ordinary clients may write: a quorum has confirmed the lease within its duration, and the promotion marker is
+ * in the WAL. A Raft election alone changes neither, so the health check keeps returning 200.
  */
 export function isWritablePrimary(view: NodeView): boolean {
   const { self } = view;
   return self.role === "primary" && self.writable && (self.leaseRemainingMs ?? 0) > 0;
 }
 
-/** The words of Patroni for how a standby gets its WAL. */
+/** Describes a standby's WAL source in Patroni's terms. */
 export function replicationState(view: NodeView): HealthQuery["replicationState"] {
   if (view.self.role !== "standby") return null;
   if (view.self.state === "streaming") return "streaming";
@@ -49,7 +52,7 @@ function isReplica(view: NodeView, query: HealthQuery): boolean {
   return withinLag(view, query);
 }
 
-/** Not knowing how far behind the replica is counts as too far. */
+/** An unknown lag counts as exceeding the limit. */
 function withinLag(view: NodeView, query: HealthQuery): boolean {
   if (query.lagBytes === null) return true;
   return view.self.lagBytes !== null && view.self.lagBytes <= query.lagBytes;
@@ -59,7 +62,7 @@ function isBalancedReplica(view: NodeView, query: HealthQuery): boolean {
   return isReplica(view, query) && !view.self.tags.noloadbalance && ownMember(view)?.maintenance === undefined;
 }
 
-/** What the cluster has written down of this node. */
+/** Returns this node's member record. */
 export function ownMember(view: NodeView): MemberView | undefined {
   return view.members.find((member) => member.id === view.self.id);
 }
@@ -69,7 +72,7 @@ function isSynchronous(view: NodeView): boolean {
   return own?.syncState === "sync" || own?.syncState === "quorum";
 }
 
-/** The agent's loop is late: over one lease on the primary, over two elsewhere. */
+/** False if the agent's loop is late by more than one lease period on the primary, or two elsewhere. */
 export function isAlive(view: NodeView): boolean {
   const limitMs = view.self.role === "primary" ? view.leaseMs : 2 * view.leaseMs;
   return view.leaseMs === 0 || view.self.loopAgeMs <= limitMs;
@@ -78,20 +81,20 @@ export function isAlive(view: NodeView): boolean {
 const primary: HealthCheck = isWritablePrimary;
 const asynchronous: HealthCheck = (view, query) => isBalancedReplica(view, query) && !isSynchronous(view);
 
-/** Its confirmation counts for a commit: nothing that was acknowledged is lost with it. */
+/** Matches a standby whose acknowledgement counts toward a commit. */
 const isSynchronousReplica: HealthCheck = (view, query) => isBalancedReplica(view, query) && isSynchronous(view);
 const nobody: HealthCheck = () => false;
 
 export const healthChecks: Readonly<Record<string, HealthCheck>> = {
   "/": primary,
   "/primary": primary,
-  // Patroni's name of old, in configurations of old.
+  // Patroni's former name, which older configurations still use.
   "/master": primary,
   "/read-write": primary,
   "/leader": primary,
   "/replica": isBalancedReplica,
   "/read-only": (view, query) => isWritablePrimary(view) || isBalancedReplica(view, query),
-  // There are no standby clusters: nobody leads one.
+  // Standby clusters are not supported, so no node matches.
   "/standby-leader": nobody,
   "/standby_leader": nobody,
   "/sync": isSynchronousReplica,
@@ -109,7 +112,7 @@ export const healthChecks: Readonly<Record<string, HealthCheck>> = {
 
 function isReady(view: NodeView, query: HealthQuery): boolean {
   if (query.lagBytes === null || query.mode !== "write") return isReplica(view, query);
-  // What has arrived counts, not what is applied: the lag less what waits to be replayed.
+  // Measure the lag of received WAL, which excludes WAL that awaits replay.
   return isReplica(view, { ...query, lagBytes: query.lagBytes + unappliedBytes(view) });
 }
 
@@ -125,7 +128,7 @@ export function tagsMatch(view: NodeView, wanted: HealthQuery["tags"]): boolean 
   return wanted.every(({ name, value }) => Object.hasOwn(tags, name) && String(tags[name]) === value.toLowerCase());
 }
 
-/** Tags by the names that operators write. */
+/** Returns the tags under the names that operators configure. */
 export function patroniTags(tags: NodeView["self"]["tags"]): Record<string, boolean | number | string> {
   const { site, novote, replicatefrom } = tags;
   return {

@@ -13,7 +13,7 @@ import { isUp, isWritablePrimary, ownMember, replicationState } from "./health.j
 interface Metric {
   readonly name: string;
   readonly help: string;
-  /** null: not known, no sample. */
+  /** Returns null if the value is unknown, which omits the sample. */
   readonly value: (view: NodeView) => number | null;
 }
 
@@ -25,22 +25,22 @@ interface MemberMetric {
 
 const flag = (value: boolean): number => (value ? 1 : 0);
 const seconds = (milliseconds: number | null): number | null => (milliseconds === null ? null : milliseconds / 1000);
-/** PostgreSQL writes "2026-01-02 03:04:05.6+00", which is not quite what Date.parse must understand. */
+/** PostgreSQL's format, "2026-01-02 03:04:05.6+00", is not one that Date.parse is required to accept. */
 const startTime = (view: NodeView): number | null => {
   const text = view.self.postmasterStartTime ?? "";
   const atMs = Date.parse(text.replace(" ", "T").replace(/([+-]\d\d)$/, "$1:00"));
   return Number.isNaN(atMs) ? null : atMs / 1000;
 };
 const isRemoved = (view: NodeView): boolean => view.self.state === "removed";
-/** One that was removed is no member any more; a server in that state answers. */
+/** A removed node has no member record, so check whether it has a server. */
 const isWitness = (view: NodeView): boolean =>
   isRemoved(view) ? view.self.postmasterStartTime === null : ownMember(view)?.role === "witness";
-/** Of a server that there is; null: a witness has none. */
+/** Wraps a server metric so that a witness omits it. */
 const ofServer =
   (value: (view: NodeView) => number | null) =>
   (view: NodeView): number | null =>
     isWitness(view) ? null : value(view);
-/** Of the cluster. Null: this node was removed, and what it heard last would count for as long as it runs. */
+/** Wraps a cluster metric so that a removed node omits it, instead of reporting a stale value forever. */
 const ofCluster =
   (value: (view: NodeView) => number | null) =>
   (view: NodeView): number | null =>
@@ -307,8 +307,8 @@ function versionNumber(version: string): number | null {
 export const metricsContentType = Registry.PROMETHEUS_CONTENT_TYPE;
 
 /**
- * The text of /metrics. Made anew for each scrape: a value that is no longer known leaves no stale sample behind.
- * `nowMs`: the wall clock, which turns ages into times.
+ * Renders /metrics. Each scrape uses a new registry, so that a value that becomes unknown leaves no stale sample.
+ * @param nowMs the wall-clock time, used to convert ages to timestamps
  */
 export function renderMetrics(view: NodeView, nowMs: number = Date.now()): Promise<string> {
   const registry = new Registry();

@@ -1,4 +1,4 @@
-/** What the live page is told, several times a second: the view in a small, stable shape. */
+/** The compact, stable form of the view that the status page receives several times a second. */
 import { type Diagnosis, diagnose } from "../control/diagnosis.js";
 import { describeOutlook, failoverOutlook } from "../control/outlook.js";
 import { whyNotPromoted } from "../control/progress.js";
@@ -21,18 +21,18 @@ export interface PageMember {
   readonly upstream: string | null;
   readonly lastSeenMs: number | null;
   readonly pendingRestart: boolean;
-  /** The cluster may choose it as primary. */
+  /** True if the member can be promoted. */
   readonly electable: boolean;
   readonly maintenance: boolean;
   readonly tags: readonly string[];
-  /** Of its HTTP endpoint: http://host:port. */
+  /** The origin of the member's HTTP endpoint: http://host:port. */
   readonly origin: string | null;
 }
 
 export interface PageState {
-  /** Wall clock of the node that tells. */
+  /** The wall-clock time on the reporting node. */
   readonly atMs: number;
-  /** The node that tells. */
+  /** The reporting node. */
   readonly node: string;
   readonly cluster: string | null;
   readonly name: string | null;
@@ -45,14 +45,14 @@ export interface PageState {
   readonly paused: boolean;
   readonly quorum: boolean;
   readonly leaseMs: number;
-  /** Of the primary's lease, as far as this node knows. */
+  /** The time left on the primary's lease, as far as this node knows. */
   readonly leaseRemainingMs: number | null;
-  /** A primary takes writes, by its own word. */
+  /** True if a primary reports that it accepts writes. */
   readonly writable: boolean;
   readonly members: readonly PageMember[];
   /** Absent if the page has reconnected to a 0.1.0 node. */
   readonly readiness?: { readonly ready: boolean; readonly summary: string; readonly findings: readonly Diagnosis[] };
-  /** Whether this endpoint takes changes at all, given the token. */
+  /** True if this endpoint accepts authenticated changes. */
   readonly takesChanges: boolean;
 }
 
@@ -122,7 +122,7 @@ function pageMember(member: MemberView): PageMember {
   };
 }
 
-/** Only what can stand in a header: the address was given by another node. */
+/** Returns the origin only if it is safe to put in a header, because another node supplied it. */
 export function memberOrigin(member: MemberView): string | null {
   const match = /^(https?:\/\/(?:[a-z0-9.-]+|\[[0-9a-f:.]+\]):\d{1,5})\/patroni$/i.exec(member.apiUrl ?? "");
   return match?.[1]?.toLowerCase() ?? null;

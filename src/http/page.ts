@@ -1,4 +1,4 @@
-/** The live page's files, which the bundle carries, and the headers under which a browser may run them. */
+/** Serves the bundled files of the status page with their security headers. */
 import type { NodeView } from "../control/types.js";
 import { memberOrigin } from "./page-model.js";
 import { content } from "./responses.js";
@@ -13,7 +13,7 @@ export interface PageFiles {
 /** Set by the bundle from src/page; absent in a build without it. */
 const bundled = (): PageFiles | null => (globalThis as { PG_REPLICA_PAGE?: PageFiles }).PG_REPLICA_PAGE ?? null;
 
-/** A browser that wants to show something; health checks and programs do not ask for HTML. */
+/** True for a browser's page request. Health checks and programs do not ask for HTML. */
 export function wantsPage(method: string, path: string, accept: string | null): boolean {
   return method === "GET" && path === "/" && /\btext\/html\b/.test(accept ?? "") && bundled() !== null;
 }
@@ -36,7 +36,7 @@ export function pageFile(path: string, view: NodeView): Response | null {
   }
 }
 
-/** Nothing inline, nothing from elsewhere; the other nodes may be asked for their events. */
+/** The policy forbids inline and third-party content, but allows event streams from the other nodes. */
 function pageHeaders(view: NodeView): Record<string, string> {
   const origins = view.members.flatMap((member) => memberOrigin(member) ?? []);
   const policy = [
@@ -58,7 +58,7 @@ function pageHeaders(view: NodeView): Record<string, string> {
   };
 }
 
-/** A page that another member gave out may read the events here: it goes on when its own node is gone. */
+/** Lets a page served by another member read this node's events, so that it keeps working when that member fails. */
 export function eventHeaders(view: NodeView, origin: string | null): Record<string, string> {
   const known = view.members.some((member) => origin !== null && memberOrigin(member) === origin.toLowerCase());
   return known && origin !== null ? { "Access-Control-Allow-Origin": origin, Vary: "Origin" } : { Vary: "Origin" };

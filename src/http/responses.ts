@@ -1,9 +1,9 @@
-/** Answers that no cache keeps and no browser takes for something else. */
+/** Responses that disable caching and content sniffing. */
 
 export const always = {
   "Cache-Control": "no-store",
   "X-Content-Type-Options": "nosniff",
-  // An answer that is opened as a page runs nothing and is shown in no frame; the page itself has a policy of its own.
+  // A response opened in a browser cannot run scripts or be framed. The status page has its own policy.
   "Content-Security-Policy": "default-src 'none'; frame-ancestors 'none'",
 };
 

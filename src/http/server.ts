@@ -20,11 +20,11 @@ export interface HttpServerOptions {
   readonly protectReads?: AppOptions["protectReads"];
   readonly onRequestError: (text: string) => void;
   readonly writes?: AppOptions["writes"];
-  /** From the beginning of a request to its end; tests shorten it. */
+  /** The time allowed for a whole request. Tests shorten it. */
   readonly requestTimeoutMs?: number;
 }
 
-/** PEM texts. `ca`: who signs the certificates of clients; absent: they are not asked for one. */
+/** PEM contents. `ca` verifies client certificates; without it, none are requested. */
 export interface HttpTls {
   readonly cert: string;
   readonly key: string;
@@ -32,9 +32,9 @@ export interface HttpTls {
 }
 
 export interface HttpServer {
-  /** @throws TransportError when an address can not be listened on; then none is. */
+  /** @throws TransportError if any address cannot be bound, in which case none stays bound */
   start(): Promise<void>;
-  /** For connections from now on; it has TLS already. */
+  /** Replaces the certificates for new connections. TLS must already be enabled. */
   renewTls(tls: HttpTls): void;
   /** Ends open connections too. */
   stop(): Promise<void>;
@@ -43,9 +43,9 @@ export interface HttpServer {
 const requestTimeoutMs = 10_000;
 const keepAliveTimeoutMs = 5_000;
 const maxHeaderBytes = 16 * 1024;
-/** A check is answered within milliseconds; more at once is somebody else's mistake, and theirs are the ones that end. */
+/** A health check takes milliseconds, so more connections indicate a faulty client, whose connections are closed first. */
 const maxConnections = 256;
-/** New ones in a second: each costs the agent time, with TLS most of all. A load balancer opens a few. */
+/** Limits on new connections per second. Each costs CPU time, especially with TLS, and a load balancer needs few. */
 const newPerAddress = 100;
 const newPerSecond = 500;
 
@@ -77,7 +77,7 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
     renewTls: (tls) => {
       if (!("setSecureContext" in server)) return;
       server.setSecureContext(secureContext(tls));
-      // Also those whose certificates are not taken any more.
+      // Close existing connections, whose client certificates may no longer be accepted.
       lobby.clear();
     },
     stop: async () => {
@@ -93,10 +93,10 @@ function secureContext(tls: HttpTls) {
   return { ...tls, minVersion: "TLSv1.2" } as const;
 }
 
-/** Listens nowhere: it is given the connections that the lobby let in. */
+/** Creates a server that does not listen. It receives the connections that the limiter admits. */
 export function makeServer(options: HttpServerOptions): Server | TlsServer {
   const app = createApp(options);
-  // HAProxy's checks have no Host header, also when they are told to speak HTTP/1.1: they get a name instead of a 400.
+  // HAProxy's checks send no Host header, even with HTTP/1.1, so supply a default instead of returning 400.
   const listener = getRequestListener(app.fetch, { hostname: "localhost" });
   const timeoutMs = options.requestTimeoutMs ?? requestTimeoutMs;
   const limits = {
@@ -114,18 +114,18 @@ export function makeServer(options: HttpServerOptions): Server | TlsServer {
       ...limits,
       ...secureContext(tls),
       handshakeTimeout: timeoutMs,
-      // Who shows none, or another, is a client without a certificate: health checks have none.
+      // A missing or untrusted certificate leaves the client unauthenticated, because health checks have none.
       requestCert: tls.ca !== undefined,
       rejectUnauthorized: false,
     },
     listener,
   );
-  // A port scan is no news.
+  // Failed handshakes, such as those of port scans, are not logged.
   server.on("tlsClientError", (_, socket) => socket.destroy());
   return timed(server);
 }
 
-/** A server that listens itself begins to look for late requests when it does. */
+/** Node.js starts enforcing request timeouts on the "listening" event, which this server would never emit. */
 function timed<T extends Server | TlsServer>(server: T): T {
   server.emit("listening");
   return server;

@@ -1,4 +1,4 @@
-/** This node's HTTP port, and the token that changes need there. */
+/** This node's HTTP endpoint, and the token that authorizes changes through it. */
 import { describeError } from "../../control/errors.js";
 import type { AgentConfig, NodeView } from "../../control/types.js";
 import { createHttpServer, type HttpServer, type HttpTls } from "../../http/server.js";
@@ -25,7 +25,7 @@ export class HttpEndpoint {
   async open(): Promise<void> {
     this.#server = this.#create();
     await this.#server?.start();
-    // Reported at once; a bad one costs the writes over HTTP, not the node.
+    // Report a bad token file now. It disables changes over HTTP but does not stop the agent.
     await this.#token().catch(() => null);
   }
 
@@ -33,7 +33,7 @@ export class HttpEndpoint {
     this.#server?.renewTls(tls);
   }
 
-  /** Null: it is turned off. */
+  /** Returns null if the endpoint is disabled. */
   #create(): HttpServer | null {
     const { config, tls, view, command, log } = this.#options;
     const { httpPort, listenAddresses } = config();
@@ -63,7 +63,7 @@ export class HttpEndpoint {
       return token;
     } catch (error) {
       const problem = describeError(error);
-      // Once: whoever reaches the port decides how often this is asked.
+      // Log once, because any client could otherwise flood the log.
       if (problem !== this.#tokenProblem) {
         this.#options.log.warning(`HTTP requests that change the cluster are refused: ${problem}`);
       }

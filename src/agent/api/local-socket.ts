@@ -19,7 +19,7 @@ const idleTimeoutMs = 60_000;
 /** sockaddr_un.sun_path on Linux, less the terminating zero. */
 const maxPathBytes = 107;
 
-/** A list is no set of names, though it has keys. */
+/** An array has keys too, so it must be rejected explicitly. */
 const argsSchema = v.pipe(
   v.unknown(),
   v.check((value) => !Array.isArray(value)),
@@ -41,7 +41,7 @@ export class LocalSocket {
     readonly onProblem: (text: string) => void,
   ) {}
 
-  /** The state directory's lock is held: a socket file that is still there was left by an agent that is gone. */
+  /** The caller holds the state directory's lock, so an existing socket file is left over from an earlier agent. */
   async start(): Promise<void> {
     if (Buffer.byteLength(this.path) > maxPathBytes) {
       throw new AgentError(
@@ -70,10 +70,10 @@ export class LocalSocket {
     await chmod(this.path, 0o600);
   }
 
-  /** People and programs that clean temporary directories remove it, and nobody could ask this agent any more. */
+  /** Re-creates the socket if it was removed, for example by a cleanup of temporary directories. */
   async restore(): Promise<void> {
     if (existsSync(this.path)) return;
-    // Who is connected already gets an answer.
+    // Clients that are already connected still get their replies.
     this.#server?.close();
     this.#server = null;
     try {
@@ -88,7 +88,7 @@ export class LocalSocket {
     await new Promise<void>((resolve) => (this.#server === null ? resolve() : this.#server.close(() => resolve())));
   }
 
-  /** One request and its answer. */
+  /** Serves one request. */
   accept(socket: Socket): void {
     this.#sockets.add(socket);
     let buffer = "";
@@ -96,7 +96,7 @@ export class LocalSocket {
     socket.setEncoding("utf8");
     socket.setTimeout(idleTimeoutMs, () => socket.destroy());
     socket.on("close", () => this.#sockets.delete(socket));
-    // The caller went away; there is nobody to tell.
+    // The client has disconnected, so the error cannot be reported.
     socket.on("error", () => socket.destroy());
     socket.on("data", (text: string) => {
       // The rest of an oversized request is discarded, so that its sender gets to read the error.
@@ -153,7 +153,7 @@ export function failure(error: unknown): {
   return { ok: false, error: { code: "internal", message: describeError(error), hint: "", sqlstate: "XX000" } };
 }
 
-/** Only what an earlier agent left is removed. */
+/** Rejects a path that holds anything but a stale socket, so that nothing else is removed. */
 async function refuseOther(path: string): Promise<void> {
   const found = await lstat(path).catch((error: NodeJS.ErrnoException) => {
     if (error.code === "ENOENT") return null;
@@ -178,7 +178,7 @@ function answers(path: string): Promise<boolean> {
       socket.destroy();
       resolve(true);
     });
-    // Refused or not there: nobody listens.
+    // A refused connection or a missing file means that no agent is listening.
     socket.on("error", () => resolve(false));
   });
 }

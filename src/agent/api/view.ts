@@ -1,4 +1,4 @@
-/** Makes what the surfaces show (NodeView) and what the others are told (Gossip) out of the agent's parts. Pure. */
+/** Builds the status for users (`NodeView`) and for peers (`Gossip`) from the agent's components. Pure. */
 
 import { mayHaveDiverged } from "../../control/divergence.js";
 import type { Readiness } from "../../control/findings.js";
@@ -50,7 +50,7 @@ export interface ViewSources {
   readonly oldestLsn: Lsn | null;
   readonly slots: SlotsFound;
   readonly serverGone: boolean;
-  /** This node is no member any more. */
+  /** True if this node is no longer a member. */
   readonly removed: boolean;
   readonly leaving: boolean;
   readonly stopping?: boolean;
@@ -58,23 +58,23 @@ export interface ViewSources {
   readonly scheduledRestart?: ScheduledRestart | null;
   readonly rejoining: boolean;
   readonly rejoinGivenUp?: boolean;
-  /** Null: not known. */
+  /** Null if unknown. */
   readonly rejoinPercent: number | null;
-  /** Leader only; empty: nothing. */
+  /** What the leader is waiting for. Empty if there is nothing, and on followers. */
   readonly waitingFor: string;
   readonly switchover?: SwitchoverProgress | null;
   readonly poolers?: readonly string[];
   readonly lease: { readonly token: Token | null; readonly remainingMs: number; readonly open: boolean };
-  /** Since a Raft leader was last known to this node. */
+  /** The time since this node last knew a Raft leader. */
   readonly leaderSeenAgoMs: number;
   readonly loopAgeMs: number;
   readonly loopLagMs: number;
   readonly unfit: string | null;
   readonly walSpace: WalSpace | null;
   readonly certificateEndMs: number | null;
-  /** `Gossip.endOf`, and where the own server ended. */
+  /** `Gossip.endOf` and the local server's final WAL position. */
   readonly exitNotice: { readonly token: Token | null; readonly lsn: Lsn | null };
-  /** Why there is no connection to a member; null: there is one, or nothing is known. */
+  /** Returns why a member is not connected, or null if it is connected or the cause is unknown. */
   readonly connectionFailure: (id: NodeId) => string | null;
   readonly startedAgoMs: number;
   readonly nowMs: number;
@@ -109,7 +109,7 @@ export function buildGossip(sources: ViewSources): Gossip {
     endOf: sources.exitNotice.token,
     failoverSlots: sources.slots.hasFailoverSlots,
     ...(sources.slots.foreign.length === 0 ? {} : { foreignSlots: sources.slots.foreign.slice(0, foreignSlotsTold) }),
-    // An agent without a server knows what the setting was, not what it is.
+    // Without a server, the agent's copy of this setting may be stale.
     ...(sources.rejoining || sources.serverGone ? {} : { synchronous: sources.config.synchronous }),
     waitingFor: sources.waitingFor,
     ...(sources.switchover && { switchover: sources.switchover }),
@@ -225,7 +225,7 @@ function withFailure(member: MemberView, { connectionFailure }: ViewSources): Me
   return failure === null ? member : { ...member, connectionFailure: failure };
 }
 
-/** Host and port of the PostgreSQL server, which is what people connect to; of a witness its agent's. */
+/** Shows the PostgreSQL host and port, which users connect to. A witness keeps its agent's address. */
 function withServerAddress(member: MemberView): MemberView {
   if (member.role === "witness") return member;
   const parameters = parseConninfo(member.dsn);
@@ -238,7 +238,7 @@ function withServerAddress(member: MemberView): MemberView {
 
 const defaultServerPort = 5432;
 
-/** Whoever changes more than these sees that there are more on the server itself. */
+/** Limits on the number of names reported. The full lists are available on the server. */
 const pendingSettingsTold = 32;
 const foreignSlotsTold = 32;
 

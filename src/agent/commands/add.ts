@@ -1,4 +1,4 @@
-/** `add`: a server that runs with the library and belongs to no cluster yet becomes a member of this one. */
+/** `add` admits a running server that has the library loaded and belongs to no cluster. */
 
 import * as v from "valibot";
 import { describeError } from "../../control/errors.js";
@@ -20,7 +20,7 @@ import { serverMajor } from "../membership/bootstrap.js";
 import { waitUntil } from "../runtime/clock.js";
 import { type Args, type CommandContext, noMajority } from "./context.js";
 
-/** How the server at a connection string is reached; tests bring their own. */
+/** Access to the new server. Tests replace it. */
 export interface CandidateAccess {
   readonly inspect: (dsn: string) => Promise<Candidate>;
   readonly ask: (dsn: string, command: string, args: object) => Promise<unknown>;
@@ -28,7 +28,7 @@ export interface CandidateAccess {
 
 const realAccess: CandidateAccess = { inspect: realInspect, ask: realAsk };
 
-/** Together with the candidate's own wait it stays below the 30 s that the SQL function waits for its agent. */
+/** This plus the new node's own wait stays below the SQL function's 30 s timeout. */
 const voterWaitMs = 8_000;
 const pollMs = 50;
 
@@ -44,7 +44,7 @@ export interface Added {
   readonly text: string;
 }
 
-/** Everything that can be known is checked before the other server is told anything. @throws CommandError */
+/** Runs every possible check before asking the new server to join. @throws CommandError */
 export async function addNode(
   context: CommandContext,
   args: Args,
@@ -99,7 +99,7 @@ function candidateDsn(value: unknown): string {
   return value;
 }
 
-/** One change of the members at a time: two half-made ones would count towards a majority that is not there yet. */
+/** Allows one membership change at a time. Two unfinished ones would count toward a majority that does not exist yet. */
 function requireOneChange(context: CommandContext): void {
   const state = context.state();
   const view = context.view();
@@ -132,7 +132,7 @@ async function reached<T>(place: string, answer: Promise<T>): Promise<T> {
   });
 }
 
-/** Pure. @throws CommandError when this server can not be a member as it is */
+/** Pure. @throws CommandError if the server cannot become a member in its current state */
 function checkCandidate(candidate: Candidate, state: ControlState, place: string): void {
   const refuse = (code: string, message: string, hint: string) => {
     throw new CommandError(code, message, hint);
@@ -182,7 +182,7 @@ function checkCandidate(candidate: Candidate, state: ControlState, place: string
   }
 }
 
-/** Its agent's answer. @throws CommandError with what that agent said */
+/** Parses the reply of the new node's agent. @throws CommandError with that agent's error */
 async function told(node: string, answer: Promise<unknown>): Promise<v.InferOutput<typeof invitedSchema>> {
   const parsed = v.safeParse(
     invitedSchema,
@@ -212,7 +212,7 @@ function checkMembership(clusterId: string | null, state: ControlState, node: st
   );
 }
 
-/** Its agent holds no lease, so that it takes no writes; but it is out of recovery, with a history of its own. */
+/** A server outside recovery has its own WAL history, even though it rejects writes without a lease. */
 function refusePrimary({ inRecovery, nodeId }: Candidate, place: string): void {
   if (inRecovery) return;
   throw new CommandError(
@@ -232,7 +232,7 @@ function refuseNamesake(context: CommandContext, node: string): void {
   );
 }
 
-/** It may have asked its own pg_replica.peers first. */
+/** The node may have found another cluster through its own pg_replica.peers first. */
 function checkJoined(clusterId: string | null, state: ControlState, node: string): void {
   if (clusterId === state.clusterId) return;
   throw new CommandError(

@@ -1,4 +1,4 @@
-/** What the commands of SQL, CLI and guests are given, and what they have in common. */
+/** The context and shared helpers for commands from SQL, the CLI and remote clients. */
 
 import type { Finding } from "../../control/findings.js";
 import { currentHolder, isElectable, majorityOf, nodeName } from "../../control/index.js";
@@ -13,23 +13,26 @@ export interface CommandContext {
   readonly clock: Clock;
   readonly view: () => NodeView;
   readonly state: () => ControlState;
-  /** The holder of the current token is known to renew its lease. Takes up to a lease when it is alive and does not say so. */
+  /**
+   * True if the current holder is known to renew its lease. Waits up to one lease if it is alive but has not reported
+   * that.
+   */
   readonly primaryHealthy: () => Promise<boolean>;
-  /** Its standbys can not stream from it, and its commits wait for them. Takes a lease when it is so. */
+  /** True if commits wait for standbys that cannot stream from the primary. Confirming this takes up to one lease. */
   readonly primaryStranded: () => Promise<boolean>;
   /** Returns the refusal that `submit` would give because a member is too old for the command, or null. */
   readonly refusalOf?: (command: CommandBody & { atMs: number; by: string }) => Outcome | null;
   readonly submit: (command: CommandBody) => Promise<Outcome>;
-  /** Of the Raft configuration as this node knows it. */
+  /** The voters in this node's Raft configuration. */
   readonly voters: () => readonly NodeId[];
-  /** Heard of within a lease, or not missed for one yet; true for this node itself. */
+  /** True unless the member has been silent for a whole lease period. Always true for this node. */
   readonly isAlive: (id: NodeId) => boolean;
   readonly selfId: NodeId;
-  /** The local server is down, to be rewound or copied, or about to be. */
+  /** True if the local server is stopping or stopped for a rewind or re-clone. */
   readonly rejoining: () => boolean;
   /** Returns why this node could not take a base backup of `source`, or null. */
   readonly whyNotCopyable: (source: Member) => Promise<string | null>;
-  /** Stops the local server in good order; whoever supervises it starts it again. */
+  /** Shuts the local server down cleanly so that its service manager restarts it. */
   readonly restartServer: () => void;
   /** See `RestartInPlace`. */
   readonly inPlace: { whyNot(): string | null; plan(waitMs: number): Promise<boolean> };
@@ -40,15 +43,15 @@ export interface CommandContext {
     cancel(): Promise<void>;
   };
   readonly restartProbes?: RestartProbes | undefined;
-  /** Has the local server read its configuration again; false: it does not run. */
+  /** Signals the local server to reload its configuration. Returns false if it is not running. */
   readonly reloadServer: () => Promise<boolean>;
-  /** Stops the local server, to be copied from the primary before it is started again. */
+  /** Stops the local server so that it is re-cloned before its next start. */
   readonly rebuildServer: (source?: string) => void;
   /** Runs a read-only query on the local server. */
   readonly inspect: (text: string) => Promise<readonly unknown[]>;
   /** Runs this node's readiness checks now; see `ReadinessMonitor.check`. */
   readonly checkReadiness: (loginsTo?: readonly NodeId[]) => Promise<readonly Finding[]>;
-  /** The same command, asked of another member's agent. @throws CommandError with its answer, or why there is none */
+  /** Runs a command on another member's agent. @throws CommandError if that agent rejects it or is unreachable */
   readonly askMember: (member: Member, command: string, args: Args) => Promise<unknown>;
 }
 
@@ -67,7 +70,7 @@ export function targetName(state: ControlState, target: NodeId | null): string {
   return target === null ? "the most advanced standby" : nodeName(state, target);
 }
 
-/** The member that `node` names. @throws CommandError when it names none */
+/** Returns the member that `node` names. @throws CommandError if there is none */
 export function namedMember(context: CommandContext, node: unknown): Member {
   const state = context.state();
   const id = resolveTarget(state, node);
@@ -77,12 +80,12 @@ export function namedMember(context: CommandContext, node: unknown): Member {
   throw new CommandError("no-node", "no node was named", `The nodes are: ${names}.`, "22023");
 }
 
-/** The node that is the primary, or was the last one. */
+/** Returns the current or most recent primary. */
 export function primaryId(state: ControlState): NodeId | null {
   return currentHolder(state) ?? state.lastGranted?.holder ?? null;
 }
 
-/** What is needed before anything can be decided, by name; null: a majority is reached, its leader is being elected. */
+/** Describes which nodes must return to form a majority. Returns null if a majority is reachable. */
 export function noMajority({ state, voters, isAlive }: CommandContext): string | null {
   const named = (ids: readonly NodeId[]) => ids.map((id) => nodeName(state(), id)).join(", ");
   const alive = voters().filter(isAlive);
@@ -105,7 +108,7 @@ export function accepted(context: CommandContext, outcome: Outcome): void {
   throw new CommandError(outcome.code, outcome.message, "See pg_replica.status() and history().");
 }
 
-/** For a switchover or failover to `target`, or to whoever is best. @throws CommandError when nobody fits */
+/** Checks that `target`, or any other node if it is null, can be promoted. @throws CommandError */
 export function requireCandidate(state: ControlState, holder: NodeId | null, target: NodeId | null): void {
   const others = state.members.filter(({ id }) => id !== holder);
   if (!others.some(isElectable)) {

@@ -1,4 +1,4 @@
-/** The commands of SQL, CLI and guests, answered from the node's view or carried to the leader. */
+/** Dispatches commands from SQL, the CLI and remote clients. They are answered locally or forwarded to the leader. */
 import { diagnose } from "../../control/diagnosis.js";
 import { formatToken } from "../../control/index.js";
 import { healthyPrimary } from "../../control/progress.js";

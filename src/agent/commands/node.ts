@@ -6,7 +6,7 @@ import { requireCloneSource } from "./clone-source.js";
 import { type Args, type CommandContext, namedMember, primaryId } from "./context.js";
 import { requireRestartable } from "./preflight.js";
 
-/** The view of one member, as its own agent has it. */
+/** Returns a member's view, as reported by its own agent. */
 export async function nodeView(context: CommandContext, args: Args): Promise<NodeView> {
   const member = namedMember(context, args.node);
   if (member.id === context.selfId) return context.view();

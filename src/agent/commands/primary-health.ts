@@ -1,4 +1,4 @@
-/** Whether the cluster has a primary that works, as an operator's command wants to know it. */
+/** Determines for an operator's command whether the cluster has a healthy primary. */
 
 import type { Components } from "../components.js";
 import type { GossipTable } from "../peers/gossip.js";
@@ -10,12 +10,12 @@ export interface PrimaryHealthOptions extends Pick<Components, "clock" | "selfId
   readonly peerStatus: Pick<GossipTable, "gossip" | "isAlive">;
 }
 
-/** Who asks waits for 30 s in all. */
+/** Must fit within the caller's 30 s timeout. */
 const patienceMs = 10_000;
 
 /**
- * The last that was heard of a primary that has just opened may be from before. Taken for the present it would have the
- * command replace a server that works: for a lease, a node that is alive may still say that it holds one.
+ * Gives a live holder up to one lease period to report its lease. The latest gossip from a new primary may predate its
+ * promotion, and trusting it would make the command replace a healthy server.
  */
 export async function isPrimaryHealthy(options: PrimaryHealthOptions): Promise<boolean> {
   await waitUntil(options.clock, () => healthOf(options) !== "unknown", Math.min(options.leaseMs(), patienceMs));
@@ -31,7 +31,7 @@ function healthOf(options: PrimaryHealthOptions): "healthy" | "lost" | "unknown"
   return options.peerStatus.isAlive(lastGranted.holder) ? "unknown" : "lost";
 }
 
-/** Right after an opening, and while standbys are restarted, they are about to stream: that is waited for as long. */
+/** Also waits up to one lease period, because standbys need time to connect after a promotion or a restart. */
 export async function isPrimaryStranded(clock: Clock, look: () => boolean, leaseMs: number): Promise<boolean> {
   return !(await waitUntil(clock, () => !look(), Math.min(leaseMs, patienceMs)));
 }

@@ -1,4 +1,4 @@
-/** Taking a node out of the cluster, as SQL, the command line and guests ask for it. */
+/** The `remove` command, which takes a node out of the cluster. */
 
 import { majorityOf, memberById, nodeName } from "../../control/index.js";
 import type { ControlState, Member } from "../../control/types.js";
@@ -6,10 +6,10 @@ import { CommandError } from "../errors.js";
 import { waitUntil } from "../runtime/clock.js";
 import { type Args, accepted, type CommandContext, namedMember, primaryId } from "./context.js";
 
-/** How long the answer waits for the removal itself; the cluster goes on with it afterwards. */
+/** How long the command waits for the removal. After that, the removal continues in the background. */
 const removalWaitMs = 10_000;
 
-/** Resolves when the node is no member any more, or says what it still waits for. */
+/** Returns a message saying that the node was removed, or what the removal is waiting for. */
 export async function removeNode(context: CommandContext, args: Args): Promise<string> {
   const member = memberToRemove(context, args.node);
   accepted(context, await context.submit({ type: "removeMember", id: member.id }));
@@ -22,7 +22,7 @@ export async function removeNode(context: CommandContext, args: Args): Promise<s
   return `node ${member.name} will be removed as soon as the other standbys can acknowledge commits without it`;
 }
 
-/** What can be told before anything is proposed, with what to do about it. */
+/** Runs the checks that need no proposal, so that their errors can carry specific hints. */
 function memberToRemove(context: CommandContext, node: unknown): Member {
   const state = context.state();
   const member = namedMember(context, node);
@@ -44,7 +44,7 @@ function memberToRemove(context: CommandContext, node: unknown): Member {
   return member;
 }
 
-/** The removal itself has to be agreed on by those who stay. */
+/** A majority of the remaining voters must commit the removal. */
 function requireMajority({ voters, isAlive }: CommandContext, state: ControlState, member: Member): void {
   if (!voters().includes(member.id)) return;
   const rest = voters().filter((id) => id !== member.id);

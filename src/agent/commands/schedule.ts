@@ -12,7 +12,7 @@ import { requireSafeSwitchover } from "./preflight.js";
 import { parseTime } from "./schedule-time.js";
 import { drainOptions } from "./switchover.js";
 
-/** `at`: as `parseTime` takes it. */
+/** Schedules a switchover. `args.at` is parsed by `parseTime`. */
 export async function schedule(context: CommandContext, args: Args): Promise<string> {
   const state = context.state();
   const { current } = state;

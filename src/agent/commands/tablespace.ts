@@ -1,6 +1,7 @@
 /**
- * What the server asks before it makes a tablespace (extension/socket_call.c). Each standby makes it, too, when it replays
- * that: one that has no such directory ends, at each start again, and one on the same machine would write to the same files.
+ * The check that the server requests before it creates a tablespace (extension/socket_call.c). Every standby replays
+ * the creation. A standby without the directory fails at every start, and one on the same machine would share the
+ * files.
  */
 import { mkdtemp, rmdir, stat } from "node:fs/promises";
 import { basename, isAbsolute, join } from "node:path";
@@ -12,10 +13,10 @@ import type { Args, CommandContext } from "./context.js";
 const answerSchema = v.picklist(["usable", "missing", "shared"]);
 type Answer = v.InferOutput<typeof answerSchema>;
 
-/** @throws CommandError when a standby could not follow */
+/** @throws CommandError if a standby could not replay the creation */
 export async function checkSpace(context: CommandContext, { location }: Args): Promise<null> {
   if (typeof location !== "string" || !isAbsolute(location)) return null;
-  // PostgreSQL itself says what is wrong with a directory here.
+  // PostgreSQL reports problems with the local directory itself.
   const probe = await mkdtemp(join(location, ".pg_replica-")).catch(() => null);
   if (probe === null) return null;
   try {
@@ -34,7 +35,7 @@ export async function checkSpace(context: CommandContext, { location }: Args): P
   }
 }
 
-/** One that gives no answer, or is of a release that knows none, stops nobody. */
+/** A member that does not reply, or whose version lacks this check, does not block the command. */
 async function ask(context: CommandContext, member: Member, args: Args): Promise<Answer> {
   const answer = await context.askMember(member, "lookAtSpace", args).catch(() => null);
   const parsed = v.safeParse(answerSchema, answer);
@@ -60,7 +61,7 @@ function refuse(location: string, members: readonly Member[], why: "missing" | "
   );
 }
 
-/** Asked by the primary's agent, which has just made `probe` in its own directory. */
+/** Called by the primary's agent, which has just created `probe` in its own tablespace directory. */
 export async function lookAtSpace({ location, probe }: Args): Promise<Answer> {
   if (typeof location !== "string" || typeof probe !== "string") return "usable";
   const found = await stat(location).catch(() => null);

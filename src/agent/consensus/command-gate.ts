@@ -1,17 +1,17 @@
-/** Keeps commands out of the log that a member's release does not know yet. */
+/** Keeps a command out of the log until every member's version understands it. */
 import { type CommandVersions, commandVersions, notUnderstood } from "../../control/index.js";
 import type { Refusal } from "../../control/outcome.js";
 import type { Command, ControlState } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
 import { spokenProtocol } from "../../transport/handshake.js";
 
-/** The tests make builds in which a command is newer than it is. */
+/** Test builds override these versions to simulate a newer command. */
 const versions: CommandVersions = {
   ...commandVersions,
   ...(globalThis as { PG_REPLICA_COMMANDS?: Partial<CommandVersions> }).PG_REPLICA_COMMANDS,
 };
 
-/** @param spoken of the other members, as the transport has heard it */
+/** @param spoken the protocol version of each other member, as seen by the transport */
 export function refusalOf(
   command: Command,
   { members, config, slots, archive, joinTokens, restartPermit }: ControlState,

@@ -38,8 +38,8 @@ export class Proposer {
   }
 
   /**
-   * Resolves with the outcome of the command. Code "timeout": whether it was committed is not known; every command is
-   * a compare-and-set, so submitting it again is safe.
+   * Resolves with the outcome of the command. After code "timeout" it may or may not have been committed. Every command
+   * is a compare-and-set, so submitting it again is safe.
    */
   async submit(body: CommandBody): Promise<Outcome> {
     // An election takes a pre-vote, a vote and the first append.

@@ -1,6 +1,6 @@
 /**
- * Drives the pure Raft core: takes its Ready, makes it durable, sends what may be sent, applies what is committed, and
- * tells those who wait for a proposal what became of it. The only place where the core meets disk, network and time.
+ * Drives the pure Raft core: persists each Ready, sends its messages, applies committed entries, and resolves pending
+ * proposals. This is the only place where the core meets disk, network and time.
  */
 
 import { ControlError } from "../../control/index.js";
@@ -25,13 +25,13 @@ import { type Clock, sleep } from "../runtime/clock.js";
 import { Ticker } from "../runtime/ticker.js";
 import type { StateMachine } from "./state-machine.js";
 
-/** Between two ticks while heartbeats are all that is due. */
+/** The tick intervals to use while only heartbeats are due. */
 export interface Idle {
-  /** Of a leader. */
+  /** The interval on a leader. */
   readonly leadingMs: Millis;
-  /** Of a follower, from its leader's last word on: the minimum election timeout, before which no tick does anything. */
+  /** The interval on a follower, from the last heartbeat. It is the minimum election timeout; earlier ticks do nothing. */
   readonly followingMs: Millis;
-  /** A round of heartbeats was asked for with this tick, and begins in a moment: no others are sent beside it. */
+  /** True if this tick started a lease renewal, whose quorum round replaces the regular heartbeats. */
   readonly isRoundNear: boolean;
 }
 
@@ -41,20 +41,23 @@ export interface DriverOptions<State, Input> {
   readonly storage: RaftStorage;
   readonly machine: StateMachine<State, Input>;
   readonly send: (message: Message) => void;
-  /** Why this must not enter the log yet, whoever wants it to; null or left out: it may. */
+  /** Returns why a command must not enter the log yet, or null if it may. Applies to every proposer. */
   readonly refusalOf?: (input: Input) => Refusal | null;
   /** Committed entries were applied: the replicated state may have changed. */
   readonly onApplied: () => void;
   readonly onReadState: (readState: ReadState) => void;
-  /** Storage failed or the core found itself broken: nothing more may be promised, the process ends. */
+  /**
+   * Called when storage fails or the core detects an inconsistency. The process must exit without promising anything
+   * more.
+   */
   readonly onFatal: (error: unknown) => void;
   readonly tickIntervalMs: number;
   /**
-   * With each tick: what recurs as often needs no timer of its own, which would wake the process once more.
-   * `withinMs`: how long after the one before it was to come at the latest.
+   * Called on every tick, so that periodic work needs no timer of its own, which would cost another wakeup. `withinMs`
+   * is the longest expected interval since the previous tick.
    */
   readonly onTick?: (withinMs: Millis) => void;
-  /** Asked after `onTick`; null or left out: anything may be due, and the next one comes after `tickIntervalMs`. */
+  /** Called after `onTick`. Null means that the node is active and ticks again after `tickIntervalMs`. */
   readonly idle?: () => Idle | null;
   /** Applied entries between two snapshots. */
   readonly compactEvery: number;
@@ -62,7 +65,7 @@ export interface DriverOptions<State, Input> {
 
 interface Waiter<Input> {
   readonly term: Term;
-  /** Null: a change of the configuration. */
+  /** Null for a configuration change. */
   readonly input: Input | null;
   readonly resolve: (outcome: Outcome) => void;
 }
@@ -79,11 +82,11 @@ export class RaftDriver<State = ControlState, Input = Command> {
   #tickedAtMs: Millis = 0;
   #withinMs: Millis = 0;
   #activeAtMs: Millis = Number.NEGATIVE_INFINITY;
-  /** The core's part of the last tick waits for the round that was near. */
+  /** True if the core's tick was deferred until the upcoming quorum round. */
   #isTickOwed = false;
-  /** When this node's leader was last heard of, if nothing has happened since that could bring an election nearer. */
+  /** The time of the leader's last heartbeat, or null if a later event may have brought an election closer. */
   #ledAtMs: Millis | null = null;
-  /** Null after everything that may have changed it: it is asked for many times in between. */
+  /** Caches the core's status, which is read often. Cleared by anything that may change it. */
   #status: Status | null = null;
 
   constructor(options: DriverOptions<State, Input>) {
@@ -111,7 +114,7 @@ export class RaftDriver<State = ControlState, Input = Command> {
     return this.#status;
   }
 
-  /** Since anything but heartbeats and their answers came in, or was committed. */
+  /** The time since the last commit, or the last input other than heartbeat traffic. */
   get quietForMs(): Millis {
     return this.#options.clock.now() - this.#activeAtMs;
   }
@@ -167,7 +170,7 @@ export class RaftDriver<State = ControlState, Input = Command> {
     if (!this.#stopped && message.type === "Heartbeat") this.#led(message);
   }
 
-  /** A follower that its leader's heartbeat has woken ticks with it, instead of being woken for it again. */
+  /** An idle follower ticks when a heartbeat arrives, which saves a separate wakeup. */
   #led({ from, term }: Message): void {
     const status = this.status();
     if (status.role !== "follower" || status.leader !== from || status.term !== term) return;
@@ -179,7 +182,7 @@ export class RaftDriver<State = ControlState, Input = Command> {
     let token: ReadToken | undefined;
     this.#routine((now) => {
       token = this.#options.node.readIndex(now);
-      // The heartbeats are on their way; there is more that a leader looks after with each tick.
+      // The read has queued the heartbeats. Run the deferred tick for the leader's other periodic work.
       if (this.#isTickOwed) this.#options.node.tick(now);
       this.#isTickOwed = false;
     });
@@ -196,7 +199,7 @@ export class RaftDriver<State = ControlState, Input = Command> {
 
   reportUnreachable(peer: NodeId): void {
     this.#input((now) => {
-      // It takes no time of its own, and draws a short timer.
+      // Update the core's clock first: reportUnreachable has no time argument, but starts a short election timer.
       this.#options.node.tick(now);
       this.#options.node.reportUnreachable(peer);
     });
@@ -214,7 +217,7 @@ export class RaftDriver<State = ControlState, Input = Command> {
   propose(input: Input): Promise<Outcome> {
     let data: Uint8Array;
     try {
-      // Before it comes near the core: what a client or a peer wrote wrongly is its own error, not this node's end.
+      // Encode before calling the core, so that a malformed command fails the request and not this agent.
       data = this.#options.machine.encode(input);
     } catch (error) {
       if (!(error instanceof ControlError)) throw error;
@@ -225,7 +228,7 @@ export class RaftDriver<State = ControlState, Input = Command> {
     return this.#proposing(input, (now) => this.#options.node.propose(data, now));
   }
 
-  /** What was proposed on this node at `index` and is not decided yet. */
+  /** Returns the undecided command that this node proposed at `index`. */
   proposedAt(index: LogIndex): { readonly term: Term; readonly command: Input } | null {
     const waiter = this.#waiters.get(index);
     return waiter === undefined || waiter.input === null ? null : { term: waiter.term, command: waiter.input };
@@ -246,21 +249,21 @@ export class RaftDriver<State = ControlState, Input = Command> {
     });
   }
 
-  /** Anything may follow from this, and soon. */
+  /** Feeds the core an input that may cause more work soon, and returns to the active tick interval. */
   #input(apply: (now: number) => void): void {
     this.#ledAtMs = null;
     this.#routine(apply);
-    this.#stirred();
+    this.#markActive();
   }
 
-  #stirred(): void {
+  #markActive(): void {
     this.#activeAtMs = this.#options.clock.now();
     if (this.#stopped || this.#withinMs <= this.#tickIntervalMs) return;
     this.#withinMs = Math.min(this.#withinMs, this.#activeAtMs - this.#tickedAtMs + this.#tickIntervalMs);
     this.#ticker.within(this.#tickIntervalMs);
   }
 
-  /** What comes all the time, and leaves the next tick where it is. */
+  /** Feeds the core a routine input without moving the next tick. */
   #routine(apply: (now: number) => void): void {
     if (this.#stopped) return;
     this.#status = null;
@@ -270,7 +273,7 @@ export class RaftDriver<State = ControlState, Input = Command> {
       this.#fail(error);
       return;
     } finally {
-      // Also what was asked for in the midst of it.
+      // Also discard a status that was cached during the call.
       this.#status = null;
     }
     this.#pump();
@@ -283,12 +286,12 @@ export class RaftDriver<State = ControlState, Input = Command> {
       return;
     }
     this.#pumping = true;
-    // Not in the caller's turn: whoever asks for a read must have its token before the answer can come.
+    // Defer the work, so that the caller of readIndex has its token before the confirmation arrives.
     const drained = Promise.resolve().then(() => this.#drain());
     drained.then(
       () => {
         this.#pumping = false;
-        // Something may have arrived between the last look and here.
+        // More input may have arrived since the last check.
         if (!this.#stopped && this.#options.node.hasReady()) this.#pump();
       },
       (error: unknown) => {
@@ -322,7 +325,7 @@ export class RaftDriver<State = ControlState, Input = Command> {
       for (const readState of ready.readStates) this.#options.onReadState(readState);
       this.#failLostProposals();
       if (ready.committedEntries.length > 0 || ready.snapshot !== undefined) {
-        this.#stirred();
+        this.#markActive();
         this.#options.onApplied();
         await this.#compact();
       }
@@ -349,8 +352,8 @@ export class RaftDriver<State = ControlState, Input = Command> {
   }
 
   /**
-   * An entry proposed here can only be applied from this node's log: it is gone for good when the log was applied beyond
-   * it, and when it ends before it, cut off by another leader whose log is shorter (nothing need ever reach its index).
+   * Fails proposals that can no longer be applied from this node's log. Either the applied index has passed them, or a
+   * new leader has truncated the log, which may never reach their index again.
    */
   #failLostProposals(): void {
     if (this.#waiters.size === 0) return;
@@ -371,7 +374,7 @@ export class RaftDriver<State = ControlState, Input = Command> {
     const { node, storage, machine, compactEvery } = this.#options;
     const { applied, firstIndex } = node.status();
     if (applied - this.#compactedAt < compactEvery) return;
-    // A leader's snapshot arrived while this Ready was written and waits for its own: that one is the newer.
+    // A newer snapshot from the leader arrived while this Ready was being written, and is waiting in the next one.
     if (firstIndex > applied + 1) return;
     const snapshot = node.compact(applied, machine.save(this.#state));
     this.#status = null;

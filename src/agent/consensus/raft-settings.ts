@@ -1,4 +1,4 @@
-/** The settings of the Raft core and its driver that no operator sets: fixed, or derived from the lease. */
+/** Raft settings that are not configurable. They are fixed or derived from the lease. */
 import type { LeaseTimings } from "../../control/lease.js";
 import type { RaftOptions } from "../../raft/types.js";
 
@@ -17,15 +17,15 @@ export function raftSettings({
 }
 
 /**
- * About two ticks a heartbeat, 10 to 50 ms apart. A multiple of them falls right after a heartbeat is due: ticks that
- * just miss it would make every heartbeat one whole tick late.
+ * About two ticks per heartbeat, 10 to 50 ms apart. One tick falls just after each heartbeat is due; if it fell just
+ * before, every heartbeat would be a whole tick late.
  */
 export function tickIntervalMs({ heartbeatIntervalMs }: Pick<LeaseTimings, "heartbeatIntervalMs">): number {
   const ticks = Math.max(1, Math.min(2, Math.floor(heartbeatIntervalMs / 10)), Math.ceil(heartbeatIntervalMs / 50));
   return Math.ceil((heartbeatIntervalMs + 1) / ticks);
 }
 
-/** Outgoing connections are tried again after this long, doubling: a peer that comes back is found soon. */
+/** Bounds of the exponential reconnect backoff. They are short so that a returning peer is found quickly. */
 export function reconnectDelays({ heartbeatIntervalMs }: Pick<LeaseTimings, "heartbeatIntervalMs">): {
   readonly reconnectMinMs: number;
   readonly reconnectMaxMs: number;

@@ -1,4 +1,4 @@
-/** An agent that has just started knows too little to judge an operator's command. */
+/** Delays operator commands until a newly started agent knows enough to evaluate them. */
 
 import type { NodeId } from "../../raft/types.js";
 import type { GossipTable } from "../peers/gossip.js";
@@ -11,13 +11,13 @@ export interface StartupWaitOptions {
   readonly peerStatus: Pick<GossipTable, "isNew" | "isAlive">;
 }
 
-/** Who asks waits for 30 s in all, and `primary-health.ts` may take the rest. */
+/** The caller times out after 30 s, and `commands/primary-health.ts` needs part of that. */
 const patienceMs = 5000;
 
 /**
- * Until it has caught up with the log and heard of every member, or has listened for a lease. Before that the log on its disk
- * may end in the midst of the last failover, and a primary that works is one that it has not heard of: it would refuse a
- * switchover, and make a failover of a wish that a switchover would have met without a loss.
+ * Waits until the agent has caught up with the log and heard from every member, or has listened for one lease. Before
+ * that, its log may end in the middle of the last failover, and a healthy primary appears silent. The agent would
+ * reject a switchover, or run a failover where a lossless switchover was possible.
  */
 export async function waitForStartup({ clock, driver, readBarrier, peerStatus }: StartupWaitOptions): Promise<void> {
   const isInformed = () => readBarrier.caughtUp && driver.state.members.every(({ id }) => peerStatus.isAlive(id));

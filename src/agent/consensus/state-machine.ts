@@ -1,4 +1,7 @@
-/** What the replicated log is applied to. The agent has one, the control state; the Raft bench brings a smaller one. */
+/**
+ * The state machine that the Raft log is applied to. The agent uses the control state; the Raft benchmark has a smaller
+ * one.
+ */
 import {
   applyCommand,
   decodeCommand,
@@ -13,14 +16,14 @@ import type { LogIndex, Term } from "../../raft/types.js";
 /** Pure: the same entries in the same order give the same state on every node. */
 export interface StateMachine<State, Input> {
   readonly empty: State;
-  /** @throws ControlError when `input` is nothing that could be applied later. */
+  /** @throws ControlError if `input` is not a valid command */
   encode(input: Input): Uint8Array;
   apply(
     state: State,
     data: Uint8Array,
     place: { readonly term: Term; readonly index: LogIndex },
   ): { readonly state: State; readonly outcome: Outcome };
-  /** For the snapshot, and back. */
+  /** `save` and `load` convert the state to and from a snapshot. */
   save(state: State): Uint8Array;
   load(data: Uint8Array): State;
 }

@@ -1,6 +1,7 @@
 /**
- * The end of a primary's server, told around as it happens: the primary's agent says that it has ended, each standby that
- * all which came from there is replayed. The leader then knows who has what without asking for it in a recruit.
+ * Announces the exit of a primary's server. The primary's agent gossips the exit, and each standby repeats it once it
+ * has replayed all WAL received from that primary. The leader then knows every position without a round of candidate
+ * selection.
  */
 
 import { currentHolder, tokensEqual } from "../../control/index.js";
@@ -17,9 +18,9 @@ export interface ExitNoticeOptions extends NodeContext {
 
 export class ExitNotice {
   readonly #options: ExitNoticeOptions;
-  /** `Gossip.endOf`. */
+  /** The token of the primary that exited; gossiped as `Gossip.endOf`. */
   token: Token | null = null;
-  /** Where the own server ended, if it was shut down in good order. */
+  /** The local server's final WAL position, if it shut down cleanly. */
   lsn: Lsn | null = null;
   #awaited: Token | null = null;
   #onHeard: (() => void) | null = null;
@@ -28,7 +29,7 @@ export class ExitNotice {
     this.#options = options;
   }
 
-  /** This node's own server, the primary under `token`, has ended. */
+  /** Announces that the local server, the primary under `token`, has exited. */
   ended(token: Token, lsn: Lsn | null): void {
     this.token = token;
     this.lsn = lsn;
@@ -36,8 +37,8 @@ export class ExitNotice {
   }
 
   /**
-   * After `ended`, and before the lease is given back: waits a moment for the standbys to say where they stand. With that known
-   * one commit carries the release and the next promotion, and nobody is recruited in between.
+   * Waits briefly for the standbys to report their positions. Call after `ended` and before releasing the lease. With
+   * the positions known, one Raft commit can carry both the release and the next promotion.
    */
   async answered(): Promise<void> {
     let fewest = Number.POSITIVE_INFINITY;
@@ -61,7 +62,7 @@ export class ExitNotice {
     return countUnanswered(state(), this.token, gossip, clock.now());
   }
 
-  /** The primary tells of its end: this node does as soon as it has replayed what came from there. */
+  /** Handles a peer's exit notice. If it is from the primary, repeats it once the received WAL is replayed. */
   async heard(from: NodeId, { endOf = null, writeLsn }: Gossip): Promise<void> {
     const { selfId, state, reconciler, announce } = this.#options;
     this.#onHeard?.();

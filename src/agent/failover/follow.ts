@@ -1,4 +1,4 @@
-/** The primary that the local server is pointed at, and whether what it needs comes from there. */
+/** Points the local standby at its upstream, and detects when the upstream no longer has the WAL that it needs. */
 
 import { compareLsn, memberById, promotionOf, tokensEqual } from "../../control/index.js";
 import { type Fork, forksTo } from "../../control/lineage.js";
@@ -23,21 +23,21 @@ export interface UpstreamOptions extends NodeContext {
   readonly peerStatus: Pick<GossipTable, "oldestLsn">;
 }
 
-/** How long a standby may fail to stream before the primary's lack of WAL is taken for the cause. */
+/** How long a standby may fail to stream before missing WAL on the primary is assumed to be the cause. */
 const patienceMs = 5000;
-/** The same while a restore_command runs: one that is slow still brings less than a new copy would. */
+/** The same timeout while a restore_command runs. Even a slow archive transfers less data than a re-clone. */
 const archivePatienceMs = 60_000;
 
-/** What the server was told by this agent. */
+/** The replication settings that this agent gave the server. */
 interface Target {
   readonly token: Token;
   readonly dsn: string;
   readonly addresses: readonly string[] | null;
-  /** With its archive: see `#mayReadArchive`. */
+  /** True if restore_command is enabled; see `#mayReadArchive`. */
   readonly archive: boolean;
   readonly conninfo: string;
   readonly slotName: string;
-  /** The server was seen to have these settings: a reload takes a moment. */
+  /** True once the server was observed with these settings. A reload is not immediate. */
   readonly isInForce: boolean;
 }
 
@@ -56,7 +56,10 @@ export class Upstream {
     this.#cascade = new Cascade(options, watch);
   }
 
-  /** Whose primary the server follows. A conninfo that is set was set in this life of the server: every start clears it. */
+  /**
+   * The token of the primary that the server follows. Every start clears primary_conninfo, so its value is from this
+   * run.
+   */
   get token(): Token | null {
     const seen = this.#watch.last;
     const { pointedAt } = this.#record;
@@ -73,12 +76,12 @@ export class Upstream {
     return this.#options.state().members.find(({ dsn }) => dsn === this.#target?.dsn)?.name;
   }
 
-  /** Not pointed there by pg_replica. */
+  /** True if the server follows an upstream that pg_replica did not configure. */
   get isUnknown(): boolean {
     return Boolean(this.#watch.last?.primaryConninfo) && this.#record.pointedAt === null;
   }
 
-  /** The primary has only newer WAL, and waiting longer does not help, since nothing comes from an archive either. */
+  /** True if the primary has removed the WAL that this standby needs and no archive supplies it, so waiting is pointless. */
   lacksWal(): boolean {
     if (!this.#isBehind()) {
       this.#lacksWalSinceMs = null;
@@ -91,17 +94,17 @@ export class Upstream {
     );
   }
 
-  /** Without end while replay has WAL, and is held up by a reader, a pause, a delay or a single long record. */
+  /** Unlimited while replay has WAL but is held up by a reader, a pause, a delay or one long record. */
   #patienceMs(): number {
     const seen = this.#watch.last;
-    // Only after the archive has brought nothing does PostgreSQL ask the primary, and rest.
+    // PostgreSQL tries streaming, and then sleeps, only after the archive has returned nothing.
     if (seen?.replayDone || seen?.receiver) return patienceMs;
     return seen?.waitsForArchive ? archivePatienceMs : Number.POSITIVE_INFINITY;
   }
 
   /**
-   * The primary stays, and is reached in another way now (its address was changed, or the role to come as), or somebody has
-   * changed the settings that lead to it.
+   * Keeps the server following an unchanged primary. Rewrites the settings if the upstream, its address or the
+   * replication role has changed, or if they were edited outside pg_replica.
    */
   async keep(): Promise<void> {
     const state = this.#options.state();
@@ -141,7 +144,7 @@ export class Upstream {
   async pointAt(token: Token, dsn: string, receivedLsn?: Lsn | null): Promise<void> {
     const { selfId, server, state } = this.#options;
     const addresses = await this.#addressesOf(dsn);
-    // One of the others may be the primary when no name is resolved any more.
+    // Resolve every member now, because name resolution may be down when one of them becomes the primary.
     void Promise.allSettled(state().members.map((member) => this.#addressesOf(member.dsn)));
     const slotName = memberSlotName(selfId, token);
     const archive = this.#mayReadArchive(token);
@@ -154,8 +157,8 @@ export class Upstream {
   }
 
   /**
-   * To be reached in another way than the server was told. What streams needs no name, and a name that is not resolved leads nowhere:
-   * after a start of this agent alone the server may still have its address.
+   * True if the upstream's connection string or addresses differ from the server's settings. A streaming server needs
+   * no lookup. A failed lookup is not a change: after an agent restart, the server may still have a working address.
    */
   async #isElsewhere(target: Target | null, dsn: string): Promise<boolean> {
     if (this.#watch.isStreaming && target?.dsn === dsn) return false;
@@ -164,7 +167,7 @@ export class Upstream {
     return target?.dsn !== dsn || String(target.addresses?.toSorted()) !== String(addresses.toSorted());
   }
 
-  /** None where there is no name to ask for, or several. */
+  /** Resolves the host name. Returns an empty list unless exactly one name needs resolving, and null on failure. */
   async #addressesOf(dsn: string): Promise<readonly string[] | null> {
     const parameters = parseConninfo(dsn);
     const host = parameters.get("host") ?? "";
@@ -174,11 +177,11 @@ export class Upstream {
 
   #forksTo(token: Token): readonly Fork[] {
     const timeline = this.#watch.last?.timeline ?? null;
-    // It would be asked for without end. Who follows without it is found to lack WAL.
+    // WAL that the primary has removed would be requested forever. Without switch points, `lacksWal` detects the gap.
     return timeline === null || this.#isTooOld() ? [] : forksTo(this.#options.state(), token, timeline);
   }
 
-  /** In force where it should not be, since an operator may just have set one, or the other way round. */
+  /** True if restore_command must be enabled or disabled, for example because an operator has just set one. */
   #isArchiveOutOfPlace(target: Target): boolean {
     const seen = this.#watch.last;
     if (seen?.reachable !== true) return false;
@@ -186,7 +189,7 @@ export class Upstream {
     return mayReadArchive !== target.archive || (seen.readsArchive && !mayReadArchive);
   }
 
-  /** By somebody else, after the server was seen to have what it was told. */
+  /** True if the settings were changed outside pg_replica after they had taken effect. */
   #isChanged(target: Target): boolean {
     const seen = this.#watch.last;
     if (seen?.reachable !== true) return false;
@@ -195,12 +198,12 @@ export class Upstream {
     return !isOurs && target.isInForce;
   }
 
-  /** Not streaming from a primary that has only newer WAL. */
+  /** True if the server is not streaming and the primary has only newer WAL. */
   #isBehind(): boolean {
     return this.token !== null && !this.#watch.isStreaming && this.#isTooOld();
   }
 
-  /** The primary has no more of the WAL that comes next here. */
+  /** True if the primary has removed the WAL that this server needs next. */
   #isTooOld(): boolean {
     const oldestLsn = this.#options.peerStatus.oldestLsn(this.#options.state().lastGranted?.holder);
     const replayLsn = this.#watch.last?.replayLsn;
@@ -209,8 +212,9 @@ export class Upstream {
   }
 
   /**
-   * Only when there is no other place to get its WAL from, and until it streams: what the old primary has archived may go on past
-   * the new one's fork, and who waits for an archive can not be promoted (`postgres/archive-setting.ts`).
+   * The archive is read only when there is no other source of WAL, and only until streaming starts. The old primary may
+   * have archived WAL beyond the new primary's switch point, and a server that waits for an archive cannot be promoted
+   * (`postgres/config/restore-command.ts`).
    */
   #mayReadArchive(token: Token): boolean {
     if (this.#isBehind()) return true;

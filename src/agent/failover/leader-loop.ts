@@ -1,7 +1,8 @@
 /**
- * What a node does while it is the Raft leader: answers lease renewals by quorum rounds, collects reports, and asks
- * `decideLeader` what to propose next. One action at a time; every proposal is a compare-and-set, so that a repeated or
- * late one is refused when it is applied.
+ * The Raft leader's side of a failover. Confirms lease renewals with a quorum, collects position reports, and proposes
+ * what `decideLeader` returns. `reconciler.ts` is each node's side, and lists the steps in order.
+ *
+ * One action runs at a time. Every proposal is a compare-and-set, so a duplicate or late one is rejected when applied.
  */
 
 import type { LeaderAction, LeaderInput } from "../../control/decisions.js";
@@ -30,16 +31,16 @@ export interface LeaderLoopOptions extends NodeContext {
   readonly router: Pick<Outbox, "answerRenewal">;
 }
 
-/** An action that was refused, or a transfer that was begun: the same one is not tried again before `againAtMs`. */
+/** Backoff for a rejected action or a leadership transfer, which is not retried before `againAtMs`. */
 interface Pause {
   readonly key: string;
   readonly againAtMs: number;
   readonly waitMs: number;
 }
 
-/** From 1/20 of a lease on, doubling up to a whole one: each refused proposal would leave an entry in every log. */
+/** The backoff doubles from 1/20 of a lease to a whole lease, because each rejected proposal adds an entry to every log. */
 const pauseSteps = 20;
-/** In leases: between two offers of the leadership to a node that does not keep it. */
+/** The longest backoff, in leases, between leadership transfers to a node that keeps losing the leadership. */
 const longestOfferPause = 64;
 
 interface PhaseMark {
@@ -52,11 +53,11 @@ export class LeaderLoop {
   readonly #grantor = new LeaseGrantor();
   #leading = false;
   #term = 0;
-  /** Number of the proposal under way, 0 when there is none. */
+  /** The sequence number of the pending proposal, or 0 if there is none. */
   #acting = 0;
   #proposals = 0;
   #pause: Pause | null = null;
-  /** The last offer of the leadership, also in an earlier one. */
+  /** The latest leadership transfer. It is kept across terms. */
   #offer: Pause | null = null;
   #stopTimer: (() => void) | null = null;
   #phase: PhaseMark = { key: "", sinceMs: 0 };
@@ -74,12 +75,12 @@ export class LeaderLoop {
     this.#options = options;
   }
 
-  /** What the leader waits for at the moment, in words; empty in the steady state and on followers. */
+  /** Describes what the leader is waiting for. Empty if there is nothing, and on followers. */
   get waitingFor(): string {
     return this.#waitingFor;
   }
 
-  /** Looks at the world and acts; called on every tick and after everything that may have changed the answer. */
+  /** Decides and starts the next action. Called on every tick and whenever an input may have changed. */
   evaluate(): void {
     const status = this.#options.driver.status();
     this.#follow(status);
@@ -91,7 +92,7 @@ export class LeaderLoop {
     this.#act(state, status);
   }
 
-  /** A standby has told where it stands after its primary's end. Each of them does, and before the release that decides nothing. */
+  /** Called when a standby reports its position after the primary's exit. Before the release, that changes no decision. */
   positionHeard(): void {
     const { driver } = this.#options;
     const { state } = driver;
@@ -112,7 +113,7 @@ export class LeaderLoop {
       this.#options.router.answerRenewal(from, token, stampNs, answer.why);
       return;
     }
-    // The round starts after the renewal was received: that is what makes its confirmation count.
+    // The confirmation is valid only because the quorum round starts after the renewal was received.
     const round: ReadToken = this.#options.driver.readIndex();
     this.#grantor.roundStarted(round, [{ from, token, stampNs }]);
   }
@@ -136,9 +137,9 @@ export class LeaderLoop {
   }
 
   /**
-   * A release was just proposed here. What follows from it is proposed in the same turn, so that the two share one write
-   * and one commit: each step of a failover that waits for the one before is a part of the outage. If the release is
-   * refused or lost, `begin` alone is a failover whose grant waits for the lease.
+   * Proposes `begin` in the same turn as a release, so that both share one disk write and one commit. Every sequential
+   * step of a failover lengthens the outage. If the release is rejected or lost, `begin` starts an ordinary failover,
+   * whose grant waits for the lease to expire.
    */
   releaseProposed(command: Extract<CommandBody, { type: "release" }>): void {
     const { driver } = this.#options;
@@ -154,7 +155,7 @@ export class LeaderLoop {
     this.#promoteAhead();
   }
 
-  /** Who is known to have everything need not be asked: its promotion shares the commit of the failover's beginning. */
+  /** Proposes a standby that is already known to have all WAL, so that its promotion shares a commit with `begin`. */
   #promoteAhead(): void {
     const { driver } = this.#options;
     const status = driver.status();
@@ -180,7 +181,7 @@ export class LeaderLoop {
       // Only a leader maintains these timestamps, so those of an earlier term are stale.
       this.#handoverSinceMs = null;
       this.#unsynced = noneUnsynced;
-      // What an earlier leadership proposed may never be decided: this one does not wait for it.
+      // A proposal from an earlier term may never be decided, so do not wait for it.
       this.#acting = 0;
       this.#pause = null;
       this.#options.log.info(`this node is the Raft leader of term ${status.term}`);
@@ -229,7 +230,7 @@ export class LeaderLoop {
         this.#waitFor(action.text);
         return;
       case "transfer":
-        // Nobody waits for it, however long it takes; for standbys they may.
+        // A transfer blocks no client, however long it takes, but commits may be waiting for standbys.
         this.#waitFor(whyCommitsWait(input) ?? "");
         if (!this.#mayOffer(action.text, now, state.leaseMs)) return;
         log.info(action.text);
@@ -257,8 +258,9 @@ export class LeaderLoop {
   }
 
   /**
-   * While a transfer is under way the core refuses every proposal: one that does not succeed must leave room. One that does not last,
-   * since a disk is slow for example, costs two elections, in which no lease is renewed: it is tried less and less often.
+   * Rate-limits leadership transfers. Raft rejects proposals during a transfer, so failed attempts must leave gaps. A
+   * transfer that does not last, for example because of a slow disk, costs two elections during which no lease is
+   * renewed, so the interval grows.
    */
   #mayOffer(key: string, now: number, leaseMs: number): boolean {
     const last = this.#offer?.key === key ? this.#offer : null;
@@ -275,7 +277,7 @@ export class LeaderLoop {
     if (this.#isPaused(key)) return;
     const proposal = driver.propose(this.#stamped(action.command));
     const next = action.next === undefined ? null : driver.propose(this.#stamped(action.next));
-    // Whether the second one was accepted shows in the state; if not, it is decided anew.
+    // The state shows whether the second command was accepted. If it was not, the next pass decides again.
     this.#run(key, describeCommand(action.command), next === null ? proposal : next.then(() => proposal));
   }
 
@@ -311,7 +313,7 @@ export class LeaderLoop {
     };
   }
 
-  /** The grant waits for a moment that is known exactly: each tick that it came later would be a part of the outage. */
+  /** Sets a timer for the exact time at which the grant becomes safe. Waiting for a tick would lengthen the outage. */
   #lookAgainIn(ms: number | undefined): void {
     this.#stopTimer?.();
     this.#stopTimer = ms === undefined ? null : this.#options.clock.after(ms, () => this.evaluate());
@@ -341,7 +343,7 @@ export class LeaderLoop {
     const { leaseMs } = this.#options.driver.state;
     const shortest = leaseMs / pauseSteps;
     const before = this.#pause !== null && this.#pause.key === key ? this.#pause.waitMs : 0;
-    // A transfer under way is over soon: what waits for it is not made to wait longer and longer.
+    // A leadership transfer ends soon, so it does not increase the backoff.
     const waitMs = code === "transferring" ? shortest : Math.min(leaseMs, Math.max(shortest, before * 2));
     this.#pause = { key, againAtMs: this.#options.clock.now() + waitMs, waitMs };
   }

@@ -1,4 +1,4 @@
-/** How an agent ends whose server is gone: it stays while it is of use, and names the next Raft leader if it leads. */
+/** The last steps of an agent whose server has exited: keep running while needed, then transfer Raft leadership. */
 
 import { successorOf } from "../../control/index.js";
 import type { NodeId } from "../../raft/types.js";
@@ -8,8 +8,8 @@ import { type Clock, waitUntil } from "../runtime/clock.js";
 const pollMs = 5;
 
 /**
- * Resolves when its work is done, when the next agent of this node waits for its place, which does all that this one could do and
- * more, or when `patienceMs` are over.
+ * Resolves when `isDone` holds, when this node's next agent is waiting for the lock, or after `patienceMs`. The next
+ * agent can do everything that this one can.
  */
 export async function stayOn(
   clock: Clock,
@@ -19,7 +19,7 @@ export async function stayOn(
   await waitUntil(clock, () => lock?.wanted !== false || isDone(), patienceMs);
 }
 
-/** Resolves when another node leads, this one did not, or `patienceMs` are over. */
+/** Transfers Raft leadership if this node has it. Resolves when this node no longer leads, or after `patienceMs`. */
 export async function passLeadership(
   clock: Clock,
   driver: Pick<RaftDriver, "status" | "transferLeadership">,

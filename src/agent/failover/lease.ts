@@ -1,10 +1,11 @@
 /**
- * The holder's side of the primary lease (docs/internals/protocol.md section 4): takes a stamp from the supervisor, sends it with a
- * renewal to the Raft leader, and hands the confirmed stamp back to the supervisor, which alone moves the deadline.
+ * The holder's side of the primary lease (docs/internals/protocol.md section 4). Gets a timestamp from the supervisor,
+ * sends it to the Raft leader in a renewal, and returns the confirmed timestamp to the supervisor. Only the supervisor
+ * moves the deadline in shared memory (`LeaseWord`).
  *
  *   stamp (C, BOOTTIME) -> renew -> leader: quorum round -> renewed -> supervisor: deadline = stamp + D
  *
- * A late or repeated answer is harmless: the deadline counts from the stamp, never from the answer.
+ * A late or duplicate reply is harmless, because the deadline counts from the timestamp and never from the reply.
  */
 
 import { describeError } from "../../control/errors.js";
@@ -21,7 +22,7 @@ export interface LeaseKeeperOptions extends NodeContext {
   readonly reconciler: { unfit(): string | null };
 }
 
-/** How often somebody who waits for the lease looks at the clock; the word's own changes wake him at once. */
+/** How often `awaitLive` checks its deadline. A change of the lease wakes it immediately. */
 const watchMs = 50;
 
 export class LeaseKeeper {
@@ -31,11 +32,11 @@ export class LeaseKeeper {
   #renewing = false;
   #sentAtMs = Number.NEGATIVE_INFINITY;
   #confirmedAtMs: number | null = null;
-  /** The word, and the clocks as they were before it was asked for: it has lost more since then than they say. */
+  /** The last reported shared-memory lease. `#askedAt` predates the request, so its age is never underestimated. */
   #word: LeaseWord | null = null;
   #askedAt: ClockReadings;
   readonly #problems: Problems;
-  /** Those who wait for a change of the word or the token. */
+  /** Callbacks waiting for a change of the lease or the token. */
   #watchers: Array<() => void> = [];
 
   constructor(options: LeaseKeeperOptions) {
@@ -49,9 +50,8 @@ export class LeaseKeeper {
   }
 
   /**
-   * Milliseconds the lease word is still good for, at most: its last report, less what the fastest clock says has passed
-   * since it was asked for. An agent that was frozen, or a machine that was suspended, must not call itself primary on
-   * the strength of an answer from before.
+   * The time left on the lease: the last reported value, minus the time since that request on the fastest clock. After
+   * an agent freeze or a machine suspend, the node must not claim to be primary because of a stale reply.
    */
   remainingMs(): number {
     if (this.#word === null || this.#token === null) return 0;
@@ -67,13 +67,13 @@ export class LeaseKeeper {
     return this.#word.open && tokensEqual(this.#word.token, this.#token);
   }
 
-  /** Begins to hold `token`: gives it to the lease word (or finds it there, after a restart of the agent) and renews. */
+  /** Installs `token` in shared memory, where it may already be after an agent restart, and starts renewing. */
   async hold(token: Token): Promise<void> {
     if (this.#token !== null && tokensEqual(this.#token, token)) return;
     this.forget();
     const askedAt = readClocks(this.#options.clock);
     const { link } = this.#options;
-    // Both at once: every way there and back is a part of the outage.
+    // Send both requests together, because each round trip lengthens the outage.
     const [word, stampNs] = await Promise.all([link.token(token), link.stamp()]);
     if (!tokensEqual(word.token, token)) {
       this.#options.log.error(
@@ -95,7 +95,10 @@ export class LeaseKeeper {
     }
   }
 
-  /** Stops renewing; late answers are dropped from here on. The word runs out by itself unless it is expired. */
+  /**
+   * Stops renewing and ignores late replies. The shared-memory lease stays valid until its deadline unless it is
+   * expired explicitly.
+   */
   forget(): void {
     this.#token = null;
     this.#word = null;
@@ -104,12 +107,12 @@ export class LeaseKeeper {
     this.#wakeWatchers();
   }
 
-  /** By this agent's own clock; infinite: never. */
+  /** The time since the last confirmed renewal on this agent's clock, or infinity if there was none. */
   get confirmedAgoMs(): number {
     return this.#confirmedAtMs === null ? Number.POSITIVE_INFINITY : this.#options.clock.now() - this.#confirmedAtMs;
   }
 
-  /** To be called every `renewEveryMs`. @returns whether a renewal was begun: a stamp was asked for */
+  /** Call every `renewEveryMs`. Returns true if it started a renewal by requesting a timestamp. */
   renew(): boolean {
     const token = this.#token;
     if (token === null || this.#renewing) return false;
@@ -160,7 +163,7 @@ export class LeaseKeeper {
       );
   }
 
-  /** What lets the others wait for a shorter lease alone; null: nothing, or not yet. */
+  /** Returns the command that finalizes a shortened lease duration, or null if none is due. */
   settlement(state: ControlState): CommandBody | null {
     return this.#holder.settlement(state);
   }
@@ -169,7 +172,7 @@ export class LeaseKeeper {
     if (this.#holder.accepts(token)) this.#problems.tell(`the Raft leader refused to renew the lease: ${why}`);
   }
 
-  /** Opens the word for ordinary sessions. @throws when the supervisor refuses or is gone. */
+  /** Enables writes for ordinary sessions. @throws if the supervisor refuses or has exited */
   async openWord(token: Token): Promise<boolean> {
     const askedAt = readClocks(this.#options.clock);
     const word = await this.#options.link.open(token);
@@ -177,7 +180,7 @@ export class LeaseKeeper {
     return word.open && tokensEqual(word.token, token);
   }
 
-  /** Takes the lease from the word but stays its holder: renewals bring it back as soon as they are sent again. */
+  /** Expires the shared-memory lease but keeps the token, so that a later renewal restores the lease. */
   async expire(): Promise<void> {
     const askedAt = readClocks(this.#options.clock);
     const token = this.#token;
@@ -185,7 +188,7 @@ export class LeaseKeeper {
     if (token !== null && this.#holder.accepts(token)) this.#note(word, askedAt);
   }
 
-  /** Waits until the lease is live. Gives false when `deadlineMs` passes or the token is forgotten meanwhile. */
+  /** Waits until the lease is live. Returns false if `deadlineMs` passes or the token is forgotten first. */
   async awaitLive(token: Token, deadlineMs: number): Promise<boolean> {
     const until = this.#options.clock.now() + deadlineMs;
     while (this.#holder.accepts(token) && this.#options.clock.now() < until) {

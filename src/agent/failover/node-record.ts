@@ -1,4 +1,7 @@
-/** What this node has pledged, followed and been, durable before it is acted on (docs/internals/protocol.md section 7). */
+/**
+ * This node's pledge, upstream and last promotion. Each is durable before it is acted on (docs/internals/protocol.md
+ * section 7).
+ */
 
 import { compareTokens, formatToken, newerToken, parseToken, tokensEqual } from "../../control/index.js";
 import type { Token } from "../../control/types.js";
@@ -8,7 +11,7 @@ import type { StateStore } from "../environment.js";
 export interface NodeRecordOptions {
   readonly nodeState: NodeState;
   readonly store: Pick<StateStore, "writeNodeState">;
-  /** Of this machine, as `NodeState.promotedIn` keeps it. */
+  /** This machine's boot ID, as stored in `NodeState.promotedIn`. */
   readonly bootId: string;
 }
 
@@ -36,18 +39,21 @@ export class NodeRecord {
     return optionalToken(this.#state.promotedUnder);
   }
 
-  /** The machine has not been started since the promotion. */
+  /** True if the machine has not rebooted since the promotion. */
   get isPromotedInThisBoot(): boolean {
     return this.#state.promotedIn === this.#options.bootId;
   }
 
-  /** The rejoin that is not complete: local WAL was given up, and the marker of the primary that was to replace it is not here yet. */
+  /** Returns the token of an unfinished rejoin: local WAL was discarded, and the new primary's marker has not arrived. */
   rejoinUnder(marker: Token | null): Token | null {
     const rejoin = optionalToken(this.#state.rejoin);
     return rejoin !== null && (marker === null || compareTokens(marker, rejoin) < 0) ? rejoin : null;
   }
 
-  /** Once the server has shown the marker that a rejoin was to bring: after a start it may let nobody in. */
+  /**
+   * Clears the rejoin once its marker is seen. After a restart, the server may reject the connection needed to check
+   * again.
+   */
   async forgetRejoin(marker: Token | null): Promise<void> {
     if (this.#state.rejoin !== noToken && this.rejoinUnder(marker) === null) await this.#save({ rejoin: noToken });
   }
@@ -66,8 +72,8 @@ export class NodeRecord {
   }
 
   /**
-   * @param marker in the node's data. A copy may have come from a primary that was promoted anew since it was asked for, and after a start
-   *   the server may let nobody in who could look.
+   * @param marker the marker in the node's data. It is recorded because a clone's source may have been promoted again
+   * since the clone was requested, and a restarted server may reject the connection needed to read it.
    */
   savePledge(token: Token, marker: Token | null = null): Promise<void> {
     const branch = newerToken(this.pointedAt, marker);
@@ -85,8 +91,8 @@ export class NodeRecord {
   }
 
   /**
-   * Before the lease of `token` is given back: this node never takes it up again, not in a later life either. A release whose
-   * outcome is not known may still be committed, and from then on nobody waits for this lease.
+   * Records that this node never takes the lease of `token` again, even after a restart. Call before releasing it: a
+   * release with an unknown outcome may still commit, and after that no node waits for this lease.
    */
   async renounce(token: Token): Promise<void> {
     if (tokensEqual(this.promotedUnder, token)) return;
@@ -98,14 +104,14 @@ export class NodeRecord {
     return this.#save({ promotedIn: isThisBoot ? this.#options.bootId : "" });
   }
 
-  /** One after the other, each on top of the one before: two at once would lose one of the two. */
+  /** Serializes updates, because one of two concurrent updates would be lost. */
   #save(change: Partial<NodeState>): Promise<void> {
     const saved = this.#saving.then(async () => {
       const next: NodeState = { ...this.#state, ...change };
       await this.#options.store.writeNodeState(next);
       this.#state = next;
     });
-    // The caller of each sees its error; the queue only keeps the order.
+    // Each caller receives its own error; the queue only preserves the order.
     this.#saving = saved.catch(() => undefined);
     return saved;
   }

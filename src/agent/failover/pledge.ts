@@ -1,6 +1,6 @@
 /**
- * A standby's part in a failover up to the choice: it pledges to follow nothing older, ends its receiver, and tells how far it
- * has come (docs/internals/protocol.md section 7).
+ * A standby's part in candidate selection. It pledges to follow no older primary, stops its WAL receiver, and reports
+ * its WAL position to the leader (docs/internals/protocol.md section 7).
  */
 
 import type { NodeAction } from "../../control/decisions.js";
@@ -31,13 +31,14 @@ interface PledgerParts {
 }
 
 /**
- * For how many looks a standby is left to itself after its primary's end, and how many of them replay may stand still for:
- * a pause, a delay or a reader in its way is ended by the pledge. Not a time: on a busy machine all of it takes longer.
+ * How many polls a standby gets to finish replay after its primary exits, and how many of them may show no progress.
+ * The pledge then clears any pause, delay or conflicting reader. These are counts rather than times, because everything
+ * takes longer on a busy machine.
  */
 const settleLooks = 40;
 const stillLooks = 8;
 const settlePollMs = 2;
-/** A little more than a commit of the log takes where its nodes are near each other. */
+/** Slightly longer than a Raft commit takes on a local network. */
 const choiceMs = 25;
 
 type Pledge = Extract<NodeAction, { type: "pledge" }>;
@@ -48,7 +49,7 @@ export class Pledger {
   #pledgedFor: Token | null = null;
   #reportedFor: { readonly token: Token; readonly atMs: number } | null = null;
   #report: { readonly token: Token; readonly report: Report } | null = null;
-  /** It has replayed all that came from a primary that has ended, and the leader was told. */
+  /** True if this standby has replayed all WAL from the exited primary and has told the leader. */
   #hasSettled = false;
 
   constructor(options: PledgerOptions, components: PledgerParts) {
@@ -70,16 +71,16 @@ export class Pledger {
 
   async answer(action: Pledge): Promise<void> {
     if (action.mayMove && (await this.#reportAsItStands(action))) return;
-    // The choice came first.
+    // Skip the pledge if a candidate was chosen in the meantime.
     if (!action.mayMove || this.#isRecruiting(action.token)) await this.#pledge(action);
   }
 
-  /** Sends the present report again (a new leader recruits from zero). */
+  /** Resends the current report, because a new leader starts without any. */
   repeatReport(): void {
     if (this.#report !== null) this.#options.router.sendReport(this.#report.token, this.#report.report);
   }
 
-  /** The report is true still, but nobody can be promoted here before the next start. */
+  /** Drops the report. It is still accurate, but this node cannot be promoted until its server restarts. */
   serverDied(): void {
     this.#report = null;
   }
@@ -91,8 +92,9 @@ export class Pledger {
   }
 
   /**
-   * Waits until this standby has replayed all that came from a primary that has ended: its receiver ends by itself, and
-   * replay soon after. @returns how it stands then; null when it does not come to that soon
+   * Waits until this standby has replayed all WAL from a primary that has exited. The receiver stops by itself, and
+   * replay finishes soon afterwards.
+   * @returns the final observation, or null if replay does not finish promptly
    */
   async settled(waitLsn: Lsn | null, signal: AbortSignal): Promise<ServerObservation | null> {
     const seen = await this.#settle(waitLsn, signal);
@@ -120,21 +122,24 @@ export class Pledger {
     return null;
   }
 
-  /** @returns false when there is no such position: then the receiver has to be ended for one */
+  /**
+   * Reports the position without stopping the receiver. Returns false if it is not final, so that a full pledge is
+   * needed.
+   */
   async #reportAsItStands({ token, waitLsn }: Pledge): Promise<boolean> {
     const { record, reconciler } = this.#components;
-    // The leader knows already how this node stands and may choose it at once: its disk is kept free for the promotion.
+    // The leader already has this node's position and may choose it at once, so keep the disk free for the promotion.
     if (this.#hasSettled) await reconciler.unlessUrgent(sleep(this.#options.clock, choiceMs), "promote");
     this.#hasSettled = false;
     if (!this.#isRecruiting(token)) return true;
     const recorded = record.savePledge(token);
-    // Its error comes out below.
+    // The error is rethrown where the promise is awaited.
     recorded.catch(() => undefined);
     const seen = await reconciler.cancellation.run(
       () => !this.#isRecruiting(token),
       (signal) => this.#settle(waitLsn, signal),
     );
-    // Who is chosen meanwhile has something better to do.
+    // Stop waiting for the pledge to reach disk if this node is chosen for promotion.
     if (this.#isRecruiting(token)) await reconciler.unlessUrgent(recorded, "promote");
     if (seen === null || seen.replayLsn === null || !this.#isRecruiting(token)) return false;
     const { replayLsn: lsn, timeline, markerToken, postmasterStartTime } = seen;
@@ -160,7 +165,7 @@ export class Pledger {
       return;
     }
     const result = await this.#recordedPledge(action).catch((error: unknown) => {
-      // It is tried again, but the others need not wait for it for ever.
+      // The pledge is retried, but the leader should not wait for it indefinitely.
       this.#reportUnable(`its pledge could not be proven: ${describeError(error)}`);
       throw error;
     });
@@ -168,11 +173,14 @@ export class Pledger {
     this.#reportPosition(token, this.#beforeStraying(result), before.postmasterStartTime);
   }
 
-  /** Durable before anything is ended: an agent that restarts here follows nothing older (docs/internals/protocol.md section 7). */
+  /**
+   * The pledge is durable before the receiver is stopped, so a restarted agent follows no older primary
+   * (docs/internals/protocol.md section 7).
+   */
   async #recordedPledge({ token, waitLsn, keepsDelay }: Pledge): Promise<PledgeResult> {
     const { record, watch } = this.#components;
     const recorded = record.savePledge(token, watch.last?.markerToken);
-    // Its error comes out below, also when the server's own comes first.
+    // The error is rethrown in the finally block, even if the server fails first.
     recorded.catch(() => undefined);
     const waitMs = waitLsn === null ? 0 : 5000;
     try {
@@ -189,10 +197,10 @@ export class Pledger {
     }
   }
 
-  /** By a server that lets nobody in. Pointed nowhere it gets no more, and its position is as good as any. */
+  /** Pledges for a server that rejects connections. With no upstream it receives no more WAL, so its position is valid. */
   async #pledgeUnasked(token: Token): Promise<void> {
     const seen = this.#components.watch.last;
-    // Without a proof it is no position, but what comes from the old primary would have to be rewound.
+    // The position is not proven yet. Detach anyway, because more WAL from the old primary would have to be rewound.
     if (seen?.primaryConninfo) await this.#options.server.followUnasked(null);
     else if (seen?.inRecovery && seen.replayLsn !== null) {
       const { replayLsn: lsn, timeline, markerToken } = seen;
@@ -205,8 +213,8 @@ export class Pledger {
   }
 
   /**
-   * Of a server that somebody has promoted by hand what it had before counts, since the fence lets nobody write afterwards. It may
-   * be all that is left: who loses the primary and promotes the last standby so would else have no primary any more.
+   * For a manually promoted server, returns the position before the promotion; the fence has rejected all writes since.
+   * Otherwise an operator who loses the primary and promotes the last standby by hand would leave no candidate.
    */
   #beforeStraying(result: PledgeResult): PledgeResult {
     const timeline = strayedFrom(this.#options.state(), this.#branch(result));
@@ -234,7 +242,7 @@ export class Pledger {
     this.#options.router.sendReport(token, report);
   }
 
-  /** Where it has left the history that the others know can not be told. */
+  /** Reports no position if the server diverged from the cluster's history at an unknown point. */
   #unlessStrayed(position: Extract<Report, { kind: "position" }>): Report {
     const why = this.#strayed({ markerToken: position.token, timeline: position.timeline });
     return why === null ? position : { kind: "unable", why };

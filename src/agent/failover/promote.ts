@@ -117,7 +117,7 @@ export class Promoter {
     // The error is rethrown where the promise is awaited.
     early?.catch(() => undefined);
     if (lease.token === null || !tokensEqual(lease.token, token)) await lease.hold(token);
-    // An agent that was restarted beside its healthy primary only takes up the renewals again.
+    // An agent that restarted while its primary stayed healthy only resumes the renewals.
     if (lease.open && this.#options.state().phase.kind === "steady") return;
     if (!(await lease.awaitLive(token, this.#patienceMs))) {
       this.#problems.tell(`waiting for the lease of ${formatToken(token)} before this server is opened`);
@@ -139,7 +139,7 @@ export class Promoter {
     if (!(await this.open({ token, ...fork }))) this.#tellFork(token, fork);
   }
 
-  /** @returns false when the lease was lost before. */
+  /** Enables writes and proposes `opened`. Returns false if the server is unhealthy or the lease was lost. */
   async open({ token, timeline, forkLsn }: Fork & { readonly token: Token }): Promise<boolean> {
     const { lease, log, hooks } = this.#options;
     const unfit = this.#components.reconciler.unfit();
@@ -248,8 +248,8 @@ export class Promoter {
     const { lease, log, link } = this.#options;
     log.warning(`not promoted: ${veto}`);
     lease.forget();
-    // Durable: from here on this node only ever releases the token. Holding it again while the release may still be
-    // committed would let another node be granted beside a live lease.
+    // Record durably that this node may only release the token. If it held the token again while the release could
+    // still commit, another node could be granted a lease while this one is live.
     await this.#components.record.renounce(token);
     await link.expire();
     const text = `The pre_promote hook refused: ${veto}`;
@@ -270,7 +270,7 @@ export class Promoter {
     await this.#components.record.savePromotion(token);
     if (!this.#isGranted(token)) return null;
     const parentTimeline = this.#timelineOf(parent);
-    // A server that has its timeline already needs no other number.
+    // A server that has left recovery already has its timeline ID.
     const newestTimeline = isInRecovery ? Math.max(this.#knownTimeline, peerStatus.newestTimeline) : 1;
     for (;;) {
       try {

@@ -1,6 +1,15 @@
 /**
- * Converges the local PostgreSQL server to the committed state: asks `decideNode` what to do and does it, one action at
- * a time, each idempotent, so that an agent that restarts in the middle just goes on.
+ * Converges the local PostgreSQL server to the committed state. Each pass observes the server, calls `decideNode`, and
+ * performs one action. Actions are idempotent, so a restarted agent continues where the last one stopped.
+ *
+ * A failover passes through this folder in the following order:
+ *
+ * 1. The old primary's lease expires (`lease.ts`) or is released (`server-exit.ts`, `switchover.ts`).
+ * 2. The Raft leader proposes `begin`, which creates a new token (`leader-loop.ts`).
+ * 3. Each standby pledges and reports its position (`pledge.ts`). `exit-notice.ts` can make this step unnecessary.
+ * 4. The leader chooses a candidate and grants it the token once the old lease has ended (`leader-loop.ts`).
+ * 5. The candidate takes the lease, leaves recovery, writes its marker and enables writes (`promote.ts`).
+ * 6. The other nodes follow it (`follow.ts`), after a rewind or re-clone if they have diverged (`rejoin.ts`).
  */
 
 import type { NodeAction } from "../../control/decisions.js";
@@ -42,11 +51,12 @@ export type ReconcilerOptions = ShutdownOptions &
   };
 
 /**
- * Of the regular looks at a server that has nothing to be done: its processor time is its clients'. They come with the
- * renewals then, and what a primary has written is known to the others as of the last one (`maximum_lag_on_failover`).
+ * When no action is pending, poll the server only every Nth interval, to save CPU. Polls then coincide with lease
+ * renewals. The other nodes know the primary's position as of the last poll, which matters for
+ * `maximum_lag_on_failover`.
  */
 const settledLookEvery = 2;
-/** The archive may have been on the host that has died, and its command hang for ever. */
+/** Timeout for a restore_command, which may hang forever if the archive was on the failed host. */
 const archivePatienceMs = 5000;
 
 type ActionOf<K extends NodeAction["type"]> = Extract<NodeAction, { type: K }>;
@@ -70,10 +80,10 @@ export class Reconciler {
   #lastText = "";
   #running = false;
   #again = false;
-  /** The committed state has changed while something was under way. */
+  /** True if the committed state changed during the current pass. */
   #hasNewState = false;
   #looksLeftOut = 0;
-  /** Nothing comes of a regular look before (`againInMs` of an action). */
+  /** Regular polls are skipped until this time; see `againInMs` of an action. */
   #restsUntilMs = 0;
 
   constructor(options: ReconcilerOptions) {
@@ -102,7 +112,7 @@ export class Reconciler {
     return this.#watch.last;
   }
 
-  /** What the last decision was. */
+  /** The type of the most recently decided action. */
   get action(): NodeAction["type"] {
     return this.#action;
   }
@@ -119,17 +129,17 @@ export class Reconciler {
     return this.#watch.isGone;
   }
 
-  /** True from the moment the server is told to stop for a rejoin, a demotion or a handover. */
+  /** True once the server has been told to stop, for example for a rejoin, a demotion or a switchover. */
   get leaving(): boolean {
     return this.#shutdown.isUnderWay;
   }
 
-  /** The same, for a rejoin. */
+  /** True once the server has been told to stop for a rejoin. */
   get rejoining(): boolean {
     return this.#shutdown.isRejoining;
   }
 
-  /** Looks at the server and acts; a call while one is running makes it look once more afterwards. */
+  /** Starts a pass. If one is running, another follows it. */
   kick(): void {
     if (this.#running) {
       this.#again = true;
@@ -152,7 +162,7 @@ export class Reconciler {
     );
   }
 
-  /** The regular look, which may be left out: whatever changes the committed state or the lease asks for one. */
+  /** The periodic poll. Skipping it is safe, because every change of the committed state or the lease triggers a pass. */
   regularKick(): void {
     this.#watch.ageOut();
     if (this.#options.clock.now() < this.#restsUntilMs) return;
@@ -162,8 +172,8 @@ export class Reconciler {
   }
 
   /**
-   * The committed state is another one. A server that was looked at a moment ago and has nothing to do is left alone: a
-   * failover is a row of such changes, and most nodes only wait for the end of it.
+   * Called when the committed state changes. A recently observed server with nothing to do is not polled again: a
+   * failover is a series of such changes, and most nodes only wait for it to finish.
    */
   stateChanged(): void {
     this.#hasNewState = this.#running;
@@ -177,7 +187,7 @@ export class Reconciler {
     this.kick();
   }
 
-  /** Stops the server; whoever supervises it starts it again. */
+  /** Stops the server so that its service manager restarts it. */
   restartServer(): void {
     if (!this.leaving && !this.serverGone) this.#shutdown.restart();
   }
@@ -191,14 +201,14 @@ export class Reconciler {
     return this.#options.network.whyNotCopyable(source.dsn);
   }
 
-  /** The next decision that leaves this standby as it is becomes a full copy of its primary. */
+  /** Requests a re-clone, which replaces the next decision that would leave this standby unchanged. */
   rebuildServer(source?: string): void {
     this.#rejoiner.rebuildSource = source;
     this.#rejoiner.rebuildAsked = true;
     this.kick();
   }
 
-  /** The postmaster is gone: there is nothing to execute on any more. */
+  /** Called when the postmaster has exited. No further action can run on the server. */
   serverDied(): void {
     this.#watch.serverDied();
     this.pledger.serverDied();
@@ -218,7 +228,7 @@ export class Reconciler {
     const { lease } = this.#options;
     const { phase, handover } = this.#options.state();
     if (last?.inRecovery === false) return lease.live && lease.open;
-    // It waits for the others, and what they decide is a change of the committed state.
+    // This standby is waiting for the leader, whose decision will change the committed state.
     if (phase.kind !== "steady" && last?.replayDone === true && !isStreaming) return true;
     // A switchover waits for this node's position.
     return followsQuietly && phase.kind === "steady" && handover === null;
@@ -240,7 +250,7 @@ export class Reconciler {
       this.pledger.reportNoPosition(
         this.rejoining ? this.#shutdown.report() : { kind: "unable", why: "the server is down" },
       );
-      // An agent that has nothing to look at is no agent that hangs.
+      // Record progress, so that an agent without a server does not appear to hang.
       this.#steppedAtMs = this.#options.clock.now();
       return;
     }
@@ -256,14 +266,17 @@ export class Reconciler {
     this.#steppedAtMs = this.#options.clock.now();
   }
 
-  /** Only a start helps, and after it no archive is read. */
+  /** Only a restart ends a hanging restore_command. The server comes back with that command disabled. */
   #leaveHangingArchive(): void {
     if (this.leaving) return;
     this.#options.log.warning("restore_command is hanging and blocks replay; restarting this server without it");
     this.restartServer();
   }
 
-  /** Until a start, which raises them, readers see old data, and a failover would have to wait for all that is not replayed. */
+  /**
+   * Restarts a standby to raise settings that are lower than the primary's. Until then replay is paused, so readers see
+   * stale data and a failover would have to wait for the backlog.
+   */
   #raiseSettings(): void {
     const { selfId, gossip, log } = this.#options;
     const waitedMs = this.#watch.lowerThanPrimaryForMs;
@@ -276,21 +289,21 @@ export class Reconciler {
     this.restartServer();
   }
 
-  /** A server that ends at each start, since its files are damaged: nothing else brings it back. */
+  /** Handles `reinit` while the server is down. Nothing else repairs a server whose damaged files make every start fail. */
   async #rebuildAtNextStart(): Promise<void> {
     const action = this.#decide();
     if (action.type === "rejoin") await this.#perform(action);
     else this.#rejoiner.cancelRebuild();
   }
 
-  /** What is to be done by the last look, if it does not wait for another one. */
+  /** Returns the action for the last observation if it is too urgent to wait for a new one. */
   #urgent(): NodeAction | null {
     if (this.#watch.isDoubtful || this.#watch.last?.reachable !== true) return null;
     const action = this.#decide();
     return isUrgent(action, this.#action, this.#options.state()) ? action : null;
   }
 
-  /** A look that is under way when something urgent is committed is not waited for: it may take a new connection. */
+  /** Observes the server, but stops waiting if an urgent action becomes due, because a poll may need a new connection. */
   async #lookUnlessUrgent(): Promise<void> {
     const { phase, handover } = this.#options.state();
     const isRoutine = phase.kind === "steady" && handover === null && this.#action === "none";
@@ -420,7 +433,7 @@ export class Reconciler {
     if (await this.#promoter.unlessBlocked(token, prove)) this.#again = true;
   }
 
-  /** As a pledge ends it, with its proof: nothing more comes from the cluster. */
+  /** Detaches a removed node in the same way as a pledge, which proves that no more WAL arrives. */
   async #leave(): Promise<void> {
     const { server } = this.#options;
     if (this.#watch.last?.rejecting) await server.followUnasked(null);

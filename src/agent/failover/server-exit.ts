@@ -8,28 +8,28 @@ import { passLeadership, stayOn } from "./leadership-transfer.js";
 export interface ServerExitOptions {
   readonly components: Components;
   readonly lock: { readonly wanted: boolean } | null;
-  /** The server was told to stop, and did not crash by itself. */
+  /** True if the server was asked to stop, as opposed to crashing. */
   readonly wasStopping: () => boolean;
-  /** Whether the supervisor has seen all backends end; null: it has not said so yet. */
+  /** Whether the supervisor saw all backends exit, or null if it has not reported yet. */
   readonly backendsGone: () => boolean | null;
-  /** Nothing is left to do but to vote until the next agent comes. */
+  /** Called when the only remaining task is to vote until the next agent starts. */
   readonly onOnlyVotes: () => void;
 }
 
-/** How long a dead server's agent goes on at most, to hand over. */
+/** The longest time that the agent keeps running after its server's exit in order to hand over. */
 const lingerMs = 3000;
-/** The same before a rejoin or for its vote's sake, until another process votes; it ends as soon as that one waits for its place. */
+/** The limit before a rejoin, or while this node's vote is needed. The agent exits earlier if a successor wants the lock. */
 const voteOnMs = 10_000;
-/** The same after a crash: longer than a supervisor takes between two starts of a server that ends at once. */
-const outliveMs = 60_000;
+/** The limit after a crash. It exceeds a service manager's delay between restarts of a server that keeps failing. */
+const voteAfterCrashMs = 60_000;
 
-/** Resolves when this agent may end. */
+/** Resolves when this agent may exit. */
 export async function handleServerExit(options: ServerExitOptions): Promise<void> {
   const { components, lock, onOnlyVotes } = options;
   const { clock, postmaster, reconciler, driver, lease, selfId } = components;
   const endedAtMs = clock.now();
   if (lease.token !== null) await giveBack(options, lease.token);
-  // During a rejoin there is a vote to give, for as long as nobody stands in.
+  // During a rejoin, keep voting until the vote-only agent takes over.
   await stayOn(
     clock,
     lock,
@@ -37,15 +37,15 @@ export async function handleServerExit(options: ServerExitOptions): Promise<void
       ? { isDone: () => false, patienceMs: voteOnMs }
       : { isDone: () => isReplaced(components), patienceMs: endedAtMs + lingerMs - clock.now() },
   );
-  // What keeps one standby's server from starting may keep all of them, and would take the primary's majority along.
+  // A fault that keeps one standby from starting may affect all of them, and the primary would lose its majority.
   const crashed = postmaster.hasCrashed();
-  // Who removes the directory wants its ports for another node.
+  // If the data directory was removed, free the ports for another node.
   const isNeeded = () => (crashed || components.isMissed(endedAtMs)) && postmaster.hasDataDirectory();
   if (!reconciler.rejoining && isNeeded()) {
     onOnlyVotes();
-    await stayOn(clock, lock, { isDone: () => !isNeeded(), patienceMs: crashed ? outliveMs : voteOnMs });
+    await stayOn(clock, lock, { isDone: () => !isNeeded(), patienceMs: crashed ? voteAfterCrashMs : voteOnMs });
   }
-  // The failover that is under way would stand still until the others have elected a leader.
+  // Without a transfer, a failover in progress would stall until the other nodes elect a leader.
   await passLeadership(clock, driver, {
     selfId,
     primary: currentHolder(driver.state),
@@ -57,7 +57,7 @@ async function giveBack(options: ServerExitOptions, token: Token): Promise<void>
   const { components } = options;
   const { log } = components;
   const proof = await nobodyWrites(options, components.lease.remainingMs());
-  // Forgotten before the release is sent: a confirmation that is still on its way moves nothing.
+  // Forget the token before sending the release, so that a confirmation in flight cannot extend the lease.
   components.lease.forget();
   if (proof?.shutdownLsn && (await components.inPlace.keepToken(token, proof.shutdownLsn))) return;
   components.inPlace.cancel();
@@ -73,14 +73,14 @@ async function giveBack(options: ServerExitOptions, token: Token): Promise<void>
     log.warning(`could not release the lease: ${outcome.message}; the other nodes will wait for it to expire`);
 }
 
-/** The primary is another one, and so is the leader that the others need. */
+/** True once another node is the primary and this node is not the Raft leader. */
 function isReplaced({ driver, selfId }: Components): boolean {
   const { phase, lastGranted } = driver.state;
   const isOther = lastGranted !== null && lastGranted.holder !== selfId && phase.kind === "steady";
   return driver.status().role !== "leader" && isOther;
 }
 
-/** How it is certain that no backend of the dead server acknowledges anything any more; null: it is not. */
+/** Returns proof that no backend of the exited server can acknowledge a commit, or null if there is none. */
 async function nobodyWrites(
   { components, wasStopping, backendsGone }: ServerExitOptions,
   leaseRemainingMs: number,
@@ -92,7 +92,7 @@ async function nobodyWrites(
       return { shutdownLsn, text: `${nodeName} was shut down cleanly at ${shutdownLsn}.` };
     }
   }
-  // Where a backend has crashed, the postmaster has ended the supervisor too, and nobody tells.
+  // After a backend crash the postmaster also kills the supervisor, so no report arrives.
   const haveEnded = () => backendsGone() ?? (postmaster.hasEndedWhole() || null);
   if (!(await provenEnd(clock, haveEnded, leaseRemainingMs))) return null;
   return {

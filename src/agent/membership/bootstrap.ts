@@ -1,10 +1,11 @@
 /**
- * Who this node is: finds or makes the identity in the state directory before anything else happens (docs/internals/decisions.md D4, D12).
+ * Loads or creates this node's identity in the state directory, as the first step of startup
+ * (docs/internals/decisions.md D4, D12).
  *
- *   formatted, id known        -> go on
- *   formatted by `join`        -> register with the cluster, get an id
- *   empty, bootstrap = on, data without a marker -> make a cluster of one; stay out when a peer knows a cluster
- *   empty otherwise            -> ask the peers until one knows a cluster with this system identifier: format, register
+ * - Formatted, with a member ID: continue.
+ * - Formatted by `join`: register with the cluster to get an ID.
+ * - Empty, bootstrap on, no marker in the data: create a one-node cluster, unless a peer already has a cluster.
+ * - Otherwise: poll the peers for a cluster with this system identifier, then format and register.
  */
 
 import * as v from "valibot";
@@ -29,7 +30,7 @@ export interface KnownPeer {
 export interface Identity {
   readonly meta: Meta;
   readonly storage: RaftStorage;
-  /** Members as the cluster told them at registration; the log tells them later. */
+  /** The members reported at registration. They are used until the Raft log supplies the membership. */
   readonly knownPeers: readonly KnownPeer[];
 }
 
@@ -52,7 +53,7 @@ export interface IdentityOptions {
   };
   readonly config: AgentConfig;
   readonly log: Logger;
-  /** Token of the marker in the local server's data; null: they have never belonged to a cluster. */
+  /** Returns the token of the local server's marker, or null if its data has never belonged to a cluster. */
   readonly ownMarker: () => Promise<Token | null>;
   readonly invitation: Invitation;
 }
@@ -86,16 +87,16 @@ export async function establishIdentity(options: IdentityOptions): Promise<Ident
   }
   const info = await findCluster(options);
   const fresh = newMeta(options, info.clusterId, 0);
-  // Before this directory is bound to a cluster that will not have it.
+  // Check before binding the state directory to a cluster that would reject this node.
   checkCluster(config, fresh, info);
   await options.env.store.format(fresh);
   return register(options, fresh, info);
 }
 
 /**
- * Perhaps a backup that was restored to become a cluster of its own, and which a member would overwrite by a copy of the
- * primary: who means that says so. Until then this agent does not ask again: in a moment without an answer it would make a
- * second cluster. Other pg_replica.peers start it anew.
+ * Waits for an operator. The data may be a backup that was restored to form a new cluster, and joining would overwrite
+ * it. The agent does not poll its peers again, because a missed reply would make it create a second cluster. Changing
+ * pg_replica.peers restarts the agent.
  */
 async function stayOut(options: IdentityOptions, info: ClusterInfo): Promise<never> {
   const { config, log, invitation } = options;
@@ -108,8 +109,8 @@ async function stayOut(options: IdentityOptions, info: ClusterInfo): Promise<nev
 }
 
 /**
- * A node that stopped between its registration and the first entries of the log knows nobody: the leader would write to
- * it and never get an answer. It asks its peers who they are.
+ * A node that stopped after registering but before receiving log entries knows no members, and could never reply to the
+ * leader. It gets the member list from its peers.
  */
 async function reopen(options: IdentityOptions, meta: Meta): Promise<Identity> {
   const identity = await withStorage(options, meta, []);
@@ -120,7 +121,7 @@ async function reopen(options: IdentityOptions, meta: Meta): Promise<Identity> {
   return { ...identity, knownPeers: info.members };
 }
 
-/** This node as a member: what the others need to reach it. */
+/** Builds this node's member record, which tells the other nodes how to reach it. */
 export function describeSelf(config: AgentConfig, incarnation: string, hostname: string): Omit<Member, "id"> {
   const own = config.peers.find((peer) => peer.name === config.nodeId);
   const dsn = dsnOf(config, hostname);
@@ -141,13 +142,13 @@ function dsnOf(config: AgentConfig, hostname: string): string {
   if (config.kind === "witness") return "";
   const host = config.peers.find(({ name }) => name === config.nodeId)?.host ?? hostname;
   const own = config.advertiseDsn === "" ? `host=${host} port=${config.server.port}` : config.advertiseDsn;
-  // Kept in the log of every node, and told to who joins.
+  // The connection string is stored in every node's log and sent to joining nodes.
   const dsn = holdsPassword(config) ? withoutSecrets(own) : own;
-  // Whatever the others do with this server, they do as that role; what this agent does, it does as the superuser.
+  // Other nodes connect as the replication role. The local agent uses the superuser.
   return config.replicationUser ? withParameters(dsn, { user: config.replicationUser }) : dsn;
 }
 
-/** Others take it apart when they show the cluster: what can not be read is not announced. @throws AgentError */
+/** Other nodes parse the connection string, so an invalid one must not be published. @throws AgentError */
 export function requireReadableDsn({ advertiseDsn }: Pick<AgentConfig, "advertiseDsn">): void {
   try {
     parseConninfo(advertiseDsn);
@@ -180,7 +181,7 @@ function newMeta({ config, env }: IdentityOptions, clusterId: string, raftId: nu
   };
 }
 
-/** Raft id 1 is the node that made the cluster: the only id that the log has not allotted. */
+/** The Raft ID of the node that created the cluster. It is the only ID that is not assigned through the log. */
 export const founderId = 1;
 
 async function bootstrap(options: IdentityOptions): Promise<Identity> {
@@ -195,8 +196,8 @@ async function withStorage(options: IdentityOptions, meta: Meta, knownPeers: rea
   const { snapshot, entries, hardState } = storage.initial;
   const empty = snapshot.index === 0 && entries.length === 0 && hardState.term === 0;
   if (meta.raftId !== founderId || !empty) return { meta, storage, knownPeers };
-  // A cluster of one: its configuration is the first, committed entry of the log. Also after a crash before it was
-  // written; a lost log is something else, and refused by the storage.
+  // The first committed entry is the one-node configuration. This also runs after a crash that preceded the write. A
+  // lost log is a different case, which the storage layer rejects.
   const config = { voters: [founderId], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
   await storage.persist({
     hardState: { term: 1, vote: 0, commit: 1 },
@@ -313,7 +314,7 @@ async function askFirst(
   const problems: string[] = [];
   for (const address of new Set(addresses)) {
     const answer = await ask(options, address, request, clusterId);
-    // The cluster has spoken: the others would say the same.
+    // Every other member would give the same answer.
     if (answer.ok || answer.final) return answer;
     problems.push(answer.why);
   }

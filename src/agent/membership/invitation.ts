@@ -1,6 +1,6 @@
 /**
- * `join`: a node that belongs to no cluster yet is told where one is (by `pg_replica.add_node` elsewhere), and looks there
- * besides at its own pg_replica.peers. Kept in memory: once it has registered, the log tells it of all members.
+ * The `join` command, which `pg_replica.add_node` sends to a node that has no cluster yet. It supplies addresses to try
+ * in addition to pg_replica.peers. They are kept only in memory, because the log lists all members after registration.
  */
 
 import { splitAddress } from "../../control/index.js";
@@ -10,25 +10,25 @@ import { type Clock, waitUntil } from "../runtime/clock.js";
 
 export interface Invited {
   readonly node: string;
-  /** Null: it is a member of none yet. */
+  /** Null until the node has joined a cluster. */
   readonly clusterId: string | null;
   readonly memberId: number | null;
 }
 
-/** The caller's own patience is 20 s. */
+/** Must fit within the caller's 20 s timeout. */
 const joinWaitMs = 12_000;
 const pollMs = 50;
 
 export class Invitation {
   #addresses: readonly string[] = [];
-  /** Why this node has not joined yet, as far as it was found out. */
+  /** The last known reason why this node has not joined. */
   problem = "";
 
   get addresses(): readonly string[] {
     return this.#addresses;
   }
 
-  /** Resolves when this node has joined. `current` is what it is at the moment. @throws CommandError */
+  /** Resolves when this node has joined. `current` returns its present membership. @throws CommandError */
   async answer(clock: Clock, args: Args, current: () => Invited): Promise<Invited> {
     if (args.dry_run === true || current().clusterId !== null) return current();
     this.#addresses = addressesOf(args.addresses);

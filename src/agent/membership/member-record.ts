@@ -1,4 +1,4 @@
-/** Keeps what the log says of this node, and of the cluster's mode, as this node's settings say. */
+/** Keeps this node's member record and the cluster-wide settings in the Raft log in step with the local settings. */
 
 import { declaredSettings } from "../../control/cluster-config/parameters.js";
 import { checkTags } from "../../control/command.js";
@@ -53,7 +53,7 @@ export class MemberKeeper {
     }
     const known = state.members.find((member) => member.id === meta.raftId);
     if (known === undefined) return;
-    // That one is the operator's word, not this node's.
+    // The maintenance flag is set by an operator and does not come from this node's settings.
     const { maintenance: _, ...own } = known;
     const record = { ...wanted, id: meta.raftId, tags: checkTags(wanted.tags, "") };
     if (JSON.stringify(sorted(record)) !== JSON.stringify(sorted(own))) {
@@ -71,14 +71,14 @@ export class MemberKeeper {
     this.#passwordSaid = holds;
   }
 
-  /** What is set on one node and counts for all. */
+  /** Proposes settings that are made on one node but apply to the whole cluster. */
   keepSettings(): void {
     if (!this.#options.readBarrier.caughtUp) return;
     this.#keepMode();
     this.#keepLease();
   }
 
-  /** Only a change counts: the settings of nodes that were never touched must not undo it at the next failover. */
+  /** Proposes only a changed value, so that nodes with the old setting do not undo it at the next failover. */
   #keepLease(): void {
     const { config, changed, driver, lease, log } = this.#options;
     const { state } = driver;
@@ -105,7 +105,7 @@ export class MemberKeeper {
     }
   }
 
-  /** The primary proposes the mode that is configured; others only say when theirs is another. */
+  /** The primary proposes its configured mode. Other nodes only log a mismatch. */
   #keepMode(): void {
     const { changed, driver, identity, gossip, log } = this.#options;
     const selfId = identity.meta.raftId;
@@ -121,7 +121,7 @@ export class MemberKeeper {
     this.#said = disagreement;
   }
 
-  /** One at a time: whoever asks, asks again. */
+  /** Drops the command if another is pending. Callers retry. */
   #submit(command: CommandBody, accepted: () => void = () => undefined): void {
     if (this.#submitting) return;
     this.#submitting = true;

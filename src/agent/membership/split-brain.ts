@@ -1,7 +1,7 @@
 /**
- * Two survivors of one cluster that were each made a new one (force-quorum), neither seeing the other, would be two primaries of
- * one database. Neither has the other as a member: so the leader of such a cluster asks those who were given up, and of two such
- * clusters one does not go on.
+ * Split-brain detection. Running force-quorum on two survivors that cannot reach each other creates two primaries of
+ * one database, and neither lists the other as a member. The leader of such a cluster therefore polls the abandoned
+ * nodes, and one of the two clusters steps down.
  */
 import { isCompeting } from "../../control/index.js";
 import type { AgentConfig, ControlState, NodeView } from "../../control/types.js";
@@ -18,7 +18,7 @@ export interface SplitBrainOptions {
   readonly isLeader: () => boolean;
   readonly peers: () => readonly Peer[];
   readonly view: () => Claim;
-  /** What that node knows; rejects when it does not tell. */
+  /** Fetches the peer's view of its cluster. Rejects if the peer does not reply. */
   readonly ask: (peer: Peer) => Promise<Claim>;
   readonly stepDown: (text: string) => void;
 }
@@ -43,7 +43,7 @@ export class SplitBrainDetector {
   }
 
   async #ask(peer: Peer): Promise<void> {
-    // Off for good, as most of them are; or it has another secret, and is no part of this.
+    // Most abandoned nodes are permanently down. One with a different secret is unrelated to this cluster.
     const other = await this.#options.ask(peer).catch(() => null);
     if (other !== null) this.#compare(peer, other);
   }
@@ -58,10 +58,10 @@ export class SplitBrainDetector {
   }
 }
 
-/** The larger one, then the one that takes writes, then any: both clusters come to the same answer. */
+/** The larger cluster wins, then the writable one, then the lower ID, so that both sides reach the same result. */
 export function goesOnInstead(other: Claim, own: Claim, superseded: readonly string[]): boolean {
   const { clusterId } = other;
-  // A node of the cluster that was given up is told so when it connects.
+  // A node of the superseded cluster is notified when it connects.
   if (clusterId === null || own.clusterId === null || !isCompeting(other, own, superseded)) return false;
   const ahead = other.members.length - own.members.length || Number(other.self.writable) - Number(own.self.writable);
   return ahead === 0 ? clusterId < own.clusterId : ahead > 0;

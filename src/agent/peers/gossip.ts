@@ -1,4 +1,4 @@
-/** What the other members say of themselves, and how long ago they said it. */
+/** The latest status that each member has gossiped, and when it arrived. */
 import { furthest, type Heard, type HeardGossip, hear } from "../../control/heard.js";
 import type { Gossip, Lsn, Reached } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
@@ -18,17 +18,17 @@ export class GossipTable {
     this.#now = now;
   }
 
-  /** This node's own words are among them. */
+  /** Includes this node's own status. */
   get gossip(): HeardGossip {
     return this.#heard;
   }
 
-  /** That any member was ever on, as far as it was told here. */
+  /** The highest timeline that any member has reported to this agent. */
   get newestTimeline(): number {
     return this.#newestTimeline;
   }
 
-  /** The others can reach this node from now on. */
+  /** Call when this node starts accepting peer connections. */
   listening(): void {
     this.#listeningSinceMs = this.#now();
   }
@@ -37,33 +37,33 @@ export class GossipTable {
     this.#newestTimeline = Math.max(this.#newestTimeline, gossip.timeline ?? 1);
     if (gossip.youReached !== undefined) this.#ownReached = furthest(this.#ownReached, gossip.youReached);
     const heard = hear(gossip, id, this.#heard, this.#now());
-    // What an earlier life of this node has said only the others remember.
+    // Only the peers remember the position that this node reported before its agent restarted.
     const reached = id === this.#selfId ? furthest(heard.reached, this.#ownReached) : heard.reached;
     this.#heard.set(id, { ...heard, reached });
   }
 
-  /** Who is no member any more is forgotten. */
+  /** Forgets nodes that are no longer members. */
   keepOnly(others: ReadonlySet<NodeId>): void {
     for (const id of [...this.#heard.keys()]) if (id !== this.#selfId && !others.has(id)) this.#heard.delete(id);
   }
 
-  /** Heard of within a lease. */
+  /** True if the member was heard from within the last lease period. */
   isAlive(id: NodeId): boolean {
     const heard = this.#heard.get(id);
     return heard !== undefined && this.#now() - heard.receivedAtMs <= this.#leaseMs();
   }
 
-  /** This agent has not listened for a lease yet. */
+  /** True until this agent has been listening for a whole lease period. */
   get isNew(): boolean {
     return this.#now() - this.#listeningSinceMs < this.#leaseMs();
   }
 
-  /** Who was not heard of is dead only for an agent that has listened for a lease. */
+  /** Like `isAlive`, but a silent member counts as dead only after this agent has listened for a whole lease period. */
   mayLive(id: NodeId): boolean {
     return id === this.#selfId || this.isNew || this.isAlive(id);
   }
 
-  /** Where the oldest WAL begins that this node still has. */
+  /** The start of the oldest WAL that the given node still has. */
   oldestLsn(id: NodeId | undefined): Lsn | null {
     return id === undefined ? null : (this.#heard.get(id)?.gossip.oldestLsn ?? null);
   }

@@ -1,4 +1,4 @@
-/** How this node stands with its cluster: whether a majority is reached, whether it is a member. Changes are logged once. */
+/** Tracks whether this node can reach a majority and is still a member. Each change is logged once. */
 
 import { isFormerMember } from "../../control/index.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
@@ -23,12 +23,12 @@ export class QuorumStatus {
     this.#sinceMs = options.clock.now();
   }
 
-  /** Since a Raft leader was last known to this node. */
+  /** The time since this node last knew a Raft leader. */
   get leaderSeenAgoMs(): number {
     return this.#options.clock.now() - this.#leaderSeenAtMs;
   }
 
-  /** For how long a leader has been known without a break; 0: none is. */
+  /** How long a leader has been known without interruption, or 0 if none is known. */
   get ledForMs(): number {
     return this.#ledSinceMs === null ? 0 : this.#options.clock.now() - this.#ledSinceMs;
   }
@@ -38,7 +38,7 @@ export class QuorumStatus {
     return driver.status().removedAt > 0 || isFormerMember(driver.state, selfId);
   }
 
-  /** With each tick. */
+  /** Call on every tick. */
   look(): void {
     const { driver, log, config, clock } = this.#options;
     const isLed = driver.status().leader !== 0;

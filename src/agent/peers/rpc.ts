@@ -1,4 +1,4 @@
-/** A command that another member's agent has to carry out: asked over its peer port, with this node's own credentials. */
+/** Runs a command on another member's agent through its peer port, using this node's credentials. */
 
 import { describeError } from "../../control/errors.js";
 import type { Member } from "../../control/types.js";
@@ -9,7 +9,7 @@ import { CommandError } from "../errors.js";
 
 const askTimeoutMs = 10_000;
 
-/** @throws CommandError with the other agent's answer, or why there is none */
+/** @throws CommandError if the other agent rejects the command or is unreachable */
 export async function askMember(
   network: Pick<Network, "request">,
   member: Pick<Member, "name" | "address">,

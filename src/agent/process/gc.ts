@@ -1,14 +1,14 @@
-/** Keeps the agent small: it runs for months beside a database. */
+/** Periodic garbage collection, which keeps the agent small while it runs for months beside a database. */
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 
-/** Each time takes some 25 ms, and twice as long on a busy machine: too short for any lease to notice. */
+/** A collection takes about 25 ms, or twice that on a busy machine, which is too short to affect a lease. */
 export const collectEveryMs = 5 * 60_000;
 
-/** V8 lets a heap of this size double before it looks at all of it by itself. @returns what has it done now */
+/** Returns a function that runs a full collection. By itself, V8 would first let a heap of this size double. */
 export function garbageCollector(): () => void {
   setFlagsFromString("--expose-gc");
-  // This context was made before the flag was set.
+  // The current context was created before the flag was set, so it has no `gc`.
   const collect: unknown = runInNewContext("gc");
   if (typeof collect !== "function") throw new Error("V8 gives no access to its garbage collector");
   return () => collect();

@@ -12,7 +12,7 @@ import { systemEnvironment } from "./system-environment.js";
 const configDeadlineMs = 10_000;
 
 export async function runAgent(): Promise<void> {
-  // What runs a few times a second for months is optimized again and again in vain: it has no loop that would gain by it.
+  // The agent has no hot loops, so V8 would waste CPU time optimizing the same code repeatedly.
   setFlagsFromString("--no-opt");
   keepStdioBlocking();
   let agent: Agent | null = null;

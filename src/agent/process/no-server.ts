@@ -1,4 +1,4 @@
-/** A witness has no PostgreSQL server: there is nothing to see, and nothing can be asked of it. */
+/** The `LocalServer` of a witness, which has no PostgreSQL server to observe or control. */
 import { ServerError } from "../../postgres/errors.js";
 import { unreachable } from "../../postgres/server/observe.js";
 import type { LocalServer } from "../../postgres/types.js";
@@ -21,7 +21,7 @@ export const noServer: LocalServer = {
   switchWal: refuse,
   isFlushedBy: refuse,
   writeMarker: refuse,
-  // It keeps no slots: there are none to keep.
+  // A witness has no replication slots.
   maintainSlots: async () => undefined,
   keepLogicalSlots: refuse,
   probeCommit: refuse,

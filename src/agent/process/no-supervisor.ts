@@ -1,4 +1,4 @@
-/** An agent without a PostgreSQL server has no supervisor either: no lease word, and standard error for a log. */
+/** The link of an agent that has no server, and therefore no supervisor or lease. It logs to standard error. */
 import { AgentError } from "../errors.js";
 import type { Link } from "./supervisor-link.js";
 
@@ -6,7 +6,7 @@ async function refuse(): Promise<never> {
   throw new AgentError("no-supervisor", "this node has no server and therefore no shared-memory lease");
 }
 
-/** The service manager takes what is said there. */
+/** The service manager collects standard error. */
 export const noSupervisor: Link = {
   log: (level, message) => void process.stderr.write(`pg_replica: ${level}: ${message}\n`),
   stamp: refuse,

@@ -1,4 +1,4 @@
-/** The cluster's secret and this node's certificates, as their files say; replaced files count without a restart. */
+/** Loads the cluster secret and this node's certificates. Replaced files take effect without a restart. */
 import type { AgentConfig } from "../../control/types.js";
 import type { HttpTls } from "../../http/server.js";
 import { certificateEndMs, describeExpiry } from "../../transport/index.js";
@@ -13,7 +13,7 @@ export interface SecretFilesOptions {
   readonly log: Logger;
   readonly onCredentials: () => void;
   readonly onHttpTls: (tls: HttpTls) => void;
-  /** TLS was turned on or off, which no open port can follow. */
+  /** Called when TLS is turned on or off, which requires reopening the ports. */
   readonly onOtherKind: () => void;
 }
 
@@ -22,10 +22,10 @@ export class SecretFiles {
   #credentials: Credentials = { secrets: [], tls: null };
   #httpTls: HttpTls | null = null;
   #isLoaded = false;
-  /** Asked for several times a lease. */
+  /** Cached because it is read several times per lease period. */
   #certificateEndMs: number | null = null;
   #expiryToldAtMs = Number.NEGATIVE_INFINITY;
-  /** One reading of the files after the other. */
+  /** Serializes reloads of the files. */
   #reading: Promise<void> = Promise.resolve();
 
   constructor(options: SecretFilesOptions) {
@@ -40,12 +40,12 @@ export class SecretFiles {
     return this.#httpTls;
   }
 
-  /** When the certificate that this node shows to the others ends; null: it has none. */
+  /** The expiry of this node's peer certificate, or null if it has none. */
   get certificateEndMs(): number | null {
     return this.#certificateEndMs;
   }
 
-  /** To be called more often than once a day, which is how often it warns. */
+  /** Warns at most once a day. Call more often than that. */
   warnOfExpiry(nowMs = Date.now()): void {
     const endMs = this.#certificateEndMs;
     const text = endMs === null ? null : describeExpiry(endMs, nowMs);
@@ -56,7 +56,7 @@ export class SecretFiles {
     );
   }
 
-  /** For the start. @throws AgentError when a file can not be used */
+  /** Loads the files at startup. @throws AgentError if a file is unusable */
   async load(): Promise<void> {
     const config = this.#options.config();
     this.#use(await loadCredentials(config));
@@ -66,7 +66,7 @@ export class SecretFiles {
     this.warnOfExpiry();
   }
 
-  /** What can not be used changes nothing. */
+  /** Reloads the files. If one is unusable, the previous credentials stay in effect. */
   readAgain(): void {
     this.#reading = this.#reading.then(() =>
       this.#takeChanges().catch((error: unknown) =>
@@ -76,7 +76,7 @@ export class SecretFiles {
   }
 
   async #takeChanges(): Promise<void> {
-    // The start reads them itself.
+    // During startup, `load` reads the files.
     if (!this.#isLoaded) return;
     const { config, log, onCredentials, onHttpTls, onOtherKind } = this.#options;
     const [credentials, httpTls] = [await loadCredentials(config()), await loadHttpTls(config())];

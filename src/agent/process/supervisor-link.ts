@@ -13,7 +13,7 @@ import { AgentError } from "../errors.js";
 
 export interface LeaseWord {
   readonly token: Token;
-  /** By the clock of the stamps; a few nanoseconds less than what was asked for. */
+  /** On the same clock as the timestamps. It is a few nanoseconds earlier than requested. */
   readonly deadlineNs: string;
   readonly remainingMs: number;
   readonly open: boolean;
@@ -21,15 +21,18 @@ export interface LeaseWord {
 
 export interface SupervisorEvents {
   onConfig(config: AgentConfig): void;
-  /** The server is stopping in good order. */
+  /** The server has begun a clean shutdown. */
   onShutdown(): void;
-  /** The postmaster died; the worker expired the word and ended the orphans (`gone`: all were seen to have ended). */
+  /**
+   * The postmaster died, and the supervisor expired the lease and killed the backends. `gone` is true if all have
+   * exited.
+   */
   onReleased(message: { readonly gone: boolean; readonly backends: number }): void;
   /** fd 3 closed: the worker is gone. */
   onSupervisorGone(): void;
   /** fd 4 closed: the postmaster is gone. */
   onPostmasterGone(): void;
-  /** The supervisor sent something that this agent does not understand: versions do not fit. */
+  /** The supervisor sent an unrecognized message, which indicates a version mismatch. */
   onProtocolError(text: string): void;
 }
 
@@ -111,7 +114,7 @@ interface LeaseMessage {
   readonly remainingMs: number;
 }
 
-/** Checked by hand: these two come with each renewal, and a schema would cost more than all else that is done then. */
+/** These two messages arrive with every renewal, and schema validation would cost more than the rest of the renewal. */
 function isOfRenewal(message: Partial<StampMessage | LeaseMessage>): message is StampMessage | LeaseMessage {
   if (typeof message.id !== "number") return false;
   if (message.type === "stamp") return typeof message.boottimeNs === "string";
@@ -138,7 +141,7 @@ const messageSchema = v.variant("type", [
   }),
 ]);
 
-/** What the agent asks of whoever runs it. */
+/** The services that the agent needs from its supervisor. */
 export type Link = Pick<
   SupervisorLink,
   | "log"
@@ -173,7 +176,7 @@ export class SupervisorLink {
     this.#socket = new Socket({ fd: 3, readable: true, writable: true });
     this.#socket.setEncoding("utf8");
     this.#socket.on("data", (text: string) => this.#receive(text));
-    // The error itself carries nothing that "close" does not: the worker is gone either way.
+    // A "close" event follows, and the error adds nothing to it.
     this.#socket.on("error", () => this.#socket.destroy());
     this.#socket.on("close", () => this.#closed());
     this.#postmaster = new Socket({ fd: 4, readable: true, writable: false });
@@ -182,7 +185,7 @@ export class SupervisorLink {
     this.#postmaster.resume();
   }
 
-  /** To PostgreSQL's log; once the worker is gone, to standard error, which is the server's own. */
+  /** Writes to PostgreSQL's log, or to the server's standard error once the supervisor has exited. */
   log(level: "debug" | "info" | "warning" | "error", message: string): void {
     if (this.#socket.destroyed) process.stderr.write(`pg_replica: ${level}: ${message}\n`);
     else this.#send({ type: "log", level, message: message.slice(0, 8000) });
@@ -193,7 +196,7 @@ export class SupervisorLink {
     return this.#request<string>((id) => ({ type: "stamp", id }));
   }
 
-  /** Gives the word a newer token, expired and closed; answers with the word as it is afterwards. */
+  /** Installs a newer token with the lease expired and writes disabled. Returns the resulting lease. */
   token(token: Token): Promise<LeaseWord> {
     return this.#request<LeaseWord>((id) => ({ type: "token", id, token: formatToken(token) }));
   }
@@ -210,7 +213,7 @@ export class SupervisorLink {
     return this.#request<LeaseWord>((id) => ({ type: "expire", id }));
   }
 
-  /** Where recovery stands, also of a server that lets nobody in. */
+  /** Returns the replay position, even if the server rejects connections. */
   replay(): Promise<ReplayEnd> {
     return this.#request<ReplayEnd>((id) => ({ type: "replay", id }));
   }
@@ -220,7 +223,7 @@ export class SupervisorLink {
     return this.#request<SharedStatus>((id) => ({ type: "status", id }));
   }
 
-  /** New connections wait until the word is opened, for `pg_replica.connection_wait` from now at most. */
+  /** Holds new connections until writes are enabled, for at most `pg_replica.connection_wait` from now. */
   holdConnections(): void {
     this.#send({ type: "hold" });
   }
@@ -307,7 +310,7 @@ export class SupervisorLink {
 
   #answer(id: number, value: unknown): void {
     const waiter = this.#waiters.get(id);
-    // Too late: the request has timed out and its caller was told so.
+    // The request has already timed out.
     if (waiter === undefined) return;
     this.#waiters.delete(id);
     clearTimeout(waiter.timer);

@@ -1,6 +1,6 @@
 /**
- * What the stand-in needs to know, which votes for this node while it has no server: it has no supervisor to ask. Each agent
- * keeps it for the next start.
+ * Settings for the vote-only agent, which runs while the server is down and has no supervisor to ask. Each regular
+ * agent saves them for the next start.
  */
 
 import { readFile } from "node:fs/promises";
@@ -13,7 +13,7 @@ import { writeFileAtomically } from "../../storage/index.js";
 import { AgentError } from "../errors.js";
 import { configSchema } from "./supervisor-link.js";
 
-/** Paths of secrets, no secrets; and nothing that has to do with the server. */
+/** Saves the paths of secret files, but no secrets and no server-specific settings. */
 export async function saveVoteOnlyConfig(config: AgentConfig): Promise<void> {
   const kept: AgentConfig = {
     ...config,
@@ -27,11 +27,11 @@ export async function saveVoteOnlyConfig(config: AgentConfig): Promise<void> {
   };
   const path = join(config.stateDir, voteOnlyFile);
   const text = `${JSON.stringify(kept)}\n`;
-  // Mostly it is as it was, and on a full volume there is no room for another one.
+  // Skip the write if nothing has changed, which is the usual case. It would fail on a full volume.
   if ((await readFile(path, "utf8").catch(() => "")) !== text) await writeFileAtomically(path, text, 0o600);
 }
 
-/** @throws AgentError when there is nothing that can be used */
+/** @throws AgentError if the file is missing or invalid */
 export async function readVoteOnlyConfig(
   stateDir: string,
   standsInFor: NonNullable<AgentConfig["standsInFor"]>,
@@ -39,7 +39,7 @@ export async function readVoteOnlyConfig(
   const path = join(stateDir, voteOnlyFile);
   try {
     const config = v.parse(configSchema, JSON.parse(await readFile(path, "utf8")));
-    // The directory may have been moved, and is named anew for each run.
+    // Use the caller's path, because the directory may have moved.
     return { ...config, stateDir, standsInFor };
   } catch (error) {
     throw new AgentError("no-configuration", `could not use file ${path}: ${describeError(error)}`, "", {

@@ -1,7 +1,6 @@
 /**
- * The agent of a node whose server is down: `prepare` runs it while it rewinds or copies, or before it tries a start again that
- * failed, so that the cluster does not miss this node's vote. It is the node's own agent, with its identity and its log, and
- * without a server.
+ * The vote-only agent keeps this node's vote available while its server is down. `prepare` runs it during a rewind or
+ * clone, and before retrying a failed start. It is the regular agent, with the node's identity and log but no server.
  */
 
 import { randomUUID } from "node:crypto";
@@ -18,26 +17,26 @@ import { readVoteOnlyConfig } from "./vote-only-config.js";
 
 type Task = NonNullable<AgentConfig["standsInFor"]>;
 
-/** Another attempt would end in the same way. */
+/** Errors that a retry would not fix. */
 const finalCodes: ReadonlySet<string> = new Set(["no-configuration", "no-member", "superseded", "half-refounded"]);
 
-/** Whoever is connected says how it is within milliseconds. */
+/** Time allowed for the first gossip, which connected peers send within milliseconds. */
 const firstWordMs = 1000;
 const lookEveryMs = 200;
 
-/** Ends the process: with 0 when it is told to or is not needed, with `refused` when it never can run, else with 1. */
+/** Exits with 0 when stopped or not needed, with `refused` on a permanent error, and otherwise with 1. */
 export async function runVoteOnlyAgent(
   stateDir: string,
   task: Task,
   refused: number,
   claimFor?: string,
 ): Promise<void> {
-  // Whoever has started this is gone, however it ended: the next one, or the server, needs the state directory.
+  // Exit with the parent, however it ends, because its successor or the server needs the state directory.
   for (const event of ["end", "close", "error"]) process.stdin.on(event, () => process.exit(0));
   const input = createInterface({ input: process.stdin });
   try {
     const agent = new Agent(await memberConfig(stateDir, task), systemEnvironment(link, process.exit));
-    // One number a line: percent of what is rewound or copied.
+    // Each line is the progress of the rewind or clone, in percent.
     input.on("line", (line) => {
       agent.rejoinPercent = Math.trunc(Number(line));
     });
@@ -61,7 +60,7 @@ async function claimRestart(agent: Agent, pgdata: string, stateDir: string): Pro
   agent.terminate();
 }
 
-/** A start that may succeed this time is worth more than a vote that nobody needs. */
+/** Exits if this node's vote is not needed, so that the server's start can be retried. */
 function endUnlessMissed(agent: Agent): void {
   const sinceMs = performance.now();
   setInterval(() => {

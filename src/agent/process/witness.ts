@@ -1,6 +1,6 @@
 /**
- * The agent of a witness: it votes, and may lead the Raft group, but it has no PostgreSQL server, no supervisor and no
- * lease word. It runs until it is told to end.
+ * The agent of a witness. It votes and may be the Raft leader, but has no PostgreSQL server, supervisor or lease. It
+ * runs until it is stopped.
  */
 
 import type { AgentConfig } from "../../control/types.js";
@@ -9,7 +9,7 @@ import { describeWithHint } from "../errors.js";
 import { noSupervisor as link } from "./no-supervisor.js";
 import { systemEnvironment } from "./system-environment.js";
 
-/** Ends the process: with 0 when it is told to, with 1 when it can not go on. The service manager starts it again. */
+/** Exits with 0 when stopped and with 1 on a fatal error. The service manager restarts it. */
 export async function runWitness(config: AgentConfig): Promise<void> {
   const agent = new Agent(config, systemEnvironment(link, process.exit));
   process.on("SIGTERM", () => agent.terminate());

@@ -1,4 +1,4 @@
-/** When a node has nothing to do but to hear and to be heard, so that its agent may sleep longer (`raft-driver.ts`). */
+/** Decides when a node only exchanges heartbeats, so that its agent can sleep longer (`consensus/raft-driver.ts`). */
 import { leaseTimings } from "../../control/lease.js";
 import type { ControlState } from "../../control/types.js";
 import type { Role } from "../../raft/types.js";
@@ -8,24 +8,25 @@ export interface IdleInput {
   readonly state: Pick<ControlState, "phase" | "handover">;
   readonly leaseMs: number;
   readonly role: Role;
-  /** Since anything but heartbeats happened. */
+  /** The time since the last activity other than heartbeats. */
   readonly quietForMs: number;
-  /** The agent or its server is ending, or the agent has not caught up with the log yet. */
+  /** True if the agent or its server is stopping, or the agent has not caught up with the log. */
   readonly isBusy: boolean;
-  /** `begun`: a renewal, with this tick. */
+  /** `begun` is true if this tick started a renewal. */
   readonly lease: { readonly holds: boolean; readonly begun: boolean; readonly confirmedAgoMs: number };
 }
 
 /**
- * Null: a deadline may be near, and is looked for with each tick. The steady state has two idle nodes: who follows and holds
- * nothing, and the leader that holds the lease and has lately been confirmed by a quorum, which therefore hears it. The rounds
- * of its renewals are heartbeats, five in a lease: others in between would tell nobody anything, and would only make the next
- * leader wait longer, who counts from the last one.
+ * Returns the idle intervals, or null if a deadline may be near and every tick must check for it.
+ *
+ * In the steady state, two kinds of node are idle: a follower without the lease, and a leader whose own lease a quorum
+ * has recently confirmed. That leader's five renewals per lease serve as heartbeats. Extra heartbeats would add no
+ * information and would delay the next leader, whose wait counts from the last one.
  */
 export function idleOf({ state, leaseMs, role, quietForMs, isBusy, lease }: IdleInput): Idle | null {
   if (isBusy || state.phase.kind !== "steady" || state.handover !== null) return null;
   const { renewEveryMs, electionTimeoutMs, probeEveryMs } = leaseTimings(leaseMs);
-  // A follower that lost its connection may wait for less than a renewal's time until it asks for votes.
+  // A follower that lost its connection may start an election in less than one renewal interval.
   if (quietForMs < electionTimeoutMs) return null;
   const isLeading = role === "leader" && lease.holds && lease.confirmedAgoMs <= probeEveryMs;
   const isFollowing = role === "follower" && !lease.holds;

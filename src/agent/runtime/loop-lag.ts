@@ -17,24 +17,24 @@ export class LoopLag {
     this.#now = now;
   }
 
-  /** `withinMs`: how long after the one before it was to come, where that is not the usual time. */
+  /** @param withinMs the expected interval since the previous tick */
   tick(withinMs: number = this.tickMs): void {
     const nowMs = this.#now();
     const passedMs = this.#lastMs === null ? withinMs : nowMs - this.#lastMs;
     this.#lastMs = nowMs;
-    // However long the loop stood still before this turn.
+    // Cap the increment, so that a stall does not count as running time.
     this.#activeMs += Math.min(passedMs, withinMs + this.tickMs);
     const lagMs = Math.max(0, passedMs - withinMs);
     if (lagMs >= this.#worst.lagMs || nowMs - this.#worst.atMs > memoryMs) this.#worst = { lagMs, atMs: nowMs };
     this.onLag(lagMs);
   }
 
-  /** Milliseconds for which this process has run. */
+  /** The time for which this process has run, excluding stalls. */
   get activeMs(): number {
     return this.#activeMs;
   }
 
-  /** For how long, at worst, the event loop stood still within the last seconds. */
+  /** The longest recent stall of the event loop. */
   get worstLagMs(): number {
     return this.#worst.lagMs;
   }

@@ -1,7 +1,7 @@
 /**
- * One timer for the next tick. To be woken costs a process more than what it does then, and a timer that was put off wakes it
- * all the same: the runtime asks the kernel for the earliest time that it was ever told of. So a tick is put off without
- * touching the timer, which then fires once and sleeps on.
+ * A single timer for the next tick. A wakeup costs more than the tick itself, and postponing a timer does not avoid it,
+ * because the runtime keeps the earliest deadline that it gave the kernel. A postponed tick therefore leaves the timer
+ * alone; the timer fires once and is set again for the remainder.
  */
 import type { Clock } from "./clock.js";
 
@@ -17,7 +17,7 @@ export class Ticker {
     this.#clock = clock;
   }
 
-  /** The next tick comes after this long, whatever was said before. */
+  /** Schedules the next tick, replacing any earlier schedule. */
   next(afterMs: number): void {
     const nowMs = this.#clock.now();
     this.#dueMs = nowMs + afterMs;
@@ -25,7 +25,7 @@ export class Ticker {
     this.#sleep(nowMs);
   }
 
-  /** The next tick comes after this long at the latest. */
+  /** Brings the next tick forward if it is more than `ms` away. */
   within(ms: number): void {
     if (this.#stopTimer !== null && this.#clock.now() + ms < this.#dueMs) this.next(ms);
   }
@@ -44,7 +44,7 @@ export class Ticker {
   #fired(): void {
     this.#stopTimer = null;
     const nowMs = this.#clock.now();
-    // The timer's own clock may be a moment ahead.
+    // Allow 1 ms, because the timer's clock may be slightly ahead.
     if (nowMs < this.#dueMs - 1) this.#sleep(nowMs);
     else this.#tick();
   }

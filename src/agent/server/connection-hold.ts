@@ -1,6 +1,7 @@
 /**
- * When new connections to the local server wait for its opening as primary (`pg_replica.connection_wait`, extension/arrivals.c).
- * A mistake here costs a client that time at most: the server ends a hold by itself, and with the opening.
+ * Decides when new connections wait for the local server to become the primary (`pg_replica.connection_wait`,
+ * extension/arrivals.c). A wrong guess costs a client at most that time, because the server ends a hold by itself on
+ * timeout or when writes are enabled.
  */
 
 import { expectedSuccessor } from "../../control/handover.js";
@@ -18,7 +19,7 @@ export interface ConnectionHoldOptions extends NodeContext {
 
 export class ConnectionHold {
   readonly #options: ConnectionHoldOptions;
-  /** Under which the last hold was begun: one for each, so that a failover that is stuck does not keep readers waiting. */
+  /** The token of the last hold. Each token gets one hold, so that a stuck failover does not keep readers waiting. */
   #heldUnder: Token | null = null;
   #isHolding = false;
 
@@ -26,7 +27,7 @@ export class ConnectionHold {
     this.#options = options;
   }
 
-  /** From the moment that the primary stops, nobody is kept from it by waiting here. */
+  /** A hold may begin once the primary is stopping, because it then keeps no client from a working primary. */
   heard(from: NodeId, { state: said, restartWaitMs }: Gossip): void {
     if (restartWaitMs !== undefined) return;
     if (said !== "stopping" && said !== "stopped") return;
@@ -41,7 +42,7 @@ export class ConnectionHold {
     this.#hold(token);
   }
 
-  /** Who waits here for another node's opening is let in, and goes on to it. */
+  /** Admits waiting clients if another node was chosen, so that they can move on to it. */
   stateChanged(): void {
     if (!this.#isHolding) return;
     const { selfId, link } = this.#options;

@@ -1,4 +1,4 @@
-/** How the local server was seen last, and for how long it has been so. */
+/** The latest observation of the local server, and how long each observed condition has lasted. */
 
 import { compareLsn, lsnDifference, tokensEqual } from "../../control/index.js";
 import { markerOf } from "../../control/lineage.js";
@@ -13,7 +13,7 @@ export interface ServerMonitorOptions extends NodeContext {
   readonly server: Pick<LocalServer, "observe">;
 }
 
-/** A standby is looked at each time while more than this comes in between two looks: its position is asked for. */
+/** A standby that receives more than this between polls is polled at every interval, to keep its position current. */
 const quietBytes = 1024 * 1024;
 
 export class ServerMonitor {
@@ -23,10 +23,10 @@ export class ServerMonitor {
   #last: ServerObservation | null = null;
   observedAtMs: number;
   #isGone: boolean;
-  /** Seen since the last time for a regular look. */
+  /** True if the server was observed during the current poll interval. */
   #isSeen = false;
   #isDoubtful = false;
-  /** Number of the newest look; the answer to an older one is dropped. */
+  /** The current poll generation. Results from an older one are discarded. */
   #looks = 0;
   #replayed: { readonly lsn: Lsn | null; readonly sinceMs: number };
   #rejectingSinceMs: number | null = null;
@@ -50,12 +50,12 @@ export class ServerMonitor {
     return this.#last;
   }
 
-  /** The postmaster has ended: there is nothing to look at before the next agent's time. */
+  /** True once the postmaster has exited. Only the next agent will see a running server. */
   get isGone(): boolean {
     return this.#isGone;
   }
 
-  /** What was tried failed, or has changed it: the server is not as it was seen last. */
+  /** True if the last observation is stale, because an action failed or changed the server. */
   get isDoubtful(): boolean {
     return this.#isDoubtful;
   }
@@ -72,17 +72,17 @@ export class ServerMonitor {
     return this.#elapsedMs(this.#receiverWaitsSinceMs);
   }
 
-  /** Replay waits for an archive that was taken from this standby, in a command that was under way then and does not end. */
+  /** How long replay has been waiting for a restore_command that was already running when the archive was disabled. */
   get heldByArchiveForMs(): number {
     return this.#elapsedMs(this.#heldByArchiveSinceMs);
   }
 
-  /** `ServerObservation.lowerThanPrimary` names settings. */
+  /** How long `ServerObservation.lowerThanPrimary` has been non-empty. */
   get lowerThanPrimaryForMs(): number {
     return this.#elapsedMs(this.#lowerThanPrimarySinceMs);
   }
 
-  /** The position of replay. */
+  /** How long the replay position has been unchanged. */
   get standsStillForMs(): number {
     return this.#options.clock.now() - this.#replayed.sinceMs;
   }
@@ -91,12 +91,12 @@ export class ServerMonitor {
     return isStreaming(this.#last);
   }
 
-  /** Streaming all the while, with next to nothing that came in since the look before, or that waits for its replay. */
+  /** True if the standby kept streaming, and little WAL arrived since the previous poll or awaits replay. */
   get followsQuietly(): boolean {
     return this.#followsQuietly;
   }
 
-  /** How far the primary was when it was heard of last. */
+  /** The primary's last known WAL position. */
   get lastPrimaryLsn(): Lsn | null {
     return this.#lastPrimaryLsn;
   }
@@ -107,7 +107,7 @@ export class ServerMonitor {
     return from !== null && tokensEqual(from.token, token) && from.startedAt === startedAt;
   }
 
-  /** The next regular look is due. */
+  /** Marks the start of a new poll interval. */
   ageOut(): void {
     this.#isSeen = false;
   }
@@ -125,19 +125,22 @@ export class ServerMonitor {
     this.#last = null;
   }
 
-  /** The answer to a look that is under way is not waited for, and changes nothing when it comes. */
+  /** Discards the result of any poll in progress. */
   dropPending(): void {
     this.#looks += 1;
   }
 
-  /** What is told next is this, whatever look ended meanwhile: an older position would let another node be preferred. */
+  /**
+   * Makes `seen` the observation to report, overriding concurrent polls. An older position could get another node
+   * chosen.
+   */
   insist(seen: ServerObservation): void {
     if (this.#last?.inRecovery === true) this.#last = seen;
   }
 
   /**
    * @param isRoutine see `LocalServer.observe`
-   * @returns what was seen, also when a later look has made it old meanwhile
+   * @returns the observation, even if a later poll has superseded it
    */
   async look(isRoutine = false): Promise<ServerObservation> {
     const look = this.#looks;
@@ -182,7 +185,7 @@ export class ServerMonitor {
     return markerOf(this.#options.state(), own, timeline);
   };
 
-  /** What can not be read in a server that lets nobody in follows from where it stands, or that says nothing. */
+  /** Infers the marker from the timeline if the server rejects connections. Without a marker, the position is discarded. */
   #withMarker(seen: ServerObservation): ServerObservation {
     if (seen.reachable || seen.inRecovery !== true) return seen;
     const markerToken = this.expectedMarker(seen.timeline, null);
@@ -194,7 +197,7 @@ function isStreaming(seen: ServerObservation | null): boolean {
   return seen?.receiver?.status === "streaming";
 }
 
-/** At the end of a timeline, with all of it replayed: a healthy server goes on at once. */
+/** True if the receiver waits at the end of a fully replayed timeline. A healthy server leaves this state at once. */
 function receiverWaits({ receiver, receiveLsn, replayLsn, replayPaused }: ServerObservation): boolean {
   if (receiver?.status !== "waiting" || replayPaused || receiveLsn === null || replayLsn === null) return false;
   return compareLsn(replayLsn, receiveLsn) >= 0;

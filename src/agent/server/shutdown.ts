@@ -1,4 +1,4 @@
-/** Leaving: every way in which this agent has its own server stopped. From the first of them on nothing else is done. */
+/** All the ways in which the agent stops its own server. Once one has begun, the reconciler performs no other action. */
 
 import type { NodeAction } from "../../control/decisions.js";
 import { describeError } from "../../control/errors.js";
@@ -19,10 +19,10 @@ export interface ShutdownOptions extends NodeContext {
   readonly postmaster: Pick<Postmaster, "stop" | "waitForShutdownCheckpoint" | "endBackends">;
 }
 
-/** How long a server may take to stop before it is stopped at once. */
+/** How long a shutdown may take before it is escalated to immediate mode. */
 const stopPatienceMs = 60_000;
 const handoverPatienceMs = 10_000;
-/** PostgreSQL ends when everybody has received all of its WAL, a subscriber that is stopped or far behind, too. */
+/** PostgreSQL's shutdown waits for every receiver to get all WAL, including a stalled or lagging subscriber. */
 const receiverPatienceMs = 2000;
 const insistEveryMs = 500;
 
@@ -39,17 +39,17 @@ export class Shutdown {
     this.#underWay = this.#rejoining;
   }
 
-  /** From the moment that the server is told to stop, or fenced for a handover. */
+  /** True once the server has been told to stop or has been fenced for a switchover. */
   get isUnderWay(): boolean {
     return this.#underWay;
   }
 
-  /** Until the server is there again, whoever runs for this node meanwhile. */
+  /** True until the server is back from a rejoin, including in the vote-only agent. */
   get isRejoining(): boolean {
     return this.#rejoining;
   }
 
-  /** What a leaving node answers to a recruit. */
+  /** The report that a stopping node sends during candidate selection. */
   report(): Exclude<Report, { kind: "position" }> {
     return this.#rejoining ? { kind: "rejoining" } : { kind: "unable", why: "the server is being stopped" };
   }
@@ -60,12 +60,12 @@ export class Shutdown {
     try {
       await this.#options.link.expire();
     } finally {
-      // A supervisor that does not answer is no reason to stay: the word runs out by itself.
+      // Stop even if the supervisor does not reply. The lease expires by itself.
       this.#stop("immediate");
     }
   }
 
-  /** An operator asked for it. What this node held is given back, as at every stop. */
+  /** Stops the server for a restart. The lease is handled as in any other shutdown. */
   restart(): void {
     this.#isRestart = true;
     this.#underWay = true;
@@ -109,13 +109,14 @@ export class Shutdown {
   }
 
   /**
-   * @param receivers processes that send WAL to others than the members
-   * @returns the end of the shutdown checkpoint; null: not shut down in time (then the server's end, or the lease's, counts).
+   * @param receivers the PIDs of WAL senders that serve non-members
+   * @returns the end of the shutdown checkpoint, or null on timeout. The failover then waits for the server to exit or
+   * the lease to expire.
    */
   async handOver(receivers: readonly number[]): Promise<Lsn | null> {
     const { log, lease, link, announce, postmaster } = this.#options;
     this.#underWay = true;
-    // Forgotten first: a confirmation that is still on its way moves nothing any more.
+    // Forget the token first, so that a confirmation in flight cannot extend the lease.
     lease.forget();
     try {
       await link.expire();
@@ -128,7 +129,7 @@ export class Shutdown {
     try {
       return await postmaster.waitForShutdownCheckpoint(handoverPatienceMs);
     } catch (error) {
-      // The word is expired and the token forgotten: nothing is acknowledged here any more, whatever the server does.
+      // The lease is expired and the token forgotten, so this server can no longer acknowledge a commit.
       log.warning(
         `the server did not shut down in time for the switchover: ${describeError(error)}; stopping it at once`,
       );
@@ -137,7 +138,10 @@ export class Shutdown {
     }
   }
 
-  /** Before the shutdown checkpoint they cost an outage, and after it this node is missing until the last of them has gone. */
+  /**
+   * Terminates lagging WAL senders. Before the shutdown checkpoint they prolong the outage; after it they keep this
+   * node down.
+   */
   async #endLate(receivers: readonly number[]): Promise<void> {
     const { clock, postmaster, log } = this.#options;
     await sleep(clock, receiverPatienceMs);

@@ -161,11 +161,11 @@ export class SlotKeeper {
     return seen?.inRecovery === true && currentHolder(state()) === selfId && !tokensEqual(seen.markerToken, token);
   }
 
-  /** What the slots are named after: the newest marker in the data, or the promotion that is about to write its own. */
+  /** The token used in slot names: that of the newest marker, or of the promotion that is about to write one. */
   #token(): Token | null {
     const state = this.#options.state();
     const marker = this.#options.reconciler.observation?.markerToken ?? null;
-    // A log that is not applied to its end knows of too few members, and their slots would be dropped.
+    // A partly applied log lacks some members, whose slots would be dropped.
     if (memberById(state, this.#options.selfId) === undefined) return null;
     if (newerToken(state.current, marker) !== state.current) return null;
     const promoted = currentHolder(state) === this.#options.selfId ? state.current : null;

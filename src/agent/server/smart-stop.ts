@@ -1,15 +1,16 @@
 /**
- * A smart shutdown ends when the last client has left, and to PostgreSQL the agent's own sessions are clients: it would never
- * end, while nobody can connect any more and no other node takes over. So the agent asks for a fast one in their place.
+ * Completes a smart shutdown. PostgreSQL counts the agent's sessions as clients and would wait for them forever, while
+ * rejecting connections and without a failover. The agent therefore requests a fast shutdown once the other clients
+ * have left.
  */
 import { describeError } from "../../control/errors.js";
 import type { Logger } from "../runtime/logger.js";
 
 export interface SmartStopOptions {
   readonly log: Logger;
-  /** Whether somebody has asked the postmaster to stop. */
+  /** True if the postmaster has been asked to stop. */
   readonly isStopping: () => boolean | Promise<boolean>;
-  /** How many clients are connected, without this agent. */
+  /** Counts the connected clients, excluding this agent. */
   readonly countClients: () => Promise<number>;
   readonly stopFast: () => void;
 }

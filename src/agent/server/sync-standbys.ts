@@ -1,4 +1,7 @@
-/** The list of synchronous standbys in this life of the agent: set, in force, and proven by a record. */
+/**
+ * Sets the list of synchronous standbys and proves with a WAL record that they have caught up. The state is not
+ * persisted.
+ */
 
 import type { NodeInput } from "../../control/decisions.js";
 import { hasSet, sameSet } from "../../control/index.js";
@@ -7,9 +10,9 @@ import { formatSyncList, parseSyncList } from "../../postgres/replication/sync-s
 import type { LocalServer, ServerObservation } from "../../postgres/types.js";
 import { type Clock, sleep } from "../runtime/clock.js";
 
-/** How long a proof is looked for before the server as a whole is looked at again. */
+/** How long to wait for the proof before the reconciler observes the server again. */
 const proofSliceMs = 200;
-/** The clients of a new primary wait for it. */
+/** Short, because the clients of a new primary are waiting for the proof. */
 const proofPollMs = 2;
 
 export class SyncStandbys {
@@ -19,7 +22,7 @@ export class SyncStandbys {
   /** A record written under `#list`, and whether its members have it. */
   #proof: { readonly lsn: Lsn; readonly done: boolean } | null = null;
   #hasSwitched = false;
-  /** A look at the server that showed another list. */
+  /** The previous observation, if it showed a different list. */
   #strange: ServerObservation | null = null;
 
   constructor(server: Pick<LocalServer, "setSyncList" | "writeRecord" | "switchWal" | "isFlushedBy">, clock: Clock) {
@@ -31,24 +34,24 @@ export class SyncStandbys {
     return this.#list !== null && sameSet(this.#list, list);
   }
 
-  /** What is known of it, for `decideNode`. */
+  /** Returns the list and its proof as input for `decideNode`. */
   known({ durability }: ControlState, observation: ServerObservation | null): NodeInput["sync"] {
     if (this.#list !== null && this.#isReplaced(this.#list, observation)) this.#list = null;
     if (this.#list !== null) return { list: this.#list, provenLsn: this.#proof?.done ? this.#proof.lsn : null };
     if (hasSet(durability)) return { list: null, provenLsn: null };
-    // From an earlier primaryship, or from the node that this one was cloned from.
+    // The server may have a list from an earlier term as primary, or from the node that it was cloned from.
     const { synchronousStandbyNames: names, requiredStandbys: acks } = observation ?? {};
     return { list: parseSyncList(names ?? "") ?? { members: [], acks: acks ?? 0 }, provenLsn: null };
   }
 
   /**
-   * Somebody has written the configuration files anew. One look may come from a session that has not read them since the list
-   * was set; a second one has.
+   * True if the configuration files were overwritten. This takes two observations, because the first may come from a
+   * session that has not reloaded since the list was set.
    */
   #isReplaced(list: SyncList, observation: ServerObservation | null): boolean {
     if (observation === null || observation === this.#strange || !observation.reachable) return false;
     const { requiredStandbys, synchronousStandbyNames } = observation;
-    // Of a list of nobody: an operator's own list may be in force instead.
+    // If no acknowledgements are required, an operator's own list may be in effect.
     const isThere =
       requiredStandbys === list.acks && (list.acks === 0 || synchronousStandbyNames === formatSyncList(list));
     const wasStrange = this.#strange !== null;
@@ -56,7 +59,7 @@ export class SyncStandbys {
     return wasStrange && !isThere;
   }
 
-  /** Resolves when it is in force. @throws ServerError */
+  /** Resolves when the list is in effect. @throws ServerError */
   async set(list: SyncList, deadlineMs: number): Promise<void> {
     this.#list = null;
     this.#proof = null;
@@ -66,8 +69,8 @@ export class SyncStandbys {
   }
 
   /**
-   * Looks for a while, then lets others have their turn: it may take as long as a standby needs to come back.
-   * @returns whether the proof is there
+   * Polls for a short time and then yields, because the proof may have to wait for a standby to return.
+   * @returns true if the proof is complete
    */
   async prove(list: SyncList, signal: AbortSignal): Promise<boolean> {
     const lsn = this.#proof?.lsn ?? (await this.#server.writeRecord());
@@ -86,8 +89,8 @@ export class SyncStandbys {
   }
 
   /**
-   * A standby that had received the beginning of a long record from the old primary asks for the segment in which that was to end, which
-   * this server may not have come to, and does not come to before it has opened.
+   * A standby that received the start of a long record from the old primary requests the segment in which that record
+   * would have ended. Without a WAL switch, this server might not reach that segment until writes are enabled.
    */
   async #switchOnce(): Promise<void> {
     if (this.#hasSwitched) return;

@@ -179,13 +179,13 @@ test("an idle follower ticks with its leader's heartbeats, and looks for another
 });
 
 test("an idle leader sends the heartbeats of the round that is near, and no others beside them", async () => {
-  let isCalm = false;
+  let isIdle = false;
   let ticks = 0;
   // With each tick a heartbeat is due.
   const idle = { leadingMs: 30, followingMs: 60_000, isRoundNear: true };
-  const { driver, sent } = await leaderOfThree({ idle: () => (isCalm ? idle : null), onTick: () => ticks++ });
+  const { driver, sent } = await leaderOfThree({ idle: () => (isIdle ? idle : null), onTick: () => ticks++ });
   await until(() => sent.some(({ type }) => type === "Heartbeat"), "it sends heartbeats");
-  isCalm = true;
+  isIdle = true;
   const before = ticks;
   await until(() => ticks > before, "the first idle tick");
   await settle();
