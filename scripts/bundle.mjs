@@ -75,4 +75,8 @@ if (process.argv[2] === "--standalone") {
     },
   });
   chmodSync(file("dist/pg_replica.mjs"), 0o755);
+  // esbuild escapes such characters in strings, but not in regular expressions.
+  const wide = /[\u0100-\uffff].*/.exec(readFileSync(file("dist/pg_replica.mjs"), "utf8"));
+  if (wide !== null)
+    throw new Error(`write this character as an escape, or the agent's source doubles in memory: ${wide[0]}`);
 }

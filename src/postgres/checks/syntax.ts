@@ -120,7 +120,7 @@ const authColumns = "line_number AS line, to_json(r) ->> 'file_name' AS file, er
 
 function describeRow({ line, file, error }: AuthRow, path: string): string {
   // Text from the file follows a quotation mark or a colon.
-  const cause = error?.split(/[":«»„“]/)[0]?.trim() || "invalid entry";
+  const cause = error?.split(/[":\u00ab\u00bb\u201e\u201c]/)[0]?.trim() || "invalid entry";
   return `${cause} in file "${file ?? path}" line ${line}`;
 }
 

@@ -222,7 +222,10 @@ function changedCredential(
 function invalidLine(files: FilePlan, section: "pg_hba" | "pg_ident", { line, error }: LineError): Objection {
   const text = files[section].after.split("\n")[line - 1] ?? "";
   // PostgreSQL quotes the offending token, which in a rule with options could be part of a password.
-  const cause = text.includes("=") || hideRuleSecrets(text) !== text ? error?.split(/[":«»„“]/)[0]?.trim() : error;
+  const cause =
+    text.includes("=") || hideRuleSecrets(text) !== text
+      ? error?.split(/[":\u00ab\u00bb\u201e\u201c]/)[0]?.trim()
+      : error;
   return atLine(files, section, line, cause || "invalid entry");
 }
 
