@@ -36,8 +36,7 @@ async function initialize(plan: Plan, cluster: ClusterFacts, terminal: Terminal)
   const unfinished = join(pgdata, "setup.unfinished");
   const finished = join(pgdata, "setup.finished");
   if (!hasDatabase(pgdata)) {
-    // PostgreSQL 13 defaults to MD5 hashes, which the SCRAM entries in pg_hba.conf cannot use.
-    const flags = nodeFlags({ ...plan, pgdata: unfinished }, cluster, { password_encryption: "scram-sha-256" });
+    const flags = nodeFlags({ ...plan, pgdata: unfinished }, cluster);
     const pwfile = join(credentialsDirectory, "initdb.password");
     rmSync(unfinished, { recursive: true, force: true, maxRetries: 5 });
     replaceFileDurably(pwfile, `${findPassword(flags.advertiseDsn ?? "")}\n`);
