@@ -34,7 +34,7 @@ withMachines("setup", () => {
   process.on("exit", () => rmSync(shared, { recursive: true }));
 
   async function install(name: string): Promise<Machine> {
-    const machine = await Machine.boot(await network, name);
+    const machine = await Machine.boot(await network, name, shared);
     machines.push(machine);
     await machine.run("apt-get install pg-replica");
     return machine;
@@ -217,7 +217,7 @@ withMachines("setup", () => {
 
     test("an existing standby is adopted with its own certificate", async () => {
       const y = await install("y");
-      const backup = `${bindir}/pg_basebackup -h /run/postgresql -p 6000 -c fast -X fetch -Ft -D -`;
+      const backup = `${bindir}/pg_basebackup -p 6000 -c fast -X fetch -Ft -D -`;
       await x.run(`runuser -u postgres -- ${backup} > ${shared}/base.tar`);
       await y.run(`install -d -o postgres -m 700 /var/lib/copy; tar -C /var/lib/copy -xf ${shared}/base.tar`);
       const join = `pg_replica setup --yes --join ${token} --adopt -D /var/lib/copy`;

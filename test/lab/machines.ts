@@ -1,6 +1,6 @@
 /**
  * Machines for testing `pg_replica setup`. Each has its own network, processes and host name, and a private /etc, /run,
- * /var/lib and /var/log in memory, so that default paths never touch the real machine. They have no systemd.
+ * /tmp, /var/lib and /var/log in memory, so that default paths never touch the real machine. They have no systemd.
  */
 import assert from "node:assert/strict";
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
@@ -31,6 +31,10 @@ chmod 1777 /dev/shm
 mkdir /run/etc /run/bin
 tar -C /etc --exclude=./postgresql --exclude=./pg_replica -cf - . | tar -C /run/etc -xf -
 mount --bind /run/etc /etc
+# Some builds put their sockets in /tmp. Only the trees that contain the given paths stay visible there.
+mkdir -m 1777 /run/tmp
+for tree in $(printf '%s\\n' "$@" | grep -o '^/tmp/[^/]*' | sort -u); do mkdir /run$tree; mount --rbind $tree /run$tree; done
+mount --rbind /run/tmp /tmp
 hostname "$1"
 install -d -o postgres -g postgres /var/lib/postgresql /var/log/postgresql /run/postgresql /etc/postgresql
 cat > /run/bin/apt-get <<END
@@ -74,7 +78,8 @@ export class Machine {
     private readonly holder: ChildProcess,
   ) {}
 
-  static async boot(network: Network, name: string): Promise<Machine> {
+  /** @param shared a directory that the machine shares with the test */
+  static async boot(network: Network, name: string, shared = ""): Promise<Machine> {
     const host = network.host(name);
     const unshare = ["unshare", "--mount", "--uts", "--ipc", "--pid", "--fork", "--kill-child", "--mount-proc"];
     const [program = "", ...args] = [
@@ -86,6 +91,8 @@ export class Machine {
       "boot",
       name,
       bindir,
+      process.execPath,
+      shared,
     ];
     const holder = spawn(program, args, { stdio: ["pipe", "pipe", "inherit"] });
     const [said] = await Promise.race([once(holder.stdout, "data"), once(holder, "exit")]);
@@ -118,9 +125,7 @@ export class Machine {
 
   /** Runs a statement as the superuser. */
   sql(statement: string, database = "postgres"): Promise<string> {
-    return this.run(
-      `runuser -u postgres -- psql -h /run/postgresql -XAtq -v ON_ERROR_STOP=1 ${database} <<'END'\n${statement}\nEND`,
-    );
+    return this.run(`runuser -u postgres -- psql -XAtq -v ON_ERROR_STOP=1 ${database} <<'END'\n${statement}\nEND`);
   }
 
   log(): Promise<string> {
