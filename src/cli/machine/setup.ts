@@ -4,6 +4,8 @@ import { chmodSync, chownSync, existsSync, mkdirSync, readFileSync } from "node:
 import { createServer } from "node:net";
 import { localSocketPath } from "../../agent/api/local-socket.js";
 import { credentialFiles, credentialsDirectory, readClusterFacts } from "../../agent/process/provisioning/files.js";
+import { isAgentAlive } from "../../control/outlook.js";
+import { healthyPrimary } from "../../control/progress.js";
 import { certificateEndMs } from "../../transport/credentials.js";
 import type { TokenContents } from "../../transport/join-token.js";
 import { findAgent, readView, type TargetOptions } from "../client/agent-client.js";
@@ -155,6 +157,11 @@ async function finish({ plan, service, terminal }: Run): Promise<void> {
     await agent.call("configChange", { patch: { name: plan.name } });
     savePlan({ ...plan, isCreated: true, name: undefined });
   }
+  // A new agent reports the other members as unreachable until their first gossip arrives.
+  await missingAfter((await readView(agent)).leaseMs, 100, async () => {
+    const current = await readView(agent);
+    return healthyPrimary(current) !== undefined && current.members.every((member) => isAgentAlive(member, current));
+  });
   terminal.print(`\nNode "${plan.nodeId}" is running. Results of "pg_replica doctor":\n`);
   // A cluster that is still being built cannot fail over, so only this node's own errors make setup fail.
   const hasErrors = await runDoctor(targetOf(plan), terminal).then(
