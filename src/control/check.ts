@@ -18,13 +18,13 @@ export const boolean: Check<boolean> = (value, path) => {
 
 export const text: Check<string> = (value, path) => {
   if (typeof value !== "string" || value.length > maxTextLength) {
-    throw new Mismatch(path, `a text of at most ${maxTextLength} characters`);
+    throw new Mismatch(path, `a string of at most ${maxTextLength} characters`);
   }
   return value;
 };
 
 export const name: Check<string> = (value, path) => {
-  if (text(value, path) === "") throw new Mismatch(path, "a text that is not empty");
+  if (text(value, path) === "") throw new Mismatch(path, "a non-empty string");
   return value as string;
 };
 

@@ -97,7 +97,7 @@ export function notUnderstood(
   const silent = named((version) => version === undefined);
   if (old === "" && silent === "") return null;
   const upgrade = old === "" ? [] : [`upgrade pg_replica on ${old}`];
-  const start = silent === "" ? [] : [`start or remove ${silent}, not heard of since this agent started`];
+  const start = silent === "" ? [] : [`start or remove ${silent}, not seen since this agent started`];
   const what = `${command.type} needs version ${needed} of the peer protocol on every member`;
   return refusal("old-member", `${what}: ${[...upgrade, ...start].join("; ")}`);
 }

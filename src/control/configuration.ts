@@ -50,7 +50,7 @@ function removeStrangers(input: LeaderInput): LeaderAction | null {
     if (rest.filter((one) => isActive(input, one)).length < majorityOf(rest.length)) return null;
     if (id === input.selfId) return leaveOffice(input, rest);
   }
-  return change({ type: "remove", id }, `node ${id} is no member any more: it leaves the Raft configuration`);
+  return change({ type: "remove", id }, `node ${id} is no longer a member: removing it from the Raft configuration`);
 }
 
 /** The leader itself was removed: another one takes it out. */

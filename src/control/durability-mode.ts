@@ -48,7 +48,7 @@ export function modeDisagreement(input: ModeInput): string | null {
     if (configured === "quorum") return null;
     return isAskedForElsewhere(input)
       ? `${own} as long as another member's setting says "quorum"`
-      : `${own}, which a primary ends only when its setting is changed: give all nodes the same one, or set "quorum" here, reload, and then "async" to end quorum mode`;
+      : `${own}; use the same setting on all nodes, or, to leave quorum mode, set "quorum" here and reload, then set "async" and reload again`;
   }
-  return `${own}: the primary's setting counts; give all nodes the same one`;
+  return `${own}: the primary's setting applies; use the same setting on all nodes`;
 }

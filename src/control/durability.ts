@@ -173,7 +173,7 @@ function unfitSet(state: ControlState, { members, acks }: CommandOf<"beginSetCha
     return refusal("bad-set", "the primary must be in the durability set");
   }
   if (members.some((id, at) => at > 0 && id <= (members[at - 1] as number))) {
-    return refusal("bad-set", `the ids of the durability set must grow: ${members.join(", ")}`);
+    return refusal("bad-set", `the ids of the durability set must be in ascending order: ${members.join(", ")}`);
   }
   const unfit = members.find((id) => id !== holder && !canSync(memberById(state, id)));
   if (unfit !== undefined) {

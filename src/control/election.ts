@@ -84,7 +84,7 @@ function electWithLoss(input: LeaderInput, recruit: Recruit, missing: string): C
   const inSet = electors(input);
   const everybody = [...inSet, ...dataVoters(input).filter((member) => !inSet.includes(member))];
   const found = positionsOf(input, everybody).filter(({ member }) => isElectable(member));
-  if (found.length === 0) return notYet(`nobody that can be promoted has reported; ${missing}`);
+  if (found.length === 0) return notYet(`no node that can be promoted has reported; ${missing}`);
   const why = stragglers(input, everybody);
   if (why !== null) return notYet(why);
   const best = preferred(input, recruit, found);
@@ -160,7 +160,8 @@ function choose(input: LeaderInput, recruit: Recruit, found: readonly Candidate[
   const chosen = insteadOf(input, recruit, first, eligible) ?? first;
   const lag = judgeLag(input, recruit, chosen);
   if (lag.tooFar && !recruit.allowDataLoss) return notYet(lag.text);
-  const inVain = chosen === first ? "" : `${first.member.name} has more, but was promoted twice and never opened`;
+  const inVain =
+    chosen === first ? "" : `${first.member.name} has more WAL, but was promoted twice and never became writable`;
   const remark = [lag.text, inVain].filter((text) => text !== "").join("; ");
   return { best: chosen, text: describeChoice(input, recruit, chosen, found.length, remark) };
 }
@@ -247,10 +248,10 @@ function lastPrimaryPosition(input: LeaderInput, recruit: Recruit): Lsn | null {
 const reasonTexts: Readonly<Record<FailoverReason, string>> = {
   bootstrap: "the cluster has no primary yet",
   "lease-expired": "the old primary did not renew its lease",
-  released: "the old primary gave its lease back",
-  switchover: "a switchover was asked for",
+  released: "the old primary released its lease",
+  switchover: "a switchover was requested",
   operator: "an operator asked for a failover",
-  "open-timeout": "the last promoted node did not open in time",
+  "open-timeout": "the last promoted node did not become writable in time",
   "not-renewed": "the last promoted node could not be reached",
 };
 
@@ -267,7 +268,7 @@ function describeChoice(
   const notes = [
     `${others} at (${showToken(report.token)}, ${report.lsn})`,
     ...(remark === "" ? [] : [remark]),
-    ...(target ? [`${target.name}, which was asked for, has not got everything`] : []),
+    ...(target ? [`the requested node ${target.name} has not received all WAL`] : []),
   ];
   return `Node ${member.name} is promoted because ${reasonTexts[recruit.reason]}: ${notes.join("; ")}.`;
 }

@@ -86,7 +86,7 @@ export const failoverTable: readonly FailoverRow[] = [
     when: "the holder has released its lease",
     act: (input) =>
       isReleased(input.state)
-        ? automatic(input, "released", `Node ${holderName(input)} gave its lease back; a new primary is chosen.`)
+        ? automatic(input, "released", `Node ${holderName(input)} released its lease; choosing a new primary.`)
         : null,
   },
   {
@@ -102,7 +102,7 @@ export const failoverTable: readonly FailoverRow[] = [
         ? automatic(
             input,
             "lease-expired",
-            `Node ${holderName(input)} has not renewed its lease; a new primary is chosen.`,
+            `Node ${holderName(input)} has not renewed its lease; choosing a new primary.`,
           )
         : null,
   },
@@ -114,7 +114,7 @@ export const failoverTable: readonly FailoverRow[] = [
       const { handover } = input.state;
       if (handover === null || !isHandoverLate(input) || input.now >= input.suspectAtMs) return null;
       const limit = `${plannedLimitMs(input.state.leaseMs) / 1000} s`;
-      const text = `The switchover was given up: ${holderName(input)} was not ready to stop within ${limit}. It writes a checkpoint before that, and goes on as primary.`;
+      const text = `The switchover was canceled: ${holderName(input)} was not ready to stop within ${limit}. It must complete a checkpoint first, and remains the primary.`;
       return propose({ type: "cancelHandover", from: handover.from, text });
     },
   },
@@ -133,7 +133,7 @@ export const failoverTable: readonly FailoverRow[] = [
         ? automatic(
             input,
             "not-renewed",
-            `Node ${holderName(input)} was promoted but can not be reached; choosing again.`,
+            `Node ${holderName(input)} was promoted but cannot be reached; choosing again.`,
           )
         : null,
   },
@@ -146,7 +146,7 @@ export const failoverTable: readonly FailoverRow[] = [
         ? automatic(
             input,
             "released",
-            `Node ${holderName(input)} gave its lease back before it opened; choosing again.`,
+            `Node ${holderName(input)} released its lease before it became writable; choosing again.`,
           )
         : null,
   },
@@ -159,7 +159,7 @@ export const failoverTable: readonly FailoverRow[] = [
         ? automatic(
             input,
             "open-timeout",
-            `Node ${holderName(input)} was promoted but did not open in time; choosing again.`,
+            `Node ${holderName(input)} was promoted but did not become writable in time; choosing again.`,
           )
         : null,
   },
@@ -214,7 +214,7 @@ export const failoverTable: readonly FailoverRow[] = [
     name: "wait for the grant",
     phases: ["promoted"],
     when: "otherwise",
-    act: (input) => wait(`${holderName(input)} is promoted as soon as it is safe: ${input.mayGrant.why}`),
+    act: (input) => wait(`${holderName(input)} will be promoted as soon as it is safe: ${input.mayGrant.why}`),
   },
   {
     name: "wait for the opening",
@@ -351,7 +351,7 @@ function whyPrimaryIsAwaited(input: LeaderInput): string | null {
   }
   if (input.now < input.suspectAtMs || mayRenewYet(input)) return reportedWait(input);
   if (isHandingOver(input)) return `waiting for ${name} to shut down for the switchover`;
-  return `${name} does not renew its lease; waiting for it: ${whyNobodyElse(input)}`;
+  return `${name} is not renewing its lease; waiting for it: ${whyNobodyElse(input)}`;
 }
 
 /** True if the holder has restarted. Promoting the same node again is not a failover, so `pause` allows it. */

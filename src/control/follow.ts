@@ -112,7 +112,7 @@ function afterRemoval({ server }: NodeInput): NodeAction {
     return demote("this node was removed from the cluster, but its server is not in recovery");
   }
   if (server.followingToken !== null || server.followsUnknown === true) {
-    return { type: "leave", text: "this node was removed from the cluster: its server follows no primary any more" };
+    return { type: "leave", text: "this node was removed from the cluster: its server no longer follows a primary" };
   }
   return none("this node was removed from the cluster");
 }
@@ -129,9 +129,7 @@ function whileRecruiting(input: NodeInput, token: Token): NodeAction {
   if (state.phase.kind !== "recruit") return none("");
   if (isAdopting(input)) return { type: "adopt", token, text: "adopting this server as the first primary" };
   if (server.inRecovery === false) {
-    return demote(
-      `a failover is under way (token ${formatToken(token)}): this server stops and comes back as a standby`,
-    );
+    return demote(`a failover is under way (token ${formatToken(token)}): this server will restart as a standby`);
   }
   if (!tokensEqual(input.pledgedFor, token)) return pledgeTo(input, token, state.phase.waitLsn);
   return releaseOfOwn(input) ?? none(`pledged to ${formatToken(token)}, waiting for the choice of the new primary`);
@@ -149,7 +147,7 @@ function pledgeTo(input: NodeInput, token: Token, waitLsn: Lsn | null): NodeActi
   if (isReported && (reportedFor?.agoMs ?? 0) < choiceWaitMs(state.leaseMs)) {
     return none(`its position is reported for ${formatToken(token)}, waiting for the choice of the new primary`);
   }
-  const text = `pledging to token ${formatToken(token)}: this node follows no older primary any more`;
+  const text = `pledging to token ${formatToken(token)}: this node will no longer follow an older primary`;
   return { ...pledging(input, token, text), waitLsn, mayMove: isReleased(state) && !isReported && !isCascaded };
 }
 
@@ -181,7 +179,7 @@ function latePledge(input: NodeInput): NodeAction | null {
   if (current === null || tokensEqual(pledgedFor, current)) return null;
   // The server still streams under its former member ID, whose confirmations do not count.
   if (server.followsUnknown === true) {
-    const text = "leaving the primary that this server has followed since before this node's state directory was made";
+    const text = "disconnecting from a primary that was configured before this node's state directory was created";
     return pledging(input, current, text);
   }
   if (followingToken === null || tokensEqual(followingToken, current)) return null;
@@ -207,7 +205,7 @@ function releasing({ state, selfId, promotedElsewhere }: NodeInput, token: Token
       `waiting until the lease of ${formatToken(token)} is over: it was held before this machine was started`,
     );
   }
-  const text = `Node ${nodeName(state, selfId)} was restarted and is in recovery: it gives back the lease of ${formatToken(token)}.`;
+  const text = `Node ${nodeName(state, selfId)} was restarted and is in recovery: it releases the lease of ${formatToken(token)}.`;
   return { type: "release", token, text };
 }
 
@@ -219,8 +217,8 @@ function asHolder(input: NodeInput, token: Token): NodeAction {
   }
   if (isReleased(state)) {
     return server.inRecovery
-      ? none("the lease was given back; waiting for the next failover to begin")
-      : demote("the lease of this server was given back");
+      ? none("the lease was released; waiting for the next failover to begin")
+      : demote("the lease of this server was released");
   }
   if (server.inRecovery && tokensEqual(input.promotedUnder, token)) return releasing(input, token);
   if (!server.inRecovery && !tokensEqual(input.promotedUnder, token) && !isAdopting(input)) {
@@ -252,7 +250,7 @@ function listOf({ state, selfId }: NodeInput): SyncList | null {
 /** Removes the synchronous list, but only after quorum mode has ended in the log. */
 function leftoverList(sync: NodeInput["sync"], token: Token): NodeAction | null {
   if (sync.list === null || sync.list.acks === 0) return null;
-  const text = "commits of this server wait for no standby any more";
+  const text = "commits on this server no longer wait for a standby";
   return { type: "setSyncList", token, list: { members: [], acks: 0 }, text };
 }
 
@@ -273,7 +271,7 @@ function asPrimary({ state, server, lease, sync }: NodeInput, token: Token, list
   const { version, target } = state.durability;
   if (isOpen && target === null) return none("");
   if (sync.provenLsn === null) {
-    return { type: "proveSyncList", token, list, text: "waiting until the synchronous standbys have what was written" };
+    return { type: "proveSyncList", token, list, text: "waiting until the synchronous standbys have caught up" };
   }
   if (!isOpen) return { type: "open", token, timeline, forkLsn, text: `opening this server under token ${named}` };
   return {
@@ -363,7 +361,7 @@ function isStranded({ receiverWaitsForMs = 0 }: NodeInput["server"]): boolean {
 }
 
 function startingAgain(token: Token, primary: Member, timeline: number, unpromotedOn: number): NodeAction {
-  const text = `this server does not go over to timeline ${timeline} of ${primary.name}: starting it again`;
+  const text = `this server has not switched to timeline ${timeline} of ${primary.name}: restarting it`;
   return { type: "rejoin", token, primary, method: "rewind", timeline, unpromotedOn, text };
 }
 
@@ -383,14 +381,14 @@ function unasked(input: NodeInput, token: Token, primary: Member, timeline: numb
   }
   if (tokensEqual(pointedAt, token)) {
     if ((server.rejectingForMs ?? 0) < startPatienceMs) return silent;
-    const text = `the local server lets nobody in yet: it follows ${primary.name} under token ${formatToken(token)} again, for the WAL that it may wait for`;
+    const text = `the local server does not accept connections yet and may be waiting for WAL: following ${primary.name} under token ${formatToken(token)} again`;
     return { type: "follow", token, primary, text };
   }
   if (server.inRecovery === true) return joining(input, token, primary, timeline);
   if (!server.replayDone) return silent;
   // As in `joining`.
   const method = server.rejoining === true ? "rebuild" : "rewind";
-  const text = `the local server lets nobody in, and has no more WAL: ${method} from ${primary.name}`;
+  const text = `the local server does not accept connections and has no more WAL: ${method} from ${primary.name}`;
   return { type: "rejoin", token, primary, method, timeline, text };
 }
 
@@ -418,7 +416,7 @@ function joinPrimary(input: NodeInput, token: Token, primary: Member, timeline: 
   if (!tokensEqual(pointedAt, token) && (!server.replayDone || server.replayLsn === null)) {
     // A pause, a delay or a reader in the way would keep it from the new primary for as long.
     if ((server.standsStillForMs ?? 0) >= startPatienceMs && !isSpare(input)) {
-      return pledging(input, token, `replaying all that there is here before following ${primary.name}`);
+      return pledging(input, token, `replaying all local WAL before following ${primary.name}`);
     }
     return none("waiting until all local WAL is replayed before following the new primary");
   }

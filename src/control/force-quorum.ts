@@ -24,7 +24,7 @@ export function forceQuorum(state: ControlState, options: ForcedQuorum): Control
   const { selfId, incarnation, clusterId, index, atMs } = options;
   const own = memberById(state, selfId);
   if (own === undefined || own.kind !== "data") {
-    throw new ControlError("bad-state", `member ${selfId} is no data node of this cluster`);
+    throw new ControlError("bad-state", `member ${selfId} is not a data node of this cluster`);
   }
   const gone = state.members.filter(({ id }) => id !== selfId).map(({ name }) => name);
   const text =

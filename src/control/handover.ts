@@ -90,5 +90,5 @@ function missingOf(input: HandoverInput, member: Member | undefined, target: Nod
   const { role, token, replayLsn } = heard.gossip;
   if (role !== "standby" || !tokensEqual(token, state.current)) return `${name} does not follow this primary`;
   if (replayLsn !== null && compareLsn(replayLsn, lsn) >= 0) return null;
-  return `${name} has replayed up to ${replayLsn ?? "an unknown position"} and not up to ${lsn}: replication is lagging or stalled`;
+  return `${name} has replayed up to ${replayLsn ?? "an unknown position"} but has not reached ${lsn}: replication is lagging or stalled`;
 }

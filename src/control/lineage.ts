@@ -30,7 +30,7 @@ export type Verdict = { readonly kind: "follow" } | { readonly kind: "rewind" | 
 export function unfitSource(ordered: Token, marker: Token | null): string | null {
   if (marker !== null && compareTokens(marker, ordered) >= 0) return null;
   const named = marker === null ? "no marker" : `the marker of ${formatToken(marker)}`;
-  return `its data carry ${named}, not that of ${formatToken(ordered)} or a newer one: it is not the primary that was meant`;
+  return `its data carries ${named}, not that of ${formatToken(ordered)} or a newer one: it is not the expected primary`;
 }
 
 /**
@@ -40,7 +40,7 @@ export function unfitSource(ordered: Token, marker: Token | null): string | null
 export function strayed(state: ControlState, branch: Omit<Branch, "replayLsn">): string | null {
   if (strayedFrom(state, branch) === null) return null;
   const own = formatToken(newestOf(branch) as Token);
-  return `this node is on timeline ${branch.timeline}, which no promotion of ${own} has made: was its server promoted by hand?`;
+  return `this node is on timeline ${branch.timeline}, which no promotion of ${own} created: was its server promoted by hand?`;
 }
 
 /** The timeline that it was on before. */
@@ -76,7 +76,7 @@ export function judgeLineage(state: ControlState, target: Token, branch: Branch)
   const ownChain = chainOf(state, own);
   const shared = ownChain.tokens.find((token) => targetChain.tokens.some((other) => tokensEqual(token, other)));
   if (shared === undefined) {
-    return rebuild(`the history of ${formatToken(own)}, which this node was on, is not known any more`);
+    return rebuild(`the history of ${formatToken(own)}, which this node was on, is no longer known`);
   }
   const theirs = childrenAfter(targetChain, shared);
   const ours = childrenAfter(ownChain, shared);
@@ -85,7 +85,7 @@ export function judgeLineage(state: ControlState, target: Token, branch: Branch)
   );
   const sameNumber = theirs.find((child) => child.timeline !== null && child.timeline === branch.timeline);
   if (sameNumber !== undefined) {
-    const why = `this node is on timeline ${branch.timeline} of another promotion than ${formatToken(sameNumber.token)}`;
+    const why = `this node is on timeline ${branch.timeline} of a promotion other than ${formatToken(sameNumber.token)}`;
     const common = sharedTimeline(state, target, branch);
     return common !== null && common < (branch.timeline ?? 0) ? rewind(why) : rebuild(why);
   }
@@ -204,7 +204,7 @@ function hasPassed(child: Promotion, replayLsn: Lsn | null): boolean {
 
 function describePassed(child: Promotion, replayLsn: Lsn | null): string {
   const token = formatToken(child.token);
-  if (child.forkLsn === null) return `promotion ${token} never opened, so that its fork is not known`;
+  if (child.forkLsn === null) return `promotion ${token} never completed, so its timeline switch point is unknown`;
   return `this node has WAL up to ${replayLsn ?? "an unknown position"}, past ${child.forkLsn} where ${token} forks off`;
 }
 

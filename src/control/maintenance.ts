@@ -14,7 +14,7 @@ export function maintenance(state: ControlState, command: CommandOf<"maintenance
   }
   // The node may be the only one that the failover can promote.
   if (on && state.phase.kind !== "steady") {
-    return refuse(state, "in-progress", "a failover is in progress: no node can be taken out of it now");
+    return refuse(state, "in-progress", "cannot start maintenance while a failover is in progress");
   }
   const { maintenance: _, ...rest } = member;
   const changed: Member = on ? { ...rest, maintenance: { sinceMs: command.atMs } } : rest;
@@ -67,5 +67,5 @@ function votingRisks(view: NodeView, name: string, primary: string): string[] {
   }
   if (spare > 0) return [];
   const vote = `${name} gives up its vote when it stops, and regains it only while the other voters have a majority.`;
-  return [`While ${name} is off, the loss of one more node ends writes.`, ...(keepsVotes ? [] : [vote])];
+  return [`While ${name} is down, the loss of one more node stops writes.`, ...(keepsVotes ? [] : [vote])];
 }

@@ -29,7 +29,7 @@ export function scheduleSwitchover(state: ControlState, command: CommandOf<"sche
   const { from, target, dueMs, due, drain } = command;
   if (!tokensEqual(from, state.current)) return refuseToken(state, "schedule", from);
   if (state.scheduled !== undefined) {
-    return refuse(state, "already-scheduled", `a switchover is scheduled already, for ${state.scheduled.due}`);
+    return refuse(state, "already-scheduled", `a switchover is already scheduled for ${state.scheduled.due}`);
   }
   const holder = currentHolder(state);
   if (target !== null && (target === holder || !isElectable(memberById(state, target))))

@@ -32,7 +32,7 @@ export function setChange(input: LeaderInput): LeaderAction | null {
   const aim = durability.target ?? (durability.inForce === null ? null : durability);
   if (aim !== null && sameSet(aim, wanted)) return null;
   const { members, acks } = wanted;
-  const text = `Commits are to wait for ${describeSet(state, wanted)}.`;
+  const text = `Commits will wait for ${describeSet(state, wanted)}.`;
   const { version } = durability;
   return { type: "propose", command: { type: "beginSetChange", token: current, version, members, acks, text } };
 }
@@ -141,7 +141,7 @@ export function whyCommitsWait(input: LeaderInput): string | null {
   const late = members.filter((id) => isLate(input, id));
   if (members.length - late.length >= acks) return null;
   const names = late.map((id) => nodeName(input.state, id)).join(", ");
-  return `commits wait for ${describeSet(input.state, durability.target ?? durability)}; nothing arrives at ${names}`;
+  return `commits wait for ${describeSet(input.state, durability.target ?? durability)}; no WAL is reaching ${names}`;
 }
 
 /**

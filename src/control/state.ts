@@ -155,7 +155,7 @@ export function applyCommand(state: ControlState, command: Command, place: Place
 
 function bootstrap(state: ControlState, command: CommandOf<"bootstrap">, place: Place): Applied {
   if (state.clusterId !== "") {
-    return refuse(state, "already-bootstrapped", `this cluster exists already, its id is ${state.clusterId}`);
+    return refuse(state, "already-bootstrapped", `this cluster already exists; its id is ${state.clusterId}`);
   }
   if (command.leaseMs < minimumLeaseMs) return refuseLease(state, command.leaseMs, minimumLeaseMs);
   const id = state.nextNodeId;
@@ -201,7 +201,7 @@ function unfitServer(state: ControlState, command: CommandOf<"addMember">): Refu
     return refusal(
       "wrong-system-identifier",
       `node ${name} has system identifier ${command.systemIdentifier ?? "none"}, the cluster has ` +
-        `${state.systemIdentifier}: it is no copy of this database; clone it with "pg_replica join"`,
+        `${state.systemIdentifier}: it is not a copy of this database; clone it with "pg_replica join"`,
     );
   }
   const major = command.serverMajor ?? null;
@@ -426,7 +426,7 @@ function cancelHandover(state: ControlState, command: CommandOf<"cancelHandover"
     return refuse(state, "stale-token", `no switchover from ${formatToken(command.from)} is in progress`);
   }
   if (isGivenBack(state))
-    return refuse(state, "wrong-phase", "the primary has shut down already; the switchover goes on");
+    return refuse(state, "wrong-phase", "the primary has already shut down; the switchover continues");
   return accept(note({ ...state, handover: null }, command, place, command.from, null, command.text));
 }
 

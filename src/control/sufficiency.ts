@@ -139,7 +139,7 @@ export function absent(input: LeaderInput): string {
     const position = positionOf(input, id);
     if (position !== null) {
       const isOlder = wasPutBack(input, { member, report: position });
-      return isOlder ? [`${name} (its disk was put back to an earlier state)`] : [];
+      return isOlder ? [`${name} (its disk was restored to an earlier state)`] : [];
     }
     if (report === undefined || report.kind === "position") return [name];
     if (report.kind === "unable") return [`${name} (${report.why})`];

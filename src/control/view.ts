@@ -128,7 +128,7 @@ function collationProblem(own: CollationVersions | undefined, primary: Collation
 }
 
 const arrivesNothing =
-  "is connected to the primary, and nothing of what that writes arrives: the network loses large packets (a wrong MTU), or its disk hangs";
+  "is connected to the primary but receives no WAL: check for a network that loses large packets (a wrong MTU) or a hung disk";
 
 /** Copied from the other one's configuration: as primary nobody could follow it, since all would look for it there. */
 function addressProblem({ name, address, dsn }: Member, members: readonly Member[]): string | null {
@@ -138,10 +138,10 @@ function addressProblem({ name, address, dsn }: Member, members: readonly Member
   const sameServer = others.find((other) => dsn !== "" && other.dsn === dsn);
   const remedy = "on one of them, or remove the one that is gone";
   if (sameAgent !== undefined) {
-    return `names the same address as ${sameAgent.name}, ${address}: correct pg_replica.peers ${remedy}`;
+    return `has the same address as ${sameAgent.name}, ${address}: correct pg_replica.peers ${remedy}`;
   }
   if (sameServer === undefined) return null;
-  return `names the same server as ${sameServer.name}: correct pg_replica.advertise_dsn ${remedy}`;
+  return `has the same server as ${sameServer.name}: correct pg_replica.advertise_dsn ${remedy}`;
 }
 
 /** Less may be a word that was late. */
@@ -154,7 +154,7 @@ function clockProblem(heard: Heard | undefined, primary: Heard | undefined): str
   const aheadMs = heard.gossip.atMs - heard.receivedAtMs - (primary.gossip.atMs - primary.receivedAtMs);
   if (Math.abs(aheadMs) < clockNoticeMs) return null;
   const minutes = Math.round(Math.abs(aheadMs) / 60_000);
-  return `has a clock that is ${minutes} min ${aheadMs > 0 ? "ahead of" : "behind"} the primary's: scheduled switchovers, certificates and history go by it`;
+  return `has a clock that is ${minutes} min ${aheadMs > 0 ? "ahead of" : "behind"} the primary's: scheduled switchovers, certificates and history depend on it`;
 }
 
 function lagBytes(said: Gossip | undefined, lsn: Lsn | null, written: Lsn | null): number | null {

@@ -85,7 +85,7 @@ export class Actions {
     );
     setText(
       byId("confirm-text"),
-      `${state.primary} is shut down in good order and the new primary opens when it has everything: nothing is lost, writes pause for a moment.`,
+      `${state.primary} will shut down cleanly, and the new primary will accept writes once it has all the WAL. No data is lost; writes pause briefly.`,
     );
     this.#dialog.returnValue = "";
     this.#dialog.showModal();
@@ -108,7 +108,7 @@ export class Actions {
       });
       return { status: response.status, text: sentence(await response.text()) };
     } catch {
-      return { status: 0, text: "No answer came; the events below show what happened." };
+      return { status: 0, text: "The agent did not respond. See the events below for the outcome." };
     }
   }
 

@@ -92,7 +92,7 @@ export function memberTone(member: PageMember): Tone {
 export function pill(state: PageState): { readonly text: string; readonly tone: Tone } {
   if (!state.quorum) return { text: "no majority", tone: "bad" };
   if (state.phase !== "steady" && state.phase !== "empty") return { text: "failover in progress", tone: "warn" };
-  if (!state.writable) return { text: "no primary takes writes", tone: "bad" };
+  if (!state.writable) return { text: "no primary accepts writes", tone: "bad" };
   if (state.paused) return { text: "failover paused", tone: "warn" };
   const troubled = state.members.some((member) => memberTone(member) !== "idle" && memberTone(member) !== "good");
   return troubled ? { text: "degraded", tone: "warn" } : { text: "healthy", tone: "good" };
@@ -113,7 +113,8 @@ export function headline(state: PageState): string {
       state.members.filter(({ maintenance }) => maintenance),
       "in maintenance",
     );
-  if (!state.quorum) return `${state.node} reaches no majority of the members: what it shows may be old.${gone}`;
+  if (!state.quorum)
+    return `${state.node} cannot reach a majority of the members; this page may be out of date.${gone}`;
   switch (state.phase) {
     case "empty":
       return "The cluster has not had a primary yet.";
@@ -124,10 +125,10 @@ export function headline(state: PageState): string {
       return `${state.primary ?? "A node"} is being promoted.${gone}`;
     case "steady": {
       if (!state.writable)
-        return `${state.primary ?? "The primary"} was the last primary and takes no writes now.${gone}`;
-      const follow = `${streaming} of ${standbys.length} standbys ${standbys.length === 1 ? "streams" : "stream"}.`;
+        return `${state.primary ?? "The primary"} was the last primary and no longer accepts writes.${gone}`;
+      const follow = `${streaming} of ${standbys.length} standbys ${standbys.length === 1 ? "is" : "are"} streaming.`;
       const paused = state.paused ? " Automatic failover is paused." : "";
-      return `${state.primary} is the primary and takes writes; ${follow}${gone}${paused}`;
+      return `${state.primary} is the primary and accepts writes; ${follow}${gone}${paused}`;
     }
   }
 }

@@ -134,7 +134,7 @@ export class DemoNode {
   }
 
   startHost(): void {
-    if (this.#supervisor !== null) throw new Error(`the host of node ${this.name} is on already`);
+    if (this.#supervisor !== null) throw new Error(`the host of node ${this.name} is already running`);
     const bindir = this.host.bindir ?? this.cluster.bindir;
     const args = ["supervise", "-D", this.pgdata, "--bindir", bindir, "--log", this.logFile];
     const child = this.cluster.spawn(args, "ignore", this.host);
@@ -369,7 +369,7 @@ export class DemoCluster {
     if (missing === null) return;
     throw new CliError(
       "timeout",
-      `waited ${deadlineMs} ms in vain for ${description}${missing === "" ? "" : `; last seen: ${missing}`}`,
+      `timed out after ${deadlineMs} ms waiting for ${description}${missing === "" ? "" : `; last seen: ${missing}`}`,
       `The servers' logs are ${join(this.directory, "*.log")}.`,
       exitCodes.failed,
     );
@@ -407,7 +407,7 @@ export class DemoCluster {
       child.on("error", reject);
       child.on("close", (code, signal) => resolve(code ?? signal ?? "?"));
     });
-    if (status !== 0) throw new Error(`pg_replica ${args[0]} ended with ${status}:\n${said.trim()}`);
+    if (status !== 0) throw new Error(`pg_replica ${args[0]} exited with ${status}:\n${said.trim()}`);
   }
 
   #environment(): NodeJS.ProcessEnv {
@@ -488,7 +488,7 @@ export async function createDemoCluster(options: DemoOptions): Promise<DemoClust
   await mkdir(options.directory, { recursive: true, mode: 0o700 });
   const directory = await realpath(options.directory);
   if (/[\s'"\\=,]/.test(directory)) {
-    throw new CliError("bad-directory", `"${directory}" holds blanks or quotes`, "Name a directory without them.");
+    throw new CliError("bad-directory", `"${directory}" contains spaces or quotes`, "Name a directory without them.");
   }
   const ports = await freePorts(3 * (options.names?.length ?? 3));
   return new DemoCluster(
@@ -540,7 +540,7 @@ export function serverAccount(): Account | null {
   } catch (error) {
     throw new CliError(
       "no-account",
-      "there is no user postgres to run the servers as (they refuse to run as root)",
+      'cannot run the servers as root, and user "postgres" does not exist',
       "Run this as an ordinary user.",
       exitCodes.refused,
       { cause: error },

@@ -70,7 +70,7 @@ async function failoverRound(
   const checks: string[] = [];
 
   const first = await waitForWriter(cluster, writer, faultMs, old.name);
-  checks.push(`the client that knows all hosts writes again, on ${first.server}`);
+  checks.push(`the multi-host client is writing again, on ${first.server}`);
   const fresh = cluster.node(first.server);
   await cluster.waitForHealthy(deadlineMs);
   const healthyMs = performance.now();
@@ -131,7 +131,7 @@ async function waitForWriter(
 ): Promise<Acknowledgement> {
   const find = () => writer.acknowledged.find(({ sentMs, server }) => sentMs >= sinceMs && server !== notBy);
   await cluster.waitFor(
-    `the client to write again${notBy === undefined ? "" : ` elsewhere than on ${notBy}`}`,
+    `the client to write again${notBy === undefined ? "" : ` on a node other than ${notBy}`}`,
     () => find() !== undefined || writer.describe(),
     deadlineMs,
   );

@@ -118,14 +118,15 @@ const columns = [
 ];
 
 function pretty(findings: readonly Finding[], table: Rows, terminal: Terminal): string {
-  if (findings.length === 0) return "nothing was found that would hurt";
+  if (findings.length === 0) return "no problems found";
   const { red, yellow } = terminal.colors;
   return prettyTable("", table, (row, text) => (findings[row]?.level === "error" ? red : yellow)(text));
 }
 
 function findInstallation(flags: ConfigFlags): Installation {
   const pgdata = resolve(flags.pgdata);
-  if (!existsSync(pgdata)) throw new CliError("no-pgdata", `${pgdata} is not there`, "Check -D and PGDATA.");
+  if (!existsSync(pgdata))
+    throw new CliError("no-pgdata", `directory "${pgdata}" does not exist`, "Check -D and PGDATA.");
   const configFile = resolve(flags.configFile ?? configFileInUse(pgdata));
   return { pgdata, bindir: findBindir(flags.bindir), configFile };
 }
@@ -255,7 +256,7 @@ function checkIdentity(settings: ConfigFacts["settings"]): Finding[] {
       "error",
       "pg_replica.node_id",
       name === "" ? "it is not set" : describeError(error),
-      "pg_replica.node_id = 'db1', another on each node",
+      "pg_replica.node_id = 'db1', different on each node",
     );
   }
   const peers = peersOf(settings["pg_replica.peers"] ?? "", complain);
@@ -277,10 +278,10 @@ function checkIdentity(settings: ConfigFacts["settings"]): Finding[] {
       complain(
         "error",
         "pg_replica.peers",
-        "it names no other node, and this one may not make a cluster",
+        "it names no other node, and this node is not allowed to bootstrap a cluster",
         "pg_replica.peers = 'a=10.0.0.1:7400,b=10.0.0.2:7400,c=10.0.0.3:7400'",
       );
-    } else complain("warning", "pg_replica.peers", "a cluster of one survives nothing", "Join two more nodes.");
+    } else complain("warning", "pg_replica.peers", "a single-node cluster cannot fail over", "Join two more nodes.");
   } else if (count % 2 === 0) {
     complain(
       "warning",
@@ -315,7 +316,14 @@ function checkAdvertised(settings: ConfigFacts["settings"]): Finding[] {
   const dsn = settings[setting] ?? "";
   const fix = "pg_replica.advertise_dsn = 'host=10.0.0.1 port=5432 user=postgres dbname=postgres passfile=/path'";
   if (dsn === "") {
-    return [{ level: "warning", setting, problem: "it is not set: a host name is guessed and no user is named", fix }];
+    return [
+      {
+        level: "warning",
+        setting,
+        problem: "it is not set, so the host name is guessed and no user is specified",
+        fix,
+      },
+    ];
   }
   let parameters: ReadonlyMap<string, string>;
   try {
@@ -326,13 +334,16 @@ function checkAdvertised(settings: ConfigFacts["settings"]): Finding[] {
   const found: Finding[] = [];
   const complain = (problem: string, what: string) => found.push({ level: "error", setting, problem, fix: what });
   if (parameters.has("password"))
-    complain("it holds a password, which the other nodes are not told", "Use passfile=FILE.");
+    complain("it contains a password, which is not passed to the other nodes", "Use passfile=FILE.");
   const host = parameters.get("host") ?? "";
   if (isLoopback(host) && hasRemotePeers(settings))
-    complain(`the other nodes can not reach this server at ${host}`, fix);
+    complain(`the other nodes cannot reach this server at ${host}`, fix);
   const port = settings.port || "5432";
   if ((parameters.get("port") ?? "5432") !== port)
-    complain(`it says port ${parameters.get("port") ?? "5432"}, the server listens on ${port}`, `port=${port}`);
+    complain(
+      `it specifies port ${parameters.get("port") ?? "5432"}, but the server listens on ${port}`,
+      `port=${port}`,
+    );
   return found;
 }
 
@@ -344,7 +355,7 @@ function checkTls(settings: ConfigFacts["settings"]): Finding[] {
       {
         level: "error",
         setting: missing[0] ?? "",
-        problem: "TLS takes all three of certificate, key and CA",
+        problem: "TLS requires a certificate, a key and a CA certificate",
         fix: `Set ${missing.join(" and ")} too, or none.`,
       },
     ];
@@ -354,7 +365,7 @@ function checkTls(settings: ConfigFacts["settings"]): Finding[] {
       {
         level: "warning",
         setting: "pg_replica.secret_file",
-        problem: "whoever reaches raft_port may join this cluster",
+        problem: "anyone who can reach raft_port can join this cluster",
         fix: "openssl rand -hex 32 > FILE; the same file on all nodes",
       },
     ];
@@ -365,11 +376,14 @@ function checkTls(settings: ConfigFacts["settings"]): Finding[] {
 function checkFile(file: FileFact, nowMs: number): Finding[] {
   const { setting, path, mode, ownedByServer, ownedByRoot, invalid, endMs } = file;
   const error = (problem: string, fix: string): Finding[] => [{ level: "error", setting, problem, fix }];
-  if (mode === null) return error(`${path} is not there, or can not be read`, "Correct the path.");
+  if (mode === null) return error(`${path} does not exist or is not readable`, "Correct the path.");
   if (endMs !== undefined) return checkExpiry(setting, path, endMs, nowMs);
   if (/cert_file|ca_file/.test(setting)) return [];
   if (!ownedByServer)
-    return error(`${path} belongs to another user than the data directory`, `chown the server's user ${path}`);
+    return error(
+      `${path} is not owned by the owner of the data directory`,
+      `Make the server's user the owner of ${path}.`,
+    );
   // libpq takes no password file that a group can read.
   const allowed = ownedByRoot === true && !setting.endsWith("passfile") ? 0o640 : 0o600;
   if ((mode & 0o777 & ~allowed) !== 0)
@@ -410,15 +424,15 @@ function checkRest({ pgdata, settings }: ConfigFacts): Finding[] {
     found.push({
       level: "warning",
       setting: "max_slot_wal_keep_size",
-      problem: "there is no limit: a node that stays away fills this node's disk with WAL",
-      fix: "max_slot_wal_keep_size = '50GB', what the disk can spare",
+      problem: "there is no limit: a standby that stays down can fill this node's disk with WAL",
+      fix: "max_slot_wal_keep_size = '50GB', or as much as the disk can spare",
     });
   }
   if (settings.fsync === "off") {
     found.push({
       level: "warning",
       setting: "fsync",
-      problem: "a power failure damages the data, and takes back what this node has confirmed to its primary",
+      problem: "a power failure can corrupt the data and lose commits that this node has acknowledged to its primary",
       fix: "fsync = on",
     });
   }
@@ -426,7 +440,7 @@ function checkRest({ pgdata, settings }: ConfigFacts): Finding[] {
     found.push({
       level: "warning",
       setting: "full_page_writes",
-      problem: "pg_rewind refuses this node as its source: each one that has to rejoin from it is copied whole",
+      problem: "pg_rewind cannot use this node as its source, so nodes that rejoin from it need a full copy",
       fix: "full_page_writes = on",
     });
   }
@@ -435,16 +449,16 @@ function checkRest({ pgdata, settings }: ConfigFacts): Finding[] {
       level: "warning",
       setting: "default_transaction_read_only",
       problem:
-        "when this node is the primary, clients can not write, and target_session_attrs=read-write finds no server",
-      fix: "default_transaction_read_only = off: a standby takes no writes anyway",
+        "when this node is the primary, clients cannot write, and target_session_attrs=read-write finds no server",
+      fix: "default_transaction_read_only = off: a standby is read-only anyway",
     });
   }
   if ((settings.recovery_end_command ?? "") !== "") {
     found.push({
       level: "warning",
       setting: "recovery_end_command",
-      problem: "each promotion waits for its end: where it hangs on every node there is no primary",
-      fix: "Take it out, and use pg_replica.on_role_change.",
+      problem: "promotion waits for this command, so there is no primary if it hangs on every node",
+      fix: "Remove it and use pg_replica.on_role_change.",
     });
   }
   const tags = settings["pg_replica.tags"] ?? "";
@@ -452,7 +466,7 @@ function checkRest({ pgdata, settings }: ConfigFacts): Finding[] {
     found.push({
       level: "warning",
       setting: "recovery_min_apply_delay",
-      problem: "a failover waits until this node has replayed all that it put off, whose delay is over then",
+      problem: "a failover cancels the delay and waits until this node has replayed all delayed WAL",
       fix: "pg_replica.tags = 'nofailover'",
     });
   }

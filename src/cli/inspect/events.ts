@@ -53,7 +53,7 @@ function formatter(format: string): (entry: HistoryEntry) => string {
   if (format === "json") return eventLine;
   if (format === "pretty")
     return ({ atMs, kind, text }) => `${new Date(atMs).toISOString()}  ${kind}: ${printable(text)}`;
-  throw new CliError("bad-format", `"${format}" is not a format of events`, "Use json or pretty.");
+  throw new CliError("bad-format", `invalid format for events: "${format}"`, "Use json or pretty.");
 }
 
 /** One line of JSON; the names are those of pg_replica.events. */

@@ -65,58 +65,58 @@ async function admission({ self, members }: NodeView): Promise<Finding[]> {
   if (members.find(({ name }) => name === self.name)?.role === "witness") return [];
   const others = members.filter(({ name, role }) => name !== self.name && role !== "stopped");
   const [closed, failed] = await Promise.all([findClosedNodes(others), findFailedNodes(others)]);
-  const whileFirst = (name: string) => `${self.name}, which can not follow while ${name} is the primary`;
+  const whileFirst = (name: string) => `${self.name}, which cannot replicate while ${name} is the primary`;
   return [
     ...closed.map((node) => ({
       about: node.name,
-      text: `It does not let in ${whileFirst(node.name)}. These lines are missing\n${describeClosedNodes([node])}`,
+      text: `It rejects connections from ${whileFirst(node.name)}. These lines are missing\n${describeClosedNodes([node])}`,
     })),
     ...failed.map(({ name, isWrongPassword, why }) => ({
       about: name,
       text: isWrongPassword
-        ? `It refuses the password of ${whileFirst(name)}: correct the file that "passfile" in pg_replica.advertise_dsn names, on ${self.name}.`
-        : `Its agent answers, and its server does not answer ${whileFirst(name)} (${why}): is its port open to ${self.name}, and pg_replica.advertise_dsn right?`,
+        ? `It rejects the password of ${whileFirst(name)}. On ${self.name}, correct the file named by "passfile" in pg_replica.advertise_dsn.`
+        : `Its agent responds, but its server is unreachable from ${whileFirst(name)} (${why}). Check its pg_replica.advertise_dsn, and that its port is open to ${self.name}.`,
     })),
   ];
 }
 
 function removed(name: string): string {
-  return `${name} was removed from this cluster and follows nobody: ask another node about that. Stop its server; or stop it, remove its state directory (PGDATA/pg_replica) and start it, so that it joins again.`;
+  return `${name} was removed from this cluster and no longer replicates; ask another node for the cluster's state. Stop its server. To join again, also remove its state directory (PGDATA/pg_replica) and start the server.`;
 }
 
 function now(view: NodeView): string {
   const { self } = view;
   if (!view.quorum) {
-    return `${self.name} has had no word from a majority of the members within a lease (${view.leaseMs} ms): nobody is promoted by less than a majority, and a primary without one takes no writes.`;
+    return `${self.name} has not heard from a majority of the members within a lease (${view.leaseMs} ms). Without a majority, no node can be promoted and a primary rejects writes.`;
   }
   const primary = healthyPrimary(view);
   if (primary !== undefined) {
     return `${primary.name} is the primary under token ${tokenText(view.token) ?? "?"}; it renews a lease of ${view.leaseMs} ms through the Raft leader ${view.leader ?? "?"}.`;
   }
-  return `No node says that it takes writes (phase ${view.phase}).`;
+  return `No node is known to accept writes (phase ${view.phase}).`;
 }
 
 function why(view: NodeView): string {
   const primary = healthyPrimary(view);
   switch (view.phase) {
     case "empty":
-      return "The cluster has not had a primary yet: it waits for its first node.";
+      return "The cluster has not had a primary yet: it is waiting for its first node.";
     case "recruit":
-      return `A failover is under way: the lease of the last primary is not renewed any more, and the nodes report how far they are. ${lastText(view, "begin")}`;
+      return `A failover is under way: the lease of the last primary is no longer renewed, and the nodes are reporting their WAL positions. ${lastText(view, "begin")}`;
     case "promoted":
-      return `${view.primary ?? "A node"} was chosen and waits until no earlier lease can be running. ${lastText(view, "promote")}`;
+      return `${view.primary ?? "A node"} was chosen and is waiting for any earlier lease to expire. ${lastText(view, "promote")}`;
     case "granted":
       return `${view.primary ?? "A node"} may write as soon as its server is promoted and its marker is written. ${lastText(view, "grant")}`;
     case "steady":
       if (!view.quorum) {
-        return "None is begun from here, since no majority of the members is reached. If the others reach each other they may have another primary already: ask one of them.";
+        return "This node cannot start one without a majority. The other members may already have a new primary: ask one of them.";
       }
-      if (primary !== undefined) return "None is under way: the primary renews its lease.";
+      if (primary !== undefined) return "None is under way: the primary is renewing its lease.";
       if (view.paused) {
-        return `None is begun because automatic failover is paused: ${view.primary ?? "the last primary"} is waited for. "pg_replica resume" ends that, "pg_replica failover --candidate NODE" does it now.`;
+        return `None will start because automatic failover is paused; the cluster is waiting for ${view.primary ?? "the last primary"}. Run "pg_replica resume", or fail over now with "pg_replica failover --candidate NODE".`;
       }
       if (view.waitingFor !== null) return `None has begun: ${view.waitingFor}`;
-      return `None has begun yet: the lease of ${view.primary ?? "the last primary"} has to run out first (at most ${view.leaseMs} ms after its last renewal).`;
+      return `None has begun yet: the lease of ${view.primary ?? "the last primary"} must expire first (at most ${view.leaseMs} ms after its last renewal).`;
   }
 }
 
@@ -156,14 +156,14 @@ function firstStep(earlier: readonly HistoryEntry[]): HistoryEntry | undefined {
 }
 
 function ifItFails(view: NodeView): string {
-  if (!view.quorum) return "Only members that reach a majority can say that.";
+  if (!view.quorum) return "Unknown, because this node cannot reach a majority.";
   if (view.paused) return 'Nobody takes over until "pg_replica resume": automatic failover is paused.';
   if (healthyPrimary(view) === undefined) return "The cluster has no primary.";
   const outlook = failoverOutlook(view);
   if (!outlook.ready) return `Nobody takes over: ${outlook.problem}. ${outlook.fix}`;
-  const names = outlook.candidates.join(" or ");
-  if (view.synchronous === "quorum")
-    return `${names} takes over, whoever has the most, and no acknowledged commit is lost.`;
+  const successor =
+    outlook.candidates.join(" or ") + (outlook.candidates.length > 1 ? ", whichever has the most WAL," : "");
+  if (view.synchronous === "quorum") return `${successor} takes over, and no acknowledged commit is lost.`;
   const limit = view.self.maximumLagOnFailover;
   const behind = view.members.filter((member) => member.role === "standby" && exceedsLagLimit(member, view));
   const refused = behind.map(({ name }) => name).join(", ");
@@ -171,13 +171,13 @@ function ifItFails(view: NodeView): string {
     refused === ""
       ? ""
       : ` ${refused} is further behind than pg_replica.maximum_lag_on_failover (${formatBytes(limit)}) and would not be promoted.`;
-  return `${names} takes over, whoever has the most; commits that no standby has received are lost (asynchronous mode).${lag}`;
+  return `${successor} takes over; commits that no standby has received are lost (asynchronous mode).${lag}`;
 }
 
 function slotsOfPrimary(view: NodeView): Finding[] {
   const left = slotsLeftBehind(view, null);
   if (view.primary === null || left === "") return [];
-  const text = `These of its replication slots are not on every standby, and have to be made anew after a change of primary: ${left}.`;
+  const text = `These replication slots are not on every standby and must be recreated after a change of primary: ${left}.`;
   return [{ about: view.primary, text }];
 }
 
@@ -186,7 +186,7 @@ function idleSlots({ name, role, foreignSlots = [] }: MemberView): Finding[] {
   const idle = role === "standby" ? foreignSlots.filter(({ isIdle }) => isIdle) : [];
   if (idle.length === 0) return [];
   const drops = idle.map((slot) => `SELECT pg_drop_replication_slot('${slot.name}');`);
-  const text = "Nobody uses these replication slots, and they keep WAL on its disk. If nobody will, run there";
+  const text = "Unused replication slots retain WAL on its disk. If they are no longer needed, run this on that node:";
   return [{ about: name, text: [text, ...drops].join("\n") }];
 }
 
@@ -214,33 +214,33 @@ function memberTrouble(member: MemberView, view: NodeView): Finding[] {
 function troubleOf(member: MemberView, leaseMs: number): string | null {
   if (member.maintenance !== undefined) {
     const since = new Date(member.maintenance.sinceMs).toISOString();
-    return `An operator works on it since ${since}: it is ${member.state}, nobody promotes it and no commit waits for it.`;
+    return `It has been in maintenance since ${since} (${member.state}). It will not be promoted, and no commit waits for it.`;
   }
   if (member.state === "unreachable" && member.lastSeenMs !== null && member.lastSeenMs <= leaseMs) {
-    return "Its agent runs, and its server does not answer it: the server's log says why.";
+    return "Its agent is running, but its server does not respond. See the server's log.";
   }
   if (member.state === "unreachable") {
     const heard = member.lastSeenMs === null ? "never" : `${Math.round(member.lastSeenMs / 1000)} s ago`;
     const why = member.connectionFailure;
     const more =
       why === undefined
-        ? "Is its host up, its server running, its raft_port open?"
-        : `The last attempt to connect to its agent ended with: ${why}`;
-    return `Nothing is heard of it (last: ${heard}). ${more}`;
+        ? "Check that its host is up, its server is running and its raft_port is open."
+        : `The last attempt to connect to its agent failed: ${why}`;
+    return `It is unreachable (last seen: ${heard}). ${more}`;
   }
   if (member.state === "rejoining") {
-    return "Its server is being rewound or copied from the primary. The node votes, and can not take over until it streams.";
+    return "Its server is being rewound or copied from the primary. The node votes, but cannot take over until it streams.";
   }
   if (member.role === "standby" && member.state === "in recovery" && member.tags.nofailover) {
-    return "It runs and does not stream: one whose replay is delayed first replays what it has. Otherwise its server's log says why.";
+    return "It is running but not streaming. A delayed standby first replays its local WAL; otherwise, see its server's log.";
   }
   if (member.role === "standby" && member.state !== "streaming") {
-    return `It runs and does not stream (${member.state}): its server's log says why, and "pg_replica explain" on ${member.name} whether it is a pg_hba.conf or a password.`;
+    return `It is running but not streaming (${member.state}). See its server's log, and run "pg_replica explain" on ${member.name} to check pg_hba.conf and the password.`;
   }
   if (member.raftRole === "learner") return "It is catching up and does not vote yet.";
   if (member.pendingRestart) {
     const names = member.pendingSettings.join(", ");
-    return `${names === "" ? "A setting waits" : `Settings wait (${names})`} for a restart of its server.`;
+    return `Its server needs a restart to apply ${names === "" ? "a changed setting" : names}.`;
   }
   return null;
 }

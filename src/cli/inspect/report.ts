@@ -60,7 +60,8 @@ export async function runReport(flags: ReportFlags, terminal: Terminal): Promise
   const output = resolve(
     flags.output ?? `pg_replica-report-${new Date().toISOString().replaceAll(/[:.]/g, "")}.tar.gz`,
   );
-  if (existsSync(output)) throw new CliError("exists", `${output} is there already`, "Name another file: --output.");
+  if (existsSync(output))
+    throw new CliError("exists", `file "${output}" already exists`, "Specify another file with --output.");
   requireWritable(dirname(output));
   const configuration = configurationFiles(place);
   const parts = [
@@ -77,7 +78,7 @@ export async function runReport(flags: ReportFlags, terminal: Terminal): Promise
   const clean = parts.map(({ name, text }) => ({ name, text: redact(text, secrets) }));
   await pack(output, [{ name: "README", text: contents(clean) }, ...clean]);
   terminal.print(
-    `${output} has ${clean.length + 1} files; passwords, tokens and secrets were taken out: look before you send it`,
+    `${output} has ${clean.length + 1} files; passwords, tokens and secrets were removed, but review it before sharing`,
   );
 }
 
@@ -86,22 +87,25 @@ function requireWritable(directory: string): void {
   try {
     accessSync(directory, constants.W_OK);
   } catch (error) {
-    const why = `the report can not be written into ${directory}`;
-    throw new CliError("not-writable", why, "Name a file elsewhere: --output.", exitCodes.refused, { cause: error });
+    const why = `cannot write the report to directory "${directory}"`;
+    throw new CliError("not-writable", why, "Specify another location with --output.", exitCodes.refused, {
+      cause: error,
+    });
   }
 }
 
 function placeOf(flags: ReportFlags): Place {
   const pgdata = resolve(flags.pgdata);
-  if (!existsSync(pgdata)) throw new CliError("no-pgdata", `${pgdata} is not there`, "Check -D and PGDATA.");
+  if (!existsSync(pgdata))
+    throw new CliError("no-pgdata", `directory "${pgdata}" does not exist`, "Check -D and PGDATA.");
   const configFile = flags.configFile ?? lastConfigFile(pgdata) ?? join(pgdata, "postgresql.conf");
   return { pgdata, bindir: findBindir(flags.bindir), configFile };
 }
 
 function contents(parts: readonly Part[]): string {
   return [
-    `Report of pg_replica ${version}, made ${new Date().toISOString()}.`,
-    `Values of secrets were replaced. Nothing of the database itself is in it, but what its log says.`,
+    `Report of pg_replica ${version}, created ${new Date().toISOString()}.`,
+    "Secrets have been redacted. The report contains no database contents except those that appear in the server log.",
     "",
     ...parts.map(({ name, text }) => `${name}  ${text.length} characters`),
     "",

@@ -22,7 +22,7 @@ export async function runAdd(agent: AgentClient, dsn: string, options: AddOption
   terminal.note(text);
   await waitUntilVoter(agent, node, memberId, options.deadlineMs);
   terminal.note(
-    `each node's pg_hba.conf has to let ${node} in, for when it is the primary: "pg_replica explain" on ${node} names the lines that are missing`,
+    `each node's pg_hba.conf must admit ${node}, since any node can become the primary; run "pg_replica explain" on ${node} to list the missing lines`,
   );
   terminal.print(`${node} is a voter of the cluster`);
 }
@@ -39,14 +39,14 @@ async function call(
 async function waitUntilVoter(agent: AgentClient, node: string, id: number | null, deadlineMs: number): Promise<void> {
   const missing = await missingAfter(deadlineMs, pollMs, async () => {
     const member = (await readView(agent)).members.find((one) => one.id === id);
-    if (member === undefined) return "it is no member";
+    if (member === undefined) return "it is not a member";
     return ["voter", "leader"].includes(member.raftRole) || `it is ${member.raftRole}, ${member.state}`;
   });
   if (missing === null) return;
   throw new CliError(
     "timeout",
     `${node} did not become a voter within ${deadlineMs} ms: ${missing}`,
-    "It goes on catching up: see pg_replica list, and that server's log.",
+    "It may still be catching up. See pg_replica list and that server's log.",
     exitCodes.failed,
   );
 }

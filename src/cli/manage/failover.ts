@@ -37,7 +37,9 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
   const what = `${options.kind} from ${before.primary ?? "no primary"} to ${options.candidate ?? "the most advanced standby"}${options.allowDataLoss ? ", accepting the loss of data" : ""}`;
   const left = slotsLeftBehind(before, options.candidate);
   if (left !== "") {
-    terminal.note(`these replication slots of ${before.primary} stay there, and have to be made anew: ${left}`);
+    terminal.note(
+      `these replication slots of ${before.primary} will not move to the new primary and must be recreated: ${left}`,
+    );
   }
   if (planned) await warnOfUnloggedData(agent, terminal);
   const place = ` (in cluster ${before.clusterId ?? "?"}, token ${tokenText(before.token) ?? "-"})`;
@@ -132,7 +134,7 @@ export function checkRequest(view: NodeView, options: Pick<FailoverOptions, "kin
   if (candidate === null) return;
   const member = memberNamed(view, candidate);
   if (member.name === primary?.name) {
-    throw new CliError("is-primary", `${candidate} is the primary already`, "Name another node.");
+    throw new CliError("is-primary", `${candidate} is already the primary`, "Name another node.");
   }
   const why = whyNotPromoted(member);
   if (why !== null) {
@@ -166,7 +168,7 @@ async function waitForPrimary(
     throw new CliError(
       "timeout",
       `no new primary was open for writes within ${timeoutMs} ms; last seen: ${seen}`,
-      "It may still be in progress: pg_replica list and pg_replica history.",
+      "It may still be in progress. See pg_replica list and pg_replica history.",
       exitCodes.failed,
     );
   }
@@ -197,7 +199,7 @@ export async function runPause(
   const view = await readView(agent);
   const what = paused ? "pause automatic failover" : "resume automatic failover";
   if (view.paused === paused) {
-    terminal.print(paused ? "automatic failover is paused already" : "automatic failover is on already");
+    terminal.print(paused ? "automatic failover is already paused" : "automatic failover is already on");
     return;
   }
   if (options.dryRun) await dryRun(agent, paused ? "pause" : "resume", {}, terminal);

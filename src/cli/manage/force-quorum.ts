@@ -56,23 +56,23 @@ export async function runForceQuorum(
   if (serversIn(pgdata).length > 0) {
     throw new CliError(
       "running",
-      `a server runs in ${pgdata}`,
-      "Stop it and its service, so that it stays down; then run this.",
+      `a server is running in ${pgdata}`,
+      "Stop the server and its service, then run this command again.",
     );
   }
   if (flags.dryRun === true && (await isHalfRefounded(stateDir))) {
-    terminal.print(`would do: finish what an interrupted run had begun: ${pgdata} becomes a cluster of its own`);
+    terminal.print(`would do: finish an interrupted run: ${pgdata} becomes a cluster of its own`);
     return;
   }
   if (await finishRefounding(stateDir)) {
-    terminal.print(`finished what an interrupted run had begun: ${pgdata} is a cluster of its own. Start it.`);
+    terminal.print(`finished an interrupted run: ${pgdata} is a cluster of its own. Start it.`);
     return;
   }
   const meta = await readMeta(stateDir);
   if (meta === null || meta.raftId === 0) {
     throw new CliError(
       "no-node",
-      `${stateDir} belongs to no member of a cluster`,
+      `${stateDir} does not belong to a cluster member`,
       "Name the data directory of a member.",
     );
   }
@@ -87,8 +87,8 @@ export async function runForceQuorum(
     if (own === undefined || !config.voters.includes(own.id)) {
       throw new CliError(
         "no-voter",
-        `${meta.nodeName} was no voter of its cluster when it last heard of it`,
-        "Choose a node that was: pg_replica force-quorum on its data directory.",
+        `${meta.nodeName} is not a voter in its last known cluster membership`,
+        "Run pg_replica force-quorum on the data directory of a voter.",
       );
     }
     const others = state.members.filter(({ id }) => id !== own.id);
@@ -96,19 +96,19 @@ export async function runForceQuorum(
     refuseOthers(state, config.voters, survivors);
     const gone = others.map(({ name }) => name);
     terminal.print(
-      `${own.name} becomes a new cluster of its own, and will be its primary. Given up: ${gone.join(", ")}.`,
+      `${own.name} will become the primary of a new single-node cluster. Abandoned nodes: ${gone.join(", ")}.`,
     );
     terminal.print(
-      "What only those nodes had is lost. They must be off now, and must never be started as they are: two of",
+      "Data that only those nodes have will be lost. They must be down now and must never be started unchanged: two of",
     );
     terminal.print(
-      "them could go on as the old cluster, with a second primary. Remove their state, and join them anew.",
+      "them could continue as the old cluster, with a second primary. Remove their state and join them again.",
     );
     for (const line of describeLosses(state, own, readControlFile(pgdata), survivors)) terminal.print(line);
     if (flags.dryRun === true) return;
     await confirm(
       terminal,
-      `make a new cluster of ${own.name} alone, and give up ${gone.join(", ")}`,
+      `make a new cluster of ${own.name} alone, and abandon ${gone.join(", ")}`,
       flags.yes === true,
     );
     await replaceState(
@@ -156,7 +156,7 @@ function refuseHalfRejoined(stateDir: string): void {
   if (!isHalf) return;
   throw new CliError(
     "half-rejoined",
-    "this node was about to be rewound or copied again: its data are not those of the cluster",
+    "this node was about to be rewound or copied again: its data may differ from the cluster's",
     "Choose another survivor.",
   );
 }

@@ -57,7 +57,7 @@ export async function runReinit(
     const message = `the copy failed: node "${node}" was restarted with its old data`;
     throw new CliError("not-copyable", message, "See that node's log for the cause.", exitCodes.failed);
   }
-  terminal.print(`${node} was copied again, and streams`);
+  terminal.print(`${node} was copied again and is streaming`);
 }
 
 function checkReinit(view: NodeView, node: string): void {

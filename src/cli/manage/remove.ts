@@ -46,12 +46,13 @@ export async function runRemove(
   };
   const { deadlineMs } = options;
   terminal.note(String(await propose(agent, "remove", { node }, { deadlineMs, terminal, isDone: isGone })));
-  const missing = await missingAfter(deadlineMs, pollMs, async () => (await isGone()) || `${node} is a member still`);
+  const missing = await missingAfter(deadlineMs, pollMs, async () => (await isGone()) || `${node} is still a member`);
   if (missing !== null) {
-    const hint = "It goes on: commits may still need the node until other standbys stream. See pg_replica list.";
+    const hint =
+      "The removal continues: commits may still need the node until other standbys stream. See pg_replica list.";
     throw new CliError("timeout", `not done within ${deadlineMs} ms: ${missing}`, hint, exitCodes.failed);
   }
-  terminal.print(`${node} is not a member any more`);
+  terminal.print(`${node} is no longer a member`);
 }
 
 /** Its server stops in good order; when it is dead or cut off, this is the failover that is due anyway. */
@@ -68,7 +69,7 @@ function checkRemoval(view: NodeView, node: string, force: boolean): MemberView 
     throw new CliError("last-data-node", `${node} is the last node that holds data`, "Join another one first.");
   }
   if (node === view.primary && !force) {
-    const hint = "Switch over to another node first (pg_replica switchover), or use --force, which does it.";
+    const hint = "Switch over to another node first (pg_replica switchover), or use --force to do both.";
     throw new CliError("is-primary", `${node} is the primary`, hint);
   }
   return member;
@@ -76,5 +77,5 @@ function checkRemoval(view: NodeView, node: string, force: boolean): MemberView 
 
 function describe({ role, state }: MemberView): string {
   if (role === "witness") return "a witness";
-  return state === "streaming" ? "which streams and will follow no primary any more" : `which is ${state}`;
+  return state === "streaming" ? "which is streaming and will stop replicating" : `which is ${state}`;
 }

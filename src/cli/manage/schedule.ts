@@ -30,7 +30,7 @@ export async function runFlush(agent: AgentClient, options: ChangeOptions, termi
     throw new CliError("not-scheduled", "no switchover is scheduled", "", exitCodes.refused);
   }
   if (options.dryRun) await dryRun(agent, "unschedule", {}, terminal);
-  const what = `take back the switchover that is scheduled for ${new Date(scheduled.atMs).toISOString()}`;
+  const what = `cancel the switchover scheduled for ${new Date(scheduled.atMs).toISOString()}`;
   if (!(await isAgreed(terminal, what, options))) return;
   terminal.print(String(await agent.call("unschedule")));
 }

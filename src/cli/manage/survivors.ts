@@ -61,7 +61,7 @@ export function refuseOthers(state: ControlState, voters: readonly NodeId[], sur
   if (successor !== undefined) {
     throw new CliError(
       "superseded",
-      `${successor.member.name} is alive in cluster ${successor.view?.clusterId}, which was made of this one's data: another one would be a second primary`,
+      `${successor.member.name} is alive in cluster ${successor.view?.clusterId}, which was created from this cluster's data: forcing a quorum here would create a second primary`,
       "Join that cluster: pg_replica join on this node or on an emptied directory.",
     );
   }
@@ -73,8 +73,8 @@ export function refuseOthers(state: ControlState, voters: readonly NodeId[], sur
       : `${alive.map(({ member }) => member.name).join(", ")} and this node are`;
   throw new CliError(
     "majority",
-    `${who} a majority of ${voters.length} voter${voters.length === 1 ? "" : "s"}: nothing is lost`,
-    "Start this node's server instead. To give nodes up that are alive, use pg_replica remove.",
+    `${who} a majority of ${voters.length} voter${voters.length === 1 ? "" : "s"}: the quorum is not lost`,
+    "Start this node's server instead. To remove running nodes, use pg_replica remove.",
   );
 }
 
@@ -90,7 +90,7 @@ export function describeLosses(
     const { acks, members } = state.durability;
     const names = members.filter((id) => id !== own.id).map((id) => nodeName(state, id));
     lines.push(
-      `Quorum mode was on: commits were acknowledged that ${acks + 1} of ${members.length} nodes had. Some may be on ${names.join(", ")} only.`,
+      `Quorum mode was on: commits were acknowledged once ${acks + 1} of ${members.length} nodes had them. Some may be on ${names.join(", ")} only.`,
     );
   }
   const least = compareLsn(minRecoveryPoint, checkpointLsn) > 0 ? minRecoveryPoint : checkpointLsn;
@@ -98,7 +98,7 @@ export function describeLosses(
     if (member.kind === "witness") continue;
     const has = view?.self.receiveLsn ?? view?.self.replayLsn ?? null;
     const position = has === null ? "" : ` and has WAL up to ${has}, ${own.name} up to ${least} at least`;
-    lines.push(`${member.name} is alive${position}: if it has more, make the new cluster of that one.`);
+    lines.push(`${member.name} is alive${position}: if it has more WAL, run force-quorum on that node instead.`);
   }
   return lines;
 }

@@ -30,9 +30,9 @@ const refusals: ReadonlySet<string> = new Set([
 const hints: Readonly<Record<string, string>> = {
   PREPARE_NOT_A_DATA_DIRECTORY: "Check -D and PGDATA.",
   PREPARE_WRONG_USER: "Run this as the server's user.",
-  EACCES: "Make the data directory and all that is in it owned by the server's user, then run this again.",
-  EIO: "The disk fails: see the kernel's log. On another one, empty the directory and run pg_replica join.",
-  EROFS: "Nothing is lost: see why the volume is read-only (the kernel's log), mount it anew, and run this again.",
+  EACCES: "Make the server's user the owner of the data directory and its contents, then run this again.",
+  EIO: "The disk is failing; see the kernel log. Replace it and run pg_replica join on an empty directory.",
+  EROFS: "Nothing is lost. Check the kernel log for why the volume is read-only, remount it, and run this again.",
 };
 
 export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promise<void> {
@@ -72,7 +72,7 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
     bar.end();
     if (libraries !== null && keepOutWithoutLibrary(pgdata, stateDir, libraries)) {
       terminal.note(
-        "warning: shared_preload_libraries does not name pg_replica: this server starts as a plain standby that follows nobody, since it could be a second primary. Put pg_replica back, and restart it",
+        "warning: shared_preload_libraries does not name pg_replica: this server starts as a plain standby without replication, because it could otherwise be a second primary. Add pg_replica to the setting and restart the server",
       );
     }
     if (outcome.action !== "none") terminal.note(describeOutcome(outcome));
@@ -104,7 +104,7 @@ async function voteAfterFailure(pgdata: string, options: VoteOnlyAgentOptions): 
     noteStart(pgdata, options.stateDir);
   } catch (error) {
     // The server may still start, for example on a full disk.
-    options.warn(`if this start fails, this node may not vote afterwards: ${describeError(error)}`);
+    options.warn(`if this start fails, this node may be unable to vote afterwards: ${describeError(error)}`);
   }
 }
 

@@ -31,7 +31,7 @@ const agentGraceMs = 1000;
 /** @throws CliError if a server is already running, because two supervisors would compete to restart it */
 export async function supervise(options: SuperviseOptions): Promise<number> {
   if (isServerRunning(options.pgdata)) {
-    throw new CliError("running", `a server runs in ${options.pgdata} already`, "Stop it and its service first.");
+    throw new CliError("running", `a server is already running in ${options.pgdata}`, "Stop it and its service first.");
   }
   return new Supervisor(options).run();
 }
@@ -67,7 +67,7 @@ class Supervisor {
       const prepared = await this.#prepare();
       if (this.#stopping) break;
       if (prepared === exitCodes.refused) {
-        this.#say("prepare refused to go on: an operator has to act. This supervisor ends.");
+        this.#say("prepare failed with an error that needs an operator; exiting");
         return exitCodes.refused;
       }
       if (prepared === exitCodes.done) await this.#runServer();
@@ -88,14 +88,14 @@ class Supervisor {
     const { bindir, pgdata } = this.#options;
     const args = [...first, "prepare", "-D", pgdata, "--bindir", bindir, ...this.#configOption];
     const code = await this.#runChild(program, args, false);
-    if (code !== exitCodes.done) this.#say(`prepare ended with ${code}`);
+    if (code !== exitCodes.done) this.#say(`prepare exited with status ${code}`);
     return code;
   }
 
   async #runServer(): Promise<void> {
     const { bindir, pgdata } = this.#options;
     const code = await this.#runChild(join(bindir, "postgres"), ["-D", pgdata, ...this.#configOption], true);
-    this.#say(`the server ended with ${code}`);
+    this.#say(`the server exited with status ${code}`);
   }
 
   /** @returns the exit status; an end by a signal counts as 1 */
@@ -109,7 +109,7 @@ class Supervisor {
         resolve(exitCodes.failed);
       });
       child.on("exit", (status, signal) => {
-        if (signal !== null) this.#say(`${program} was ended by ${signal}`);
+        if (signal !== null) this.#say(`${program} was terminated by ${signal}`);
         resolve(status ?? exitCodes.failed);
       });
     });

@@ -75,9 +75,9 @@ export class VoteOnlyAgent implements Assistant {
     child.stdin?.on("error", () => undefined);
     if (this.#percent !== null) child.stdin?.write(`${this.#percent}\n`);
     this.#child = child;
-    child.on("error", (error) => this.#lost(`can not be started: ${error.message}`));
+    child.on("error", (error) => this.#lost(`could not be started: ${error.message}`));
     child.on("exit", (code, signal) => {
-      if (code !== exitCodes.done && code !== exitCodes.refused) return this.#lost(`has ended with ${code ?? signal}`);
+      if (code !== exitCodes.done && code !== exitCodes.refused) return this.#lost(`exited with ${code ?? signal}`);
       this.#child = null;
       this.#finish();
     });
@@ -90,9 +90,7 @@ export class VoteOnlyAgent implements Assistant {
       this.#finish();
       return;
     }
-    this.#options.warn(
-      `the agent that votes while the server is down ${how}; trying again in ${this.#retryMs / 1000} s`,
-    );
+    this.#options.warn(`the vote-only agent ${how}; trying again in ${this.#retryMs / 1000} s`);
     this.#timer = setTimeout(() => this.#start(), this.#retryMs);
     this.#retryMs = Math.min(longestRetryMs, 2 * this.#retryMs);
   }

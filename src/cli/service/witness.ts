@@ -47,7 +47,11 @@ export function witnessConfig(flags: WitnessFlags): AgentConfig {
   }
   const logLevel = logLevels.find((level) => level === flags.logLevel);
   if (logLevel === undefined) {
-    throw new CliError("bad-log-level", `"${flags.logLevel}" is no log level`, `Use one of: ${logLevels.join(", ")}.`);
+    throw new CliError(
+      "bad-log-level",
+      `invalid log level "${flags.logLevel}"`,
+      `Use one of: ${logLevels.join(", ")}.`,
+    );
   }
   return {
     kind: "witness",

@@ -159,7 +159,7 @@ test("a candidate that is unknown, primary or not electable is refused before an
   const refuse = (candidate: string, words: RegExp) =>
     assert.rejects(runFailover(client, { ...options, candidate }, fakeTerminal()), words);
   await refuse("x", /there is no node "x"/);
-  await refuse("a", /a is the primary already/);
+  await refuse("a", /a is already the primary/);
   await refuse("c", /c may not become primary: it has the tag nofailover/);
   await refuse("d", /d may not become primary: it is in maintenance/);
   assert.match(candidateHint(away), /end that first: pg_replica maintenance off d/);
@@ -204,7 +204,7 @@ test("pause and resume say so when there is nothing to do", async () => {
   agent = await startFakeAgent(() => primaryView({ paused: true }));
   const terminal = fakeTerminal();
   await runPause(await findAgent({ socket: agent.path }), true, { yes: false, dryRun: false }, terminal);
-  assert.deepEqual(terminal.lines, ["automatic failover is paused already"]);
+  assert.deepEqual(terminal.lines, ["automatic failover is already paused"]);
 });
 
 test("the data directory leads to the socket through postmaster.pid", async () => {

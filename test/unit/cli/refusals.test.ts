@@ -48,7 +48,7 @@ test("maintenance: who is meant, and not the primary", async () => {
   await runMaintenance(client, "b", true, { yes: true, dryRun: true }, terminal);
   assert.match(
     terminal.lines.join(" "),
-    /^would do: take b out.* While b is off, the loss of one more node ends writes/,
+    /^would do: take b out.* While b is down, the loss of one more node stops writes/,
   );
   await runMaintenance(client, "b", true, change, terminal);
   assert.deepEqual(agent.calls.at(-1), { command: "maintenance", args: { node: "b", on: true } });
@@ -61,7 +61,7 @@ test("a timeout exits with status 1 and reports the last state", async () => {
   await refuses(
     runRemove(client, "b", remove, fakeTerminal()),
     1,
-    /not done within 1 ms: b is a member still\nhint: It goes/,
+    /not done within 1 ms: b is still a member\nhint: The removal continues/,
   );
   const start = primaryView().self.postmasterStartTime;
   await refuses(
@@ -98,7 +98,11 @@ test("a missing data directory is reported", async () => {
 test("a report is refused before it is made when it could not be written", async () => {
   agent = await startFakeAgent(() => primaryView());
   const flags = { pgdata: agent.directory, output: "/nowhere/report.tar.gz" };
-  await refuses(runReport(flags, fakeTerminal()), 2, /can not be written into \/nowhere\nhint: .*--output/);
+  await refuses(
+    runReport(flags, fakeTerminal()),
+    2,
+    /cannot write the report to directory "\/nowhere"\nhint: .*--output/,
+  );
 });
 
 test("a report is not written through a link that somebody has put in its place", async () => {
@@ -137,7 +141,7 @@ test("supervise refuses a data directory whose server runs already", async (t) =
   t.after(() => server.kill());
   await writeFile(join(pgdata, "postmaster.pid"), `${server.pid}\n${pgdata}\n`);
   const options = { bindir: "/nowhere", restartDelayMs: 0, logFile: null, self: [] };
-  await refuses(supervise({ ...options, pgdata }), 2, /a server runs in .* already\nhint: Stop it/);
+  await refuses(supervise({ ...options, pgdata }), 2, /a server is already running in .*\nhint: Stop it/);
 });
 
 /** Returns the arguments that run a program with this action. */

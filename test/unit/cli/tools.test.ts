@@ -43,8 +43,8 @@ const about = (view: Parameters<typeof explain>[0], what: RegExp) =>
 
 test("explain: a healthy cluster, and who would take over", () => {
   assert.match(about(primaryView(), /^Now/), /a is the primary under token 4\.17/);
-  assert.match(about(primaryView(), /^Failover/), /the primary renews its lease/);
-  assert.match(about(primaryView(), /fails now/), /b or c takes over.*asynchronous/);
+  assert.match(about(primaryView(), /^Failover/), /the primary is renewing its lease/);
+  assert.match(about(primaryView(), /fails now/), /b or c, whichever has the most WAL, takes over.*asynchronous/);
   assert.match(about(primaryView({ synchronous: "quorum" }), /fails now/), /no acknowledged commit is lost/);
 });
 
@@ -59,7 +59,7 @@ test("explain: replication slots that a change of primary leaves behind", () => 
   const left = fakeMember(2, "b", { ...standby, foreignSlots: [slot("old", true), slot("everywhere", false)] });
   assert.match(
     about(primaryView({ members: [primary, left] }), /^b$/),
-    /Nobody uses .*\nSELECT pg_drop_replication_slot\('old'\);$/,
+    /Unused replication slots .*\nSELECT pg_drop_replication_slot\('old'\);$/,
   );
 });
 
@@ -76,22 +76,25 @@ test("explain: what keeps the cluster from failing over", () => {
     fakeMember(id, name, { role: "stopped", state: "unreachable", lastSeenMs: 90_000, upstream: null });
   const lost = [fakeMember(1, "a"), gone(2, "b"), gone(3, "c")];
   assert.match(about(primaryView({ members: lost }), /fails now/), /0 of 3 voters would be left, and 2 are needed/);
-  assert.match(about(primaryView({ members: lost }), /^b$/), /last: 90 s ago/);
+  assert.match(about(primaryView({ members: lost }), /^b$/), /last seen: 90 s ago/);
   const refused = { ...gone(2, "b"), connectionFailure: "certificate has expired" };
-  assert.match(about(primaryView({ members: [refused] }), /^b$/), /its agent ended with: certificate has expired$/);
+  assert.match(about(primaryView({ members: [refused] }), /^b$/), /its agent failed: certificate has expired$/);
   const full = { ...gone(2, "b"), lastSeenMs: 100 };
-  assert.match(about(primaryView({ members: [full] }), /^b$/), /^Its agent runs, and its server does not answer it/);
+  assert.match(
+    about(primaryView({ members: [full] }), /^b$/),
+    /^Its agent is running, but its server does not respond/,
+  );
   assert.match(about(primaryView({ paused: true }), /fails now/), /paused/);
   const dead = standbyView({ paused: true, members: [gone(1, "a"), fakeMember(2, "b"), fakeMember(3, "c")] });
-  assert.match(about(dead, /^Failover/), /because automatic failover is paused: a is waited for/);
+  assert.match(about(dead, /^Failover/), /because automatic failover is paused; the cluster is waiting for a/);
   assert.equal(about({ ...dead, paused: false, waitingFor: "b is slow" }, /^Failover/), "None has begun: b is slow");
   const parted = [gone(1, "a"), fakeMember(2, "b", { state: "in recovery" })];
   assert.equal(about(standbyView({ members: parted }), /^b$/), "", "there is nobody that it could stream from");
-  assert.match(about(standbyView({ quorum: false }), /^Now/), /no word from a majority/);
+  assert.match(about(standbyView({ quorum: false }), /^Now/), /not heard from a majority/);
   // One that is cut off knows neither of a failover on the other side nor whether there will be one.
   const alone = primaryView({ quorum: false, members: lost });
-  assert.match(about(alone, /^Failover/), /the others .* may have another primary already/);
-  assert.match(about(alone, /fails now/), /^Only members that reach a majority/);
+  assert.match(about(alone, /^Failover/), /other members may already have a new primary/);
+  assert.match(about(alone, /fails now/), /^Unknown, because this node cannot reach a majority/);
   assert.equal(about(primaryView({ waitingFor: "commits wait for b" }), /^Waiting/), "commits wait for b");
   const tagged = fakeMember(2, "b", { tags: { ...fakeMember(2, "b").tags, nofailover: true } });
   assert.match(about(primaryView({ members: [fakeMember(1, "a"), tagged] }), /fails now/), /Nobody takes over/);

@@ -56,7 +56,7 @@ test("a new command waits for the last member, and names whom to upgrade", () =>
       [1, 3],
       [2, 2],
     ]),
-    `${wanted}upgrade pg_replica on b; start or remove c, not heard of since this agent started`,
+    `${wanted}upgrade pg_replica on b; start or remove c, not seen since this agent started`,
   );
   assert.equal(
     refusalOf(pause, [

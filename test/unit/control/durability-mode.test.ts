@@ -45,7 +45,7 @@ test("a failover to a node whose setting was never touched does not end quorum m
   const { state } = quorumCluster();
   const input = { state, selfId: 1, configured: "async", isChanged: false, gossip: heard(null, "async"), now } as const;
   assert.equal(wantedMode(input), null, "the old primary, which asked for it, is gone");
-  assert.match(modeDisagreement(input) ?? "", /ends only when its setting is changed/);
+  assert.match(modeDisagreement(input) ?? "", /to leave quorum mode, set "quorum" here/);
 });
 
 test("nothing is proposed while there is no open primary", () => {
@@ -58,7 +58,7 @@ test("nothing is proposed while there is no open primary", () => {
 test("a node whose setting is not what the cluster does says so", () => {
   const { state } = quorumCluster();
   const input = { state, isChanged: true, gossip: heard("quorum", "async"), now } as const;
-  assert.match(modeDisagreement({ ...input, selfId: 2, configured: "async" }) ?? "", /the primary's setting counts/);
+  assert.match(modeDisagreement({ ...input, selfId: 2, configured: "async" }) ?? "", /the primary's setting applies/);
   assert.match(modeDisagreement({ ...input, selfId: 1, configured: "async" }) ?? "", /another member's setting/);
   assert.equal(modeDisagreement({ ...input, selfId: 2, configured: "quorum" }), null);
 });

@@ -149,7 +149,7 @@ test("a handover that makes no progress while the holder renews is cancelled", (
   cluster.apply({ type: "handover", from: cluster.first, target: 2 });
   const command = proposed(decideLeader(leaderInput(cluster.state, { handoverSinceMs: 89_000 })));
   assert.ok(command.type === "cancelHandover");
-  assert.match(command.text, /a was not ready to stop within 10 s\. It writes a checkpoint before that/);
+  assert.match(command.text, /a was not ready to stop within 10 s\. It must complete a checkpoint first/);
   waits(decideLeader(leaderInput(cluster.state, { handoverSinceMs: 95_000 })), /^$/);
 });
 
@@ -409,7 +409,7 @@ test("an operator's target is honoured unless it is behind; with allowDataLoss a
   assert.equal(promotes(asked.elect({ 2: at(asked.first, "0/200"), 3: at(asked.first, "0/200") })), 3);
   const behind = asked.elect({ 2: at(asked.first, "0/300"), 3: at(asked.first, "0/200") });
   assert.equal(promotes(behind), 2);
-  assert.match((proposed(behind) as Extract<CommandBody, { type: "promote" }>).text, /c, which was asked for/);
+  assert.match((proposed(behind) as Extract<CommandBody, { type: "promote" }>).text, /the requested node c/);
   const lossy = recruiting({ reason: "operator", target: 3, allowDataLoss: true });
   assert.equal(promotes(lossy.elect({ 2: at(lossy.first, "0/300"), 3: at(lossy.first, "0/200") })), 3);
 });
@@ -473,7 +473,7 @@ test("who was promoted twice in vain gives way to one that is a little behind, n
   assert.equal(promotes(choose("0/4FF0")), 3);
   assert.match(
     JSON.stringify(choose("0/4FF0")),
-    /16 bytes behind .*; b has more, but was promoted twice and never opened/,
+    /16 bytes behind .*; b has more WAL, but was promoted twice and never became writable/,
   );
   assert.equal(promotes(choose("0/3000")), 2);
   assert.equal(promotes(choose("0/4FF0", { term: 0, index: 1 })), 2);

@@ -673,8 +673,8 @@ test("views: a node that names the address or the server of another one says so"
   };
   const a = state.members[0];
   assert.ok(a);
-  assert.match(problems({ address: a.address })[2] ?? "", /^names the same address as a, .*pg_replica\.peers/);
-  assert.match(problems({ dsn: a.dsn })[2] ?? "", /^names the same server as a: .*advertise_dsn/);
+  assert.match(problems({ address: a.address })[2] ?? "", /^has the same address as a, .*pg_replica\.peers/);
+  assert.match(problems({ dsn: a.dsn })[2] ?? "", /^has the same server as a: .*advertise_dsn/);
   assert.deepEqual(problems({}), [null, null, null]);
 });
 

@@ -56,7 +56,7 @@ test("it replaces the primary that was given up, once that one's lease can not b
 });
 
 test("a node that is not in the state can not go on from it", () => {
-  assert.throws(() => forceQuorum(quorumCluster().state, { ...options, selfId: 9 }), /member 9 is no data node/);
+  assert.throws(() => forceQuorum(quorumCluster().state, { ...options, selfId: 9 }), /member 9 is not a data node/);
 });
 
 test("in quorum mode a node may lack what was acknowledged, unless every member of the set has that", () => {

@@ -41,7 +41,7 @@ test("the target has replayed the checkpoint, nobody else counts", () => {
 test("without a target any node will do", () => {
   assert.equal(ask(steadyCluster(), null, [{ id: 2, replayLsn: "0/2FF" }, { id: 3 }]), null);
   const why = ask(steadyCluster(), null, [{ id: 2, replayLsn: null }]);
-  assert.match(why ?? "", /b has replayed up to an unknown position and not up to 0\/300.*; c is unreachable/);
+  assert.match(why ?? "", /b has replayed up to an unknown position but has not reached 0\/300.*; c is unreachable/);
 });
 
 test("a node that is silent, follows another primary, or was given the tag nofailover is not ready", () => {

@@ -93,7 +93,7 @@ test("the risks of stopping a node are stated", () => {
   const members = (...names: string[]) => names.map((name, index) => fakeMember(index + 1, name));
   const three = members("a", "b", "c");
   assert.deepEqual(maintenanceRisks(primaryView({ members: three }), "b"), [
-    "While b is off, the loss of one more node ends writes.",
+    "While b is down, the loss of one more node stops writes.",
     "b gives up its vote when it stops, and regains it only while the other voters have a majority.",
   ]);
   assert.deepEqual(maintenanceRisks(primaryView({ members: members("a", "b", "c", "d", "e") }), "b"), []);

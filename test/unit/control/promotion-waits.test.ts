@@ -79,7 +79,7 @@ test("the leader says why a silent primary is not replaced in asynchronous mode"
   assert.match(decide(steadyCluster(["a", "w1", "w2"]), { suspectAtMs: 0 }), /no other data node is available/);
   const cluster = steadyCluster();
   cluster.apply({ type: "pause", paused: true });
-  assert.match(decide(cluster, { suspectAtMs: 0 }), /does not renew.*paused/);
+  assert.match(decide(cluster, { suspectAtMs: 0 }), /is not renewing.*paused/);
 });
 
 const priorityZero = { ...tags, failoverPriority: 0 };

@@ -67,7 +67,7 @@ test("a last primary whose disk was put back has not everything: others were hea
   const restored = position({ token, lsn: "0/100", wasHolder: true });
   const heard = new Map([[2, { receivedAtMs: 0, gossip: gossip(2, { token, replayLsn: "0/300" }) }]]);
   const why = elects(cluster, { 1: restored }, { gossip: heard });
-  assert.match(String(why), /need 2 more of a \(its disk was put back to an earlier state\), b, c \(/);
+  assert.match(String(why), /need 2 more of a \(its disk was restored to an earlier state\), b, c \(/);
   const b = position({ token, lsn: "0/300" });
   // What a and c acknowledged may be on c alone.
   assert.match(String(elects(cluster, { 1: restored, 2: b })), /need 1 more of a \(.*\), c/);
@@ -82,7 +82,7 @@ test("a standby whose disk was put back does not count: what it had acknowledged
   const heard = new Map([[2, hear(gossip(2, { token, replayLsn: "0/100" }), 2, told, 1)]]);
   const c = position({ token, lsn: "0/90" });
   const electsWith = (b: Report) => elects(cluster, { 2: b, 3: c }, { gossip: heard });
-  assert.match(String(electsWith(position({ token, lsn: "0/100" }))), /need 1 more of a, b \(its disk was put back/);
+  assert.match(String(electsWith(position({ token, lsn: "0/100" }))), /need 1 more of a, b \(its disk was restored/);
   assert.equal(electsWith(position({ token, lsn: "0/300" })), 2, "it has caught up");
   const elsewhere = position({ token, lsn: "0/100", timeline: 3 });
   assert.equal(electsWith(elsewhere), 2, "what it had told of is another history");
@@ -181,7 +181,7 @@ test("a set of one is its primary: nobody else is promoted, and no failover is b
   const suspect = leaderInput(cluster.state, { selfId: 3, suspectAtMs: 100_000 });
   const action = decideLeader(suspect);
   assert.ok(action.type === "wait");
-  assert.match(action.text, /a does not renew its lease; waiting for it: 0 other nodes .* needs 1/);
+  assert.match(action.text, /a is not renewing its lease; waiting for it: 0 other nodes .* needs 1/);
   const paused = decideLeader({ ...suspect, state: { ...cluster.state, paused: true } });
   assert.ok(paused.type === "wait");
   assert.match(paused.text, /waiting for it: automatic failover is paused$/);

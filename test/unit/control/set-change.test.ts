@@ -90,7 +90,7 @@ test("that commits wait is said, with the standbys that do not stream", () => {
   );
   assert.equal(
     says({ unsyncedSinceMs: late(2, 3) }),
-    "commits wait for 1 of b, c besides the primary a; nothing arrives at b, c",
+    "commits wait for 1 of b, c besides the primary a; no WAL is reaching b, c",
   );
 });
 

@@ -54,7 +54,7 @@ test("each mistake is found, named and mended", () => {
     [{ "pg_replica.peers": "a" }, "error", "pg_replica.peers", /name=host:port/],
     [{ "pg_replica.raft_port": "7500" }, "error", "pg_replica.peers", /listens on port 7400.*7500/],
     [{ "pg_replica.peers": "" }, "error", "pg_replica.peers", /names no other node/],
-    [{ "pg_replica.peers": "", "pg_replica.bootstrap": "on" }, "warning", "pg_replica.peers", /survives nothing/],
+    [{ "pg_replica.peers": "", "pg_replica.bootstrap": "on" }, "warning", "pg_replica.peers", /cannot fail over/],
     [
       { "pg_replica.peers": "a=10.0.0.1:7400,b=10.0.0.2:7400" },
       "warning",
@@ -62,19 +62,24 @@ test("each mistake is found, named and mended", () => {
       /2 nodes survive the loss of 0/,
     ],
     [{ "pg_replica.advertise_dsn": "" }, "warning", "pg_replica.advertise_dsn", /not set/],
-    [{ "pg_replica.advertise_dsn": "host=localhost" }, "error", "pg_replica.advertise_dsn", /can not reach/],
+    [{ "pg_replica.advertise_dsn": "host=localhost" }, "error", "pg_replica.advertise_dsn", /cannot reach/],
     [{ "pg_replica.advertise_dsn": "host=b password=x" }, "error", "pg_replica.advertise_dsn", /password/],
-    [{ port: "5433" }, "error", "pg_replica.advertise_dsn", /says port 5432.*5433/],
-    [{ "pg_replica.tls_cert_file": "x" }, "error", "pg_replica.tls_key_file", /all three/],
-    [{ "pg_replica.secret_file": "" }, "warning", "pg_replica.secret_file", /may join/],
+    [{ port: "5433" }, "error", "pg_replica.advertise_dsn", /specifies port 5432.*5433/],
+    [{ "pg_replica.tls_cert_file": "x" }, "error", "pg_replica.tls_key_file", /a certificate, a key and a CA/],
+    [{ "pg_replica.secret_file": "" }, "warning", "pg_replica.secret_file", /can join/],
     [{ unix_socket_directories: "/data/sockets" }, "error", "unix_socket_directories", /rewinds/],
     [{ unix_socket_directories: "" }, "error", "unix_socket_directories", /needs a Unix socket/],
-    [unlimited, "warning", "max_slot_wal_keep_size", /fills this node's disk/],
+    [unlimited, "warning", "max_slot_wal_keep_size", /can fill this node's disk/],
     [{ fsync: "off" }, "warning", "fsync", /power failure/],
-    [{ default_transaction_read_only: "on" }, "warning", "default_transaction_read_only", /clients can not write/],
-    [{ full_page_writes: "off" }, "warning", "full_page_writes", /copied whole/],
-    [{ recovery_end_command: "sleep 600" }, "warning", "recovery_end_command", /each promotion waits/],
-    [{ recovery_min_apply_delay: "3600000" }, "warning", "recovery_min_apply_delay", /a failover waits/],
+    [{ default_transaction_read_only: "on" }, "warning", "default_transaction_read_only", /clients cannot write/],
+    [{ full_page_writes: "off" }, "warning", "full_page_writes", /need a full copy/],
+    [{ recovery_end_command: "sleep 600" }, "warning", "recovery_end_command", /promotion waits/],
+    [
+      { recovery_min_apply_delay: "3600000" },
+      "warning",
+      "recovery_min_apply_delay",
+      /a failover cancels the delay and waits/,
+    ],
   ];
   for (const [settings, level, setting, problem] of mistakes) {
     const found = check(settings);
@@ -89,12 +94,12 @@ test("each mistake is found, named and mended", () => {
 
 test("secret files that are missing, open, foreign or short", () => {
   const files: Array<[Partial<FileFact>, RegExp]> = [
-    [{ mode: null }, /not there/],
+    [{ mode: null }, /does not exist/],
     [{ mode: 0o644 }, /mode 644/],
     [{ mode: 0o644, ownedByRoot: true }, /mode 644/],
     [{ mode: 0o640 }, /mode 640/],
     [{ mode: 0o640, ownedByRoot: true, setting: "pg_replica.advertise_dsn passfile" }, /mode 640/],
-    [{ ownedByServer: false }, /another user/],
+    [{ ownedByServer: false }, /not owned by/],
     [{ invalid: { message: "holds no secret", hint: "Generate one." } }, /no secret/],
   ];
   for (const [changes, problem] of files) {

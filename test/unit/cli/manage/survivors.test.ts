@@ -21,7 +21,7 @@ test("a survivor that was made a cluster already is the only one, however few an
   const voters = [1, 2, 3, 4, 5];
   assert.throws(
     () => refuseOthers(state, voters, [survivor("next")]),
-    /c is alive in cluster next, which was made of this one's data: another one would be a second primary/,
+    /c is alive in cluster next, which was created from this cluster's data: forcing a quorum here would create a second primary/,
   );
   refuseOthers(state, voters, [survivor(state.clusterId)]);
   refuseOthers(state, voters, [survivor(null)]);
@@ -30,8 +30,8 @@ test("a survivor that was made a cluster already is the only one, however few an
 test("an operator is told what may be lost, and who may have more", () => {
   const control = { minRecoveryPoint: "0/8000", checkpointLsn: "0/7000" };
   assert.deepEqual(describeLosses(state, own, control, [survivor(state.clusterId), { member: other, view: null }]), [
-    "Quorum mode was on: commits were acknowledged that 2 of 3 nodes had. Some may be on a, c only.",
-    "c is alive and has WAL up to 0/9000, b up to 0/8000 at least: if it has more, make the new cluster of that one.",
-    "c is alive: if it has more, make the new cluster of that one.",
+    "Quorum mode was on: commits were acknowledged once 2 of 3 nodes had them. Some may be on a, c only.",
+    "c is alive and has WAL up to 0/9000, b up to 0/8000 at least: if it has more WAL, run force-quorum on that node instead.",
+    "c is alive: if it has more WAL, run force-quorum on that node instead.",
   ]);
 });

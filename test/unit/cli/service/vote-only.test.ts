@@ -83,10 +83,7 @@ test("it is told of a reload", async (t) => {
 test("one that fails is started again, and one that can never run is not", async (t) => {
   const failing = start(t, "process.exit(1)");
   await until(() => failing.pids().length === 2, "a second attempt");
-  assert.match(
-    failing.warnings[0] ?? "",
-    /^the agent that votes while the server is down has ended with 1; trying again/,
-  );
+  assert.match(failing.warnings[0] ?? "", /^the vote-only agent exited with 1; trying again/);
   await failing.standIn.end();
   const refusing = start(t, "process.exit(2)");
   await until(() => refusing.pids().length === 1 && refusing.pids().every(isGone), "it to end");
@@ -114,7 +111,7 @@ test("a program that can not be started costs a warning", async () => {
   await new VoteOnlyAgent({ stateDir: "/", program, warn: () => assert.fail("it was ended before") }).end();
   const standIn = new VoteOnlyAgent({ stateDir: "/", program, warn: (text) => warnings.push(text) });
   await until(() => warnings.length === 1, "the warning");
-  assert.match(warnings[0] ?? "", /can not be started: .*ENOENT/);
+  assert.match(warnings[0] ?? "", /could not be started: .*ENOENT/);
   await standIn.end();
 });
 

@@ -38,5 +38,5 @@ test("options of a witness that can not work are refused with what to do", () =>
     refusal({ peers: "w=10.0.0.1:7400" }),
     "2: --peers names no data node. Name the nodes of the cluster: a=HOST:7400,...",
   );
-  assert.equal(refusal({ logLevel: "loud" }), '2: "loud" is no log level. Use one of: debug, info, warning, error.');
+  assert.equal(refusal({ logLevel: "loud" }), '2: invalid log level "loud". Use one of: debug, info, warning, error.');
 });
