@@ -144,7 +144,7 @@ describe("bad input: files and ports of a node", () => {
       await node.says(
         /error: \S+\/pg_replica \(pg_replica\.state_dir\) is no directory: move it away, or correct the setting/,
       );
-      await node.says(/prepare refused to go on: an operator has to act/);
+      await node.says(/prepare failed with an error that needs an operator/);
       await assert.rejects(
         lockStateDir(node.stateDir, 0),
         /EEXIST.*Something that is no directory stands in its place/,

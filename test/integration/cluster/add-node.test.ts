@@ -138,7 +138,7 @@ underLoad(
     // Asked of the very node that leaves, whose server stops meanwhile.
     const removed = await pgReplica(cluster, "a", "remove", "a", "--force", "--yes");
     assert.equal(removed.code, 0, removed.err);
-    assert.match(removed.out, /is the primary \(token .*\)\na is not a member any more$/);
+    assert.match(removed.out, /is the primary \(token .*\)\na is no longer a member$/);
     assert.deepEqual(await members(cluster, "b"), ["b 2", "c 3"]);
     await cluster.waitForHealthy(deadlineMs, ["b", "c"]);
     await load.waitForClient(performance.now(), "a");

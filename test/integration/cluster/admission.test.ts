@@ -50,7 +50,7 @@ scenario("join and explain name the nodes that keep this one out, and the missin
   const explained = await pgReplica(cluster, "c", "explain");
   assert.match(
     explained.out,
-    /^b: \n {2}It does not let in c, .*\n.*pg_hba\.conf of b.*\n {4}host replication "postgres"/m,
+    /^b: \n {2}It rejects connections from c, .*\n.*pg_hba\.conf of b.*\n {4}host replication "postgres"/m,
   );
   await setFirstLine(cluster, "b", null);
   const well = await pgReplica(cluster, "c", "explain");
@@ -60,7 +60,7 @@ scenario("join and explain name the nodes that keep this one out, and the missin
 
 scenario("explain says how the last attempt to reach a node's agent ended", async (cluster) => {
   await cluster.node("c").killHost();
-  const wanted = /^c: Nothing is heard of it .* its agent ended with: connect ECONNREFUSED 127\.0\.0\.1:\d+$/m;
+  const wanted = /^c: It is unreachable .* its agent failed: connect ECONNREFUSED 127\.0\.0\.1:\d+$/m;
   const isTold = async () => {
     const { out } = await pgReplica(cluster, "a", "explain");
     return wanted.test(out) || out;

@@ -97,17 +97,17 @@ underLoad(
 
     const running = await forceQuorum(cluster, survivor, "--yes");
     assert.equal(running.code, 2, running.text);
-    assert.match(running.text, /a server runs in .*\nhint: Stop it and its service, so that it stays down/);
+    assert.match(running.text, /a server is running in .*\nhint: Stop the server and its service/);
 
     await node.stopHost();
     const alive = await forceQuorum(cluster, survivor, "--yes");
     assert.equal(alive.code, 2, alive.text);
-    assert.match(alive.text, /and this node are a majority of 3 voters: nothing is lost/);
+    assert.match(alive.text, /and this node are a majority of 3 voters: the quorum is not lost/);
 
     await Promise.all([before.primary, other].map((name) => cluster.node(name).killHost()));
     const dry = await forceQuorum(cluster, survivor, "--dry-run");
     assert.equal(dry.code, 0, dry.text);
-    assert.match(dry.text, new RegExp(`${survivor} becomes a new cluster of its own, and will be its primary`));
+    assert.match(dry.text, new RegExp(`${survivor} will become the primary of a new single-node cluster`));
     const unasked = await forceQuorum(cluster, survivor);
     assert.equal(unasked.code, 2, unasked.text);
     assert.match(unasked.text, /cannot ask for confirmation/);
@@ -120,7 +120,7 @@ underLoad(
       const again = await forceQuorumIn(cluster, scratch, "--yes");
       const isDone = step === "moved-in";
       assert.equal(again.code, isDone ? 2 : 0, `${step}: ${again.text}`);
-      if (isDone) assert.match(again.text, /this node alone is a majority of 1 voter: nothing is lost/);
+      if (isDone) assert.match(again.text, /this node alone is a majority of 1 voter: the quorum is not lost/);
       await expectNewLog(scratch, oldCluster, survivor);
     }
 
@@ -134,10 +134,10 @@ underLoad(
     );
     await node.stopHost();
     const wouldFinish = await forceQuorum(cluster, survivor, "--dry-run");
-    assert.match(wouldFinish.text, /would do: finish what an interrupted run had begun/);
+    assert.match(wouldFinish.text, /would do: finish an interrupted run/);
     const done = await forceQuorum(cluster, survivor, "--yes");
     assert.equal(done.code, 0, done.text);
-    assert.match(done.text, /finished what an interrupted run had begun/);
+    assert.match(done.text, /finished an interrupted run/);
     await expectRefounded(node.pgdata, oldCluster);
     const sinceMs = performance.now();
     node.startHost();
@@ -152,7 +152,10 @@ underLoad(
     // Seen from another survivor: there is a successor, and a second one would be a second primary.
     const second = await forceQuorumIn(cluster, scratchCopy(cluster, cluster.node(other).pgdata), "--yes");
     assert.equal(second.code, 2, second.text);
-    assert.match(second.text, new RegExp(`${survivor} is alive in cluster \\S+, which was made of this one's data`));
+    assert.match(
+      second.text,
+      new RegExp(`${survivor} is alive in cluster \\S+, which was created from this cluster's data`),
+    );
 
     // The others come back as they were, both: a majority of the old cluster. It is over, and they are told.
     const backMs = performance.now();

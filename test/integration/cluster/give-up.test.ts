@@ -44,7 +44,8 @@ async function loseTwoPrimaries(cluster: DemoCluster): Promise<string> {
 
   const after = await standing(cluster, [first.name, third]);
   assert.equal(after.primary, third, "it has what was acknowledged; the first one has more, of another history");
-  const late = "SELECT description FROM pg_replica.history() WHERE description LIKE '%did not open in time%'";
+  const late =
+    "SELECT description FROM pg_replica.history() WHERE description LIKE '%did not become writable in time%'";
   assert.deepEqual(await ask(cluster, third, late), []);
   second.startHost();
   return log();

@@ -24,7 +24,7 @@ underLoad("a node in maintenance is restarted, passed over in a failover, and pu
   assert.equal(taken.code, 0, taken.err);
   assert.match(
     taken.out,
-    new RegExp(`^${out} is in maintenance and may be stopped\\. While ${out} is off, the loss of one`),
+    new RegExp(`^${out} is in maintenance and may be stopped\\. While ${out} is down, the loss of one`),
   );
   await cluster.waitFor(
     `${out} to leave the balancers`,

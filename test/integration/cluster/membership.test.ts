@@ -95,7 +95,7 @@ underLoad(
     assert.deepEqual([...first.values()].sort(), [1, 2, 3, 4, 5]);
 
     const dry = await pgReplica(cluster, "c", "remove", "e", "--dry-run");
-    assert.match(dry.out, /^would do: remove e, which streams and will follow no primary any more, from cluster /);
+    assert.match(dry.out, /^would do: remove e, which is streaming and will stop replicating, from cluster /);
     const unasked = await pgReplica(cluster, "c", "remove", "e");
     assert.equal(unasked.code, 2, unasked.err);
     assert.match(unasked.err, /cannot ask for confirmation/);
@@ -103,7 +103,7 @@ underLoad(
 
     await cluster.node("d").killHost();
     const dead = await pgReplica(cluster, "c", "remove", "d", "--yes");
-    assert.deepEqual([dead.code, dead.out], [0, "d is not a member any more"], dead.err);
+    assert.deepEqual([dead.code, dead.out], [0, "d is no longer a member"], dead.err);
     const told = await ask(cluster, "a", "SELECT pg_replica.remove_node('e')");
     assert.deepEqual(told, [{ remove_node: "node e was removed" }]);
     assert.deepEqual(await members(cluster, "a"), ["a", "b", "c"]);

@@ -111,7 +111,7 @@ scenario("it shows the cluster, in light and dark, without a fault of access or 
       standby,
       async (page) => {
         await sees(page, "#pill", "healthy");
-        await sees(page, "#headline", `${primary} is the primary and takes writes; 2 of 2 standbys stream.`);
+        await sees(page, "#headline", `${primary} is the primary and accepts writes; 2 of 2 standbys are streaming.`);
         await sees(page, `.node[data-member=${primary}]`, "Primary");
         for (const name of [standby, other]) {
           await sees(page, `.edge[data-to=${name}]`, / B/);
@@ -141,7 +141,7 @@ scenario("it follows a failover without a reload", async (cluster) => {
     await shoot(page, "page-failover");
     await expectAccessible(page, "during the failover");
     const next = await cluster.waitForPrimary([standby, other]);
-    await sees(page, "#headline", `${next.name} is the primary and takes writes`);
+    await sees(page, "#headline", `${next.name} is the primary and accepts writes`);
     await sees(page, `#rows tr[data-member=${next.name}]`, "Primary");
     await sees(page, `#rows tr[data-member=${primary}]`, /Unreachable/);
     await sees(page, "#events li", `promote`);
@@ -182,7 +182,7 @@ scenario("with the token and the keyboard alone it pauses, resumes and switches 
     await page.keyboard.press("Enter");
     await sees(page, "#result", `Successfully switched over to "${standby}"`);
     await sees(page, "#last-change", `switchover from ${before.primary} to ${standby}`);
-    await sees(page, "#headline", `${standby} is the primary and takes writes`);
+    await sees(page, "#headline", `${standby} is the primary and accepts writes`);
   });
   await cluster.waitForHealthy();
   const after = await standing(cluster);

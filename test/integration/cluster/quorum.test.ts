@@ -177,7 +177,7 @@ scenario(
           ),
         );
         const said = views.map((view) => view?.waitingFor ?? "").join(" ");
-        return new RegExp(`need 1 more of .*${older} \\(its disk was put back`).test(said) || said;
+        return new RegExp(`need 1 more of .*${older} \\(its disk was restored`).test(said) || said;
       },
       deadlineMs,
     );

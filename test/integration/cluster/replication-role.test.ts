@@ -76,7 +76,10 @@ underLoad("its password is replaced, and then the role itself, while clients wri
   await ask(cluster, start.primary, `ALTER ROLE ${role} PASSWORD '${password}'`);
   const standby = names(cluster).find((name) => name !== start.primary) as string;
   const { out } = await pgReplica(cluster, standby, "explain");
-  assert.match(out, new RegExp(`^${start.primary}: It refuses the password of ${standby}, .* on ${standby}\\.$`, "m"));
+  assert.match(
+    out,
+    new RegExp(`^${start.primary}: It rejects the password of ${standby}, .* On ${standby}, correct`, "m"),
+  );
   setPassword(cluster, role, password);
   // Whoever streams is not asked again: now they are.
   await ask(cluster, start.primary, "SELECT pg_terminate_backend(pid) FROM pg_stat_replication");

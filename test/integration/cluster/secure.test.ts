@@ -470,7 +470,7 @@ scenario(
       primary,
       "SELECT description FROM pg_replica.history() WHERE kind = 'begin' ORDER BY index DESC LIMIT 1",
     );
-    assert.match(failover?.description ?? "", /gave its lease back/);
+    assert.match(failover?.description ?? "", /released its lease/);
     flood.kill("SIGKILL");
     flood = null;
   },

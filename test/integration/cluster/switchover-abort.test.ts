@@ -52,13 +52,19 @@ underLoad("a candidate that receives nothing, does not replay, or is dead costs 
   const { primary, candidate } = await candidateOf(cluster);
   const receivers = await freezeReceivers(cluster, [candidate]);
   try {
-    assert.match(await givenUp(cluster, primary, candidate), new RegExp(`${candidate} has replayed up to .* and not`));
+    assert.match(
+      await givenUp(cluster, primary, candidate),
+      new RegExp(`${candidate} has replayed up to .* but has not reached`),
+    );
   } finally {
     receivers.thaw();
   }
   await ask(cluster, candidate, "SELECT pg_wal_replay_pause()");
   try {
-    assert.match(await givenUp(cluster, primary, candidate), new RegExp(`${candidate} has replayed up to .* and not`));
+    assert.match(
+      await givenUp(cluster, primary, candidate),
+      new RegExp(`${candidate} has replayed up to .* but has not reached`),
+    );
   } finally {
     await ask(cluster, candidate, "SELECT pg_wal_replay_resume()");
   }

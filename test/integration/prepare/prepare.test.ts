@@ -200,7 +200,7 @@ describe("prepare", () => {
     assert.ok(existsSync(join(b.pgdata, "PG_VERSION")), "nothing was destroyed");
     await b.ask(a, { token: "3.1", source: gone, candidates: [{ node: "a", dsn: a.dsn }] });
     await a.query("DROP TABLE pg_replica.token");
-    assert.match((await b.prepare({ sourceDeadlineMs: 300 })).text, /its data carry no marker, not that of 3\.1/);
+    assert.match((await b.prepare({ sourceDeadlineMs: 300 })).text, /its data carries no marker, not that of 3\.1/);
     await a.mark(4, 1);
     await b.ask(a, { method: "rebuild", token: "3.1", source: gone, candidates: [{ node: "a", dsn: a.dsn }] });
     assert.equal((await b.prepare()).action, "rebuilt");

@@ -115,16 +115,16 @@ test("the picture: the primary above, arrows to whom it streams, a place kept fo
 test("the words: healthy, paused, failing over, without a majority", () => {
   const state = pageState(primaryView(), true);
   assert.deepEqual(pill(state), { text: "healthy", tone: "good" });
-  assert.equal(headline(state), "a is the primary and takes writes; 2 of 2 standbys stream.");
+  assert.equal(headline(state), "a is the primary and accepts writes; 2 of 2 standbys are streaming.");
   assert.equal(pill({ ...state, paused: true }).text, "failover paused");
   assert.equal(pill({ ...state, phase: "recruit" }).text, "failover in progress");
   assert.equal(pill({ ...state, quorum: false }).tone, "bad");
-  assert.match(headline({ ...state, quorum: false }), /a reaches no majority/);
-  assert.equal(pill({ ...state, writable: false }).text, "no primary takes writes");
+  assert.match(headline({ ...state, quorum: false }), /a cannot reach a majority/);
+  assert.equal(pill({ ...state, writable: false }).text, "no primary accepts writes");
   const down = fakeMember(3, "c", { role: "stopped", state: "unreachable" });
   const degraded = pageState(primaryView({ members: [fakeMember(1, "a"), fakeMember(2, "b"), down] }), true);
   assert.equal(pill(degraded).text, "degraded");
-  assert.match(headline(degraded), /1 of 2 standbys stream\. c is down\./);
+  assert.match(headline(degraded), /1 of 2 standbys are streaming\. c is down\./);
   assert(degraded.members[2] !== undefined);
   assert.equal(memberTone(degraded.members[2]), "bad");
 });
@@ -133,7 +133,7 @@ test("a node in maintenance troubles nobody, and the sentence says it", () => {
   const away = fakeMember(3, "c", { role: "stopped", state: "unreachable", maintenance: { sinceMs: 1 } });
   const state = pageState(primaryView({ members: [fakeMember(1, "a"), fakeMember(2, "b"), away] }), true);
   assert.deepEqual(pill(state), { text: "healthy", tone: "good" });
-  assert.match(headline(state), /1 of 2 standbys stream\. c is in maintenance\.$/);
+  assert.match(headline(state), /1 of 2 standbys are streaming\. c is in maintenance\.$/);
   assert.deepEqual(
     state.members.map(({ electable }) => electable),
     [true, true, false],

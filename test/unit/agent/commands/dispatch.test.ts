@@ -407,7 +407,7 @@ test("maintenance is asked for by name, and refused for the primary", async () =
   const viewing = { ...ctx, view: () => primaryView() };
   assert.equal(
     await handleCommand(viewing, "maintenance", { node: "b", on: true }),
-    "b is in maintenance and may be stopped. While b is off, the loss of one more node ends writes. b gives up its vote when it stops, and regains it only while the other voters have a majority.",
+    "b is in maintenance and may be stopped. While b is down, the loss of one more node stops writes. b gives up its vote when it stops, and regains it only while the other voters have a majority.",
   );
   assert.equal(await handleCommand(ctx, "maintenance", { node: "b", on: false }), "b is in service again");
   assert.deepEqual(submitted, [

@@ -756,7 +756,7 @@ test("a primary does not stop for a candidate that has not replayed its checkpoi
   }
   assert.match(
     bodyOfType(node.submitted, "cancelHandover")?.text ?? "",
-    /a has replayed up to 0\/27F and not up to 0\/280/,
+    /a has replayed up to 0\/27F but has not reached 0\/280/,
   );
   assert.deepEqual(node.stops, []);
   assert.ok(node.supervisor.writable, "it goes on as primary");
