@@ -52,7 +52,7 @@ test("protected reads need the token; health checks tell their status and nothin
   assert.equal((await ask("/replica?lag=nonsense")).status, 400);
 });
 
-test("no answer can be run, framed or kept", async () => {
+test("responses cannot be executed, framed or cached", async () => {
   const ask = protectedApp();
   for (const [path, headers] of [
     ["/cluster", bearer],
@@ -71,14 +71,14 @@ test("no answer can be run, framed or kept", async () => {
   }
 });
 
-test("a browser is asked for the token, programs are not asked to remember it", async () => {
+test("only browsers are prompted for the token", async () => {
   const ask = protectedApp();
   const html = await ask("/cluster", { Accept: "text/html" });
   assert.match(html.headers.get("WWW-Authenticate") ?? "", /^Basic/);
   assert.match((await ask("/cluster")).headers.get("WWW-Authenticate") ?? "", /^Bearer/);
 });
 
-test("protected reads without any token or certificate to prove are refused and say what to set", async () => {
+test("protected reads without a configured token or CA are rejected with a hint", async () => {
   const none = { ...writes, isConfigured: () => false, token: () => Promise.resolve(null) };
   const app = createApp({ view: primaryView, protectReads: () => true, onRequestError: assert.fail, writes: none });
   const response = await app.request("/cluster");
@@ -86,7 +86,7 @@ test("protected reads without any token or certificate to prove are refused and 
   assert.match(await response.text(), /pg_replica\.http_token_file/);
 });
 
-test("versions are told to those who have proved something only, where something can be proved", async () => {
+test("versions are shown only to authenticated clients if authentication is configured", async () => {
   const app = createApp({ view: primaryView, onRequestError: assert.fail, writes });
   const { version, self } = primaryView();
   const traces = [`"version":"${version}"`, String(self.serverVersionNum), `version="${version}"`];
@@ -159,7 +159,7 @@ test("over TLS: the server's certificate is checked, a client's counts as the to
   assert.equal((await askTls(port, "/primary", { ca: foreign.ca })).status, 200);
 });
 
-test("a request that does not end is ended, also in the middle of its headers, its body or the TLS handshake", async (t) => {
+test("a request times out if it stalls in its headers, its body or the TLS handshake", async (t) => {
   const authority = new Authority();
   t.after(() => authority.close());
   const { cert, key } = authority.issue("IP:127.0.0.1");

@@ -27,7 +27,7 @@ test("every metric that the dashboard and the alerts name is in /metrics", async
   }
 });
 
-test("the dashboard is JSON with panels of its own ids, and uses labels that there are", async () => {
+test("the dashboard is JSON with unique panel IDs and uses only existing labels", async () => {
   const { labels } = await offered();
   const text = await readFile(`${folder}dashboard.json`, "utf8");
   const { panels } = JSON.parse(text) as { panels: ReadonlyArray<{ id: number; targets: unknown[] }> };

@@ -56,7 +56,7 @@ test("a streaming standby passes the replica's checks and none of the primary's"
   });
 });
 
-test("a primary whose lease ran out or is not open is no primary to clients", async () => {
+test("a primary whose lease is expired or not open fails the primary checks", async () => {
   for (const self of [{ writable: false }, { leaseRemainingMs: 0 }, { leaseRemainingMs: null }]) {
     await expectCodes(primaryView({ self }), { "/primary": 503, "/read-only": 503, "/readiness": 503, "/health": 200 });
   }
@@ -227,7 +227,7 @@ test("a standby whose confirmation counts passes the synchronous checks, any oth
   assert.equal(await status(standbyView({ members: members("quorum") }), "/async"), 503);
 });
 
-test("names of old and of what there is not", async () => {
+test("legacy paths and standby-cluster paths are answered", async () => {
   await expectCodes(primaryView(), { "/master": 200, "/standby-leader": 503, "/standby_leader": 503 });
   await expectCodes(standbyView(), { "/master": 503, "/standby-leader": 503, "/standby_leader": 503 });
 });
@@ -239,7 +239,7 @@ test("a method that is not offered is refused with 405", async () => {
   assert.equal(wrong.headers.get("Allow"), "GET, HEAD, OPTIONS");
 });
 
-test("a failure inside is 500, reported, and not told to the client", async () => {
+test("an internal error returns 500 and is logged but not shown to the client", async () => {
   const problems: string[] = [];
   const app = createApp({
     view: () => {

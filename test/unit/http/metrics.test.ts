@@ -58,7 +58,7 @@ test("when a member was last heard of is a Unix time, by the wall clock", async 
   assert.match(text, /^pg_replica_member_last_seen_timestamp_seconds\{[^}]*member="b"\} 1700000000$/m);
 });
 
-test("what is not known has no sample, rather than 0", async () => {
+test("an unknown value has no sample, rather than 0", async () => {
   const text = await renderMetrics(standbyView({ self: { lagBytes: null, timeline: null } }));
   assert.equal(sample(text, "pg_replica_lag_bytes"), undefined);
   assert.equal(sample(text, "pg_replica_timeline"), undefined);

@@ -31,7 +31,7 @@ test("/ is a page for browsers and a health check for everybody else", async () 
   assert.equal((await get("/ui/other")).status, 404);
 });
 
-test("the page may run only what it brings, and ask only the members", async () => {
+test("the page may run only its own scripts and connect only to members", async () => {
   holder.PG_REPLICA_PAGE = files;
   const policy = (await get("/ui")).headers.get("content-security-policy") ?? "";
   assert.match(policy, /default-src 'none'; script-src 'self'; style-src 'self'/);
@@ -87,7 +87,7 @@ test("readers of /events are counted, limited, and cut off when they do not keep
   }, /reading too slowly/);
 });
 
-test("the picture: the primary above, arrows to whom it streams, a place kept for one that is missing", () => {
+test("the diagram shows the primary on top, arrows to its standbys, and a gap for a missing node", () => {
   const layout = layOut(pageState(primaryView(), false));
   assert.deepEqual(
     layout.places.map(({ member, y }) => [member.name, y < 50]),
@@ -112,7 +112,7 @@ test("the picture: the primary above, arrows to whom it streams, a place kept fo
   assert.equal(layOut(pageState(chosen, false)).places[0]?.member.name, "b");
 });
 
-test("the words: healthy, paused, failing over, without a majority", () => {
+test("the summary covers a healthy cluster, a pause, a failover and a lost majority", () => {
   const state = pageState(primaryView(), true);
   assert.deepEqual(pill(state), { text: "healthy", tone: "good" });
   assert.equal(headline(state), "a is the primary and accepts writes; 2 of 2 standbys are streaming.");
@@ -129,7 +129,7 @@ test("the words: healthy, paused, failing over, without a majority", () => {
   assert.equal(memberTone(degraded.members[2]), "bad");
 });
 
-test("a node in maintenance troubles nobody, and the sentence says it", () => {
+test("a node in maintenance is mentioned in the summary but is not a problem", () => {
   const away = fakeMember(3, "c", { role: "stopped", state: "unreachable", maintenance: { sinceMs: 1 } });
   const state = pageState(primaryView({ members: [fakeMember(1, "a"), fakeMember(2, "b"), away] }), true);
   assert.deepEqual(pill(state), { text: "healthy", tone: "good" });

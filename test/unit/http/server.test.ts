@@ -61,7 +61,7 @@ test("when one of several addresses fails, none is left listening", async () => 
   await assert.rejects(fetch(`http://127.0.0.1:${port}/primary`));
 });
 
-test("a Host header that names no host is the client's mistake, not one of this program", async () => {
+test("an invalid Host header is a client error", async () => {
   const server = makeServer({ host: "", port: 0, view: primaryView, onRequestError: assert.fail });
   Object.assign(server, { httpAllowHalfOpen: true });
   const request = Buffer.from("GET /primary HTTP/1.1\r\nHost: 008\r\n\r\n");

@@ -39,7 +39,7 @@ test("answers one JSON line with one JSON line", async (context) => {
   });
 });
 
-test("a socket that somebody has removed is there again, and nothing else is done to it", async (context) => {
+test("a removed socket is re-created, and an existing one is left alone", async (context) => {
   const socket = await listening(context, async (command) => command);
   const { ino } = statSync(socket.path);
   await socket.restore();
@@ -96,7 +96,7 @@ test("a socket file that a killed agent left behind is replaced", async (context
   assert.deepEqual(await ask(first.path, '{"command":"status"}\n'), { ok: true, result: "second" });
 });
 
-test("a socket on which somebody answers is not taken over", async (context) => {
+test("a socket that is in use is not taken over", async (context) => {
   const directory = mkdtempSync(join(tmpdir(), "pg-replica-socket-"));
   const path = localSocketPath(directory, 5432);
   const other = createServer(() => {});

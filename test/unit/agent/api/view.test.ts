@@ -25,13 +25,13 @@ function told(change: Partial<ViewSources>) {
   return buildGossip(sources as never);
 }
 
-test("a node whose server is down has no say in whether quorum mode ends: its setting may have been changed since", () => {
+test("a node whose server is down does not report its possibly stale synchronous setting", () => {
   assert.equal(told({}).synchronous, "quorum");
   assert.equal(told({ serverGone: true }).synchronous, undefined);
   assert.equal(told({ rejoining: true }).synchronous, undefined);
 });
 
-test("a standby whose replay waits for a start of its server says so", () => {
+test("a standby reports that its replay is waiting for a restart", () => {
   const paused = told({
     observation: { reachable: true, inRecovery: true, lowerThanPrimary: ["max_connections"] } as never,
   });

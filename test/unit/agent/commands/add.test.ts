@@ -100,13 +100,13 @@ async function refused(options: World, args?: Args): Promise<string> {
   return `${error.message} | ${error.hint}`;
 }
 
-test("a standby that belongs to no cluster is told where this one is, and votes", async () => {
+test("a standby without a cluster is invited and becomes a voter", async () => {
   const { told, add } = world({});
   assert.deepEqual(await add(), { node: "d", memberId: 4, text: "node d joined as member 4, has caught up and votes" });
   assert.deepEqual(told, [{ dry_run: true }, { addresses: ["10.0.0.1:7400", "10.0.0.2:7400"] }]);
 });
 
-test("a dry run asks everything and tells nothing", async () => {
+test("a dry run performs all checks but sends no invitation", async () => {
   const { told, add } = world({});
   const plan = await add({ dsn, dry_run: true });
   assert.match(plan.text, /^add node d \(host=10\.0\.0\.4 user=postgres .*\) to cluster c1$/);
@@ -191,7 +191,7 @@ for (const [what, options, wanted] of servers) {
   });
 }
 
-test("what the other agent refuses with is passed on", async () => {
+test("the other agent's error is passed on", async () => {
   const error = Object.assign(new Error("it was told where the cluster is and has not joined"), {
     hint: "Do its secrets fit?",
   });
@@ -212,7 +212,7 @@ test("members are changed one at a time", async () => {
   assert.equal((await world({ members, dead: [3] }).add()).memberId, 4);
 });
 
-test("without a leader nothing is begun", async () => {
+test("no node is added without a leader", async () => {
   assert.match(await refused({ quorum: false, dead: [2] }), /no majority of the members is reachable/);
   assert.match(await refused({ quorum: false }), /no Raft leader is known/);
 });

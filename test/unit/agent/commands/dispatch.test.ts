@@ -129,7 +129,7 @@ test("failover() with a healthy primary is a switchover", async () => {
   assert.deepEqual(submitted, [{ type: "handover", from: token, target: 2 }]);
 });
 
-test("failover() without a healthy primary begins a failover by the operator's word", async () => {
+test("failover() without a healthy primary begins a manual failover", async () => {
   const { context: ctx, submitted } = context({ healthy: false });
   await handleCommand(ctx, "failover", { target: "c" });
   assert.equal(submitted[0]?.type, "begin");
@@ -137,7 +137,7 @@ test("failover() without a healthy primary begins a failover by the operator's w
   assert.deepEqual({ reason, target, allowDataLoss }, { reason: "operator", target: 3, allowDataLoss: false });
 });
 
-test("failover() replaces a primary whose standbys can not stream from it: it could hand over to nobody", async () => {
+test("failover() replaces a primary whose standbys cannot stream, because a switchover is impossible", async () => {
   const { context: ctx, submitted } = context({ stranded: true });
   assert.match(String(await handleCommand(ctx, "failover", {})), /failover from a/);
   assert.deepEqual(
@@ -184,7 +184,7 @@ for (const [what, code, args, changes] of refusals) {
   });
 }
 
-test("a chosen node that does not open is replaced by the operator's word where it would stay", async () => {
+test("an operator can replace a chosen node that does not open", async () => {
   const opening = state({ phase: { kind: "granted", holder: 2 }, lastGranted: { token, holder: 2 } });
   const cases = [
     context({ healthy: false, state: opening, dead: [2] }),
@@ -201,7 +201,7 @@ test("a chosen node that does not open is replaced by the operator's word where 
   }
 });
 
-test("a planned switchover is not made a failover, and only from the primary that was named", async () => {
+test("a switchover never becomes a failover, and requires the named primary", async () => {
   const unhealthy = context({ healthy: false });
   const isNoPrimary = (error: CommandError) => error.code === "no-primary";
   await assert.rejects(handleCommand(unhealthy.context, "failover", { planned: true, target: "b" }), isNoPrimary);
@@ -213,7 +213,7 @@ test("a planned switchover is not made a failover, and only from the primary tha
   assert.equal(other.submitted.length, 1);
 });
 
-test("failover() while a recruit is under way changes its target or accepts the loss, and without either is refused", async () => {
+test("failover() during candidate selection must change the target or accept data loss", async () => {
   const phase: Phase = {
     kind: "recruit",
     from: token,
@@ -239,7 +239,7 @@ test("a command that the cluster refuses is an error, not a success", async () =
   await assert.rejects(handleCommand(ctx, "pause", {}), /the primary changed meanwhile/);
 });
 
-test("the newest member of a name is meant when a wiped node has come back", async () => {
+test("a name refers to the newest member after a wiped node has rejoined", async () => {
   const { context: ctx, submitted } = context({
     state: state({ members: [member(1, "a"), member(2, "b"), member(3, "c"), member(5, "b")] }),
   });
@@ -247,7 +247,7 @@ test("the newest member of a name is meant when a wiped node has come back", asy
   assert.deepEqual(submitted, [{ type: "handover", from: token, target: 5 }]);
 });
 
-test("remove() takes a standby out and answers when it is out", async () => {
+test("remove() returns once the standby is removed", async () => {
   let members = [member(1, "a"), member(2, "b"), member(3, "c")];
   const submitted: CommandBody[] = [];
   const { context: base } = context({});
@@ -298,7 +298,7 @@ test("remove() refuses the primary, the last data node, a stranger, and what wou
   );
 });
 
-test("status() of a primary whose lease is over names neither it nor another one as the primary", async () => {
+test("status() on a primary with an expired lease reports no primary", async () => {
   const members = [fakeMember(1, "a", { role: "stopped" }), fakeMember(2, "b", { role: "stopped" })];
   const view = () => primaryView({ members, quorum: false });
   const status = await handleCommand({ ...context({}).context, view }, "status", {});
@@ -306,7 +306,7 @@ test("status() of a primary whose lease is over names neither it nor another one
   assert.deepEqual([role, primary], ["stopped", null]);
 });
 
-test("restart() stops the own server, asks the others' agents, and makes no failover of it", async () => {
+test("restart() stops the local server or forwards the request, and causes no failover", async () => {
   const restarts: string[] = [];
   const { context: primary } = context({ restarts });
   assert.equal(await handleCommand(primary, "restart", { node: "b" }), "b was asked for restart");
@@ -354,7 +354,7 @@ test("reload() and reinit() are done by the node's own agent, and no primary is 
   assert.deepEqual(rebuilds, ["a"]);
 });
 
-test("nothing is asked of a server that is being rewound or copied", async () => {
+test("commands are rejected for a server that is being rewound or cloned", async () => {
   const restarts: string[] = [];
   const rebuilds: string[] = [];
   const standby = state({ lastGranted: { token, holder: 2 }, promotions: [] });
@@ -365,7 +365,7 @@ test("nothing is asked of a server that is being rewound or copied", async () =>
   assert.deepEqual([restarts, rebuilds], [[], []]);
 });
 
-test("schedule() takes a time to come and a node that may become primary", async () => {
+test("schedule() requires a future time and an eligible node", async () => {
   const dueMs = Date.now() + 3_600_000;
   const at = new Date(dueMs).toISOString();
   const { context: given, submitted } = context({});
@@ -387,7 +387,7 @@ test("an unknown command is refused", async () => {
   await assert.rejects(handleCommand(context({}).context, "drop", {}), /unknown command "drop"/);
 });
 
-test("without a majority a failover says who can not be reached and how many of them are needed", async () => {
+test("without a majority, a failover names the unreachable nodes and how many are needed", async () => {
   const outcome: Outcome = { ok: false, code: "no-leader", message: "no Raft leader is known to this node" };
   const { context: given } = context({ healthy: false, outcome, dead: [1, 3] });
   await assert.rejects(

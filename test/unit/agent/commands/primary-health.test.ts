@@ -28,14 +28,14 @@ function cluster(alive: boolean, leaseMs: number) {
   return { options, state, says };
 }
 
-test("a primary that has just opened is not taken for one without a lease by what it said before", async () => {
+test("stale gossip does not make a new primary appear unhealthy", async () => {
   const { options, says } = cluster(true, 60_000);
   const answer = isPrimaryHealthy(options);
   says(1000);
   assert.equal(await answer, true);
 });
 
-test("a primary that is dead, or alive without a lease for as long as one lasts, is not healthy", async () => {
+test("a primary is unhealthy if it is dead or has had no lease for a lease period", async () => {
   assert.equal(await isPrimaryHealthy(cluster(false, 60_000).options), false);
   assert.equal(await isPrimaryHealthy(cluster(true, 50).options), false);
 });

@@ -42,7 +42,7 @@ test("a reload before an agent has its state directory is a change", async (t) =
   assert.deepEqual(changes(changed), [true, false]);
 });
 
-test("a change outlasts agents until the cluster has taken it over, and no longer", async (t) => {
+test("a change survives agent restarts until the cluster accepts it", async (t) => {
   const { agent } = await node(t);
   const values = { ...first, synchronous: "async" } as const;
   const one = await agent(first);
@@ -63,7 +63,7 @@ test("a server that starts with other values has changed nothing", async (t) => 
   assert.deepEqual(changes(await agent({ ...longer, synchronous: "async" }, "1 160")), [false, false]);
 });
 
-test("a server whose files can not be read keeps no agent from starting", async (t) => {
+test("unreadable server files do not prevent the agent from starting", async (t) => {
   const { stateDir, log } = await node(t);
   await new ChangedSettings(first, log.logger).resume(systemStore(configOf({ stateDir })), () => {
     throw new Error("postmaster.pid can not be read");
@@ -71,7 +71,7 @@ test("a server whose files can not be read keeps no agent from starting", async 
   assert.ok(log.has(/may go unnoticed: postmaster.pid can not be read/));
 });
 
-test("a file that can not be read or written is told of, and stops nothing", async (t) => {
+test("a file that cannot be read or written is logged and is not fatal", async (t) => {
   const { stateDir, agent, log } = await node(t);
   await writeFile(join(stateDir, "changed-settings"), "{");
   const changed = await agent(first);

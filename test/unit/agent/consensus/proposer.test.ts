@@ -32,7 +32,7 @@ function proposer(answers: Outcome[]) {
   return { made, status, sent, proposed };
 }
 
-test("a release that comes while leadership is being handed over is brought in afterwards", async () => {
+test("a release submitted during a leadership transfer is retried afterwards", async () => {
   const { made, proposed } = proposer([
     { ok: false, code: "transferring", message: "leadership is being transferred" },
     { ok: false, code: "not-leader", message: "this node does not lead" },
@@ -41,7 +41,7 @@ test("a release that comes while leadership is being handed over is brought in a
   assert.equal(proposed.length, 3);
 });
 
-test("a command that was decided against is not submitted again", async () => {
+test("a rejected command is not submitted again", async () => {
   const refused: Outcome = { ok: false, code: "stale-token", message: "no" };
   const { made, proposed } = proposer([refused]);
   assert.deepEqual(await made.submit(release), refused);
@@ -72,7 +72,7 @@ test("a command that a member does not know yet is not sent to the leader, which
   assert.deepEqual(sent, []);
 });
 
-test("an answer nobody waits for any more is dropped", () => {
+test("a late reply is dropped", () => {
   const { made } = proposer([]);
   made.answered(99, accepted);
 });
@@ -87,7 +87,10 @@ test("a forwarded release is repeated for the next leader, but an operator's com
   await until(() => sent.length > 2, "the release is sent again");
   answer(2);
   assert.deepEqual(await outcome, accepted);
-  assert.deepEqual(sent.map(({ to }) => to), [2, 2, 3]);
+  assert.deepEqual(
+    sent.map(({ to }) => to),
+    [2, 2, 3],
+  );
   answer(0);
   assert.deepEqual(await operator, accepted);
 });

@@ -43,7 +43,7 @@ function outcomeOf(proposal: Promise<Outcome>): { value: Outcome | null } {
   return box;
 }
 
-test("a command that can not be encoded is refused, and the node goes on", async () => {
+test("a command that cannot be encoded is rejected without stopping the node", async () => {
   const { driver, fatal } = await leaderOfOne();
   const bad = { type: "begin", from: { term: 1, index: -1 }, atMs: 1, by: "a" } as unknown as Command;
   const outcome = await driver.propose(bad);
@@ -54,7 +54,7 @@ test("a command that can not be encoded is refused, and the node goes on", async
   assert.equal(after.ok ? "accepted" : after.code, "not-bootstrapped", "the next proposal is decided as ever");
 });
 
-test("what a member does not know yet never enters the log, whoever proposes it", async () => {
+test("a command that some member does not understand never enters the log", async () => {
   const refusal: Outcome = { ok: false, code: "old-member", message: "b does not know it" };
   const { driver } = await leaderOfOne({ refusalOf: ({ type }) => (type === "pause" ? refusal : null) });
   const { lastIndex } = driver.status();
@@ -64,7 +64,7 @@ test("what a member does not know yet never enters the log, whoever proposes it"
   assert.equal(other.ok ? "accepted" : other.code, "not-bootstrapped");
 });
 
-test("a proposal that another leader's shorter log cuts off is known to be lost although nothing takes its index", async () => {
+test("a proposal truncated by a new leader fails even if no entry takes its index", async () => {
   const { driver } = await leaderOfThree();
   const { lastIndex: noop } = driver.status();
   const proposals = [pause, pause, pause].map((command) => outcomeOf(driver.propose(command)));
@@ -88,7 +88,7 @@ test("a proposal that another leader's shorter log cuts off is known to be lost 
   assert.equal(driver.status().lastIndex, noop);
 });
 
-test("what was proposed here is known by its index until it is decided", async () => {
+test("a local proposal can be looked up by index until it is decided", async () => {
   const { driver } = await leaderOfThree();
   const { lastIndex, term } = driver.status();
   outcomeOf(driver.propose(pause));
@@ -120,7 +120,7 @@ test("proposals that come while a write is under way share the next one", async 
   assert.deepEqual(written, [1, 10]);
 });
 
-test("a storage failure ends the node and leaves nobody waiting", async () => {
+test("a storage failure stops the node and fails all pending proposals", async () => {
   const made = await leaderOfOne();
   made.storage.persist = () => Promise.reject(new Error("no space left"));
   const outcome = await made.driver.propose(pause);

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { tickIntervalMs } from "../../../../src/agent/consensus/raft-settings.js";
 import { leaseTimings } from "../../../../src/control/index.js";
 
-test("a heartbeat waits for its tick only a little, whatever the lease", () => {
+test("a tick closely follows each heartbeat deadline, for any lease duration", () => {
   for (let leaseMs = 500; leaseMs <= 60_000; leaseMs += 10) {
     const { heartbeatIntervalMs } = leaseTimings(leaseMs);
     const tickMs = tickIntervalMs({ heartbeatIntervalMs });

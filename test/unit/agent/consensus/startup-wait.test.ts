@@ -37,7 +37,7 @@ test("a command waits until a new agent has caught up with the log and has heard
   agent.readBarrier.caughtUp = true;
 });
 
-test("who is silent for a lease keeps no command waiting, nor does a cluster without a leader", async () => {
+test("a silent member or a missing leader delays a command by at most one lease", async () => {
   const { agent, clock, waits } = started();
   const before = waitForStartup(agent);
   clock.nowMs = 1000;

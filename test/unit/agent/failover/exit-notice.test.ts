@@ -41,7 +41,7 @@ function standby() {
 
 const settled = {} as ServerObservation;
 
-test("a standby says that it has replayed everything when it hears that its primary has ended, once", async () => {
+test("a standby announces once that it has finished replay after its primary exits", async () => {
   const { cluster, end, asked, answers, told } = standby();
   answers.push(settled);
   const ended = gossip(1, { role: "stopped", endOf: cluster.first, writeLsn: "0/300" });
@@ -51,7 +51,7 @@ test("a standby says that it has replayed everything when it hears that its prim
   assert.equal(told(), 1);
 });
 
-test("a standby that does not come to an end says nothing, and tries again when it hears it again", async () => {
+test("a standby that does not finish replay stays silent and retries on the next notice", async () => {
   const { cluster, end, answers, told } = standby();
   const ended = gossip(1, { endOf: cluster.first });
   await end.heard(1, ended);
@@ -61,7 +61,7 @@ test("a standby that does not come to an end says nothing, and tries again when 
   assert.deepEqual([end.token, told()], [cluster.first, 1]);
 });
 
-test("only the primary can say that its tenure has ended", async () => {
+test("an exit notice is accepted only from the primary", async () => {
   const { cluster, end, asked } = standby();
   await end.heard(3, gossip(3, { endOf: cluster.first }));
   await end.heard(1, gossip(1, { endOf: { term: 1, index: 1 } }));
@@ -69,7 +69,7 @@ test("only the primary can say that its tenure has ended", async () => {
   assert.deepEqual(asked, []);
 });
 
-test("a primary tells where its server ended", () => {
+test("a primary announces its final WAL position", () => {
   const { cluster, end, told } = standby();
   end.ended(cluster.first, "0/300");
   assert.deepEqual([end.token, end.lsn, told()], [cluster.first, "0/300", 1]);
@@ -112,7 +112,7 @@ function endedPrimary({ target, dead }: { target?: number | null; dead?: number 
   return { answered, goesOnAfter };
 }
 
-test("the release waits until each standby has answered, about this very tenure", async ({ mock }) => {
+test("the release waits until each standby has answered for the current token", async ({ mock }) => {
   mock.timers.enable({ apis: ["setTimeout"] });
   const { goesOnAfter } = endedPrimary();
   assert.equal(await goesOnAfter(2), false);
@@ -131,20 +131,18 @@ test("each new answer gives the others a little more time, and a repeated one do
   assert.equal(await goesOnAfter(2), true);
 });
 
-test("it waits neither for the dead, nor for others than the target of a switchover", async ({ mock }) => {
+test("the release waits neither for dead nodes nor for nodes other than the switchover target", async ({ mock }) => {
   mock.timers.enable({ apis: ["setTimeout"] });
   assert.equal(await endedPrimary({ dead: 3 }).goesOnAfter(2), true);
   assert.equal(await endedPrimary({ target: 2 }).goesOnAfter(2), true);
   assert.equal(await endedPrimary({ target: 3 }).goesOnAfter(2), false);
 });
 
-test("in a switchover without a target it waits for the standby that is preferred, and for no other", async ({
-  mock,
-}) => {
+test("a switchover without a target waits only for the preferred standby", async ({ mock }) => {
   mock.timers.enable({ apis: ["setTimeout"] });
   assert.equal(await endedPrimary({ target: null }).goesOnAfter(2), true);
   assert.equal(await endedPrimary({ target: null }).goesOnAfter(3), false);
   assert.equal(await endedPrimary({ target: null, dead: 2 }).goesOnAfter(3), true);
 });
 
-test("standbys that do not answer do not keep the lease from being given back", () => endedPrimary().answered);
+test("silent standbys do not block the release", () => endedPrimary().answered);

@@ -25,12 +25,12 @@ async function ask(word: boolean | null, leaseRemainingMs: number, atMs: number)
   }
 }
 
-test("the end of a dead server's backends is waited for as long as its lease would have lasted", async () => {
+test("the agent waits for a crashed server's backends until the lease would have expired", async () => {
   assert.equal(await ask(true, 3000, 2900), true);
   assert.equal(await ask(true, 3000, 3100), false, "no longer than that");
   assert.equal(await ask(true, 0, 900), true, "and a moment in any case");
 });
 
-test("a supervisor that has not seen all of them end proves nothing", async () => {
+test("there is no proof unless the supervisor saw all backends exit", async () => {
   assert.equal(await ask(false, 3000, 100), false);
 });

@@ -163,7 +163,7 @@ test("after a refusal a decision that has changed is proposed at once", async ()
   );
 });
 
-test("a leader that leads again does not wait for what its earlier term proposed", async () => {
+test("a re-elected leader does not wait for proposals from its earlier term", async () => {
   const driver = new FakeDriver(newCluster(["a", "b", "c"], leaseMs));
   driver.answer = () => new Promise(() => undefined);
   const { loop } = loopWith(driver);
@@ -179,7 +179,7 @@ test("a leader that leads again does not wait for what its earlier term proposed
   assert.equal(driver.proposed.length, 2);
 });
 
-test("a leadership transfer that does not come about leaves room for proposals", (t) => {
+test("a failing leadership transfer leaves room for proposals", (t) => {
   const { driver, token } = steady();
   const { loop } = loopWith(driver);
   loop.evaluate();
@@ -191,7 +191,7 @@ test("a leadership transfer that does not come about leaves room for proposals",
   assert.equal(loop.waitingFor, "", "it would raise the alert of commits that hang");
 });
 
-test("commits that wait are told of, also while the primary does not keep the leadership", (t) => {
+test("blocked commits are reported even while the primary keeps losing the leadership", (t) => {
   const cluster = newCluster(["a", "b", "c"], leaseMs);
   const token = cluster.failover(2, null, 2, "0/100");
   cluster.apply({ type: "durabilityMode", mode: "quorum" });
@@ -278,7 +278,7 @@ test("a node that does not lead any more refuses renewals, and rounds of its los
   assert.equal(answers.length, 1);
 });
 
-test("a renewal of somebody who is not the holder is refused, under whatever token", () => {
+test("a renewal from a node other than the holder is rejected for any token", () => {
   const { driver, token } = steady();
   const { loop, answers } = loopWith(driver);
   loop.renewal(3, token, "1");
@@ -290,7 +290,7 @@ test("a renewal of somebody who is not the holder is refused, under whatever tok
   );
 });
 
-test("the failover that a release makes due is proposed in the same turn, once, and not when the release is none", async () => {
+test("a valid release starts one failover in the same turn, and an invalid one starts none", async () => {
   const { driver, token } = steady();
   const { loop } = loopWith(driver);
   loop.evaluate();
@@ -315,7 +315,7 @@ test("the failover that a release makes due is proposed in the same turn, once, 
   );
 });
 
-test("who has replayed the shutdown checkpoint is promoted in the same commit as the end of the old primary", () => {
+test("a standby that has replayed the shutdown checkpoint is promoted in the same commit as the release", () => {
   for (const isHeardBefore of [true, false]) {
     const { driver: fake, token } = steady();
     const driver = new PendingDriver(fake.cluster);
@@ -343,7 +343,7 @@ test("who has replayed the shutdown checkpoint is promoted in the same commit as
   }
 });
 
-test("a position that is heard before the release costs the leader no decision", () => {
+test("a position received before the release triggers no decision", () => {
   const { driver } = steady();
   const { loop } = loopWith(driver);
   let evaluations = 0;
@@ -358,7 +358,7 @@ test("a position that is heard before the release costs the leader no decision",
   assert.equal(evaluations, 1);
 });
 
-test("nothing is decided ahead behind an entry that this leader does not know", () => {
+test("the leader does not decide ahead of an entry that it does not know", () => {
   const { driver: fake, token } = steady();
   const driver = new PendingDriver(fake.cluster);
   const { loop, heard } = loopWith(driver);

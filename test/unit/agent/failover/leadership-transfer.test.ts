@@ -11,7 +11,7 @@ function peer(id: number, match: number, recentActive = true): Status["progress"
   return { id, match, next: match + 1, state: "replicate", paused: false, recentActive };
 }
 
-test("the chosen primary leads next, or who has most of the log; never this node, a learner or one that is silent", () => {
+test("leadership goes to the chosen primary or the longest log, never to this node, a learner or a silent node", () => {
   const progress = [peer(1, 9), peer(2, 7), peer(3, 8), peer(4, 9, false), peer(5, 9)];
   const others = [2, 3, 4];
   assert.equal(successorOf(progress, others, 2), 2);
@@ -39,7 +39,7 @@ test("leadership is passed once, and waited for", async () => {
   assert.deepEqual(asked, [2], "who follows has nothing to pass");
 });
 
-test("the agent of a dead server stays until its work is done, or the next one waits for its place", async () => {
+test("the agent of a dead server runs until its work is done or its successor wants the lock", async () => {
   const lock = { wanted: false };
   let looks = 0;
   await stayOn(systemClock, lock, { isDone: () => ++looks === 3, patienceMs: 60_000 });

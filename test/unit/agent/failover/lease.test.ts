@@ -50,7 +50,7 @@ test("the lease counts from the stamp taken before the request, however late its
   assert.equal(supervisor.deadlineMs, stamped + leaseMs);
 });
 
-test("a new holder asks for its stamp together with the word, and renews at once", async () => {
+test("a new holder requests its timestamp while installing the token, and renews at once", async () => {
   const { supervisor, lease, sent } = keeper();
   supervisor.hold();
   const held = lease.hold(token);
@@ -79,7 +79,7 @@ test("the stamp is taken before the renewal is sent", async () => {
   assert.equal(sent[1]?.stampNs, "1000000000", "and the stamp is of the time of the request");
 });
 
-test("a confirmation that comes after the token was forgotten does not reach the word", async () => {
+test("a confirmation for a forgotten token does not reach shared memory", async () => {
   const { supervisor, lease, sent } = keeper();
   await lease.hold(token);
   await settle();
@@ -91,7 +91,7 @@ test("a confirmation that comes after the token was forgotten does not reach the
   assert.equal(supervisor.deadlineMs, 0);
 });
 
-test("a renewal on its way to the supervisor when the word is expired is undone by the order of the two", async () => {
+test("expiring the lease overrides a renewal already sent to the supervisor", async () => {
   const { supervisor, lease, sent } = keeper();
   await lease.hold(token);
   await settle();
@@ -116,7 +116,7 @@ test("a token that is forgotten while its stamp is under way is not renewed", as
   assert.deepEqual(sent, []);
 });
 
-test("a confirmation of an earlier token moves nothing under a newer one", async () => {
+test("a confirmation for an older token does not extend a newer lease", async () => {
   const { supervisor, lease, sent } = keeper();
   await lease.hold(token);
   await settle();
@@ -127,7 +127,7 @@ test("a confirmation of an earlier token moves nothing under a newer one", async
   assert.equal(lease.live, false);
 });
 
-test("a thawed agent's old confirmations revive nothing", async () => {
+test("confirmations from before an agent freeze do not revive the lease", async () => {
   const { supervisor, lease, sent } = keeper();
   await lease.hold(token);
   await settle();
@@ -162,7 +162,7 @@ test("a shorter lease is settled when the server's deadline no longer comes from
   }
 });
 
-test("an answer that was read late counts from before it was asked for", async () => {
+test("a late reply is aged from the time of its request", async () => {
   const { supervisor, lease, sent, clocks } = keeper();
   await lease.hold(token);
   await settle();
@@ -191,7 +191,7 @@ for (const clock of ["monotonicMs", "bootMs", "wallMs"] as const) {
   });
 }
 
-test("an agent that is started again finds the word as it is and only renews", async () => {
+test("a restarted agent keeps the shared-memory lease and only renews it", async () => {
   const supervisor = new FakeSupervisor();
   Object.assign(supervisor, { token, deadlineMs: 5000, open: true });
   const { lease, sent } = keeper(supervisor);
@@ -203,7 +203,7 @@ test("an agent that is started again finds the word as it is and only renews", a
   assert.equal(sent.length, 1);
 });
 
-test("a token that is older than the word's is not held", async () => {
+test("a token older than the one in shared memory is not held", async () => {
   const supervisor = new FakeSupervisor();
   Object.assign(supervisor, { token: newer });
   const { lease, sent, log } = keeper(supervisor);
@@ -214,7 +214,7 @@ test("a token that is older than the word's is not held", async () => {
   assert.ok(log.has("has a newer token"));
 });
 
-test("an unfit server's lease is not renewed, and neither is one without a leader; both are said once", async () => {
+test("the lease is not renewed with an unhealthy server or without a leader, and each cause is logged once", async () => {
   const made = keeper();
   await made.lease.hold(token);
   await settle();

@@ -288,7 +288,7 @@ async function primary(): Promise<{ node: Node; token: Token; text: string }> {
   return made;
 }
 
-test("a granted node writes and opens only with a live lease, and is durable about its promotion before", async () => {
+test("a granted node writes and opens only with a live lease, after recording its promotion durably", async () => {
   const { node, text } = granted();
   node.reconciler.kick();
   await until(() => node.renewals.length > 0, "it renews");
@@ -305,7 +305,7 @@ test("a granted node writes and opens only with a live lease, and is durable abo
   node.lease.forget();
 });
 
-test("a node that is chosen while its disk records the pledge does not wait for that to ask for its lease", async () => {
+test("a chosen node requests its lease without waiting for its pledge to reach disk", async () => {
   const cluster = newCluster(["a", "b", "c"], leaseMs);
   const first = cluster.failover(1, null, 2, "0/100");
   cluster.apply({ type: "release", token: first, shutdownLsn: null, text: "" });
@@ -332,7 +332,7 @@ test("a node that is chosen while its disk records the pledge does not wait for 
   node.lease.forget();
 });
 
-test("where a standby has settled is what it tells, also when an older look ends in between", async () => {
+test("a standby reports its final position even if an older poll completes in between", async () => {
   const cluster = newCluster(["a", "b", "c"], leaseMs);
   const first = cluster.failover(1, null, 2, "0/100");
   const node = new Node(cluster, 2, {}, { markerToken: first, receiveLsn: "0/300" });
@@ -353,7 +353,7 @@ test("where a standby has settled is what it tells, also when an older look ends
   assert.equal(node.reconciler.observation?.replayLsn, "0/300");
 });
 
-test("no look whose position may decide a failover is a routine one", async () => {
+test("a position that may decide a failover never comes from a routine poll", async () => {
   const cluster = steadyCluster(["a", "b", "c"]);
   const text = formatToken(cluster.first);
   const node = new Node(cluster, 2, { pledge: text, pointedAt: text }, { markerToken: cluster.first, timeline: 2 });
@@ -395,7 +395,7 @@ test("a promotion that takes longer than a lease is waited for, and not taken fo
   node.lease.forget();
 });
 
-test("the server is asked where it left the timeline of the parent, which others may be on, for a number above all others", async () => {
+test("a promotion uses the switch point from the parent's timeline and an ID above all known timelines", async () => {
   const cluster = newCluster(["a", "b", "c"], leaseMs);
   const parent = cluster.failover(1, null, 7, "0/100");
   // While this node was away.
@@ -418,7 +418,7 @@ test("the server is asked where it left the timeline of the parent, which others
   node.lease.forget();
 });
 
-test("a timeline that somebody has begun by hand is remembered, and its number not taken again", async () => {
+test("the timeline ID of a manual promotion is recorded and not reused", async () => {
   const cluster = newCluster(["a", "b", "c"], leaseMs);
   const parent = cluster.failover(1, null, 7, "0/100");
   const standby = new Node(cluster, 2, { pointedAt: formatToken(parent) }, { markerToken: parent });
@@ -474,7 +474,7 @@ for (const [name, holder, slots, expected] of [
   });
 }
 
-test("a full disk that can not take the number of a timeline keeps a standby from nothing else", async () => {
+test("a standby keeps working if a full disk prevents recording a timeline", async () => {
   const cluster = steadyCluster();
   const pointedAt = formatToken(cluster.first);
   const node = new Node(cluster, 2, { pointedAt }, { primaryConninfo: "host=elsewhere" });
@@ -486,7 +486,7 @@ test("a full disk that can not take the number of a timeline keeps a standby fro
   assert.ok(node.log.has("could not record timeline 8: no space left on device"));
 });
 
-test("a promotion that loses its lease before it is open tells its fork all the same", async () => {
+test("a promotion that loses its lease before opening still reports its switch point", async () => {
   const { node } = granted();
   const writeMarker = node.server.writeMarker;
   node.server.writeMarker = async (marker) => {
@@ -504,7 +504,7 @@ test("a promotion that loses its lease before it is open tells its fork all the 
   assert.equal(node.supervisor.writable, false);
 });
 
-test("a veto forgets the token, is durable, and expires the word before the lease is given back", async () => {
+test("a veto forgets the token, is recorded, and expires the lease before releasing it", async () => {
   const { node, text } = granted();
   node.veto = "no";
   node.reconciler.kick();
@@ -520,7 +520,7 @@ test("a veto forgets the token, is durable, and expires the word before the leas
   assert.equal(node.supervisor.deadlineMs, 0);
 });
 
-test("a node whose release may still be committed never takes the token up again, nor does its next life", async () => {
+test("a node whose release may still commit never holds the token again, even after a restart", async () => {
   const { node, text } = granted();
   node.veto = "no";
   node.outcome = { ok: false, code: "timeout", message: "it may still be committed" };
@@ -539,7 +539,7 @@ test("a node whose release may still be committed never takes the token up again
   assert.equal(next.saved.promotedUnder, text);
 });
 
-test("a server that dies between grant and promotion renounces the token for its next life", async () => {
+test("a server that dies between grant and promotion renounces the token durably", async () => {
   const { node, token, text } = granted();
   node.reconciler.serverDied();
   await node.reconciler.record.renounce(token);
@@ -551,7 +551,7 @@ test("a server that dies between grant and promotion renounces the token for its
   assert.equal(next.lease.token, null);
 });
 
-test("who has pledged knows in its next life what its data belong to, also when nobody may look into them", async () => {
+test("a pledged node knows its branch after a restart, even if its server rejects connections", async () => {
   const cluster = steadyCluster();
   const second = cluster.failover(3, cluster.first, 3, "0/200");
   cluster.begin();
@@ -562,7 +562,7 @@ test("who has pledged knows in its next life what its data belong to, also when 
   assert.equal(node.saved.pointedAt, formatToken(second));
 });
 
-test("two changes of the node's durable state at once both stay", async () => {
+test("concurrent updates of the node's durable state are both kept", async () => {
   const { node, token, text } = granted();
   node.apply((cluster) => cluster.begin());
   node.reconciler.kick();
@@ -627,7 +627,7 @@ test("a failover that begins while the pre_promote hook runs leaves the server i
   assert.notEqual(node.saved.promotedUnder, `${token.term}.${token.index}`);
 });
 
-test("a primary that is to stop is stopped also when its supervisor does not answer", async () => {
+test("a primary is stopped even if its supervisor does not answer", async () => {
   const { node } = await primary();
   node.apply((cluster) => cluster.failover(1, null, 3, "0/400"));
   node.supervisor.failNext.set("expire", new Error("the supervisor did not answer"));
@@ -637,7 +637,7 @@ test("a primary that is to stop is stopped also when its supervisor does not ans
   assert.equal(node.lease.token, null);
 });
 
-test("a switchover stops the server also when its supervisor does not answer, and claims no release", async () => {
+test("a switchover with an unresponsive supervisor stops the server and proposes no release", async () => {
   const { node, token } = await primary();
   node.hear(1, "0/280");
   node.apply((cluster) => cluster.apply({ type: "handover", from: token, target: 1 }));
@@ -649,7 +649,7 @@ test("a switchover stops the server also when its supervisor does not answer, an
   assert.equal(bodyOfType(node.submitted, "release"), undefined);
 });
 
-test("a switchover forgets the token and expires the word before it stops the server and releases", async () => {
+test("a switchover forgets the token and expires the lease before the shutdown and release", async () => {
   const { node, token } = await primary();
   node.hear(1, "0/280");
   node.apply((cluster) => cluster.apply({ type: "handover", from: token, target: 1 }));
@@ -663,7 +663,7 @@ test("a switchover forgets the token and expires the word before it stops the se
   assert.equal(bodyOfType(node.submitted, "release")?.shutdownLsn, "0/300");
 });
 
-test("a switchover that was given up while the checkpoint was written does not stop the primary", async () => {
+test("a switchover canceled during the checkpoint does not stop the primary", async () => {
   const { node, token } = await primary();
   node.apply((cluster) => cluster.apply({ type: "handover", from: token, target: 1 }));
   node.server.checkpoint = async () => {
@@ -679,7 +679,7 @@ test("a switchover that was given up while the checkpoint was written does not s
   node.lease.forget();
 });
 
-test("a primary whose checkpoint takes long goes on with its work when the switchover is given up", async () => {
+test("a primary stops waiting for a slow checkpoint when the switchover is canceled", async () => {
   const { node, token } = await primary();
   node.apply((cluster) => cluster.apply({ type: "handover", from: token, target: 1 }));
   let isWriting = false;
@@ -696,7 +696,7 @@ test("a primary whose checkpoint takes long goes on with its work when the switc
   node.lease.forget();
 });
 
-test("a primary ends its agent's sessions before it fences itself, and notices that the switchover is given up meanwhile", async () => {
+test("a primary closes its agent's sessions before fencing itself, and notices a cancellation meanwhile", async () => {
   const { node, token } = await primary();
   node.hear(1, "0/280");
   node.apply((cluster) => cluster.apply({ type: "handover", from: token, target: 1 }));
@@ -713,7 +713,7 @@ test("a primary ends its agent's sessions before it fences itself, and notices t
   node.lease.forget();
 });
 
-test("a subscriber that does not receive any more holds up no switchover, and the members' standbys are left alone", async () => {
+test("a stalled subscriber does not block a switchover, and member standbys stay connected", async () => {
   const { node, token } = await primary();
   node.seen.standbys = [
     { pid: 11, slotName: "pg_replica_1_1_4" },
@@ -763,7 +763,7 @@ test("a primary does not stop for a candidate that has not replayed its checkpoi
   node.lease.forget();
 });
 
-test("a standby says that it has followed, also when the promotion that is replaced never got so far as to be followed", async () => {
+test("a standby reports having followed even if the replaced promotion never became followable", async () => {
   const cluster = steadyCluster();
   const text = `${cluster.first.term}.${cluster.first.index}`;
   const receiver = { status: "streaming", latestEndLsn: "0/100" } as ServerObservation["receiver"];
@@ -836,7 +836,7 @@ function script(node: Node, ...looks: ReadonlyArray<Partial<ServerObservation>>)
   };
 }
 
-test("the position under a primary that has ended is reported as soon as all that came from it is replayed", async () => {
+test("a standby reports its position as soon as it has replayed all WAL from the exited primary", async () => {
   const { node, text } = orphaned(null, { replayLsn: "0/100", receiveLsn: "0/100" });
   const streaming = { status: "streaming", latestEndLsn: null };
   script(
@@ -852,7 +852,7 @@ test("the position under a primary that has ended is reported as soon as all tha
   assert.deepEqual(node.events, [`saved ${text} 0.0 0.0`], "durable first, and its receiver is left as it is");
 });
 
-test("a standby to which the old primary's server has sent more, on the way to the new one, is judged anew", async () => {
+test("a standby is re-evaluated if it receives more WAL from the old primary while changing upstream", async () => {
   const cluster = steadyCluster();
   const pointedAt = formatToken(cluster.first);
   cluster.apply({ type: "release", token: cluster.first, shutdownLsn: null, text: "" });
@@ -894,7 +894,7 @@ test("a standby that still uses the old primary's slot after a failed reload is 
   assert.ok(node.log.has("the reload was rejected"));
 });
 
-test("a standby that follows is told of all forks on its way, but not when the primary has no more of the WAL there", async () => {
+test("a standby is given all switch points on its path, unless the primary has removed that WAL", async () => {
   const cluster = steadyCluster();
   const pointedAt = formatToken(cluster.first);
   const second = cluster.failover(3, cluster.first, 3, "0/100");
@@ -915,7 +915,7 @@ test("a standby that follows is told of all forks on its way, but not when the p
   }
 });
 
-test("a standby whose replay stands still is not waited for: the pledge ends what is in its way", async () => {
+test("a standby with stalled replay proceeds to the pledge, which unblocks it", async () => {
   const { node } = orphaned(null, { replayLsn: "0/100", receiveLsn: "0/200", replayDone: false });
   node.reconciler.kick();
   await until(() => node.reports.length > 0, "it reports");
@@ -930,7 +930,7 @@ test("a standby that has replayed the old primary's shutdown checkpoint waits fo
   assert.deepEqual(reportedLsns(node), ["0/200"]);
 });
 
-test("what ends inside a record is never replayed: the receiver is ended, and the proof decides", async () => {
+test("if the WAL ends inside a record, the receiver is stopped and the pledge's proof decides", async () => {
   const { node, text } = orphaned(null, { replayLsn: "0/100", receiveLsn: "0/200", replayDone: true });
   node.reconciler.kick();
   await until(() => node.reports.length > 0, "it reports");
@@ -938,7 +938,7 @@ test("what ends inside a record is never replayed: the receiver is ended, and th
   assert.ok(node.events.includes(`saved ${text} 0.0 0.0`) && node.events.includes("receiver ended"));
 });
 
-test("a pledge that can not be proven is told, so that the others need not wait for it for ever", async () => {
+test("an unproven pledge is reported so that the leader does not wait forever", async () => {
   const cluster = newCluster(["a", "b", "c"], leaseMs);
   cluster.failover(1, null, 2, "0/100");
   cluster.begin();
@@ -951,7 +951,7 @@ test("a pledge that can not be proven is told, so that the others need not wait 
   assert.match(report?.kind === "unable" ? report.why : "", /receiver did not end/);
 });
 
-test("of a server that was promoted by hand the position counts at which it left the history that others know", async () => {
+test("a manually promoted server reports the position at which it diverged", async () => {
   const cluster = newCluster(["a", "b", "c"], leaseMs);
   const first = cluster.failover(1, null, 2, "0/100");
   cluster.begin();
@@ -970,7 +970,7 @@ test("of a server that was promoted by hand the position counts at which it left
   assert.deepEqual(position?.kind === "position" && [position.lsn, position.timeline], ["0/800", 2]);
 });
 
-test("nor does such a server tell that it has replayed all of its primary", async () => {
+test("a manually promoted server does not claim to have replayed all of its primary's WAL", async () => {
   const cluster = newCluster(["a", "b", "c"], leaseMs);
   const first = cluster.failover(1, null, 2, "0/100");
   const node = new Node(cluster, 2, { pointedAt: `${first.term}.${first.index}` }, { markerToken: first });
@@ -1015,7 +1015,7 @@ test("the agent of a dead server does not repeat the position that it reported b
   );
 });
 
-test("an agent started again beside its healthy primary takes up the renewals and touches nothing", async () => {
+test("an agent that restarts beside a healthy primary only resumes the renewals", async () => {
   const { node, token } = await primary();
   node.lease.forget();
   const again = new Node(node.cluster, 2, node.saved, { inRecovery: false, timeline: 2 });
@@ -1091,7 +1091,7 @@ test("in quorum mode a server opens only when the standbys have a record that wa
   node.lease.forget();
 });
 
-test("the opening follows its proof without another look, and when it has failed the next one does not", async () => {
+test("the server opens right after its proof, but is polled again before a retry", async () => {
   const { node, token, looksAfter } = await quorumGranted();
   node.apply((cluster) => cluster.apply({ type: "marked", token, timeline: 3, forkLsn: "0/100" }));
   node.seen.markerToken = token;
@@ -1193,7 +1193,7 @@ test("a node whose rejoin is not complete says so instead of its position", asyn
   assert.equal(complete.saved.rejoin, "0.0", "written down for a time when its server can not be asked");
 });
 
-test("a node that lets nobody in answers with the end of its WAL, once nothing can come any more", async () => {
+test("a node that rejects connections reports the end of its WAL once no more can arrive", async () => {
   const cluster = steadyCluster();
   const current = cluster.begin();
   const pointedAt = formatToken(cluster.first);
@@ -1213,7 +1213,7 @@ test("a node that lets nobody in answers with the end of its WAL, once nothing c
   assert.equal(node.saved.pledge, formatToken(current));
 });
 
-test("a standby whose receiver waits at the fork for long is stopped, to start without what it has heard of", async (t) => {
+test("a standby whose receiver is stuck at the switch point is restarted", async (t) => {
   const cluster = steadyCluster();
   const pointedAt = formatToken(cluster.first);
   const receiver = { status: "waiting", latestEndLsn: null };
@@ -1285,7 +1285,7 @@ test("a standby whose primary lacks the WAL that it needs is not copied as long 
   assert.equal(node.intents[0]?.method, "rebuild");
 });
 
-test("a copy that is asked for while the server ends at each start is made before the next one", async () => {
+test("a server that fails at every start is re-cloned on request before the next start", async () => {
   const cluster = steadyCluster();
   const node = new Node(cluster, 2, { pointedAt: formatToken(cluster.first) });
   node.reconciler.serverDied();
@@ -1295,7 +1295,7 @@ test("a copy that is asked for while the server ends at each start is made befor
   assert.equal(node.reconciler.rejoining, true);
 });
 
-test("a lease that was held in another boot of the machine is not given back before it must be over", async () => {
+test("a lease from an earlier boot is not released until it must have expired", async () => {
   const cluster = steadyCluster();
   const promotedUnder = formatToken(cluster.first);
   for (const promotedIn of ["another", ""]) {
@@ -1306,7 +1306,7 @@ test("a lease that was held in another boot of the machine is not given back bef
   }
 });
 
-test("who stands in for a server that is being copied answers a recruit without a position, and touches nothing", async () => {
+test("a vote-only agent reports no position during a clone and changes nothing", async () => {
   const cluster = quorumCluster();
   const node = new Node(cluster, 3, {}, { markerToken: cluster.first }, "", true);
   node.server.observe = () => Promise.reject(new Error("there is no server"));
@@ -1343,7 +1343,7 @@ test("a new identity beside a server that streams as the old one leaves that ups
   await until(() => node.events.includes("follow"), "it follows");
 });
 
-test("a standby that lets nobody in is pointed at its primary by its file, and leaves it so when another one is chosen", async () => {
+test("a standby that rejects connections is attached and detached through its configuration file", async () => {
   const cluster = steadyCluster();
   const closed = { reachable: false, rejecting: true, why: "not yet accepting connections", inRecovery: null };
   const node = new Node(
@@ -1362,7 +1362,7 @@ test("a standby that lets nobody in is pointed at its primary by its file, and l
   assert.deepEqual(node.reports, [{ kind: "unable", why: closed.why }]);
 });
 
-test("a standby is pointed at its primary again when that is reached in another way, and only then", async () => {
+test("a standby is reconfigured only when its primary's connection details change", async () => {
   const cluster = quorumCluster();
   const { first } = cluster;
   const conninfo = { primaryConninfo: "host=a", markerToken: first };
@@ -1401,7 +1401,7 @@ test("a standby is pointed at its primary again when that is reached in another 
   assert.equal(dsns.length, 4, "what can not be set back, or is not in force yet, is not set again and again");
 });
 
-test("a standby has the primary's addresses, and new ones as soon as it streams no more", async () => {
+test("a standby gets the primary's addresses, which are refreshed when streaming stops", async () => {
   const cluster = steadyCluster();
   const pointedAt = formatToken(cluster.first);
   const node = new Node(cluster, 2, { pointedAt }, { primaryConninfo: "host=a hostaddr=10.0.0.1" });
@@ -1453,7 +1453,7 @@ test("a standby reads its archive only while nobody else has its WAL", async () 
   assert.deepEqual(await look(), [false], "somebody has set one");
 });
 
-test("a server whose replay hangs in a command of an archive that it has left is started again", async () => {
+test("a server is restarted if replay hangs in a restore_command that has been disabled", async () => {
   const { now } = performance;
   let aheadMs = 0;
   performance.now = () => now.call(performance) + aheadMs;
@@ -1490,7 +1490,7 @@ function diverged(): { cluster: Cluster; text: string } {
   return { cluster, text: `${token.term}.${token.index}` };
 }
 
-test("a rejoin says whether an earlier one was not complete, so that giving it up makes no whole node of half a one", async () => {
+test("a rejoin records an unfinished earlier one, so that abandoning it does not mark the node complete", async () => {
   for (const [before, unfinished] of [
     ["0.0", undefined],
     ["1.1", undefined],
@@ -1512,7 +1512,7 @@ test("a rejoin says whether an earlier one was not complete, so that giving it u
   }
 });
 
-test("a node that counts what was lost answers the next failover, and keeps its server for that", async () => {
+test("a node that is counting lost commits keeps its server running to answer the next failover", async () => {
   const { cluster } = diverged();
   const markerToken = cluster.state.promotions[0]?.token ?? null;
   const promotedUnder = markerToken === null ? "" : formatToken(markerToken);
@@ -1543,7 +1543,7 @@ test("a node that may not have been promoted lets its stopped server tell", asyn
   assert.equal(node.intents[0]?.unpromotedOn, 2);
 });
 
-test("a rejoin that was given up counts for nothing, the unfinished one before it does", () => {
+test("an abandoned rejoin is forgotten, but an unfinished earlier one is kept", () => {
   const state = { ...emptyNodeState, rejoin: "5.7", pointedAt: "4.1" };
   const ending = "given-up";
   const given = { ...state, rejoin: "0.0" };
@@ -1553,7 +1553,7 @@ test("a rejoin that was given up counts for nothing, the unfinished one before i
   assert.deepEqual(heedRejoinNote(state, { ending, token: "5.7", unfinished: "3.2" }), { ...state, rejoin: "3.2" });
 });
 
-test("a node that pg_rewind has found to be of the primary's history follows it, half a node is rebuilt", () => {
+test("a node that needs no rewind follows the primary, unless an unfinished rejoin requires a re-clone", () => {
   const state = { ...emptyNodeState, rejoin: "5.7", pointedAt: "4.1", promotedUnder: "4.9" };
   const ending = "unchanged";
   const follows = { ...state, rejoin: "0.0", pointedAt: "5.7" };
@@ -1563,7 +1563,7 @@ test("a node that pg_rewind has found to be of the primary's history follows it,
   assert.deepEqual(heedRejoinNote(state, copied), { ...state, pointedAt: "5.7" });
 });
 
-test("a node whose rejoin was just given up does not stop its server for the same one at once", async () => {
+test("an abandoned rejoin is not retried immediately", async () => {
   const { cluster, text } = diverged();
   const seen = { replayLsn: "0/200", timeline: 2, markerToken: { term: 1, index: 3 } };
   const node = new Node(cluster, 1, { pledge: text }, seen, text);
@@ -1590,7 +1590,7 @@ test("a server is not stopped for a rejoin before there is a primary to rejoin f
   await until(() => node.stops.length > 0, "it stops for the rejoin");
 });
 
-test("an open primary with nothing to do is looked at less often, and again at once when its lease is gone", async () => {
+test("an idle primary is polled less often, and at once when it loses its lease", async () => {
   const { node } = await primary();
   let looks = 0;
   const { observe } = node.server;
@@ -1617,7 +1617,7 @@ test("an open primary with nothing to do is looked at less often, and again at o
   node.lease.forget();
 });
 
-test("a quiet standby is looked at less often: not one that much comes to, nor while a switchover waits for it", async () => {
+test("a standby is polled less often unless it is busy or a switchover is waiting for it", async () => {
   const cluster = steadyCluster(["a", "b", "c"]);
   const text = formatToken(cluster.first);
   const node = new Node(cluster, 2, { pledge: text, pointedAt: text }, { markerToken: cluster.first, timeline: 2 });
@@ -1655,7 +1655,7 @@ test("a quiet standby is looked at less often: not one that much comes to, nor w
   assert.equal(await regular(10), 10);
 });
 
-test("a change of the committed state asks no server that was just looked at and has nothing to do", async () => {
+test("a state change does not poll an idle server that was just observed", async () => {
   const cluster = steadyCluster();
   const { first } = cluster;
   const node = new Node(cluster, 2, { pointedAt: formatToken(first) }, { primaryConninfo: "x", markerToken: first });

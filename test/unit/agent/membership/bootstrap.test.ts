@@ -42,7 +42,7 @@ function config(dir: string, peerPort: number, change: Partial<AgentConfig> = {}
   } as unknown as AgentConfig;
 }
 
-test("the others are told to come as the replication user, where there is one", () => {
+test("the advertised connection string uses the replication role if there is one", () => {
   const dsn = "host=b user=postgres passfile=/p";
   const toldWith = (change: Partial<AgentConfig>) =>
     describeSelf(config("/s", 7400, { advertiseDsn: dsn, ...change }), "i", "b").dsn;
@@ -52,7 +52,7 @@ test("the others are told to come as the replication user, where there is one", 
   assert.equal(toldWith({ advertiseDsn: "host=b password=secret user=u" }), "host=b user=u");
 });
 
-test("a connection string that nobody could read is refused by name, without what is in it", () => {
+test("the error for an invalid connection string names the setting but not its value", () => {
   const refused = { code: "bad-dsn", message: /invalid pg_replica\.advertise_dsn/ };
   assert.throws(() => requireReadableDsn({ advertiseDsn: "host=b prot=5432" }), refused);
   requireReadableDsn({ advertiseDsn: "" });
@@ -94,7 +94,7 @@ test("a node that stopped between its registration and its first log entry asks 
   assert.equal(found.meta.raftId, 4);
 });
 
-test("bootstrap makes a cluster of a server whose data belong to none", async (t) => {
+test("bootstrap creates a cluster from data that belongs to none", async (t) => {
   const dir = await stateDir(t);
   const settings = config(dir, await freePort(), { bootstrap: true });
   const log = new LogLines().logger;
@@ -109,7 +109,7 @@ test("bootstrap makes a cluster of a server whose data belong to none", async (t
   assert.equal(found.meta.raftId, founderId);
 });
 
-test("bootstrap left on makes no second cluster of data that belong to one, though no peer answers", async (t) => {
+test("bootstrap creates no second cluster from a member's data, even if no peer answers", async (t) => {
   const dir = await stateDir(t);
   const port = await freePort();
   const log = new LogLines();
@@ -137,7 +137,7 @@ test("bootstrap left on makes no second cluster of data that belong to one, thou
   assert.equal(found.meta.raftId, 5);
 });
 
-test("bootstrap with data that belong to no cluster joins none that a peer knows: it would overwrite them", async (t) => {
+test("bootstrap does not join a peer's cluster, which would overwrite the local data", async (t) => {
   const dir = await stateDir(t);
   const asked: string[] = [];
   const answer = async ({ kind }: { kind: string }) => {

@@ -9,7 +9,7 @@ function claim(clusterId: string, members = 1, writable = false): Claim {
   return { clusterId, systemIdentifier: "7", members: Array(members).fill(null), self: { writable } };
 }
 
-test("of two clusters that were made of one, both agree on which goes on", () => {
+test("both halves of a split cluster agree on which one survives", () => {
   const pairs: Array<[Claim, Claim]> = [
     [claim("y", 2), claim("x", 1, true)],
     [claim("y", 1, true), claim("x")],
@@ -28,7 +28,7 @@ test("its own cluster, the one that was given up, another database and a node wi
   }
 });
 
-test("the leader of a cluster made by force-quorum asks those who were given up, and no other leader does", async () => {
+test("only the leader of a cluster created by force-quorum polls the abandoned nodes", async () => {
   const before = quorumCluster().state;
   let state = before;
   const asked: string[] = [];

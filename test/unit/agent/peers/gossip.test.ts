@@ -12,7 +12,7 @@ function clock(nowMs = 10_000) {
   return time;
 }
 
-test("who was heard of within a lease is alive; nobody is called dead before this node has listened for one", () => {
+test("a member is alive if heard from within a lease, and is not dead until this node has listened that long", () => {
   const time = clock();
   const peerStatus = new GossipTable(1, () => 1000, time.now);
   peerStatus.listening();
@@ -25,7 +25,7 @@ test("who was heard of within a lease is alive; nobody is called dead before thi
   assert.equal(peerStatus.oldestLsn(2), "0/5");
 });
 
-test("how far this node had come in an earlier life is known from the others", () => {
+test("peers tell this node the position that it had before its restart", () => {
   const peerStatus = new GossipTable(1, () => 1000, clock().now);
   const token = { term: 1, index: 5 };
   const reached = (lsn: string) => ({ token, timeline: 2, lsn });
@@ -40,14 +40,14 @@ test("how far this node had come in an earlier life is known from the others", (
   assert.deepEqual(peerStatus.gossip.get(1)?.reached, next, "under a newer primary");
 });
 
-test("of members that are gone nothing is kept, of this node everything", () => {
+test("former members are forgotten, and this node's own status is kept", () => {
   const peerStatus = new GossipTable(1, () => 1000, clock().now);
   for (const id of [1, 2, 3]) peerStatus.note(id, gossip(id));
   peerStatus.keepOnly(new Set([3]));
   assert.deepEqual([...peerStatus.gossip.keys()], [1, 3]);
 });
 
-test("a lost majority, its return and a removal are logged once each, with who is not heard of", () => {
+test("a lost majority, its return and a removal are each logged once, naming the silent members", () => {
   const lines: string[] = [];
   const time = clock();
   const status = { leader: 0, removedAt: 0 };
@@ -86,7 +86,7 @@ test("a lost majority, its return and a removal are logged once each, with who i
   assert.equal(quorumStatus.ledForMs, 0, "from now on");
 });
 
-test("a peer has to be the member that it says, with that member's state directory", () => {
+test("a peer must match the member's name and state directory", () => {
   const { members } = steadyCluster().state;
   const [, b] = members;
   assert(b !== undefined);

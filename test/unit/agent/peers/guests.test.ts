@@ -42,7 +42,7 @@ test("a new disk takes the name of a node that is dead", async () => {
   assert.deepEqual([answer, submitted.length], [{ ok: true, result: { id: 3 } }, 1]);
 });
 
-test("an agent that has not listened for a lease gives nobody the name of another node", async () => {
+test("an agent does not reassign a member's name until it has listened for a lease", async () => {
   for (const liveness of [heard(true, true), heard(false, true)]) {
     const { answer, submitted } = await register(liveness);
     assert(!answer.ok && answer.code === "duplicate-node", JSON.stringify(answer));

@@ -26,11 +26,11 @@ test("no file, no token", async () => {
   assert.equal(await load(""), null);
 });
 
-test("the token is what stands in a private file, without the line's end", async () => {
+test("the token is read from a private file without its line ending", async () => {
   assert.equal(await load(await file("0123456789abcdef\n", 0o600)), "0123456789abcdef");
 });
 
-test("a file that others can read, that is missing, short or no token is refused by name", async () => {
+test("a token file that is public, missing, too short or malformed is rejected by name", async () => {
   await assert.rejects(load(await file("0123456789abcdef", 0o644)), /pg_replica\.http_token_file.*mode 644/);
   await assert.rejects(load(await file("short", 0o600)), /pg_replica\.http_token_file\) is shorter than 16 bytes/);
   await assert.rejects(load(await file("two words, long enough", 0o600)), /holds blanks/);

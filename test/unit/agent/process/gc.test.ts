@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { garbageCollector } from "../../../../src/agent/process/gc.js";
 
-test("what nobody holds any more is gone after a collection", async () => {
+test("a collection frees unreferenced objects", async () => {
   const collect = garbageCollector();
   const gone = new WeakRef({ held: "by nobody" });
   const kept = { held: "by this test" };

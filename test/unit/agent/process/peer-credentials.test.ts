@@ -27,7 +27,7 @@ async function config(files: Readonly<Record<string, string>>, mode = 0o600): Pr
   return { ...names, server: { pgdata: directory } } as unknown as AgentConfig;
 }
 
-test("each line is a secret, the first one is the own one; short and too many ones are refused by line", async () => {
+test("each line is a secret and the first is this node's; short or surplus secrets are rejected by line", async () => {
   const [one, two] = ["0123456789abcdef", "fedcba9876543210"];
   const { secrets, tls } = await loadCredentials(await config({ secretFile: `${one}\n\n  ${two}  \n` }));
   assert.deepEqual([secrets.map(String), tls], [[one, two], null]);
@@ -39,7 +39,7 @@ test("each line is a secret, the first one is the own one; short and too many on
   await assert.rejects(loadCredentials(await config({ secretFile: one }, 0o644)), /mode 644/);
 });
 
-test("an agent that everybody can talk to says so, at its start and when its secret is taken away", async () => {
+test("an agent without authentication warns at startup and when its secret is removed", async () => {
   const open = { ...(await config({})), raftPort: 7400 };
   let current: AgentConfig = { ...(await config({ secretFile: "0123456789abcdef" })), raftPort: 7400 };
   const log = new EventEmitter();
@@ -66,7 +66,7 @@ test("an agent that everybody can talk to says so, at its start and when its sec
   assert.match(String(atStart[0]), said);
 });
 
-test("a key that is open, of another certificate, or no key at all is refused before anything uses it", async () => {
+test("a key that is public, mismatched or malformed is rejected before use", async () => {
   const [a, b] = [authority.issue("DNS:a"), authority.issue("DNS:b")];
   const files = { tlsCertFile: a.cert, tlsKeyFile: a.key, tlsCaFile: a.ca };
   assert.deepEqual((await loadCredentials(await config(files))).tls, a);
@@ -83,7 +83,7 @@ test("a key that is open, of another certificate, or no key at all is refused be
   );
 });
 
-test("a certificate that ends soon is warned of at the start, and then once a day", async () => {
+test("an expiring certificate causes a warning at startup and then once a day", async () => {
   const { cert, key, ca } = authority.issueFor(2, "DNS:a");
   const current = { ...(await config({ tlsCertFile: cert, tlsKeyFile: key, tlsCaFile: ca })), raftPort: 7400 };
   const said: string[] = [];

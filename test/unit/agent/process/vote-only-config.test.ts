@@ -20,7 +20,7 @@ function configOf(stateDir: string): AgentConfig {
   };
 }
 
-test("a stand-in gets the node's configuration, with paths of secrets and no secrets", async (t) => {
+test("a vote-only agent gets the node's configuration with the paths of secrets but no secrets", async (t) => {
   const stateDir = await temporaryDir(t);
   await saveVoteOnlyConfig(configOf(stateDir));
   const path = join(stateDir, "rejoin.agent");

@@ -21,7 +21,7 @@ test("the leader that holds the lease sleeps from renewal to renewal, a follower
   assert.deepEqual(idleOf(follower), { leadingMs: 600, followingMs: 1125, isRoundNear: false });
 });
 
-test("nobody sleeps while a deadline may be near", () => {
+test("no node is idle while a deadline may be near", () => {
   const cases: ReadonlyArray<readonly [string, IdleInput]> = [
     ["a failover", { ...follower, state: { phase: { kind: "empty" }, handover: null } }],
     [

@@ -16,14 +16,14 @@ function clock() {
   return { loop, tick, lags };
 }
 
-test("it goes on with the loop", () => {
+test("active time advances with the event loop", () => {
   const { loop, tick } = clock();
   for (let turn = 0; turn < 20; turn += 1) tick(50);
   assert.equal(loop.activeMs, 1000);
   assert.equal(loop.worstLagMs, 0);
 });
 
-test("time in which the process stood still does not count, and is told", () => {
+test("a stall is reported and does not count as active time", () => {
   const { loop, tick, lags } = clock();
   tick(50);
   tick(60_000);
@@ -43,7 +43,7 @@ test("a lag is forgotten after a while", () => {
   assert.equal(loop.worstLagMs, 0);
 });
 
-test("a tick that was not to come sooner is not late", () => {
+test("a tick with a longer expected interval is not late", () => {
   const time = { nowMs: 0 };
   const loop = new LoopLag(
     () => undefined,

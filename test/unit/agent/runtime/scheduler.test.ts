@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Scheduler } from "../../../../src/agent/runtime/scheduler.js";
 
-test("each job has its turn with the nearest tick, as often as it asks for, and once after a standstill", () => {
+test("each job runs on the nearest tick at its interval, and only once after a stall", () => {
   let nowMs = 0;
   const recurring = new Scheduler(() => nowMs);
   const runs: number[] = [];
@@ -22,7 +22,7 @@ test("each job has its turn with the nearest tick, as often as it asks for, and 
   assert.deepEqual(ticks(12), []);
 });
 
-test("one job is ended, the others go on", () => {
+test("removing one job leaves the others running", () => {
   let nowMs = 0;
   const recurring = new Scheduler(() => nowMs);
   const runs: string[] = [];

@@ -22,7 +22,7 @@ function ticking(t: TestContext) {
   return { ticker, pass };
 }
 
-test("a tick that is put off comes at its new time only, and one that is hurried comes sooner", (t) => {
+test("a tick can be postponed or brought forward", (t) => {
   const { ticker, pass } = ticking(t);
   ticker.next(100);
   assert.deepEqual(pass(50), []);
@@ -35,7 +35,7 @@ test("a tick that is put off comes at its new time only, and one that is hurried
   assert.deepEqual(pass(300), [160]);
 });
 
-test("nothing is hurried that is not to come, and none comes after the end", (t) => {
+test("an unscheduled tick is not brought forward, and none fires after stop", (t) => {
   const { ticker, pass } = ticking(t);
   ticker.within(10);
   assert.deepEqual(pass(100), []);

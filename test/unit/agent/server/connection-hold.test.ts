@@ -46,7 +46,7 @@ test("readers of the other standbys do not wait", () => {
   assert.deepEqual(said, []);
 });
 
-test("when another node is chosen, who waits is let in", () => {
+test("waiting clients are admitted when another node is chosen", () => {
   const { cluster, connectionHold, said, primarySays } = standby(2);
   primarySays("stopped");
   cluster.begin();
@@ -58,7 +58,7 @@ test("when another node is chosen, who waits is let in", () => {
   assert.deepEqual(said, ["hold", "admit"]);
 });
 
-test("the chosen one holds anew for its promotion, and not again when that is repeated", () => {
+test("the chosen node starts a new hold for its promotion, but not for a retry", () => {
   const { cluster, connectionHold, said, primarySays } = standby(2);
   primarySays("stopped");
   cluster.begin();
@@ -69,13 +69,13 @@ test("the chosen one holds anew for its promotion, and not again when that is re
   assert.deepEqual(said, ["hold", "hold"]);
 });
 
-test("nobody waits while a pre_promote hook runs, which may connect itself", () => {
+test("connections are not held while pre_promote runs, because the hook may connect", () => {
   const { said, primarySays } = standby(2, { hooks: { mayVeto: true } });
   primarySays("stopping");
   assert.deepEqual(said, []);
 });
 
-test("nothing is said to a server where it is switched off, or that does not know of holds", () => {
+test("no hold is sent if the server has it disabled or does not support it", () => {
   for (const waitMs of [0, undefined]) {
     const { cluster, connectionHold, said, primarySays } = standby(2, {
       config: () => configOf(waitMs === undefined ? {} : { connectionWaitMs: waitMs }),

@@ -133,7 +133,7 @@ test("a primary that has lost the majority is not asked to commit", async () => 
   assert.equal(node.commits.length, 1);
 });
 
-test("an answered server is fit; one question of a kind is under way at a time", async () => {
+test("a responsive server is healthy, and only one probe of each kind runs at a time", async () => {
   const node = new Holder();
   node.probe();
   node.probe();
@@ -145,7 +145,7 @@ test("an answered server is fit; one question of a kind is under way at a time",
   assert.equal(node.lease.expired, 0);
 });
 
-test("a new connection is asked for each second lease, and at once when the postmaster does not sleep", async () => {
+test("the connection probe runs every second lease, and at once if the postmaster is not sleeping", async () => {
   const node = new Holder();
   node.postmasterSleeps = true;
   const connections = async (probes: number) => {
@@ -192,7 +192,7 @@ for (const kind of ["commits", "connections"] as const) {
   });
 }
 
-test("failing one after the other counts from the first; a probe goes on after the lease was given up", async () => {
+test("consecutive failures are timed from the first, and probing continues after the lease is given up", async () => {
   const node = new Holder();
   node.probe();
   node.connections[0]?.resolve();
@@ -208,7 +208,7 @@ test("failing one after the other counts from the first; a probe goes on after t
   assert.ok(node.log.has("the commit probe failed"));
 });
 
-test("what the server itself refuses is an answer: the fence, want of slots; its crash or full disk is none", async () => {
+test("a rejection by the fence or for lack of slots counts as a response, but a crash or full disk does not", async () => {
   for (const [state, isAnswer] of [
     ["25006", true],
     ["53300", true],
@@ -228,7 +228,7 @@ test("what the server itself refuses is an answer: the fence, want of slots; its
   }
 });
 
-test("a node without a lease asks nothing, and what was asked under an earlier one counts no more", async () => {
+test("a node without a lease runs no probes and ignores those from an earlier lease", async () => {
   const node = new Holder();
   node.probe();
   node.lease.token = null;
@@ -239,7 +239,7 @@ test("a node without a lease asks nothing, and what was asked under an earlier o
   assert.equal(node.lease.expired, 0);
 });
 
-test("a WAL volume below its reserve is left once, by a handover to the standby that has room", async () => {
+test("a WAL volume below its reserve causes one switchover to a standby with free space", async () => {
   const node = new Holder();
   node.freeBytes = 10 * megabyte;
   node.keeper.measure();
@@ -259,7 +259,7 @@ test("a WAL volume below its reserve is left once, by a handover to the standby 
   assert.ok(node.log.has("not accepted: not now"));
 });
 
-test("a checkpointer that stands still costs the lease; each checkpoint counts from when it is first seen", async () => {
+test("a stalled checkpointer costs the lease, and each checkpoint is timed from when it is first seen", async () => {
   const node = new Holder();
   node.keeper.measure();
   await settle();

@@ -97,7 +97,7 @@ test("pre_promote that times out refuses, and its children are killed", async ()
   });
 });
 
-test("a hook that can not be killed, as what runs by sudo, is left behind", async (t) => {
+test("a hook that cannot be killed, such as one run through sudo, is abandoned", async (t) => {
   const pidFile = join(directory, "unkillable");
   const hook = `sh -c 'echo $$ >> ${pidFile}; exec sleep 60' x`;
   const { hooks: made, warnings } = hooks({ prePromote: hook, onRoleChange: hook }, 100);
@@ -117,12 +117,12 @@ test("a hook that can not be killed, as what runs by sudo, is left behind", asyn
   }
 });
 
-test("pre_promote that floods its output does not fill the agent", async () => {
+test("the output kept from pre_promote is bounded", async () => {
   const why = await refusal(hooks({ prePromote: "sh -c 'yes | head -c 5000000; exit 1' x" }).hooks);
   assert(why.length < 1200, `${why.length}`);
 });
 
-test("on_role_change is told role, node and token, and each change in its order", async () => {
+test("on_role_change receives the role, node and token of each change, in order", async () => {
   const file = join(directory, "roles");
   const { hooks: made, warnings } = hooks({
     onRoleChange: `sh -c '[ "$1" = primary ] && sleep 0.1; echo $1 $2 $3 $PG_REPLICA_ROLE >> ${file}' x`,
@@ -134,7 +134,7 @@ test("on_role_change is told role, node and token, and each change in its order"
   assert.deepEqual(warnings, []);
 });
 
-test("on_role_change that hangs or fails is logged, and the next one is told all the same", async () => {
+test("a hanging or failing on_role_change is logged and does not block the next one", async () => {
   const file = join(directory, "after");
   const hook = `sh -c 'if [ "$1" = primary ]; then sleep 600; fi; echo told > ${file}; exit 2' x`;
   const { hooks: made, warnings } = hooks({ onRoleChange: hook }, hangMs);
@@ -146,7 +146,7 @@ test("on_role_change that hangs or fails is logged, and the next one is told all
   assert.equal(await textOf(file), "told\n");
 });
 
-test("on_role_change is told once when a primary takes no more writes, and once when it does again", async () => {
+test("on_role_change runs once when a primary stops accepting writes and once when it resumes", async () => {
   const file = join(directory, "fenced");
   const { hooks: made } = hooks({ onRoleChange: `echo >> ${file}` });
   for (const now of [null, token, token, null, null, token, null])

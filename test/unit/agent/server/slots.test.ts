@@ -70,7 +70,7 @@ function twoPromotions(): { cluster: Cluster; first: Token; second: Token } {
   return { cluster, first, second };
 }
 
-test("a slot moves on only with what its member says in the same history", () => {
+test("a slot advances only to a position that its member reports in the same history", () => {
   const { cluster, first, second } = twoPromotions();
   const node = new Keeper(cluster, second);
   node.says(1, { token: first, replayLsn: "0/250" });
@@ -92,7 +92,7 @@ test("a slot moves on only with what its member says in the same history", () =>
   assert.equal(node.slots[1]?.members[1]?.confirmedLsn, null, "nobody uses the slot of a node that is gone");
 });
 
-test("on a volume that runs full only members that are away lose their WAL", () => {
+test("on a nearly full volume, only absent members lose their WAL", () => {
   const cluster = newCluster(["a", "b", "c", "d"]);
   const token = cluster.failover(1, null, 1, "0/100");
   const node = new Keeper(cluster, token);
@@ -158,7 +158,7 @@ test("a slot is freed for a standby that runs and has received nothing for a lea
   assert.deepEqual(freed(), [[1, olderThanMs]], "3 is not heard of: it may be streaming all the same");
 });
 
-test("a standby leaves out two of three rounds only while all is well", async () => {
+test("a standby skips two of three rounds only while the cluster is healthy", async () => {
   const disturbances: Record<string, (node: Keeper, token: Token) => void> = {
     "a member is not heard of": (node) => node.gone.add(3),
     "a member does not stream": (node, token) => node.says(3, { token, state: "in recovery" }),
@@ -187,7 +187,7 @@ test("a standby leaves out two of three rounds only while all is well", async ()
   }
 });
 
-test("a standby that rests renames its slots with the next round after a switchover that fell between two", async () => {
+test("an idle standby renames its slots after a switchover that happened between two rounds", async () => {
   const cluster = steadyCluster(["a", "b", "c"]);
   const { first } = cluster;
   const node = new Keeper(cluster, first, { receiver: { status: "streaming", latestEndLsn: null } });
@@ -207,7 +207,7 @@ test("a standby that rests renames its slots with the next round after a switcho
   );
 });
 
-test("the old primary, which says nothing any more, keeps what the rewind of it needs", () => {
+test("the WAL needed to rewind a silent old primary is retained", () => {
   const { cluster, first, second } = twoPromotions();
   const node = new Keeper(cluster, second);
   node.says(1, { token: first, role: "primary", replayLsn: null });
@@ -215,7 +215,7 @@ test("the old primary, which says nothing any more, keeps what the rewind of it 
   assert.equal(node.slots[0]?.members.find(({ id }) => id === 1)?.confirmedLsn, null);
 });
 
-test("slots are named after the promotion that this node is about to make, and again after its marker when it comes to nothing", async () => {
+test("slots are named after a pending promotion, and after the marker again if it fails", async () => {
   const cluster = quorumCluster();
   const { first } = cluster;
   const node = new Keeper(cluster, first);
@@ -245,7 +245,7 @@ test("a node that has not made its slots yet makes them during its promotion", (
   assert.deepEqual([node.slots[0]?.token, node.slots[0]?.isChosen], [second, true]);
 });
 
-test("nothing is dropped on the word of a log that is not applied to its end", () => {
+test("no slot is dropped while the log is only partly applied", () => {
   const { cluster, second } = twoPromotions();
   new Array(3).fill(null).forEach((_, at) => {
     const node = new Keeper(at === 0 ? newCluster(["a"]) : cluster, { ...second, index: second.index + at });
@@ -255,7 +255,7 @@ test("nothing is dropped on the word of a log that is not applied to its end", (
   });
 });
 
-test("the standbys that subscribers wait for are those that are heard of as streaming in this history", async () => {
+test("subscribers wait for the standbys that report streaming in this history", async () => {
   const { cluster, first, second } = twoPromotions();
   const node = new Keeper(cluster, second, { inRecovery: false });
   node.says(1, { token: second });
@@ -270,7 +270,7 @@ test("the standbys that subscribers wait for are those that are heard of as stre
   assert.equal(node.keeper.found.hasFailoverSlots, true);
 });
 
-test("a standby keeps its primary's failover slots, and what it has itself goes only once it follows", async () => {
+test("a standby keeps its primary's failover slots, and drops its own only once it follows", async () => {
   const cluster = newCluster(["a", "b", "c"]);
   const first = cluster.failover(1, null, 2, "0/100");
   const node = new Keeper(cluster, first);
@@ -289,7 +289,7 @@ test("a standby keeps its primary's failover slots, and what it has itself goes 
   );
 });
 
-test("what keeps slots from being made is told once, and again when it comes back", async () => {
+test("a failure to create slots is logged once, and again if it recurs", async () => {
   const { cluster, second } = twoPromotions();
   const node = new Keeper(cluster, second);
   const maintain = async (problem: string | null) => {

@@ -4,7 +4,7 @@ import { setImmediate as settle } from "node:timers/promises";
 import { SmartStop } from "../../../../src/agent/server/smart-stop.js";
 import { LogLines } from "../fakes.js";
 
-test("a server that is stopping is stopped fast once no client is left, and not before", async () => {
+test("a smart shutdown becomes a fast one only after the last client has left", async () => {
   const log = new LogLines();
   let isStopping = false;
   let clients: number | Error = 2;

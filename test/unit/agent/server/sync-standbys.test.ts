@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import { SyncStandbys } from "../../../../src/agent/server/sync-standbys.js";
 
-test("a proof that does not come switches to the next segment once, and again only when that failed", async () => {
+test("a delayed proof causes one WAL switch, which is repeated only if it failed", async () => {
   const answers = [new Error("the connection was closed"), null];
   let switches = 0;
   const keeper = new SyncStandbys(
