@@ -42,6 +42,9 @@ const pauseSteps = 20;
 /** In leases: between two offers of the leadership to a node that does not keep it. */
 const longestOfferPause = 64;
 
+/** A leadership transfer refuses every proposal. Pausing only the last one would let two of them alternate without delay. */
+const anyAction = "*";
+
 interface PhaseMark {
   readonly key: string;
   readonly sinceMs: number;
@@ -334,7 +337,8 @@ export class LeaderLoop {
   }
 
   #isPaused(key: string): boolean {
-    return this.#pause !== null && this.#pause.key === key && this.#options.clock.now() < this.#pause.againAtMs;
+    const pause = this.#pause;
+    return (pause?.key === key || pause?.key === anyAction) && this.#options.clock.now() < pause.againAtMs;
   }
 
   #pauseFor(key: string, code: string): void {
@@ -343,7 +347,11 @@ export class LeaderLoop {
     const before = this.#pause !== null && this.#pause.key === key ? this.#pause.waitMs : 0;
     // A transfer under way is over soon: what waits for it is not made to wait longer and longer.
     const waitMs = code === "transferring" ? shortest : Math.min(leaseMs, Math.max(shortest, before * 2));
-    this.#pause = { key, againAtMs: this.#options.clock.now() + waitMs, waitMs };
+    this.#pause = {
+      key: code === "transferring" ? anyAction : key,
+      againAtMs: this.#options.clock.now() + waitMs,
+      waitMs,
+    };
   }
 
   #stamped(command: CommandBody): Command {
