@@ -83,10 +83,7 @@ test("it is told of a reload", async (t) => {
 test("one that fails is started again, and one that can never run is not", async (t) => {
   const failing = start(t, "process.exit(1)");
   await until(() => failing.pids().length === 2, "a second attempt");
-  assert.match(
-    failing.warnings[0] ?? "",
-    /^the agent that votes while the server is down has ended with 1; trying again/,
-  );
+  assert.match(failing.warnings[0] ?? "", /^the vote-only agent exited with 1; trying again/);
   await failing.standIn.end();
   const refusing = start(t, "process.exit(2)");
   await until(() => refusing.pids().length === 1 && refusing.pids().every(isGone), "it to end");
@@ -114,7 +111,7 @@ test("a program that can not be started costs a warning", async () => {
   await new VoteOnlyAgent({ stateDir: "/", program, warn: () => assert.fail("it was ended before") }).end();
   const standIn = new VoteOnlyAgent({ stateDir: "/", program, warn: (text) => warnings.push(text) });
   await until(() => warnings.length === 1, "the warning");
-  assert.match(warnings[0] ?? "", /can not be started: .*ENOENT/);
+  assert.match(warnings[0] ?? "", /could not be started: .*ENOENT/);
   await standIn.end();
 });
 
@@ -154,11 +151,11 @@ test("nobody votes for a node without a configuration, or that is no member; it 
   };
   assert.match(
     await run(),
-    /^2: pg_replica: warning: this node does not vote while its server is down: .*rejoin\.agent can not/,
+    /^2: pg_replica: warning: this node does not vote while its server is down: could not use file .*rejoin\.agent/,
   );
   const flags = { nodeId: "b", peers: "a=h1:7400,b=h2:7400", raftPort: 7400, httpPort: 0, listenAddresses: "*" };
   await saveVoteOnlyConfig(witnessConfig({ ...flags, stateDir, logLevel: "info", maximumLagOnFailover: 1 }));
-  assert.match(await run(), /^2: .* belongs to no member of a cluster\n$/);
+  assert.match(await run(), /^2: .* does not belong to a cluster member\n$/);
 });
 
 test("members that have all moved at once find each other by pg_replica.peers", async (t) => {
