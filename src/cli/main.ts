@@ -1,4 +1,4 @@
-/** Entry of the program pg_replica: the command line. `agent` is started by the server, the rest by people. */
+/** The entry point of pg_replica. The server runs the `agent` command, and operators run the others. */
 
 import { realTerminal } from "./output/terminal.js";
 import { withMachineDefaults } from "./program/machine.js";

@@ -1,7 +1,7 @@
 /**
- * Deciding on what stands in the leader's log and is not committed yet. A log is committed from its beginning: what is
- * proposed behind these entries is applied after them, to the state that is computed here, or never. So the choice of the
- * next primary can be on its way before the end of the old one is committed.
+ * Decides on the leader's uncommitted log entries. A log commits in order, so a proposal that follows these entries is
+ * applied to the state computed here, or never. The next promotion can therefore be proposed before the old primary's
+ * release is committed.
  */
 import type { LogIndex, Term } from "../raft/types.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
@@ -11,14 +11,14 @@ import type { Command, ControlState } from "./types.js";
 
 export interface Pending {
   readonly term: Term;
-  /** Up to here `state` has the log applied, which ends at `lastIndex`. */
+  /** The index up to which `state` reflects the log. The log ends at `lastIndex`. */
   readonly applied: LogIndex;
   readonly lastIndex: LogIndex;
-  /** What this node has proposed itself; null: an entry of somebody else, or no command. */
+  /** Returns this node's proposal at an index, or null if the entry is another node's or is not a command. */
   readonly proposedAt: (index: LogIndex) => { readonly term: Term; readonly command: Command } | null;
 }
 
-/** The state at the end of the log; null: not every entry up to there is known to be a command of this term. */
+/** Returns the state at the end of the log, or null unless every pending entry is a known command of this term. */
 export function stateAhead(
   state: ControlState,
   { term, applied, lastIndex, proposedAt }: Pending,
@@ -32,13 +32,13 @@ export function stateAhead(
   return ahead;
 }
 
-/** @param input with the state at the end of the log. @returns the promotion that is due then, or null */
+/** Returns the promotion that is due, or null. `input` must hold the state at the end of the log. */
 export function promoteAhead(input: LeaderInput): Extract<LeaderAction, { type: "propose" }> | null {
   const { raft, now } = input;
   const action = decideLeader({
     ...input,
     raft: { ...raft, applied: raft.lastIndex },
-    // Nobody has been asked yet: what counts is what was heard.
+    // No reports have been requested yet, so the positions come from gossip.
     reports: new Map(),
     firstReportMs: null,
     phaseSinceMs: now,

@@ -1,4 +1,4 @@
-/** Small strict checks for data that comes out of the log or a snapshot. Each returns the value or throws {@link Mismatch}. */
+/** Strict validators for log and snapshot data. Each returns the value or throws {@link Mismatch}. */
 export class Mismatch extends Error {
   constructor(path: string, expected: string) {
     super(`${path === "" ? "value" : path}: expected ${expected}`);
@@ -81,7 +81,10 @@ export function record<T>(check: Check<T>): Check<Readonly<Record<string, T>>> {
 
 export type Shape<T> = { readonly [K in keyof T]-?: Check<T[K]> };
 
-/** Exactly these fields, rebuilt in the order of the shape, so that equal values have equal bytes on every node. */
+/**
+ * Accepts exactly these fields and rebuilds them in the shape's order, so that equal values encode identically on every
+ * node.
+ */
 export function object<T extends object>(shape: Shape<T>): Check<T> {
   const checks = Object.entries(shape) as Array<[string, Check<unknown>]>;
   return (value, path) => {
@@ -99,7 +102,7 @@ export function object<T extends object>(shape: Shape<T>): Check<T> {
   };
 }
 
-/** A union told apart by the text in `tag`. */
+/** A union discriminated by the string field `tag`. */
 export function tagged<T extends object>(tag: string, variants: Readonly<Record<string, Check<T>>>): Check<T> {
   return (value, path) => {
     const kind = typeof value === "object" && value !== null ? (value as Record<string, unknown>)[tag] : undefined;

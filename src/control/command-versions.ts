@@ -1,18 +1,18 @@
 /**
- * Which version of the peer protocol a command came with. A node stops at an entry that it does not know, so nothing new
- * is proposed before every member speaks the version that it needs.
+ * The peer protocol version that introduced each command. A node halts at an entry that it cannot decode, so a command
+ * is proposed only when every member supports it.
  */
 import type { NodeId } from "../raft/types.js";
 import { type CommandOf, type Refusal, refusal } from "./outcome.js";
 import type { CommandBody, ControlState } from "./types.js";
 
-/** Only such fields can come later than their command: the entries of older logs lack them. */
+/** Only optional fields can be newer than their command, because older log entries lack them. */
 type OptionalFields<T> = { [F in keyof T]-?: Record<never, never> extends Pick<T, F> ? F : never }[keyof T];
 type Versions<K extends CommandBody["type"]> = { readonly command: number } & {
   readonly [F in OptionalFields<CommandOf<K>>]: number;
 } & { readonly [path: `${string}.${string}`]: number };
 
-/** One number where all of the command came at once. A field inside another one is named by its path: "member.tags.x". */
+/** A single number means that no field was added later. Nested fields are named by path: "member.tags.x". */
 export type CommandVersions = {
   readonly [K in CommandBody["type"]]: [OptionalFields<CommandOf<K>>] extends [never]
     ? number | Versions<K>
@@ -77,13 +77,13 @@ function isThere(value: unknown, [field, ...deeper]: readonly string[]): boolean
 
 export interface Speakers {
   readonly members: ControlState["members"];
-  /** The newest version that each member has said it speaks. */
+  /** The newest version that each member has announced. */
   readonly spoken: ReadonlyMap<NodeId, number>;
-  /** Nobody who speaks less than this can be talked to: so much is known of members that were not heard of. */
+  /** The oldest supported version, which is assumed for members that have not been seen. */
   readonly oldest: number;
 }
 
-/** Why `command` can not be proposed yet, and what to do about it; null: every member understands it. */
+/** Returns why `command` cannot be proposed yet and what to do, or null if every member supports it. */
 export function notUnderstood(
   command: CommandBody,
   { members, spoken, oldest }: Speakers,

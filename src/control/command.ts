@@ -1,6 +1,6 @@
 /**
- * Commands and the replicated state as bytes: JSON, checked strictly both ways. What is encoded is checked too: an
- * entry that can not be decoded would stop every node that applies it.
+ * Encodes commands and the replicated state as JSON. Both directions are validated, because an entry that cannot be
+ * decoded would halt every node that applies it.
  */
 
 import * as c from "./check.js";
@@ -30,7 +30,7 @@ import type {
   Token,
 } from "./types.js";
 
-/** @throws ControlError `bad-command`: the command is not what its type says; nothing was proposed. */
+/** @throws ControlError `bad-command` if the command does not match its type */
 export function encodeCommand(command: Command): Uint8Array {
   return toBytes(checked(checkCommand, command, "bad-command"));
 }

@@ -1,4 +1,7 @@
-/** Brings the Raft configuration to the committed members, one change at a time: learner first, voter when caught up. */
+/**
+ * Aligns the Raft configuration with the committed members, one change at a time. A node joins as a learner and becomes
+ * a voter when it has caught up.
+ */
 
 import type { ConfOp } from "../raft/types.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
@@ -22,7 +25,7 @@ function isJoint(input: LeaderInput): boolean {
   return input.raft.votersOutgoing.length > 0;
 }
 
-/** The same name with a newer disk: the old id can never come back. Not while it is the primary. */
+/** Removes an ID whose name has rejoined with a newer disk, since that ID can never return. The primary is exempt. */
 function removeReplaced(input: LeaderInput): LeaderAction | null {
   const { members } = input.state;
   const holder = currentHolder(input.state);
@@ -34,7 +37,7 @@ function removeReplaced(input: LeaderInput): LeaderAction | null {
   return old === undefined ? null : { type: "propose", command: { type: "removeMember", id: old.id } };
 }
 
-/** Asked for by an operator, and no commit waits for it any more. */
+/** Completes a requested removal once commits no longer wait for the node. */
 function removeLeaving({ state }: LeaderInput): LeaderAction | null {
   const id = state.leaving.find((one) => !state.durability.members.includes(one));
   return id === undefined ? null : { type: "propose", command: { type: "removeMember", id } };
@@ -46,14 +49,14 @@ function removeStrangers(input: LeaderInput): LeaderAction | null {
   if (id === undefined || (voters.length === 1 && voters[0] === id)) return null;
   if (voters.includes(id)) {
     const rest = voters.filter((one) => one !== id);
-    // Without a majority of the rest this would be the last thing that this cluster ever agreed on.
+    // Without an active majority of the remaining voters, nothing could be committed after this change.
     if (rest.filter((one) => isActive(input, one)).length < majorityOf(rest.length)) return null;
     if (id === input.selfId) return leaveOffice(input, rest);
   }
   return change({ type: "remove", id }, `node ${id} is no longer a member: removing it from the Raft configuration`);
 }
 
-/** The leader itself was removed: another one takes it out. */
+/** Transfers leadership from a removed leader, so that its successor can remove it from the configuration. */
 function leaveOffice(input: LeaderInput, rest: readonly number[]): LeaderAction | null {
   const to = successorOf(input.raft.progress, rest, currentHolder(input.state));
   if (to === null) return null;

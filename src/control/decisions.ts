@@ -28,7 +28,7 @@ export interface LeaderInput {
   };
   /** `LeaseGrantor.lastAcceptedOf(state)`: when a renewal of the newest granted token was last accepted in this term. */
   readonly lastAcceptedMs: Millis | null;
-  /** `LeaseGrantor.suspectAtMs(state)`: from when on silence of the holder starts a failover. */
+  /** `LeaseGrantor.suspectAtMs(state)`: the time at which the holder's silence starts a failover. */
   readonly suspectAtMs: Millis;
   /** `LeaseGrantor.mayGrant(state, now)`: whether no earlier lease can still be running. */
   readonly mayGrant: GrantAnswer;
@@ -39,20 +39,20 @@ export interface LeaderInput {
   readonly phaseSinceMs: Millis;
   /** When this leader first saw `state.handover`, or last saw the holder preparing it; null: none in progress. */
   readonly handoverSinceMs: Millis | null;
-  /** When the first report of the present recruit arrived; null: none yet. */
+  /** When the first report of the current recruit arrived, or null. */
   readonly firstReportMs: Millis | null;
-  /** How many promotions in a row were begun again because they did not open. */
+  /** The number of consecutive promotions that were retried because the node did not become writable. */
   readonly openAttempts: number;
-  /** Bytes; -1: no limit. Counts in asynchronous mode only. */
+  /** In bytes, or -1 for no limit. Applies only in asynchronous mode. */
   readonly maximumLagOnFailover: number;
   /** The longest round trip to a connected peer; 0 if omitted. */
   readonly roundTripMs?: Millis;
-  /** `trackUnsynced`: since when each data node was not heard of as streaming from the current primary. */
+  /** `trackUnsynced`: when each data node stopped streaming from the current primary. */
   readonly unsyncedSinceMs: ReadonlyMap<NodeId, Millis>;
 }
 
 export type LeaderAction =
-  /** `next` is proposed right behind it, without waiting for its commit: refused when it is applied, if the first was. */
+  /** `next` is proposed without waiting for `command` to commit. If `command` is refused at apply, so is `next`. */
   | { readonly type: "propose"; readonly command: CommandBody; readonly next?: CommandBody }
   | { readonly type: "confChange"; readonly change: ConfChange; readonly text: string }
   | { readonly type: "transfer"; readonly to: NodeId; readonly text: string }
@@ -63,89 +63,91 @@ export interface NodeInput {
   readonly now: Millis;
   readonly selfId: NodeId;
   readonly state: ControlState;
-  /** `Status.removedAt`: not 0 when the others say that this node is no member any more. */
+  /** `Status.removedAt`: nonzero when peers report that this node has been removed. */
   readonly removedAt?: LogIndex;
   /**
-   * Since its start this agent has asked the leader how far the log was committed, and has applied all of that. Until then
-   * `state` may be one of long ago: an index that was committed need not be on this node's disk as committed.
+   * True once this agent has fetched the leader's commit index and applied the log up to it. Until then `state` may be
+   * stale, because the commit index on this node's disk can lag.
    */
   readonly caughtUp: boolean;
-  /** Durable node state, parsed; null: never. */
+  /** Parsed from the durable node state; null if never set. */
   readonly pledge: Token | null;
   readonly pointedAt: Token | null;
   readonly promotedUnder: Token | null;
   /**
-   * That was in another boot of this machine, or on another machine of which this one is a copy: then nothing here says that
-   * the server of that time has ended. For how long this node has been led without a break. Missing: it was in this boot.
+   * Set if the promotion happened in another boot, or on a machine of which this one is a copy, so that nothing proves
+   * that the promoted server has exited. `ledForMs` is how long this node has had a leader without interruption.
    */
   readonly promotedElsewhere?: { readonly ledForMs: Millis } | null;
   /** An operator wants this standby copied from its primary again. */
   readonly rebuildAsked?: boolean;
   readonly server: {
     /**
-     * False, and `replayDone` true: it lets nobody in, and is known all the same to have replayed all of its WAL. Then `inRecovery` is
-     * true when its data are consistent and the log tells what that WAL belongs to.
+     * If this is false and `replayDone` is true, the server rejects connections but is known to have replayed all its
+     * WAL. `inRecovery` is then true if its data is consistent and the Raft log identifies the WAL's history.
      */
     readonly reachable: boolean;
-    /** For how long it has run and let nobody in; 0 or missing: it does let the agent in, or does not run. */
+    /** How long the server has been rejecting connections; 0 or absent if it accepts the agent or is not running. */
     readonly rejectingForMs?: Millis;
     readonly inRecovery: boolean | null;
     readonly timeline: number | null;
     readonly replayLsn: Lsn | null;
     readonly markerToken: Token | null;
-    /** Token of the promotion whose primary this standby streams from or tries to, in this life of the server. */
+    /** The token of the primary that this standby has been pointed at since its server started. */
     readonly followingToken: Token | null;
-    /** It streams, or tries to, and nothing durable says whom it follows: the state directory was lost under a standby that went on. */
+    /** True if the server has an upstream that is not recorded, because the state directory was lost while it ran. */
     readonly followsUnknown?: boolean;
     readonly streaming: boolean;
-    /** For how long its receiver has been at the end of a timeline, with all of it replayed, and was not told where to go on. */
+    /** How long the WAL receiver has been waiting at the end of a fully replayed timeline. */
     readonly receiverWaitsForMs?: Millis;
-    /** For how long its replay has been where it is. */
+    /** How long replay has made no progress. */
     readonly standsStillForMs?: Millis;
-    /** Following, but for a while neither streaming nor replaying, and the primary no longer has the WAL that comes next here. */
+    /** True if streaming and replay have stalled and the primary no longer has the WAL that this server needs next. */
     readonly upstreamLacksWal?: boolean;
     /** Replay of everything local is done (the startup process waits for more WAL). */
     readonly replayDone: boolean;
     /** A rejoin is not complete: local WAL was destroyed, and the node is not consistent past the source's marker yet. */
     readonly rejoining?: boolean;
   };
-  /** The list of synchronous standbys that the agent has set in this life of the server. */
+  /** The list of synchronous standbys that the agent has set since the server started. */
   readonly sync: {
-    /** In force: the checkpointer and every walsender have acknowledged it. Null: none of ours, or not known yet. */
+    /**
+     * The list that the checkpointer and every walsender have acknowledged; null if none is set or it is not yet known.
+     */
     readonly list: SyncList | null;
     /**
-     * Position of a record that was written after `list` was in force and is flushed by `list.acks` of its members (for
-     * a list of none: flushed here). Null: not yet. Forgotten whenever the list is set anew.
+     * The position of a record written after `list` took effect and flushed by `list.acks` of its members (locally, for
+     * an empty list). It is null until then, and is reset whenever the list is set.
      */
     readonly provenLsn: Lsn | null;
   };
-  /** The lease word as the supervisor last reported it. */
+  /** The shared-memory lease as the supervisor last reported it. */
   readonly lease: { readonly token: Token | null; readonly live: boolean; readonly open: boolean };
-  /** The pledge for this token is durable and proven in this life of the agent, and its report is made. */
+  /** The token for which this agent process has stored and proven a pledge, and made its report. */
   readonly pledgedFor: Token | null;
-  /** The same, but its receiver was left as it was (`mayMove` of the pledge), and how long ago. Missing: never. */
+  /** Like `pledgedFor`, with the age of the report, if the WAL receiver was left running (the pledge's `mayMove`). */
   readonly reportedFor?: { readonly token: Token; readonly agoMs: Millis } | null;
-  /** For how long this agent has known of `state.current` what it knows: the token, then that its primary can be followed. */
+  /** The time since this agent learned of `state.current`. It restarts when that primary can be followed. */
   readonly currentForMs: Millis;
 }
 
-/** What a replaced primary tells of the end of its tenure before it follows or rejoins. */
+/** What a replaced primary reports about the end of its WAL before it follows or rejoins. */
 export interface LossClaim {
-  /** The promotion at which the histories part. */
+  /** The promotion at which the histories diverge. */
   readonly token: Token;
   /** The tenure that ended. */
   readonly lost: Token;
   readonly fromLsn: Lsn;
   readonly endLsn: Lsn;
-  /** On which this node has the WAL in between. */
+  /** The timeline on which this node has the lost WAL. */
   readonly timeline: number;
 }
 
 export type NodeAction =
   /**
-   * Make the pledge durable, end the receiver for good, report the position. `mayMove`: the old primary's end is in the
-   * log, so that the position may be reported first, as it stands once all that was received is replayed. `keepsDelay`: nobody
-   * counts on this node, and an operator's recovery_min_apply_delay goes on.
+   * Store the pledge, stop the WAL receiver and report the position. With `mayMove`, the old primary's release is in
+   * the log, so the position may be reported first, once all received WAL is replayed. With `keepsDelay`, nothing
+   * depends on this node, so its recovery_min_apply_delay stays in effect.
    */
   | {
       readonly type: "pledge";
@@ -156,9 +158,9 @@ export type NodeAction =
       readonly text: string;
     }
   /**
-   * Renew under the token until the lease is live and promote. Without `list` (asynchronous mode) go on: write the
-   * marker, open, say `opened`. With one: set it before the promotion and stop there; the steps to the opening are
-   * actions of their own, since the list may have to change between them. Idempotent.
+   * Renew under the token until the lease is live, then promote. Without `list` (asynchronous mode), also write the
+   * marker, enable writes and propose `opened`. With `list`, set it before promoting and stop there: the remaining
+   * steps are separate actions, because the list may change between them. This action is idempotent.
    */
   | {
       readonly type: "promote";
@@ -169,9 +171,11 @@ export type NodeAction =
     }
   /** Primary: set this list, reload, and wait until the checkpointer and all walsenders have acknowledged it. */
   | { readonly type: "setSyncList"; readonly token: Token; readonly list: SyncList; readonly text: string }
-  /** Write the marker unless it is there, by a commit that waits for nobody, and propose `marked`. */
+  /** Write the marker if it is missing, without waiting for standbys, and propose `marked`. */
   | { readonly type: "mark"; readonly token: Token; readonly parent: Token | null; readonly text: string }
-  /** Write a record now and see it flushed by `list.acks` of `list.members`. May take long; ends when asked for else. */
+  /**
+   * Write a record and wait until `list.acks` of `list.members` have flushed it. A different action cancels the wait.
+   */
   | { readonly type: "proveSyncList"; readonly token: Token; readonly list: SyncList; readonly text: string }
   /** Propose `settleSetChange`. */
   | {
@@ -181,7 +185,7 @@ export type NodeAction =
       readonly lsn: Lsn;
       readonly text: string;
     }
-  /** Open the lease word and propose `opened`. */
+  /** Enable writes and propose `opened`. */
   | {
       readonly type: "open";
       readonly token: Token;
@@ -202,7 +206,10 @@ export type NodeAction =
       readonly primary: Member;
       readonly method: "rewind" | "rebuild";
       readonly timeline: number;
-      /** Only a promotion that may not have come about asks for the rewind: then no timeline above this one is known here. */
+      /**
+       * The highest timeline known here. It is set if the only reason to rewind is a promotion that may not have
+       * happened.
+       */
       readonly unpromotedOn?: number;
       /** The newest timeline that is known to be in the history of both this node and the primary. */
       readonly sharedTimeline?: number;
@@ -211,13 +218,13 @@ export type NodeAction =
     }
   /** Propose this node, an adopted database that started outside recovery, as the first primary. */
   | { readonly type: "adopt"; readonly token: Token; readonly text: string }
-  /** No member any more: end streaming, for good. The server stays, as a standby that follows nobody. */
+  /** Stop streaming permanently, because the node was removed. The server remains a standby without an upstream. */
   | { readonly type: "leave"; readonly text: string }
-  /** Writable or not, this server must not be out of recovery: expire the word and stop it. */
+  /** Expire the lease and stop the server, which must not be out of recovery even if it is not writable. */
   | { readonly type: "demote"; readonly text: string }
-  /** This node holds the newest granted token but can not go on with it. */
+  /** Release the newest granted token, which this node holds but cannot use. */
   | { readonly type: "release"; readonly token: Token; readonly text: string }
-  /** Checkpoint, expire the word, fast stop, release with the shutdown checkpoint's end. */
+  /** Write a checkpoint, expire the lease, do a fast shutdown, and release with the shutdown checkpoint's end. */
   | { readonly type: "handover"; readonly token: Token; readonly text: string }
-  /** `againInMs`: nothing comes of looking again sooner, unless the committed state changes. */
+  /** Deciding again before `againInMs` is useless unless the committed state changes. */
   | { readonly type: "none"; readonly text: string; readonly againInMs?: Millis };

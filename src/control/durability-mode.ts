@@ -1,7 +1,7 @@
 /**
- * Which mode the members' settings ask for. A mode belongs to the cluster and is committed; `pg_replica.synchronous` is a
- * setting of each node. So the primary's value counts, but what protects commits ends only when somebody has changed it there
- * and nobody else asks for it any more: a failover to a node with another setting must not end it.
+ * Derives the cluster's committed durability mode from each node's `pg_replica.synchronous`. The primary's value
+ * applies. Quorum mode ends only when the setting is changed on the primary and no other node requests it, so that a
+ * failover to a node with a different setting cannot end it.
  */
 import type { Millis, NodeId } from "../raft/types.js";
 import type { HeardGossip } from "./heard.js";
@@ -15,13 +15,16 @@ export interface ModeInput {
   readonly selfId: NodeId;
   /** This node's own setting. */
   readonly configured: Mode;
-  /** An operator changed it to that, here; else it may never have been touched, and those who ask for another be away. */
+  /**
+   * True if an operator changed the setting here. Otherwise it may be a default, while nodes with another value are
+   * down.
+   */
   readonly isChanged: boolean;
   readonly gossip: HeardGossip;
   readonly now: Millis;
 }
 
-/** What the primary should propose; null: nothing. */
+/** Returns the mode that the primary should propose, or null. */
 export function wantedMode(input: ModeInput): Mode | null {
   const { state, selfId, configured, isChanged } = input;
   if (state.phase.kind !== "steady" || currentHolder(state) !== selfId) return null;
@@ -38,7 +41,7 @@ function isAskedForElsewhere({ state, selfId, gossip, now }: ModeInput): boolean
   });
 }
 
-/** For the log of a node whose setting is not what the cluster does; null when they agree, or when it only takes time. */
+/** Returns a log message if this node's setting differs from the cluster's mode, or null if they agree or soon will. */
 export function modeDisagreement(input: ModeInput): string | null {
   const { state, selfId, configured } = input;
   const { mode } = state.durability;

@@ -1,7 +1,7 @@
 /**
- * Quorum mode: which nodes a commit must have reached before it is acknowledged, and how many positions an election must
- * read to be sure of it. With S the set (the primary is always in it), N its size and k the acknowledgements beside the
- * primary's own flush, every acknowledged commit is on k + 1 of S, so that any N - k of S contain one of them.
+ * Quorum mode: which nodes must flush a commit before it is acknowledged, and how many positions an election must read
+ * to find it. Let S be the set (which includes the primary), N its size and k the number of standby acknowledgements.
+ * Every acknowledged commit is on k + 1 nodes of S, so any N - k nodes include one of them.
  */
 import type { NodeId } from "../raft/types.js";
 import { currentHolder, isElectable, majorityOf, memberById, nodeName, whyNotElectable } from "./membership.js";
@@ -29,14 +29,14 @@ export const noDurability: Durability = {
   inForce: null,
 };
 
-/** Elections go by the set from the moment that one is committed, whether its promise has begun or not. */
+/** Elections use the set as soon as one is committed, even before its guarantee is in force. */
 export function hasSet(durability: Durability): boolean {
   return durability.members.length > 0;
 }
 
 /**
- * k for a set: as many as leave a majority of the voters sufficient for an election, at least 1, and never more than
- * there are standbys. Safety does not depend on it, only on N - k positions being read.
+ * Returns k for a set, chosen so that a majority of the voters suffices for an election. It is at least 1 and at most
+ * the number of standbys. Safety depends only on reading N - k positions, not on this choice.
  */
 export function acksFor(voters: readonly NodeId[], members: readonly NodeId[]): number {
   if (members.length <= 1) return 0;
@@ -50,12 +50,12 @@ export function neededPositions({ members, acks }: SyncSet): number {
   return members.length - acks;
 }
 
-/** May be in the set without being the primary: a node that is never promoted must not be the only one with a commit. */
+/** Whether a standby may be in the set. A node that is never promoted must not hold the only copy of a commit. */
 export function canSync(member: Member | undefined): member is Member {
   return isElectable(member) && !member.tags.nosync;
 }
 
-/** The list that the primary has to have in force. While a change is under way that is the target's already. */
+/** Returns the list that the primary must have in force. During a change, this is the target's list. */
 export function wantedList(durability: Durability, primary: NodeId): SyncList {
   const { members, acks } = durability.target ?? durability;
   return { members: members.filter((id) => id !== primary), acks };
@@ -68,26 +68,26 @@ export function sameSet(a: SyncSet, b: SyncSet): boolean {
 }
 
 /**
- * Without an open primary a member of the set stays: it may be the only one that can still be chosen, since others may
- * have lost what they had in a rejoin. Removing it helps nobody, since N does not change.
+ * A member of the set cannot be removed while there is no writable primary. It may be the only candidate left, because
+ * others may have lost WAL in a rejoin. Removing it would not help, since N does not change.
  */
 export function isNeeded(state: ControlState, id: NodeId): boolean {
   if (state.phase.kind === "steady" || !state.durability.members.includes(id)) return false;
   return !isReplaced(state, id);
 }
 
-/** A newer disk under the same name: the old one can not come back, removed or not. */
+/** Whether a newer disk has joined under the same name. The old ID can never return, even if it is still a member. */
 export function isReplaced({ members }: ControlState, id: NodeId): boolean {
   const name = members.find((member) => member.id === id)?.name;
   return members.some((other) => other.name === name && other.id > id);
 }
 
-/** The set after `node` was chosen; null: it is outside, and nobody accepted a loss. */
+/** Returns the set after `node` is promoted, or null if the node is outside the set and data loss was not accepted. */
 export function promotedIn(durability: Durability, node: NodeId, allowDataLoss: boolean): Durability | null {
   if (!hasSet(durability)) return durability;
   const isMember = durability.members.includes(node);
   if (!isMember && !allowDataLoss) return null;
-  // The primary is always in its set. A change that leads to a set without it is off; the union stays.
+  // The primary is always in its set, so a change that excludes it is canceled and the union remains.
   const target = durability.target?.members.includes(node) === true ? durability.target : null;
   const inForce = allowDataLoss ? null : durability.inForce;
   const isSame = isMember && target === durability.target && inForce === durability.inForce;

@@ -1,6 +1,6 @@
 /**
- * Who is promoted: whether enough nodes have reported, and which of them is the best. A report is a frozen position: its
- * node has pledged and follows nobody any more.
+ * Chooses the node to promote once enough nodes have reported. A reported position is frozen, because its node has
+ * pledged and no longer follows a primary.
  */
 
 import type { Millis, NodeId } from "../raft/types.js";
@@ -42,7 +42,7 @@ export type Election =
   | { readonly ready: true; readonly best: Candidate; readonly text: string; readonly loss: Loss | undefined }
   | { readonly ready: false; readonly why: string };
 
-/** How long a planned step may take before it is given up. */
+/** The timeout for a planned step. */
 export function plannedLimitMs(leaseMs: Millis): Millis {
   return Math.max(2 * leaseMs, 10_000);
 }
@@ -74,12 +74,15 @@ function notYet(why: string): Choice & { readonly ready: false } {
   return { ready: false, why };
 }
 
-/** Only in quorum mode is there a promise that an operator can give up. */
+/** Only quorum mode has a guarantee for an operator to waive. */
 function acceptsLoss(input: LeaderInput, recruit: Recruit): boolean {
   return hasSet(input.state.durability) && recruit.allowDataLoss;
 }
 
-/** By the operator's word: the best position that can be had, in the set or not. What may be lost is said in history. */
+/**
+ * With the operator's consent, chooses the best available position, even outside the set. History records the possible
+ * loss.
+ */
 function electWithLoss(input: LeaderInput, recruit: Recruit, missing: string): Choice {
   const inSet = electors(input);
   const everybody = [...inSet, ...dataVoters(input).filter((member) => !inSet.includes(member))];
@@ -92,7 +95,7 @@ function electWithLoss(input: LeaderInput, recruit: Recruit, missing: string): C
   return { best, text: describeChoice(input, recruit, best, found.length, loss) };
 }
 
-/** By what their positions prove; whose WAL it continues is what history and log are told. */
+/** Ranks candidates by their proven positions. History and the log still record whose WAL the chosen node continues. */
 function electOfSet(input: LeaderInput, recruit: Recruit, found: readonly Candidate[]): Choice {
   const all = [...found, ...positionsOf(input, reserves(input))];
   const proven = all.map(({ member, report }) => ({ member, report: provenReport(input, found, report) }));
@@ -102,7 +105,7 @@ function electOfSet(input: LeaderInput, recruit: Recruit, found: readonly Candid
   return { ...choice, best: own ?? choice.best };
 }
 
-/** The highest position of all, since it alone is sure to hold everything; no lag is too long for that. */
+/** Chooses the highest position, since only that is certain to hold every commit. The lag limit does not apply. */
 function chooseOfSet(input: LeaderInput, recruit: Recruit, found: readonly Candidate[]): Choice {
   const electable = found.filter(({ member }) => isElectable(member));
   const first = best(found);
@@ -131,7 +134,7 @@ function best(found: readonly Candidate[]): Candidate {
 function plannedTarget(input: LeaderInput, recruit: Recruit): string | null {
   const target = recruit.target === null ? undefined : memberById(input.state, recruit.target);
   if (target === undefined || positionOf(input, target.id) !== null) return null;
-  // Begun because the old primary was restarted while paused: as long as that lasts, nobody else is promoted.
+  // The old primary was restarted during a pause. No other node is promoted while the pause lasts.
   if (input.state.paused && recruit.reason === "released") {
     return `automatic failover is paused; waiting for ${target.name}, the last primary`;
   }
@@ -142,7 +145,7 @@ function plannedTarget(input: LeaderInput, recruit: Recruit): string | null {
   return `waiting for ${target.name}, the target of the switchover`;
 }
 
-/** The leader asks anew each election timeout who is active, and for a moment nobody is. */
+/** The leader resets its record of active peers every election timeout, so all peers briefly appear inactive. */
 function isThere(input: LeaderInput, id: NodeId): boolean {
   return isActive(input, id) || heardWithin(input, id, input.state.leaseMs);
 }
@@ -167,8 +170,9 @@ function choose(input: LeaderInput, recruit: Recruit, found: readonly Candidate[
 }
 
 /**
- * For a best one that was promoted twice in a row and never opened: what keeps it from that, a full disk for example, does so again, and
- * the cluster would have no primary. The next best of the same history, if it is not too far behind.
+ * Replaces a best candidate that was promoted twice in a row without becoming writable. The cause, such as a full disk,
+ * would recur and leave the cluster without a primary. Returns the next best node with the same history, unless it is
+ * too far behind.
  */
 function insteadOf(
   input: LeaderInput,
@@ -186,7 +190,9 @@ function insteadOf(
   return isTooFar || judgeLag(input, recruit, next).tooFar ? null : next;
 }
 
-/** Everything up to the old primary's shutdown checkpoint, in its history: another one's LSN says nothing. */
+/**
+ * Whether the node has the old primary's WAL up to its shutdown checkpoint. An LSN from another history proves nothing.
+ */
 function isComplete({ waitLsn, from }: Recruit, report: Position): boolean {
   return waitLsn === null || hasReached(report, from, waitLsn);
 }
@@ -213,7 +219,7 @@ function preferred(input: LeaderInput, recruit: Recruit, eligible: readonly Cand
   return recruit.allowDataLoss || comparePositions(target.report, first.report) === 0 ? target : first;
 }
 
-/** Of what the old primary had written; undefined: there was none. */
+/** Returns how much of the old primary's WAL is lost, or undefined if there was no primary. */
 function lossBy(input: LeaderInput, recruit: Recruit, chosen: Candidate): Loss | undefined {
   if (recruit.reason === "bootstrap" || input.state.lastGranted === null) return undefined;
   if (hasAllKnown(input, chosen)) return nothingLost;

@@ -1,4 +1,4 @@
-/** A value of the control plane that can not be what it claims to be. `code` is stable; the message says what and where. */
+/** An invalid control-plane value. `code` is stable; the message says what is wrong and where. */
 export class ControlError extends Error {
   readonly code: "bad-token" | "bad-lsn" | "bad-command" | "bad-state";
 

@@ -271,7 +271,8 @@ function promoteBest(input: LeaderInput): LeaderAction | null {
     ...(isInterim(input, phase, member) && { interim: true }),
   };
   const command = { type: "promote", token: current, node: member.id, parent, lsn, ...told, text } as const;
-  // Whether an earlier lease can be running does not depend on who is promoted: no commit need lie between the two.
+  // Expiry of earlier leases does not depend on the chosen node, so the grant need not wait for the promotion to
+  // commit.
   return input.mayGrant.ok ? { type: "propose", command, next: { type: "grant", token: current } } : propose(command);
 }
 
@@ -395,7 +396,7 @@ function transfer(input: LeaderInput): LeaderAction | null {
   return { type: "transfer", to: holder, text: `handing Raft leadership to ${holderName(input)}, the primary` };
 }
 
-/** Entries that the core's own transfer brings over in one append. */
+/** The number of entries that Raft's leadership transfer can send in one append. */
 const transferSlack = 16;
 
 /** True if another node can be promoted. A failover that cannot finish would only stop the old primary. */

@@ -72,12 +72,14 @@ function isBehind({ state, pledge, pointedAt, promotedUnder, server }: NodeInput
   return tokensEqual(pointedAt, current) && !isMarked(state);
 }
 
-/** The current promotion's fork is known: its node left recovery and wrote its marker, and can be followed. */
+/**
+ * Whether the promoted node has written its marker, so that its timeline switch point is known and it can be followed.
+ */
 function isMarked(state: ControlState): boolean {
   return (promotionOf(state, state.current)?.forkLsn ?? null) !== null;
 }
 
-/** Keeps `NodeInput.currentForMs` for whoever asks `decideNode`. */
+/** Tracks `NodeInput.currentForMs` for callers of `decideNode`. */
 export class CurrentClock {
   #known = "";
   #sinceMs: Millis = 0;
@@ -171,7 +173,9 @@ function whilePromoted(input: NodeInput): NodeAction {
   return latePledge(input) ?? releaseOfOwn(input) ?? none("waiting until no earlier lease can be running");
 }
 
-/** A node that missed the recruit leaves the old primary now: what it still received from there would be rewound. */
+/**
+ * A node that missed the recruit disconnects from the old primary now, since any further WAL would have to be rewound.
+ */
 function latePledge(input: NodeInput): NodeAction | null {
   const { state, server, pledgedFor } = input;
   const { current } = state;
@@ -198,8 +202,8 @@ function releaseOfOwn(input: NodeInput): NodeAction | null {
 }
 
 function releasing({ state, selfId, promotedElsewhere }: NodeInput, token: Token): NodeAction {
-  // The original of a copied machine may be cut off and still write. The leader hears only one of the two: as long as that is
-  // this one, the other does not renew.
+  // The original of a copied machine may be partitioned and still writing. The leader talks to only one of the two, so
+  // the other cannot renew while this one is connected.
   if (promotedElsewhere && promotedElsewhere.ledForMs < leaseTimings(longestLeaseMs(state)).waitOutMs) {
     return none(
       `waiting until the lease of ${formatToken(token)} is over: it was held before this machine was started`,
@@ -233,7 +237,7 @@ function asHolder(input: NodeInput, token: Token): NodeAction {
     return { type: "handover", token, text: `handing over to ${to}` };
   }
   const list = listOf(input);
-  // An agent that was just started takes up the renewals first: the steps to the opening may take long.
+  // A newly started agent resumes renewals first, because enabling writes may take a long time.
   if (list !== null && tokensEqual(lease.token, token)) return asPrimary(input, token, list);
   const leftover = list === null ? leftoverList(input.sync, token) : null;
   if (leftover !== null) return leftover;
@@ -254,7 +258,10 @@ function leftoverList(sync: NodeInput["sync"], token: Token): NodeAction | null 
   return { type: "setSyncList", token, list: { members: [], acks: 0 }, text };
 }
 
-/** Out of recovery in quorum mode: list, marker, proof, opening, and the last step of a set change. */
+/**
+ * The primary's steps in quorum mode: set the list, write the marker, prove the list, enable writes, finalize a set
+ * change.
+ */
 function asPrimary({ state, server, lease, sync }: NodeInput, token: Token, list: SyncList): NodeAction {
   const promotion = promotionOf(state, token);
   const named = formatToken(token);
@@ -349,7 +356,7 @@ function joining(input: NodeInput, token: Token, primary: Member, timeline: numb
   return joinPrimary(input, token, primary, timeline);
 }
 
-/** A start that takes this long waits for something; so does a receiver at the end of a timeline. */
+/** After this long, a starting server or a WAL receiver at the end of a timeline is considered stuck. */
 const startPatienceMs = 3000;
 
 /**
@@ -414,7 +421,7 @@ function preparedList({ state, selfId, sync, caughtUp }: NodeInput, token: Token
 function joinPrimary(input: NodeInput, token: Token, primary: Member, timeline: number): NodeAction {
   const { state, server, pointedAt, promotedUnder } = input;
   if (!tokensEqual(pointedAt, token) && (!server.replayDone || server.replayLsn === null)) {
-    // A pause, a delay or a reader in the way would keep it from the new primary for as long.
+    // Paused, delayed or blocked replay would keep the node from following the new primary.
     if ((server.standsStillForMs ?? 0) >= startPatienceMs && !isSpare(input)) {
       return pledging(input, token, `replaying all local WAL before following ${primary.name}`);
     }

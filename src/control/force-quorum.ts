@@ -1,6 +1,6 @@
 /**
- * What a lone survivor makes of the replicated state when the majority is gone for good: a new cluster of itself, with
- * the history, tokens and leases of the old one, so that nothing older than them is ever taken for new. Pure.
+ * Builds the state of a new single-node cluster after the majority is permanently lost. It keeps the old history,
+ * tokens and leases, so that stale ones are never mistaken for new.
  */
 import type { LogIndex, Millis, NodeId } from "../raft/types.js";
 import { neededPositions, noDurability } from "./durability.js";
@@ -12,7 +12,7 @@ import type { ControlState } from "./types.js";
 
 export interface ForcedQuorum {
   readonly selfId: NodeId;
-  /** Of the new state directory. */
+  /** The incarnation of the new state directory. */
   readonly incarnation: string;
   readonly clusterId: string;
   readonly index: LogIndex;
@@ -35,7 +35,7 @@ export function forceQuorum(state: ControlState, options: ForcedQuorum): Control
   return {
     ...kept,
     clusterId,
-    // Whoever worked on it has chosen it now.
+    // Maintenance ends, because the operator has chosen this node.
     members: [withMaintenanceOf(undefined, { ...own, incarnation })],
     handover: null,
     paused: false,
@@ -45,26 +45,26 @@ export function forceQuorum(state: ControlState, options: ForcedQuorum): Control
     // This node's log may be older than its data, from which the catalog rows of a recorded logical slot may be gone.
     ...(state.slots && { slots: withoutLogicalSlots(state.slots) }),
     superseded: [...state.superseded, state.clusterId],
-    // Nobody is left to keep the promise; where quorum mode is asked for, it begins anew with the nodes that join.
+    // No standby is left to uphold the guarantee. Quorum mode, if requested, resumes as nodes join.
     durability: { ...noDurability, mode: state.durability.mode, version: state.durability.version + 1 },
     history: [...state.history, { index, atMs, kind: "forceQuorum", token: null, node: own.name, text }],
   };
 }
 
-/** Of a cluster; null: its node is in none, or has no data yet. */
+/** Identifies a cluster. A field is null if the node has no cluster or no data yet. */
 export interface ClusterIdentity {
   readonly clusterId: string | null;
   readonly systemIdentifier: string | null;
 }
 
-/** Whether the other cluster was made of the same data, and is neither this one nor one that this one came from. */
+/** Whether the other cluster has the same database but is neither this cluster nor one of its predecessors. */
 export function isCompeting(other: ClusterIdentity, own: ClusterIdentity, superseded: readonly string[]): boolean {
   const { clusterId, systemIdentifier } = other;
   if (clusterId === null || systemIdentifier !== own.systemIdentifier) return false;
   return clusterId !== own.clusterId && !superseded.includes(clusterId);
 }
 
-/** In quorum mode some of the set were enough for an acknowledgement: whether this member need not have been among them. */
+/** Whether quorum mode could have acknowledged a commit that this member does not have. */
 export function mayLackAcknowledged({ durability }: ControlState, id: NodeId): boolean {
   return durability.inForce !== null && (neededPositions(durability) > 1 || !durability.members.includes(id));
 }

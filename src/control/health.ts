@@ -130,7 +130,7 @@ function overdueCheckpoint({ checkpoint, unresponsiveTimeoutMs }: HealthInput): 
   return { why, isOverdue: forcedAgoMs > unresponsiveTimeoutMs };
 }
 
-/** A full WAL volume is a PANIC: every session is lost, and what was not replicated with it. */
+/** A full WAL volume causes a PANIC, which loses every session and any unreplicated commits. */
 function fullVolume(input: HealthInput): Health | null {
   const { wal, paused } = input;
   if (wal === null || wal.reserveBytes === 0 || walRoomBytes(wal) >= 0) return null;
@@ -189,7 +189,7 @@ export function fillBytesPerSecond(samples: readonly WalSample[]): number {
   return Math.max(0, Math.min(first.freeBytes - last.freeBytes, grown)) / seconds;
 }
 
-/** Electable members that were heard of within a lease and stream from the current primary. */
+/** Returns the electable members that were seen within a lease and stream from the current primary. */
 export function successorsOf(
   state: ControlState,
   selfId: NodeId,

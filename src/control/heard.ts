@@ -1,19 +1,19 @@
-/** What a member said last, and what is kept of what it said before. */
+/** Each member's latest gossip, and the facts retained from its earlier gossip. */
 import type { Millis, NodeId } from "../raft/types.js";
 import { compareLsn } from "./lsn.js";
 import { compareTokens, tokensEqual } from "./token.js";
 import type { Gossip, Lsn, Reached, Token } from "./types.js";
 
 export interface Heard {
-  /** On the hearer's own clock. */
+  /** By the receiver's clock. */
   readonly receivedAtMs: Millis;
   readonly gossip: Gossip;
-  /** How far it had written as the primary under `token`, when it last told. */
+  /** The last write position that the member reported as the primary under `token`. */
   readonly written?: { readonly token: Token; readonly lsn: Lsn } | undefined;
   readonly reached?: Reached | undefined;
-  /** Since when it tells that it has received no more, although its primary had written more; on the hearer's own clock. */
+  /** When the member stopped receiving WAL although its primary had written more, by the receiver's clock. */
   readonly getsNothingSinceMs?: Millis | undefined;
-  /** When it last told that it is being rewound or copied; on the hearer's own clock. */
+  /** When the member last reported a rewind or copy in progress, by the receiver's clock. */
   readonly rejoiningAtMs?: Millis | undefined;
   /** When the member last reported a `promotionWait`, on the receiver's clock, and for which token. */
   readonly lastPromotionWait?: { readonly token: Token; readonly atMs: Millis } | undefined;
@@ -22,8 +22,8 @@ export interface Heard {
 export type HeardGossip = ReadonlyMap<NodeId, Heard>;
 
 /**
- * An agent whose server has died goes on talking, and knows no position any more. What a failover may lose is judged by the
- * last one that it had told.
+ * Records gossip. An agent whose server has died reports no position, so the last known one is kept to estimate what a
+ * failover would lose.
  */
 export function hear(gossip: Gossip, id: NodeId, all: HeardGossip, receivedAtMs: Millis): Heard {
   const before = all.get(id);
@@ -47,19 +47,19 @@ function lacksWal({ role, token, receiveLsn }: Gossip, all: HeardGossip): boolea
   );
 }
 
-/** A standby replays what it has on disk: it is never behind that again, unless its disk is put back to an earlier state. */
+/** A standby replays only WAL that is on disk, so its position never regresses unless the disk is restored. */
 function reachedBy({ role, token, timeline, replayLsn }: Gossip): Reached | undefined {
   if (role !== "standby" || token === null || timeline === null || replayLsn === null) return undefined;
   return { token, timeline, lsn: replayLsn };
 }
 
-/** The later word counts, but not one that is behind the earlier one in the same history. */
+/** Returns the later report, unless it is behind the earlier one in the same history. */
 export function furthest(before: Reached | undefined, now: Reached | undefined): Reached | undefined {
   if (before === undefined || now === undefined) return now ?? before;
   return compareTokens(now.token, before.token) < 0 || isBehind(now, before) ? before : now;
 }
 
-/** On the same timeline, under the same marker: after a rewind one of them is another. */
+/** Compares only positions with the same timeline and marker. A rewind changes one of the two. */
 export function isBehind(now: Pick<Gossip, "token" | "timeline"> & { readonly lsn: Lsn }, before: Reached): boolean {
   const isSame = tokensEqual(now.token, before.token) && now.timeline === before.timeline;
   return isSame && compareLsn(now.lsn, before.lsn) < 0;

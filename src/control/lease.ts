@@ -1,12 +1,12 @@
 /**
  * The primary lease (docs/internals/protocol.md has the argument). The holder counts D from a stamp taken *before* it asked; the
- * Raft leader lets W = D (1 + rho) / (1 - rho) of its own clock pass before anybody else is granted.
+ * Raft leader lets W = D (1 + rho) / (1 - rho) of its own clock pass before it grants another node a lease.
  *
  *   holder   stamp ──── asks ───────────────── may write ─────────────── stamp + D: stops by itself
  *   leader            └ accepts ┄ quorum round ┄ ok ┄┄┄┄┄ accepted + W: may grant another ┘ always later
  *
- * A leader that is new knows no accepted renewal. Its voters say how long ago they last acknowledged any leader; a
- * renewal confirmed before that can not be younger, so it waits until elected + (W - elapsed) instead.
+ * A new leader knows of no accepted renewal. Its voters report how long ago they last acknowledged any leader. No
+ * confirmed renewal can be more recent than that, so it waits until elected + (W - elapsed) instead.
  */
 import type { Millis, NodeId, ReadToken, Term } from "../raft/types.js";
 import { isReleased } from "./membership.js";
@@ -15,7 +15,7 @@ import type { CommandBody, ControlState, Token } from "./types.js";
 
 export interface LeaseTimings {
   readonly heartbeatIntervalMs: Millis;
-  /** The timeout is drawn from [this, 2 x this), and an election is over before the lease that it found running. */
+  /** The timeout is drawn from [this, 2 x this), so that an election ends before the current lease expires. */
   readonly electionTimeoutMs: Millis;
   readonly renewEveryMs: Millis;
   /** W: how long a grantor waits on its own clock until a lease of D has ended on the holder's. */
@@ -48,7 +48,7 @@ function fraction(leaseMs: Millis, part: number): Millis {
   return Math.max(1, Math.floor(leaseMs / part));
 }
 
-/** The longest lease that anybody may still be counting with. */
+/** The longest lease that any node may still be using. */
 export function longestLeaseMs({ leaseMs, leaseCeilingMs }: ControlState): Millis {
   return Math.max(leaseMs, leaseCeilingMs);
 }
@@ -56,7 +56,7 @@ export function longestLeaseMs({ leaseMs, leaseCeilingMs }: ControlState): Milli
 export interface Renewal {
   readonly from: NodeId;
   readonly token: Token;
-  /** The holder's own stamp, handed back as it came. */
+  /** The holder's timestamp, returned unchanged. */
   readonly stampNs: string;
 }
 
@@ -70,7 +70,10 @@ interface Leadership {
   readonly electionElapsedMs: Millis;
 }
 
-/** The Raft leader's side. One a process; keeps nothing across leaderships, since the new hold covers what was before. */
+/**
+ * The Raft leader's side of the lease, one per process. It keeps nothing across terms, since each new leader's initial
+ * wait covers earlier leases.
+ */
 export class LeaseGrantor {
   #leadership: Leadership | null = null;
   #lastAcceptedMs: Millis | null = null;
@@ -90,19 +93,19 @@ export class LeaseGrantor {
     this.#rounds = new Map();
   }
 
-  /** When a renewal was last accepted in this leadership, confirmed or not; null: not yet. */
+  /** When this leader last accepted a renewal, confirmed or not; null if it has accepted none. */
   get lastAcceptedMs(): Millis | null {
     return this.#lastAcceptedMs;
   }
 
-  /** The same of the newest granted token alone: since when its holder was not heard of. */
+  /** Like `lastAcceptedMs`, but only for the newest granted token. */
   lastAcceptedOf({ lastGranted }: ControlState): Millis | null {
     return tokensEqual(this.#lastToken, lastGranted?.token ?? null) ? this.#lastAcceptedMs : null;
   }
 
   /**
-   * Accepts or refuses a renewal. After `ok` the caller starts a quorum round and says so with {@link roundStarted};
-   * a round that was under way before proves nothing. The time counts from here even if the round never ends.
+   * Accepts or refuses a renewal. After `ok` the caller starts a quorum round and calls {@link roundStarted}; an
+   * earlier round proves nothing. The wait counts from now even if the round never completes.
    */
   request(input: Renewal & { readonly state: ControlState; readonly now: Millis }): RenewalAnswer {
     if (this.#leadership === null) return { ok: false, why: "this node is not the Raft leader" };
@@ -133,13 +136,16 @@ export class LeaseGrantor {
     return confirmed;
   }
 
-  /** Whether no lease of the newest granted token can still be running. Strictly later than, on the grantor's side. */
+  /**
+   * Whether every lease of the newest granted token has expired. The grantor's clock must be strictly past the
+   * deadline.
+   */
   mayGrant(state: ControlState, now: Millis): GrantAnswer {
     if (this.#leadership === null) return { ok: false, why: "this node is not the Raft leader" };
     if (state.lastGranted === null) return { ok: true, why: "no lease was ever granted" };
     const token = formatToken(state.lastGranted.token);
     if (isReleased(state)) return { ok: true, why: `the lease of ${token} was released by its holder` };
-    // A holder that has not applied a shorter lease yet still counts with the longer one.
+    // A holder that has not yet applied a shorter lease still uses the longer one.
     const { waitOutMs } = leaseTimings(longestLeaseMs(state));
     const { electedAtMs, electionElapsedMs } = this.#leadership;
     const holdUntilMs = electedAtMs + Math.max(0, waitOutMs - electionElapsedMs);
@@ -150,17 +156,17 @@ export class LeaseGrantor {
     return { ok: false, why, againInMs: Math.floor(leftMs) + 1 };
   }
 
-  /** From when on silence of the holder starts a failover; the grant waits longer, see {@link mayGrant}. */
+  /** The time at which the holder's silence starts a failover. The grant waits longer; see {@link mayGrant}. */
   suspectAtMs(state: ControlState): Millis {
     if (this.#leadership === null) return Number.POSITIVE_INFINITY;
     const { electedAtMs, electionElapsedMs } = this.#leadership;
     const heardMs = Math.max(this.#lastAcceptedMs ?? Number.NEGATIVE_INFINITY, electedAtMs - electionElapsedMs);
-    // A holder that has not applied a shorter lease yet still renews as seldom as the longer one asks for.
+    // A holder that has not yet applied a shorter lease still renews at the longer interval.
     return heardMs + leaseTimings(longestLeaseMs(state)).suspectAfterMs;
   }
 }
 
-/** Why this renewal is not to be confirmed in this state; null: it may be, and `from` goes on with the lease. */
+/** Returns why this renewal must not be confirmed, or null if `from` may keep the lease. */
 export function whyNotRenewed(state: ControlState, renewal: Pick<Renewal, "from" | "token">): string | null {
   const token = formatToken(renewal.token);
   if (state.lastGranted === null || !tokensEqual(state.lastGranted.token, renewal.token)) {
@@ -173,8 +179,8 @@ export function whyNotRenewed(state: ControlState, renewal: Pick<Renewal, "from"
 }
 
 /**
- * The holder's side: which answers still count. It forgets its token *before* it releases it, so that an answer that
- * is still on its way can not bring the lease back.
+ * The holder's side of the lease, which decides whether a response is still valid. It forgets its token *before*
+ * releasing it, so that a response in flight cannot revive the lease.
  */
 export class LeaseHolder {
   #token: Token | null = null;
@@ -190,17 +196,17 @@ export class LeaseHolder {
     this.#extension = null;
   }
 
-  /** The lease word is asked to last until `stamp` + `leaseMs`. */
+  /** Records a request to extend the shared-memory lease to `stamp` + `leaseMs`. */
   extends(stamp: string | number, leaseMs: Millis): void {
     this.#extension = { stamp, leaseMs, isLast: false };
   }
 
-  /** It does, and not for longer: an extension by a longer lease is over. */
+  /** Records that this extension determines the expiry: no earlier, longer extension outlasts it. */
   lastsOnlyFrom(stamp: string | number): void {
     if (this.#extension?.stamp === stamp) this.#extension.isLast = true;
   }
 
-  /** Once a shorter lease is all that this node counts with, the others need not wait for the longer one. */
+  /** Once this node uses only the shorter lease, the others need not wait for the longer one. */
   settlement({ leaseMs, leaseCeilingMs, leaseSetAt }: ControlState): CommandBody | null {
     if (this.#token === null || leaseCeilingMs <= leaseMs) return null;
     if (this.#extension?.isLast !== true || this.#extension.leaseMs !== leaseMs) return null;

@@ -1,10 +1,11 @@
 /**
- * Whether a node's WAL is part of the new primary's history. Timeline numbers can not tell: one that never wrote its marker
- * shares its number with the next. The log does, with the parent and the fork position of every promotion.
+ * Decides whether a node's WAL is part of the new primary's history. Timeline numbers are ambiguous, because a
+ * promotion that never wrote its marker shares its number with the next. The Raft log is used instead: it has the
+ * parent and timeline switch point of every promotion.
  *
- * A node's branch is the newest of three durable facts: the marker it replayed, the primary it was last told to stream
- * from (it was judged then, and received only that primary's WAL since), and its own promotion. Where that branch and
- * the new primary's part, the node must not have passed either side's fork.
+ * A node's branch is the newest of three durable facts: the marker it replayed, the primary it was last told to follow
+ * (it was checked then and has received only that primary's WAL since), and its own promotion. Where that branch
+ * diverges from the new primary's, the node must not have passed the switch point of either.
  */
 import { compareLsn } from "./lsn.js";
 import { promotionOf } from "./membership.js";
@@ -22,10 +23,10 @@ export interface Branch {
 export type Verdict = { readonly kind: "follow" } | { readonly kind: "rewind" | "rebuild"; readonly why: string };
 
 /**
- * Whether a rejoin that was asked for under `ordered` may take its data from a server out of recovery whose data carry
- * `marker`: null, or why not. The node may have acknowledged writes under `ordered`, and will give positions again as soon
- * as its copy is consistent. The holder of `ordered`, and whoever was chosen after it, have those writes; another server
- * may be what a promotion left behind that never wrote its marker and that nobody has stopped yet.
+ * Returns why a rejoin requested under `ordered` must not use a primary whose data carries `marker`, or null. The node
+ * may have acknowledged writes under `ordered`, and reports positions again once its copy is consistent. The holder of
+ * `ordered` and its successors have those writes. Any other server may be left over from a promotion that never wrote
+ * its marker.
  */
 export function unfitSource(ordered: Token, marker: Token | null): string | null {
   if (marker !== null && compareTokens(marker, ordered) >= 0) return null;
@@ -34,8 +35,8 @@ export function unfitSource(ordered: Token, marker: Token | null): string | null
 }
 
 /**
- * On a timeline above that of the promotion that this node's data come from: somebody has promoted the server by hand. What
- * it wrote then, a checkpoint at the least, is in nobody's history. Null: it has not.
+ * Describes a manual promotion, or returns null. The sign is a timeline above that of the node's branch. The WAL
+ * written since then, at least a checkpoint, is in no other node's history.
  */
 export function strayed(state: ControlState, branch: Omit<Branch, "replayLsn">): string | null {
   if (strayedFrom(state, branch) === null) return null;
@@ -43,22 +44,22 @@ export function strayed(state: ControlState, branch: Omit<Branch, "replayLsn">):
   return `this node is on timeline ${branch.timeline}, which no promotion of ${own} created: was its server promoted by hand?`;
 }
 
-/** The timeline that it was on before. */
+/** Returns the timeline that the server was on before its manual promotion. */
 export function strayedFrom(state: ControlState, branch: Omit<Branch, "replayLsn">): number | null {
   const known = promotionOf(state, newestOf(branch))?.timeline ?? null;
   return known === null || branch.timeline === null || branch.timeline <= known ? null : known;
 }
 
 /**
- * The marker in the data of a server that lets nobody in who could read it: `own` is the newest primary that it was told to follow,
- * or was itself, and `timeline` where it has come to on the way there. Undefined: the log does not tell.
+ * Infers the marker of a server that rejects connections. `own` is the newest token that it followed or held, and
+ * `timeline` is the timeline it has reached. Returns undefined if the log does not determine the marker.
  */
 export function markerOf(state: ControlState, own: Token | null, timeline: number | null): Token | null | undefined {
   if (own === null || timeline === null) return undefined;
   const { promotions } = chainOf(state, own);
   const reached = promotions.find((promotion) => promotion.timeline === timeline);
   if (reached !== undefined) return reached.token;
-  // A promotion that ended before its marker has left a timeline that nobody was told of.
+  // A promotion that ended before writing its marker has left an unrecorded timeline.
   return promotions[0]?.timeline === null ? promotions[0].parent : undefined;
 }
 
@@ -104,8 +105,8 @@ export function sharedTimeline(state: ControlState, target: Token, branch: Branc
 }
 
 /**
- * Told to follow the primary of `target`, and past the place where that one's history leaves the timeline that this server is
- * still on: no primary has sent it that WAL, but an archive that all nodes share may have it. Null: it is not.
+ * Describes a standby that has replayed its old timeline past the switch point of `target`, or returns null. No primary
+ * sends such WAL, but a shared archive may supply it.
  */
 export function overshot(
   state: ControlState,
@@ -119,8 +120,8 @@ export function overshot(
 }
 
 /**
- * Where the history of `target` goes without what was written under `own`: the position, and the promotion of the target's
- * chain that leaves there. Null: they do not part, or a fork is not known.
+ * Returns the position and promotion at which the history of `target` diverges from the WAL written under `own`.
+ * Returns null if they do not diverge or a switch point is unknown.
  */
 export function partingOf(state: ControlState, target: Token, own: Token): { token: Token; lsn: Lsn } | null {
   const targetChain = chainOf(state, target);
@@ -131,16 +132,16 @@ export function partingOf(state: ControlState, target: Token, own: Token): { tok
   const ours = childrenAfter(ownChain, shared).at(-1);
   if (theirs === undefined || theirs.forkLsn === null) return null;
   if (ours === undefined) return { token: theirs.token, lsn: theirs.forkLsn };
-  // The promoted node had nothing of this tenure, not even its marker: all of it is gone.
+  // The promoted node had no WAL from this tenure, not even the marker, so all of it is lost.
   if (ours.forkLsn === null) return null;
   const lsn = compareLsn(ours.forkLsn, theirs.forkLsn) < 0 ? ours.forkLsn : theirs.forkLsn;
   return { token: theirs.token, lsn };
 }
 
 /**
- * A node without a marker that was never told to follow anybody: a clone or an adopted standby from before the first
- * promotion. Once a promotion was left without its marker, such data may as well be what it wrote, on a timeline of the
- * same number as one in the target's history.
+ * Checks a node that has no marker and has never followed a primary: a clone or adopted standby from before the first
+ * promotion. If any promotion ended without a marker, the data could instead be from that promotion, on a timeline
+ * whose number also occurs in the target's history.
  */
 function judgeUnmarked(state: ControlState, targetChain: Chain, branch: Branch): Verdict {
   const only = state.promotions.length === 1 ? state.promotions[0] : undefined;
@@ -172,14 +173,17 @@ function chainOf(state: ControlState, from: Token): Chain {
   return { tokens, promotions };
 }
 
-/** Where a timeline leaves another one. */
+/** A timeline switch point. */
 export interface Fork {
   readonly lsn: Lsn;
   readonly from: number;
   readonly to: number;
 }
 
-/** From `timeline` to the one of `target`, oldest first. Empty: it is that one, or the log does not know all of them. */
+/**
+ * Returns the switch points from `timeline` to `target`, oldest first. The result is empty if there are none or any is
+ * unknown.
+ */
 export function forksTo(state: ControlState, target: Token, timeline: number): readonly Fork[] {
   const { promotions } = chainOf(state, target);
   const own = promotions.findIndex((promotion) => promotion.timeline === timeline);
@@ -197,7 +201,7 @@ function childrenAfter(chain: Chain, shared: Token): readonly Promotion[] {
   return chain.promotions.slice(0, at);
 }
 
-/** An unknown fork (a promotion that never opened) counts as passed: pg_rewind finds out, a guess does not. */
+/** An unknown switch point (of a promotion that never completed) counts as passed, so that pg_rewind decides. */
 function hasPassed(child: Promotion, replayLsn: Lsn | null): boolean {
   return child.forkLsn === null || replayLsn === null || compareLsn(replayLsn, child.forkLsn) > 0;
 }

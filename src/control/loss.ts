@@ -1,7 +1,6 @@
 /**
- * What a failover lost: WAL of the replaced primary that the new one's history does not have. At the promotion it is an
- * estimate, from the last position of the old primary that anybody had heard of; when the old primary is back, its own WAL
- * tells exactly.
+ * Measures what a failover lost: the old primary's WAL that is not in the new primary's history. At promotion this is
+ * estimated from the old primary's last known position. It becomes exact when the old primary returns.
  */
 import type { NodeId } from "../raft/types.js";
 import type { LossClaim } from "./decisions.js";
@@ -12,7 +11,7 @@ import { type Applied, accept, type CommandOf, noteLoss, type Place, refuse } fr
 import { compareTokens, formatToken, tokensEqual } from "./token.js";
 import type { ControlState, Loss, Lsn, Promotion, Token } from "./types.js";
 
-/** `known`: the old primary's last known position; `lsn`: where the chosen node is. */
+/** `known` is the old primary's last known position, and `lsn` is the chosen node's position. */
 export function estimateLoss(known: Lsn | null, lsn: Lsn): Loss {
   return { bytes: known === null ? null : bytesBetween(lsn, known), transactions: null, exact: false };
 }
@@ -23,13 +22,13 @@ function bytesBetween(from: Lsn, end: Lsn): number {
 
 export const nothingLost: Loss = { bytes: 0, transactions: 0, exact: true };
 
-/** The tenure that a promotion which is under way replaces: the newest that may have written anything. */
+/** Records the loss on the tenure being replaced, which is the newest that may have written WAL. */
 export function withLoss(state: ControlState, loss: Loss | undefined): readonly Promotion[] {
   const replaced = state.lastGranted?.token ?? null;
   if (loss === undefined || replaced === null) return state.promotions;
   return state.promotions.map((one) => {
     if (!tokensEqual(one.token, replaced)) return one;
-    // Whether the promise of quorum mode held is known now only.
+    // Whether the quorum guarantee held is known only at this point.
     return { ...one, loss, promised: state.durability.inForce !== null && !acceptsLoss(state) };
   });
 }
@@ -39,15 +38,14 @@ function acceptsLoss({ phase }: ControlState): boolean {
 }
 
 /**
- * What the node that was primary under the newest token of its own branch has to tell of it, now that it is a standby again
- * and all of its WAL is replayed. Null: it was not primary, or has told it already, or where the histories part is not
- * known.
+ * Returns the loss that a former primary must report once it is a standby and has replayed all its WAL. Returns null if
+ * the node was not the primary of its branch, has already reported, or the point of divergence is unknown.
  */
 export function claimLoss(state: ControlState, target: Token, self: NodeId, branch: Branch): LossClaim | null {
   const { promotedUnder: lost, marker, pointedAt, replayLsn, timeline } = branch;
   if (lost === null || replayLsn === null || timeline === null) return null;
   const isNewer = (token: Token | null) => token !== null && compareTokens(token, lost) > 0;
-  // It has followed somebody since: what its WAL ends with is not its own any more.
+  // The node has since followed another primary, so the end of its WAL is no longer its own.
   if (isNewer(marker) || isNewer(pointedAt)) return null;
   const tenure = promotionOf(state, lost);
   if (tenure === undefined || tenure.holder !== self || tenure.loss?.exact === true) return null;
@@ -58,7 +56,7 @@ export function claimLoss(state: ControlState, target: Token, self: NodeId, bran
   return { token: parting.token, lost, fromLsn, endLsn, timeline };
 }
 
-/** By the old primary itself. Once for each tenure. */
+/** Applies the old primary's report of its loss, once per tenure. */
 export function loss(state: ControlState, command: CommandOf<"loss">, place: Place): Applied {
   const { token, lost, node, fromLsn, endLsn, transactions } = command;
   const tenure = promotionOf(state, lost);

@@ -1,4 +1,4 @@
-/** Questions about members and promotions that several parts of the control plane ask. */
+/** Shared queries about members and promotions. */
 import type { NodeId, Status } from "../raft/types.js";
 import { compareTokens, formatToken, tokensEqual } from "./token.js";
 import type { ControlState, Member, Promotion, Tags, Token } from "./types.js";
@@ -7,7 +7,7 @@ export function memberById(state: ControlState, id: number): Member | undefined 
   return state.members.find((member) => member.id === id);
 }
 
-/** "b", or "node 7" for an id that is no member any more. */
+/** Returns the member's name, or "node 7" for an ID that is no longer a member. */
 export function nodeName(state: ControlState, id: number): string {
   return memberById(state, id)?.name ?? `node ${id}`;
 }
@@ -84,7 +84,7 @@ export function isInPreferredSite({ config }: ControlState, { tags }: Member): b
   return tags.site !== undefined && tags.site === config?.document.sites?.preferred;
 }
 
-/** The holder of the newest granted token has given it back, so that no lease of it can be running. */
+/** Whether the newest granted token was released, so that none of its leases is still valid. */
 export function isReleased(state: ControlState): boolean {
   return (
     state.lastGranted !== null && state.released !== null && tokensEqual(state.released.token, state.lastGranted.token)

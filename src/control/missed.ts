@@ -7,15 +7,15 @@ export interface Votes {
   readonly selfId: NodeId;
   readonly raft: Pick<Configuration, "voters" | "votersOutgoing">;
   readonly gossip: HeardGossip;
-  /** Heard of within a lease. */
+  /** Whether the node was seen within a lease. */
   readonly isAlive: (id: NodeId) => boolean;
-  /** When this node's server ended. The others' may have ended with it: who was heard of before makes no majority. */
+  /** When this node's server exited. Others may have exited too, so nodes last seen before then do not count. */
   readonly sinceMs: Millis;
 }
 
 /**
- * Whether others run, and are no majority without this node, be it to keep their primary or to promote one. Where a server is down it
- * is not counted: it may be about to try a start, as this one is.
+ * Whether other nodes are running and need this node's vote to keep or promote a primary. A node whose server is down
+ * is not counted, because it too may be about to attempt a start.
  */
 export function isMissed({ selfId, raft, gossip, isAlive, sinceMs }: Votes): boolean {
   const runs = (id: NodeId) => id !== selfId && isAlive(id) && gossip.get(id)?.gossip.state !== "stopped";

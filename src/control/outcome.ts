@@ -1,11 +1,11 @@
-/** How a command ends when it is applied: accepted with a line of history, or refused without any change. */
+/** The outcome of applying a command: accepted with a history entry, or refused without any change. */
 import type { LogIndex, NodeId, Term } from "../raft/types.js";
 import { memberById, showToken, whyNotElectable } from "./membership.js";
 import type { Command, ControlState, HistoryEntry, Loss, Outcome, Token } from "./types.js";
 
 const historyKept = 200;
 
-/** Where in the log the command stands. */
+/** The command's position in the log. */
 export interface Place {
   readonly term: Term;
   readonly index: LogIndex;
@@ -31,7 +31,7 @@ export function note(
   return { ...state, history: [...state.history, entry].slice(-historyKept) };
 }
 
-/** The same for what tells of a loss; none: there is nothing to tell. */
+/** Like `note`, but attaches `loss`, if any, to the history entry. */
 export function noteLoss(
   state: ControlState,
   command: CommandOf<"promote" | "loss">,

@@ -24,7 +24,7 @@ export function dataVoters(input: LeaderInput): readonly Member[] {
   );
 }
 
-/** Whose positions count: the durability set once there is one, the data voters else. */
+/** Returns the nodes whose positions count: the durability set if there is one, and otherwise the data voters. */
 export function electors(input: LeaderInput): readonly Member[] {
   const { durability, members } = input.state;
   if (!hasSet(durability)) return dataVoters(input);
@@ -40,12 +40,14 @@ export function heardWithin(input: Pick<LeaderInput, "gossip" | "now">, id: Node
   return heard !== undefined && input.now - heard.receivedAtMs <= limitMs;
 }
 
-/** By its own word: its agent votes, and its server is being rewound or copied, for hours perhaps. */
+/**
+ * Whether the node reports that its server is being rewound or copied. Its agent votes meanwhile, possibly for hours.
+ */
 export function isRejoining({ gossip }: Pick<LeaderInput, "gossip">, id: NodeId): boolean {
   return gossip.get(id)?.gossip.state === "rejoining";
 }
 
-/** Nobody can follow it or be promoted there for now: it is being copied, or its server has crashed and is not back. */
+/** Whether the node can be neither followed nor promoted, because it is being copied or its server has crashed. */
 export function onlyVotes(input: Pick<LeaderInput, "gossip">, id: NodeId): boolean {
   return isRejoining(input, id) || input.gossip.get(id)?.gossip.state === "stopped";
 }
@@ -64,12 +66,12 @@ export function positionOf(input: LeaderInput, id: NodeId): Position | null {
 }
 
 /**
- * Under a primary that has given its lease back a position need not be frozen before it counts (`pledgeTo` in follow.ts). A
- * standby that has replayed all that came from there says so without being asked.
+ * Returns a position from gossip. After the primary has released its lease, a position need not be frozen to count
+ * (`pledgeTo` in follow.ts), and a standby announces it once all received WAL is replayed.
  */
 function heardPosition(input: LeaderInput, id: NodeId): Position | null {
   const { state, gossip } = input;
-  // What it says is true still, and about to be destroyed.
+  // The position is still accurate, but the WAL is about to be destroyed.
   if (isRejoining(input, id)) return null;
   const said = gossip.get(id)?.gossip;
   if (said === undefined || said.role !== "standby" || said.replayLsn === null || !isReleased(state)) return null;
@@ -79,14 +81,14 @@ function heardPosition(input: LeaderInput, id: NodeId): Position | null {
     token: said.token,
     lsn: said.replayLsn,
     timeline: said.timeline ?? 0,
-    // Only a receiver of this life of the server leaves a position.
+    // The receive position is set only if a WAL receiver has run since the server started.
     followedSinceStart: said.receiveLsn !== null,
     lastPrimaryLsn: null,
     wasHolder: false,
   };
 }
 
-/** (token of the last marker, LSN); no marker is older than any. */
+/** Orders by (token of the last marker, LSN). A position without a marker sorts first. */
 export function comparePositions(a: Position, b: Position): number {
   const byToken = compareMarkers(a.token, b.token);
   return byToken !== 0 ? byToken : compareLsn(a.lsn, b.lsn);
@@ -98,9 +100,9 @@ function compareMarkers(a: Token | null, b: Token | null): number {
 }
 
 /**
- * What of a position counts in quorum mode. A promotion opens when enough others have its marker. One whose marker they lack was
- * never opened, nothing was acknowledged under it, and its WAL proves nothing: who has it stands where it left the timeline before.
- * Otherwise a node that nobody can follow would be the best for ever, by a marker that it alone has.
+ * Returns the part of a position that counts in quorum mode. A promoted node becomes writable only when enough others
+ * have its marker. If they lack it, nothing was acknowledged under it, so the position is reduced to the timeline
+ * switch point. Otherwise a node that cannot be followed would always rank first, through a marker that only it has.
  */
 export function provenReport(input: LeaderInput, found: readonly Candidate[], report: Position): Position {
   const promotion = promotionOf(input.state, report.token);
@@ -108,11 +110,11 @@ export function provenReport(input: LeaderInput, found: readonly Candidate[], re
   return provenReport(input, found, { ...report, token: promotion.parent, lsn: promotion.forkLsn });
 }
 
-/** Who has not reported may have the marker. */
+/** A node that has not reported may have the marker. */
 function mayHaveOpened(input: LeaderInput, found: readonly Candidate[], promotion: Promotion): boolean {
   const { token, holder, hasOpened } = promotion;
   const { members, acks, inForce } = input.state.durability;
-  // Before there was a promise a promotion opened without others.
+  // Before the guarantee was in force, a node could become writable without standbys.
   if (hasOpened === true || inForce === null || compareTokens(inForce.token, token) >= 0) return true;
   const without = found.filter((candidate) => {
     return compareMarkers(candidate.report.token, token) < 0 && !wasPutBack(input, candidate);
@@ -121,26 +123,27 @@ function mayHaveOpened(input: LeaderInput, found: readonly Candidate[], promotio
   return others.length >= acks;
 }
 
-/** In the history of `token`, up to `lsn` at least. */
+/** Whether the position is in the history of `token` and at or past `lsn`. */
 export function hasReached(report: Position, token: Token | null, lsn: Lsn): boolean {
   return tokensEqual(report.token, token) && compareLsn(report.lsn, lsn) >= 0;
 }
 
-/** The same where nothing is promised: whoever held the token that is replaced counts, too. */
+/** Like `hasEverything`, for when there is no guarantee: the holder of the replaced token also qualifies. */
 export function hasAllKnown(input: LeaderInput, candidate: Candidate): boolean {
   return hasEverything(input, candidate) || (candidate.report.wasHolder && !wasPutBack(input, candidate));
 }
 
 /**
- * This node's disk was put back to an earlier state, as by a snapshot of its machine: what it had acknowledged is elsewhere. It had
- * told of more; or, of the last primary, which sends nothing before it has it on disk, somebody else has more.
+ * Whether the node's disk was restored to an earlier state, for example from a snapshot, and may lack what it
+ * acknowledged. Either it reported a higher position before, or it is the last primary, which flushes WAL before
+ * sending it, and another node has more.
  */
 export function wasPutBack(input: LeaderInput, candidate: Candidate): boolean {
   const reached = input.gossip.get(candidate.member.id)?.reached;
   return (reached !== undefined && isBehind(candidate.report, reached)) || isOutrun(input, candidate);
 }
 
-/** Somebody has more of what the last primary wrote than that one itself. */
+/** Whether another node has more of the last primary's WAL than that primary itself. */
 function isOutrun(input: LeaderInput, { member, report }: Candidate): boolean {
   const { lastGranted } = input.state;
   const own = member.id === lastGranted?.holder ? lastGranted.token : null;
@@ -148,12 +151,12 @@ function isOutrun(input: LeaderInput, { member, report }: Candidate): boolean {
   const hasServed = report.wasHolder || tokensEqual(report.token, own);
   const isPast = (id: NodeId, { token, timeline }: Pick<Gossip, "token" | "timeline">, lsn: Lsn | null): boolean => {
     if (id === member.id || token === null || lsn === null) return false;
-    // Before it has written its marker, others may have more of what the primary before it never saw confirmed.
+    // Until the node writes its marker, others may have more of the previous primary's unacknowledged WAL.
     if (!hasServed) return tokensEqual(token, own);
-    // A promotion that came to nothing has written on a timeline of its own.
+    // A failed promotion wrote on a timeline of its own.
     return tokensEqual(token, report.token) && timeline === report.timeline && compareLsn(lsn, report.lsn) > 0;
   };
-  // A report may come late; where its node stands was heard of before.
+  // A report may be late, but gossip already gives the node's position.
   return (
     [...input.gossip].some(([id, { gossip }]) => isPast(id, gossip, gossip.replayLsn)) ||
     [...input.reports].some(([id, other]) => other.kind === "position" && isPast(id, other, other.lsn))
@@ -161,8 +164,8 @@ function isOutrun(input: LeaderInput, { member, report }: Candidate): boolean {
 }
 
 /**
- * The last primary, or a node with all of the WAL that it shut down with: whatever was acknowledged is there. Its marker
- * is not asked for, since it may have been granted without ever writing one.
+ * Whether the node has every acknowledged commit: it is the last primary, or has that primary's WAL up to its shutdown.
+ * The marker is not required, because the primary may have been granted its lease without ever writing one.
  */
 export function hasEverything(input: LeaderInput, candidate: Candidate): boolean {
   const { member, report } = candidate;

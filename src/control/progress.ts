@@ -1,4 +1,4 @@
-/** How far a failover or switchover that was asked for has come, judged from views before and after. Pure. */
+/** Determines the progress of a requested failover or switchover by comparing views. */
 import { tokensEqual } from "./token.js";
 import type { HistoryEntry, Member, MemberView, NodeView } from "./types.js";
 
@@ -10,18 +10,18 @@ export function healthyPrimary(view: NodeView): MemberView | undefined {
   return view.members.find((member) => member.role === "primary" && member.name === view.primary);
 }
 
-/** Another promotion than before, and open. */
+/** Whether a different promotion has become writable since `before`. */
 export function hasNewPrimary(before: NodeView, view: NodeView): boolean {
   const changed = view.token !== null && (before.token === null || !tokensEqual(view.token, before.token));
   return changed && view.phase === "steady" && healthyPrimary(view) !== undefined;
 }
 
-/** The entry that says why a switchover was given up since `before`. */
+/** Returns the history entry of a switchover canceled since `before`. */
 export function cancellation(before: NodeView, view: NodeView): HistoryEntry | undefined {
   return view.history.find((entry) => entry.index > lastIndex(before) && /cancel/i.test(entry.kind));
 }
 
-/** Why the cluster never chooses this member, whatever it has; null: it may be chosen. */
+/** Returns why this member is never promoted regardless of its position, or null if it is eligible. */
 export function whyNotPromoted(member: MemberView | Member): string | null {
   if (("kind" in member ? member.kind : member.role) === "witness") return "it is a witness";
   if (member.tags.novote) return "it has the tag novote";

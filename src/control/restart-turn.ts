@@ -1,13 +1,18 @@
-/** Standbys that have to be started again, all of them for the same reason, do so one at a time. */
+/** Makes standbys that all need a restart take turns. */
 import type { Millis } from "../raft/types.js";
 import type { LeaderInput } from "./decisions.js";
 import type { ServerState } from "./types.js";
 
-/** Enough to hear that another one has stopped, or has to be started again as well: standbys tell each other each fifth of a lease. */
+/**
+ * Long enough to learn that another standby has stopped or also needs a restart. Standbys gossip five times per lease.
+ */
 const turnMs = (leaseMs: Millis) => Math.max(3000, leaseMs / 2);
 const up: readonly ServerState[] = ["running", "streaming", "catching up", "in recovery"];
 
-/** With all others there, their votes keep the primary's lease meanwhile. Of those that wait the one with the lowest id goes first. */
+/**
+ * All other nodes must be up, so that their votes keep the primary's lease. The waiting node with the lowest ID goes
+ * first.
+ */
 export function isTurnToRestart(
   { state, selfId, gossip, now }: Pick<LeaderInput, "state" | "selfId" | "gossip" | "now">,
   waitedMs: Millis,

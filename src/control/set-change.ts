@@ -1,4 +1,4 @@
-/** Which data nodes the durability set should have, and the change that leads there. */
+/** Chooses the members of the durability set and proposes the change. */
 
 import type { Millis, NodeId } from "../raft/types.js";
 import type { LeaderAction, LeaderInput } from "./decisions.js";
@@ -13,18 +13,18 @@ import { keepsPolicy, quorumPolicy, strongestSet } from "./sites/sync-set.js";
 import { formatToken, tokensEqual } from "./token.js";
 import type { ControlState, SyncSet } from "./types.js";
 
-/** This close to the primary's write position, in bytes, a standby has caught up: one WAL segment. */
+/** A standby within one WAL segment of the primary's write position has caught up. */
 const walSlackBytes = 16 * 1024 * 1024;
 
-/** Step 1 of a change, when the set is not what it should be. The primary takes it from there. */
+/** Proposes step 1 of a change if the set differs from the desired one. The primary does the remaining steps. */
 export function setChange(input: LeaderInput): LeaderAction | null {
   const { state } = input;
   const { durability, current } = state;
   const holder = currentHolder(state);
   if (durability.mode !== "quorum" || current === null || holder === null) return null;
-  // A primary that leaves proves nothing any more, and what a joint configuration needs is not settled yet.
+  // A departing primary cannot prove a set, and the voters of a joint configuration are not final.
   if (state.handover !== null || isReleased(state) || input.raft.votersOutgoing.length > 0) return null;
-  // Nor does one that is gone, and then a smaller k would only take from those who have everything the right to be chosen.
+  // A failed primary cannot prove one either, and a smaller k would only block the election of complete standbys.
   if (!renews(input)) return null;
   const policy = quorumPolicy(state);
   const wanted = policy === undefined ? wantedSet(input, holder) : wantedUnder(policy, input, holder);
@@ -42,8 +42,9 @@ function renews({ now, lastAcceptedMs, state }: LeaderInput): boolean {
 }
 
 /**
- * Who is in the set stays as long as it may: a dead standby costs nothing while others can acknowledge. Only when the
- * living ones are too few do the dead leave, since every write would wait for good. Who streams and has caught up enters.
+ * Returns the desired set. A failed standby stays while others can acknowledge, since it costs nothing. Failed standbys
+ * leave only when too few live ones remain, because writes would otherwise block forever. A standby joins when it
+ * streams and has caught up.
  */
 function wantedSet(input: LeaderInput, holder: NodeId): SyncSet {
   const { state, raft } = input;
@@ -54,7 +55,7 @@ function wantedSet(input: LeaderInput, holder: NodeId): SyncSet {
   const standbys = able.filter((id) => present.includes(id) || hasCaughtUp(input, id));
   const staying = standbys.filter((id) => !state.leaving.includes(id));
   const without = setOf(input, holder, staying);
-  // Who is to be removed goes when the others can do without it, not earlier.
+  // A node that is being removed leaves only when the others can acknowledge without it.
   if (livingOf(input, staying, without.acks === staying.length).length >= without.acks) {
     return withoutCopied(input, holder, staying, without);
   }
@@ -91,12 +92,12 @@ function wantedUnder(policy: QuorumPolicy, input: LeaderInput, holder: NodeId): 
   return keepsPolicy(state, primary, present) ? null : strongestSet(policy, primary, able, raft.voters);
 }
 
-/** In leases: a rewind is over by then, a copy may take hours. */
+/** Measured in leases. A rewind finishes within this time, whereas a copy may take hours. */
 const longCopy = 20;
 
 /**
- * Who is being copied has no position that an election could ask for. In the set it would keep one that has everything from being
- * chosen when the primary is lost, and without it as many acknowledge as before.
+ * Drops nodes that are being copied, which have no position to report. In the set they would block the election of a
+ * complete standby, and dropping them does not reduce the number of acknowledgements.
  */
 function withoutCopied(input: LeaderInput, holder: NodeId, standbys: readonly NodeId[], set: SyncSet): SyncSet {
   const isCopied = (id: NodeId) => isLate(input, id, longCopy) && onlyVotes(input, id);
@@ -109,8 +110,9 @@ function withoutCopied(input: LeaderInput, holder: NodeId, standbys: readonly No
 }
 
 /**
- * A node in rejoin helps its primary to keep the lease, not to do with fewer copies of a commit: with it counted as dead there
- * has to be a majority still. Else commits wait until one of them streams, or until an operator ends the promise.
+ * Whether a majority remains if rejoining nodes count as failed. Their votes keep the primary's lease, but must not let
+ * it reduce the number of copies of a commit. Without that majority, commits wait until one of them streams or an
+ * operator ends quorum mode.
  */
 function hasWorkingMajority(input: LeaderInput): boolean {
   const { voters } = input.raft;
@@ -118,9 +120,9 @@ function hasWorkingMajority(input: LeaderInput): boolean {
 }
 
 /**
- * Where every standby that there is has to acknowledge it is enough that one does not stream. So it is while nothing is promised: a node
- * that an operator promoted with a loss must not wait for the acknowledgement of a server that hangs. Else only whole nodes
- * are given up.
+ * Returns the standbys that count as alive. If every standby must acknowledge, one that does not stream counts as
+ * failed. The same applies while no guarantee is in force, so that a node promoted with data loss does not wait for a
+ * hung server. Otherwise the whole node must be silent.
  */
 function livingOf(input: LeaderInput, standbys: readonly NodeId[], needsAll: boolean): readonly NodeId[] {
   const isStrict = needsAll || input.state.durability.inForce === null;
@@ -132,7 +134,7 @@ function setOf(input: LeaderInput, holder: NodeId, standbys: readonly NodeId[]):
   return { members, acks: acksFor(input.raft.voters, members) };
 }
 
-/** Clients hang then, with a primary that is in order otherwise. Null: they do not, or not for long. */
+/** Returns why commits block on an otherwise healthy primary, or null if they do not or only briefly. */
 export function whyCommitsWait(input: LeaderInput): string | null {
   const { durability } = input.state;
   const holder = currentHolder(input.state);
@@ -145,9 +147,9 @@ export function whyCommitsWait(input: LeaderInput): string | null {
 }
 
 /**
- * Commits wait at a primary that too few standbys can stream from, behind a firewall for example, and the others have all that was
- * acknowledged. It can hand over to nobody: who takes its place does so without its last word. By the word of the others alone,
- * so that any node can tell.
+ * Whether commits block because too few standbys can stream from the primary, for example through a firewall, while the
+ * standbys have every acknowledged commit. A switchover is impossible, so a successor must do without the primary's
+ * final WAL. Only the standbys' gossip is used, so that any node can decide.
  */
 export function isStranded({ state, gossip, now }: Pick<LeaderInput, "state" | "gossip" | "now">): boolean {
   const { durability, phase } = state;
@@ -164,20 +166,20 @@ export function isStranded({ state, gossip, now }: Pick<LeaderInput, "state" | "
   return ready.length >= neededPositions(durability);
 }
 
-/** Longer than a lease without streaming from a primary that could be streamed from. */
+/** Whether the node has not streamed from an available primary for more than `leases` leases. */
 function isLate(input: LeaderInput, id: NodeId, leases = 1): boolean {
   const sinceMs = input.unsyncedSinceMs.get(id);
   return sinceMs !== undefined && input.now - sinceMs > leases * longestLeaseMs(input.state);
 }
 
 function isSilent(input: LeaderInput, id: NodeId): boolean {
-  // A node that only votes will stream again, but no commit should wait for that long.
+  // A vote-only node will stream again, but commits should not wait that long.
   if (onlyVotes(input, id)) return true;
   const heard = input.gossip.get(id);
   return !isActive(input, id) && (heard === undefined || input.now - heard.receivedAtMs > longestLeaseMs(input.state));
 }
 
-/** It streams from the open primary, and is at most a segment behind what the primary last said. */
+/** Whether the node streams from the writable primary and is within a segment of its last reported position. */
 export function hasCaughtUp(input: Pick<LeaderInput, "state" | "gossip" | "now">, id: NodeId): boolean {
   const { state, gossip, now } = input;
   const holder = currentHolder(state);
@@ -191,16 +193,16 @@ export function hasCaughtUp(input: Pick<LeaderInput, "state" | "gossip" | "now">
   return received !== null && written !== null && lsnDifference(written, received) <= walSlackBytes;
 }
 
-/** Since when data nodes were not heard of as streaming from the current primary, on the leader's clock. */
+/** When each data node stopped streaming from the current primary, by the leader's clock. */
 export interface Unsynced {
-  /** The primary that they are to stream from; the waiting begins anew with each. */
+  /** Identifies the primary. The timers restart when it changes. */
   readonly key: string;
   readonly sinceMs: ReadonlyMap<NodeId, Millis>;
 }
 
 export const noneUnsynced: Unsynced = { key: "", sinceMs: new Map() };
 
-/** To be called whenever the leader looks at the world; nobody is late before there is a primary to stream from. */
+/** Call this before each leader decision. No node is late until there is a primary to stream from. */
 export function trackUnsynced(
   before: Unsynced,
   { state, gossip, now }: Pick<LeaderInput, "state" | "gossip" | "now">,
@@ -218,19 +220,19 @@ export function trackUnsynced(
   return { key, sinceMs };
 }
 
-/** Heard of within a lease, with the current primary's marker replayed, and getting what that writes. */
+/** Whether the node was seen within a lease, has replayed the current marker and is receiving WAL. */
 function isStreaming(state: ControlState, heard: Heard | undefined, now: Millis): boolean {
   if (heard === undefined || now - heard.receivedAtMs > longestLeaseMs(state)) return false;
   const isConnected = heard.gossip.state === "streaming" && tokensEqual(heard.gossip.token, state.current);
   return isConnected && !getsNothing(state, heard, now);
 }
 
-/** A receiver that was connected again gets its last WAL segment once more first: on a slow network that takes a while. */
+/** A reconnected WAL receiver first fetches its last segment again, which takes time on a slow network. */
 const resentMs = 30_000;
 
 /**
- * Its receiver is connected, and for long nothing of what the primary has written came over: a network that loses large packets only,
- * for example, lets connections and agents through.
+ * Whether the WAL receiver is connected but has long received no new WAL. For example, a network that drops only large
+ * packets still passes connections and agent traffic.
  */
 export function getsNothing(state: ControlState, { getsNothingSinceMs }: Heard, now: Millis): boolean {
   return getsNothingSinceMs !== undefined && now - getsNothingSinceMs > Math.max(resentMs, 2 * longestLeaseMs(state));

@@ -252,7 +252,8 @@ function removeMember(state: ControlState, command: CommandOf<"removeMember">, p
   if (!members.some(({ kind }) => kind === "data")) {
     return refuse(state, "last-data-node", `node ${member.name} is the last node that holds data`);
   }
-  // The set first, where another node still can take its part: a failover now would count on a position that is gone.
+  // Change the set first, so that another node can take its place. Otherwise a failover would need a position that is
+  // gone.
   if (state.durability.members.includes(command.id) && !isReplaced(state, command.id)) {
     if (state.leaving.includes(command.id)) return accept(state);
     const leaving = [...state.leaving, command.id].sort((a, b) => a - b);
@@ -320,7 +321,7 @@ function promote(state: ControlState, command: CommandOf<"promote">, place: Plac
     ...state,
     phase: { kind: "promoted", holder: node },
     durability,
-    // The primary is not removed: whoever asked for it asks again after the next switchover.
+    // The primary cannot be removed. The operator must repeat the request after the next switchover.
     leaving: state.leaving.filter((id) => id !== node),
     promotions: [...withLoss(state, command.loss), promotion].slice(-promotionsKept),
   };
@@ -347,7 +348,7 @@ function grant(state: ControlState, command: CommandOf<"grant">, place: Place): 
 function marked(state: ControlState, command: CommandOf<"marked">, place: Place): Applied {
   const { token, timeline, forkLsn } = command;
   if (!tokensEqual(token, state.current)) return refuseToken(state, "marked", token);
-  // It came later than `opened`, or an agent that was restarted in between says it again.
+  // The command arrived after `opened`, or a restarted agent repeated it.
   if (state.phase.kind === "steady") return accept(state, { ok: true, token });
   if (state.phase.kind !== "granted") return refusePhase(state, "marked");
   const promotions = forked(state, command);
@@ -360,7 +361,7 @@ function marked(state: ControlState, command: CommandOf<"marked">, place: Place)
 function opened(state: ControlState, command: CommandOf<"opened">, place: Place): Applied {
   const { token, timeline, forkLsn } = command;
   if (!tokensEqual(token, state.current)) return refuseToken(state, "opened", token);
-  // An agent that was restarted in between says it again.
+  // A restarted agent repeats the command.
   if (state.phase.kind === "steady") return accept(state, { ok: true, token });
   if (state.phase.kind !== "granted") return refusePhase(state, "opened");
   const name = nodeName(state, state.phase.holder);
@@ -372,7 +373,7 @@ function opened(state: ControlState, command: CommandOf<"opened">, place: Place)
   return accept(note(next.state, command, place, token, name, text + next.dropped), { ok: true, token });
 }
 
-/** A promotion forks once: what was said first stays. */
+/** A promotion has one timeline switch point, so the first report is kept. */
 function forked(state: ControlState, command: CommandOf<"marked" | "opened">): readonly Promotion[] {
   const { token, timeline, forkLsn } = command;
   const isNew = (promotion: Promotion) => tokensEqual(promotion.token, token) && promotion.forkLsn === null;
@@ -455,7 +456,7 @@ function settings(state: ControlState, command: CommandOf<"settings">, place: Pl
 
 function settleLease(state: ControlState, { token, setAt }: CommandOf<"settleLease">): Applied {
   if (!tokensEqual(token, state.lastGranted?.token ?? null)) return refuseToken(state, "settleLease", token);
-  // It was changed again on the way, and the holder may have counted with what it was in between.
+  // The lease changed again in the meantime, and the holder may have used the intermediate value.
   if (setAt !== state.leaseSetAt) return refuse(state, "lease-changed", "the lease was changed again meanwhile");
   return accept({ ...state, leaseCeilingMs: state.leaseMs });
 }

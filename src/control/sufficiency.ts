@@ -1,4 +1,4 @@
-/** Whether enough nodes have reported, in words that name those who have not; null: enough have. */
+/** Checks whether enough nodes have reported. Each check returns a message naming the missing nodes, or null. */
 import type { Millis, NodeId } from "../raft/types.js";
 import type { LeaderInput } from "./decisions.js";
 import { hasSet, neededPositions } from "./durability.js";
@@ -17,7 +17,7 @@ import {
 import { tokensEqual } from "./token.js";
 import type { Member } from "./types.js";
 
-/** After a total restart: how long the old primary is waited for, since it alone is sure to have everything. */
+/** How long to wait for the old primary after all nodes restart, since only it is certain to have every commit. */
 export function holderWaitMs(leaseMs: Millis): Millis {
   return Math.max(3 * leaseMs, 10_000);
 }
@@ -37,7 +37,10 @@ export function tooFew(input: LeaderInput, found: readonly Candidate[]): string 
   return found.some((candidate) => hasAllKnown(input, candidate)) ? null : tooFewVoters(input, found);
 }
 
-/** |R| >= N - k of the committed set, or somebody who has everything. A node in rejoin has destroyed WAL: it never counts. */
+/**
+ * Requires N - k reports from the committed set, or one node with every commit. A rejoining node has destroyed WAL and
+ * never counts.
+ */
 function tooFewOfSet(input: LeaderInput, found: readonly Candidate[]): string | null {
   const { durability, lastGranted } = input.state;
   if (found.some((candidate) => hasEverything(input, candidate))) return null;
@@ -49,7 +52,7 @@ function tooFewOfSet(input: LeaderInput, found: readonly Candidate[]): string | 
   return `need ${missing} more of ${absent(input)}${alone} (${set})`;
 }
 
-/** Positions needed so that, with the witnesses, a majority of all voters has spoken: r = majority - others. */
+/** The number of positions that, together with the witnesses, make a majority of the voters: r = majority - others. */
 function neededVoters(input: LeaderInput): number {
   const of = (voters: readonly NodeId[]) => {
     if (voters.length === 0) return 0;
@@ -64,7 +67,7 @@ function tooFewVoters(input: LeaderInput, found: readonly Candidate[]): string |
   const waitedMs = input.now - input.phaseSinceMs;
   const others = dataVoters(input).filter(({ id }) => {
     const kind = input.reports.get(id)?.kind;
-    // A server that is down may be back in a moment with more than the others have; it is not waited for for ever.
+    // A server that is down may soon return with more WAL than the others, so wait for it for a limited time.
     return kind === "rejoining" || (kind === "unable" && waitedMs > holderWaitMs(input.state.leaseMs));
   });
   const answered = found.length + others.length;
@@ -76,7 +79,7 @@ function tooFewVoters(input: LeaderInput, found: readonly Candidate[]): string |
 export function holderAfterRestart(input: LeaderInput, recruit: Recruit, found: readonly Candidate[]): string | null {
   const { lastGranted, leaseMs, durability } = input.state;
   if (lastGranted === null || recruit.reason === "switchover") return null;
-  // Whoever replaces a primary that nobody can stream from does not want it back.
+  // An operator who replaces a primary that no standby can stream from does not want it chosen again.
   if (recruit.reason === "operator" && hasSet(durability)) return null;
   if (found.some((candidate) => hasAllKnown(input, candidate))) return null;
   if (found.some(({ report }) => report.followedSinceStart)) return null;
@@ -100,7 +103,7 @@ export function stragglers(input: LeaderInput, electorate: readonly Member[]): s
   return `waiting a moment for ${silent.map(({ name }) => name).join(", ")}`;
 }
 
-/** The last primary has told that its server is gone. */
+/** Whether the last primary has reported that its server exited. */
 function hasEnded({ state, gossip }: LeaderInput, id: NodeId): boolean {
   const said = gossip.get(id)?.gossip;
   if (said?.role !== "stopped" || id !== state.lastGranted?.holder) return false;
@@ -108,8 +111,8 @@ function hasEnded({ state, gossip }: LeaderInput, id: NodeId): boolean {
 }
 
 /**
- * A node has all that the old primary shut down with, and none that might still answer is preferred to it. The old primary
- * itself is not meant: it may have been promoted in vain.
+ * Whether a node has the old primary's WAL up to its shutdown, and no preferred node might still report. The old
+ * primary itself is excluded, because its promotion may have failed.
  */
 export function isBeyondCompare(
   input: LeaderInput,
@@ -127,7 +130,9 @@ export function isBeyondCompare(
   });
 }
 
-/** Who has given no position, and why. Ids of the set that are no members any more are named too. */
+/**
+ * Lists the nodes that have reported no position, with reasons. It includes IDs in the set that are no longer members.
+ */
 export function absent(input: LeaderInput): string {
   const { state } = input;
   const ids = hasSet(state.durability) ? state.durability.members : electors(input).map(({ id }) => id);

@@ -1,4 +1,7 @@
-/** For whom a primary whose server has ended waits before it gives the lease back (`src/agent/failover/exit-notice.ts`). */
+/**
+ * Decides which standbys a primary waits for between its server's exit and releasing the lease
+ * (`src/agent/failover/exit-notice.ts`).
+ */
 import type { Millis } from "../raft/types.js";
 import { expectedSuccessor } from "./handover.js";
 import type { HeardGossip } from "./heard.js";
@@ -7,14 +10,14 @@ import { tokensEqual } from "./token.js";
 import type { ControlState, Token } from "./types.js";
 
 /**
- * What a standby that does not answer adds to the outage: about as much as the second commit and the pledges that are saved. Counted
- * from the last answer: the more standbys, the longer their walsenders take to end, and their answers to be read.
+ * The most that a silent standby adds to the outage, which is about what the second commit and the pledges would cost.
+ * It counts from the last response, because more standbys take longer to disconnect and respond.
  */
 export const answerPatienceMs: Millis = 30;
 
 /**
- * How many living standbys have not told where they stand at the end of `token`. In a switchover only the one counts that it names,
- * or that is preferred: with the shutdown checkpoint that one has everything, and is compared with nobody (`isBeyondCompare`).
+ * Counts the live standbys that have not reported their final position under `token`. In a switchover only the named or
+ * preferred standby counts: with the shutdown checkpoint it has all WAL and needs no comparison (`isBeyondCompare`).
  */
 export function countUnanswered(state: ControlState, token: Token | null, gossip: HeardGossip, now: Millis): number {
   const { handover, leaseMs } = state;

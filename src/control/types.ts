@@ -1,6 +1,6 @@
 /**
- * The vocabulary of the control plane: what the Raft log carries, what nodes tell each other beside Raft, and what the
- * surfaces (SQL, CLI, HTTP) show. Plain data only; every type here crosses a process or network border as JSON.
+ * The control plane's types: Raft commands and state, other peer messages, and the views shown by SQL, the CLI and
+ * HTTP. All are plain data, because they cross process or network boundaries as JSON.
  */
 import type { LogIndex, Millis, NodeId, Term } from "../raft/types.js";
 import type { ClusterConfig, ConfigDocument } from "./cluster-config/document.js";
@@ -51,47 +51,55 @@ export interface Member {
   readonly httpAddress: string | null;
   readonly kind: "data" | "witness";
   readonly tags: Tags;
-  /** An operator works on it: it is neither promoted nor waited for. Absent: nobody does. */
+  /** Present while the node is in maintenance, during which it is neither promoted nor waited for. */
   readonly maintenance?: Maintenance;
 }
 
 export interface Maintenance {
-  /** Wall clock of the proposer, for people only. */
+  /** The proposer's wall-clock time, for display only. */
   readonly sinceMs: Millis;
 }
 
 /** One promotion, kept for ever (bounded by compaction of ancestors that no member can still be on). */
 export interface Promotion {
   readonly token: Token;
-  /** Token of the last marker in the WAL that the promoted node had: whose history it continues. Null for the first. */
+  /**
+   * The token of the last marker in the promoted node's WAL, whose history it continues. Null for the first promotion.
+   */
   readonly parent: Token | null;
   readonly holder: NodeId;
   /** Known once the marker is written (`marked`): the new timeline and the LSN at which it leaves the parent's history. */
   readonly timeline: number | null;
   readonly forkLsn: Lsn | null;
-  /** It took writes, by its own word; undefined: it may have, if others had its marker. */
+  /**
+   * True if the node reported that it became writable. If absent, it still may have, provided that others had its
+   * marker.
+   */
   readonly hasOpened?: boolean;
   /** Present if an adopted database kept its timeline: the end of the WAL that it wrote before the adoption. */
   readonly adoptedAt?: Lsn;
   /** True if a node in the preferred site takes over once it has caught up. */
   readonly interim?: boolean;
-  /** What the failover that ended this tenure lost of it; undefined: it goes on, or nothing is known. */
+  /** The WAL lost by the failover that ended this tenure; absent if the tenure continues or the loss is unknown. */
   readonly loss?: Loss;
-  /** That failover kept the promise of quorum mode: what was lost had not been acknowledged. */
+  /** True if that failover upheld the quorum guarantee, so that no lost commit had been acknowledged. */
   readonly promised?: boolean;
 }
 
 /** WAL that a replaced primary had written and its successor's history does not have. */
 export interface Loss {
-  /** Null: not known. */
+  /** Null if unknown. */
   readonly bytes: number | null;
-  /** Committed transactions in it; null: not counted. */
+  /** The number of committed transactions lost, or null if they were not counted. */
   readonly transactions: number | null;
-  /** Measured on the old primary, or known to be nothing; else at least so much, by its last known position. */
+  /**
+   * True if measured on the old primary or known to be zero. Otherwise it is a lower bound from its last known
+   * position.
+   */
   readonly exact: boolean;
 }
 
-/** Where the failover machine stands (docs/internals/protocol.md has the table). */
+/** The state of the failover machine (see the table in docs/internals/protocol.md). */
 export type Phase =
   | { readonly kind: "empty" }
   | { readonly kind: "steady" }
@@ -100,7 +108,7 @@ export type Phase =
       /** The token that is being replaced; null at bootstrap. */
       readonly from: Token | null;
       readonly reason: FailoverReason;
-      /** Operator's choice; null: the most advanced node. */
+      /** The operator's choice, or null for the most advanced node. */
       readonly target: NodeId | null;
       /** Switchover: the shutdown checkpoint's end. Nodes wait (with a deadline) to replay it before they pledge. */
       readonly waitLsn: Lsn | null;
@@ -120,7 +128,7 @@ export type FailoverReason =
 
 export interface HistoryEntry {
   readonly index: LogIndex;
-  /** Wall clock of the proposer, for people only. */
+  /** The proposer's wall-clock time, for display only. */
   readonly atMs: Millis;
   readonly kind: string;
   readonly token: Token | null;
@@ -130,7 +138,7 @@ export interface HistoryEntry {
   readonly loss?: Loss;
 }
 
-/** A set of data nodes, the primary among them, and how many beside the primary must have flushed a commit. */
+/** A set of data nodes that includes the primary, and the number of standbys that must flush a commit. */
 export interface SyncSet {
   /** Raft ids in ascending order: a wiped disk is another member. */
   readonly members: readonly NodeId[];
@@ -138,28 +146,28 @@ export interface SyncSet {
   readonly acks: number;
 }
 
-/** What a primary has in force as its list of synchronous standbys: `ANY acks (members)`. Itself is not in it. */
+/** A primary's list of synchronous standbys, `ANY acks (members)`. It excludes the primary. */
 export interface SyncList {
   readonly members: readonly NodeId[];
-  /** Zero: no list at all. */
+  /** Zero means that there is no list. */
   readonly acks: number;
 }
 
 /**
- * Quorum mode: what elections must read so that no acknowledged commit is lost. (members, acks) is what they count
- * with: N - k positions of `members` are enough. While a change is under way it is the union of the old and the new set
- * with the smaller k, and `target` is where it leads.
+ * Defines what an election must read in quorum mode so that no acknowledged commit is lost: N - k positions of
+ * `members`. During a change, (members, acks) is the union of the old and new sets with the smaller k, and `target` is
+ * the new set.
  */
 export interface Durability {
   /** What the operator asked for. */
   readonly mode: "async" | "quorum";
   /** Grows with every change of this record; the steps of a set change are conditional on it. */
   readonly version: number;
-  /** Empty: no set was committed yet, elections go by the rules of asynchronous mode. */
+  /** Empty until a set is committed. Elections follow the rules of asynchronous mode until then. */
   readonly members: readonly NodeId[];
   readonly acks: number;
   readonly target: SyncSet | null;
-  /** Since which token and position of its primary the promise holds without a gap; null: it does not. */
+  /** The token and position since which the guarantee has held continuously, or null if it is not in force. */
   readonly inForce: { readonly token: Token; readonly lsn: Lsn } | null;
 }
 
@@ -181,9 +189,9 @@ export interface SwitchoverProgress {
 export interface Scheduled {
   readonly from: Token;
   readonly target: NodeId | null;
-  /** By the wall clock of whoever leads then. */
+  /** By the wall clock of the Raft leader at that time. */
   readonly dueMs: Millis;
-  /** The same in words. */
+  /** `dueMs` as text. */
   readonly due: string;
   readonly drain?: DrainOptions;
 }
@@ -233,12 +241,12 @@ export interface ControlState {
   readonly serverMajor: number;
   /** D of the lease protocol; the committed value counts, not a node's setting. */
   readonly leaseMs: Millis;
-  /** The entry that set it. */
+  /** The index of the entry that set `leaseMs`. */
   readonly leaseSetAt: LogIndex;
   /**
-   * The largest D that the holder of `lastGranted` may still be counting with: a holder that has not yet applied a
-   * shorter D renews with the longer one. Grants wait for this one; it falls back to `leaseMs` when the holder says that
-   * it holds nothing longer any more (`settleLease`), or at the next grant.
+   * The largest D that the holder of `lastGranted` may still be using, since it renews with the longer D until it
+   * applies a shorter one. Grants wait for this value. It returns to `leaseMs` at the holder's `settleLease` or at the
+   * next grant.
    */
   readonly leaseCeilingMs: Millis;
   readonly nextNodeId: NodeId;
@@ -248,7 +256,7 @@ export interface ControlState {
   readonly current: Token | null;
   readonly promotions: readonly Promotion[];
   readonly lastGranted: { readonly token: Token; readonly holder: NodeId } | null;
-  /** The newest token whose holder has released it: its hold need not be waited for. */
+  /** The newest token that its holder has released. A grant need not wait for its lease to expire. */
   readonly released: { readonly token: Token; readonly shutdownLsn: Lsn | null } | null;
   /** A planned switchover in progress: the holder of `from` checkpoints, fences, stops and releases. */
   readonly handover: {
@@ -260,14 +268,14 @@ export interface ControlState {
   /** SHA-256 digests of the poolers' keys; absent if there are none. */
   readonly poolerKeys?: readonly string[];
   readonly paused: boolean;
-  /** A switchover for later; `from` is its primary's promotion: it is dropped as soon as another node has opened. */
+  /** A scheduled switchover from the promotion `from`. It is dropped when another node becomes writable. */
   readonly scheduled?: Scheduled;
   /** The newest permit, which is void unless its token is current. Absent until a primary first restarts in place. */
   readonly restartPermit?: RestartPermit;
   readonly durability: Durability;
-  /** Members that are to be removed as soon as the durability set has let go of them. */
+  /** Members to remove once they have left the durability set. */
   readonly leaving: readonly NodeId[];
-  /** Ids of the clusters that an operator gave up and made this one of (force-quorum): their nodes may not go on. */
+  /** IDs of the clusters that this one replaced through force-quorum. Their nodes must stop. */
   readonly superseded: readonly string[];
   /** Absent until the first one is created. */
   readonly joinTokens?: readonly JoinToken[];
@@ -280,7 +288,7 @@ export interface ControlState {
   readonly history: readonly HistoryEntry[];
 }
 
-/** What a node tells the leader in answer to a recruit, durable pledge given. */
+/** A node's response to a recruit, sent after its pledge is durable. */
 export type Report =
   | {
       readonly kind: "position";
@@ -288,7 +296,7 @@ export type Report =
       readonly token: Token | null;
       readonly lsn: Lsn;
       readonly timeline: number;
-      /** Its receiver was connected to the last primary that could be followed, at some time since the server started. */
+      /** True if the WAL receiver has connected to the last available primary since the server started. */
       readonly followedSinceStart: boolean;
       /** The newest position of the primary that this node has heard of, for the lag limit. */
       readonly lastPrimaryLsn: Lsn | null;
@@ -296,8 +304,8 @@ export type Report =
       readonly wasHolder: boolean;
     }
   /**
-   * A rejoin has begun to destroy local WAL and is not consistent past its source's marker yet. Durable on the node from
-   * before the first destructive step; such a node never counts as a position.
+   * A rejoin has begun to destroy local WAL, and the data is not yet consistent past the source's marker. This state is
+   * stored before the first destructive step. Such a node never counts as a position.
    */
   | { readonly kind: "rejoining" }
   | { readonly kind: "unable"; readonly why: string };
@@ -318,7 +326,7 @@ export type CommandBody =
       readonly type: "addMember";
       /** Null for a witness, which has no server. */
       readonly systemIdentifier: string | null;
-      /** Major version of the member's server; null or absent: a witness. */
+      /** The server's major version; null or absent for a witness. */
       readonly serverMajor?: number | null;
       readonly member: Omit<Member, "id">;
     }
@@ -349,33 +357,39 @@ export type CommandBody =
       readonly lsn: Lsn;
       /** The node is an adopted database that started outside recovery at `lsn`. */
       readonly adopted?: boolean;
-      /** Of the tenure that ends with this; absent: there was none. */
+      /** The loss from the tenure that this promotion ends; absent if there was no primary. */
       readonly loss?: Loss;
       readonly text: string;
     }
   | { readonly type: "grant"; readonly token: Token }
-  /** The promoted node has written its marker: its fork is known, and others may follow it before it is open. */
+  /**
+   * The promoted node has written its marker. Its switch point is known, and others may follow it before it is
+   * writable.
+   */
   | { readonly type: "marked"; readonly token: Token; readonly timeline: number; readonly forkLsn: Lsn }
   | { readonly type: "opened"; readonly token: Token; readonly timeline: number; readonly forkLsn: Lsn }
   | { readonly type: "release"; readonly token: Token; readonly shutdownLsn: Lsn | null; readonly text: string }
-  /** A replaced primary is back, with all of its WAL replayed: from where on the cluster's history goes without it. */
+  /**
+   * A replaced primary has returned and replayed all its WAL, and reports the part that is not in the cluster's
+   * history.
+   */
   | {
       readonly type: "loss";
-      /** The promotion at which the histories part. */
+      /** The promotion at which the histories diverge. */
       readonly token: Token;
       /** The tenure of `node` that ended there. */
       readonly lost: Token;
       readonly node: NodeId;
       readonly fromLsn: Lsn;
       readonly endLsn: Lsn;
-      /** Committed transactions in between; null: they could not be counted. */
+      /** The number of committed transactions lost, or null if they could not be counted. */
       readonly transactions: number | null;
     }
   | {
       readonly type: "handover";
       readonly from: Token;
       readonly target: NodeId | null;
-      /** Of a primary that hands over by itself; missing: somebody asked for it. */
+      /** The reason for an automatic switchover; absent if an operator requested it. */
       readonly why?: string;
       readonly drain?: DrainOptions;
     }
@@ -397,16 +411,16 @@ export type CommandBody =
   | { readonly type: "recordArchive"; readonly token: Token; readonly record: ArchiveRecord | null }
   /** Adds a line to the history and changes nothing else. */
   | { readonly type: "notice"; readonly text: string }
-  /** The time has come; `missed`: long ago. */
+  /** The scheduled switchover is due. `missed` means that it is too late to start. */
   | { readonly type: "startScheduled"; readonly from: Token; readonly missed: boolean }
   | { readonly type: "pause"; readonly paused: boolean }
   | { readonly type: "maintenance"; readonly id: NodeId; readonly on: boolean }
   /** Replaces the cluster configuration if it is still at version `base`. */
   | { readonly type: "configure"; readonly base: number; readonly document: ConfigDocument; readonly summary: string }
   | { readonly type: "settings"; readonly leaseMs: Millis }
-  /** From the holder of `token`: its lease runs no longer than what entry `setAt` allows, and will not again. */
+  /** The holder of `token` confirms that its lease is, and will stay, within the duration set by entry `setAt`. */
   | { readonly type: "settleLease"; readonly token: Token; readonly setAt: LogIndex }
-  /** An operator's second thought while a recruit is under way. */
+  /** An operator changes the options of a recruit in progress. */
   | {
       readonly type: "amendRecruit";
       readonly token: Token;
@@ -414,11 +428,13 @@ export type CommandBody =
       readonly allowDataLoss: boolean;
       readonly text: string;
     }
-  /** Off ends the promise with this entry, before any list is relaxed. On only asks; the promise begins at a settle. */
+  /**
+   * `async` ends the guarantee at once, before any list is relaxed. `quorum` takes effect only at `settleSetChange`.
+   */
   | { readonly type: "durabilityMode"; readonly mode: Durability["mode"] }
   /**
-   * Step 1 of a set change: from here on elections count with the union and the smaller k. Legal while a primary is
-   * granted or open; a change under way is led to the new target.
+   * Step 1 of a set change: elections now use the union and the smaller k. It is valid while a primary is granted or
+   * writable. A change in progress is redirected to the new target.
    */
   | {
       readonly type: "beginSetChange";
@@ -438,20 +454,22 @@ export type Outcome =
   | { readonly ok: true; readonly nodeId?: NodeId; readonly token?: Token }
   | { readonly ok: false; readonly code: string; readonly message: string };
 
-/** Library that databases sort text with ("libc", "ICU") to its version on this node. Empty: only C, or not known. */
+/**
+ * Maps each collation library in use ("libc", "ICU") to its version on this node. Empty if unknown or only C is used.
+ */
 export type CollationVersions = Readonly<Record<string, string>>;
 
-/** A replication slot that is none of pg_replica's and stays behind on its server when the primary changes. */
+/** A replication slot that pg_replica does not manage, and that stays on its server when the primary changes. */
 export interface ForeignSlot {
   readonly name: string;
   readonly kind: "physical" | "logical";
-  /** Nobody uses it, and it holds WAL. */
+  /** True if the slot is inactive and retains WAL. */
   readonly isIdle: boolean;
 }
 
-/** How far a standby had come, by its own word. */
+/** A position that a standby has reported. */
 export interface Reached {
-  /** Of the last marker that it had replayed. */
+  /** The token of the last marker that the standby had replayed. */
   readonly token: Token;
   readonly timeline: number;
   readonly lsn: Lsn;
@@ -472,11 +490,11 @@ export interface ConfigStatus {
   readonly failed?: boolean;
 }
 
-/** What each node says about itself, several times a lease, to every other (LSN gossip). */
+/** The status that each node sends to its peers several times per lease. */
 export interface Gossip {
   readonly id: NodeId;
   readonly name: string;
-  /** Sender's wall clock, for people only. */
+  /** The sender's wall-clock time, for display only. */
   readonly atMs: Millis;
   readonly agentVersion: string;
   readonly role: "primary" | "standby" | "promoting" | "stopped";
@@ -486,15 +504,15 @@ export interface Gossip {
   readonly replayLsn: Lsn | null;
   /** Primary: current write position. */
   readonly writeLsn: Lsn | null;
-  /** Where the oldest WAL that this server still has begins. */
+  /** The start of the oldest WAL that this server retains. */
   readonly oldestLsn?: Lsn | null;
   /** Token of the last marker replayed or written. */
   readonly token: Token | null;
   readonly upstream: string | null;
   readonly pendingRestart: boolean;
-  /** Names of the settings that wait for it. */
+  /** The names of the settings that need a restart. */
   readonly pendingSettings?: readonly string[];
-  /** Its replay is paused until then, since the primary has more connections or alike. */
+  /** True if replay is paused until a restart, because the primary has a higher max_connections or similar limit. */
   readonly mustRestart?: boolean;
   /** True once the server, or a witness, has been told to stop. */
   readonly stopping?: boolean;
@@ -504,27 +522,27 @@ export interface Gossip {
   readonly applied: LogIndex;
   readonly lease: { readonly token: Token; readonly remainingMs: Millis } | null;
   /**
-   * From the primary of this promotion: its server has ended, at `writeLsn` if that is known. From a standby: all that came
-   * from that server is replayed here, and no more will come.
+   * From this promotion's primary, it means that the server has exited, at `writeLsn` if known. From a standby, it
+   * means that all WAL from that server is replayed and no more will arrive.
    */
   readonly endOf?: Token | null;
-  /** Primary: it has logical slots that its standbys should keep (PostgreSQL 17). */
+  /** True if this primary has logical slots that its standbys should synchronize (PostgreSQL 17). */
   readonly failoverSlots?: boolean;
   readonly foreignSlots?: readonly ForeignSlot[];
-  /** `pg_replica.synchronous` of this node; undefined: it does not say. */
+  /** This node's `pg_replica.synchronous`; absent if not reported. */
   readonly synchronous?: Durability["mode"];
-  /** The Raft leader: what the cluster waits for at the moment, in words; empty: nothing. */
+  /** The Raft leader's description of what the cluster is waiting for, or an empty string. */
   readonly waitingFor?: string;
   /** Sent by a lease holder that is running `pre_promote` or needs a repair. Version 0.1.0 ignores it. */
   readonly promotionWait?: PromotionWait;
   readonly switchover?: SwitchoverProgress;
-  /** Undefined: it does not say. */
+  /** Absent if not reported. */
   readonly collations?: CollationVersions;
   /** Absent before the first check, and from 0.1.0 agents. */
   readonly readiness?: Readiness;
   /** `digest` changes with the node's parameters and rules. Absent without a server, and from 0.1.0 agents. */
   readonly config?: ConfigStatus & { readonly digest: string };
-  /** Free on the WAL volume beyond this node's reserve; undefined or null: it does not say. */
+  /** Free space on the WAL volume beyond this node's reserve; absent or null if not reported. */
   readonly walRoomBytes?: number | null;
   /** Set by a primary whose server does not answer its probes. The other nodes then test their storage. */
   readonly unresponsive?: boolean;
@@ -532,9 +550,9 @@ export interface Gossip {
   readonly storageVerified?: boolean;
   /** Whether automatic failover is paused as of `applied`. Undefined from 0.1.0 agents. */
   readonly paused?: boolean;
-  /** How much of the rewind or copy is done; undefined: there is none, or it is not known. */
+  /** The progress of a rewind or copy; absent if there is none or it is unknown. */
   readonly rejoinPercent?: number;
-  /** To a member that has connected: how far it had come when the sender heard of it last. */
+  /** The recipient's last position as known to the sender. It is sent to a member that has just connected. */
   readonly youReached?: Reached;
 }
 
@@ -549,11 +567,11 @@ export type ServerState =
   | "stopped"
   | "rejoining"
   | "cloning"
-  /** This node is no member any more; its server stays a standby that follows nobody. */
+  /** This node is no longer a member. Its server remains a standby without an upstream. */
   | "removed"
   | "unreachable";
 
-/** What one node knows of itself and the cluster; every surface (SQL, CLI, HTTP, metrics) is made from it. */
+/** One node's view of itself and the cluster, from which SQL, CLI, HTTP and metrics output is built. */
 export interface NodeView {
   readonly clusterId: string | null;
   /** From the cluster configuration. */
@@ -582,37 +600,37 @@ export interface NodeView {
     readonly replayPaused: boolean;
     /** True if this standby may hold rows that the cluster has lost. */
     readonly diverged?: boolean;
-    /** Holder only: the lease is live and open, ordinary clients may write. */
+    /** True if this node holds a live lease and ordinary clients may write. */
     readonly writable: boolean;
     readonly leaseRemainingMs: Millis | null;
     readonly token: Token | null;
     readonly tags: Tags;
-    /** `pg_replica.maximum_lag_on_failover` of this node in bytes; -1: no limit. */
+    /** This node's `pg_replica.maximum_lag_on_failover` in bytes, or -1 for no limit. */
     readonly maximumLagOnFailover: number;
     /** Milliseconds since the agent's loop last completed. */
     readonly loopAgeMs: Millis;
-    /** For how long, at worst, the agent's event loop stood still within the last seconds. */
+    /** The longest stall of the agent's event loop in the last few seconds. */
     readonly loopLagMs: Millis;
-    /** Why the holder does not renew its lease: its server does not do its work. Null: it does, or is no holder. */
+    /** The health problem that stops the holder from renewing its lease; null if it is healthy or not the holder. */
     readonly unfit: string | null;
-    /** Free on the volume that holds pg_wal; null: not known. */
+    /** Free space on the volume that holds pg_wal, or null if unknown. */
     readonly walFreeBytes: number | null;
-    /** Of `pg_replica.tls_cert_file`, in milliseconds since 1970; null: there is none. */
+    /** The expiry of `pg_replica.tls_cert_file` in milliseconds since 1970, or null without a certificate. */
     readonly certificateEndMs: Millis | null;
   };
   readonly leader: string | null;
   readonly primary: string | null;
   readonly token: Token | null;
   readonly phase: Phase["kind"];
-  /** `quorum` only while the promise is in force, whatever was asked for. */
+  /** `quorum` only while the guarantee is in force, regardless of the requested mode. */
   readonly synchronous: "async" | "quorum";
   /** The synchronous set that an election would count with; absent in asynchronous mode. */
   readonly syncSet?: SyncSet;
   readonly policies?: Pick<ConfigDocument, "sites" | "quorum">;
   readonly paused: boolean;
-  /** A switchover for later. */
+  /** The scheduled switchover, if any. */
   readonly scheduled: { readonly atMs: Millis; readonly from: string; readonly to: string | null } | null;
-  /** Why there is no open primary yet, or what else the leader waits for; null: nothing, or no leader is heard of. */
+  /** What the leader is waiting for, such as a writable primary; null if nothing, or if no leader is known. */
   readonly waitingFor: string | null;
   /** The step at which a live primary is preparing a switchover. */
   readonly switchover?: string;
@@ -625,7 +643,7 @@ export interface NodeView {
   readonly applied: LogIndex;
   readonly members: readonly MemberView[];
   readonly history: readonly HistoryEntry[];
-  /** Where the timeline of each promotion that is in force, or was, leaves the one before. */
+  /** The timeline switch points of current and past promotions. */
   readonly forks: ReadonlyArray<{ readonly token: Token; readonly timeline: number; readonly forkLsn: Lsn }>;
   readonly version: string;
 }
@@ -643,7 +661,7 @@ export interface MemberView {
   readonly timeline: number | null;
   /** The primary's written position, a standby's replayed one. */
   readonly lsn: Lsn | null;
-  /** Of a standby: on its disk. */
+  /** The position that a standby has flushed to disk. */
   readonly receiveLsn: Lsn | null;
   readonly lagBytes: number | null;
   /** Of `receiveLsn`. */
@@ -651,15 +669,15 @@ export interface MemberView {
   readonly syncState: "async" | "sync" | "quorum" | null;
   readonly tags: Tags;
   readonly maintenance?: Maintenance;
-  /** Milliseconds since this node was last heard of (0 for the answering node itself); null: never. */
+  /** Milliseconds since this node was last seen: 0 for the responding node, and null if never. */
   readonly lastSeenMs: Millis | null;
-  /** Of an unreachable one: how the answering node's last attempt to connect to its agent ended. */
+  /** Why the responding node's last connection to this unreachable member's agent failed. */
   readonly connectionFailure?: string;
   readonly pendingRestart: boolean;
-  /** Names of the settings that wait for a restart; empty when its agent does not say. */
+  /** The names of the settings that need a restart; empty if not reported. */
   readonly pendingSettings: readonly string[];
   readonly scheduledRestart?: ScheduledRestart;
-  /** Absent: none, or its agent does not say. */
+  /** Absent if there are none or they are not reported. */
   readonly foreignSlots?: readonly ForeignSlot[];
   /** Absent if it is unreachable or has no server. */
   readonly config?: ConfigStatus;
@@ -669,24 +687,21 @@ export interface MemberView {
   readonly mismatches?: readonly Finding[];
   /** Both of the above as text that follows the member's name; null if there is no known problem. */
   readonly problem: string | null;
-  /** Of its agent; null: nothing was heard of it. */
+  /** The agent's version, or null if it has not been seen. */
   readonly version: string | null;
-  /** Whom it streams from, by its own word; null: nobody. */
+  /** The node that this member reports streaming from, or null. */
   readonly upstream: string | null;
   /** As in `Gossip`. */
   readonly rejoinPercent?: number;
-  /** Of the lease that it holds, counted on from what it last said; null: it holds none. */
+  /** The lease time left, extrapolated from the member's last report; null if it holds no lease. */
   readonly leaseRemainingMs: Millis | null;
 }
 
 /** Settings of one node, as the supervisor hands them over (names follow the GUCs). */
 export interface AgentConfig {
-  /** Absent: a data node. A witness has no server: what `server` says of one is empty. */
+  /** Defaults to a data node. A witness has no server, so its `server` fields are empty. */
   readonly kind?: Member["kind"];
-  /**
-   * The node's server is down, to be rewound or copied, or since it does not start: this agent stands in for the one that comes
-   * with the server.
-   */
+  /** Set for a vote-only agent, which runs while the server is being rewound or copied, or fails to start. */
   readonly standsInFor?: "rejoin" | "start";
   readonly nodeId: string;
   readonly peers: ReadonlyArray<{ readonly name: string; readonly host: string; readonly port: number }>;
@@ -697,9 +712,9 @@ export interface AgentConfig {
   readonly synchronous: "async" | "quorum";
   readonly failoverTimeoutMs: Millis;
   readonly advertiseDsn: string;
-  /** As whom the others use this server; absent or empty: as the user of `advertiseDsn`. */
+  /** The role that other nodes use on this server. If absent or empty, they use the user of `advertiseDsn`. */
   readonly replicationUser?: string;
-  /** `pg_replica.connection_wait`; undefined: the server does not know of it. */
+  /** `pg_replica.connection_wait`; absent if the server does not have that setting. */
   readonly connectionWaitMs?: Millis;
   /** `pg_replica.pre_promote_timeout`; undefined if the server still runs the 0.1.0 library. */
   readonly prePromoteTimeoutMs?: Millis;
@@ -714,21 +729,21 @@ export interface AgentConfig {
   readonly tlsCertFile: string;
   readonly tlsKeyFile: string;
   readonly tlsCaFile: string;
-  /** Empty: HTTP answers reads only, unless clients have certificates. */
+  /** If empty, HTTP is read-only for clients without certificates. */
   readonly httpTokenFile: string;
   /** `pg_replica.http_config_token_file`; undefined on a witness and with the 0.1.0 library. */
   readonly httpConfigTokenFile?: string;
-  /** Empty: HTTP without TLS. */
+  /** If empty, HTTP does not use TLS. */
   readonly httpTlsCertFile: string;
   readonly httpTlsKeyFile: string;
-  /** Who signs the certificates of HTTP clients; empty: none are taken. */
+  /** The CA for HTTP client certificates. If empty, none are accepted. */
   readonly httpTlsCaFile: string;
-  /** Reads need the token or a certificate too; health checks then tell their status and nothing else. */
+  /** If true, reads also need the token or a certificate, and health checks reveal only their status. */
   readonly httpProtectReads: boolean;
   readonly logLevel: "debug" | "info" | "warning" | "error";
-  /** Bytes; -1: no limit. */
+  /** In bytes, or -1 for no limit. */
   readonly maximumLagOnFailover: number;
-  /** Bytes on the WAL volume that are to stay free; 0: not looked at. */
+  /** Bytes to keep free on the WAL volume; 0 disables the check. */
   readonly walSpaceReserve: number;
   readonly onRoleChange: string;
   readonly prePromote: string;
@@ -746,6 +761,6 @@ export interface AgentConfig {
     /** The socket names of the background workers; absent if the server has none. */
     readonly workers?: { readonly control: string; readonly sql: string };
   };
-  /** Opens the marker session past the fence; never logged. */
+  /** Lets the marker session bypass the fence. It must never be logged. */
   readonly markerKey: string;
 }

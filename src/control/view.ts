@@ -1,4 +1,4 @@
-/** What the surfaces show of each member: the committed members, the Raft status and the latest gossip put together. */
+/** Builds the member views from the committed members, the Raft status and the latest gossip. */
 import type { Millis, NodeId, Status } from "../raft/types.js";
 import { describeFinding, type Finding, isProblem, warning } from "./findings.js";
 import { type Heard, type HeardGossip, writtenUnder } from "./heard.js";
@@ -7,7 +7,7 @@ import { currentHolder } from "./membership.js";
 import { getsNothing } from "./set-change.js";
 import type { CollationVersions, ConfigStatus, ControlState, Gossip, Lsn, Member, MemberView } from "./types.js";
 
-/** `gossip` holds this node's own too. A node that was not heard of for a lease is shown as unreachable. */
+/** `gossip` includes this node's own. A node that has not been seen for a lease is shown as unreachable. */
 export function memberViews(state: ControlState, raft: Status | null, gossip: HeardGossip, now: Millis): MemberView[] {
   const holder = currentHolder(state);
   const primary = holder === null ? undefined : gossip.get(holder);
@@ -16,8 +16,8 @@ export function memberViews(state: ControlState, raft: Status | null, gossip: He
 }
 
 /**
- * How far the newest primary has written, which is what a standby's lag counts from. Null when it was not heard of for a lease:
- * from what it said before that, or from what an earlier one said last, a standby that stands still would seem level for ever.
+ * Returns the newest primary's write position, from which lag is measured, or null if it has not been seen for a lease.
+ * Against a stale position, a stalled standby would appear caught up forever.
  */
 export function primaryPosition({ lastGranted, leaseMs }: ControlState, gossip: HeardGossip, now: Millis): Lsn | null {
   const heard = lastGranted === null ? undefined : gossip.get(lastGranted.holder);
@@ -104,20 +104,20 @@ function problemsOf(
   };
 }
 
-/** A primary whose lease has run out is fenced, and may have been replaced without knowing it: it is shown as none. */
+/** A primary whose lease has expired is fenced and may have been replaced, so it is not shown as a primary. */
 function roleOf(said: Gossip | undefined): Gossip["role"] {
   if (said === undefined) return "stopped";
   return said.role === "primary" && said.lease === null ? "stopped" : said.role;
 }
 
-/** Its acknowledgement counts, and the promise is in force. */
+/** Whether the member's acknowledgements count and the guarantee is in force. */
 function acknowledges({ durability }: ControlState, id: NodeId): boolean {
   return durability.inForce !== null && (durability.target ?? durability).members.includes(id);
 }
 
 /**
- * Indexes over text are in the order of the primary's library. The node stays electable: an upgrade of the operating system
- * leads through such a state, and in quorum mode it may be the only one that has everything.
+ * Text indexes are ordered by the primary's collation library. A node with another version stays electable, because
+ * operating system upgrades pass through this state, and in quorum mode it may be the only node with every commit.
  */
 function collationProblem(own: CollationVersions | undefined, primary: CollationVersions | undefined): string | null {
   if (own === undefined || primary === undefined) return null;
@@ -130,9 +130,11 @@ function collationProblem(own: CollationVersions | undefined, primary: Collation
 const arrivesNothing =
   "is connected to the primary but receives no WAL: check for a network that loses large packets (a wrong MTU) or a hung disk";
 
-/** Copied from the other one's configuration: as primary nobody could follow it, since all would look for it there. */
+/**
+ * Detects an address copied from another node's configuration. If this node became primary, standbys could not find it.
+ */
 function addressProblem({ name, address, dsn }: Member, members: readonly Member[]): string | null {
-  // The same name twice is a node whose disk was replaced.
+  // A name occurs twice when a node's disk was replaced.
   const others = members.filter((other) => other.name !== name);
   const sameAgent = others.find((other) => other.address === address);
   const sameServer = others.find((other) => dsn !== "" && other.dsn === dsn);
@@ -144,13 +146,13 @@ function addressProblem({ name, address, dsn }: Member, members: readonly Member
   return `has the same server as ${sameServer.name}: correct pg_replica.advertise_dsn ${remedy}`;
 }
 
-/** Less may be a word that was late. */
+/** A smaller difference may be just a delayed message. */
 const clockNoticeMs = 60_000;
 
-/** No lease and no failover goes by the time of day, and yet a switchover at 3 o'clock does, and whether a certificate has expired. */
+/** Leases and failover do not use the time of day, but scheduled switchovers and certificate expiry do. */
 function clockProblem(heard: Heard | undefined, primary: Heard | undefined): string | null {
   if (heard === undefined || primary === undefined) return null;
-  // Both against the clock of who heard them.
+  // Both offsets are relative to the receiver's clock.
   const aheadMs = heard.gossip.atMs - heard.receivedAtMs - (primary.gossip.atMs - primary.receivedAtMs);
   if (Math.abs(aheadMs) < clockNoticeMs) return null;
   const minutes = Math.round(Math.abs(aheadMs) / 60_000);
@@ -176,14 +178,14 @@ function raftRole(id: NodeId, raft: Status | null): MemberView["raftRole"] {
   return raft.config.learners.includes(id) || raft.config.learnersNext.includes(id) ? "learner" : "none";
 }
 
-/** "host:port", with brackets around an IPv6 address. A port that is not there is shown as 0. */
+/** Splits "host:port", where an IPv6 address is in brackets. A missing port becomes 0. */
 export function splitAddress(address: string): { readonly host: string; readonly port: number } {
   const match = /^(?:\[(.+)\]|([^:]*)):([0-9]+)$/.exec(address);
   if (match === null) return { host: address, port: 0 };
   return { host: match[1] ?? match[2] ?? "", port: Number(match[3]) };
 }
 
-/** As the host of an address with a port. */
+/** Puts an IPv6 address in brackets, so that a port can follow it. */
 export function bracketed(host: string): string {
   return host.includes(":") && !host.startsWith("[") ? `[${host}]` : host;
 }

@@ -1,4 +1,4 @@
-/** Switchover and pause, for whoever has the token. It lives in this module's memory only. */
+/** Switchover and pause controls. They need the HTTP token, which is kept only in this module's memory. */
 import type { PageState } from "../http/page-model.js";
 import { byId, element, setText, setTone } from "./dom.js";
 
@@ -14,7 +14,7 @@ export class Actions {
   readonly #candidate = byId<HTMLSelectElement>("candidate");
   #token: string | null = null;
   #state: PageState | null = null;
-  /** The page's own node answers. */
+  /** True while the node that served the page is responding. */
   #home = true;
 
   constructor() {
@@ -119,8 +119,8 @@ export class Actions {
 }
 
 /**
- * Not by `disabled`, with which a button can not have the focus: each change of the cluster would move the keyboard's place, and
- * the next Enter would press another button than it was meant for.
+ * Avoids `disabled`, because a disabled button loses focus. A cluster change would then move the focus, and Enter could
+ * activate the wrong button.
  */
 function setEnabled(button: HTMLButtonElement, isEnabled: boolean): void {
   button.setAttribute("aria-disabled", String(!isEnabled));
@@ -132,7 +132,7 @@ function onPress(button: HTMLButtonElement, act: () => void): void {
   });
 }
 
-/** Refusals are JSON with a message and a hint, everything else is a line. */
+/** Errors are JSON with a message and a hint. Other responses are one line of text. */
 function sentence(text: string): string {
   if (!text.startsWith("{")) return text.trim();
   const { message = "", hint = "" } = JSON.parse(text) as { message?: string; hint?: string };

@@ -1,17 +1,17 @@
-/** The page's line to the cluster: server-sent events of its own node, or of another member when that one is gone. */
+/** Receives server-sent events from the node that served the page, or from another member while that node is down. */
 import type { PageEvent, PageState } from "../http/page-model.js";
 
 export interface ConnectionEvents {
   onState(state: PageState): void;
   onHistory(events: readonly PageEvent[]): void;
-  /** @param next where it is tried next */
+  /** @param next the origin to try next */
   onLost(next: string): void;
 }
 
-/** The events come four times a second: this is long. */
+/** Events arrive four times a second, so this much silence means that the connection is lost. */
 const silenceMs = 2500;
 const retryMs = 400;
-/** While another node tells: how often this page's own node is looked for. */
+/** How often to retry the page's own node while connected to another. */
 const homeEveryMs = 2000;
 
 export class Connection {
@@ -25,7 +25,7 @@ export class Connection {
     this.#events = events;
   }
 
-  /** Of the node that tells; null while none does. */
+  /** The origin of the connected node, or null. */
   get origin(): string | null {
     return this.#source === null ? null : this.#turn;
   }
@@ -34,7 +34,7 @@ export class Connection {
     return this.#origins[this.#tried % this.#origins.length] ?? location.origin;
   }
 
-  /** Opens, and goes home whenever that is possible again. */
+  /** Connects, and returns to the page's own node whenever it becomes available. */
   start(): void {
     this.#open();
     setInterval(() => void this.#lookHome(), homeEveryMs);
@@ -73,7 +73,7 @@ export class Connection {
     this.#watchdog = window.setTimeout(() => this.#lost(source), silenceMs);
   }
 
-  /** Where to go when this node is gone: this page's own node first, whenever it is there. */
+  /** Records the fallback nodes, with the page's own node first. */
   #learn(state: PageState): void {
     const current = this.#turn;
     const known = state.members.flatMap((member) => (member.origin === null ? [] : [member.origin]));

@@ -1,4 +1,4 @@
-/** Small helpers: elements without markup in strings, and changes only where something changed. */
+/** DOM helpers that build elements without HTML strings and update only what changed. */
 
 export function byId<T extends HTMLElement>(id: string): T {
   const found = document.getElementById(id);
@@ -30,7 +30,7 @@ export function svg(
   return made;
 }
 
-/** A live region that is set to what it says already would be read out again. */
+/** Skips unchanged text, because a screen reader would announce a live region again. */
 export function setText(target: Element, text: string): void {
   if (target.textContent !== text) target.textContent = text;
 }

@@ -1,4 +1,4 @@
-/** Where the members stand in the picture, what the arrows say, and the sentence above it. Pure. */
+/** Computes the topology diagram's node positions, arrow labels and headline. */
 import { replicationTree } from "../control/sites/tree.js";
 import type { PageMember, PageState } from "../http/page-model.js";
 
@@ -20,7 +20,7 @@ export interface Layout {
   readonly width: number;
   readonly height: number;
   readonly places: readonly Place[];
-  /** Where a primary would stand; null: one does. */
+  /** The position of the placeholder for a missing primary, or null if there is a primary. */
   readonly ghost: { readonly x: number; readonly y: number } | null;
   readonly arrows: ReadonlyArray<{ readonly from: Place; readonly to: Place; readonly label: string }>;
 }
@@ -82,7 +82,7 @@ export function roleText(member: PageMember): string {
 
 export function memberTone(member: PageMember): Tone {
   if (member.role === "primary") return "good";
-  // Whatever it does, it is meant to.
+  // Any state is expected during maintenance.
   if (member.maintenance) return "idle";
   if (member.role === "witness") return member.state === "unreachable" ? "bad" : "idle";
   if (member.role === "standby" && member.state === "streaming") return "idle";
@@ -98,7 +98,7 @@ export function pill(state: PageState): { readonly text: string; readonly tone: 
   return troubled ? { text: "degraded", tone: "warn" } : { text: "healthy", tone: "good" };
 }
 
-/** What is so, in words; also what a screen reader is told when it changes. */
+/** Summarizes the cluster's state. Screen readers announce this text when it changes. */
 export function headline(state: PageState): string {
   const data = state.members.filter((member) => member.role !== "witness");
   const standbys = data.filter((member) => member.role !== "primary");

@@ -71,7 +71,7 @@ class Plot {
         cursor: { y: false },
         legend: { live: false },
         scales: {
-          // A minute at least: a second's worth would jump about.
+          // Show at least a minute, because a shorter range would jump around.
           x: { range: (_plot, low, top) => [Math.min(low, top - 60), top] },
           y: { range: (_plot, _low, top) => [0, Math.max(this.#minTop, (top ?? 0) * 1.1)] },
         },
@@ -96,7 +96,7 @@ class Plot {
   }
 }
 
-/** By the reader's clock, as the events below. */
+/** Formats a time in the browser's time zone, like the event list. */
 function clockText(seconds: number): string {
   return new Date(seconds * 1000).toTimeString().slice(0, 8);
 }

@@ -1,6 +1,6 @@
 /**
- * A client as applications are: knows all hosts, takes the one that lets it write, inserts one row after the other and
- * remembers which were acknowledged. For the demo, the tests and the benches.
+ * A client that behaves like an application: it finds the writable host, inserts rows one at a time and records which
+ * were acknowledged. The demo, tests and benchmarks use it.
  */
 
 import { connect, type Socket } from "node:net";
@@ -18,26 +18,34 @@ export interface WriterOptions {
   readonly firstId?: number;
   readonly pauseMs?: number;
   /**
-   * Between two turns in which no server took the write. The default is for measuring: a few such clients keep two processors busy
-   * with new connections, and the failover that they wait for takes longer.
+   * The delay after no server accepted the write. The default suits measurements, but a few such clients saturate two
+   * CPUs with new connections and slow down the failover.
    */
   readonly retryMs?: number;
-  /** Bounds every attempt, so that a silent server can not hold the client: connect_timeout and tcp_user_timeout. */
+  /**
+   * Limits each attempt, like connect_timeout and tcp_user_timeout, so that a silent server cannot block the client.
+   */
   readonly attemptTimeoutMs?: number;
-  /** A server that did not answer within that is asked aside until it does, and holds nobody up meanwhile. */
+  /** If true, a server that timed out is skipped and probed in the background until it responds. */
   readonly leavesSilent?: boolean;
-  /** An SQL expression that each insert gives back, e.g. the fencing token it was made under. */
+  /** An SQL expression for each insert to return, such as the current fencing token. */
   readonly returning?: string;
-  /** Instead of the insert; what it resolves with becomes `returned`. Throws NotCommitted when it has not asked for the commit. */
+  /**
+   * Replaces the insert; its result becomes `returned`. It must throw NotCommitted if it fails before sending the
+   * commit.
+   */
   readonly perform?: (client: pg.Client, id: number, server: string) => Promise<string | null>;
 }
 
-/** A transaction broke before its commit was sent: it is not there, whatever became of the connection. */
+/** The transaction failed before its commit was sent, so it is certainly not committed. */
 export class NotCommitted extends Error {
   override name = "NotCommitted";
 }
 
-/** Of a commit that was asked for: refused by the server, it is not there; cut off, nobody knows. */
+/**
+ * Classifies a failed commit. One that the server rejected did not happen; after a lost connection the outcome is
+ * unknown.
+ */
 export function isUnknownOutcome(error: unknown): boolean {
   if (error instanceof NotCommitted) return false;
   // 57P: the server ends the session, perhaps after the commit; 08007 says that it is not known.
@@ -50,21 +58,21 @@ export interface Acknowledgement {
   /** performance.now() when the statement was sent and when its success arrived. */
   readonly sentMs: number;
   readonly ackedMs: number;
-  /** What `returning` gave; null when nothing was asked for. */
+  /** The value of `returning`, or null if it was not set. */
   readonly returned: string | null;
 }
 
 export class ClusterWriter {
   readonly acknowledged: Acknowledgement[] = [];
-  /** Sent, but the answer never came: they may or may not be there. */
+  /** Rows that were sent but never acknowledged, and may or may not be committed. */
   readonly indeterminate: number[] = [];
   readonly #options: WriterOptions;
   #nextId: number;
   #running: Promise<void> | null = null;
   #stopping = false;
-  /** Why each server could not be used last; for messages of those who wait. */
+  /** The last error from each server, for timeout messages. */
   readonly problems = new Map<string, string>();
-  /** By name, with the connection on which an answer is awaited. */
+  /** The probe connection to each silent server, by name. */
   readonly #silent = new Map<string, Socket>();
 
   constructor(options: WriterOptions) {
@@ -88,7 +96,7 @@ export class ClusterWriter {
     return this.acknowledged.at(-1);
   }
 
-  /** In words, what the client sees at the moment. */
+  /** Describes the client's current state. */
   describe(): string {
     const seen = [...this.problems].map(([server, why]) => `${server}: ${why}`).join("; ");
     return `${this.acknowledged.length} acknowledged so far${seen === "" ? "" : `; ${seen}`}`;
@@ -100,7 +108,7 @@ export class ClusterWriter {
         if (this.#stopping) break;
         if (!this.#silent.has(server.name)) await this.#useServer(server);
       }
-      // Nobody took the write: a moment later the cluster may have a primary again.
+      // No server accepted the write. The cluster may have a primary again shortly.
       if (!this.#stopping) await sleep(this.#options.retryMs ?? 2);
     }
   }
@@ -138,13 +146,13 @@ export class ClusterWriter {
       if (this.#options.leavesSilent && isSilent) this.#askAside(server);
       this.problems.set(server.name, describeError(error));
     } finally {
-      // A server that does not answer would not take leave either.
+      // An unresponsive server would not complete a graceful disconnect either.
       const stream = (client as unknown as { connection: { stream: { destroy(): void } } }).connection.stream;
       stream.destroy();
     }
   }
 
-  /** Any answer will do, and so will a refused connection: then it is no longer silent. */
+  /** Probes a silent server. Any response, even a refused connection, ends its silence. */
   #askAside({ name, config }: WriterOptions["servers"][number]): void {
     const socket = connect({ host: config.host ?? "localhost", port: config.port ?? 5432 });
     this.#silent.set(name, socket);
@@ -183,7 +191,7 @@ export async function prepareTable(config: pg.ClientConfig, table: string): Prom
   );
 }
 
-/** One connection for one use. */
+/** Runs `use` on a temporary connection. */
 export async function withClient<T>(config: pg.ClientConfig, use: (client: pg.Client) => Promise<T>): Promise<T> {
   const client = new pg.Client({ connectionTimeoutMillis: 5000, query_timeout: 30_000, ...config });
   // A connection that breaks makes its query fail; without a listener it would end the process as well.

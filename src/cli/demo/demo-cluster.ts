@@ -37,9 +37,9 @@ export interface DemoOptions {
   /** Empty or new; short, since it holds Unix sockets. */
   readonly directory: string;
   readonly bindir?: string | undefined;
-  /** Default a, b, c; the first one makes the cluster. */
+  /** Defaults to a, b, c. The first node bootstraps the cluster. */
   readonly names?: readonly string[];
-  /** How many of them `start()` makes; the rest can `join()` later. Default: all. */
+  /** The number of nodes that `start()` creates (all by default). The rest can `join()` later. */
   readonly startWith?: number;
   /** Default: all on this machine's loopback address. */
   readonly host?: (name: string) => DemoHost;
@@ -115,7 +115,7 @@ export class DemoNode {
     return pid;
   }
 
-  /** As if the machine lost power: supervisor, agent, server, all at once. Resolves when all of them are gone. */
+  /** Simulates a power failure by killing the supervisor, agent and server. Resolves when all have exited. */
   async killHost(): Promise<void> {
     // Kill the agent first, so that it cannot notice the server's exit and release the lease.
     for (const pid of this.#agents()) endAtOnce(pid);
@@ -244,7 +244,7 @@ export class DemoCluster {
     return node;
   }
 
-  /** Makes and starts everything; resolves when all nodes stream and vote. */
+  /** Creates and starts the nodes. Resolves when all of them stream and vote. */
   async start(): Promise<void> {
     const [first, ...others] = this.nodes.slice(0, this.#options.startWith);
     if (first === undefined) throw new Error("a cluster needs a node");
@@ -275,7 +275,7 @@ export class DemoCluster {
 
   /** Stops all processes, cleanly if possible, and keeps the directory. */
   async stop(): Promise<void> {
-    // A start that is still under way goes no further.
+    // This aborts a start in progress.
     this.#stopped = true;
     const supervisors = this.nodes.map((node) => node.supervisorPid);
     for (const { pid } of this.#children) {
@@ -297,7 +297,7 @@ export class DemoCluster {
     }
   }
 
-  /** For libpq: always leads to the primary. */
+  /** Returns a libpq connection string that always reaches the primary. */
   connectionString(): string {
     const hosts = this.nodes.map((node) => `${node.address}:${node.port}`).join(",");
     return `postgresql://${this.user}@${hosts}/postgres?target_session_attrs=read-write&passfile=${encodeURIComponent(this.passfile)}`;
@@ -415,7 +415,7 @@ export class DemoCluster {
     return { PATH, LANG: LANG ?? "C.UTF-8", HOME: this.directory, ...(TMPDIR === undefined ? {} : { TMPDIR }) };
   }
 
-  /** The secrets and directories that all nodes share; `start()` makes them itself. */
+  /** Creates the secrets and directories that all nodes share. `start()` calls this itself. */
   async makeFiles(): Promise<void> {
     await mkdir(this.directory, { recursive: true, mode: 0o700 });
     if (readdirSync(this.directory).length > 0) {
@@ -559,7 +559,7 @@ function processesIn(directory: string): FoundProcess[] {
     try {
       if (readlinkSync(`/proc/${pid}/cwd`) !== directory) return [];
       const args = readFileSync(`/proc/${pid}/cmdline`, "utf8").split("\0").slice(0, -1);
-      // A zombie has no command line and no working directory worth a signal.
+      // A zombie has no command line and needs no signal.
       return args.length === 0 ? [] : [{ pid, args }];
     } catch {
       // The process has exited or belongs to another user.

@@ -106,7 +106,7 @@ async function failoverRound(
   };
 }
 
-/** The history's own times: when each step was proposed, by the wall clock that all nodes share here. */
+/** Times each step by its history entry. This is valid because all demo nodes share one wall clock. */
 function historySteps(history: readonly HistoryEntry[], sinceMs: number): FailoverStep[] {
   const names: Readonly<Record<string, string>> = {
     release: "detected",
@@ -138,7 +138,7 @@ async function waitForWriter(
   return find() as Acknowledgement;
 }
 
-/** A commit that is acknowledged in asynchronous mode and that no standby ever sees: its senders are frozen. */
+/** Commits a row in asynchronous mode with the walsenders frozen, so that no standby receives it. */
 async function writeUnreplicated(cluster: DemoCluster, node: DemoNode, id: number): Promise<void> {
   await withClient(serverConfig(cluster, node), async (client) => {
     const { rows } = await client.query<{ pid: number }>("SELECT pid FROM pg_stat_replication");
@@ -147,7 +147,7 @@ async function writeUnreplicated(cluster: DemoCluster, node: DemoNode, id: numbe
   });
 }
 
-/** Waits until commits wait for some of all the other nodes: for any one of two. */
+/** Waits until commits need an acknowledgement from either of the two standbys. */
 export async function waitForQuorum(cluster: DemoCluster, node: DemoNode): Promise<void> {
   await withClient(serverConfig(cluster, node), (client) =>
     cluster.waitFor(

@@ -1,15 +1,13 @@
 /**
- * Free TCP ports for servers on this machine: for the demo, the tests and the benches.
- *
- * Not from the range that the system hands out to outgoing connections: a server that is stopped for a moment would find
- * its port taken by some client of another one.
+ * Finds free TCP ports for the demo, tests and benchmarks. It avoids the ephemeral range, where an outgoing connection
+ * could take the port of a briefly stopped server.
  */
 import { readFileSync } from "node:fs";
 import { createServer, type ListenOptions, type Server } from "node:net";
 
 const lowestPort = 10_240;
 const maxAttempts = 1000;
-/** As many processes can look for ports at the same time without getting in each other's way. */
+/** The number of processes that can allocate ports concurrently without conflict. */
 const shares = 32;
 
 interface Range {
@@ -18,10 +16,10 @@ interface Range {
 }
 
 let own: Promise<Range> | null = null;
-/** By this process: a server that is down for a moment has its port still. */
+/** Ports that this process has handed out. They stay reserved while their server is down. */
 const given = new Set<number>();
 
-/** Different from each other: all are held until the last is found. @throws Error when there are none */
+/** Returns distinct ports, by holding each until the last is found. @throws Error if too few are free */
 export async function freePorts(count: number): Promise<number[]> {
   const held: Server[] = [];
   try {
@@ -49,8 +47,8 @@ export async function freePort(): Promise<number> {
 }
 
 /**
- * A part of the ports that no other process looks in as long as this one lives: between finding a port and using it, and while a
- * server is restarted, it looks free to others. Who has a share listens on an abstract socket, which ends with the process (unix(7)).
+ * Reserves a port range for this process, because a port looks free to others before its server starts and during
+ * restarts. The reservation is an abstract socket, which disappears with the process (unix(7)).
  */
 async function takeShare(): Promise<Range> {
   const end = firstEphemeralPort();
@@ -70,7 +68,7 @@ function firstEphemeralPort(): number {
   return first > lowestPort + 1000 ? first : 32_768;
 }
 
-/** Null when somebody listens there. */
+/** Returns null if the address is in use. */
 function listen(where: ListenOptions): Promise<Server | null> {
   return new Promise((resolve, reject) => {
     const server = createServer();

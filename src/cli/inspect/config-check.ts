@@ -45,7 +45,7 @@ export interface FileFact {
 export interface ConfigFacts {
   readonly nowMs: number;
   readonly pgdata: string;
-  /** Of postgresql.conf and what it includes; "" for what is not set. */
+  /** Values from postgresql.conf and its includes; "" if not set. */
   readonly settings: Readonly<Record<string, string>>;
   readonly files: readonly FileFact[];
 }
@@ -384,7 +384,7 @@ function checkFile(file: FileFact, nowMs: number): Finding[] {
       `${path} is not owned by the owner of the data directory`,
       `Make the server's user the owner of ${path}.`,
     );
-  // libpq takes no password file that a group can read.
+  // libpq ignores a group-readable password file.
   const allowed = ownedByRoot === true && !setting.endsWith("passfile") ? 0o640 : 0o600;
   if ((mode & 0o777 & ~allowed) !== 0)
     return error(`${path} has mode ${mode.toString(8)}: others can read it`, `chmod 600 ${path}`);

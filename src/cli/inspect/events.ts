@@ -1,4 +1,4 @@
-/** `pg_replica events`: the cluster's history as a stream, one line an event, for programs that act on it. */
+/** `pg_replica events`: streams the cluster's history for other programs, one event per line. */
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { historyRow } from "../../agent/api/history-row.js";
@@ -12,7 +12,7 @@ import type { Terminal } from "../output/terminal.js";
 export interface EventOptions {
   readonly format: string;
   readonly follow: boolean;
-  /** Only events with a greater index; null: all that are kept, or with `follow` only new ones. */
+  /** Show only events with a greater index. Null means all retained events, or only new ones with `follow`. */
   readonly since: number | null;
 }
 
@@ -25,7 +25,7 @@ export async function runEvents(flags: TargetOptions, options: EventOptions, ter
   const start = options.since ?? (options.follow ? newest(first) : 0);
   let seen = print(first, start, show, terminal);
   if (!options.follow) return;
-  // Ends with SIGINT. The agent ends with its server; what happened meanwhile is in the log, and told when it is back.
+  // This runs until SIGINT. Events that occur while the agent is down are printed when it returns.
   for (let problem = ""; ; await sleep(pollMs)) {
     try {
       seen = print(await read(), seen, show, terminal);
@@ -42,7 +42,7 @@ function newest(view: NodeView): number {
   return view.history.at(-1)?.index ?? 0;
 }
 
-/** @returns the index of the newest event that was told */
+/** @returns the index of the newest event printed */
 function print(view: NodeView, seen: number, show: (entry: HistoryEntry) => string, terminal: Terminal): number {
   const fresh = view.history.filter(({ index }) => index > seen);
   for (const entry of fresh) terminal.print(show(entry));

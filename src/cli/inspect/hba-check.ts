@@ -9,7 +9,7 @@ import { hbaLine } from "../setup/node-options.js";
 
 export interface ClosedNode {
   readonly name: string;
-  /** What its pg_hba.conf lacks. */
+  /** The lines missing from the node's pg_hba.conf. */
   readonly lines: readonly string[];
 }
 

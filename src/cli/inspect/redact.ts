@@ -1,25 +1,25 @@
-/** Taking secrets out of texts before they leave the machine. Pure. */
+/** Removes secrets from text before it leaves the machine. */
 
 export const removed = "[removed]";
 
-/** Shorter ones would take every other word away with them. */
+/** Shorter values would match too many ordinary words. */
 const shortestSecret = 4;
 
-/** Bounded, so that no text takes long. */
+/** The length is bounded to limit backtracking. */
 const letters = String.raw`[\w.-]{0,100}`;
 /**
- * A name like PGPASSWORD, --repo-cipher-pass or AWS_SECRET_ACCESS_KEY. What ends in "file" names the place of a secret, and
- * password_encryption how one is kept.
+ * Matches names like PGPASSWORD, --repo-cipher-pass or AWS_SECRET_ACCESS_KEY. Names ending in "file" or "encryption"
+ * are excluded, because they only say where or how a secret is stored.
  */
 const secretName = String.raw`(?!${letters}(?:file|encryption)(?![\w.-]))${letters}(?:secret|token|pass|pwd|key|credential)${letters}`;
 
 /**
- * In quotes of any kind, also doubled or escaped because the whole stands in others, or up to the next blank. A line that was cut
- * off ends without its quote.
+ * Matches a quoted value, or an unquoted one up to the next space. Nested quotes may be doubled or escaped, and a
+ * truncated line may lack the closing quote.
  */
 const value = String.raw`(?:'{2}(?:[^'\n]|'{4})+'{2}|'(?:[^'\\\n]|\\.|'')*'?|\\"[^"\n]*"?|"(?:[^"\\\n]|\\.)*"?|(?:\\.|[^\s'"\\])+)`;
 
-/** Whatever looks like a secret, also when nobody knows its value. */
+/** Patterns for secrets whose values are not known in advance. */
 const patterns: ReadonlyArray<readonly [RegExp, string]> = [
   // Marked in pg_replica.cluster.conf.
   [/^([\w.]+ = )[^\n]*\t# sensitive$/gm, `$1${removed}`],
@@ -32,7 +32,7 @@ const patterns: ReadonlyArray<readonly [RegExp, string]> = [
   [/(\b[a-z][a-z0-9+.-]*:\/\/[^\s:@/'"]*:)[^\s@/'"]+(?=@)/gi, `$1${removed}`],
   // SQL that got into a log: ALTER ROLE u PASSWORD 'x'
   [/(\bPASSWORD\s+(?:E|U&)?)'(?:[^'\\]|\\.|'')*'/gi, `$1'${removed}'`],
-  // What PostgreSQL keeps of passwords.
+  // PostgreSQL's password hashes.
   [/\bSCRAM-SHA-256\$[^\s'",]+/g, removed],
   [/\bmd5[0-9a-f]{32}\b/g, removed],
   // A request.
@@ -46,9 +46,9 @@ const patterns: ReadonlyArray<readonly [RegExp, string]> = [
   ],
 ];
 
-/** @param known values of secrets, each of which is removed wherever it stands */
+/** @param known secret values to remove wherever they occur */
 export function redact(text: string, known: Iterable<string>): string {
-  // The longest first: one may be a part of another.
+  // Remove the longest first, because one secret may contain another.
   const values = [...new Set(known)]
     .filter(({ length }) => length >= shortestSecret)
     .sort((a, b) => b.length - a.length);
@@ -56,7 +56,7 @@ export function redact(text: string, known: Iterable<string>): string {
   return patterns.reduce((left, [pattern, instead]) => left.replace(pattern, instead), unknown);
 }
 
-/** The values that configuration texts lead to: what `readFile` gives for the files of secrets that they name. */
+/** Returns the secrets that configuration texts refer to, reading the files they name with `readFile`. */
 export function secretsNamedIn(texts: readonly string[], readFile: (path: string) => string): string[] {
   const secrets: string[] = [];
   for (const text of texts) {
@@ -64,7 +64,7 @@ export function secretsNamedIn(texts: readonly string[], readFile: (path: string
       // Dropping these characters recovers ASCII text from a UTF-16 file.
       const value = readFile(path).replace(/[\0\uFFFD]/g, "");
       const lines = value.split("\n").map((line) => line.trim().replace(/^literal:/, ""));
-      // A key is many lines, of which each is a part of the secret; while a secret is replaced, its file holds two.
+      // Each line is secret: a key spans many lines, and a file holds two secrets during rotation.
       secrets.push(...lines.filter((line) => !line.startsWith("-----")));
     }
     for (const [, path = ""] of text.matchAll(/\bpassfile\s*=\s*'*([^\s']+)/gi)) {
@@ -75,7 +75,7 @@ export function secretsNamedIn(texts: readonly string[], readFile: (path: string
   return secrets;
 }
 
-/** Of libpq's password file: host:port:database:user:password, where a backslash takes the meaning of ":" away. */
+/** Parses libpq's password file: host:port:database:user:password, where a backslash escapes ":". */
 export function passwordsOf(passfile: string): string[] {
   return passfile.split(/\r?\n/).flatMap((line) => {
     const fields = /^(?:(?:[^:\\]|\\.)*:){4}(.*)$/.exec(line);

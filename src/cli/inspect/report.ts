@@ -1,6 +1,6 @@
 /**
- * `pg_replica report`: everything that somebody who helps needs to see of a node, in one file, without its secrets. What
- * can not be collected leaves a note in its place: a report is made when things are broken.
+ * `pg_replica report`: collects a node's diagnostics in one file, with secrets removed. A part that cannot be collected
+ * is replaced by a note, because reports are made when things are broken.
  */
 
 import { execFile } from "node:child_process";
@@ -82,7 +82,7 @@ export async function runReport(flags: ReportFlags, terminal: Terminal): Promise
   );
 }
 
-/** Before the work is done, and in words of our own rather than of tar. */
+/** Fails before any work is done, with a clearer message than tar's. */
 function requireWritable(directory: string): void {
   try {
     accessSync(directory, constants.W_OK);
@@ -112,7 +112,7 @@ function contents(parts: readonly Part[]): string {
   ].join("\n");
 }
 
-/** What `make` gives, or why there is nothing. */
+/** Returns the output of `make`, or the reason why it failed. */
 async function part(name: string, make: () => Promise<string> | string): Promise<Part> {
   try {
     return { name, text: await make() };
@@ -150,7 +150,7 @@ function json(value: unknown): string {
   return `${JSON.stringify(value, null, 2)}\n`;
 }
 
-/** Whatever stands where a server's configuration does; their names keep apart what is in several directories. */
+/** Collects the files in the server's configuration directories, named so that they do not collide. */
 function configurationFiles({ pgdata, configFile }: Place): Part[] {
   const directories = [...new Set([dirname(configFile), pgdata])];
   const places = directories.flatMap((directory, index) => [
@@ -191,7 +191,7 @@ async function machineParts({ pgdata, bindir }: Place): Promise<Part[]> {
   ]);
 }
 
-/** Names, sizes and times, not what is in them; `meta` and the intent of a rejoin are text. */
+/** Lists names, sizes and times only. `meta` and the rejoin intent are text, so their contents are included. */
 function stateListing({ pgdata }: Place): Part {
   const directory = join(pgdata, "pg_replica");
   const rows = (existsSync(directory) ? readdirSync(directory) : []).map((name) => {
@@ -204,7 +204,7 @@ function stateListing({ pgdata }: Place): Part {
 }
 
 async function logParts({ pgdata }: Place, named: readonly string[]): Promise<Part[]> {
-  // Where the collector writes, and where `init --supervise` and the units of this project's documents do.
+  // Look where the logging collector, `init --supervise` and the documented service units write.
   const current = join(pgdata, "current_logfiles");
   const collected = existsSync(current)
     ? readFileSync(current, "utf8")
@@ -238,7 +238,7 @@ async function pack(output: string, parts: readonly Part[]): Promise<void> {
   const directory = mkdtempSync(join(tmpdir(), "pg_replica-report-"));
   try {
     for (const { name, text } of parts) writePart(join(directory, "pg_replica-report", name), text);
-    // Before anything is in it, and never through a link or into a file that somebody has put there meanwhile.
+    // Create the file exclusively and privately before filling it, so that a planted link or file is never written to.
     writeFileSync(output, "", { mode: 0o600, flag: "wx" });
     await promisify(execFile)("tar", ["-C", directory, "-czf", output, "pg_replica-report"]);
   } catch (error) {

@@ -10,7 +10,7 @@ type Flags = TargetOptions & { readonly format?: string };
 
 export interface ListOptions {
   readonly topology: boolean;
-  /** Again and again at this interval; null: once. */
+  /** The refresh interval, or null to show the output once. */
   readonly watchSeconds: number | null;
 }
 
@@ -27,7 +27,7 @@ export async function runList(flags: Flags, options: ListOptions, terminal: Term
     terminal.print(await show());
     return;
   }
-  // Ends with SIGINT. A node that does not answer now may answer the next time: that is what one watches for.
+  // This runs until SIGINT. Errors do not end it, because the user may be waiting for the node to return.
   for (;;) {
     const text = await show().catch((error: unknown) => errorLines(error).trimEnd());
     terminal.clear();

@@ -1,4 +1,4 @@
-/** `add`: a standby server that runs with pg_replica somewhere becomes a member of this cluster. */
+/** `add`: makes a running standby that has pg_replica loaded a member of this cluster. */
 import * as v from "valibot";
 import { type AgentClient, misunderstood, readView } from "../client/agent-client.js";
 import { missingAfter } from "../client/wait-until.js";
@@ -15,7 +15,7 @@ const addedSchema = v.object({ node: v.string(), memberId: v.nullable(v.number()
 const pollMs = 200;
 
 export async function runAdd(agent: AgentClient, dsn: string, options: AddOptions, terminal: Terminal): Promise<void> {
-  // Everything is checked there and here before anything is changed.
+  // Check both servers before changing anything.
   const plan = await call(agent, { dsn, dry_run: true });
   if (!(await isAgreed(terminal, plan.text, options))) return;
   const { node, memberId, text } = await call(agent, { dsn });

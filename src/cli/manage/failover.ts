@@ -61,7 +61,7 @@ export async function runFailover(agent: AgentClient, options: FailoverOptions, 
   terminal.print(`${after.primary} is the primary (token ${tokenText(after.token)})`);
 }
 
-/** Slots of the primary that its successor does not have, in words; null: it may be any standby. */
+/** Describes the primary's slots that its successor lacks. A null `candidate` means any standby. */
 export function slotsLeftBehind(view: NodeView, candidate: string | null): string {
   const successors = view.members.filter(({ name, role }) =>
     candidate === null ? role === "standby" : name === candidate,

@@ -1,4 +1,4 @@
-/** `force-quorum`: the majority is gone for good; the stopped node that is named goes on as a cluster of its own. */
+/** `force-quorum`: turns a stopped node into a single-node cluster after the majority is permanently lost. */
 import { randomBytes, randomUUID } from "node:crypto";
 import { existsSync, readdirSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -78,7 +78,7 @@ export async function runForceQuorum(
   }
   refuseHalfRejoined(stateDir);
   await refuseSuperseded(stateDir);
-  // The agent of a server that was just stopped may still vote; it makes room for whoever asks.
+  // The agent of a recently stopped server may still be voting. It releases the directory on request.
   const lock = await lockStateDir(stateDir, agentPatienceMs);
   try {
     const { initial, state } = await readState(stateDir);
@@ -134,7 +134,7 @@ async function replaceState(
   onStep: RefoundStep,
 ): Promise<void> {
   const { clusterId, incarnation, raftId: selfId } = meta;
-  // Newer than all that the old cluster can have agreed on with this node's help.
+  // This index is above any that the old cluster can have committed with this node's vote.
   const index = (entries.at(-1)?.index ?? before.index) + 1;
   const term = Math.max(hardState.term, entries.at(-1)?.term ?? 0, before.term) + 1;
   const next = forceQuorum(state, { selfId, incarnation, clusterId, index, atMs: Date.now() });
@@ -143,7 +143,7 @@ async function replaceState(
   await refoundStateDir(stateDir, meta, { snapshot, hardState: { term, vote: 0, commit: index } }, onStep);
 }
 
-/** Another survivor goes on in this cluster's place: two of them would be two clusters of one database. */
+/** Refuses if another survivor has replaced this cluster, since one database would then have two clusters. */
 async function refuseSuperseded(stateDir: string): Promise<void> {
   const why = await readSuperseded(stateDir);
   if (why === null) return;
@@ -161,7 +161,7 @@ function refuseHalfRejoined(stateDir: string): void {
   );
 }
 
-/** Everything in the log counts, committed or not: the others may have gone on from it. */
+/** Applies the whole log, committed or not, because the other nodes may have acted on it. */
 async function readState(stateDir: string): Promise<{ initial: PersistentState; state: ControlState }> {
   const storage = await openRaftStorage(stateDir);
   const { initial } = storage;

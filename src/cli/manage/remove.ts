@@ -1,4 +1,4 @@
-/** `remove`: a node leaves the cluster for good. */
+/** `remove`: removes a node from the cluster permanently. */
 import { healthyPrimary } from "../../control/progress.js";
 import type { MemberView, NodeView } from "../../control/types.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
@@ -9,9 +9,9 @@ import { memberNamed, propose, runFailover } from "./failover.js";
 import { dryRun } from "./preflight.js";
 
 export interface RemoveOptions extends ChangeOptions {
-  /** The primary too: it hands over first. */
+  /** Allows removing the primary, after a switchover. */
   readonly force: boolean;
-  /** How long to wait until the node is no member any more. */
+  /** How long to wait for the removal. */
   readonly deadlineMs: number;
 }
 
@@ -41,7 +41,7 @@ export async function runRemove(
   if (isPrimary) await handOver(agent, before, options.deadlineMs, terminal);
   const isGone = async () => {
     const { self, members } = await readView(agent);
-    // A node that has left is told so, and hears nothing more of the log.
+    // A removed node is notified, but receives no further log entries.
     return !members.some(({ id }) => id === member.id) || (self.id === member.id && self.state === "removed");
   };
   const { deadlineMs } = options;
@@ -55,14 +55,14 @@ export async function runRemove(
   terminal.print(`${node} is no longer a member`);
 }
 
-/** Its server stops in good order; when it is dead or cut off, this is the failover that is due anyway. */
+/** Shuts the primary down cleanly. If it is dead or partitioned, this becomes the failover that is due anyway. */
 async function handOver(agent: AgentClient, before: NodeView, deadlineMs: number, terminal: Terminal): Promise<void> {
   const kind = healthyPrimary(before) === undefined ? "failover" : "switchover";
   const options = { candidate: null, allowDataLoss: false, deadlineMs, yes: true, dryRun: false };
   await runFailover(agent, { ...options, kind }, terminal);
 }
 
-/** @throws CliError when it can be told beforehand that the cluster would refuse */
+/** @throws CliError if the view shows that the cluster would refuse */
 function checkRemoval(view: NodeView, node: string, force: boolean): MemberView {
   const member = memberNamed(view, node);
   if (!view.members.some(({ id, role }) => id !== member.id && role !== "witness") && member.role !== "witness") {

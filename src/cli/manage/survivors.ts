@@ -1,4 +1,4 @@
-/** Who else of a cluster answers while its majority is thought to be lost: asked before one node is made a new cluster. */
+/** Finds the other members that still respond, before force-quorum turns one node into a new cluster. */
 import { resolve } from "node:path";
 import {
   compareLsn,
@@ -19,7 +19,7 @@ import { CliError } from "../errors.js";
 
 export interface Survivor {
   readonly member: Member;
-  /** Null: something answers there, and does not say what it knows. */
+  /** Null if the address responds but provides no view. */
   readonly view: Pick<NodeView, "clusterId" | "systemIdentifier" | "self"> | null;
 }
 
@@ -32,7 +32,7 @@ export async function findSurvivors(others: readonly Member[], asker: string, pl
   return answers.filter((answer) => answer !== null);
 }
 
-/** Anything that answers there counts as alive: only silence can be a dead host. */
+/** Any response counts as alive, because only a silent host can be dead. */
 async function ask(member: Member, name: string, credentials: CliCredentials): Promise<Survivor | null> {
   const place = { ...splitAddress(member.address), ...credentials, timeoutMs: askTimeoutMs, name };
   try {
@@ -55,7 +55,7 @@ async function nodeCredentials(place: Configured): Promise<CliCredentials> {
   return readCredentials({ secretFile, tlsCertFile, tlsKeyFile, tlsCaFile });
 }
 
-/** @throws CliError when the old cluster can go on by itself, as far as can be seen from here, or has a successor already */
+/** @throws CliError if the old cluster appears to have a majority, or already has a successor */
 export function refuseOthers(state: ControlState, voters: readonly NodeId[], survivors: readonly Survivor[]): void {
   const successor = survivors.find(({ view }) => view !== null && isCompeting(view, state, state.superseded));
   if (successor !== undefined) {
@@ -78,7 +78,7 @@ export function refuseOthers(state: ControlState, voters: readonly NodeId[], sur
   );
 }
 
-/** What an operator has to know to choose the right survivor. */
+/** Describes the possible data loss, so that the operator can choose the right survivor. */
 export function describeLosses(
   state: ControlState,
   own: Member,

@@ -1,4 +1,4 @@
-/** `prepare`: brings the data directory back onto the primary's history before a start, when that was asked for. */
+/** `prepare`: performs any pending rewind or copy of the data directory before the server starts. */
 
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -39,7 +39,7 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
   const { prepare } = await import("../../postgres/prepare/index.js");
   const warn = (text: string) => terminal.note(`warning: ${text}`);
   const bar = new ProgressBar(terminal);
-  // A reload is for the server. Without this it would end a rewind half-way.
+  // SIGHUP is meant for the server. Unhandled, it would abort a rewind.
   process.on("SIGHUP", () => undefined);
   const pgdata = resolve(flags.pgdata);
   const bindir = findBindir(flags.bindir);
@@ -54,7 +54,8 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
       maxRateKb,
       libraries,
     } = await settings.catch(async (error: unknown) => {
-      // The same mistake may be in the configuration of every standby, and the primary would be left alone.
+      // Keep voting: every standby may have the same configuration error, which would leave the primary without a
+      // majority.
       await vote({ stateDir: usualStateDir, warn }, 0);
       throw error;
     });
@@ -116,7 +117,7 @@ async function vote(options: VoteOnlyAgentOptions, failedAgoMs: number): Promise
 
 /** `configured` is null if there is no configuration file. */
 async function readSettings(flags: PrepareFlags, configured: Configured | null) {
-  // The default place is looked at then; the server itself refuses to start while a rejoin is due.
+  // Fall back to the default state directory. The server itself refuses to start while a rejoin is pending.
   if (configured === null) return { stateDir: flags.stateDir, maxRateKb: flags.maxRate ?? 0, libraries: null };
   const [stateDir, maxRateKb, libraries] = await Promise.all([
     flags.stateDir ?? readStateDirectory(configured),

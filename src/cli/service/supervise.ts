@@ -16,9 +16,9 @@ export interface SuperviseOptions {
   /** postgresql.conf when it is outside of PGDATA; default: what the server was last started with. */
   readonly configFile?: string | undefined;
   readonly restartDelayMs: number;
-  /** File that gets everything the server and this supervisor say; null: standard error. */
+  /** The log file of the server and this supervisor, or null for standard error. */
   readonly logFile: string | null;
-  /** How this program is started again for `prepare`: program and first arguments. */
+  /** The executable and leading arguments with which to run `prepare`. */
   readonly self: readonly string[];
 }
 
@@ -38,9 +38,9 @@ export async function supervise(options: SuperviseOptions): Promise<number> {
 
 class Supervisor {
   readonly #options: SuperviseOptions;
-  /** Handed to the children as it is: what they write stays complete whatever happens to this process. */
+  /** Children inherit this descriptor, so their output is complete even if this process dies. */
   readonly #logFd: number;
-  /** What tells both prepare and postgres where postgresql.conf is; empty when it is in PGDATA. */
+  /** The option that gives prepare and postgres the location of postgresql.conf; empty if it is in PGDATA. */
   readonly #configOption: readonly string[];
   #child: ChildProcess | null = null;
   #childIsServer = false;
@@ -72,7 +72,7 @@ class Supervisor {
       }
       if (prepared === exitCodes.done) await this.#runServer();
       if (this.#stopping) break;
-      // One quick end is normal (a rejoin stops the server at once); a row of them backs off.
+      // One quick exit is normal, since a rejoin stops the server at once. Repeated ones cause a backoff.
       quickEnds = performance.now() - beganMs >= stableMs ? 0 : quickEnds + 1;
       const delayMs = this.#options.restartDelayMs * 1.5 ** Math.max(0, quickEnds - 1);
       await this.#pause(Math.min(delayMs, maxRestartDelayMs));
@@ -98,7 +98,7 @@ class Supervisor {
     this.#say(`the server exited with status ${code}`);
   }
 
-  /** @returns the exit status; an end by a signal counts as 1 */
+  /** @returns the exit status, or 1 if a signal terminated the child */
   async #runChild(program: string, args: readonly string[], isServer: boolean): Promise<number> {
     const child = spawn(program, args, { stdio: ["ignore", this.#logFd, this.#logFd] });
     this.#child = child;
@@ -164,7 +164,7 @@ class Supervisor {
     try {
       writeSync(this.#logFd, `${new Date().toISOString()} pg_replica supervise: ${text}\n`);
     } catch {
-      // The log's volume is full or broken: the server is to be kept running all the same.
+      // Keep the server running even if the log volume is full or broken.
     }
   }
 }

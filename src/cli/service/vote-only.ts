@@ -16,7 +16,7 @@ export interface VoteOnlyAgentOptions {
   readonly warn: (text: string) => void;
 }
 
-/** It ends within milliseconds, unless it is frozen. */
+/** The agent exits within milliseconds unless it is frozen. */
 const endPatienceMs = 2000;
 const firstRetryMs = 1000;
 const longestRetryMs = 60_000;
@@ -51,7 +51,7 @@ export class VoteOnlyAgent implements Assistant {
     this.#child?.stdin?.write(`${percent}\n`);
   }
 
-  /** Resolves when its process is gone: the server's own agent needs the state directory and the ports. */
+  /** Resolves when the process has exited, because the server's own agent needs the state directory and ports. */
   async end(): Promise<void> {
     this.#ended = true;
     process.off("SIGHUP", this.#reload);
@@ -67,7 +67,7 @@ export class VoteOnlyAgent implements Assistant {
 
   #start(): void {
     const [program = process.execPath, ...first] = this.#options.program ?? ownProgram();
-    // Its standard input ends with this process, whatever ends it.
+    // The child's standard input closes when this process exits for any reason.
     const { stateDir, whileMissed, claimFor } = this.#options;
     const args = [...first, "stand-in", stateDir, ...(whileMissed ? ["--while-missed"] : [])];
     if (claimFor !== undefined) args.push("--claim-restart", claimFor);
@@ -101,8 +101,8 @@ const leastPauseMs = 10_000;
 const mostPauseMs = 20_000;
 
 /**
- * For a node whose server has not started `failedAgoMs` ago. Resolves when the others can do without its vote, or it is time for
- * another attempt.
+ * Votes for a node whose server failed to start `failedAgoMs` ago. Resolves when the vote is no longer needed or the
+ * next attempt is due.
  */
 export async function voteWhileMissed(
   options: Omit<VoteOnlyAgentOptions, "whileMissed">,

@@ -27,10 +27,10 @@ export interface WitnessFlags {
 
 const logLevels = ["debug", "info", "warning", "error"] as const;
 
-/** Before the cluster's own lease time is known. */
+/** This applies until the cluster's lease duration is known. */
 const firstFailoverTimeoutMs = 3000;
 
-/** @throws CliError when it can be told from the options alone that this will not run */
+/** @throws CliError if the options are invalid */
 export function witnessConfig(flags: WitnessFlags): AgentConfig {
   const stateDir = resolve(flags.stateDir);
   const peers = parsePeers(flags.peers);
