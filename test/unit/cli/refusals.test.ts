@@ -35,7 +35,7 @@ async function refuses(work: Promise<unknown>, exitCode: number, lines: RegExp):
 
 const change = { yes: true, dryRun: false };
 
-test("maintenance: who is meant, and not the primary", async () => {
+test("maintenance needs a known node that is not the primary", async () => {
   agent = await startFakeAgent((command) => (command === "view" ? primaryView() : `${command} done`));
   const client = await findAgent({ socket: agent.path });
   await refuses(
@@ -80,7 +80,7 @@ test("a request to a silent agent times out", async () => {
   server.close();
 });
 
-test("flush has nothing to take back", async () => {
+test("flush reports that nothing is scheduled", async () => {
   agent = await startFakeAgent(() => primaryView());
   await refuses(
     runFlush(await findAgent({ socket: agent.path }), change, fakeTerminal()),
@@ -95,7 +95,7 @@ test("a missing data directory is reported", async () => {
   await refuses(runForceQuorum({ pgdata: "/nowhere", yes: true }, fakeTerminal()), 2, missing);
 });
 
-test("a report is refused before it is made when it could not be written", async () => {
+test("an unwritable report location is refused before anything is collected", async () => {
   agent = await startFakeAgent(() => primaryView());
   const flags = { pgdata: agent.directory, output: "/nowhere/report.tar.gz" };
   await refuses(
@@ -133,7 +133,7 @@ test("a socket of another user is not taken for the agent's", { skip: process.ge
   assert.deepEqual(agent.calls, []);
 });
 
-test("supervise refuses a data directory whose server runs already", async (t) => {
+test("supervise refuses a data directory whose server is already running", async (t) => {
   agent = await startFakeAgent(() => null);
   const pgdata = agent.directory;
   await copyFile("/bin/cat", join(pgdata, "postgres"));

@@ -27,7 +27,7 @@ test("a check that is answered at another address names it", () => {
   assert.match(text, /server a \[fd00::1\]:5431 check addr fd00::9 port 8010/);
 });
 
-test("no HAProxy file is made of what HAProxy could not read", () => {
+test("values that HAProxy could not parse are refused", () => {
   const of = (changes: Parameters<typeof fakeMember>[2]) => () =>
     haproxyConfig(primaryView({ members: [fakeMember(1, "a", changes)] }), options);
   assert.throws(of({ apiUrl: null }), /no HTTP endpoint/);
@@ -63,7 +63,7 @@ test("explain: replication slots that a change of primary leaves behind", () => 
   );
 });
 
-test("explain: a node that was removed says that, and sends nobody to look at the network", () => {
+test("explain: a removed node reports its removal and does not blame the network", () => {
   const view = standbyView({ quorum: false, self: { state: "removed" } });
   assert.deepEqual(
     explain(view).map(({ text }) => text.slice(0, 35)),
@@ -126,7 +126,7 @@ test("explain: the last failover step by step, without what came long before", (
   ]);
 });
 
-test("explain: a failover begins with the handover that led to it, not with one that was given up", () => {
+test("explain: a change of primary starts at its own switchover, not at a canceled one", () => {
   const entry = (index: number, kind: string) => ({ index, atMs: index, kind, token: null, node: "a", text: kind });
   const first = (...kinds: string[]) => {
     const history = kinds.map((kind, index) => entry(index + 1, kind));

@@ -112,7 +112,7 @@ test("after a crash as many positions are needed as in a recruit, and the best i
   }
 });
 
-test("what was heard counts for nothing while the old lease may be running", () => {
+test("gossiped positions do not count while the old lease may be valid", () => {
   const cluster = steadyCluster();
   cluster.begin();
   const end = { endOf: cluster.first, token: cluster.first };

@@ -26,7 +26,7 @@ const later: CommandVersions = {
 const refusalOf = (command: CommandBody, spoken: Array<[number, number]>, oldest = 1) =>
   notUnderstood(command, { members, spoken: new Map(spoken), oldest }, later)?.message ?? null;
 
-test("a command needs the version that it came with, and that of each field that it has", () => {
+test("a command needs the protocol version that introduced it and each of its fields", () => {
   assert.equal(versionNeeded(pause), 1);
   assert.equal(versionNeeded(pause, later), 3);
   assert.equal(versionNeeded(promote, later), 1);
@@ -41,7 +41,7 @@ test("this program speaks the version of every command that it knows", () => {
   assert.ok(Math.max(...all) <= spokenProtocol.newest);
 });
 
-test("a new command waits for the last member, and names whom to upgrade", () => {
+test("a new command waits for every member and names the nodes to upgrade", () => {
   const wanted = "pause needs version 3 of the peer protocol on every member: ";
   assert.equal(
     refusalOf(pause, [
@@ -68,7 +68,7 @@ test("a new command waits for the last member, and names whom to upgrade", () =>
   );
 });
 
-test("what every release that can take part knows is proposed whoever is away", () => {
+test("a command that all supported releases know is proposed even while members are down", () => {
   assert.equal(refusalOf(promote, [[1, 3]]), null);
   assert.match(refusalOf({ ...promote, loss }, [[1, 3]]) ?? "", /^promote needs version 2 .*: start or remove b, c/);
   assert.equal(refusalOf({ ...promote, loss }, [[1, 3]], 2), null);

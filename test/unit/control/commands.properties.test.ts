@@ -177,7 +177,7 @@ const run = fc.array(fc.record({ body: bodies, strays: fc.nat(9).map((one) => on
   size: "max",
 });
 
-test("random commands: nothing throws, every node gets the same, and the set keeps its invariants", () => {
+test("random commands never throw, apply identically on every node and preserve the set's invariants", () => {
   const reached = new Map<string, number>();
   fc.assert(
     fc.property(run, (steps) => {
@@ -232,7 +232,7 @@ function decodes(decode: (data: Uint8Array) => unknown, data: Uint8Array, code: 
   }
 }
 
-test("junk is refused as junk: bytes, JSON of any shape, and commands with one field changed", () => {
+test("invalid bytes, arbitrary JSON and commands with a corrupted field are rejected", () => {
   fc.assert(fc.property(fc.uint8Array({ maxLength: 60 }), (data) => void decodes(decodeCommand, data, "bad-command")));
   fc.assert(
     fc.property(fc.json(), (json) => {

@@ -33,7 +33,7 @@ test("the primary's setting begins quorum mode, whatever the others say", () => 
   assert.equal(wantedMode({ ...input, configured: "async" }), null, "it is asynchronous already");
 });
 
-test("quorum mode ends only when it is changed on the primary, and no node that is heard of asks for it", () => {
+test("quorum mode ends only when it is changed on the primary and no live node requests it", () => {
   const { state } = quorumCluster();
   const input = { state, selfId: 1, configured: "async", isChanged: true, now } as const;
   assert.equal(wantedMode({ ...input, gossip: heard("quorum", "async") }), null);
@@ -55,7 +55,7 @@ test("nothing is proposed while there is no open primary", () => {
   assert.equal(wantedMode({ ...input, state: cluster.state }), null);
 });
 
-test("a node whose setting is not what the cluster does says so", () => {
+test("a node reports a setting that differs from the cluster's mode", () => {
   const { state } = quorumCluster();
   const input = { state, isChanged: true, gossip: heard("quorum", "async"), now } as const;
   assert.match(modeDisagreement({ ...input, selfId: 2, configured: "async" }) ?? "", /the primary's setting applies/);

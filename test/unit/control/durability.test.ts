@@ -74,7 +74,7 @@ test("step 1 demands both sets, the smaller k and the larger number of positions
   assert.deepEqual(settled.inForce, durability.inForce, "the promise goes on without a gap");
 });
 
-test("a change under way is led to another target without forgetting what may have been acknowledged", () => {
+test("redirecting a set change still covers the commits that may have been acknowledged", () => {
   const cluster = quorumCluster(["a", "b", "c"], 1, [1, 2]);
   beginSet(cluster, [1], 0);
   beginSet(cluster, [1, 3], 1);
@@ -137,7 +137,7 @@ test("a node outside the set is promoted only when an operator accepts the loss;
   assert.deepEqual([members, acks, inForce], [[1, 2, 3], 1, null]);
 });
 
-test("the primary is always in its set, and nobody who can not acknowledge or be promoted", () => {
+test("the set always includes the primary and excludes nodes that cannot acknowledge or be promoted", () => {
   const cluster = quorumCluster(["a", "b", "c", "w"]);
   const { version } = cluster.state.durability;
   const token = cluster.first;
@@ -235,7 +235,7 @@ test("an operator changes target and data loss of a recruit under way, and only 
   cluster.refused({ ...amend, token }, "wrong-phase");
 });
 
-test("marked makes the fork known before the opening; what was said first stays", () => {
+test("marked records the switch point before writes are enabled, and the first report is kept", () => {
   const cluster = steadyCluster();
   const token = cluster.begin();
   const marked = { type: "marked", token, timeline: 3, forkLsn: "0/200" } as const;

@@ -61,7 +61,7 @@ test("bootstrap: the first data node begins, recruits itself alone and is promot
   assert.equal(promotes(decideLeader(input)), 1);
 });
 
-test("steady and nothing to do: waits in silence", () => {
+test("an idle leader in the steady phase waits without a message", () => {
   assert.deepEqual(decideLeader(leaderInput(steadyCluster().state)), { type: "wait", text: "" });
 });
 
@@ -73,7 +73,7 @@ test("silence of the holder begins a failover at 0.9 D, not before, and not whil
   waits(decideLeader(leaderInput(cluster.state, suspect)), /failover is paused/);
 });
 
-test("a primary that is heard of may renew with a new leader before it is replaced, for 0.3 D", () => {
+test("a live primary has 0.3 D to renew with a new leader before it is replaced", () => {
   const { state } = steadyCluster();
   const hear = (role: "primary" | "stopped", receivedAtMs: number) =>
     new Map([[1, { receivedAtMs, gossip: gossip(1, { role }) }]]);
@@ -88,7 +88,7 @@ test("a primary that is heard of may renew with a new leader before it is replac
   assert.equal(begins(decide(99_900, silent)), "lease-expired", "it is gone itself");
 });
 
-test("silence of the only data node begins nothing: nobody else could be promoted", () => {
+test("silence of the only data node starts no failover", () => {
   waits(decideLeader(leaderInput(steadyCluster(["a"]).state, suspect)), /no other data node/);
   waits(decideLeader(leaderInput(steadyCluster(["a", "w"]).state, { ...suspect, selfId: 2 })), /no other data node/);
 });
@@ -121,7 +121,7 @@ test("a target that was tagged nofailover after it was asked for does not block 
   cluster.apply(command);
 });
 
-test("a holder that hands over in time is not suspect while it is heard of, and is when it is not", () => {
+test("during a switchover the holder is suspected only if it is silent", () => {
   const cluster = steadyCluster();
   cluster.apply({ type: "handover", from: cluster.first, target: 2 });
   const heard = new Map([[1, { receivedAtMs: 99_900, gossip: gossip(1) }]]);
@@ -172,7 +172,7 @@ function promotedSilent(phaseSinceMs: number, change: Parameters<typeof leaderIn
   return { cluster, decide: () => decideLeader(input()) };
 }
 
-test("promoted or granted: a node of which nothing is heard for 0.9 D is given up, and not while paused", () => {
+test("promoted or granted: a node that is silent for 0.9 D is replaced, unless failover is paused", () => {
   for (const isGranted of [false, true]) {
     const silent = promotedSilent(100_000 - 900, { lastAcceptedMs: null });
     if (isGranted) silent.cluster.grant();
@@ -198,20 +198,20 @@ test("promoted or granted: any sign of life counts: a renewal, gossip, an answer
   assert.equal(begins(promotedSilent(99_000, { lastAcceptedMs: 99_990 }).decide()), "not-renewed");
 });
 
-test("promoted or granted: without anybody else to promote, silence is waited out: the node may come back", () => {
+test("promoted or granted: the leader waits for a silent node if there is no other candidate", () => {
   const alone = [1, 2, 3].map((id) => ({ id, match: 50, recentActive: false }));
   const silent = promotedSilent(95_000, { lastAcceptedMs: null, selfId: 4, raft: { progress: alone } });
   silent.cluster.grant();
   waits(silent.decide(), /open as the new primary/);
 });
 
-test("promoted or granted: a longer lease that the promoted node may still count with makes its silence longer", () => {
+test("promoted or granted: a longer lease that may still be in use extends the silence timeout", () => {
   const silent = promotedSilent(100_000 - 900, { lastAcceptedMs: null });
   silent.cluster.apply({ type: "settings", leaseMs: 2000 });
   waits(silent.decide(), /as soon as it is safe/);
 });
 
-test("granted: not open in time begins again, with twice the time at each attempt, and not while paused", () => {
+test("granted: a timed-out promotion is retried with twice the timeout, unless failover is paused", () => {
   const cluster = steadyCluster();
   cluster.begin();
   cluster.promote(2, cluster.first);
@@ -226,7 +226,7 @@ test("granted: not open in time begins again, with twice the time at each attemp
   waits(at(79_999, 1), /open as the new primary/);
 });
 
-test("granted: a node whose opening waits for the only others to be copied from it is not given up", () => {
+test("granted: a node is not replaced while its only standbys are being copied from it", () => {
   const cluster = steadyCluster();
   cluster.begin();
   cluster.promote(2, cluster.first);
@@ -240,7 +240,7 @@ test("granted: a node whose opening waits for the only others to be copied from 
   assert.equal(begins(at(copied.slice(1))), "open-timeout");
 });
 
-test("granted: the time to open begins anew when the copy that it has waited for is done", () => {
+test("granted: the promotion timeout restarts when the awaited copy finishes", () => {
   const cluster = steadyCluster();
   cluster.begin();
   const token = cluster.promote(2, cluster.first);
@@ -289,7 +289,7 @@ function recruiting(change: Parameters<Cluster["begin"]>[0] = {}, names?: readon
   return { cluster, first: cluster.first, elect };
 }
 
-test("a last primary that is behind its standbys was put back to an earlier state: it is not enough alone", () => {
+test("a last primary that is behind its standbys counts as restored and is not sufficient alone", () => {
   const { first: token, elect } = recruiting();
   const restored = position({ token, lsn: "0/100", wasHolder: true });
   const heard = new Map([[2, { receivedAtMs: 0, gossip: gossip(2, { token, replayLsn: "0/300" }) }]]);
@@ -334,7 +334,7 @@ test("rejoining answers but never counts as a position", () => {
   assert.equal(promotes(elect({ 2: position({ token: first }), 3: { kind: "rejoining" } })), 2);
 });
 
-test("a node that is unable is waited for, but not for ever", () => {
+test("the leader waits a limited time for a node that cannot report", () => {
   const { first, elect } = recruiting();
   const given = { 2: position({ token: first }), 3: { kind: "unable", why: "down" } } as const;
   waits(elect(given, { phaseSinceMs: 90_000 }), /1 of 2/);
@@ -385,7 +385,7 @@ test("the lag limit blocks a node that is too far behind the last known primary 
   assert.equal(promotes(lossy.elect(two, { maximumLagOnFailover: 0 })), 2);
 });
 
-test("what the old primary had told of its position counts when its agent goes on without a server", () => {
+test("the old primary's last reported position counts after its server exits", () => {
   const { first, elect } = recruiting();
   const behind = { 2: position({ token: first }), 3: position({ token: first }) };
   const after = (before: Heard) => new Map([[1, before]]);
@@ -444,7 +444,7 @@ test("a switchover in which nobody replayed the shutdown checkpoint waits for th
   assert.equal(promotes(elect({ 2: short, 3: short }, { phaseSinceMs: 89_000 })), 2);
 });
 
-test("among equals another node is tried than the one that was just promoted in vain", () => {
+test("a tie is broken against the node whose promotion just failed", () => {
   const cluster = steadyCluster();
   cluster.begin();
   cluster.promote(2, cluster.first);
@@ -454,7 +454,7 @@ test("among equals another node is tried than the one that was just promoted in 
   assert.equal(promotes(decideLeader(leaderInput(cluster.state, { reports: given, firstReportMs: 0 }))), 3);
 });
 
-test("who was promoted twice in vain gives way to one that is a little behind, not to one that is too far or of older history", () => {
+test("after two failed promotions the next node is chosen, unless it lags too far or has an older history", () => {
   const cluster = steadyCluster();
   const choose = (lsn: string, token: Token = cluster.first) => {
     const given = reports({
@@ -518,7 +518,7 @@ test("a witness becomes a voter with the log alone", () => {
   assert.deepEqual(changes(decideLeader(input)), [{ type: "addVoter", id: 2 }]);
 });
 
-test("who is no member any more leaves the Raft configuration; nothing is changed while it is joint", () => {
+test("a removed member leaves the Raft configuration, and a joint configuration is not changed", () => {
   const { state } = steadyCluster(["a", "b"]);
   assert.deepEqual(changes(decideLeader(leaderInput(state, { raft: { voters: [1, 2, 7] } }))), [
     { type: "remove", id: 7 },
@@ -526,7 +526,7 @@ test("who is no member any more leaves the Raft configuration; nothing is change
   waits(decideLeader(leaderInput(state, { raft: { voters: [1, 2, 7], votersOutgoing: [1] } })), /^$/);
 });
 
-test("a stranger is taken out only while those who stay have a majority, and never by itself", () => {
+test("a non-member leaves the Raft configuration only if the rest have a majority, and never removes itself", () => {
   const { state } = steadyCluster(["a", "b"]);
   const alive = (...ids: number[]) => ids.map((id) => ({ id, match: 50, recentActive: true }));
   const strangers = { voters: [1, 2, 7], progress: [...alive(1, 7), { id: 2, match: 50, recentActive: false }] };
@@ -548,7 +548,7 @@ test("a member that came back with a new disk replaces its old id, unless that i
   waits(decideLeader(leaderInput(primary.state)), /^$/);
 });
 
-test("the grant goes out right behind the promotion when no earlier lease can be running, and only then", () => {
+test("the grant directly follows the promotion only if every earlier lease has expired", () => {
   const cluster = steadyCluster();
   cluster.begin();
   const answers = { reports: reports({ 2: position(), 3: position() }), firstReportMs: 99_000 };

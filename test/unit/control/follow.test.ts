@@ -26,7 +26,7 @@ function tagNofailover(cluster: Cluster): void {
 
 const next = (token: Token): Token => ({ term: token.term, index: token.index + 1000 });
 
-test("a node that was removed ends streaming, for good; one that the log does not know yet waits", () => {
+test("a removed node stops streaming permanently, and a node that is not yet in the log waits", () => {
   const cluster = steadyCluster();
   const following = { pointedAt: cluster.first, server: { followingToken: cluster.first, streaming: true } };
   const away = decideNode(nodeInput(cluster.state, { removedAt: 40, ...following }));
@@ -79,7 +79,7 @@ test("recruit: with the old primary's end in the log the position is reported fi
   assert.equal(mayMove(following), false);
 });
 
-test("recruit: only who can be promoted, or is waited for by commits, has to replay what an operator delays", () => {
+test("recruit: only candidates and synchronous standbys must replay delayed WAL", () => {
   const cluster = steadyCluster();
   const keepsDelay = () => {
     const action = decideNode(nodeInput(cluster.state));
@@ -93,7 +93,7 @@ test("recruit: only who can be promoted, or is waited for by commits, has to rep
   assert.equal(keepsDelay(), false, "it is still in the set that commits wait for");
 });
 
-test("steady: replay that is held up keeps nobody from the new primary but one who is not counted on", () => {
+test("steady: stalled replay delays following only on a node that nothing depends on", () => {
   const cluster = steadyCluster();
   cluster.apply({ type: "release", token: cluster.first, shutdownLsn: "0/200", text: "" });
   cluster.failover(3, cluster.first, 3, "0/200");
@@ -111,7 +111,7 @@ test("steady: replay that is held up keeps nobody from the new primary but one w
   is(held(3000, null), "none");
 });
 
-test("recruit: an old primary whose end is not in the log may still count on who receives from it", () => {
+test("recruit: an old primary that has not released its lease may still rely on its standbys", () => {
   const cluster = steadyCluster();
   cluster.begin();
   const action = decideNode(nodeInput(cluster.state));
@@ -127,7 +127,7 @@ test("recruit and promoted: a server that is not in recovery is stopped", () => 
   is(decideNode(nodeInput(cluster.state, old)), "demote");
 });
 
-test("the old holder that was restarted pledges first, then gives its lease back", () => {
+test("a restarted holder pledges before it releases its lease", () => {
   const cluster = steadyCluster();
   const token = cluster.begin();
   const old = { selfId: 1, promotedUnder: cluster.first };
@@ -136,7 +136,7 @@ test("the old holder that was restarted pledges first, then gives its lease back
   assert.deepEqual([action.type, "token" in action && action.token], ["release", cluster.first]);
 });
 
-test("a copy of the old holder's machine gives no lease back that the original may still hold", () => {
+test("a copy of the holder's machine does not release a lease that the original may still hold", () => {
   const cluster = steadyCluster();
   const { waitOutMs } = leaseTimings(cluster.state.leaseMs);
   const copy = (ledForMs: number) => ({ selfId: 1, promotedUnder: cluster.first, promotedElsewhere: { ledForMs } });
@@ -158,7 +158,7 @@ test("promoted: the chosen node does nothing before the grant", () => {
   assert.deepEqual([action.type, "parent" in action && action.parent], ["promote", cluster.first]);
 });
 
-test("holder: found in recovery after its own promotion, it gives the lease back; then it waits", () => {
+test("holder: a server found in recovery after its promotion releases the lease and waits", () => {
   const cluster = steadyCluster();
   const input = { selfId: 1, promotedUnder: cluster.first };
   is(decideNode(nodeInput(cluster.state, input)), "release");
@@ -167,7 +167,7 @@ test("holder: found in recovery after its own promotion, it gives the lease back
   is(decideNode(nodeInput(cluster.state, { ...input, server: { inRecovery: false } })), "demote");
 });
 
-test("holder: out of recovery it goes on until the lease is open, and hands over when asked", () => {
+test("holder: a promoted server proceeds until it is writable, and switches over on request", () => {
   const cluster = steadyCluster();
   const token = cluster.first;
   const input = { selfId: 1, promotedUnder: token, server: { inRecovery: false } };
@@ -196,7 +196,7 @@ test("an agent that is behind its own durable state does nothing, least of all t
   is(decideNode(nodeInput(cluster.state, { ...primary, pledge: next(promotedUnder) })), "none");
 });
 
-test("somebody else's primary: a server out of recovery is stopped, member or not", () => {
+test("when another node is primary, a server out of recovery is stopped, member or not", () => {
   const { state } = steadyCluster();
   is(decideNode(nodeInput(state, { server: { inRecovery: false } })), "demote");
   is(decideNode(nodeInput(state, { selfId: 9, server: { inRecovery: false } })), "demote");
@@ -211,7 +211,7 @@ test("a standby follows only a primary that has written its marker", () => {
   is(decideNode(nodeInput(cluster.state, { server: { markerToken: cluster.first } })), "none");
 });
 
-test("in asynchronous mode a standby to which nothing comes leaves the old primary only when the new one is open", () => {
+test("in asynchronous mode a standby that receives no WAL leaves the old primary only when the new one is writable", () => {
   const cluster = steadyCluster();
   cluster.begin();
   const token = cluster.promote(3, cluster.first);
@@ -226,7 +226,7 @@ test("in asynchronous mode a standby to which nothing comes leaves the old prima
   is(look(false), "pledge");
 });
 
-test("a standby of a primary that gave its lease back turns to the new one in one step", () => {
+test("after a release a standby switches to the new primary in one step", () => {
   const cluster = steadyCluster();
   cluster.apply({ type: "release", token: cluster.first, shutdownLsn: null, text: "" });
   cluster.begin();
@@ -266,7 +266,7 @@ test("a standby does not wait for the new primary until the old one's server can
   is(decideNode(nodeInput(state, { pointedAt, currentForMs: state.leaseMs / 4, server })), "pledge");
 });
 
-test("the standbys of an old primary come to the new one in turns, and nobody else waits", () => {
+test("the old primary's standbys take turns connecting to the new one, and other nodes do not wait", () => {
   const cluster = steadyCluster(["a", "b", "c", "d", "e"]);
   const { first } = cluster;
   cluster.failover(3, first, 3, "0/200");
@@ -314,14 +314,14 @@ test("a standby that streams from an older primary leaves it before its position
   is(decideNode(nodeInput(cluster.state, { server: { followingToken: second } })), "none");
 });
 
-test("a new identity that finds its server streaming under the old one makes it leave, and follow as itself", () => {
+test("a node with a new identity disconnects its server and follows under that identity", () => {
   const { state, first } = steadyCluster();
   const server = { followsUnknown: true, streaming: true, replayDone: false, markerToken: first };
   is(decideNode(nodeInput(state, { server })), "pledge");
   is(decideNode(nodeInput(state, { pledge: first, pledgedFor: first, server: { markerToken: first } })), "follow");
 });
 
-test("a standby that lets nobody in for long follows the primary again that it followed before its start, and no other", () => {
+test("a standby that keeps rejecting connections resumes following only its previous primary", () => {
   const cluster = steadyCluster();
   const { first } = cluster;
   const look = (change: Partial<NodeInput> = {}, server: object = {}) => {
@@ -354,7 +354,7 @@ const closed = {
 /** The same, when it is known to have replayed all that it has. */
 const known = { ...closed, inRecovery: true, replayDone: true };
 
-test("a node that lets nobody in and followed another primary, or was it, is judged once it is known where it stands", () => {
+test("a former primary or its standby that rejects connections is checked once its position is known", () => {
   const cluster = steadyCluster();
   const { first } = cluster;
   const second = cluster.failover(3, first, 3, "0/200");
@@ -377,7 +377,7 @@ test("a node that lets nobody in and followed another primary, or was it, is jud
   is(look({ pointedAt: first, caughtUp: false }), "none");
 });
 
-test("a node that lets nobody in follows from the marker on: the opening may wait for it", () => {
+test("a node that rejects connections follows once the marker is written, since the primary may need it", () => {
   const cluster = quorumCluster();
   const { first } = cluster;
   cluster.begin();
@@ -392,7 +392,7 @@ test("a node that lets nobody in follows from the marker on: the opening may wai
   is(look(), "follow");
 });
 
-test("a node that lets nobody in gives its lease back, and is promoted, once it is known where it stands", () => {
+test("a node that rejects connections releases its lease, and is promoted, once its position is known", () => {
   const cluster = steadyCluster();
   const { first } = cluster;
   const look = (change: Partial<NodeInput>, server: object = known) => {
@@ -410,7 +410,7 @@ test("a node that lets nobody in gives its lease back, and is promoted, once it 
   is(look({ selfId: 2, promotedUnder: token }), "release");
 });
 
-test("the marker of a server that can not be asked follows from the timeline that it has come to", () => {
+test("the marker of an unreachable server is inferred from its timeline", () => {
   const cluster = steadyCluster();
   const { first } = cluster;
   const second = cluster.failover(3, first, 3, "0/200");
@@ -428,7 +428,7 @@ test("the marker of a server that can not be asked follows from the timeline tha
   assert.deepEqual(markerOf(cluster.state, third, 4), second, "promoted, and ended before its marker");
 });
 
-test("a standby that stands at the fork, and is not taken onto the new timeline by its server, is started again", () => {
+test("a standby that is stuck at the timeline switch point is restarted", () => {
   const cluster = steadyCluster();
   const token = cluster.failover(3, cluster.first, 3, "0/200");
   const look = (change: object = {}) => {
@@ -459,7 +459,7 @@ test("a standby that an archive has taken past the fork of its new primary is re
   is(look({ timeline: 3 }), "none");
 });
 
-test("nothing is judged before all local WAL is replayed", () => {
+test("divergence is not checked until all local WAL is replayed", () => {
   const { state, first } = steadyCluster();
   is(decideNode(nodeInput(state, { server: { markerToken: null, replayDone: false } })), "none");
   is(decideNode(nodeInput(state, { pointedAt: first, server: { replayDone: false } })), "follow");
@@ -556,7 +556,7 @@ test("divergence: pointed at an ancestor, its WAL past that ancestor's fork is i
   assert.equal(rejoins(judge("0/250", cluster.first)), "rewind");
 });
 
-test("divergence: a history that the log does not know any more is rebuilt", () => {
+test("divergence: a node whose history is no longer in the log is rebuilt", () => {
   const { judge } = twoPrimaries();
   assert.equal(rejoins(judge({ markerToken: { term: 0, index: 3 }, replayLsn: "0/50" })), "rebuild");
 });
@@ -569,7 +569,7 @@ test("without a marker a node follows the first promotion up to its fork, and is
   assert.equal(rejoins(judge({ replayLsn: "0/50" })), "rebuild");
 });
 
-test("data without a marker are copied anew once a promotion was left without one: they may be what it wrote", () => {
+test("data without a marker is rebuilt if a promotion ended without one and may have written it", () => {
   const cluster = newCluster(["a", "b", "c"], 2000);
   cluster.begin({ reason: "bootstrap" });
   cluster.promote(1, null);
@@ -616,14 +616,14 @@ test("views: the lag is measured against the primary, and a silent node is shown
   assert.deepEqual(splitAddress("[::1]:7400"), { host: "::1", port: 7400 });
 });
 
-test("views: a primary without a live lease is none, though its server has not noticed anything", () => {
+test("views: a server without a live lease is not shown as primary", () => {
   const { state } = steadyCluster();
   const fenced = gossip(1, { role: "primary", state: "running", lease: null });
   const [a] = memberViews(state, null, new Map([[1, { receivedAtMs: 1000, gossip: fenced }]]), 1000);
   assert.deepEqual([a?.role, a?.state], ["stopped", "running"]);
 });
 
-test("views: the lag counts from the present primary, and is unknown when that one is not heard of", () => {
+test("views: lag is measured from the current primary, and is unknown while that primary is silent", () => {
   const cluster = steadyCluster();
   const said = (id: number, receivedAtMs: number, what: Partial<Gossip>) =>
     [id, { receivedAtMs, gossip: gossip(id, what) }] as const;
@@ -637,7 +637,7 @@ test("views: the lag counts from the present primary, and is unknown when that o
   assert.equal(lagOfC(new Map([dead, next, standby]), 5000), 0x600, "not from where the dead one had come to");
 });
 
-test("views: a node that sorts text by another version of a library than the primary says so", () => {
+test("views: a collation version that differs from the primary's is reported", () => {
   const { state } = steadyCluster();
   const problems = (...collations: ReadonlyArray<Readonly<Record<string, string>> | undefined>) => {
     const heard = collations.map((versions, index) => {
@@ -652,7 +652,7 @@ test("views: a node that sorts text by another version of a library than the pri
   assert.deepEqual(problems({ libc: "2.36" }, undefined, {}), [null, null, null], "who does not say, or uses none");
 });
 
-test("views: a node whose clock differs from the primary's by minutes says so, however long ago it was heard", () => {
+test("views: clock skew of minutes is reported regardless of the age of the gossip", () => {
   const { state } = steadyCluster();
   const hour = 3_600_000;
   const heard = new Map([
@@ -665,7 +665,7 @@ test("views: a node whose clock differs from the primary's by minutes says so, h
   assert.match(c ?? "", /^has a clock that is 180 min behind the primary's/);
 });
 
-test("views: a node that names the address or the server of another one says so", () => {
+test("views: a duplicate agent or server address is reported", () => {
   const { state } = steadyCluster();
   const problems = (change: Partial<Pick<Member, "address" | "dsn">>) => {
     const members = state.members.map((member) => (member.id === 3 ? { ...member, ...change } : member));

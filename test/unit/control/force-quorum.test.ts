@@ -7,7 +7,7 @@ import { leaderInput, position, quorumCluster } from "./fixtures.js";
 
 const options = { selfId: 2, incarnation: "new", clusterId: "new cluster", index: 90, atMs: 1 };
 
-test("a survivor that goes on alone keeps tokens and leases, drops members and promise, and says so", () => {
+test("force-quorum keeps tokens and leases, drops the other members and the guarantee, and records this", () => {
   const cluster = quorumCluster();
   cluster.apply({ type: "removeMember", id: 3 });
   cluster.apply({ type: "pause", paused: true });
@@ -30,7 +30,7 @@ test("a survivor that goes on alone keeps tokens and leases, drops members and p
   assert.match(forced.history.at(-1)?.text ?? "", /a new cluster of node b alone, out of cluster cluster: .*\(a, c\)/);
 });
 
-test("it replaces the primary that was given up, once that one's lease can not be running any more", () => {
+test("the survivor replaces the abandoned primary once its lease has expired", () => {
   const state = forceQuorum(quorumCluster().state, options);
   const alone = { selfId: 2, raft: { voters: [2], progress: [] }, suspectAtMs: 0 };
   const begun = decideLeader(leaderInput(state, alone));
@@ -55,7 +55,7 @@ test("it replaces the primary that was given up, once that one's lease can not b
   assert.ok(!("next" in chosen), "the grant waits for the old lease");
 });
 
-test("a node that is not in the state can not go on from it", () => {
+test("force-quorum refuses a node that is not a member", () => {
   assert.throws(() => forceQuorum(quorumCluster().state, { ...options, selfId: 9 }), /member 9 is not a data node/);
 });
 

@@ -30,7 +30,7 @@ function inputOf(cluster: Cluster & { first: Token }, said: ReadonlyArray<Partia
   return { now: 1000, state: cluster.state, gossip: new Map(heard) };
 }
 
-test("the target has replayed the checkpoint, nobody else counts", () => {
+test("a switchover with a target requires that target to have replayed the checkpoint", () => {
   assert.equal(ask(steadyCluster(), 2, [{ id: 2 }]), null);
   assert.match(
     ask(steadyCluster(), 2, [{ id: 2, replayLsn: "0/2FF" }, { id: 3 }]) ?? "",
@@ -62,7 +62,7 @@ test("in quorum mode the target is in the set", () => {
 
 const both = [{ id: 2 }, { id: 3 }];
 
-test("the expected successor is the target, else who is preferred of those that follow", () => {
+test("the expected successor is the target, or else the preferred standby", () => {
   const cluster = steadyCluster();
   assert.equal(expectedSuccessor(inputOf(cluster, both)), 2);
   assert.equal(expectedSuccessor(inputOf(cluster, [{ id: 2, role: "stopped" }, { id: 3 }])), 3);
@@ -75,7 +75,7 @@ test("the expected successor is the target, else who is preferred of those that 
   assert.equal(expectedSuccessor(inputOf(cluster, both)), 2);
 });
 
-test("in a paused cluster nobody is expected, but after a switchover", () => {
+test("a paused cluster has an expected successor only during a switchover", () => {
   const cluster = steadyCluster();
   const paused = () => ({ ...inputOf(cluster, both), state: { ...cluster.state, paused: true } });
   assert.equal(expectedSuccessor(paused()), null);

@@ -33,7 +33,7 @@ const why = (change: Partial<HealthInput>) => {
   return health.kind === "fit" ? "" : health.why;
 };
 
-test("a server that answers is fit, and so is one of which nothing is known yet", () => {
+test("a server is healthy if it responds or has not been probed yet", () => {
   assert.equal(kind({}), "fit");
   assert.equal(kind({ checkpoint: null, wal: null, successors: [] }), "fit");
 });
@@ -86,13 +86,13 @@ test("a WAL volume below its reserve makes the primary hand over to the standby 
   assert.equal(kind({ wal: { ...wal, freeBytes: 64 * megabyte } }), "fit");
 });
 
-test("the reserve grows with what the WAL eats: it hands over before 10 seconds of it are left", () => {
+test("the reserve grows with the WAL rate, so that a switchover starts with 10 seconds of space left", () => {
   const wal = { freeBytes: 999 * megabyte, reserveBytes: 64 * megabyte, fillBytesPerSecond: 100 * megabyte };
   assert.equal(kind({ wal }), "leave");
   assert.equal(kind({ wal: { ...wal, freeBytes: 1000 * megabyte } }), "fit");
 });
 
-test("no hand-over to a node that would have to hand over at once itself, none while paused, none with reserve 0", () => {
+test("low space causes no switchover to an equally full node, while paused, or with a reserve of 0", () => {
   const wal = { freeBytes: 10 * megabyte, reserveBytes: 64 * megabyte, fillBytesPerSecond: 0 };
   for (const walRoomBytes of [null, -1, 64 * megabyte - 1]) {
     assert.equal(kind({ wal, successors: [{ ...b, walRoomBytes }] }), "warning");
@@ -103,7 +103,7 @@ test("no hand-over to a node that would have to hand over at once itself, none w
   assert.deepEqual([reserveOf(0, 64), reserveOf(64, 16), reserveOf(64, 1024)], [0, 64, 1024]);
 });
 
-test("what is kept for members that are away goes at twice the room at which a primary hands over", () => {
+test("WAL retained for absent members is released at twice the switchover threshold", () => {
   const space = { freeBytes: 130, reserveBytes: 64, fillBytesPerSecond: 0 };
   assert.equal(mustLetGo(space), false);
   assert.equal(mustLetGo({ ...space, freeBytes: 127 }), true);
@@ -111,7 +111,7 @@ test("what is kept for members that are away goes at twice the room at which a p
   assert.equal(mustLetGo({ ...space, freeBytes: 0, reserveBytes: 0 }), false, "it is not looked at");
 });
 
-test("a hang goes before everything else: a hung server hands over nothing", () => {
+test("a hang takes precedence, because a hung server cannot switch over", () => {
   const wal = { freeBytes: 0, reserveBytes: 64 * megabyte, fillBytesPerSecond: 0 };
   assert.equal(kind({ wal, commitWaitingMs: 15_001 }), "hung");
 });
@@ -126,7 +126,7 @@ test("only WAL that needs new space counts as filling the volume", () => {
   assert.equal(fillBytesPerSecond([at(0, 100, null), at(2000, 20, "0/0")]), 0, "a standby");
 });
 
-test("who can take over: electable, heard of within a lease, streaming, with the current promotion's marker", () => {
+test("a successor must be electable, seen within a lease and streaming, and have the current marker", () => {
   const cluster = steadyCluster(["a", "b", "c"]);
   const streaming = { state: "streaming", token: cluster.first, walRoomBytes: 7, replayLsn: "0/300" } as const;
   const names = (change: Partial<Gossip>, receivedAtMs = 0) => {

@@ -14,7 +14,7 @@ function leading(elapsedMs = 0, electedAtMs = 0, term = 5): LeaseGrantor {
   return grantor;
 }
 
-test("the wait is longer than the lease by what two clocks can drift apart", () => {
+test("the wait exceeds the lease by the maximum clock drift", () => {
   assert.equal(leaseTimings(leaseMs).waitOutMs, waitMs);
   fc.assert(
     fc.property(fc.integer({ min: 500, max: 600_000 }), (d) => {
@@ -70,7 +70,7 @@ test("a new leader holds for W less the time its voters had not heard of any lea
   assert.equal(leading(99_999).mayGrant(state, 1).ok, true);
 });
 
-test("a leader that leads again keeps nothing of its earlier leadership", () => {
+test("a re-elected leader keeps no state from its earlier term", () => {
   const { state, first } = steadyCluster();
   const grantor = leading(waitMs);
   grantor.request({ state, from: 1, token: first, stampNs: "1", now: 10 });
@@ -140,14 +140,14 @@ test("a release of the newest granted token waives the wait, an older one does n
   assert.equal(leading().mayGrant(cluster.state, 0).ok, false);
 });
 
-test("the grant waits for the longest lease that the holder may still count with", () => {
+test("the grant waits for the longest lease that the holder may still be using", () => {
   const cluster = steadyCluster();
   cluster.apply({ type: "settings", leaseMs: 500 });
   assert.equal(leading().mayGrant(cluster.state, waitMs).ok, false);
   assert.equal(leading().mayGrant(cluster.state, waitMs + 1).ok, true);
 });
 
-test("the holder is suspect 0.9 D after it was last heard of, which a grant does not rest on", () => {
+test("the holder is suspected after 0.9 D of silence, which does not suffice for a grant", () => {
   const { state, first } = steadyCluster();
   const grantor = leading(300, 1000);
   assert.equal(grantor.suspectAtMs(state), 700 + 900);
@@ -156,7 +156,7 @@ test("the holder is suspect 0.9 D after it was last heard of, which a grant does
   assert.equal(grantor.mayGrant(state, 1200 + 900).ok, false);
 });
 
-test("a holder that still renews as seldom as a longer lease asks for is not suspect for it", () => {
+test("a holder that still renews at a longer lease's interval is not suspected", () => {
   const cluster = steadyCluster();
   cluster.apply({ type: "settings", leaseMs: 500 });
   assert.equal(leading(300, 1000).suspectAtMs(cluster.state), 700 + 900);
@@ -175,7 +175,7 @@ test("answers for a token that was forgotten are dropped", () => {
   assert.equal(holder.accepts(token), false);
 });
 
-test("what the last holder renewed says nothing about the present one", () => {
+test("the previous holder's renewals do not count for the current one", () => {
   const cluster = steadyCluster();
   const grantor = leading(waitMs);
   grantor.request({ state: cluster.state, from: 1, token: cluster.first, stampNs: "1", now: 100 });

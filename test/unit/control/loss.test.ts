@@ -32,7 +32,7 @@ function estimate(cluster: Cluster & { first: Token }, writeLsn: string | null, 
   return entry?.loss;
 }
 
-test("a failover's history entry says how much of the old primary is lost at least", () => {
+test("a failover's history entry gives a lower bound for the lost WAL", () => {
   assert.deepEqual(estimate(steadyCluster(), "0/300"), { bytes: 256, transactions: null, exact: false });
   assert.deepEqual(estimate(steadyCluster(), "0/200"), { bytes: 0, transactions: null, exact: false });
   assert.deepEqual(estimate(steadyCluster(), null), { bytes: null, transactions: null, exact: false });
@@ -67,7 +67,7 @@ function failedOver(cluster: Cluster & { first: Token }, writeLsn: string | null
   return cluster.state.current as Token;
 }
 
-test("the old primary tells where its WAL ends before it is rewound", () => {
+test("the old primary reports the end of its WAL before it is rewound", () => {
   const cluster = steadyCluster();
   const token = failedOver(cluster);
   const action = oldPrimaryBack(cluster, "0/350");
@@ -87,7 +87,7 @@ test("the old primary tells where its WAL ends before it is rewound", () => {
   assert.equal(again.type === "rejoin" ? again.loss : "", null, "said once");
 });
 
-test("an old primary that had sent everything on tells that nothing is lost, and follows", () => {
+test("a fully replicated old primary reports no loss and follows", () => {
   const cluster = steadyCluster();
   const token = failedOver(cluster);
   const action = oldPrimaryBack(cluster, "0/200");
@@ -124,7 +124,7 @@ test("a tenure whose marker nobody else has is lost from its own fork on", () =>
   assert.deepEqual(action.loss, { token, lost, fromLsn: "0/1F0", endLsn: "0/400", timeline: 3 });
 });
 
-test("a standby, and a node that has followed somebody since, tell of no loss", () => {
+test("a standby, or a node that has since followed another primary, reports no loss", () => {
   const cluster = steadyCluster();
   failedOver(cluster);
   const standby = decideNode(
@@ -160,7 +160,7 @@ test("in quorum mode what is lost had not been acknowledged, unless an operator 
   assert.match(measured(true), /2 committed transactions: they are lost/);
 });
 
-test("only the node that was primary tells, of a promotion that came after it, and the first word stays", () => {
+test("only the former primary reports a loss, for a later promotion, and the first report is kept", () => {
   const cluster = steadyCluster();
   const token = failedOver(cluster);
   const told = { lost: cluster.first, node: 1, fromLsn: "0/200", endLsn: "0/350", transactions: 3 };
@@ -173,7 +173,7 @@ test("only the node that was primary tells, of a promotion that came after it, a
   assert.equal(cluster.state.history, history, formatToken(token));
 });
 
-test("transactions that could not be counted are not taken for none", () => {
+test("an unknown transaction count is not reported as zero", () => {
   const cluster = steadyCluster();
   const token = failedOver(cluster);
   const told = { token, lost: cluster.first, node: 1, fromLsn: "0/200", endLsn: "0/350" };

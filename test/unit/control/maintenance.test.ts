@@ -14,7 +14,7 @@ const off = (id: number): CommandBody => ({ type: "maintenance", id, on: false }
 const marked = (cluster: Cluster) =>
   cluster.state.members.filter(({ maintenance }) => maintenance !== undefined).map(({ name }) => name);
 
-test("maintenance is kept by the cluster, whatever the node says of itself or comes back as, until it is ended", () => {
+test("maintenance persists across member updates and rejoins until it is ended", () => {
   const cluster = steadyCluster();
   cluster.apply(on(2));
   assert.deepEqual(cluster.state.members[1]?.maintenance, { sinceMs: 1 });
@@ -35,14 +35,14 @@ test("maintenance is kept by the cluster, whatever the node says of itself or co
   assert.equal(cluster.state.history.length, length, "said again it changes nothing");
 });
 
-test("a node can not say that it is in maintenance itself", () => {
+test("a node cannot enter maintenance through its own member record", () => {
   const cluster = steadyCluster();
   const member = { id: 2, ...newMember("b", { dsn: "host=elsewhere", maintenance: { sinceMs: 1 } }) };
   cluster.apply({ type: "updateMember", member });
   assert.deepEqual(marked(cluster), []);
 });
 
-test("the primary is refused, and so is everybody while a primary is chosen; the end is always accepted", () => {
+test("maintenance cannot start on the primary or during a failover, but can always end", () => {
   const cluster = steadyCluster();
   cluster.refused(on(1), "is-primary");
   cluster.refused(on(9), "unknown-member");
@@ -65,7 +65,7 @@ test("a node in maintenance reports in a failover and is not chosen, not even by
   assert.equal(action.type === "propose" && action.command.type === "promote" && action.command.node, 2);
 });
 
-test("quorum mode: commits stop waiting for it; what only it has is not given up", () => {
+test("quorum mode: commits stop waiting for a node in maintenance, and commits that only it has are preserved", () => {
   const cluster = quorumCluster();
   cluster.apply(on(3));
   const token = cluster.state.current;

@@ -27,7 +27,7 @@ function missed(
   });
 }
 
-test("a vote is missed when others run and are no majority without it", () => {
+test("a vote is needed when the running nodes lack a majority without it", () => {
   assert.equal(missed({ [a]: "running" }), true);
   assert.equal(missed({ [c]: "streaming" }), true, "it can become the primary");
   assert.equal(missed({ [a]: "running", [c]: "streaming" }), false);
@@ -39,7 +39,7 @@ test("a vote is missed when others run and are no majority without it", () => {
   assert.equal(missed({ [a]: "running", [c]: "streaming" }, [a, b, c], [a, b, d]), true, "of both sets of voters");
 });
 
-test("nobody is missed by servers that are down, nor who has no vote", () => {
+test("a vote is not needed by stopped servers, or from a non-voter", () => {
   assert.equal(missed({}), false);
   assert.equal(missed({ [a]: "stopped", [c]: "stopped" }), false);
   assert.equal(missed({ [a]: "running" }, [a, c]), false);

@@ -60,7 +60,7 @@ test("the intact last primary is enough alone, before it wrote a marker of its o
   assert.match(String(elects(cluster, { 1: position({ token: first, wasHolder: true }) })), /need 2 more/);
 });
 
-test("a last primary whose disk was put back has not everything: others were heard of with more", () => {
+test("a last primary with a restored disk is incomplete if others reported more WAL", () => {
   const cluster = quorumCluster();
   const token = cluster.first;
   cluster.begin();
@@ -74,7 +74,7 @@ test("a last primary whose disk was put back has not everything: others were hea
   assert.equal(elects(cluster, { 1: restored, 2: b, 3: position({ token, lsn: "0/400" }) }), 3);
 });
 
-test("a standby whose disk was put back does not count: what it had acknowledged may be nowhere else", () => {
+test("a standby with a restored disk does not count, since it may have lost acknowledged commits", () => {
   const cluster = quorumCluster();
   const token = cluster.first;
   cluster.begin();
@@ -88,7 +88,7 @@ test("a standby whose disk was put back does not count: what it had acknowledged
   assert.equal(electsWith(elsewhere), 2, "what it had told of is another history");
 });
 
-test("a last primary without its marker, which another node has, was put back to before its promotion", () => {
+test("a last primary that lacks its own marker counts as restored if another node has it", () => {
   const cluster = quorumCluster();
   const old = cluster.first;
   const token = cluster.failover(1, old, 3, "0/200");
@@ -101,7 +101,7 @@ test("a last primary without its marker, which another node has, was put back to
   assert.equal(elects(cluster, restored, heardOf({ token: old, replayLsn: "0/400" })), 1, "never confirmed to anybody");
 });
 
-test("a promotion that came to nothing says nothing of the last primary's disk", () => {
+test("a failed promotion does not imply that the last primary's disk was restored", () => {
   const cluster = quorumCluster();
   const token = cluster.first;
   cluster.begin();
@@ -109,7 +109,7 @@ test("a promotion that came to nothing says nothing of the last primary's disk",
   assert.equal(elects(cluster, { 1: position({ token, wasHolder: true }) }, { gossip: promoted }), 1);
 });
 
-test("a marker that no other node can have does not let the node be chosen again that nobody could follow", () => {
+test("an unreplicated marker does not re-elect a node that no standby could follow", () => {
   const cluster = quorumCluster();
   const { first } = cluster;
   const inVain = () => {
@@ -129,7 +129,7 @@ test("a marker that no other node can have does not let the node be chosen again
   assert.equal(elects(cluster, { 1: behind, 2: b, 3: position({ token, lsn: "0/220" }) }), 2, "c has it");
 });
 
-test("a primary that took writes is the best by its marker, whoever has lost it since", () => {
+test("a primary that accepted writes ranks first by its marker, even if others have since lost it", () => {
   const cluster = quorumCluster();
   const token = cluster.failover(2, cluster.first, 3, "0/200");
   cluster.begin();
@@ -226,7 +226,7 @@ test("the best position is taken even if its node may not be promoted: then the 
   assert.equal(elects(cluster, { 2: far, 3: far }), 2);
 });
 
-test("an operator may accept the loss; history names who may have what is lost", () => {
+test("an operator may accept data loss, and history names the nodes that may have the lost commits", () => {
   const cluster = quorumCluster(["a", "b", "c", "d"], 1, [1, 2, 3]);
   const token = cluster.begin();
   const given = { 4: position({ token: cluster.first, lsn: "0/200" }) };
@@ -251,7 +251,7 @@ test("a target that lacks something is taken only with the loss accepted, and hi
   assert.equal(elects(cluster, given), 2);
 });
 
-test("nobody is promoted while an entry is on its way that may take the acceptance of a loss back", () => {
+test("no node is promoted while a pending entry may withdraw the acceptance of data loss", () => {
   const cluster = quorumCluster();
   const token = cluster.begin({ target: 2 });
   const given = {

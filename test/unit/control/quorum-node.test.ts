@@ -72,7 +72,7 @@ test("a standby keeps the list that it would need as primary, and none in asynch
   is(act({ sync: { list: { members: [], acks: 0 }, provenLsn: null } }), "none");
 });
 
-test("an agent that was started again beside its primary takes up the renewals before anything that may take long", () => {
+test("a restarted agent on the primary resumes renewals before any slow step", () => {
   const cluster = quorumCluster();
   const token = cluster.first;
   const input = (change: Change) => decideNode(primary(cluster.state, token, { selfId: 1, ...change }));
@@ -169,7 +169,7 @@ test("asynchronous mode: the list goes only when the promise has ended in the lo
   assert.equal(is(decideNode(primary(cluster.state, second)), "promote").list, null);
 });
 
-test("quorum mode that has no set yet goes on as asynchronous mode does", () => {
+test("quorum mode without a set behaves like asynchronous mode", () => {
   const cluster = steadyCluster();
   cluster.apply({ type: "durabilityMode", mode: "quorum" });
   granted(cluster);

@@ -18,7 +18,7 @@ function mayRestart(selfId: number, waitedMs: number, others: Record<number, Par
   return isTurnToRestart({ state, selfId, gossip: new Map(heard), now }, waitedMs);
 }
 
-test("a standby that has to be started again does so while all others are there", () => {
+test("a standby that needs a restart restarts only while all other nodes are up", () => {
   assert.ok(!mayRestart(3, 2999));
   assert.ok(mayRestart(3, 3000));
   const heard = new Map(state.members.map(({ id }) => [id, { receivedAtMs: now, gossip: gossip(id) }]));
@@ -32,7 +32,7 @@ test("a standby that has to be started again does so while all others are there"
   assert.ok(!mayRestart(3, 60_000, { 2: {} }, state.leaseMs + 1), "not heard of for a lease");
 });
 
-test("of several one goes at a time, however long each has waited: also when they have waited for the same node", () => {
+test("standbys restart one at a time, even after waiting for the same node", () => {
   const waits = { mustRestart: true };
   const going = (waiting: readonly number[]) =>
     waiting.filter((selfId) => mayRestart(selfId, 60_000, Object.fromEntries(waiting.map((id) => [id, waits]))));

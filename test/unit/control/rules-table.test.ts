@@ -58,7 +58,7 @@ test("every test of a rule exists", () => {
   }
 });
 
-test("what the page says beside the tables names tests that exist", () => {
+test("the tests named outside the tables exist", () => {
   const prose = page.slice(page.indexOf("## Qualifications")).replace(/\s+/g, " ");
   for (const [, file, name] of prose.matchAll(/`(test\/[^`]+\.test\.ts)` "([^"]+)"/g)) {
     assert.ok(source(file as string).includes(name as string), `no test "${name}" in ${file}`);

@@ -8,7 +8,7 @@ import { nodeInput, steadyCluster } from "./fixtures.js";
 const dueMs = 1_900_000_000_000;
 const due = "2030-03-17T17:46:40.000Z";
 
-test("a scheduled switchover waits for its time, and is a switchover then", () => {
+test("a scheduled switchover starts when it is due", () => {
   const cluster = steadyCluster();
   cluster.apply({ type: "schedule", from: cluster.first, target: 2, dueMs, due });
   assert.deepEqual(decodeState(encodeState(cluster.state)), cluster.state, "it survives a snapshot");
@@ -21,7 +21,7 @@ test("a scheduled switchover waits for its time, and is a switchover then", () =
   assert.equal(dueSwitchover(cluster.state, dueMs + 1), null);
 });
 
-test("one at a time is scheduled, to a node that may become primary, and it can be taken back", () => {
+test("only one switchover can be scheduled, its target must be electable, and it can be canceled", () => {
   const cluster = steadyCluster();
   cluster.refused({ type: "unschedule" }, "not-scheduled");
   cluster.refused({ type: "schedule", from: cluster.first, target: 1, dueMs, due }, "not-electable");
@@ -33,7 +33,7 @@ test("one at a time is scheduled, to a node that may become primary, and it can 
   cluster.refused({ type: "startScheduled", from: cluster.first, missed: false }, "not-scheduled");
 });
 
-test("a failover to another node drops it at once, and the next one can be scheduled", () => {
+test("a failover to another node drops the schedule, and a new one can be set", () => {
   const cluster = steadyCluster();
   cluster.apply({ type: "schedule", from: cluster.first, target: 3, dueMs, due });
   const second = cluster.failover(2, cluster.first, 3, "0/200");
@@ -42,7 +42,7 @@ test("a failover to another node drops it at once, and the next one can be sched
   cluster.apply({ type: "schedule", from: second, target: 3, dueMs, due });
 });
 
-test("it stays when the same primary is back, and waits for the end of a failover", () => {
+test("a schedule waits for a failover to end, and survives if the same primary returns", () => {
   const cluster = steadyCluster();
   cluster.apply({ type: "schedule", from: cluster.first, target: 3, dueMs, due });
   const second = cluster.begin();
@@ -55,7 +55,7 @@ test("it stays when the same primary is back, and waits for the end of a failove
   assert.equal(cluster.state.handover?.target, 3);
 });
 
-test("it is dropped when its time was missed", () => {
+test("a schedule is dropped when its time was missed", () => {
   const late = steadyCluster();
   late.apply({ type: "schedule", from: late.first, target: 3, dueMs, due });
   late.apply(dueSwitchover(late.state, dueMs + 3_600_000) ?? assert.fail());
@@ -64,7 +64,7 @@ test("it is dropped when its time was missed", () => {
   assert.equal(late.state.scheduled, undefined);
 });
 
-test("a copy that was asked for is made by a standby of an open primary only", () => {
+test("a requested copy is made only by a standby of a writable primary", () => {
   const cluster = steadyCluster();
   const server = { followingToken: cluster.first, streaming: true, markerToken: cluster.first, timeline: 2 };
   const asked = { rebuildAsked: true, pointedAt: cluster.first, server };

@@ -71,7 +71,7 @@ test("a standby enters when it streams, has the marker, and is at most a segment
   assert.equal(decideLeader(leaderInput(cluster.state, { gossip: far })).type, "propose");
 });
 
-test("that commits wait is said, with the standbys that do not stream", () => {
+test("blocked commits are reported with the standbys that are not streaming", () => {
   const cluster = quorumCluster();
   const says = (change: Change) => {
     const action = decideLeader(leaderInput(cluster.state, change));
@@ -94,7 +94,7 @@ test("that commits wait is said, with the standbys that do not stream", () => {
   );
 });
 
-test("a primary is stranded when its standbys are there and can not stream from it", () => {
+test("a primary is stranded when its standbys are up but cannot stream from it", () => {
   const { state } = quorumCluster();
   const isAlone = (...standbys: ReadonlyArray<Partial<Gossip>>) =>
     isStranded({
@@ -109,7 +109,7 @@ test("a primary is stranded when its standbys are there and can not stream from 
   assert.equal(isAlone(idle, { role: "stopped", state: "rejoining" }), false);
 });
 
-test("who is connected and gets nothing of what the primary writes does not stream", () => {
+test("a connected standby that receives no WAL does not count as streaming", () => {
   const cluster = quorumCluster();
   const { state } = cluster;
   const gossip = new Map<number, Heard>();
@@ -165,7 +165,7 @@ test("where every standby has to acknowledge, one that does not stream leaves af
   assert.deepEqual(wants(cluster, { gossip: heard(cluster, [2]) }), [[1, 2], 1]);
 });
 
-test("where others could acknowledge, only nodes that are silent as a whole are given up", () => {
+test("if others could acknowledge, only completely silent nodes leave the set", () => {
   const cluster = quorumCluster(["a", "b", "c", "d", "w"], 2);
   const standbys = late(3, 4);
   assert.equal(wants(cluster, { unsyncedSinceMs: standbys }), null, "c and d are alive: they will stream again");
@@ -177,7 +177,7 @@ test("where others could acknowledge, only nodes that are silent as a whole are 
   assert.deepEqual(wants(cluster, { unsyncedSinceMs: standbys, raft: { progress } }), [[1, 2], 1]);
 });
 
-test("a node that only votes, since its server is being copied, is given up as a silent one is", () => {
+test("a vote-only node that is being copied leaves the set like a silent one", () => {
   const cluster = quorumCluster(["a", "b", "w"]);
   const copying = heard(cluster, [2], { state: "rejoining" });
   assert.deepEqual(wants(cluster, { gossip: copying, unsyncedSinceMs: late(2) }), [[1], 0]);
@@ -185,7 +185,7 @@ test("a node that only votes, since its server is being copied, is given up as a
   assert.deepEqual(wants(cluster, { gossip: heard(cluster, [2]) }), [[1, 2], 1]);
 });
 
-test("a node that is copied for long leaves the set: without it one that has everything may be chosen alone", () => {
+test("a node leaves the set during a long copy, so that a complete standby can be elected alone", () => {
   const cluster = quorumCluster();
   const copying = heard(cluster, [2, 3]);
   const b = copying.get(2);
@@ -209,7 +209,7 @@ for (const state of ["rejoining", "stopped"] as const) {
   });
 }
 
-test("a promoted node that gets no acknowledgement for its marker loses the dead from its set before it is open", () => {
+test("a promoted node whose marker is not acknowledged drops failed standbys before it becomes writable", () => {
   const cluster = quorumCluster(["a", "b", "w"]);
   cluster.begin();
   const token = cluster.promote(2, cluster.first);
@@ -221,7 +221,7 @@ test("a promoted node that gets no acknowledgement for its marker loses the dead
   assert.deepEqual([cluster.state.durability.members, cluster.state.phase.kind], [[2], "granted"]);
 });
 
-test("a target that can not be proven any more is left for another one", () => {
+test("a target set that can no longer be proven is replaced", () => {
   const cluster = quorumCluster(["a", "b", "w"], 0, [1]);
   assert.deepEqual(wants(cluster, { gossip: heard(cluster, [2]) }), [[1, 2], 1]);
   assert.deepEqual(wants(cluster, { unsyncedSinceMs: late(2) }), [[1], 0]);
@@ -239,7 +239,7 @@ test("no change is begun during a switchover, after a release, or while the Raft
   assert.equal(wants(released, { unsyncedSinceMs }), null);
 });
 
-test("after a promise that an operator broke, the same set is proven anew", () => {
+test("after an operator waives the guarantee, the same set is proven again", () => {
   const cluster = quorumCluster();
   cluster.begin({ allowDataLoss: true });
   cluster.promote(2, cluster.first);
@@ -251,7 +251,7 @@ test("after a promise that an operator broke, the same set is proven anew", () =
   assert.deepEqual(cluster.state.durability.inForce, { token: cluster.state.current, lsn: "0/400" });
 });
 
-test("after a promise that an operator broke, servers that hang are not waited for, however alive their nodes are", () => {
+test("after an operator waives the guarantee, hung servers are not waited for even if their agents respond", () => {
   const cluster = quorumCluster();
   const promoteTwo = (allowDataLoss: boolean) => {
     cluster.begin({ allowDataLoss });
@@ -274,7 +274,7 @@ test("a new voter changes k, and a new disk under an old name enters as another 
   assert.deepEqual(wants(cluster, { raft: { voters: [1, 2, 4] }, gossip: heard(cluster, [2, 4]) }), [[1, 2, 4], 1]);
 });
 
-test("since when a node does not stream: counted from the marker, anew for each primary, forgotten when it streams", () => {
+test("the not-streaming timer starts at the marker, restarts for each primary and is cleared by streaming", () => {
   const cluster = quorumCluster();
   const look = (before: typeof noneUnsynced, at: number, streaming: readonly number[]) =>
     trackUnsynced(before, { state: cluster.state, gossip: heard(cluster, streaming), now: at });

@@ -112,7 +112,7 @@ test("a handover needs the steady holder and a target that may be promoted; begi
   cluster.refused({ type: "handover", from: cluster.state.current as Token, target: 2 }, "wrong-phase");
 });
 
-test("history tells a handover that nobody asked for, with its reason, from one that somebody did", () => {
+test("history distinguishes an automatic switchover, with its reason, from a requested one", () => {
   const told = (why: { readonly why?: string }) => {
     const cluster = steadyCluster();
     cluster.apply({ type: "handover", from: cluster.first, target: 2, ...why });
@@ -172,7 +172,7 @@ test("an update changes neither name, disk nor kind of an id", () => {
   assert.equal(cluster.state.members[0]?.dsn, "host=elsewhere");
 });
 
-test("a shorter lease does not shorten the wait for a holder that may still count with the longer one", () => {
+test("a shorter lease does not shorten the wait for a holder that may still use the longer one", () => {
   const cluster = steadyCluster();
   cluster.refused({ type: "settings", leaseMs: 499 }, "bad-lease");
   cluster.apply({ type: "settings", leaseMs: 500 });
@@ -190,7 +190,7 @@ test("history and promotions are bounded and keep the newest", () => {
   assert.ok(cluster.state.history.every(({ text }) => text !== ""));
 });
 
-test("commands that are not exactly what their type says are refused when decoded and when encoded", () => {
+test("commands that do not match their type are rejected by both encoding and decoding", () => {
   const bytes = (value: unknown) => new TextEncoder().encode(JSON.stringify(value));
   const grant = { atMs: 1, by: "a", type: "grant", token: { term: 1, index: 2 } };
   assert.deepEqual(decodeCommand(bytes(grant)), grant);

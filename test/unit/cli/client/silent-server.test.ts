@@ -27,7 +27,9 @@ async function listen(name: string, onConnection: (socket: Socket) => void) {
   return { name, config: { host: "127.0.0.1", port: address.port, user: "u", database: "d", password: "p" } };
 }
 
-test("a silent server is asked once and then aside, until it answers", { timeout: 30_000 }, async () => {
+test("a silent server is tried once and then probed in the background until it responds", {
+  timeout: 30_000,
+}, async () => {
   const seen = new EventEmitter();
   const asked: Socket[] = [];
   let refusals = 0;

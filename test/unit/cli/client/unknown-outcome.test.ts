@@ -9,15 +9,15 @@ function refusal(code: string): pg.DatabaseError {
   return error;
 }
 
-test("what the server refused is not there", () => {
+test("a commit that the server rejected is known to have failed", () => {
   for (const code of ["25006", "40001", "53100"]) assert.equal(isUnknownOutcome(refusal(code)), false, code);
 });
 
-test("a session that the server ended, or a server that says so, leaves it unknown", () => {
+test("the outcome is unknown if the server ends the session or reports it as unknown", () => {
   for (const code of ["57P01", "57P02", "08007"]) assert.equal(isUnknownOutcome(refusal(code)), true, code);
 });
 
-test("a connection that broke leaves it unknown, unless the commit had not been sent", () => {
+test("the outcome is unknown after a lost connection, unless the commit had not been sent", () => {
   const broken = new Error("Connection terminated unexpectedly");
   assert.equal(isUnknownOutcome(broken), true);
   assert.equal(isUnknownOutcome(new NotCommitted("before the commit", { cause: broken })), false);

@@ -17,12 +17,12 @@ async function inAnotherProcess(): Promise<number[]> {
   return JSON.parse(stdout) as number[];
 }
 
-test("a port is given once, though nobody listens there yet", async () => {
+test("a port is handed out only once, even while it is unused", async () => {
   const found = await tenTimesTen();
   assert.equal(new Set(found).size, 100);
 });
 
-test("processes that look at the same time look in different places", async () => {
+test("concurrent processes use different port ranges", async () => {
   const own = await freePorts(10);
   const others = await inAnotherProcess();
   const [lowest, highest] = [Math.min(...others), Math.max(...others)];

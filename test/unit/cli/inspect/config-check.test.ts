@@ -36,7 +36,7 @@ const check = (settings: Record<string, string> = {}, files: readonly FileFact[]
   return checkConfig(facts);
 };
 
-test("a good configuration has nothing to complain of", () => {
+test("a valid configuration has no findings", () => {
   assert.deepEqual(check(), []);
   const spellings = { shared_preload_libraries: '"$libdir/pg_replica.so"', "pg_replica.raft_port": "0x1CE8" };
   assert.deepEqual(check(spellings), []);
@@ -44,7 +44,7 @@ test("a good configuration has nothing to complain of", () => {
   assert.deepEqual(check({ recovery_min_apply_delay: "1", "pg_replica.tags": "nosync, nofailover" }), []);
 });
 
-test("each mistake is found, named and mended", () => {
+test("each mistake is reported with its setting and a fix", () => {
   const mistakes: Array<[Record<string, string>, "error" | "warning", string, RegExp]> = [
     [{ shared_preload_libraries: "" }, "error", "shared_preload_libraries", /loaded at server start/],
     [{ wal_level: "minimal" }, "error", "wal_level", /standbys require/],
@@ -92,7 +92,7 @@ test("each mistake is found, named and mended", () => {
   }
 });
 
-test("secret files that are missing, open, foreign or short", () => {
+test("missing, exposed, wrongly owned and short secret files are reported", () => {
   const files: Array<[Partial<FileFact>, RegExp]> = [
     [{ mode: null }, /does not exist/],
     [{ mode: 0o644 }, /mode 644/],
@@ -118,7 +118,7 @@ test("errors come before warnings", () => {
   assert.deepEqual(levels, ["error", "warning"]);
 });
 
-test("a certificate is complained of from 30 days before its end on", () => {
+test("a certificate is reported from 30 days before it expires", () => {
   const ending = (day: string) => {
     const endMs = Date.parse(`${day}T12:00:00Z`);
     const file = {

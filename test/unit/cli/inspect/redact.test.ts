@@ -38,7 +38,7 @@ const texts = [
   "ALTER ROLE app PASSWORD 'SCRAM-SHA-256$4096:hunter2$aHVudGVyMg==:hunter2='",
 ];
 
-test("what looks like a secret is removed, whoever knows it", () => {
+test("text that looks like a secret is removed even if its value is unknown", () => {
   for (const text of texts) {
     const clean = redact(text, []);
     assert(clean.includes(removed), clean);
@@ -46,7 +46,7 @@ test("what looks like a secret is removed, whoever knows it", () => {
   }
 });
 
-test("what is no secret stays", () => {
+test("text that is not secret is kept", () => {
   for (const text of [
     "pg_replica.secret_file = '/etc/pg_replica/cluster'",
     "host=b port=5432 user=postgres passfile=/etc/pg_replica/passfile",
@@ -72,7 +72,7 @@ test("what is no secret stays", () => {
   }
 });
 
-test("known values are removed wherever they stand, the longest first, and short ones not at all", () => {
+test("known values are removed everywhere, longest first, except for very short ones", () => {
   assert.equal(redact("x abcd abcdef y ab", ["abcd", "abcdef", "ab"]), `x ${removed} ${removed} y ab`);
 });
 

@@ -17,7 +17,7 @@ function survivor(clusterId: string | null, receiveLsn = "0/9000"): Survivor {
   };
 }
 
-test("a survivor that was made a cluster already is the only one, however few answer", () => {
+test("force-quorum is refused if another survivor has already formed a cluster", () => {
   const voters = [1, 2, 3, 4, 5];
   assert.throws(
     () => refuseOthers(state, voters, [survivor("next")]),

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { missingAfter } from "../../../../src/cli/client/wait-until.js";
 import { supervise } from "../../../../src/cli/service/supervise.js";
 
-test("a server is started again also when the log's volume is full", async () => {
+test("the server is restarted even if the log volume is full", async () => {
   const directory = mkdtempSync(join(tmpdir(), "pgr-"));
   const starts = join(directory, "starts");
   writeFileSync(join(directory, "postgres"), `#!/bin/sh\necho start >>${starts}\nexit 1\n`, { mode: 0o755 });

@@ -44,7 +44,7 @@ const main = fileURLToPath(new URL("../../../../src/cli/main.js", import.meta.ur
 
 const isGone = (pid: number) => !existsSync(`/proc/${pid}`);
 
-test("it is gone when end() is done, also when it does not listen", async (t) => {
+test("the agent has exited when end() resolves, even if it is unresponsive", async (t) => {
   for (const script of [
     "setInterval(() => {}, 1000)",
     'process.on("SIGTERM", () => {}); setInterval(() => {}, 1000)',
@@ -56,7 +56,7 @@ test("it is gone when end() is done, also when it does not listen", async (t) =>
   }
 });
 
-test("it is told how far the copy is, and the one after it too", async (t) => {
+test("the agent and its replacement receive the progress of the copy", async (t) => {
   const script = `process.stdin.once("data", (text) => {
     require("fs").appendFileSync(process.argv[2] + "/told", String(text));
     process.exit(1);
@@ -69,7 +69,7 @@ test("it is told how far the copy is, and the one after it too", async (t) => {
   await standIn.end();
 });
 
-test("it is told of a reload", async (t) => {
+test("the agent is notified of a reload", async (t) => {
   const script = `const say = (text) => require("fs").appendFileSync(process.argv[2] + "/said", text);
     process.on("SIGHUP", () => say("reloaded")); setInterval(() => {}, 1000); say("runs ");`;
   const { standIn, directory } = start(t, script);
@@ -80,7 +80,7 @@ test("it is told of a reload", async (t) => {
   await standIn.end();
 });
 
-test("one that fails is started again, and one that can never run is not", async (t) => {
+test("a failed agent is restarted, unless it can never run", async (t) => {
   const failing = start(t, "process.exit(1)");
   await until(() => failing.pids().length === 2, "a second attempt");
   assert.match(failing.warnings[0] ?? "", /^the vote-only agent exited with 1; trying again/);
@@ -91,7 +91,7 @@ test("one that fails is started again, and one that can never run is not", async
   assert.deepEqual(refusing.warnings, []);
 });
 
-test("one that votes before a start does so until it ends or its time is over, and is not started again", async (t) => {
+test("an agent that votes before a start runs until it exits or times out, and is not restarted", async (t) => {
   const stateDir = mkdtempSync(join(tmpdir(), "pgr-"));
   t.after(() => rmSync(stateDir, { recursive: true, force: true }));
   const vote = async (script: string, failedAgoMs: number) => {
@@ -105,7 +105,7 @@ test("one that votes before a start does so until it ends or its time is over, a
   assert.equal(readFileSync(join(stateDir, "runs"), "utf8"), "--while-missed\n".repeat(2));
 });
 
-test("a program that can not be started costs a warning", async () => {
+test("a program that cannot be started causes a warning", async () => {
   const program = ["/no/such/program"];
   const warnings: string[] = [];
   await new VoteOnlyAgent({ stateDir: "/", program, warn: () => assert.fail("it was ended before") }).end();
@@ -115,7 +115,7 @@ test("a program that can not be started costs a warning", async () => {
   await standIn.end();
 });
 
-test("its input ends with the process that started it, whatever ends that", async (t) => {
+test("the agent's input closes when its parent exits for any reason", async (t) => {
   const directory = mkdtempSync(join(tmpdir(), "pgr-"));
   t.after(() => rmSync(directory, { recursive: true, force: true }));
   const file = join(directory, "pid");
@@ -137,7 +137,7 @@ test("its input ends with the process that started it, whatever ends that", asyn
   await until(() => isGone(pid), "it to end");
 });
 
-test("nobody votes for a node without a configuration, or that is no member; it is said once", async (t) => {
+test("an unconfigured or non-member node does not vote, and this is reported once", async (t) => {
   const stateDir = mkdtempSync(join(tmpdir(), "pgr-"));
   t.after(() => rmSync(stateDir, { recursive: true, force: true }));
   const run = async () => {

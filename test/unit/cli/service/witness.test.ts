@@ -14,13 +14,13 @@ const flags: WitnessFlags = {
   maximumLagOnFailover: 1024,
 };
 
-test("a witness never makes a cluster, and is what it says", () => {
+test("a witness never bootstraps a cluster, and is configured from its options", () => {
   const config = witnessConfig(flags);
   assert.deepEqual([config.kind, config.bootstrap, config.advertiseDsn], ["witness", false, ""]);
   assert.equal(config.stateDir, "/var/lib/w");
 });
 
-test("options of a witness that can not work are refused with what to do", () => {
+test("invalid witness options are refused with a hint", () => {
   const refusal = (change: Partial<WitnessFlags>) => {
     try {
       witnessConfig({ ...flags, ...change });
