@@ -26,7 +26,7 @@ test("the faults of a round hit different nodes, the primary more often than not
   for (let at = 0; at < 200; at++) {
     const plans = planRound(random, { ...round, primary: "c" });
     assert.equal(plans.length, plans[0]?.fault === "siteDies" ? 1 : 2);
-    assert.equal(new Set(plans.map(({ node }) => node)).size, 2);
+    assert.equal(new Set(plans.map(({ node }) => node)).size, plans.length);
     if (plans.some(({ node }) => node === "c")) primary++;
   }
   assert.ok(primary > 120, `${primary} of 200`);
