@@ -43,6 +43,9 @@ const pauseSteps = 20;
 /** The longest backoff, in leases, between leadership transfers to a node that keeps losing the leadership. */
 const longestOfferPause = 64;
 
+/** A leadership transfer refuses every proposal. Pausing only the last one would let two of them alternate without delay. */
+const anyAction = "*";
+
 interface PhaseMark {
   readonly key: string;
   readonly sinceMs: number;
@@ -336,7 +339,8 @@ export class LeaderLoop {
   }
 
   #isPaused(key: string): boolean {
-    return this.#pause !== null && this.#pause.key === key && this.#options.clock.now() < this.#pause.againAtMs;
+    const pause = this.#pause;
+    return (pause?.key === key || pause?.key === anyAction) && this.#options.clock.now() < pause.againAtMs;
   }
 
   #pauseFor(key: string, code: string): void {
@@ -345,7 +349,11 @@ export class LeaderLoop {
     const before = this.#pause !== null && this.#pause.key === key ? this.#pause.waitMs : 0;
     // A leadership transfer ends soon, so it does not increase the backoff.
     const waitMs = code === "transferring" ? shortest : Math.min(leaseMs, Math.max(shortest, before * 2));
-    this.#pause = { key, againAtMs: this.#options.clock.now() + waitMs, waitMs };
+    this.#pause = {
+      key: code === "transferring" ? anyAction : key,
+      againAtMs: this.#options.clock.now() + waitMs,
+      waitMs,
+    };
   }
 
   #stamped(command: CommandBody): Command {
