@@ -277,7 +277,15 @@ void
 pg_replica_drop_slot(List *arguments, StringInfo result)
 {
 	if (begin_change(linitial(arguments)))
+	{
+#if PG_VERSION_NUM >= 170000
+		/* ReplicationSlotDrop refuses a synchronized slot, even if nothing synchronizes it any more. */
+		acquire_slot(linitial(arguments));
+		ReplicationSlotDropAcquired();
+#else
 		ReplicationSlotDrop(linitial(arguments), true);
+#endif
+	}
 	pg_replica_end_slot_change();
 	RESUME_INTERRUPTS();
 }

@@ -38,7 +38,7 @@ import {
 } from "./outcome.js";
 import { setPoolerKey } from "./pooler-keys.js";
 import { claimRestart, permitRestart, releasedAtBegin } from "./restart-permit.js";
-import { recordArchive, recordSlots } from "./retention/apply.js";
+import { recordArchive, recordSlots, rewindArchive } from "./retention/apply.js";
 import { cancelSchedule, followSchedule, scheduleSwitchover, startScheduled } from "./schedule.js";
 import { formatToken, tokensEqual } from "./token.js";
 import type { Command, ControlState, Member, Promotion, Token } from "./types.js";
@@ -318,7 +318,7 @@ function promote(state: ControlState, command: CommandOf<"promote">, place: Plac
     ...(command.adopted && { adoptedAt: command.lsn }),
   };
   const next: ControlState = {
-    ...state,
+    ...rewindArchive(state, command),
     phase: { kind: "promoted", holder: node },
     durability,
     // The primary cannot be removed. The operator must repeat the request after the next switchover.

@@ -95,6 +95,8 @@ export interface LogicalSlotWish {
   readonly streaming: ReadonlyArray<Member["id"]>;
   /** Streams from the present primary, which is another node. */
   readonly following: boolean;
+  /** True if this server streams from another standby. */
+  readonly isCascaded?: boolean;
   readonly upstreamHasFailoverSlots: boolean;
 }
 

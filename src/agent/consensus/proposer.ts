@@ -14,7 +14,14 @@ const undecided: ReadonlySet<string> = new Set(["no-leader", "not-leader", "tran
 const patienceMs = 2000;
 const retryMs = 20;
 /** The reconciler waits for these commands. Each is bound to a token, so a duplicate changes nothing. */
-const repeatable: ReadonlySet<Command["type"]> = new Set(["release", "marked", "opened", "settleSetChange", "loss"]);
+const repeatable: ReadonlySet<Command["type"]> = new Set([
+  "release",
+  "marked",
+  "opened",
+  "settleSetChange",
+  "loss",
+  "recordSlots",
+]);
 const leaderPollMs = 100;
 
 export class Proposer {

@@ -55,6 +55,16 @@ export class LocalSlots {
     return this.setGuard(listing, { name: catalogGuard, restartLsn: null, catalogXmin });
   }
 
+  /** PostgreSQL does not advance failover slots on a cascaded standby, where they would retain WAL and catalog rows for ever. */
+  async dropNative({ slots }: SlotListing): Promise<void> {
+    for (const { name } of slots.filter(({ isNative, isActive }) => isNative && !isActive)) {
+      await this.access.drop(name);
+      this.context.log.info(
+        `dropped failover slot "${name}", which PostgreSQL cannot synchronize on a cascaded standby`,
+      );
+    }
+  }
+
   /** Member slots take precedence, even if they do not exist yet. */
   async hasRoom(): Promise<boolean> {
     const { slots, capacity } = await this.access.list();

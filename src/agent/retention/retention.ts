@@ -26,7 +26,7 @@ import { recordSlots } from "./slot-recorder.js";
 
 export interface RetentionOptions extends RetentionContext {
   readonly server: Pick<LocalServer, "slotAccess">;
-  readonly slots: { readonly found: SlotsFound };
+  readonly slots: { readonly found: SlotsFound; isCascaded(id: NodeId): boolean };
   readonly health: { readonly walSpace: WalSpace | null };
   readonly peerStatus: { isAlive(id: NodeId): boolean };
   readonly readBarrier: { readonly caughtUp: boolean };
@@ -142,27 +142,48 @@ export class Retention {
 
   #round(): Promise<void> {
     return this.#inTurn(async () => {
-      if (this.#parts === null || this.#currentToken() === null) return;
-      const { local, declared } = this.#parts;
-      const listing = await local.access.list();
-      const token = this.#currentToken();
-      const isHolder = currentHolder(this.#options.state()) === this.#options.selfId;
-      // A holder in recovery has restarted, and may have slots that it has yet to record.
-      if (token === null || isHolder === listing.inRecovery) return;
-      this.#listing = listing;
-      const floorLsn = this.#floor(listing);
-      const findings = isHolder
-        ? [...(await recordSlots(local, listing, token)), ...declared.reconcile(listing)]
-        : await new SlotCopier(local, listing).follow(floorLsn);
-      if (isHolder) await this.#recordArchive(local, listing, token);
-      this.#findings = [...findings, ...(await this.#retainWal(local, listing, floorLsn))];
-      this.#hasChecked = true;
-      for (const { problem, fix } of this.#findings)
-        this.#problems.tell(`this node needs attention: ${problem}. ${fix}`);
+      await this.#releaseIfFull();
+      await this.#synchronize();
     }).catch((error: unknown) => {
       if (this.#currentToken() === null) return;
       this.#problems.tell(`could not synchronize replication slots and archive progress: ${describeError(error)}`);
     });
+  }
+
+  /** Needs neither the cluster nor a successful round: WAL keeps arriving while the slots cannot be advanced. */
+  async #releaseIfFull(): Promise<void> {
+    const { state, selfId, readBarrier } = this.#options;
+    if (this.#parts === null || !readBarrier.caughtUp || !this.#isVolumeFull()) return;
+    const { local } = this.#parts;
+    const { slots, lsn, inRecovery } = await local.access.list();
+    this.#fullAtLsn = parseLsn(lsn);
+    const origins = await local.origins();
+    // The chosen node's copies are about to become the originals.
+    const isStandby = inRecovery && currentHolder(state()) !== selfId;
+    for (const { name, restartLsn, isActive } of slots) {
+      const isOurs = name === walGuard || (isStandby && origins.get(name) === "copy");
+      if (isOurs && !isActive && compareLsn(restartLsn ?? lsn, lsn) < 0) await local.access.drop(name);
+    }
+  }
+
+  async #synchronize(): Promise<void> {
+    if (this.#parts === null || this.#currentToken() === null) return;
+    const { local, declared } = this.#parts;
+    const listing = await local.access.list();
+    const token = this.#currentToken();
+    const isHolder = currentHolder(this.#options.state()) === this.#options.selfId;
+    // A holder in recovery has restarted, and may have slots that it has yet to record.
+    if (token === null || isHolder === listing.inRecovery) return;
+    this.#listing = listing;
+    if (!isHolder && this.#options.slots.isCascaded(this.#options.selfId)) await local.dropNative(listing);
+    const floorLsn = this.#floor(listing);
+    const findings = isHolder
+      ? [...(await recordSlots(local, listing, token)), ...declared.reconcile(listing)]
+      : await new SlotCopier(local, listing).follow(floorLsn);
+    if (isHolder) await this.#recordArchive(local, listing, token);
+    this.#findings = [...findings, ...(await this.#retainWal(local, listing, floorLsn))];
+    this.#hasChecked = true;
+    for (const { problem, fix } of this.#findings) this.#problems.tell(`this node needs attention: ${problem}. ${fix}`);
   }
 
   async #recordArchive({ access }: LocalSlots, listing: SlotListing, token: Token): Promise<void> {
@@ -179,7 +200,6 @@ export class Retention {
 
   /** The oldest position for which WAL is retained. An abandoned slot or a broken archive must not fill every node's disk. */
   #floor({ lsn, keepLimitMb }: SlotListing): Lsn {
-    if (this.#isVolumeFull()) this.#fullAtLsn = parseLsn(lsn);
     const limit = keepLimitMb < 0 ? 0n : parseLsn(lsn) - (BigInt(keepLimitMb) << 20n);
     return formatLsn(limit > this.#fullAtLsn ? limit : this.#fullAtLsn);
   }
@@ -198,6 +218,8 @@ export class Retention {
     const restartLsn = needs.length === 0 ? null : formatLsn(oldest - (oldest % BigInt(listing.segmentBytes)));
     const problem = await local.setGuard(listing, { name: walGuard, restartLsn, catalogXmin: 0 });
     if (problem !== null) {
+      // A guard that cannot be advanced would retain all future WAL.
+      if (slotNamed(listing.slots, walGuard) !== undefined) await local.access.drop(walGuard);
       return [
         warning(
           "slots",

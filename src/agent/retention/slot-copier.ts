@@ -1,7 +1,7 @@
 /** Brings a standby's slots to their recorded states: periodically, and once more before a promotion. */
 import { type Finding, warning } from "../../control/findings.js";
 import { compareLsn } from "../../control/lsn.js";
-import { promotionOf } from "../../control/membership.js";
+import { memberById, promotionOf } from "../../control/membership.js";
 import { noSlots, type RecordedSlot, type SlotRecord } from "../../control/retention/record.js";
 import { earlierLsn, isAhead, type LocalSlot, oldestXmin, slotNamed } from "../../control/retention/slot-rules.js";
 import type { Lsn, Token } from "../../control/types.js";
@@ -28,7 +28,7 @@ const obstacles = {
   ahead: { cause: "its consumer has confirmed WAL that this node did not receive", fix: "Use quorum mode." },
   notSynchronized: {
     cause: "PostgreSQL has not synchronized this failover slot",
-    fix: "Let the consumer catch up, or turn off the slot's failover option so that pg_replica copies it.",
+    fix: "Let the consumer catch up and this node stream from the primary, or turn off the slot's failover option so that pg_replica copies it.",
   },
 } satisfies Record<string, Obstacle>;
 
@@ -72,6 +72,8 @@ export class SlotCopier {
       if (obstacle !== null) this.#obstacles.set(name, obstacle);
       if (obstacle !== null || isTooOld || isTooNew) await this.#drop(name);
     }
+    const { state, selfId } = this.#local.context;
+    if (memberById(state(), selfId)?.tags.novote) return [];
     return [...this.#obstacles].map(([name, { cause, fix }]) => ({
       ...warning("slots", name, `promoting it would lose replication slot "${name}": ${cause}`, fix),
       blocks: ["slots"],

@@ -77,7 +77,7 @@ export class SlotKeeper {
   }
 
   /** True if the member streams from another standby, and so does not use its slot on the primary. */
-  #isCascaded(id: NodeId): boolean {
+  isCascaded(id: NodeId): boolean {
     const state = this.#options.state();
     const upstream = this.#options.gossip.get(id)?.gossip.upstream;
     const isStandby = state.members.some((one) => one.name === upstream && one.id !== currentHolder(state));
@@ -128,7 +128,7 @@ export class SlotKeeper {
         id,
         confirmedLsn,
         letGo: isAway && isFull,
-        hasNoReaders: isDown || isStandby || this.#isCascaded(id),
+        hasNoReaders: isDown || isStandby || this.isCascaded(id),
         noReceiverForMs,
       };
     });
@@ -193,7 +193,7 @@ export class SlotKeeper {
     const holder = currentHolder(state());
     const { observation } = reconciler;
     const streaming = [...gossip].flatMap(([id, { gossip: said }]) =>
-      said.state === "streaming" && tokensEqual(said.token, token) && peerStatus.isAlive(id) && !this.#isCascaded(id)
+      said.state === "streaming" && tokensEqual(said.token, token) && peerStatus.isAlive(id) && !this.isCascaded(id)
         ? [id]
         : [],
     );
@@ -201,9 +201,10 @@ export class SlotKeeper {
       token,
       streaming,
       following:
-        !this.#isCascaded(this.#options.selfId) &&
+        !this.isCascaded(this.#options.selfId) &&
         observation?.receiver?.status === "streaming" &&
         tokensEqual(observation.markerToken, state().current),
+      ...(this.isCascaded(this.#options.selfId) && { isCascaded: true }),
       upstreamHasFailoverSlots: holder !== null && gossip.get(holder)?.gossip.failoverSlots === true,
     });
   }

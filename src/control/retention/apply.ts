@@ -1,7 +1,8 @@
 /** Applies the commands that record slots and archive progress. */
 import { type Applied, accept, type CommandOf, note, type Place, refuse, refuseToken } from "../outcome.js";
-import { tokensEqual } from "../token.js";
+import { compareTokens, tokensEqual, ZERO_TOKEN } from "../token.js";
 import type { ControlState } from "../types.js";
+import { earlierLsn } from "./slot-rules.js";
 
 /** The version check rejects a delayed proposal, whose catalog rows the primary may have released since. */
 export function recordSlots(state: ControlState, command: CommandOf<"recordSlots">, place: Place): Applied {
@@ -18,4 +19,16 @@ export function recordArchive(state: ControlState, { type, token, record }: Comm
   if (!tokensEqual(state.current, token)) return refuseToken(state, type, token);
   const { archive: _previous, ...rest } = state;
   return accept(record === null ? rest : { ...rest, archive: record });
+}
+
+/**
+ * Moves the archive position back to where the chosen node's history leaves the one that was archived. Otherwise its first
+ * segments would count as archived if it failed before recording its own position.
+ */
+export function rewindArchive(state: ControlState, { parent, lsn }: CommandOf<"promote">): ControlState {
+  const { archive, promotions } = state;
+  if (archive === undefined) return state;
+  const abandoned = promotions.filter(({ token }) => compareTokens(token, parent ?? ZERO_TOKEN) > 0);
+  const fromLsn = [lsn, ...abandoned.flatMap(({ forkLsn }) => forkLsn ?? [])].reduce(earlierLsn, archive.fromLsn);
+  return { ...state, archive: { ...archive, fromLsn } };
 }

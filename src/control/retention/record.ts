@@ -42,7 +42,7 @@ export interface SlotRecord {
 
 /** Where the files begin that may be missing from the archive. */
 export interface ArchiveRecord {
-  /** The start of a WAL segment. */
+  /** A position in the oldest such WAL segment. */
   readonly fromLsn: string;
   /** The timeline of a history file. */
   readonly fromTimeline: number;

@@ -73,7 +73,10 @@ function wantedSettings(look: Look, wish: LogicalSlotWish): Record<string, strin
   const usable = streaming.map((id) => memberSlotName(id, token)).filter((name) => look.active.includes(name));
   const names = look.in_recovery || !look.has_failover_slots ? "" : usable.sort().join(", ");
   if (names !== look.standby_slots) changes.synchronized_standby_slots = names === "" ? null : names;
-  if (look.in_recovery && wish.upstreamHasFailoverSlots && look.logical) {
+  if (wish.isCascaded) {
+    // The synchronization worker would fail at every start.
+    if (look.syncing) changes.sync_replication_slots = "off";
+  } else if (look.in_recovery && wish.upstreamHasFailoverSlots && look.logical) {
     if (!look.feedback) changes.hot_standby_feedback = "on";
     if (!look.syncing) changes.sync_replication_slots = "on";
   }

@@ -261,3 +261,14 @@ scenario("a new slot survives an immediate switchover, and so do PostgreSQL's ow
   await checkFailoverSlot(cluster);
   assert.deepEqual(await consume(cluster, (await roles(cluster)).primary, "young"), numbers(1, 20));
 });
+
+scenario("a standby that becomes cascaded drops its synchronized failover slots", async (cluster) => {
+  if ((await major(cluster)) < 17) return;
+  const { primary, next, other } = await roles(cluster);
+  if ((await slots(cluster, primary)).length === 0) await makeFailoverSlot(cluster, primary);
+  await succeed(cluster, primary, "config", "set", `pg_replica.tags=replicatefrom=${next}`, "--node", other, "--yes");
+  await waitUntilTrue(cluster, other, "NOT EXISTS (SELECT FROM pg_replication_slots WHERE failover)");
+  await waitUntilTrue(cluster, other, "current_setting('sync_replication_slots') = 'off'");
+  await succeed(cluster, primary, "config", "unset", "pg_replica.tags", "--node", other, "--yes");
+  await waitUntilTrue(cluster, other, "current_setting('sync_replication_slots') = 'on'");
+});

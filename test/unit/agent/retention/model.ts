@@ -1,6 +1,8 @@
 // Real Retention components and the real state machine, over servers that exist only as lists of slots.
+
+import { logicalSlot } from "../../../../simulation/postgres/slots.js";
+import { toLsn as lsn } from "../../../../simulation/postgres/wal.js";
 import { Retention } from "../../../../src/agent/retention/retention.js";
-import { formatLsn } from "../../../../src/control/lsn.js";
 import type { SlotState } from "../../../../src/control/retention/record.js";
 import { type LocalSlot, oldestXmin } from "../../../../src/control/retention/slot-rules.js";
 import type { CommandBody, Outcome, Token } from "../../../../src/control/types.js";
@@ -9,13 +11,7 @@ import type { SlotAccess, SlotListing } from "../../../../src/postgres/replicati
 import { steadyCluster } from "../../control/fixtures.js";
 import { LogLines, live, nodeContext } from "../fakes.js";
 
-/** One counter stands for both WAL positions and transaction IDs. */
-export const lsn = (position: number) => formatLsn(BigInt(position));
-
-export function logicalSlot(name: string, position: number): SlotState {
-  const logical = { database: 5, plugin: "pgoutput", confirmedLsn: lsn(position), snapshot: "" };
-  return { name, restartLsn: lsn(position), catalogXmin: position, logical };
-}
+export { logicalSlot, lsn };
 
 export class Node {
   readonly slots = new Map<string, LocalSlot>();
@@ -26,6 +22,8 @@ export class Node {
   listing: Partial<SlotListing> = {};
   walStart: string | null = null;
   isFull = false;
+  isCascaded = false;
+  hearsPrimary = true;
   writeError: ServerError | null = null;
 
   constructor(
@@ -42,13 +40,14 @@ export class Node {
       store: { readFile: async () => null, writeFile: async () => undefined },
       server: { slotAccess: this.#access() },
       slots: live(() => ({
+        isCascaded: () => this.isCascaded,
         found: {
           hasFailoverSlots: false,
           foreign: [...this.slots.keys()].map((name) => ({ name, kind: "logical" as const, isIdle: true })),
         },
       })),
       health: live(() => ({ walSpace: this.isFull ? { freeBytes: 0, reserveBytes: 1, fillBytesPerSecond: 0 } : null })),
-      peerStatus: { isAlive: () => true },
+      peerStatus: { isAlive: () => this.hearsPrimary },
       readBarrier: { caughtUp: true },
       reconciler: live(() => ({ observation: { reachable: true, markerToken: this.data.marker }, leaving: false })),
     });

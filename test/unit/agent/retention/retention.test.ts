@@ -208,3 +208,56 @@ test("force-quorum distrusts the recorded logical slots", async () => {
   const { slots } = forceQuorum(state, { selfId: 2, incarnation: "i", clusterId: "new", index: 99, atMs: 0 });
   assert.deepEqual([slots?.slots, slots?.lost], [[], ["cdc"]]);
 });
+
+test("a full volume is relieved even if the node cannot complete a round", async () => {
+  const { a, b } = await withSlot();
+  Object.assign(a, { isFull: true, listing: { isArchiving: true } });
+  Object.assign(b, { isFull: true, hearsPrimary: false });
+  for (const node of [a, b]) await node.retention.refresh();
+  assert.deepEqual([...a.slots.keys()], ["cdc", "pg_replica_catalog"]);
+  assert.deepEqual([...b.slots.keys()], ["pg_replica_catalog"]);
+});
+
+test("a WAL guard that cannot be advanced is dropped", async () => {
+  const model = await withSlot();
+  model.b.writeError = new ServerError("SERVER_STATEMENT", "the agent has no background workers");
+  model.a.put(logicalSlot("cdc", 100));
+  await model.synchronize();
+  assert.deepEqual(
+    model.standbys.map(({ slots }) => slots.has("pg_replica_wal")),
+    [false, true],
+  );
+});
+
+test("only a cascaded standby drops PostgreSQL's failover slots", async () => {
+  const { standbys } = await withSlot(({ a, b, c }) => {
+    for (const node of [a, b, c]) node.put(logicalSlot("native", 90), { isNative: true });
+    c.isCascaded = true;
+  });
+  assert.deepEqual(
+    standbys.map(({ slots }) => slots.has("native")),
+    [true, false],
+  );
+});
+
+test("a read replica does not warn about its promotion", async () => {
+  const { c } = await withSlot(({ c, cluster }) => {
+    const member = cluster.state.members.find(({ id }) => id === c.id);
+    assert(member);
+    cluster.apply({ type: "updateMember", member: { ...member, tags: { ...member.tags, novote: true } } });
+    c.walStart = lsn(96);
+  });
+  assert.deepEqual([c.slots.has("cdc"), c.retention.findings], [false, []]);
+});
+
+test("a promotion moves the archive position back to where an abandoned history began", async () => {
+  const model = new Model();
+  await model.promote(model.b);
+  model.cluster.apply({
+    type: "recordArchive",
+    token: model.b.data.marker,
+    record: { fromLsn: lsn(160), fromTimeline: 3 },
+  });
+  await model.promote(model.c);
+  assert.equal(model.cluster.state.archive?.fromLsn, lsn(100));
+});

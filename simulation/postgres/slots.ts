@@ -1,0 +1,74 @@
+/** One server's user slots, oldest WAL and archive queue. One counter stands for both WAL positions and transaction IDs. */
+import type { SlotState } from "../../src/control/retention/record.js";
+import { type LocalSlot, walGuard } from "../../src/control/retention/slot-rules.js";
+import { confirmedBy } from "./replication.js";
+import type { Server } from "./server.js";
+import { branchAt, fromLsn, toLsn } from "./wal.js";
+
+/** A segment is identified by the position before its first record. */
+export const segmentSize = 4;
+
+export function segmentAt(position: number): number {
+  return position - (position % segmentSize);
+}
+
+/** The segments from the one at `from` that are complete at `to`. */
+export function segmentsBetween(from: number, to: number): number[] {
+  const length = Math.max(0, (segmentAt(to) - segmentAt(from)) / segmentSize);
+  return Array.from({ length }, (_, index) => segmentAt(from) + index * segmentSize);
+}
+
+export function logicalSlot(name: string, position: number): SlotState {
+  const logical = { database: 5, plugin: "pgoutput", confirmedLsn: toLsn(position), snapshot: "" };
+  return { name, restartLsn: toLsn(position), catalogXmin: position, logical };
+}
+
+/** Models `pg_replica_replicated_lsn`. */
+export function replicatedOn(server: Server): number {
+  if (server.listOnDisk !== null) return confirmedBy(server, server.listOnDisk) ?? 0;
+  const positions = [...server.downstreams.values()].map(({ flushed }) => flushed);
+  return positions.length === 0 && server.mayWrite() ? server.flushed : Math.max(0, ...positions);
+}
+
+export class Retained {
+  readonly slots = new Map<string, LocalSlot>();
+  walStart = 0;
+  /** True once the agent has advanced the WAL guard with an archive record. No WAL is removed before that. */
+  isGuarded = false;
+  readonly #ready = new Set<number>();
+  #queuedUpTo = 0;
+
+  constructor(readonly server: Server) {}
+
+  put(slot: SlotState): void {
+    this.slots.set(slot.name, { ...slot, isActive: false, isInvalid: false });
+  }
+
+  /** The segments that wait for the archiver. PostgreSQL queues only those that this server completed as primary. */
+  get ready(): Set<number> {
+    const { branch, flushed, id, cluster } = this.server;
+    const rootWriter = cluster.knobs.adoptsFirstNode ? 1 : 0;
+    for (const segment of segmentsBetween(this.#queuedUpTo, flushed))
+      if ((branchAt(branch, segment + segmentSize).writer || rootWriter) === id) this.#ready.add(segment);
+    this.#queuedUpTo = flushed;
+    return this.#ready;
+  }
+
+  /** The oldest segment that a checkpoint would keep. */
+  get keptFrom(): number {
+    const reserved = [...this.slots.values()].flatMap(({ restartLsn }) => (restartLsn ? [fromLsn(restartLsn)] : []));
+    const { replayed, flushed } = this.server;
+    return Math.max(this.walStart, segmentAt(Math.min(replayed, flushed, ...reserved, ...this.ready)));
+  }
+
+  /** A rewind or clone leaves no older WAL, and no slot except the source's WAL guard. */
+  copyFrom(source: Retained): void {
+    const guard = source.slots.get(walGuard);
+    this.slots.clear();
+    if (guard !== undefined) this.put(guard);
+    this.#ready.clear();
+    this.#queuedUpTo = this.server.flushed;
+    this.walStart = segmentAt(this.server.flushed);
+    this.isGuarded = false;
+  }
+}
