@@ -145,6 +145,7 @@ export class AgentHost extends Server {
       this.restore({ ...source.data(), listOnDisk: null });
       this.#truncate(source.flushed);
       this.slots.clear();
+      this.retained.copyFrom(source.retained);
       if (isJoin && source.markerToken !== null)
         this.nodeState = { ...this.nodeState, pointedAt: formatToken(source.markerToken) };
       cluster.marks.rejoinDone++;

@@ -68,6 +68,7 @@ export class AgentLayer implements Layer, AgentRunner {
     startRestarts(this.cluster);
     startSiteFaults(this.cluster);
     this.#configChanges.start();
+    this.cluster.retention.start();
     return this.cluster.truth.clusterId === "" ? null : encodeState(this.cluster.truth);
   }
 
@@ -243,7 +244,8 @@ export class AgentLayer implements Layer, AgentRunner {
       whyNotRecovered(this.cluster) ??
       whyVoteIsMissing(this.cluster) ??
       this.cluster.switchoverWaits.whyNotRecovered() ??
-      this.#configChanges.whyNotConverged()
+      this.#configChanges.whyNotConverged() ??
+      this.cluster.retention.whyNotRecovered()
     );
   }
 

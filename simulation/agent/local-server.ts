@@ -13,6 +13,7 @@ import { confirmedBy, endSession, listInForce, setList } from "../postgres/repli
 import { forkFrom, fromLsn, toLsn } from "../postgres/wal.js";
 import { type AgentHost, hostOf } from "./host.js";
 import type { Process } from "./process.js";
+import { modelSlotAccess } from "./slot-access.js";
 
 const writeTimeoutMs = 10_000;
 const lockTimeoutMs = 250;
@@ -169,6 +170,7 @@ export function modelServer(process: Process, onLineDisabled: (line: DisabledLin
           else host.slots.add(name);
         }
       }),
+    ...(cluster.knobs.retention && { slotAccess: modelSlotAccess(process) }),
     keepLogicalSlots: async () => ({ hasFailoverSlots: false, foreign: [] }),
     probeConnection: () => process.askSupervisor("connect", () => undefined),
     countCommits: (piece) => step("count commits", () => fromLsn(piece.endLsn) - fromLsn(piece.fromLsn)),

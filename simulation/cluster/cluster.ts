@@ -19,11 +19,13 @@ import type { ClusterKnobs } from "./knobs.js";
 import { type ClusterMarks, clusterMarks } from "./marks.js";
 import { PromotionWaits } from "./promotion-waits.js";
 import { checkVoters } from "./restarts.js";
+import { RetentionModel } from "./retention.js";
 import { SwitchoverWaits } from "./switchover-waits.js";
 
 export class Cluster {
   readonly marks: ClusterMarks;
   readonly random: Random;
+  readonly retention: RetentionModel;
   readonly checker = new Checker(this);
   readonly disks = new Disks(this);
   readonly promotionWaits = new PromotionWaits(this);
@@ -46,6 +48,7 @@ export class Cluster {
     readonly knobs: ClusterKnobs,
   ) {
     this.random = new Random(world.seed, 21);
+    this.retention = new RetentionModel(this);
     this.marks = Object.assign(world.marks, clusterMarks());
     this.truth = initialState(world.knobs.initialVoters, world.knobs.leaseMs, knobs);
     this.voters = Array.from({ length: world.knobs.initialVoters }, (_, index) => index + 1);
@@ -155,6 +158,7 @@ export class Cluster {
     this.truth = state;
     if (!outcome.ok) return;
     this.checker.committed(command, before, state);
+    this.retention.committed(command, before, state);
     world.marks.count(`command:${command.type}`);
     if (command.type === "begin") {
       world.marks.count(`failover:${command.reason}`);

@@ -5,6 +5,7 @@ import type { Knobs } from "../engine/knobs.js";
 import { Random } from "../engine/random.js";
 import type { ScheduleOptions } from "../engine/world.js";
 import { drawProfile, profileNames, stableRaftKnobs } from "./profiles.js";
+import { drawRetention } from "./retention.js";
 import { drawSites, type SiteKnobs } from "./sites.js";
 
 const never = Number.POSITIVE_INFINITY;
@@ -62,6 +63,14 @@ export function drawAgentSchedule({ seed, set, clusterKnobs: given }: ScheduleOp
     sites,
     // The rules block writes by design once the nodes that they need are gone for good.
     ...(sites && { diskFaults: false, membershipEveryMs: never, changesConfig: false, changesMode: false }),
+    // The model does not move slots along with a replaced or rolled-back data directory.
+    ...(given === undefined &&
+      drawRetention(seed) && {
+        retention: true,
+        diskFaults: false,
+        permitRollbackChance: 0,
+        faultsMs: Math.max(10_000, 8 * knobs.leaseMs),
+      }),
     ...given,
     ...(set?.faultsMs === undefined ? {} : { faultsMs: set.faultsMs }),
   };
@@ -76,6 +85,8 @@ function drawClusterKnobs(random: Random, nodes: number, leaseMs: number) {
   return {
     /** A name from profiles.ts, or empty if each knob is drawn independently. */
     profile: "",
+    /** The servers have logical slots and an archive. */
+    retention: false,
     witnesses: Math.min(witnesses, Math.max(nodes - 2, 0)),
     faultsMs: random.chance(0.08) ? d(15, 30) : d(5, 9),
     /** Faults begin when commits first wait for standbys, or at this time. */

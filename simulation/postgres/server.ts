@@ -6,6 +6,7 @@ import type { Cluster } from "../cluster/cluster.js";
 import { foreverMs } from "../cluster/profiles.js";
 import type { SimulatedNode } from "../engine/simulated-node.js";
 import { connect, endSession, releaseWaiters, type Session, ship } from "./replication.js";
+import { Retained } from "./slots.js";
 import { Branch, branchAt, markerAt } from "./wal.js";
 import { WalFiles } from "./wal-files.js";
 
@@ -48,6 +49,7 @@ export abstract class Server {
   listOnDisk: SyncList | null = null;
   rejoin: Rejoin | null = null;
   slots = new Set<string>();
+  readonly retained: Retained = new Retained(this);
   primarySlotName = "";
   /** Null if this schedule does not model WAL files. */
   files: WalFiles | null;
@@ -194,6 +196,7 @@ export abstract class Server {
     if (!this.alive || !tokensEqual(this.lease.token, token)) return false;
     this.lease.open = true;
     this.cluster.checker.opening(this);
+    this.cluster.retention.opening(this);
     return true;
   }
 

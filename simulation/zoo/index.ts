@@ -18,6 +18,8 @@ import { switchover } from "./switchover.js";
 
 export type { Mutant } from "./mutant.js";
 
+import { retention } from "./retention.js";
+
 export const mutants: readonly Mutant[] = [
   ...persistence,
   ...replication,
@@ -33,4 +35,5 @@ export const mutants: readonly Mutant[] = [
   ...agent,
   ...restarts,
   ...configuration,
+  ...retention,
 ];

@@ -1,0 +1,175 @@
+/** Logical slots with their consumers, VACUUM, checkpoints and the archive, and the checks of docs/internals/retention.md. */
+import { catalogGuard, oldestXmin, slotNamed, walGuard } from "../../src/control/retention/slot-rules.js";
+import { tokensEqual } from "../../src/control/token.js";
+import type { Command, ControlState } from "../../src/control/types.js";
+import type { AgentHost } from "../agent/host.js";
+import { Random } from "../engine/random.js";
+import { Violation } from "../engine/violation.js";
+import type { Server } from "../postgres/server.js";
+import { logicalSlot, replicatedOn, segmentAt, segmentSize, segmentsBetween } from "../postgres/slots.js";
+import { type Branch, branchAt, fromLsn, holds } from "../postgres/wal.js";
+import type { Cluster } from "./cluster.js";
+
+const knobStream = 70;
+const eventStream = 71;
+const slotCount = 2;
+
+export function drawRetention(seed: number): boolean {
+  return new Random(seed, knobStream).chance(0.1);
+}
+
+interface Position {
+  readonly branch: Branch;
+  readonly at: number;
+}
+
+const has = (server: Server, { branch, at }: Position) => holds(server.branch, server.written, branch, at);
+const logicalSlots = ({ retained }: Server) => [...retained.slots.values()].filter(({ logical }) => logical);
+
+export class RetentionModel {
+  readonly #cluster: Cluster;
+  readonly #random: Random;
+  /** For each slot, every position that its consumer has confirmed. Names are not reused. */
+  readonly #confirmed = new Map<string, Position[]>();
+  /** Where each consumer resumes, if it got there in quorum mode. */
+  readonly #resumesAt = new Map<string, Position>();
+  readonly #dropped = new Set<string>();
+  /** Each of these WAL records removes the catalog rows from before its horizon. */
+  readonly #vacuums: Array<Position & { readonly horizon: number }> = [];
+  /** The segments that were archived or reported as missing. */
+  readonly #accounted = new Map<Branch, Set<number>>();
+  /** Nothing protects the segments of the primaries before the one that first recorded its archive position. */
+  #protectedFrom = Number.POSITIVE_INFINITY;
+  #isArchiveDown = false;
+  #areConsumersDown = false;
+  /** The primary's position when the rest of the cluster had recovered. */
+  #recoveredAt: number | undefined;
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+    this.#random = new Random(cluster.world.seed, eventStream);
+  }
+
+  start(): void {
+    const { world, knobs, servers, repeatFault } = this.#cluster;
+    if (!knobs.retention) return;
+    world.repeat("use slots", 400, () => this.#useSlots());
+    world.repeat("archive and checkpoint", 400, () => {
+      for (const server of servers) if (server?.reachable) this.#archiveAndCheckpoint(server);
+    });
+    repeatFault("archiveOutage", 4000, () => {
+      this.#isArchiveDown = !this.#isArchiveDown;
+    });
+    repeatFault("consumerOutage", 4000, () => {
+      this.#areConsumersDown = this.#random.chance(0.3);
+    });
+    repeatFault("dropSlot", 6000, () => {
+      const primary = this.#cluster.writable;
+      const slot = primary && this.#random.pick(logicalSlots(primary));
+      if (slot && primary.retained.slots.delete(slot.name)) this.#dropped.add(slot.name);
+    });
+  }
+
+  #useSlots(): void {
+    const { writable: primary, world, truth } = this.#cluster;
+    if (primary?.phase !== "primary") return;
+    const { branch, flushed, retained } = primary;
+    const slots = logicalSlots(primary);
+    if (slots.length < slotCount) this.#confirm(primary, `cdc${this.#confirmed.size}`, flushed);
+    const at = replicatedOn(primary);
+    for (const { name, catalogXmin } of slots) {
+      if (at <= catalogXmin || (this.#areConsumersDown && !world.healed)) continue;
+      this.#confirm(primary, name, at);
+      if (truth.durability.inForce !== null) this.#resumesAt.set(name, { branch, at });
+    }
+    this.#vacuums.push({ branch, at: primary.append(), horizon: oldestXmin([...retained.slots.values()], flushed) });
+    primary.flush(() => undefined);
+  }
+
+  #confirm({ retained, branch }: Server, name: string, at: number): void {
+    retained.put(logicalSlot(name, at));
+    this.#confirmed.set(name, [...(this.#confirmed.get(name) ?? []), { branch, at }]);
+  }
+
+  #archiveAndCheckpoint(server: Server): void {
+    const { world, writable } = this.#cluster;
+    const { retained, branch, id } = server;
+    if (server.phase === "primary" && (world.healed || !this.#isArchiveDown)) {
+      for (const segment of retained.ready) this.accountFor(server, segment, "segmentArchived");
+      retained.ready.clear();
+    }
+    if (!retained.isGuarded) return;
+    const [segment] = this.#unarchived(server, retained.walStart, retained.keptFrom);
+    if (segment !== undefined && writable && has(writable, { branch, at: segment + segmentSize }))
+      throw new Violation("unarchived-wal-removed", `node ${id} removes segment ${segment}, which is not archived`);
+    retained.walStart = retained.keptFrom;
+  }
+
+  accountFor(server: Server, segment: number, mark: "segmentArchived" | "archiveGapReported"): void {
+    const branch = branchAt(server.branch, segment + segmentSize);
+    this.#accounted.set(branch, (this.#accounted.get(branch) ?? new Set<number>()).add(segment));
+    this.#cluster.world.marks.count(mark);
+  }
+
+  #unarchived({ branch }: Server, from: number, to: number): number[] {
+    return segmentsBetween(from, to).filter(
+      (segment) =>
+        segment >= this.#protectedFrom && !this.#accounted.get(branchAt(branch, segment + segmentSize))?.has(segment),
+    );
+  }
+
+  /** Called when a server begins to accept writes. */
+  opening(server: Server): void {
+    const { truth, world } = this.#cluster;
+    const fail = (code: string, name: string, problem: string): never => {
+      throw new Violation(code, `node ${server.id} opens, but slot ${name} ${problem}`);
+    };
+    for (const { name, catalogXmin: at } of logicalSlots(server)) {
+      if (this.#vacuums.some((vacuum) => vacuum.horizon > at && has(server, vacuum)))
+        fail("stale-slot", name, "needs catalog rows that were removed");
+      if (at < server.retained.walStart) fail("stale-slot", name, "needs WAL that was removed");
+      if (!this.#confirmed.get(name)?.some((position) => position.at === at && has(server, position)))
+        fail("change-skipped", name, `is at ${at}, which its consumer did not confirm on this history`);
+      const resumesAt = this.#resumesAt.get(name);
+      if (resumesAt !== undefined && !has(server, resumesAt))
+        fail("change-skipped", name, `has a consumer that resumes at ${resumesAt.at}, past the timeline switch`);
+      world.marks.count("slotCarried");
+    }
+    if (!tokensEqual(server.lease.token, truth.current)) return;
+    for (const { name } of truth.slots?.slots ?? [])
+      if (!server.retained.slots.has(name) && !this.#dropped.has(name)) fail("slot-lost", name, "is missing");
+  }
+
+  committed(command: Command, before: ControlState, state: ControlState): void {
+    if (state.durability.inForce === null) this.#resumesAt.clear();
+    if (before.archive === undefined && state.archive)
+      this.#protectedFrom = segmentAt(fromLsn(state.promotions.at(-1)?.forkLsn ?? state.archive.fromLsn));
+    if (command.type !== "recordSlots") return;
+    for (const { name } of before.slots?.slots ?? []) {
+      if (slotNamed(command.record.slots, name) || this.#dropped.has(name)) continue;
+      if (!command.text.includes(`"${name}"`))
+        throw new Violation("slot-lost", `slot ${name} left the record without an entry in the history`);
+      this.#cluster.world.marks.count("slotLossReported");
+    }
+  }
+
+  /** The archive must become complete, and every node must have the slots and release what they no longer need. */
+  whyNotRecovered(): string | null {
+    const { knobs, writable: primary, truth, servers } = this.#cluster;
+    if (!knobs.retention || primary === undefined) return null;
+    this.#recoveredAt ??= segmentAt(primary.flushed);
+    const target = this.#recoveredAt;
+    const [gap] = this.#unarchived(primary, 0, target);
+    if (gap !== undefined) return `segment ${gap} is neither archived nor reported as missing`;
+    const wanted = [walGuard, catalogGuard, ...logicalSlots(primary).map(({ name }) => name)];
+    for (const { id } of truth.members) {
+      const { retained, upstream } = servers[id] as AgentHost;
+      if (id !== primary.id && upstream === null) continue;
+      const missing = wanted.find((name) => !retained.slots.has(name));
+      if (missing !== undefined) return `node ${id} lacks slot ${missing}`;
+      for (const { name, restartLsn, catalogXmin } of retained.slots.values())
+        if ((restartLsn ? fromLsn(restartLsn) : catalogXmin) < target) return `slot ${name} of node ${id} is stuck`;
+    }
+    return null;
+  }
+}

@@ -1,0 +1,61 @@
+/** Bugs in carrying slots and unarchived WAL across a change of primary. */
+import { bug, type Mutant } from "./mutant.js";
+import { failovers, lagging, never } from "./scenarios.js";
+
+const carrying = { ...failovers, retention: true, permitRollbackChance: 0 };
+const losingCommits = { ...carrying, ...lagging, quorum: false, warmUpMs: 0 };
+const copier = "src/agent/retention/slot-copier.js";
+
+export const retention: readonly Mutant[] = [
+  bug(
+    "retention-no-takeover",
+    "1",
+    "The chosen node offers its copies without bringing them up to date.",
+    "src/agent/retention/retention.js",
+    { "await new SlotCopier(local, listing).takeOver(token, marker);": "" },
+    carrying,
+  ),
+  bug(
+    "retention-slot-ahead",
+    "1",
+    "The chosen node keeps a slot whose consumer has confirmed WAL that was lost.",
+    copier,
+    { "isAhead(slot, marker, this.#listing.lsn)": "false" },
+    losingCommits,
+  ),
+  bug(
+    "retention-loss-not-recorded",
+    "1",
+    "The chosen node gives up a slot without recording the loss.",
+    copier,
+    { "await this.#recordLosses(token, unguarded);": ";" },
+    carrying,
+  ),
+  bug(
+    "retention-ignores-archive",
+    "1",
+    "Standbys retain WAL only for slots.",
+    "src/agent/retention/retention.js",
+    { "[archive?.fromLsn, ": "[" },
+    carrying,
+  ),
+  bug(
+    "retention-archive-past-switch",
+    "1",
+    "The archive position of an abandoned history is applied to the new one.",
+    "src/control/retention/apply.js",
+    { ".reduce(earlierLsn, archive.fromLsn)": ".reduce((first) => first, archive.fromLsn)" },
+    {
+      ...losingCommits,
+      writeEveryMs: 50,
+      shipRecords: 1,
+      shipMeanMs: 100,
+      dataPartitionEveryMs: never,
+      maximumLag: -1,
+      witnesses: 0,
+      serverRestartMeanMs: 6000,
+      fatalStep: "review the archive queue",
+      fatalStepChance: 0.4,
+    },
+  ),
+];
