@@ -6,6 +6,7 @@ import { surrendersVote } from "../control/surrendered-vote.js";
 import type { AgentConfig, ControlState, NodeView, Token } from "../control/types.js";
 import type { DisabledLine } from "../postgres/config/rejected-lines.js";
 import { agentVersion } from "./api/view.js";
+import { requireSuperuserCheck } from "./commands/authority.js";
 import type { CommandContext } from "./commands/context.js";
 import { changingCommands, handleCommand } from "./commands/dispatch.js";
 import { configurePooler } from "./commands/pooler.js";
@@ -284,6 +285,7 @@ export class Agent implements Owner {
   }
 
   async command(command: string, args: Readonly<Record<string, unknown>>): Promise<unknown> {
+    if (this.hasServer) requireSuperuserCheck(command, this.#config);
     if (command === "join") return this.#invitation.answer(this.#env.clock, args, () => this.#invited());
     const components = this.#components;
     if (components === null) {

@@ -5,8 +5,8 @@ import { healthyPrimary } from "../../control/progress.js";
 import type { NodeView, Token } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
 import { historyRow } from "../api/history-row.js";
-import { privilegedConfigCommands } from "../config/commands.js";
 import { CommandError } from "../errors.js";
+import { privilegedCommands } from "./authority.js";
 import { type Args, accepted, type CommandContext, requireCandidate, resolveTarget, targetName } from "./context.js";
 import { dryRun } from "./dry-run.js";
 import { setMaintenance } from "./maintenance.js";
@@ -22,9 +22,8 @@ import { unloggedBytes, unloggedWarning } from "./unlogged.js";
 
 /** Commands that change the cluster or probe arbitrary paths. Remote callers must be authenticated. */
 export const changingCommands: ReadonlySet<string> = new Set([
-  ...["createToken", "revokeToken"],
-  ...["cancelSwitchover", "configurePooler", "revokePooler"],
-  ...privilegedConfigCommands,
+  ...privilegedCommands,
+  "cancelSwitchover",
   ...["failover", "pause", "resume", "maintenance", "add", "remove", "join", "restart"],
   ...["scheduleRestart", "unscheduleRestart"],
   ...["reload", "reinit", "schedule", "unschedule", "checkSpace", "lookAtSpace", "dryRun"],

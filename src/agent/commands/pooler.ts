@@ -6,10 +6,7 @@ import { type Args, accepted, type CommandContext } from "./context.js";
 
 export type RoleSecret = { readonly name: string; readonly secret: string };
 
-/**
- * Registers the key with that `digest`, and returns the SCRAM secrets of `users`. The command's name must start with "config",
- * which extension/socket_call.c reserves for superusers.
- */
+/** Registers the key with that `digest`, and returns the SCRAM secrets of `users`. */
 export async function configurePooler(
   context: CommandContext,
   server: Pick<LocalServer, "inspect">,

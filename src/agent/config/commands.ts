@@ -83,12 +83,6 @@ export async function handleConfigCommand(
   command: string,
   args: Args,
 ): Promise<unknown> {
-  // The 0.1.0 library, which lacks this setting, passes on any command from a role that may execute pg_replica._call().
-  const hasOldLibrary = node.configuration !== null && node.config().httpConfigTokenFile === undefined;
-  if (hasOldLibrary && privilegedConfigCommands.includes(command)) {
-    const message = `node "${node.selfName}" is still running the 0.1.0 library`;
-    throw new CommandError("old-member", message, 'Finish the upgrade with "pg_replica restart --rolling".');
-  }
   try {
     return await handlers[command]?.(node, args, context);
   } catch (error) {

@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
+import { privilegedCommands, requireSuperuserCheck } from "../../../../src/agent/commands/authority.js";
 import type { CommandContext } from "../../../../src/agent/commands/context.js";
 import { ConfigApplier } from "../../../../src/agent/config/applier.js";
 import { handleConfigCommand } from "../../../../src/agent/config/commands.js";
@@ -39,7 +41,7 @@ test("without a secret, parameters are neither proposed, installed nor shown to 
   applier.poll();
   await setImmediate();
   assert.match(applier.findings[0]?.problem ?? "", /secret_file is not set/);
-  for (const command of ["configGet", "configChange", "configValidate"]) {
+  for (const command of privilegedCommands) {
     const answer = await answerGuest(
       { isAuthenticated: false } as GuestContext,
       { kind: "command", command, args: {} },
@@ -49,6 +51,23 @@ test("without a secret, parameters are neither proposed, installed nor shown to 
   }
 });
 
-test("an agent beside the 0.1.0 library, which has no superuser check, refuses privileged commands", async () => {
-  await assert.rejects(handleConfigCommand(nodeWithoutSecret({}), context, "configGet", {}), { code: "old-member" });
+test("an agent beside the 0.1.0 library, which has no superuser check, refuses privileged commands", () => {
+  for (const command of [
+    "configGet",
+    "configChange",
+    "configValidate",
+    "configurePooler",
+    "createToken",
+    "signCertificate",
+    "inheritedConfig",
+  ]) {
+    assert.throws(() => requireSuperuserCheck(command, { nodeId: "a" }), { code: "old-member" });
+    requireSuperuserCheck(command, { nodeId: "a", httpConfigTokenFile: "" });
+  }
+  requireSuperuserCheck("restart", { nodeId: "a" });
+});
+
+test("no privileged command can be granted in SQL", () => {
+  const [, list] = /grantable\[\] = \{(.*?)\}/s.exec(readFileSync("extension/socket_call.c", "utf8")) ?? assert.fail();
+  for (const command of JSON.parse(`[${list}]`)) assert(!privilegedCommands.has(command), command);
 });
