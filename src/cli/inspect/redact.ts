@@ -1,4 +1,5 @@
 /** Removes secrets from text before it leaves the machine. */
+import { shellSettings } from "../../control/cluster-config/secrets.js";
 
 export const removed = "[removed]";
 
@@ -23,6 +24,12 @@ const value = String.raw`(?:'{2}(?:[^'\n]|'{4})+'{2}|'(?:[^'\\\n]|\\.|'')*'?|\\"
 const patterns: ReadonlyArray<readonly [RegExp, string]> = [
   // Marked in pg_replica.cluster.conf.
   [/^([\w.]+ = )[^\n]*\t# sensitive$/gm, `$1${removed}`],
+  // Hooks in a node's own files, and commands that PostgreSQL logs. Any argument may be a secret, such as a webhook's URL.
+  [
+    new RegExp(String.raw`((?:${shellSettings.join("|")})(?:[ \t]*=[ \t]*|[ \t]+(?=')|\\?"+ changed to )).*`, "gi"),
+    `$1${removed}`,
+  ],
+  [/(The failed archive command was: ).*/g, `$1${removed}`],
   // A setting, a variable of the shell, a connection string, an option: password=x, PGPASSWORD='x', --cipher-pass x.
   [new RegExp(String.raw`((?<![\w.-])${secretName}[ \t]*=[ \t]*)${value}`, "gi"), `$1${removed}`],
   [new RegExp(String.raw`((?<![\w.-])--(?!no-)${secretName}[ \t]+)(?!-)${value}`, "gi"), `$1${removed}`],

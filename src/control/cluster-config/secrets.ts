@@ -3,13 +3,18 @@ import type { ConfigDocument, ServerConfig } from "./document.js";
 
 export const hidden = "[hidden]";
 
+/** The settings of pg_replica that hold shell commands. */
+export const shellSettings = ["on_role_change", "pre_promote", "pre_switchover", "clone_command"].map(
+  (name) => `pg_replica.${name}`,
+);
+
 const extensionsWithoutSecrets = /^(auto_explain|pg_prewarm|pg_stat_statements|pg_trgm|pgaudit|plpgsql)\./;
 
 /** True for shell commands, and for the free-text parameters of extensions and applications. */
 export function isSensitive(name: string, value: string): boolean {
   if (!name.includes(".")) return /_(command|conninfo)$/.test(name);
   if (extensionsWithoutSecrets.test(name)) return false;
-  if (name.startsWith("pg_replica.")) return /\.(on_role_change|pre_promote|\w+_(command|dsn|conninfo))$/.test(name);
+  if (name.startsWith("pg_replica.")) return shellSettings.includes(name) || /_(dsn|conninfo)$/.test(name);
   return /pass|pwd|pin|secret|key|token|salt/.test(name) || !/^(on|off|true|false|-?\d{1,6} ?[a-z]{0,3})$/i.test(value);
 }
 
