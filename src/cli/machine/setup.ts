@@ -1,6 +1,6 @@
 /** `pg_replica setup`: turns this machine into a running node. Repeating it continues where an earlier run stopped. */
 import { once } from "node:events";
-import { chmodSync, chownSync, existsSync, mkdirSync, readFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { localSocketPath } from "../../agent/api/local-socket.js";
 import { credentialFiles, credentialsDirectory, readClusterFacts } from "../../agent/process/provisioning/files.js";
@@ -19,6 +19,7 @@ import { serverAccount } from "./host.js";
 import { type OwnCertificates, readOwnCertificates, readToken } from "./inputs.js";
 import { configDirectory, type Plan, readPlan, savePlan } from "./layout.js";
 import { isFinal, makePlan } from "./plan.js";
+import { createServerDirectory } from "./server-directory.js";
 import { type Service, serviceFor, writeEnvironmentFile } from "./service.js";
 import { runAsServerUser } from "./steps.js";
 import { describeAccess, describeMissingNodes, describePlan } from "./summary.js";
@@ -96,12 +97,12 @@ async function createNode({ flags, plan, own, token, service, terminal }: Run, n
     );
   }
   await confirm(terminal, `set up node "${plan.nodeId}"`, flags.yes === true);
-  createServerDirectory(credentialsDirectory, 0o700);
+  createServerDirectory(credentialsDirectory, 0o700, serverAccount());
   if (needsCredentials) await runAsServerUser({ kind: "credentials", plan, own, token });
   mkdirSync(configDirectory, { recursive: true });
   savePlan(plan);
 
-  if (!plan.adopt) createServerDirectory(plan.pgdata, 0o700);
+  if (!plan.adopt) createServerDirectory(plan.pgdata, 0o700, serverAccount());
   if (plan.role !== "witness") {
     terminal.note(`${plan.adopt ? "adopting" : "creating"} data directory "${plan.pgdata}"`);
     // join needs a standby to be stopped. Any other server keeps running until its replacement is ready.
@@ -111,13 +112,6 @@ async function createNode({ flags, plan, own, token, service, terminal }: Run, n
   writeEnvironmentFile(plan, await readClusterFacts());
   if (plan.debianCluster) stopDebianCluster(plan.debianCluster);
   savePlan({ ...plan, isCreated: true });
-}
-
-function createServerDirectory(path: string, mode: number): void {
-  const { uid, gid } = serverAccount();
-  mkdirSync(path, { recursive: true });
-  chmodSync(path, mode);
-  chownSync(path, uid, gid);
 }
 
 /** A witness has no CA key, and cannot ask for a renewal once its certificate has expired. */
@@ -132,7 +126,8 @@ function targetOf({ role, pgdata, raftPort }: Plan): TargetOptions {
 }
 
 async function startNode({ flags, plan, service, terminal }: Run): Promise<void> {
-  if (plan.role !== "witness" && !existsSync(socketDirectory)) createServerDirectory(socketDirectory, 0o2775);
+  if (plan.role !== "witness" && !existsSync(socketDirectory))
+    createServerDirectory(socketDirectory, 0o2775, serverAccount());
   await service.start();
   terminal.note(`waiting for node "${plan.nodeId}" (to see its log, run "${service.logCommand}")`);
   const problem = await missingAfter(flags.timeout * 1000, 250, async () => {
