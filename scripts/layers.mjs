@@ -28,7 +28,7 @@ const isAdapter = (path) => adapters.some((adapter) => `src/${path}`.startsWith(
 
 /** The only values that the rest of the agent may import from layers that do I/O. */
 const pureImports = new Set([
-  ...["ServerError", "isFullDisk", "checkMeta", "spokenProtocol", "parseFindings", "replayedAll"],
+  ...["Queue", "ServerError", "isFullDisk", "checkMeta", "spokenProtocol", "parseFindings", "replayedAll"],
   ...["parseConninfo", "secretsIn", "withoutSecrets", "withParameters", "receiverConninfo"],
   ...["isSlotOf", "memberName", "memberSlotName", "formatSyncList", "parseSyncList"],
   ...["adoptionFile", "restartNoteFile", "restartRequestSchema", "scheduledRestartSchema"],

@@ -1,16 +1,11 @@
 /** Patroni's POST and DELETE /restart, which apply to the node that receives them. */
+
 import * as v from "valibot";
+import { parseDurationMs } from "../control/quantity.js";
 import type { RestartRequest } from "../control/types.js";
 import { flagField, readBody } from "./body.js";
 import type { NodeWrite } from "./node-writes.js";
 import { text } from "./responses.js";
-
-const unitsMs: Readonly<Record<string, number>> = { ms: 1, s: 1000, min: 60_000, h: 3_600_000, d: 86_400_000 };
-
-function toMilliseconds(duration: string | number): number {
-  const [, amount, unit = "s"] = /^\s*([\d.]+)\s*(ms|s|min|h|d)?\s*$/.exec(String(duration)) ?? [];
-  return Number(amount) * (unitsMs[unit] ?? Number.NaN);
-}
 
 const restartSchema = v.strictObject({
   restart_pending: flagField,
@@ -20,8 +15,8 @@ const restartSchema = v.strictObject({
   timeout: v.nullish(
     v.pipe(
       v.union([v.number(), v.string()]),
-      v.transform(toMilliseconds),
-      v.check((ms) => ms >= 1 && Number.isFinite(ms), 'a positive number of seconds or a duration such as "2min"'),
+      v.transform((duration) => parseDurationMs(String(duration), "s") ?? 0),
+      v.check((ms) => ms >= 1, 'a positive number of seconds or a duration such as "2min"'),
     ),
   ),
 });

@@ -1,4 +1,5 @@
 /** Carries users' replication slots and unarchived WAL across a change of primary. See docs/internals/retention.md. */
+
 import { describeError } from "../../control/errors.js";
 import { type Finding, skipped, warning } from "../../control/findings.js";
 import {
@@ -16,6 +17,7 @@ import type { ControlState, Lsn, Token } from "../../control/types.js";
 import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
 import type { LocalServer, ServerObservation, SlotsFound } from "../../postgres/types.js";
 import type { NodeId } from "../../raft/types.js";
+import { Queue } from "../../storage/queue.js";
 import { sleep, withTimeout } from "../runtime/clock.js";
 import { Problems } from "../runtime/logger.js";
 import { singleFlight } from "../runtime/single-flight.js";
@@ -51,7 +53,7 @@ export class Retention {
   readonly #parts: { readonly local: LocalSlots; readonly declared: DeclaredSlots } | null;
   #findings: readonly Finding[] = [];
   #listing: SlotListing | null = null;
-  #queue: Promise<unknown> = Promise.resolve();
+  readonly #queue = new Queue();
   /** The position at which the WAL volume was last found full. */
   #fullAtLsn = 0n;
   #isFetching = false;
@@ -111,7 +113,7 @@ export class Retention {
   async takeOver(token: Token, marker: Token | null): Promise<void> {
     const local = this.#parts?.local;
     if (local === undefined || !this.#isInUse()) return;
-    await this.#inTurn(async () => {
+    await this.#queue.run(async () => {
       const listing = await local.access.list().catch((error: unknown) => {
         // Without workers this needs a login, which must not delay a cluster that has never recorded a slot.
         if (this.#options.state().slots !== undefined) throw error;
@@ -141,28 +143,30 @@ export class Retention {
   }
 
   #round(): Promise<void> {
-    return this.#inTurn(async () => {
-      if (this.#parts === null || this.#currentToken() === null) return;
-      const { local, declared } = this.#parts;
-      const listing = await local.access.list();
-      const token = this.#currentToken();
-      const isHolder = currentHolder(this.#options.state()) === this.#options.selfId;
-      // A holder in recovery has restarted, and may have slots that it has yet to record.
-      if (token === null || isHolder === listing.inRecovery) return;
-      this.#listing = listing;
-      const floorLsn = this.#floor(listing);
-      const findings = isHolder
-        ? [...(await recordSlots(local, listing, token)), ...declared.reconcile(listing)]
-        : await new SlotCopier(local, listing).follow(floorLsn);
-      if (isHolder) await this.#recordArchive(local, listing, token);
-      this.#findings = [...findings, ...(await this.#retainWal(local, listing, floorLsn))];
-      this.#hasChecked = true;
-      for (const { problem, fix } of this.#findings)
-        this.#problems.tell(`this node needs attention: ${problem}. ${fix}`);
-    }).catch((error: unknown) => {
-      if (this.#currentToken() === null) return;
-      this.#problems.tell(`could not synchronize replication slots and archive progress: ${describeError(error)}`);
-    });
+    return this.#queue
+      .run(async () => {
+        if (this.#parts === null || this.#currentToken() === null) return;
+        const { local, declared } = this.#parts;
+        const listing = await local.access.list();
+        const token = this.#currentToken();
+        const isHolder = currentHolder(this.#options.state()) === this.#options.selfId;
+        // A holder in recovery has restarted, and may have slots that it has yet to record.
+        if (token === null || isHolder === listing.inRecovery) return;
+        this.#listing = listing;
+        const floorLsn = this.#floor(listing);
+        const findings = isHolder
+          ? [...(await recordSlots(local, listing, token)), ...declared.reconcile(listing)]
+          : await new SlotCopier(local, listing).follow(floorLsn);
+        if (isHolder) await this.#recordArchive(local, listing, token);
+        this.#findings = [...findings, ...(await this.#retainWal(local, listing, floorLsn))];
+        this.#hasChecked = true;
+        for (const { problem, fix } of this.#findings)
+          this.#problems.tell(`this node needs attention: ${problem}. ${fix}`);
+      })
+      .catch((error: unknown) => {
+        if (this.#currentToken() === null) return;
+        this.#problems.tell(`could not synchronize replication slots and archive progress: ${describeError(error)}`);
+      });
   }
 
   async #recordArchive({ access }: LocalSlots, listing: SlotListing, token: Token): Promise<void> {
@@ -224,12 +228,6 @@ export class Retention {
       this.#problems.tell(`could not fetch WAL from node "${primary.name}": ${describeError(error)}`);
     });
     this.#isFetching = false;
-  }
-
-  #inTurn(task: () => Promise<void>): Promise<void> {
-    const result = this.#queue.then(task);
-    this.#queue = result.catch(() => undefined);
-    return result;
   }
 }
 

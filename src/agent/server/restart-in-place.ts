@@ -3,12 +3,14 @@
  * and share a note in the state directory: the one that sees the server stop, a vote-only agent that claims the permit,
  * and the one that starts with the server.
  */
+
 import * as v from "valibot";
 import { describeError } from "../../control/errors.js";
 import { wouldFailOver } from "../../control/restart-permit.js";
 import { tokensEqual } from "../../control/token.js";
 import type { CommandBody, Lsn, Outcome, Token } from "../../control/types.js";
 import { restartNoteFile, type ServerObservation } from "../../postgres/types.js";
+import { Queue } from "../../storage/queue.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { NodeContext } from "../context.js";
 import type { StateStore } from "../environment.js";
@@ -51,7 +53,7 @@ const finalRefusals: ReadonlySet<string> = new Set(["stale-token", "no-permit"])
 export class RestartInPlace {
   readonly #options: RestartInPlaceOptions;
   #note: Note | null = null;
-  #writing: Promise<unknown> = Promise.resolve();
+  readonly #writes = new Queue();
 
   constructor(options: RestartInPlaceOptions) {
     this.#options = options;
@@ -181,7 +183,7 @@ export class RestartInPlace {
   #save(note: Note | null): Promise<boolean> {
     const { store, log } = this.#options;
     this.#note = note;
-    const saved = this.#writing.then(async () => {
+    return this.#writes.run(async () => {
       try {
         await store.writeFile(restartNoteFile, note === null ? "" : `${JSON.stringify(note)}\n`);
         return true;
@@ -190,7 +192,5 @@ export class RestartInPlace {
         return false;
       }
     });
-    this.#writing = saved;
-    return saved;
   }
 }

@@ -6,9 +6,9 @@
 import { Socket } from "node:net";
 import pg from "pg";
 import { describeError } from "../../control/errors.js";
+import { Queue } from "../../storage/queue.js";
 import { databaseOf, formatConninfo, parseConninfo, toClientConfig } from "../client/conninfo.js";
 import { ServerError } from "../errors.js";
-import { Queue } from "./queue.js";
 import { applicationName, newerSessionSettings, roleOf, sessionSettings } from "./session-settings.js";
 import type { Row, Session, Statements } from "./types.js";
 

@@ -1,7 +1,7 @@
 /** A connection to one of the extension's background workers. extension/worker.c describes the protocol. */
 import { connect, type Socket } from "node:net";
+import { Queue } from "../../storage/queue.js";
 import { ServerError } from "../errors.js";
-import { Queue } from "./queue.js";
 
 type Reply = { readonly result: unknown } | { readonly sqlState: string; readonly message: string };
 

@@ -1,6 +1,7 @@
 /** Runs SQL in the extension's SQL worker (extension/worker_sql.c), which needs no login and no connection slot. */
+
+import { Queue } from "../../storage/queue.js";
 import { databaseOf } from "../client/conninfo.js";
-import { Queue } from "./queue.js";
 import { applicationName, newerSessionSettings, roleOf, sessionSettings } from "./session-settings.js";
 import type { AccessOptions, Row, Session, Statements } from "./types.js";
 import { WorkerChannel } from "./worker-channel.js";

@@ -1,6 +1,7 @@
 /** Reads the settings that the next server start would use. PostgreSQL, not this reader, decides whether they are valid. */
 import { readdir, readFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
+import { unquoteSetting } from "../config/parser.js";
 
 export { parseBoolean } from "../../control/cluster-config/parameters.js";
 
@@ -21,8 +22,7 @@ export interface StartSettings {
 
 /** PostgreSQL's limit, which also ends include cycles. */
 const maxIncludeDepth = 10;
-const assignment = /^\s*([^\s='#]+)\s*=?\s*(?:'((?:[^'\\]|\\.|'')*)'|([^\s'#]+))/;
-const escapes: Readonly<Record<string, string>> = { b: "\b", f: "\f", n: "\n", r: "\r", t: "\t" };
+const assignment = /^\s*([^\s='#]+)\s*=?\s*('(?:[^'\\]|\\.|'')*'|[^\s'#]+)/;
 
 /** @param proposed contents by path, used instead of what those files hold now */
 export async function readStartSettings(
@@ -77,15 +77,8 @@ export function contentLines(text: string): Array<{ line: string; number: number
 }
 
 function parseAssignment(line: string): [name: string, value: string] {
-  const [, name = "", quoted, bare = ""] = assignment.exec(line) ?? [];
-  if (quoted === undefined) return [name.toLowerCase(), bare];
-  // Octal escapes denote bytes, not characters.
-  const bytes = Buffer.from(quoted)
-    .toString("latin1")
-    .replace(/''|\\([0-7]{1,3})|\\(.)/g, (_, octal?: string, character = "'") =>
-      octal === undefined ? (escapes[character] ?? character) : String.fromCharCode(Number.parseInt(octal, 8)),
-    );
-  return [name.toLowerCase(), Buffer.from(bytes, "latin1").toString()];
+  const [, name = "", value = ""] = assignment.exec(line) ?? [];
+  return [name.toLowerCase(), unquoteSetting(value)];
 }
 
 const shortOptions: Readonly<Record<string, string>> = {

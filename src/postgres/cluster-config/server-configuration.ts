@@ -1,7 +1,7 @@
 /** Implements `ServerConfiguration` for a real server. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { NodeConfig } from "../../control/cluster-config/document.js";
-import { Queue } from "../access/queue.js";
+import { Queue } from "../../storage/queue.js";
 import { roleOf } from "../access/session-settings.js";
 import { type Installation, readStartSettings } from "../checks/settings.js";
 import { Deadline } from "../deadline.js";

@@ -1,6 +1,7 @@
 /** Changes the local server's configuration and reloads it. */
+
 import type { Lsn } from "../../control/types.js";
-import { Queue } from "../access/queue.js";
+import { Queue } from "../../storage/queue.js";
 import type { FileSetting, ServerAccess, SettingChanges } from "../access/types.js";
 import { type DisabledLine, disableRejectedLines, isAutoConf } from "./rejected-lines.js";
 

@@ -1,9 +1,11 @@
 /** `pg_replica pgbouncer follow`: polls every agent, and pauses, repoints and resumes the PgBouncer on this host. */
+
 import { hostname } from "node:os";
 import { resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type PoolerReport, RouteTable } from "../../../control/route.js";
 import { readFileIfThere, replaceFileDurably } from "../../../storage/durable-file.js";
+import { Queue } from "../../../storage/queue.js";
 import { CliError, describeError } from "../../errors.js";
 import type { Terminal } from "../../output/terminal.js";
 import { type FollowerSettings, parseFollowerSettings, poolerPaths } from "./files.js";
@@ -36,7 +38,7 @@ class Follower {
   /** The last problem logged for each subject. */
   readonly #problems = new Map<string, string>();
   #settings: FollowerSettings;
-  #last: Promise<unknown> = Promise.resolve();
+  readonly #passes = new Queue();
   #next: Promise<PoolerReport["state"]> | null = null;
 
   constructor(directory: string, settings: FollowerSettings, log: (text: string) => void) {
@@ -100,7 +102,7 @@ class Follower {
   /** Resolves with the result of a pass that starts after this call. Passes run one at a time. */
   #converge(): Promise<PoolerReport["state"]> {
     const subject = "could not control PgBouncer";
-    this.#next ??= this.#last.then(async () => {
+    this.#next ??= this.#passes.run(async () => {
       this.#next = null;
       try {
         const state = await this.#pooler.converge(this.#routes.goal(performance.now()));
@@ -111,7 +113,6 @@ class Follower {
         return "down";
       }
     });
-    this.#last = this.#next;
     return this.#next;
   }
 
