@@ -21,7 +21,7 @@ const nodeSpecific = [
   /_file$|^ssl|^primary_|^recovery_(target|min_apply_delay)/,
   /^(data_directory|stats_temp_directory|log_directory|unix_socket_directories)$/,
   /^(port|listen_addresses|cluster_name|synchronous_standby_names)$/,
-  /^pg_replica\.(node_id|node_path|peers|bootstrap|advertise_dsn|state_dir|tags|listen_addresses|raft_port|http_.*)$/,
+  /^pg_replica\.(node_id|node_path|peers|bootstrap|advertise_dsn|state_dir|tags|site|listen_addresses|raft_port|http_.*)$/,
 ];
 
 export async function readInheritedConfig(installation: Installation): Promise<InheritedConfig> {
