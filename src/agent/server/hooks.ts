@@ -69,11 +69,18 @@ export class Hooks {
 
   /** Returns why the hook failed, or null. It is queued with `on_role_change`, which may undo its work. */
   preSwitchover(token: Token, signal: AbortSignal): Promise<string | null> {
-    const { config, runHook, selfName: nodeName } = this.#options;
+    const { config, runHook, log, selfName: nodeName } = this.#options;
     const call = { command: config().preSwitchover ?? "", nodeName, token, timeoutMs: preSwitchoverTimeoutMs, signal };
     const result = this.#queue.then(() => (signal.aborted ? "was canceled" : runHook({ ...call, role: "switchover" })));
     this.#queue = result.then(() => undefined);
-    return result.then((failure) => failure && `pg_replica.pre_switchover ${failure}`);
+    return result.then((failure) => {
+      if (failure === null) return null;
+      // The result goes into the history, which anyone can read. The output after the colon may quote the command's secrets.
+      const [status] = failure.split(": ");
+      if (status === failure) return `pg_replica.pre_switchover ${status}`;
+      log.warning(`pg_replica.pre_switchover ${failure}`);
+      return `pg_replica.pre_switchover ${status} (see the log of node "${nodeName}")`;
+    });
   }
 
   /** Repeats the last `on_role_change` call, so that a router paused by `pre_switchover` resumes after a cancellation. */

@@ -19,7 +19,7 @@ after(() => rm(directory, { recursive: true }));
 const hangMs = 3000;
 
 /** What hangs is given up soon; what ends is given all the time that a busy machine takes. */
-function hooks(commands: { prePromote?: string; onRoleChange?: string }, deadlineMs = 60_000) {
+function hooks(commands: { prePromote?: string; preSwitchover?: string; onRoleChange?: string }, deadlineMs = 60_000) {
   const warnings: string[] = [];
   const made = new Hooks({
     ...nodeContext,
@@ -175,3 +175,10 @@ for (const [index, [server, conditions, roles]] of starts.entries()) {
     );
   });
 }
+
+test("the output of a failed pre_switchover is logged, but is not part of the public reason", async () => {
+  const { hooks: made, warnings } = hooks({ preSwitchover: "echo hunter2; sleep 0.1; false" });
+  const why = await made.preSwitchover(token, new AbortController().signal);
+  assert.equal(why, 'pg_replica.pre_switchover exited with 1 (see the log of node "b")');
+  assert.match(warnings.join(), /hunter2/);
+});
