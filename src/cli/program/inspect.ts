@@ -1,12 +1,11 @@
 /** Commands that show the state of the cluster. */
 import type { Command } from "commander";
-import { Option } from "commander";
 import type { TargetOptions } from "../client/agent-client.js";
 import type { DoctorFlags } from "../inspect/doctor.js";
 import type { Terminal } from "../output/terminal.js";
 import type { UriOptions } from "../routing/uri.js";
 import { agentOf, type TargetFlags, withFormat, withTarget } from "./options.js";
-import { keyword, seconds, wholeNumber } from "./values.js";
+import { keyword, keywordOption, seconds, wholeNumber } from "./values.js";
 
 export function addInspectCommands(program: Command, terminal: Terminal): void {
   addShowCommands(program, terminal);
@@ -41,7 +40,7 @@ function addShowCommands(program: Command, terminal: Terminal): void {
   withTarget(program.command("uri").description("print a connection URI that always reaches the primary"))
     .option("-d, --dbname <name>", "database name to include in the URI", "postgres")
     .option("-U, --user <name>", "user name to include in the URI")
-    .addOption(new Option("--driver <driver>", "client library").choices(["libpq", "jdbc"]).default("libpq"))
+    .addOption(keywordOption("--driver <driver>", "client library", ["libpq", "jdbc"]))
     .option(
       "--socket-timeout <seconds>",
       "give up on a silent server after this time; 0 disables (default: one lease)",

@@ -1,11 +1,11 @@
 /** Commands that configure proxies for the cluster. */
-import { type Command, Option } from "commander";
+import type { Command } from "commander";
 import type { TargetOptions } from "../client/agent-client.js";
 import type { Terminal } from "../output/terminal.js";
 import type { HaproxyOptions } from "../routing/haproxy.js";
 import type { GenerateOptions } from "../routing/pgbouncer/generate.js";
 import { agentOf, withTarget } from "./options.js";
-import { wholeNumber } from "./values.js";
+import { collectList, keywordOption, wholeNumber } from "./values.js";
 
 export function addRoutingCommands(program: Command, terminal: Terminal): void {
   withTarget(program.command("haproxy").description("print an HAProxy configuration for this cluster"))
@@ -27,12 +27,10 @@ function addPgbouncerCommands(pgbouncer: Command, terminal: Terminal): void {
   withTarget(pgbouncer.command("generate", { isDefault: true }))
     .description("write the configuration and systemd units (default)")
     .requiredOption("--directory <directory>", "directory for the pooler's files")
-    .requiredOption("-U, --user <roles...>", "roles that may connect through the pooler")
-    .option("--bind <address>", "address on which PgBouncer listens", "127.0.0.1")
+    .requiredOption("-U, --user <roles...>", "roles that may connect through the pooler", collectList)
+    .option("--bind <address>", "address on which PgBouncer listens", (text) => collectList(text).join(), "127.0.0.1")
     .option("--port <port>", "port on which PgBouncer listens", wholeNumber(1, 65535), 6432)
-    .addOption(
-      new Option("--pool-mode <mode>", "pooling mode").choices(["transaction", "session"]).default("transaction"),
-    )
+    .addOption(keywordOption("--pool-mode <mode>", "pooling mode", ["transaction", "session"]))
     .option("--cert <file>", "certificate that PgBouncer shows to clients (default: self-signed)")
     .option("--key <file>", "private key for --cert")
     .option("--server-ca <file>", "require TLS to PostgreSQL, and verify the servers with this CA certificate")

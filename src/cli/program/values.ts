@@ -1,7 +1,7 @@
 /** Parsers for option values. Each throws an InvalidArgumentError that says what it expects. */
-import { InvalidArgumentError } from "commander";
+import { InvalidArgumentError, Option } from "commander";
 import { parseBytes, parseDurationMs } from "../../control/quantity.js";
-import { parseBoolean } from "../../postgres/checks/settings.js";
+import { parseBoolean, parseList } from "../../postgres/checks/settings.js";
 import { CliError } from "../errors.js";
 import { parseRate, rateAdvice } from "../setup/rate.js";
 
@@ -38,6 +38,24 @@ export function copyRate(text: string): number {
 /** Folds the case of a keyword, such as a format or a log level. */
 export function keyword(text: string): string {
   return text.trim().toLowerCase();
+}
+
+/** An option that takes one of `choices`, in any case. The first is the default. */
+export function keywordOption(flags: string, description: string, choices: readonly string[]): Option {
+  return new Option(flags, description)
+    .choices(choices)
+    .default(choices[0])
+    .argParser((text) => {
+      if (choices.includes(keyword(text))) return keyword(text);
+      throw new InvalidArgumentError(`Allowed choices are ${choices.join(", ")}.`);
+    });
+}
+
+/** Accumulates the items of comma-separated lists. An item that contains a comma goes in double quotes. */
+export function collectList(text: string, before: readonly string[] = []): readonly string[] {
+  const items = parseList(text);
+  if (items.length === 0) throw new InvalidArgumentError("Expected at least one value.");
+  return [...before, ...items];
 }
 
 /** Reads a Boolean environment variable. One that is defined but empty counts as enabled. @throws CliError */
