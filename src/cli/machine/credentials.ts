@@ -45,18 +45,35 @@ export async function generateCredentials(plan: Plan, own: OwnCertificates): Pro
 
 export async function redeemToken(plan: Plan, own: OwnCertificates, token: TokenContents): Promise<void> {
   // The key identifies this machine to the cluster, so it must be durable before the token is used.
-  const key = own.key ?? readFileIfThere(files.key) ?? generateKey();
+  const key = nodeKey(own);
   store(files.key, key);
+  const { ca, result } = await enrollWithAnyNode(token, {
+    ...(await identify(plan, token, key)),
+    certificateRequest: own.cert === null ? await createRequest(files.key) : null,
+  });
+  const grant = v.parse(grantSchema, result);
+  await install(ca, { ...grant, cert: own.cert ?? grant.cert });
+}
+
+/** Fails if the cluster would refuse this machine. Does not use up the token. */
+export async function checkToken(plan: Plan, own: OwnCertificates, token: TokenContents): Promise<void> {
+  const identity = await identify(plan, token, nodeKey(own));
+  await enrollWithAnyNode(token, { ...identity, certificateRequest: own.cert === null ? "" : null, dryRun: true });
+}
+
+function nodeKey(own: OwnCertificates): string {
+  return own.key ?? readFileIfThere(files.key) ?? generateKey();
+}
+
+async function identify(plan: Plan, { secret }: TokenContents, key: string) {
   const systemIdentifier = plan.adopt ? readControlFile(plan.pgdata).systemIdentifier : null;
-  const { ca, grant } = await enrollWithAnyNode(token, {
-    secret: token.secret,
-    machine: createHmac("sha256", key).update(token.secret).digest("hex"),
+  return {
+    secret,
+    machine: createHmac("sha256", key).update(secret).digest("hex"),
     name: plan.nodeId,
     host: plan.address,
-    certificateRequest: own.cert === null ? await createRequest(files.key) : null,
     server: plan.role === "witness" ? null : { major: await serverMajor(plan.bindir), systemIdentifier },
-  });
-  await install(ca, { ...grant, cert: own.cert ?? grant.cert });
+  };
 }
 
 const newTokenHint = 'Run "pg_replica token create" on a node of the cluster.';
@@ -67,7 +84,7 @@ async function enrollWithAnyNode({ addresses, caHash }: TokenContents, applicant
   for (const address of addresses) {
     try {
       const { ca, response } = await requestEnrollment(address, caHash, applicant);
-      if (response.ok) return { ca, grant: v.parse(grantSchema, response.result) };
+      if (response.ok) return { ca, result: response.result };
       const { code, message, hint } = response;
       const advice = code.startsWith("join-token") ? newTokenHint : hint;
       failures.unshift(

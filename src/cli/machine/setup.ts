@@ -54,7 +54,11 @@ export async function runSetup(flags: SetupFlags, terminal: Terminal): Promise<v
 
   if (plan.isCreated) terminal.print(`This machine is already set up as node "${plan.nodeId}".`);
   else terminal.print(await describePlan(plan, needsCredentials ? credentialSource(run) : "kept", run.service));
-  if (flags.dryRun === true) return;
+  if (flags.dryRun === true) {
+    if (!plan.isCreated)
+      await runAsServerUser({ kind: "check", plan, own: run.own, token: needsCredentials ? token : null });
+    return;
+  }
   if (!plan.isCreated) await createNode(run, needsCredentials);
   else if (plan.role === "witness") await replaceExpiredCertificate(run);
   await startNode(run);

@@ -14,12 +14,13 @@ import { ownProgram } from "../run.js";
 import { generateCredentials, redeemToken } from "./credentials.js";
 import { createDataDirectory } from "./data-directory.js";
 import { debianFile } from "./debian.js";
+import { checkPlan } from "./dry-run.js";
 import { becomeServerUser, cleanEnvironment } from "./host.js";
 import type { OwnCertificates } from "./inputs.js";
 import type { Plan } from "./layout.js";
 
 export type Step = { readonly plan: Plan } & (
-  | { readonly kind: "credentials"; readonly own: OwnCertificates; readonly token: TokenContents | null }
+  | { readonly kind: "credentials" | "check"; readonly own: OwnCertificates; readonly token: TokenContents | null }
   | { readonly kind: "data"; readonly maxRate: number | undefined }
 );
 
@@ -78,7 +79,8 @@ export async function runStep(terminal: Terminal): Promise<void> {
 
 async function perform(step: Step, terminal: Terminal): Promise<void> {
   const { plan } = step;
-  if (step.kind === "credentials") {
+  if (step.kind === "check") return checkPlan(plan, step.own, step.token);
+  if (step.kind !== "data") {
     await (step.token === null ? generateCredentials(plan, step.own) : redeemToken(plan, step.own, step.token));
     return;
   }

@@ -26,6 +26,8 @@ const applicantSchema = v.object({
   certificateRequest: v.nullable(v.string()),
   /** Null for a witness. The system identifier is known only for an existing standby. */
   server: v.nullable(v.object({ major: v.number(), systemIdentifier: v.nullable(v.string()) })),
+  /** Run the checks, but neither use the token nor grant anything. */
+  dryRun: v.optional(v.boolean()),
 });
 export type Applicant = v.InferOutput<typeof applicantSchema>;
 
@@ -75,12 +77,14 @@ export async function revokeToken(context: CommandContext, { id }: Args): Promis
 }
 
 /** The caller is unauthenticated. It learns nothing about the cluster, and causes no work, unless its token is valid. */
-export async function enroll(context: CommandContext, config: AgentConfig, args: Args): Promise<Grant> {
+export async function enroll(context: CommandContext, config: AgentConfig, args: Args): Promise<Grant | null> {
   const applicant = parseArguments(applicantSchema, args);
   const claim = { hash: sha256(applicant.secret), machine: sha256(applicant.machine), node: applicant.name };
   const refused = whyNotClaimable(context.state(), claim.hash, claim.machine, context.clock.wallMs());
   if (refused !== null) throw new CommandError(refused.code, refused.message);
   requireCompatible(context, applicant);
+  await requireCertificateSource(applicant);
+  if (applicant.dryRun) return null;
   // Prepared first, so that a failure does not use up the token.
   const grant = await prepareGrant(context, config, applicant);
   // This node's state may be stale. The log decides between competing claims and a revocation.
@@ -108,8 +112,7 @@ function requireCompatible({ state, view }: CommandContext, { name, host, server
   }
 }
 
-async function prepareGrant(context: CommandContext, config: AgentConfig, applicant: Applicant): Promise<Grant> {
-  const { certificateRequest: request, server } = applicant;
+async function requireCertificateSource({ certificateRequest: request }: Applicant): Promise<void> {
   const canIssue = (await readClusterFacts()).issuesCertificates;
   if (request !== null && !canIssue) {
     const hint = "Give this node's certificate with --tls-cert-file and --tls-key-file.";
@@ -119,6 +122,11 @@ async function prepareGrant(context: CommandContext, config: AgentConfig, applic
     const hint = "Omit --tls-cert-file and --tls-key-file.";
     throw new CommandError("bad-request", "this cluster issues its own certificates", hint);
   }
+}
+
+async function prepareGrant(context: CommandContext, config: AgentConfig, applicant: Applicant): Promise<Grant> {
+  const { certificateRequest: request, server } = applicant;
+  const canIssue = request !== null;
   const others = context.state().members.filter(({ name }) => name !== applicant.name);
   // A node that is being replaced has two member records for a while.
   const peers = [...new Map(others.map(({ name, address }) => [name, { name, address }])).values()];
