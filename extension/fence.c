@@ -53,7 +53,7 @@
 #define is_autovacuum() (IsAutoVacuumWorkerProcess() || IsAutoVacuumLauncherProcess())
 #endif
 
-#define LEASE_ENDED "the lease ended during a commit"
+#define LEASE_ENDED "the lease expired during a commit"
 
 typedef enum FenceState
 {
@@ -148,7 +148,7 @@ refuse(FenceState state, const char *what)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION),
-			 errmsg("cannot execute %s: pg_replica does not let this node write now", what),
+			 errmsg("cannot execute %s: pg_replica does not currently allow writes on this node", what),
 			 errdetail("%s", state_detail(state)),
 			 state == FENCE_NOT_OPEN && pg_replica_lease_allows_repair() ?
 			 errhint("The node needs a repair; see pg_replica explain. A superuser can run COMMIT PREPARED, ROLLBACK PREPARED, "
@@ -448,7 +448,7 @@ pg_replica_suppress_acknowledgement(const char *reason)
 	InterruptPending = true;
 	SetLatch(MyLatch);
 	ereport(LOG,
-			(errmsg("pg_replica: %s; the client is disconnected without an answer", reason)));
+			(errmsg("pg_replica: %s; disconnecting the client without a reply", reason)));
 }
 
 /*

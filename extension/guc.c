@@ -168,7 +168,7 @@ parse_peer(const char *entry, PgReplicaPeer *peer, char **problem)
 
 	if (entry[0] == '\0')
 	{
-		*problem = pstrdup("There is an empty entry (two commas in a row, or a comma at an end).");
+		*problem = pstrdup("The list contains an empty entry (a leading, trailing or repeated comma).");
 		return false;
 	}
 	if (equals == NULL)
@@ -199,7 +199,7 @@ parse_peer(const char *entry, PgReplicaPeer *peer, char **problem)
 		host_end = strchr(host, ':');
 		if (host_end != NULL && strchr(host_end + 1, ':') != NULL)
 		{
-			*problem = psprintf("The entry \"%s\" has several colons; an IPv6 address must stand in brackets.", entry);
+			*problem = psprintf("The entry \"%s\" has several colons; an IPv6 address must be enclosed in brackets.", entry);
 			return false;
 		}
 		if (host_end == NULL)
@@ -243,8 +243,8 @@ pg_replica_parse_peers(const char *text, List **peers, char **problem, char **ad
 		{
 			if (strcmp(((PgReplicaPeer *) lfirst(other))->name, peer->name) == 0)
 			{
-				*problem = psprintf("The node name \"%s\" stands there twice.", peer->name);
-				*advice = "Give each node a name of its own, and name each once.";
+				*problem = psprintf("The node name \"%s\" appears more than once.", peer->name);
+				*advice = "Give each node a unique name, and list it only once.";
 				return false;
 			}
 		}
@@ -329,18 +329,18 @@ pg_replica_parse_tags(const char *text, PgReplicaTags *tags, char **problem, cha
 			ok = value != NULL && parse_whole_number(value, 0, INT_MAX, &tags->failover_priority);
 			if (!ok)
 			{
-				*problem = psprintf("\"%s\" needs a whole number from 0 up, as in \"failover_priority=100\".", entry);
+				*problem = psprintf("\"%s\" needs a non-negative integer, as in \"failover_priority=100\".", entry);
 				return false;
 			}
 		}
 		else
 		{
-			*problem = psprintf("\"%s\" is not a tag that pg_replica knows.", name);
+			*problem = psprintf("\"%s\" is not a recognized tag.", name);
 			return false;
 		}
 		if (!ok)
 		{
-			*problem = psprintf("\"%s\": the value must be true or false, or left away.", entry);
+			*problem = psprintf("\"%s\": the value must be true or false, or omitted.", entry);
 			return false;
 		}
 	}
@@ -425,7 +425,7 @@ check_rebuild_max_rate(int *value, void **extra, GucSource source)
 {
 	if (*value == 0 || *value >= REBUILD_RATE_MIN)
 		return true;
-	GUC_check_errdetail("%d kB a second is less than pg_basebackup takes.", *value);
+	GUC_check_errdetail("%d kB/s is below the minimum rate of pg_basebackup.", *value);
 	GUC_check_errhint("Set 0 for no limit, or 32kB to 1GB.");
 	return false;
 }
@@ -457,8 +457,8 @@ define_identity(void)
 {
 	DefineCustomBoolVariable("pg_replica.enabled",
 							 "Whether pg_replica manages this server.",
-							 "Off: no worker, no fence, no forced settings; the server is plain PostgreSQL. The environment "
-							 "variable PG_REPLICA_DISABLE=1 does the same.",
+							 "When off, the server runs as plain PostgreSQL, without workers, the write fence or forced "
+							 "settings. The environment variable PG_REPLICA_DISABLE=1 has the same effect.",
 							 &pg_replica_enabled, true, PGC_POSTMASTER, 0, NULL, NULL, NULL);
 	define_string("pg_replica.node_id",
 				  "Stable name of this node in the cluster.",
@@ -466,28 +466,29 @@ define_identity(void)
 				  &pg_replica_node_id, "", PGC_POSTMASTER, 0, check_node_id);
 	define_string("pg_replica.peers",
 				  "Addresses of the cluster's nodes, as name=host:port separated by commas.",
-				  "The port is the node's pg_replica.raft_port. An IPv6 address stands in brackets. This node may be "
-				  "listed as well. Only needed to find the cluster: members are kept in its replicated log.",
+				  "The port is the node's pg_replica.raft_port. Enclose IPv6 addresses in brackets. The list may include "
+				  "this node. It is used only to find the cluster; membership is stored in the replicated log.",
 				  &pg_replica_peers, "", PGC_SIGHUP, 0, check_peers);
 	DefineCustomBoolVariable("pg_replica.bootstrap",
 							 "Whether this node may create the cluster.",
-							 "Set it on one node only. It makes a cluster of one, once: never when a peer answers that a "
-							 "cluster exists, and never when this node has state of a cluster.",
+							 "Set it on one node only. The node creates a one-member cluster, unless it already has cluster "
+							 "state or a peer reports an existing cluster.",
 							 &pg_replica_bootstrap, false, PGC_SIGHUP, 0, NULL, NULL, NULL);
 	define_string("pg_replica.advertise_dsn",
 				  "Connection string by which the other nodes reach this server.",
-				  "For example \"host=10.0.0.1 port=5432 user=replicator\". Empty: made from the host of this node in "
-				  "pg_replica.peers and the server's port. Do not put a password here, use a password file.",
+				  "For example \"host=10.0.0.1 port=5432 user=replicator\". If empty, it is built from this node's host in "
+				  "pg_replica.peers and the server's port. Keep the password in a password file, not here.",
 				  &pg_replica_advertise_dsn, "", PGC_SIGHUP, GUC_SUPERUSER_ONLY, NULL);
 	define_string("pg_replica.replication_user",
 				  "Role by which the other nodes stream from this server, copy it and rewind against it.",
-				  "It needs REPLICATION and a few grants, no superuser: see docs/setup/security.md. The user of "
-				  "pg_replica.advertise_dsn then logs in on this machine only. Empty: that user does both. The same on "
-				  "all nodes.",
+				  "The role needs REPLICATION and a few grants, but not SUPERUSER; see docs/setup/security.md. If set, the "
+				  "user in pg_replica.advertise_dsn only logs in locally. If empty, that user also replicates. Use the same "
+				  "value on all nodes.",
 				  &pg_replica_replication_user, "", PGC_SIGHUP, 0, NULL);
 	define_string("pg_replica.state_dir",
 				  "Directory of the node's replicated log and identity.",
-				  "Empty: pg_replica in the data directory. A relative path is below the data directory.",
+				  "If empty, the pg_replica subdirectory of the data directory is used. Relative paths start at the data "
+				  "directory.",
 				  &pg_replica_state_dir, "", PGC_POSTMASTER, FILE_NAME_FLAGS, NULL);
 	define_string("pg_replica.tags",
 				  "What this node may be used for.",
@@ -513,7 +514,7 @@ define_network(void)
 				  "Host names or addresses separated by commas; \"*\" means all.",
 				  &pg_replica_listen_addresses, "*", PGC_POSTMASTER, 0, NULL);
 	DefineCustomIntVariable("pg_replica.http_port",
-							"TCP port of the health checks, metrics and the page.",
+							"TCP port for health checks, metrics and the status page.",
 							"0 turns HTTP off.",
 							&pg_replica_http_port, 8008, 0, 65535, PGC_POSTMASTER, 0, NULL, NULL, NULL);
 	define_string("pg_replica.secret_file",
@@ -530,8 +531,8 @@ define_network(void)
 				  "File with the certificate authorities that sign the nodes' certificates.",
 				  NULL, &pg_replica_tls_ca_file, "", PGC_SIGHUP, FILE_NAME_FLAGS, NULL);
 	define_string("pg_replica.http_token_file",
-				  "File with the token that HTTP requests which change the cluster must carry.",
-				  "Empty: HTTP answers reads only. It must not be readable by others; the token itself is never shown.",
+				  "File with the token required for HTTP requests that change the cluster.",
+				  "If empty, the HTTP API is read-only. The file must not be readable by others. The token is never shown.",
 				  &pg_replica_http_token_file, "", PGC_SIGHUP, FILE_NAME_FLAGS, NULL);
 	define_string("pg_replica.http_config_token_file",
 				  "File with the token that allows changing the cluster configuration over HTTP.",
@@ -546,11 +547,11 @@ define_network(void)
 				  NULL, &pg_replica_http_tls_key_file, "", PGC_SIGHUP, FILE_NAME_FLAGS, NULL);
 	define_string("pg_replica.http_tls_ca_file",
 				  "File with the certificate authorities that sign the certificates of HTTP clients.",
-				  "A client with such a certificate needs no token. Empty: certificates of clients are not asked for.",
+				  "A client with such a certificate needs no token. If empty, client certificates are not requested.",
 				  &pg_replica_http_tls_ca_file, "", PGC_SIGHUP, FILE_NAME_FLAGS, NULL);
 	DefineCustomBoolVariable("pg_replica.http_protect_reads",
-							 "Whether HTTP requests that only read need the token or a certificate too.",
-							 "Health checks still answer with their status, and with nothing else.",
+							 "Whether read-only HTTP requests also require the token or a certificate.",
+							 "Unauthenticated health checks still return their status, but no details.",
 							 &pg_replica_http_protect_reads, false, PGC_SIGHUP, 0, NULL, NULL, NULL);
 }
 
@@ -561,11 +562,11 @@ define_failover(void)
 							 "Whether a commit waits for a quorum of standbys.",
 							 "async: the lowest latency; a failover may lose the last commits (see "
 							 "pg_replica.maximum_lag_on_failover). quorum: no acknowledged commit is lost. The primary's "
-							 "value counts for the cluster; back to async only when no member says quorum.",
+							 "value applies to the cluster, which returns to async only when no member is set to quorum.",
 							 &pg_replica_synchronous, SYNCHRONOUS_ASYNC, synchronous_options,
 							 PGC_SIGHUP, 0, NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.failover_timeout_ms",
-							"How long the primary may write without word from a majority.",
+							"How long the primary may write without hearing from a majority.",
 							"The duration of the primary's lease: after this time without a renewal it stops writing, and "
 							"the others may take over. All other intervals are derived from it.",
 							&pg_replica_failover_timeout_ms, 3000, 500, 600000, PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
@@ -577,10 +578,10 @@ define_failover(void)
 							NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.maximum_lag_on_failover",
 							"How far a standby may be behind the last known position of the primary and still be promoted.",
-							"Counts in asynchronous mode. -1: no limit. A number without a unit is in kilobytes.",
+							"Applies in asynchronous mode. -1 disables the limit. A number without a unit is in kilobytes.",
 							&pg_replica_maximum_lag_kb, 1024, -1, MAX_KILOBYTES, PGC_SIGHUP, GUC_UNIT_KB, NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.rebuild_max_rate",
-							"Most data that this node takes in a second when it is copied anew from the primary.",
+							"Maximum amount of data transferred per second when this node is re-cloned.",
 							"Read by pg_replica prepare. 0: no limit. A number without a unit is in kilobytes.",
 							&pg_replica_rebuild_max_rate_kb, 0, 0, REBUILD_RATE_MAX, PGC_SIGHUP, GUC_UNIT_KB,
 							check_rebuild_max_rate, NULL, NULL);
@@ -593,14 +594,14 @@ define_failover(void)
 							 "If no standby can be copied, the primary is.",
 							 &pg_replica_clone_from, 0, clone_from_options, PGC_SIGHUP, 0, NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.wal_space_reserve",
-							"How much of the volume that holds pg_wal is to stay free on the primary.",
-							"With less, or when it would be used up within 10 seconds, the primary hands over to a standby "
-							"that has more. 0: it is not looked at. A number without a unit is in megabytes.",
+							"Minimum free space on the primary's pg_wal volume.",
+							"If less is free, or the space would run out within 10 seconds, the primary switches over to a "
+							"standby that has more. 0 disables the check. A number without a unit is in megabytes.",
 							&pg_replica_wal_space_reserve_mb, 64, 0, INT_MAX, PGC_SIGHUP, GUC_UNIT_MB, NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.connection_wait",
-							"How long new connections wait for a server that is about to open as primary.",
-							"Afterwards they get a session that can only read. 0: they do not wait. "
-							"A number without a unit is in milliseconds.",
+							"How long new connections wait for a server that is about to become a writable primary.",
+							"After this time they get a read-only session. 0 disables the wait. A number without a unit is "
+							"in milliseconds.",
 							&pg_replica_connection_wait_ms, 1000, 0, 60000, PGC_SIGHUP, GUC_UNIT_MS, NULL, NULL, NULL);
 	define_string("pg_replica.on_role_change",
 				  "Shell command that the agent runs after this node's role has changed.",
@@ -633,9 +634,9 @@ define_agent(void)
 {
 	define_string("pg_replica.node_path",
 				  "The Node.js program that runs the agent, or the self-contained program pg_replica.",
-				  "The default prefers the runtime installed with pg_replica, if there is one. "
-				  "A name without a slash is searched in PATH, then in /usr/bin and /usr/local/bin. A change counts from "
-				  "the next start of the agent.",
+				  "The default prefers the runtime installed with pg_replica, if there is one. A name without a slash is "
+				  "searched in PATH, then in /usr/bin and /usr/local/bin. A change takes effect at the next start of the "
+				  "agent.",
 				  &pg_replica_node_path, "node", PGC_SIGHUP, FILE_NAME_FLAGS, NULL);
 	DefineCustomEnumVariable("pg_replica.log_level",
 							 "The least severe messages that the agent writes to the server log.",
@@ -643,7 +644,7 @@ define_agent(void)
 
 	/* Internal: the agent sets these itself. */
 	DefineCustomStringVariable("pg_replica.marker_key",
-							   "Internal: opens the agent's own session past the fence.",
+							   "Internal: lets the agent's own session bypass the write fence.",
 							   NULL, &pg_replica_marker_key, NULL, PGC_SUSET,
 							   HIDDEN_FLAGS | GUC_SUPERUSER_ONLY | GUC_DISALLOW_IN_FILE, NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.reload_generation",
@@ -652,7 +653,8 @@ define_agent(void)
 							HIDDEN_FLAGS, NULL, assign_reload_generation, NULL);
 	DefineCustomIntVariable("pg_replica.required_standbys",
 							"Internal: how many standbys must have confirmed a commit before it is acknowledged.",
-							"Set together with synchronous_standby_names. 0: none is promised. -1: not said, so that it stays as it was.",
+							"Set together with synchronous_standby_names. 0 requires none. -1 keeps the previous "
+							"requirement.",
 							&pg_replica_required_standbys, -1, -1, MAX_REQUIRED_STANDBYS, PGC_SIGHUP,
 							HIDDEN_FLAGS, NULL, pg_replica_assign_required_standbys, NULL);
 }

@@ -36,9 +36,9 @@ refuse(const char *what)
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_IN_USE),
 			 errmsg("cannot %s pg_replica.token while pg_replica manages this server", what),
-			 errdetail("The cluster compares its nodes by it; without it a failover could lose commits."),
-			 errhint("To take pg_replica away, remove standby.signal, start the server with PG_REPLICA_DISABLE=1 in its "
-					 "environment and drop the extension then.")));
+			 errdetail("The cluster uses this table to compare its nodes. Without it, a failover could lose commits."),
+			 errhint("To uninstall pg_replica, remove standby.signal, start the server with PG_REPLICA_DISABLE=1 in its "
+					 "environment, and then drop the extension.")));
 }
 
 /* By name: they are looked up in whichever database the session is connected to. */
@@ -82,8 +82,8 @@ refuse_database(const char *what)
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_IN_USE),
 			 errmsg("cannot %s the database that pg_replica uses", what),
-			 errdetail("Its agents log in there and keep pg_replica.token in it."),
-			 errhint("Name another one in pg_replica.advertise_dsn (dbname=...) on every node and reload them first.")));
+			 errdetail("The agents connect to this database, and it contains pg_replica.token."),
+			 errhint("First set another database in pg_replica.advertise_dsn (dbname=...) on every node and reload.")));
 }
 
 static void
@@ -92,8 +92,8 @@ refuse_role(const char *what)
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_IN_USE),
 			 errmsg("cannot %s the role that pg_replica uses", what),
-			 errdetail("Its agents log in as this superuser; without it no node could be promoted any more."),
-			 errhint("Name another one in pg_replica.advertise_dsn (user=...) on every node, reload them, and switch over first.")));
+			 errdetail("The agents log in as this superuser. Without it, no node could be promoted."),
+			 errhint("First set another role in pg_replica.advertise_dsn (user=...) on every node, reload, and switch over.")));
 }
 
 /* An object is about to be dropped. */
@@ -174,7 +174,7 @@ pg_replica_mark(PG_FUNCTION_ARGS)
 	if (!pg_replica_is_marker_session())
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("only the agent of pg_replica writes pg_replica.token")));
+				 errmsg("only the pg_replica agent can modify pg_replica.token")));
 	pg_replica_note_marker_place(MyDatabaseId, GetSessionUserId());
 	CreateComments(fcinfo->flinfo->fn_oid, ProcedureRelationId, 0, text_to_cstring(PG_GETARG_TEXT_PP(0)));
 	PG_RETURN_VOID();

@@ -52,6 +52,6 @@ pg_replica_check_member_name(XactEvent event)
 	ereport(FATAL,
 			(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 			 errmsg("role \"%s\" may not replicate as \"%s\"", role ? role : "?", name),
-			 errdetail("Such names are those of the cluster's members, whose confirmations count."),
+			 errdetail("This name is reserved for cluster members, because they can confirm synchronous commits."),
 			 errhint("Choose another application_name.")));
 }

@@ -110,7 +110,7 @@ refuse_if_there(const char *directory, const char *name)
 	if (errno != ENOENT && errno != ENOTDIR)
 		ereport(FATAL,
 				(errcode_for_file_access(),
-				 errmsg("pg_replica: could not look for \"%s\": %m", path),
+				 errmsg("pg_replica: could not stat file \"%s\": %m", path),
 				 errhint("The server's user must be able to read the directory pg_replica.state_dir.")));
 	pfree(path);
 }
@@ -145,7 +145,7 @@ check_configuration(void)
 	if (socket_path == NULL)
 		ereport(FATAL,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
-				 errmsg("pg_replica: there is no place for the agent's local socket"),
+				 errmsg("pg_replica: no usable directory for the agent's local socket"),
 				 errdetail("%s.", problem),
 				 errhint("Set unix_socket_directories to a directory outside of the data directory with a short path.")));
 }
@@ -163,11 +163,11 @@ refuse_second_primary(void)
 	if (access(identity, F_OK) == 0 && access(STANDBY_SIGNAL, F_OK) != 0)
 		ereport(FATAL,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("pg_replica: this server belongs to a cluster and would take writes beside its primary"),
-				 errdetail("pg_replica.enabled is off, \"%s\" is there, and standby.signal is not.", identity),
-				 errhint("Set pg_replica.enabled = on to keep it in the cluster. To take it out for good, stop the other "
-						 "nodes or remove it there, and remove the directory \"%s\" here; PG_REPLICA_DISABLE=1 in the "
-						 "environment starts it once as it is.", directory)));
+				 errmsg("pg_replica: this server belongs to a cluster and would start as a second primary"),
+				 errdetail("pg_replica.enabled is off, \"%s\" exists, and standby.signal does not.", identity),
+				 errhint("Set pg_replica.enabled = on to keep the server in the cluster. To leave permanently, remove this "
+						 "node from the cluster or stop the other nodes, then remove the directory \"%s\". To start the "
+						 "server once without pg_replica, set PG_REPLICA_DISABLE=1 in its environment.", directory)));
 }
 
 /* ---- the standby start ---- */
@@ -219,7 +219,7 @@ clear_upstream(void)
 		ereport(FATAL,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
 				 errmsg("pg_replica: primary_conninfo must not be set on the server's command line"),
-				 errdetail("pg_replica points each node at its primary itself."),
+				 errdetail("pg_replica manages this setting on every node."),
 				 errhint("Remove it from the command that starts the server.")));
 }
 
@@ -323,13 +323,13 @@ ignore_recovery_targets(void)
 	if (access(RECOVERY_SIGNAL, F_OK) == 0)
 		ereport(FATAL,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("pg_replica: this server is to recover up to a point, and would go past it"),
-				 errdetail("\"%s\" is there, and in the configuration: %s.", RECOVERY_SIGNAL, ignored.data),
-				 errhint("Start it with PG_REPLICA_DISABLE=1 in its environment until it has recovered and is promoted. To "
-						 "have all of its WAL instead, remove \"%s/%s\".", DataDir, RECOVERY_SIGNAL)));
+				 errmsg("pg_replica: this server is configured for point-in-time recovery and would replay past the target"),
+				 errdetail("\"%s\" exists, and the configuration sets %s.", RECOVERY_SIGNAL, ignored.data),
+				 errhint("Run the server with PG_REPLICA_DISABLE=1 in its environment until it has recovered and is "
+						 "promoted. To replay all of its WAL instead, remove \"%s/%s\".", DataDir, RECOVERY_SIGNAL)));
 	ereport(LOG,
-			(errmsg("pg_replica: ignoring what is left of a recovery up to a point: %s", ignored.data),
-			 errhint("Take it out of the configuration.")));
+			(errmsg("pg_replica: ignoring leftover point-in-time recovery settings: %s", ignored.data),
+			 errhint("Remove them from the configuration.")));
 }
 
 /*

@@ -81,7 +81,7 @@ agent_unreachable(const char *path, const char *what)
 			(errcode(ERRCODE_CONNECTION_FAILURE),
 			 errmsg("could not reach the pg_replica agent of this node"),
 			 errdetail("%s \"%s\": %m", what, path),
-			 errhint("The server starts it again within 10 seconds; if it does not come back, the server's log says why.")));
+			 errhint("The server restarts the agent within 10 seconds. If the problem persists, see the server log.")));
 }
 
 /* Waits for `event` on the socket until `deadline`; throws when interrupted or too late. `socket` -1: only the time. */
@@ -132,15 +132,15 @@ require_own_agent(pgsocket sock, const char *path)
 	socklen_t	length = sizeof(peer);
 
 	if (getsockopt(sock, SOL_SOCKET, SO_PEERCRED, &peer, &length) != 0)
-		agent_unreachable(path, "Could not ask who listens on");
+		agent_unreachable(path, "Could not get the credentials of the process listening on");
 	if (peer.uid == geteuid() || peer.uid == 0)
 		return;
 	ereport(ERROR,
 			(errcode(ERRCODE_CONNECTION_FAILURE),
 			 errmsg("could not reach the pg_replica agent of this node"),
 			 errdetail("Another operating system user (%u) listens on \"%s\".", (unsigned int) peer.uid, path),
-			 errhint("End that program. Let unix_socket_directories begin with a directory where only the server's user may "
-					 "make files.")));
+			 errhint("Stop that program, and make the first entry of unix_socket_directories a directory that only the "
+					 "server's user can write to.")));
 }
 
 static void
@@ -186,7 +186,7 @@ receive_reply(pgsocket sock, const char *path, TimestampTz deadline)
 			if (reply.len > REPLY_MAX)
 				ereport(ERROR,
 						(errcode(ERRCODE_PROTOCOL_VIOLATION),
-						 errmsg("the answer of the pg_replica agent is longer than %d bytes", REPLY_MAX)));
+						 errmsg("reply from the pg_replica agent is longer than %d bytes", REPLY_MAX)));
 		}
 		else if (got == 0)
 		{
@@ -215,7 +215,7 @@ exchange(const char *path, const char *request, size_t length)
 	{
 		sock = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 		if (sock == PGINVALID_SOCKET)
-			agent_unreachable(path, "Could not make a socket for");
+			agent_unreachable(path, "Could not create a socket for");
 		connect_agent(sock, path, deadline);
 		require_own_agent(sock, path);
 		send_request(sock, path, request, length, deadline);
@@ -277,8 +277,8 @@ not_understood(void)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_PROTOCOL_VIOLATION),
-			 errmsg("the answer of the pg_replica agent was not understood"),
-			 errhint("The extension and the agent may be of different versions: install both again.")));
+			 errmsg("invalid reply from the pg_replica agent"),
+			 errhint("The extension and the agent might have different versions. Reinstall both.")));
 }
 
 static char *

@@ -137,7 +137,7 @@ grant_token(const Supervisor *supervisor, const AgentMessage *message)
 	if (!supervisor->may_arm)
 		refuse("token", "restart_after_crash is on, so a crashed server could come back writable");
 	else if (order < 0)
-		refuse("token", "it is not newer than the token of the lease word");
+		refuse("token", "it is not newer than the current lease token");
 	/* The same one: an agent that was started again beside its primary. The word stays, the answer tells how it is. */
 	else if (order > 0)
 		pg_replica_lease_grant(message->token);
@@ -150,11 +150,11 @@ renew(const Supervisor *supervisor, const AgentMessage *message)
 	const PgReplicaTimes *stamp = known_stamp(supervisor, message->stamp_ns);
 
 	if (pg_replica_token_compare(message->token, lease.token) != 0)
-		refuse("renew", "its token is not the lease word's");
+		refuse("renew", "its token does not match the current lease token");
 	else if (message->duration_ms > RENEW_MAX_MS)
 		refuse("renew", "its duration is over 10 minutes");
 	else if (stamp == NULL)
-		refuse("renew", "its stamp was not handed out to this agent lately");
+		refuse("renew", "its start time was not recently issued to this agent");
 	else
 		pg_replica_lease_extend(stamp, (uint64) message->duration_ms * NANOS_PER_MILLI);
 }
@@ -166,13 +166,13 @@ open_lease(const AgentMessage *message)
 	bool		open;
 
 	if (lease.token.term == 0 || pg_replica_token_compare(message->token, lease.token) != 0)
-		refuse("open", "its token is not the lease word's");
+		refuse("open", "its token does not match the current lease token");
 	/* Opened now, it would let clients write from the first moment after a promotion, before the marker is there. */
 	else if (RecoveryInProgress())
 		refuse("open", "the server is still in recovery");
 	/* Opened now, the next renewal alone would let clients write, whatever happened in between. */
 	else if (!pg_replica_lease_valid(&open))
-		refuse("open", "the lease has ended");
+		refuse("open", "the lease has expired");
 	else
 	{
 		pg_replica_lease_open();
@@ -218,7 +218,7 @@ sweep_sessions(Supervisor *supervisor)
 	ended = pg_replica_end_write_sessions(supervisor->sweep_horizon);
 	if (first && ended > 0)
 		ereport(LOG,
-				(errmsg("pg_replica: the lease has ended: ending %d sessions whose transactions have written", ended)));
+				(errmsg("pg_replica: the lease has expired; terminating %d sessions whose transactions have written", ended)));
 	supervisor->swept = ended == 0;
 }
 
@@ -326,7 +326,7 @@ handle_line(const char *line, void *arg)
 		obey(arg, &message, &read_at);
 	else
 		ereport(WARNING,
-				(errmsg("pg_replica: did not understand a line of the agent, ignored: %.200s", line)));
+				(errmsg("pg_replica: ignoring invalid message from the agent: %.200s", line)));
 }
 
 /* ---- the agent's life ---- */
@@ -353,10 +353,10 @@ take_settings(Supervisor *supervisor)
 	if (!pg_replica_configured_as_started())
 	{
 		ereport(WARNING,
-				(errmsg("pg_replica: the configuration files do not name node \"%s\" (pg_replica.node_id) any more: what they "
-						"say is not taken for its agent's settings", pg_replica_node_id),
-				 errhint("Have postgresql.conf include this node's own pg_replica.conf again, and reload. With a restart "
-						 "before that the server leaves the cluster.")));
+				(errmsg("pg_replica: the configuration files no longer name node \"%s\" (pg_replica.node_id); the agent keeps "
+						"its previous settings", pg_replica_node_id),
+				 errhint("Restore the line in postgresql.conf that includes this node's pg_replica.conf, and reload. If the "
+						 "server restarts before that, it leaves the cluster.")));
 		return;
 	}
 	if (supervisor->config != NULL)
@@ -395,16 +395,16 @@ log_agent_end(const Supervisor *supervisor, int status, int delay_ms)
 {
 	if (WIFSIGNALED(status))
 		ereport(LOG,
-				(errmsg("pg_replica: the agent was ended by signal %d; starting it again in %d ms",
+				(errmsg("pg_replica: the agent was terminated by signal %d; starting it again in %d ms",
 						WTERMSIG(status), delay_ms)));
 	else
 		ereport(LOG,
-				(errmsg("pg_replica: the agent ended with exit code %d; starting it again in %d ms",
+				(errmsg("pg_replica: the agent exited with exit code %d; starting it again in %d ms",
 						WEXITSTATUS(status), delay_ms),
 	/* It could not even begin: all there is are words of Node.js about syntax, options or modules. */
 				 supervisor->agent_spoke || WEXITSTATUS(status) == 0 ? 0 :
-				 errhint("It could not say why. Is \"%s\" (pg_replica.node_path) Node.js 20 or newer, and is pg_replica "
-						 "installed completely?", supervisor->node_path)));
+				 errhint("The agent reported no cause. Check that \"%s\" (pg_replica.node_path) is Node.js 20 or newer and "
+						 "that pg_replica is installed completely.", supervisor->node_path)));
 }
 
 static void
@@ -685,7 +685,7 @@ wait_and_talk(Supervisor *supervisor)
 	if (agent->broken)
 	{
 		ereport(WARNING,
-				(errmsg("pg_replica: the agent does not read what it is sent; closing the connection to it")));
+				(errmsg("pg_replica: closing the connection to the agent because it is not reading its messages")));
 		agent_process_hang_up(agent);
 	}
 }

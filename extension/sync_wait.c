@@ -151,8 +151,8 @@ check_standby_list(void)
 		return;
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-			 errmsg("cannot commit: synchronous_standby_names asks for fewer standbys than the cluster has promised"),
-			 errdetail("It asks for %d, the cluster's durability set needs %d.", asked_for, promised),
+			 errmsg("cannot commit: synchronous_standby_names asks for fewer standbys than the cluster requires"),
+			 errdetail("It asks for %d, but the cluster requires %d.", asked_for, promised),
 			 errhint("pg_replica sets synchronous_standby_names itself. Remove it from the configuration files and from "
 					 "the server's command line, then reload the configuration.")));
 }
@@ -171,10 +171,10 @@ raise_synchronous_commit(void)
 {
 	if (!raise_was_logged)
 		ereport(LOG,
-				(errmsg("pg_replica: this session's synchronous_commit = %s counts as \"on\" for transactions that write",
+				(errmsg("pg_replica: this session's synchronous_commit = %s is treated as \"on\" for transactions that write",
 						GetConfigOption("synchronous_commit", false, false)),
 				 errdetail("In quorum mode no commit is acknowledged before standbys have it on disk. This is logged once "
-						   "a session.")));
+						   "per session.")));
 	raise_was_logged = true;
 	set_synchronous_commit("on");
 	if (synchronous_commit < SYNCHRONOUS_COMMIT_ON)
@@ -311,8 +311,8 @@ insist(XLogRecPtr lsn)
 				(errcode(ERRCODE_TRANSACTION_RESOLUTION_UNKNOWN),
 				 errmsg("pg_replica: the commit is not confirmed by the standbys and is not acknowledged"),
 				 errdetail("It has been written locally, but a failover may lose it."),
-				 errhint("Connect again and look whether the transaction is there before you repeat it, in a transaction that "
-						 "changes something: its commit waits for this one, too.")));
+				 errhint("Reconnect and check whether the transaction took effect before retrying it. Run the check in a "
+						 "transaction that writes, because its commit also waits for this one to be confirmed.")));
 	pg_replica_suppress_acknowledgement("a commit was not confirmed by the standbys");
 }
 
@@ -320,10 +320,10 @@ static void
 warn_of_late_cancel(void)
 {
 	ereport(WARNING,
-			(errmsg("pg_replica: a request to cancel came too late: the commit was waiting for a standby"),
+			(errmsg("pg_replica: cancel request came too late: the commit was waiting for a standby"),
 			 errdetail("The transaction is committed and confirmed."),
-			 errhint("To give up such a wait, close the connection or use pg_terminate_backend(); the outcome is "
-					 "unknown then.")));
+			 errhint("To abandon such a wait, close the connection or use pg_terminate_backend(). The outcome of the "
+					 "transaction is then unknown.")));
 }
 
 /* Interrupts are held off. `lsn` is not read when nobody has to confirm. */
@@ -490,9 +490,9 @@ keep_library(VariableSetStmt *set)
 		return;
 	ereport(ERROR,
 			(errcode(ERRCODE_CANT_CHANGE_RUNTIME_PARAM),
-			 errmsg("cannot take pg_replica out of \"shared_preload_libraries\" while it manages this server"),
-			 errhint("Name it too, each library in quotes of its own: ALTER SYSTEM SET shared_preload_libraries = 'pg_replica', "
-					 "'pg_stat_statements'.")));
+			 errmsg("cannot remove pg_replica from \"shared_preload_libraries\" while it manages this server"),
+			 errhint("Include it in the list, and quote each library separately: ALTER SYSTEM SET shared_preload_libraries "
+					 "= 'pg_replica', 'pg_stat_statements'.")));
 }
 
 /* Emptying the list acknowledges all who wait; who may do that is the cluster, by its committed durability set. */
@@ -512,13 +512,13 @@ check_alter_system(const AlterSystemStmt *statement)
 				(errcode(ERRCODE_CANT_CHANGE_RUNTIME_PARAM),
 				 errmsg("cannot reset all settings in quorum mode"),
 				 errdetail("pg_replica keeps its list of synchronous standbys in postgresql.auto.conf."),
-				 errhint("Name the settings to be reset, one by one.")));
+				 errhint("Reset the settings individually.")));
 	ereport(ERROR,
 			(errcode(ERRCODE_CANT_CHANGE_RUNTIME_PARAM),
 			 errmsg("cannot change \"%s\": pg_replica sets it", name),
 			 errdetail("In quorum mode it decides which commits survive a failover."),
-			 errhint("The list follows the cluster's members: remove a node that is gone, or end quorum mode with "
-					 "pg_replica.synchronous = async on every node.")));
+			 errhint("The list is derived from the cluster's members. Remove a node that is permanently down, or leave "
+					 "quorum mode by setting pg_replica.synchronous = async on every node.")));
 }
 
 /*

@@ -16,7 +16,7 @@ export class RolledBackError extends RaftInvariantError {
 
   constructor(proof: string) {
     super(
-      `this node's Raft state was rolled back (a restored backup or snapshot of the disk?): ${proof}. ` +
+      `this node's Raft state was rolled back, possibly by restoring a backup or disk snapshot: ${proof}. ` +
         "Remove its state directory, so that it joins again under a new id.",
     );
   }

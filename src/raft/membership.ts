@@ -35,9 +35,9 @@ function learnerNotCaughtUp(s: NodeState, config: Configuration): string | null 
     const peer = s.peerById.get(id);
     if (peer === undefined) continue;
     const silent = s.now - peer.contactMs >= s.options.electionTimeoutMs;
-    if (silent) return `learner ${id} does not answer: it cannot become a voter now`;
+    if (silent) return `learner ${id} cannot become a voter because it is not responding`;
     if (peer.state !== "replicate" || peer.match < s.log.commit) {
-      return `learner ${id} holds the log up to ${peer.match}, ${s.log.commit} is committed: wait until it has caught up`;
+      return `learner ${id} holds the log up to ${peer.match}, but ${s.log.commit} is committed: wait until it has caught up`;
     }
   }
   return null;

@@ -30,7 +30,7 @@ export function checkOwnDisk(s: NodeState, m: Message): void {
   const { reachedTerm = 0, heldIndex = 0 } = m;
   if (s.term < reachedTerm) {
     throw new RolledBackError(
-      `node ${m.from} knows that this node was in term ${reachedTerm}, its disk says ${s.term}`,
+      `node ${m.from} knows that this node was in term ${reachedTerm}, but the stored term is ${s.term}`,
     );
   }
   // What an uncommitted entry of an older term claims may be cut off by now.
@@ -38,7 +38,7 @@ export function checkOwnDisk(s: NodeState, m: Message): void {
   if (s.log.lastIndex < heldIndex) {
     const { lastIndex } = s.log;
     throw new RolledBackError(
-      `node ${m.from} knows that this node held the log up to ${heldIndex}, it ends at ${lastIndex}`,
+      `node ${m.from} knows that this node held the log up to ${heldIndex}, but the stored log ends at ${lastIndex}`,
     );
   }
 }

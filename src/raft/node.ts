@@ -96,7 +96,7 @@ class Node implements RaftNode {
     if (refusal !== null) return refusal;
     const bytes = s.uncommittedBytes + data.length;
     if (s.uncommittedBytes > 0 && bytes > s.options.maxUncommittedBytes) {
-      const message = `${bytes} bytes would be uncommitted, ${s.options.maxUncommittedBytes} are allowed: try again later`;
+      const message = `${bytes} bytes would be uncommitted, but the limit is ${s.options.maxUncommittedBytes}: try again later`;
       return { ok: false, reason: "busy", message };
     }
     const index = s.log.lastIndex + 1;
@@ -220,7 +220,7 @@ function applyBlockedMs({ inFlight, log, now }: NodeState): Millis {
 function proposalRefusal(s: NodeState): ProposeResult | null {
   if (s.role !== "leader") {
     const whom = s.leader === 0 ? "no leader is known" : `node ${s.leader} leads`;
-    return { ok: false, reason: "not-leader", message: `this node does not lead in term ${s.term}: ${whom}` };
+    return { ok: false, reason: "not-leader", message: `this node is not the leader in term ${s.term}: ${whom}` };
   }
   if (s.transferTarget === 0) return null;
   const message = `leadership is being transferred to node ${s.transferTarget}`;

@@ -123,8 +123,7 @@ function checkCommitted({ log }: NodeState, m: MessageOf<"AppendEntries">): void
     const own = log.term(index);
     invariant(
       own === undefined || own === term,
-      `entry ${index} is committed here with term ${own}, and node ${m.from} leads with one of term ${term}: other members were put ` +
-        "back to an earlier state. Remove this node's state directory, so that it joins again under a new id",
+      `entry ${index} is committed here with term ${own}, but the leader, node ${m.from}, has it with term ${term}: other members were rolled back to an earlier state. Remove this node's state directory, so that it joins again under a new id`,
     );
   }
 }

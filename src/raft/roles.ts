@@ -41,7 +41,7 @@ export function becomePreCandidate(s: NodeState): void {
 
 export function becomeCandidate(s: NodeState): void {
   invariant(s.role !== "leader", "a leader does not campaign");
-  invariant(Number.isSafeInteger(s.term + 1), "the terms are used up");
+  invariant(Number.isSafeInteger(s.term + 1), "the maximum term has been reached");
   const preVoteMs = s.role === "preCandidate" ? s.now - s.preVoteSinceMs : 0;
   s.role = "candidate";
   s.term += 1;

@@ -57,7 +57,7 @@ function body(f: Fields, base: { from: NodeId; to: NodeId; term: number }): Mess
     case "ReadIndexResponse":
       return { type, ...base, requestId: natural(f, "requestId"), index: natural(f, "index") };
     default:
-      throw new MalformedMessageError("type", `is ${show(type)}, which is none of the protocol's messages`);
+      throw new MalformedMessageError("type", `is ${show(type)}, not a known message type`);
   }
 }
 

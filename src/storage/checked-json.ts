@@ -20,7 +20,7 @@ export function decodeCheckedJson(path: string, bytes: Buffer): unknown {
   const json = bytes.subarray(0, Math.max(0, bytes.length - trailerBytes));
   const found = bytes.subarray(json.length);
   if (!/^\ncrc32c [0-9a-f]{8}\n$/.test(found.toString("latin1"))) {
-    throw corrupt(path, "this is not a file of pg_replica, or it is damaged");
+    throw corrupt(path, "the file is damaged or was not written by pg_replica");
   }
   if (!trailer(json).equals(found)) throw corrupt(path, "the checksum is wrong: the file was edited or damaged");
   try {

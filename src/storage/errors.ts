@@ -33,7 +33,7 @@ export class StorageError extends Error {
 }
 
 export const rejoinHint =
-  "Do not edit or delete single files: remove the whole state directory and let the node join again under a new id.";
+  "Do not edit or delete individual files: remove the whole state directory and let the node join again under a new id.";
 
 export function corrupt(path: string, what: string): StorageError {
   return new StorageError("STORAGE_CORRUPT", path, what, rejoinHint);
@@ -52,8 +52,8 @@ export function ioError(path: string, doing: string, cause: unknown): StorageErr
     : code === "EACCES" || code === "EPERM"
       ? "Make the state directory and its files owned by the server's operating system user."
       : code === "EEXIST" || code === "ENOTDIR"
-        ? "Something that is no directory stands in its place: move it away, or correct pg_replica.state_dir."
-        : "Check the disk and its mount, then restart the node; what is durable is read again at the start.";
+        ? "The path is not a directory. Move the file elsewhere, or correct pg_replica.state_dir."
+        : "Check the disk and its mount, then restart the node to reload its state from disk.";
   return new StorageError("STORAGE_IO", path, `${doing} failed: ${text}`, hint, cause);
 }
 

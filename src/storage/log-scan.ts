@@ -81,7 +81,7 @@ function checkLength(path: string, file: Buffer, batch: ScannedBatch): void {
   if (file.length >= batch.allocatedBytes) return;
   throw corrupt(
     path,
-    `the file has ${file.length} bytes, but had ${batch.allocatedBytes} when batch ${batch.sequence} was written: it was cut`,
+    `the file has ${file.length} bytes, but had ${batch.allocatedBytes} when batch ${batch.sequence} was written: it was truncated`,
   );
 }
 
@@ -91,7 +91,7 @@ function damagedStart(path: string, file: Buffer): StorageError {
   if (file.length >= 4 && !file.subarray(0, 4).equals(batchMagic)) {
     return corrupt(path, "this is not a Raft log, or its first bytes are damaged");
   }
-  return corrupt(path, "the first batch, which was durable before the file got its name, is damaged");
+  return corrupt(path, "the first batch is damaged, although it was flushed when the file was created");
 }
 
 /** Whatever is found after the damage tells whether the damaged batch was known to be synced. */
@@ -104,7 +104,7 @@ function checkTorn(path: string, file: Buffer, damaged: number, last: ScannedBat
     if (header.sequence <= sequence && header.knownSynced < sequence) continue;
     throw corrupt(
       path,
-      `batch ${sequence} at byte ${damaged} is damaged, but batch ${header.sequence} at byte ${at} proves that it was durable once`,
+      `batch ${sequence} at byte ${damaged} is damaged, but batch ${header.sequence} at byte ${at} proves that it had been flushed`,
     );
   }
 }
@@ -126,7 +126,7 @@ function wrongVersion(path: string, version: number, at: number): StorageError {
   return new StorageError(
     "STORAGE_FORMAT",
     path,
-    `the batch at byte ${at} has format version ${version}, this program knows version ${batchFormatVersion}`,
+    `the batch at byte ${at} has format version ${version}, but this program supports version ${batchFormatVersion}`,
     "Start the version of pg_replica that wrote it.",
   );
 }

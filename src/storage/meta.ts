@@ -50,7 +50,7 @@ export function checkFormat(path: string, value: unknown): void {
   throw new StorageError(
     "STORAGE_FORMAT",
     path,
-    `it has format ${format.output.format}, this program knows format 1`,
+    `it has format ${format.output.format}, but this program supports format 1`,
     "Start the version of pg_replica that wrote it.",
   );
 }
@@ -70,8 +70,8 @@ export async function formatStateDir(dir: string, meta: Meta, home = dir): Promi
     throw new StorageError(
       "STORAGE_IN_USE",
       path,
-      `the directory is formatted already, for node "${existing.nodeName}"`,
-      "Use it as it is, or remove the whole state directory to start anew.",
+      `the directory is already formatted for node "${existing.nodeName}"`,
+      "Use it as it is, or remove the whole state directory to start over.",
     );
   }
   await refuseNodeState(dir);
@@ -122,7 +122,7 @@ export async function writeMeta(dir: string, meta: Meta): Promise<void> {
       "STORAGE_FOREIGN",
       path,
       `${key} would change from "${before}" to "${meta[key]}"`,
-      "An identity is never changed: remove the whole state directory and let the node join again.",
+      "A node's identity cannot be changed: remove the whole state directory and let the node join again.",
     );
   }
   await storeMeta(dir, meta);
@@ -164,8 +164,8 @@ export async function refuseCopy(dir: string): Promise<void> {
   throw new StorageError(
     "STORAGE_FOREIGN",
     path,
-    `this state directory is a copy or was restored: the node's own one was ${describePlace(made)}, this one is ${describePlace(found)}, and a node's identity must not be used twice`,
-    'If the original still exists, do not start this copy; make another node with "pg_replica join". If it is gone, remove this state directory (not the data directory): the node registers under a new id when it starts.',
+    `this state directory is a copy or was restored, and a node's identity must not be used twice: the original was ${describePlace(made)}, but this one is ${describePlace(found)}`,
+    'If the original still exists, do not start this copy; create another node with "pg_replica join". If it is gone, remove this state directory (not the data directory): the node registers under a new id when it starts.',
   );
 }
 

@@ -59,7 +59,7 @@ function refuseLostLog(path: string, image: StateImage): void {
   throw new StorageError(
     "STORAGE_MISSING",
     path,
-    `the Raft log is missing although ${image.formatted ? "meta" : "a snapshot"} is there: this node may have voted and acknowledged entries that it no longer knows`,
+    `the Raft log is missing although ${image.formatted ? "meta" : "a snapshot"} exists: this node may have lost its vote and entries that it acknowledged`,
     rejoinHint,
   );
 }
@@ -78,7 +78,7 @@ function replayLog(
   if (state.base.index > snapshot.index) {
     throw corrupt(
       path,
-      `the log starts behind index ${state.base.index}, but the snapshot reaches only ${snapshot.index}: entries are missing`,
+      `the log starts after index ${state.base.index}, but the snapshot reaches only ${snapshot.index}: entries are missing`,
     );
   }
   if (snapshot.index > 0) state.startAt(snapshot);

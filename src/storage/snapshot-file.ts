@@ -47,7 +47,7 @@ export function decodeSnapshot(path: string, bytes: Buffer): Snapshot {
     throw new StorageError(
       "STORAGE_FORMAT",
       path,
-      `format version ${version}, this program knows version ${formatVersion}`,
+      `format version ${version}, but this program supports version ${formatVersion}`,
       "Start the version of pg_replica that wrote it.",
     );
   }

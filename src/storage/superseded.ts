@@ -16,7 +16,7 @@ export async function readSuperseded(dir: string): Promise<string | null> {
   if (value === null) return null;
   const parsed = v.safeParse(schema, value);
   if (parsed.success) return parsed.output.why;
-  throw corrupt(path, `it does not say what has taken this node's place (${v.summarize(parsed.issues)})`);
+  throw corrupt(path, `it does not identify the cluster that superseded this node (${v.summarize(parsed.issues)})`);
 }
 
 /** Durable when it resolves. @throws StorageError */

@@ -58,7 +58,7 @@ export function guestRequest(options: GuestOptions, request: GuestRequest): Prom
 
 function checkCertificate(socket: Socket, peer: PeerIdentity): void {
   if (certifies(socket, peer.name)) return;
-  throw new HandshakeError(`is ${describePeer(peer)}, and its certificate is not made out for that name`);
+  throw new HandshakeError(`is ${describePeer(peer)}, and its certificate was not issued for that name`);
 }
 
 function endingError(place: string, ending: Ending, welcome: boolean): TransportError {
@@ -73,7 +73,7 @@ function endingError(place: string, ending: Ending, welcome: boolean): Transport
   if (errorCode(error) === "ECONNREFUSED") {
     return new TransportError(
       "TRANSPORT_REFUSED",
-      `nothing listens at ${place}: is the server running, and is this its pg_replica.raft_port?`,
+      `nothing is listening at ${place}: check that the server is running and that this is its pg_replica.raft_port`,
       error,
     );
   }

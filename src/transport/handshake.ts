@@ -157,7 +157,7 @@ const saidOf = ({ oldest, newest }: ProtocolRange): Said => [newest, oldest];
 export function protocolMismatch(own: ProtocolRange, peer: ProtocolRange): string | null {
   if (peer.oldest <= own.newest && own.oldest <= peer.newest) return null;
   const old = peer.oldest > own.newest ? "this node" : "that node";
-  return `speaks ${versionsText(peer)} of the peer protocol, this node ${versionsText(own)}: upgrade pg_replica on ${old}, one release at a time`;
+  return `speaks ${versionsText(peer)} of the peer protocol, but this node speaks ${versionsText(own)}: upgrade pg_replica on ${old}, one release at a time`;
 }
 
 function versionsText({ oldest, newest }: ProtocolRange): string {
@@ -212,7 +212,7 @@ export class Dialer {
     const mismatch = protocolMismatch(this.#protocol, range);
     if (mismatch !== null) throw new HandshakeError(mismatch);
     const challenge = parse(challengeSchema, frame, "a challenge");
-    if (challenge.nonce === this.#nonce) throw new HandshakeError("sends our own challenge back");
+    if (challenge.nonce === this.#nonce) throw new HandshakeError("sent back this node's own challenge");
     if (challenge.secretRequired && secret === null) {
       throw new HandshakeError("requires the cluster secret, and this node has none: set pg_replica.secret_file");
     }

@@ -109,30 +109,30 @@ export class IncomingLink {
     if (!this.#hasAcceptedSecret(peer.id)) refuse("uses a secret that was withdrawn during the handshake");
     if (peer.id === 0) {
       if (peer.clusterId !== "" && peer.clusterId !== self.clusterId) {
-        refuse(`wants cluster "${peer.clusterId}", this node belongs to cluster "${self.clusterId}"`);
+        refuse(`wants cluster "${peer.clusterId}", but this node belongs to cluster "${self.clusterId}"`);
       }
       return;
     }
     if (this.#options.hasSuperseded?.(peer.clusterId) === true) {
       refuse(
-        `belongs to cluster "${peer.clusterId}", which an operator gave up with force-quorum: it goes on as cluster "${self.clusterId}"`,
+        `belongs to cluster "${peer.clusterId}", which an operator replaced with cluster "${self.clusterId}" using force-quorum`,
         true,
       );
     }
     if (peer.clusterId !== self.clusterId) {
-      refuse(`belongs to cluster "${peer.clusterId}", this node to cluster "${self.clusterId}"`);
+      refuse(`belongs to cluster "${peer.clusterId}", but this node belongs to cluster "${self.clusterId}"`);
     }
     if (to !== self.id)
-      refuse(`wants member ${to}, this node is member ${self.id}: correct the address of one of them`);
-    if (peer.id === self.id) refuse("claims the id of this very node");
-    if (!certifies(this.#socket, peer.name)) refuse("has a certificate that is not made out for its name");
+      refuse(`wants member ${to}, but this node is member ${self.id}: correct the address of one of them`);
+    if (peer.id === self.id) refuse("claims this node's own id");
+    if (!certifies(this.#socket, peer.name)) refuse("has a certificate that was not issued for its name");
     const verdict = accepts(peer);
     if (!verdict.ok) refuse(`is not accepted: ${verdict.why}`);
     // A process has one link. Two with one identity would vote twice, and pass for one that renews its lease.
     const place = this.#events.placeOf(peer.id);
     if (place !== null && place !== this.remote) {
       refuse(
-        `speaks from ${place} already, not from ${this.remote}: one of the two is a copy of the other's machine. Stop the copy, and remove its state directory before it starts again`,
+        `is connected from both ${place} and ${this.remote}: one machine is a copy of the other. Stop the copy, and remove its state directory before it starts again`,
       );
     }
   }
@@ -185,7 +185,7 @@ export class IncomingLink {
         this.#connection.send({ t: "pong" });
         return;
       case "pong":
-        throw new FrameError("answered a question that was not asked");
+        throw new FrameError("sent an unsolicited reply");
       case "app":
         events.onApp(peer.id, parsed.message);
         return;
@@ -202,7 +202,7 @@ export class IncomingLink {
   }
 
   #onGuestFrame(guest: PeerIdentity, frame: unknown): void {
-    if (this.#asked) throw new FrameError("asked twice on one connection");
+    if (this.#asked) throw new FrameError("sent a second request on one connection");
     this.#asked = true;
     const request = wellFormed("request", () => parseGuestRequest(frame));
     const answer = this.#options.events.onGuest(request, {

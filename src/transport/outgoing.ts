@@ -151,7 +151,7 @@ export class OutgoingLink {
     if (bytes.length - 4 > maxFrameBytes) {
       this.#problems.report(
         this.#key,
-        `a message (${what}) of ${bytes.length} bytes for member ${this.#id} is not sent: more than ${maxFrameBytes} bytes`,
+        `dropped a message (${what}) of ${bytes.length} bytes for member ${this.#id}: the limit is ${maxFrameBytes} bytes`,
       );
       return;
     }
@@ -228,11 +228,11 @@ export class OutgoingLink {
     }
     if (peer.clusterId !== this.#options.self.clusterId) {
       throw new HandshakeError(
-        `belongs to cluster "${peer.clusterId}", this node to cluster "${this.#options.self.clusterId}"`,
+        `belongs to cluster "${peer.clusterId}", but this node belongs to cluster "${this.#options.self.clusterId}"`,
       );
     }
     if (!certifies(socket, peer.name)) {
-      throw new HandshakeError(`is ${describePeer(peer)}, and its certificate is not made out for that name`);
+      throw new HandshakeError(`is ${describePeer(peer)}, and its certificate was not issued for that name`);
     }
     const verdict = this.#options.accepts(peer);
     if (!verdict.ok) throw new HandshakeError(`is ${describePeer(peer)}, which is not accepted: ${verdict.why}`);
@@ -281,7 +281,7 @@ export class OutgoingLink {
       this.#options.events.onRaft(answer.message);
       return;
     }
-    if (answer.t !== "pong") throw new FrameError("sent a message on a connection that only answers");
+    if (answer.t !== "pong") throw new FrameError("sent a message on a connection reserved for replies");
     this.#roundTrip.answered(performance.now());
     this.#unanswered = 0;
   }

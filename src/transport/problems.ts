@@ -37,7 +37,7 @@ export class Problems {
     const nowMs = this.#nowMs();
     if (nowMs - this.#minuteAtMs >= minuteMs) {
       const left = this.#strangerLines - maxStrangerLines;
-      if (left > 0) this.#say(`${left} more problems with connections from strangers were not written down`);
+      if (left > 0) this.#say(`suppressed ${left} more messages about connections from unknown peers`);
       this.#minuteAtMs = nowMs;
       this.#strangerLines = 0;
     }

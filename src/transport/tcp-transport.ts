@@ -98,7 +98,7 @@ class TcpTransport implements Transport {
         this.#problems.report(`stranger ${remote}`, `the peer at ${remote} failed the TLS handshake: ${text}`),
       // Use one key for all addresses, so that a flood logs a single line.
       onCrowded: () =>
-        this.#problems.report("strangers", "too many new connections that are not members': some are refused"),
+        this.#problems.report("strangers", "refusing some connections: too many new connections from non-members"),
     });
   }
 

@@ -48,7 +48,7 @@ export async function endAbandoned(session: Session, abandoned: Set<number>, dea
     if (abandoned.size === 0) return;
     if (deadline.passed) {
       const pids = [...abandoned].join(", ");
-      const message = `an earlier session of the agent hangs and may still change the configuration (process ${pids})`;
+      const message = `an earlier session of the agent is stuck and may still change the configuration (process ${pids})`;
       throw new ServerError("PLEDGE_NOT_PROVEN", message);
     }
     await sleep(pollMs);

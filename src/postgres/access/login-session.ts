@@ -160,7 +160,7 @@ export class LoginSession implements Session {
     let timer: NodeJS.Timeout | undefined;
     const late = new Promise<never>((_, reject) => {
       timer = setTimeout(() => {
-        const text = `${this.#where()}: no answer to ${what()} within ${deadlineMs} ms; the connection is given up`;
+        const text = `${this.#where()}: no answer to ${what()} within ${deadlineMs} ms; closing the connection`;
         reject(new ServerError("SERVER_DEADLINE", text));
         socket.destroy();
       }, deadlineMs);
@@ -177,7 +177,7 @@ export class LoginSession implements Session {
     const connected = this.#connected;
     this.#connected = null;
     if (connected === null) return;
-    connected.lost ??= new Error("the session was given up");
+    connected.lost ??= new Error("the session was abandoned");
     // A Terminate message first where that is possible at once; the server notices the closed socket anyway.
     if (connected.socket.writable) connected.socket.end(terminateMessage, () => connected.socket.destroy());
     else connected.socket.destroy();

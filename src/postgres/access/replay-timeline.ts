@@ -68,7 +68,7 @@ async function readReplayTimeline(session: LoginSession): Promise<number> {
     return Number(row?.timeline);
   });
   if (!Number.isInteger(timeline) || timeline < 1) {
-    throw new ServerError("SERVER_STATE", "IDENTIFY_SYSTEM did not tell the timeline");
+    throw new ServerError("SERVER_STATE", "IDENTIFY_SYSTEM did not return the timeline");
   }
   return timeline;
 }

@@ -75,7 +75,7 @@ async function runCommand({ command, target, bindir, lockFd }: Restore): Promise
     if (!(error instanceof ToolError)) throw error;
     throw new RestoredCopyError(
       `the clone command failed: ${error.message}`,
-      "Correct it and run join again; or leave --clone-command out: pg_basebackup copies the primary.",
+      "Correct the command and run join again, or omit --clone-command to copy the primary with pg_basebackup.",
       { cause: error },
     );
   }
@@ -86,23 +86,24 @@ async function checkCopy(restore: Restore): Promise<void> {
   const again = "Correct the clone command and run join again.";
   const major = majorVersionOf(target);
   if (major === null) throw refusal(`left no data directory in PG_REPLICA_TARGET (${target}): no PG_VERSION`, again);
-  if (major !== command.major) throw refusal(`restored PostgreSQL ${major}, the cluster runs ${command.major}`, again);
+  if (major !== command.major)
+    throw refusal(`restored PostgreSQL ${major}, but the cluster runs ${command.major}`, again);
   const control = readControl(target, again);
   if (control.systemIdentifier !== command.systemIdentifier) {
     throw refusal(
-      `restored another database: its system identifier is ${control.systemIdentifier}, the cluster's ${command.systemIdentifier}`,
-      "Name the backups of this cluster in it.",
+      `restored another database: its system identifier is ${control.systemIdentifier}, but the cluster's is ${command.systemIdentifier}`,
+      "Make the command restore a backup of this cluster.",
     );
   }
   const label = readFileIfThere(join(target, "backup_label"));
   if (label === null && control.state !== "shut down" && control.state !== "shut down in recovery") {
     throw refusal(
-      `left no backup_label, and the copied server was ${control.state}: this may be any mixture of old and new pages`,
+      `left no backup_label, and the copied server was ${control.state}, so the copy may be inconsistent`,
       "Restore a finished backup with its backup_label, or the copy of a server that was shut down.",
     );
   }
   const labelled = label === null ? null : startOfBackupLabel(label);
-  if (label !== null && labelled === null) throw refusal("left a backup_label that names no start", again);
+  if (label !== null && labelled === null) throw refusal("left a backup_label without a start location", again);
   await withConnection(command.source.dsn, { application_name: "pg_replica clone" }, async (client) => {
     await checkHistory(restore, client, control, labelled ?? parseLsn(control.redoLsn));
   });
@@ -151,7 +152,7 @@ async function checkHistory(
   });
   await bringMissingWal(restore, chain, (segment) =>
     refusal(
-      `restored a copy that needs WAL from ${formatLsn(startLsn)} on, and the segment ${segment} is neither in its pg_wal, nor on ${source.node}, nor brought by its restore_command`,
+      `restored a copy that needs WAL starting at ${formatLsn(startLsn)}, but segment ${segment} is not available from its pg_wal, from node "${source.node}" or through its restore_command`,
       "Restore a newer backup, have the command leave the WAL in pg_wal, or raise wal_keep_size on the primary.",
     ),
   );
@@ -172,7 +173,7 @@ export function divergence(
   if (fork !== null && written <= fork && parseLsn(control.minRecoveryPoint) <= fork) return null;
   const copied = `timeline ${control.timeline} at ${formatLsn(written)}`;
   return fork === null
-    ? `${copied}, which is no part of the primary's history (it is on timeline ${timeline})`
+    ? `${copied}, which is not part of the primary's history (it is on timeline ${timeline})`
     : `${copied}, and the primary left that timeline at ${formatLsn(fork)}`;
 }
 

@@ -99,7 +99,7 @@ function readValue(text: string, start: number, keyword: string): { text: string
     const character = text[at];
     if (character === undefined) {
       if (!quoted) return { text: value, end: at };
-      throw new ConninfoError("CONNINFO_SYNTAX", `the quoted value of "${keyword}" has no end`, start + 1);
+      throw new ConninfoError("CONNINFO_SYNTAX", `the quoted value of "${keyword}" is unterminated`, start + 1);
     }
     if (quoted ? character === "'" : isBlank(character)) return { text: value, end: quoted ? at + 1 : at };
     if (character === "\\") {
@@ -164,7 +164,7 @@ function parseUriHost(text: string, start: number): { host: string; port: string
   let at: number;
   if (text[start] === "[") {
     at = text.indexOf("]", start);
-    if (at < 0) throw new ConninfoError("CONNINFO_SYNTAX", 'no "]" ends the IPv6 address', start + 1);
+    if (at < 0) throw new ConninfoError("CONNINFO_SYNTAX", 'missing "]" after the IPv6 address', start + 1);
     host = text.slice(start + 1, at);
     if (host === "") throw new ConninfoError("CONNINFO_SYNTAX", "the IPv6 address between [ and ] is empty", start + 1);
     at += 1;

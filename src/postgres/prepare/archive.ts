@@ -19,7 +19,7 @@ export async function archiveLeftovers(options: PrepareOptions): Promise<void> {
   const configured = { pgdata, bindir, configFile };
   // With "always" each standby archives what it receives.
   if ((await readSetting({ ...configured, name: "archive_mode" })) !== "on") return;
-  log("info", `archiving what this server has not archived as a primary: ${describeFiles(names)}`);
+  log("info", `archiving WAL left over from when this server was the primary: ${describeFiles(names)}`);
   const problem = await runArchiveCommand(options, configured, names);
   if (problem === null) return;
   const message = `the archive lacks ${describeFiles(filesToArchive(pgdata))} from this server. Take a new base backup unless the current primary archives them. Cause: ${problem}`;
@@ -36,7 +36,7 @@ async function runArchiveCommand(
   names: readonly string[],
 ): Promise<string | null> {
   if ((await readOwnSetting({ ...configured, name: "archive_library" })) !== "") {
-    return "archive_library works only inside of a running server";
+    return "archive_library can only be used by a running server";
   }
   const command = await readSetting({ ...configured, name: "archive_command" });
   if (command === "") return "archive_command is not set";
@@ -45,14 +45,14 @@ async function runArchiveCommand(
   let refusal: string | null = null;
   for (const name of names) {
     // Start a file only if it gets its full time, because a killed command may leave a partial file in the archive.
-    if (deadline.leftMs < fileLimitMs) return `the archive does not take them all within ${archiveLimitMs / 1000} s`;
+    if (deadline.leftMs < fileLimitMs) return `archiving did not finish within ${archiveLimitMs / 1000} s`;
     const text = expandCommand(command, { p: `pg_wal/${name}`, f: name });
     try {
       await runTool({ bindir: "/bin", tool: "sh", args: ["-c", text], cwd: pgdata, limitMs: fileLimitMs });
     } catch (error) {
       if (!(error instanceof ToolError)) throw error;
       if (name !== names[0] || error.code !== "TOOL_FAILED") return `archive_command failed: ${error.message}`;
-      refusal = `archive_command failed, perhaps since the archive has it already: ${error.message}`;
+      refusal = `archive_command failed, possibly because the file is already archived: ${error.message}`;
       continue;
     }
     noteArchived(pgdata, name);

@@ -46,7 +46,7 @@ export async function acquireToolLock(directory: string, log: (message: string) 
         throw new PrepareError("PREPARE_LOCKED", `another prepare is running: ${list} holds ${path}`);
       }
       if (performance.now() > deadline) {
-        const message = `${path} is locked by a process that cannot be seen or does not end: is the directory in use elsewhere (another container, another user)?`;
+        const message = `${path} is locked by a process that is not visible or does not exit; check whether another container or user is using the directory`;
         throw new PrepareError("PREPARE_LOCKED", message);
       }
       for (const holder of holders) endLeftOver(holder, log);
@@ -79,13 +79,13 @@ function liveOwner(path: string): number | null {
 function tryLock(fd: number): boolean {
   const result = spawnSync("flock", ["-n", "3"], { stdio: ["ignore", "ignore", "pipe", fd] });
   if (result.error !== undefined) {
-    const message = `the program "flock" (package util-linux) cannot be run: ${result.error.message}`;
+    const message = `could not run program "flock" (package util-linux): ${result.error.message}`;
     throw new PrepareError("PREPARE_LOCKED", message, { cause: result.error });
   }
   if (result.status === 0) return true;
   if (result.status === 1) return false;
   const said = result.stderr.toString().trim();
-  throw new PrepareError("PREPARE_LOCKED", `flock ended with status ${result.status}: ${said}`);
+  throw new PrepareError("PREPARE_LOCKED", `flock exited with status ${result.status}: ${said}`);
 }
 
 /**
@@ -101,6 +101,6 @@ async function settledHolders(fd: number): Promise<RunningProcess[]> {
 }
 
 function endLeftOver(holder: RunningProcess, log: (message: string) => void): void {
-  log(`ending ${holder.program} (pid ${holder.pid}), left behind by a prepare that was killed`);
+  log(`terminating ${holder.program} (pid ${holder.pid}), left behind by a prepare that was killed`);
   endAtOnce(holder.pid);
 }

@@ -23,7 +23,7 @@ export async function endOrphans(pgdata: string, log: (text: string) => void): P
   let isTold = false;
   for (let left = orphansIn(pgdata); left.length > 0 && waitedMs() < patienceMs; left = orphansIn(pgdata)) {
     if (waitedMs() >= graceMs) {
-      if (!isTold) log(`ending what a dead server has left behind in ${pgdata} (pid ${left.join(", ")})`);
+      if (!isTold) log(`terminating processes left behind by a crashed server in ${pgdata} (pid ${left.join(", ")})`);
       isTold = true;
       for (const pid of left) endWithChildren(pid);
     }

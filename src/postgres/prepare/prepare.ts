@@ -66,7 +66,7 @@ export async function prepare(options: PrepareOptions): Promise<PrepareOutcome> 
     return await runPhases(new Rejoin({ ...options, onProgress }, pgdata, stateDir, lock));
   } catch (error) {
     if (!isFullDisk(error)) throw error;
-    const message = `no room for the few kilobytes that say where the rejoin stands (in ${stateDir} or ${pgdata}): make room, and it goes on`;
+    const message = `no space left to record the progress of the rejoin in ${stateDir} or ${pgdata}: free a few kilobytes so that it can continue`;
     throw new PrepareError("PREPARE_DISK_FULL", message, { cause: error });
   } finally {
     await assistant?.end();
@@ -80,10 +80,7 @@ function completeForks(pgdata: string, log: PrepareOptions["log"]): void {
     correctHistory(pgdata);
     const names = completeForkSegments(pgdata, false);
     if (names.length === 0) return;
-    log(
-      "info",
-      `completed ${names.join(", ")}: this server was just receiving it again on a new timeline when it ended`,
-    );
+    log("info", `repaired ${names.join(", ")}: the server stopped while receiving this WAL again on a new timeline`);
   } catch (error) {
     // PostgreSQL reports a damaged control file at startup, and a rejoin replaces it.
     if (!(error instanceof ControlFileError)) throw error;
@@ -97,7 +94,7 @@ function checkOwner(pgdata: string): void {
   }
   const user = process.geteuid?.();
   if (user !== undefined && user !== stat.uid) {
-    const message = `${pgdata} belongs to user id ${stat.uid}, but this runs as ${user}: run it as the owner`;
+    const message = `${pgdata} belongs to user id ${stat.uid}, but this command runs as ${user}: run it as the owner`;
     throw new PrepareError("PREPARE_WRONG_USER", message);
   }
 }
@@ -110,13 +107,13 @@ function checkStateDirectory(stateDir: string): void {
   if (!found.isDirectory()) {
     throw new PrepareError(
       "PREPARE_NO_STATE_DIRECTORY",
-      `${place} is no directory: move it away, or correct the setting`,
+      `${place} is not a directory: move it elsewhere, or correct the setting`,
     );
   }
   try {
     accessSync(stateDir, constants.R_OK | constants.X_OK);
   } catch (error) {
-    const message = `${place} can not be read: make it and its files owned by the server's user, with mode 0700`;
+    const message = `${place} cannot be read: give the directory and its files to the server's user, with mode 0700`;
     throw new PrepareError("PREPARE_NO_STATE_DIRECTORY", message, { cause: error });
   }
 }
@@ -127,7 +124,7 @@ function checkDataDirectory(pgdata: string): void {
     const message = `${pgdata} holds a clone that was not finished: run "pg_replica join" again`;
     throw new PrepareError("PREPARE_CLONE_PENDING", message);
   }
-  const message = `${pgdata} is no PostgreSQL data directory (it has no PG_VERSION) and no rejoin is pending in it`;
+  const message = `${pgdata} is not a PostgreSQL data directory (it has no PG_VERSION) and no rejoin is pending in it`;
   throw new PrepareError("PREPARE_NOT_A_DATA_DIRECTORY", message);
 }
 
@@ -147,12 +144,13 @@ async function runPhases(rejoin: Rejoin): Promise<PrepareOutcome> {
     rejoin.phase = found;
     await waitForServerToEnd(rejoin);
     rejoin.moveIn();
-    if (found.kept === "given-up") return { action: "given-up", why: "an earlier run gave it up", sourceNode: null };
+    if (found.kept === "given-up")
+      return { action: "given-up", why: "an earlier run abandoned the rejoin", sourceNode: null };
     return { action: "finished", why: "the directory was complete", sourceNode: null };
   }
   if (intent === null) {
     if (found === null) return { action: "none", why: "no rejoin is pending", sourceNode: null };
-    const message = `a rejoin was interrupted in phase "${found.phase}", but rejoin.json is gone from ${rejoin.stateDir}: write it again, or remove the data directory and join anew`;
+    const message = `a rejoin was interrupted in phase "${found.phase}", but rejoin.json is missing from ${rejoin.stateDir}: restore the file, or remove the data directory and join again`;
     throw new PrepareError("PREPARE_BAD_INTENT", message);
   }
   await waitForServerToEnd(rejoin);
@@ -187,7 +185,7 @@ function logSlots(rejoin: Rejoin): void {
 
 /** Lets the server start with its old data, because an election may need its WAL position. */
 function giveUp(rejoin: Rejoin, why: string): PrepareOutcome {
-  rejoin.options.log("warning", `the rejoin is given up for now: ${why}`);
+  rejoin.options.log("warning", `postponing the rejoin: ${why}`);
   rejoin.keepData("given-up");
   rejoin.step("given-up");
   return { action: "given-up", why, sourceNode: null };
@@ -212,7 +210,7 @@ function wasNeverPromoted(rejoin: Rejoin, { unpromotedOn }: RejoinIntent): boole
 
 async function converge(rejoin: Rejoin, intent: RejoinIntent, found: PhaseName | null): Promise<PrepareOutcome> {
   if (found === null && wasNeverPromoted(rejoin, intent)) {
-    rejoin.info("this server was never promoted: its data are a part of the primary's history as they are");
+    rejoin.info("this server was never promoted, so it has not diverged from the primary");
     leaveNote(rejoin.stateDir, "unchanged");
     return { action: "unchanged", why: rejoin.why, sourceNode: null };
   }
@@ -240,7 +238,7 @@ async function waitForServerToEnd(rejoin: Rejoin): Promise<void> {
     const pids = serversIn(rejoin.pgdata);
     if (pids.length === 0) break;
     if (performance.now() > deadline) {
-      const message = `PostgreSQL processes still work in ${rejoin.pgdata} (pid ${pids.join(", ")}): stop the server first`;
+      const message = `PostgreSQL processes are still running in ${rejoin.pgdata} (pid ${pids.join(", ")}): stop the server first`;
       throw new PrepareError("PREPARE_SERVER_RUNNING", message);
     }
     await sleep(100);
@@ -259,7 +257,7 @@ function removeMisleadingPidFile(rejoin: Rejoin): void {
   const pid = Math.abs(Number.parseInt(text, 10));
   if (Number.isInteger(pid) && pid > 0 && !existsSync(`/proc/${pid}`)) return;
   // The state must still say that the server did not end cleanly, so that recovery is not skipped.
-  rejoin.info(`removing postmaster.pid: its process ${pid} is no PostgreSQL server of this directory`);
+  rejoin.info(`removing stale postmaster.pid: process ${pid} is not a PostgreSQL server for this directory`);
   removeFileDurably(path);
 }
 

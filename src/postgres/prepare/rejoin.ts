@@ -136,7 +136,7 @@ export class Rejoin {
   layout(): Layout {
     const layout = readLayout(this.stateDir);
     if (layout !== null) return layout;
-    const message = `${join(this.stateDir, "rejoin.layout")} is missing in phase "${this.phase.phase}": where the tablespaces and pg_wal belong is not known`;
+    const message = `${join(this.stateDir, "rejoin.layout")} is missing in phase "${this.phase.phase}": the locations of the tablespaces and pg_wal are unknown`;
     throw new PrepareError("PREPARE_BAD_PHASE", message);
   }
 

@@ -144,10 +144,10 @@ class MessageReader {
     for (;;) {
       const head = await this.#peek(8);
       const [length, code] = head === null ? [0, 0] : [head.readInt32BE(0), head.readInt32BE(4)];
-      if (length < 8 || length > 10_000 || !(await this.#peek(length))) throw new Error("the connection ended at once");
+      if (length < 8 || length > 10_000 || !(await this.#peek(length))) throw new Error("incomplete startup packet");
       this.#buffer = this.#buffer.subarray(length);
       if (code === protocol3) return;
-      if (code !== sslRequest && code !== gssRequest) throw new Error(`protocol ${code} is not known`);
+      if (code !== sslRequest && code !== gssRequest) throw new Error(`unsupported frontend protocol ${code}`);
       this.#socket.write("N");
     }
   }

@@ -61,7 +61,9 @@ export async function fetchCommonWal(
     if ((await fetchSegment(source, directory, name, segmentBytes)) < segmentBytes) break;
   }
   if (!isThere(join(directory, missing))) return false;
-  rejoin.info(`fetched WAL from ${source.node}, which pg_rewind reads and this node had removed: up to ${missing}`);
+  rejoin.info(
+    `fetched WAL from ${source.node} up to ${missing}, because pg_rewind needs it and this node had removed it`,
+  );
   return true;
 }
 

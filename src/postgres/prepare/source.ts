@@ -67,7 +67,7 @@ export async function findSource(wish: SourceWish): Promise<Source> {
       (a, b) => Number(a.superseded !== null) - Number(b.superseded !== null) || b.timeline - a.timeline,
     )[0];
     if (best !== undefined) return best;
-    const message = `no server to rejoin from is ready:\n  ${reasons.join("\n  ")}`;
+    const message = `no source server is ready for the rejoin:\n  ${reasons.join("\n  ")}`;
     if (performance.now() >= deadline) {
       throw new PrepareError("PREPARE_SOURCE_NOT_READY", message);
     }
@@ -124,10 +124,10 @@ async function examineConnected(
             current_setting('server_version_num') AS version FROM pg_control_system()`,
   );
   if (facts.system !== intent.systemIdentifier) {
-    return `it is another cluster: its system identifier is ${facts.system}, not ${intent.systemIdentifier}`;
+    return `it belongs to another cluster: its system identifier is ${facts.system}, not ${intent.systemIdentifier}`;
   }
   const major = Math.floor(Number(facts.version) / 10_000);
-  if (major !== wish.major) return `it runs PostgreSQL ${major}, this data directory is of ${wish.major}`;
+  if (major !== wish.major) return `it runs PostgreSQL ${major}, but this data directory is for version ${wish.major}`;
   if (facts.recovery) return inRecovery;
   const unfit = unfitSource(parseToken(intent.token), await readMarker(client));
   if (unfit !== null) return unfit;

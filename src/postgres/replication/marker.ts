@@ -60,7 +60,7 @@ async function mark(statements: Statements, marker: Marker): Promise<void> {
   const values = [markerText(marker), content, token.term, token.index];
   const written = await statements.query(markSql, values, markerDeadlineMs);
   if (written.length !== 1) {
-    const message = `the data already carry a newer token than ${token.term}.${token.index}: this server must not open under it`;
+    const message = `cannot enable writes under token ${token.term}.${token.index}: the database already contains a newer token`;
     throw new ServerError("MARKER_OUTDATED", message);
   }
 }

@@ -76,15 +76,15 @@ function wokenAgain(
 
 /** What is still missing, for the error at the deadline. */
 export function describeMissing(stage: PledgeStage, look: PledgeLook | null, rules: PledgeRules): string {
-  if (look === null) return "the server was not looked at";
+  if (look === null) return "the server's state has not been read";
   const missing: string[] = [];
   if (!look.configurationCleared)
     missing.push("primary_conninfo or restore_command is still set (on the command line?)");
   if (!acknowledged(look, rules.generation)) {
-    const why = look.startupWaitEvent === archiveWaitEvent ? ": it waits for restore_command" : "";
+    const why = look.startupWaitEvent === archiveWaitEvent ? ": it is waiting for restore_command" : "";
     missing.push(`the startup process has not read the configuration (generation ${rules.generation})${why}`);
   }
-  if (look.receiverPid !== null) missing.push(`the WAL receiver ${look.receiverPid} is still there`);
+  if (look.receiverPid !== null) missing.push(`the WAL receiver ${look.receiverPid} is still running`);
   if (missing.length === 0) {
     const where = look.startupWaitEvent ?? "running";
     missing.push(`replay is not finished (startup process: ${where}; ${stage.kind})`);

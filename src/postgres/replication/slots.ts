@@ -86,8 +86,11 @@ export async function maintainSlots(session: Session, wish: MemberSlots, log: Lo
       if (!(await keeper.drop(slot))) continue;
       present = present.filter((other) => other !== slot);
       hasLetGo ||= isLetGo;
-      const why = isLetGo ? "kept WAL for a member that is away, on a volume that runs full," : "held no WAL any more";
-      if (wanted.has(slot.slot_name)) log("warning", `slot ${slot.slot_name} ${why} and is made anew`);
+      const why = isLetGo
+        ? "retained WAL for a disconnected member on a nearly full volume"
+        : "no longer retained any WAL";
+      if (wanted.has(slot.slot_name))
+        log("warning", `recreating replication slot "${slot.slot_name}" because it ${why}`);
     }
     let full: unknown = null;
     for (const { id } of members) {
@@ -178,7 +181,7 @@ class Keeper {
     }
     this.#log(
       "warning",
-      `the walsender of slot ${slot.slot_name} does not end: its member may have to be copied again`,
+      `the WAL sender of replication slot "${slot.slot_name}" has not exited; its member may need to be re-cloned`,
     );
   }
 
@@ -208,7 +211,11 @@ class Keeper {
       if (isFull(error)) return [];
       throw error;
     });
-    if (begin[0] === undefined) return this.#log("debug", `slot ${name} keeps rows from VACUUM: no slot to spare`);
+    if (begin[0] === undefined)
+      return this.#log(
+        "debug",
+        `replication slot "${name}" is holding back VACUUM, and there is no free slot to replace it`,
+      );
     const drop = `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
       WHERE slot_name = $1 AND NOT active AND restart_lsn >= $2`;
     try {
@@ -233,7 +240,7 @@ class Keeper {
     if (ended.length === 0) return;
     this.#log(
       "warning",
-      `slot ${name} was in use by a connection that its member has lost: ended, so that it can come back`,
+      `terminated a stale connection that was using replication slot "${name}", so that its member can reconnect`,
     );
   }
 
@@ -260,7 +267,7 @@ SELECT pg_replication_slot_advance(s.slot_name, g.upto) FROM pg_replication_slot
       return true;
     } catch (error) {
       if (!(error instanceof ServerError) || error.sqlState !== "55006") throw error;
-      this.#log("debug", `member slots (${what}): in use now, left as they are`);
+      this.#log("debug", `member slots (${what}): skipped because they are in use`);
       return false;
     }
   }

@@ -94,7 +94,7 @@ export function parseControlFile(bytes: Buffer, path: string): ControlFileDetail
   const version = int32(8);
   const crcAt = crcOffset[version];
   if (crcAt === undefined) {
-    const message = `${path} has pg_control version ${version}; known are 1300, 1700 and 1800 (PostgreSQL 13 to 18)`;
+    const message = `${path} has pg_control version ${version}; supported versions are 1300, 1700 and 1800 (PostgreSQL 13 to 18)`;
     throw new ControlFileError("CONTROL_FILE_VERSION", message);
   }
   const computed = crc32c(bytes.subarray(0, crcAt));

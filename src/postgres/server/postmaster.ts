@@ -122,7 +122,7 @@ function readPidFile(pgdata: string): string | null {
     return readFileSync(join(pgdata, "postmaster.pid"), "utf8");
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === "ENOENT") return null;
-    throw new ServerError("SERVER_PROCESS", `postmaster.pid in ${pgdata} can not be read: ${describeError(error)}`);
+    throw new ServerError("SERVER_PROCESS", `postmaster.pid in ${pgdata} cannot be read: ${describeError(error)}`);
   }
 }
 
@@ -151,7 +151,7 @@ function runsIn(pid: number, pgdata: string): boolean {
   } catch (error) {
     const code = (error as NodeJS.ErrnoException).code;
     if (code === "ENOENT" || code === "ESRCH") return false;
-    throw new ServerError("SERVER_PROCESS", `process ${pid} can not be checked: ${describeError(error)}`);
+    throw new ServerError("SERVER_PROCESS", `process ${pid} cannot be checked: ${describeError(error)}`);
   }
 }
 

@@ -69,7 +69,7 @@ export async function runTool(run: ToolRun): Promise<string[]> {
   try {
     accessSync(program, constants.X_OK);
   } catch {
-    const message = `${program} is not there or not executable: is the directory of PostgreSQL's programs right?`;
+    const message = `${program} is missing or not executable: check the path of PostgreSQL's bin directory`;
     throw new ToolError("TOOL_NOT_FOUND", run.tool, message, []);
   }
   run.signal?.throwIfAborted();
@@ -128,10 +128,10 @@ export async function runTool(run: ToolRun): Promise<string[]> {
   clearTimeout(timer);
   for (const output of outputs) output.destroy();
   if (status === 0) return lines;
-  const killed = isOverdue ? `was killed after ${(run.limitMs ?? 0) / 1000} s` : `was ended by ${signal}`;
+  const killed = isOverdue ? `was killed after ${(run.limitMs ?? 0) / 1000} s` : `was terminated by ${signal}`;
   const how = signal === null ? `exited with status ${status}` : killed;
   const said = lines.slice(-shownLines);
-  const message = [`${run.tool} ${how}${said.length > 0 ? "; it said last:" : " without a word"}`, ...said].join(
+  const message = [`${run.tool} ${how}${said.length > 0 ? "; last output:" : " and produced no output"}`, ...said].join(
     "\n  ",
   );
   throw new ToolError(signal === null ? "TOOL_FAILED" : "TOOL_KILLED", run.tool, message, lines);
@@ -210,7 +210,9 @@ export async function runBaseBackup(options: BaseBackup): Promise<void> {
     const said = error instanceof ToolError ? error.lastLines : [];
     if (!said.some((line) => line.includes("checksum error occurred"))) throw error;
     const found = said.filter((line) => line.includes("checksum verification failed")).join("; ");
-    options.warn(`the source has damaged pages, and is copied again with them; repair them there: ${found}`);
+    options.warn(
+      `the source has damaged pages; retrying the copy with those pages included. Repair them on the source: ${found}`,
+    );
     // This copy is left where it is, without its WAL.
     const { target, walDirectory = target } = options;
     const spaces = join(target, "pg_tblspc");

@@ -51,7 +51,7 @@ export async function bringForkSegment(server: Configured, forks: readonly Fork[
       why = describeError(error);
     }
   }
-  throw new ServerError("NOT_POINTED", `WAL segment ${wanted.name} is not here yet: ${why}`);
+  throw new ServerError("NOT_POINTED", `WAL segment ${wanted.name} is not available yet: ${why}`);
 }
 
 /** With the note that PostgreSQL makes of what it streams: with archive_mode = always it makes one itself, for this node's archive. */
@@ -93,7 +93,7 @@ export async function readWritten(client: pg.Client, { name, next, size, end }: 
   if (!(await isWritten())) {
     // One that is not open yet refuses, and does so by itself (`SyncStandbys`).
     const refusal = await client.query("SELECT pg_switch_wal()").then(() => "", describeError);
-    if (!(await isWritten())) throw new Error(`the primary has not written it to its end. ${refusal}`.trim());
+    if (!(await isWritten())) throw new Error(`the primary has not finished writing it. ${refusal}`.trim());
   }
   const pieces: Buffer[] = [];
   const bytes = await readSegmentOf(client, name, size, (piece) => pieces.push(piece));

@@ -114,7 +114,7 @@ export function parseForkLsn(history: string, timeline: number, parentTimeline: 
   const shared = lines.find(([number]) => Number(number) === parentTimeline) ?? lines.at(-1);
   const lsn = shared?.[1];
   if (lsn === undefined || !/^[0-9A-F]{1,8}\/[0-9A-F]{1,8}$/i.test(lsn)) {
-    throw new ServerError("SERVER_STATE", `the history file of timeline ${timeline} does not tell where it begins`);
+    throw new ServerError("SERVER_STATE", `the history file of timeline ${timeline} contains no switch point`);
   }
   return lsn;
 }

@@ -104,7 +104,7 @@ describe("the postmaster's pid", () => {
   };
   it("may be 1, in a container; the process must live in the data directory all the same", async () => {
     // Whether it does can be looked at by its own user and by root only.
-    assert.match(await stop("1\n/data\n"), /^false$|can not be checked/);
+    assert.match(await stop("1\n/data\n"), /^false$|cannot be checked/);
   });
   it("is none of a stand-alone backend, and none of a damaged file", async () => {
     for (const text of ["-17\n", "0\n", "x\n"]) assert.match(await stop(text), /does not name a postmaster/);

@@ -139,7 +139,7 @@ describe("running a tool", () => {
     const run = runTool({ bindir: directory, tool: tool("fails", "echo 'pg: no such thing' >&2; exit 3"), args: [] });
     await assert.rejects(run, {
       code: "TOOL_FAILED",
-      message: "fails exited with status 3; it said last:\n  pg: no such thing",
+      message: "fails exited with status 3; last output:\n  pg: no such thing",
     });
   });
 
@@ -196,7 +196,7 @@ exit 1`;
     const warnings: string[] = [];
     await runBaseBackup({ bindir: directory, sourceDsn: "host=a", target, warn: (text) => warnings.push(text) });
     assert.equal(warnings.length, 1);
-    assert.match(warnings[0] ?? "", /damaged pages.*repair them there: .*"\.\/base\/5\/24576", block 2/);
+    assert.match(warnings[0] ?? "", /damaged pages.*Repair them on the source: .*"\.\/base\/5\/24576", block 2/);
   });
 
   it("keeps a password off the command line", () => {

@@ -492,7 +492,7 @@ test("R37: a learner that has caught up but fell silent does not become a voter"
   const row = net.status(1).progress.find(({ id }) => id === 4);
   assert.deepEqual([row?.state, row?.match], ["replicate", net.status(1).commit]);
   const silent = net.node(1).proposeConfChange(change("addVoter", 4), net.now);
-  assert.ok(!silent.ok && silent.reason === "busy" && /does not answer/.test(silent.message));
+  assert.ok(!silent.ok && silent.reason === "busy" && /is not responding/.test(silent.message));
 });
 
 test("R54: a new leader answers no read from what it knew committed before its own term", () => {

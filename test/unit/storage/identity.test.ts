@@ -79,7 +79,7 @@ it("rule 51: a copy that has the inode of its original, on a machine that was se
   if (born === "") return refuseCopy(copy);
   await assert.rejects(refuseCopy(copy), {
     code: "STORAGE_FOREIGN",
-    message: /was inode \d+ of .*, this one is inode/,
+    message: /was inode \d+ of .*, but this one is inode/,
   });
 });
 

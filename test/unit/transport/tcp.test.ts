@@ -99,7 +99,7 @@ it("a proof that is sent back or made for another role or nonce proves nothing",
   assert.equal(acceptor.receive(proof).done, true);
   const echo = new Dialer({ self, to: 2, secret, check: () => undefined });
   const hello = echo.hello as { nonce: string };
-  assert.throws(() => echo.receive({ ...challenge, nonce: hello.nonce }), /our own challenge/);
+  assert.throws(() => echo.receive({ ...challenge, nonce: hello.nonce }), /this node's own challenge/);
   assert.ok(!JSON.stringify([dialer.hello, challenge, proof]).includes(secret.toString()));
 });
 
@@ -115,8 +115,8 @@ it("another cluster, another id and an unknown member are refused with a reason 
     accepts: (peer) => (peer.id === 9 ? { ok: false, why: "no member has id 9" } : { ok: true }),
   });
   const cases = [
-    { self: identity(2, "c2"), to: 1, pattern: /belongs to cluster "c2", this node to cluster "c1"/ },
-    { self: identity(2), to: 7, pattern: /wants member 7, this node is member 1/ },
+    { self: identity(2, "c2"), to: 1, pattern: /belongs to cluster "c2", but this node belongs to cluster "c1"/ },
+    { self: identity(2), to: 7, pattern: /wants member 7, but this node is member 1/ },
     { self: identity(9), to: 1, pattern: /no member has id 9/ },
   ];
   for (const { self, to, pattern } of cases) {
@@ -140,7 +140,7 @@ it("HTTP, PostgreSQL and TLS clients and oversize frames are named and cut off",
     [Buffer.from([0x16, 0x03, 0x01, 0x02, 0x00, 0x01]), /looks like TLS/],
     [oversize, /another protocol/],
     [encodeFrame({ t: "hello", magic: "other" }), /does not speak the protocol of pg_replica/],
-    [encodeFrame({ t: "hello", magic: "pg_replica", protocol: 99 }), /version 99 .* this node versions? 1/],
+    [encodeFrame({ t: "hello", magic: "pg_replica", protocol: 99 }), /version 99 .* this node speaks versions? 1/],
   ];
   for (const [bytes, pattern] of cases) {
     const { socket, closed } = await stranger(t, a.port);
@@ -255,8 +255,8 @@ it("a copy of a member's machine is refused as long as the member speaks, and is
     const [outcome] = await once(socket, "data");
     return (JSON.parse(outcome.toString("utf8", 4)) as { why?: string }).why ?? "";
   };
-  assert.match(await copyOfB(), /speaks from 127\.0\.0\.1 already, not from 127\.0\.0\.2: .* a copy/);
-  assert.match(a.problems.join(), /speaks from 127\.0\.0\.1 already/);
+  assert.match(await copyOfB(), /is connected from both 127\.0\.0\.1 and 127\.0\.0\.2: .* a copy/);
+  assert.match(a.problems.join(), /is connected from both 127\.0\.0\.1 and/);
   assert.deepEqual(a.transport.connected(), [2]);
   await b.transport.stop();
   await until("its end is seen", () => a.disconnects.length > 0);
@@ -345,7 +345,7 @@ it("guests ask once, with the secret, and get the answer on the same connection"
   await assert.rejects(ask({ clusterId: "c2" }), { code: "TRANSPORT_DENIED", message: /wants cluster "c2"/ });
   await assert.rejects(ask({ secret: null }), { code: "TRANSPORT_DENIED", message: /secret/ });
   await assert.rejects(ask({ secret: Buffer.from("no") }), { code: "TRANSPORT_DENIED" });
-  await assert.rejects(ask({ port: await freePort() }), { code: "TRANSPORT_REFUSED", message: /nothing listens/ });
+  await assert.rejects(ask({ port: await freePort() }), { code: "TRANSPORT_REFUSED", message: /nothing is listening/ });
 });
 
 it("a guest hears in time that nobody answers, and that somebody else does", async (t) => {

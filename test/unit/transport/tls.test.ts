@@ -46,13 +46,13 @@ it("a certificate of the CA speaks for the node that it names and for no other, 
     const known = a.problems.length;
     const impostor = await startNode(t, 2, { tls: ours.issue(...names) });
     impostor.transport.setPeers([{ id: 1, address: `127.0.0.1:${a.port}` }]);
-    await until(`${names} is told`, () => impostor.problems.some((text) => /not made out for its name/.test(text)));
+    await until(`${names} is told`, () => impostor.problems.some((text) => /not issued for its name/.test(text)));
     assert.ok(known > 0 || a.problems.some((text) => /"n2" \(id 2\)\) has a certificate/.test(text)));
     assert.deepEqual(impostor.transport.connected(), []);
     // Nor does a dialer take it for the node that it wanted.
     if (known === 0) {
       a.transport.setPeers([{ id: 2, address: `127.0.0.1:${impostor.port}` }]);
-      await until("the dialer says so", () => a.problems.some((text) => /and its certificate is not/.test(text)));
+      await until("the dialer says so", () => a.problems.some((text) => /and its certificate was not/.test(text)));
       a.transport.setPeers([]);
     }
     await impostor.transport.stop();
@@ -66,7 +66,7 @@ it("a name that begins with a dot is nobody's, whatever the certificate", async 
   const self = { ...identity(2), name: ".evil" };
   const impostor = await startNode(t, 2, { self, tls: ours.issue("DNS:x.evil", "DNS:.evil") });
   impostor.transport.setPeers([{ id: 1, address: `127.0.0.1:${a.port}` }]);
-  await until("refused", () => impostor.problems.some((text) => /not made out for its name/.test(text)));
+  await until("refused", () => impostor.problems.some((text) => /not issued for its name/.test(text)));
 });
 
 it("a joining node's certificate is compared with the name that it wants to have", async (t) => {

@@ -12,7 +12,7 @@ test("ranges that meet talk, others name the side that has to be upgraded", () =
   }
   assert.equal(
     protocolMismatch(own, { oldest: 4, newest: 5 }),
-    "speaks versions 4 to 5 of the peer protocol, this node versions 2 to 3: upgrade pg_replica on this node, one release at a time",
+    "speaks versions 4 to 5 of the peer protocol, but this node speaks versions 2 to 3: upgrade pg_replica on this node, one release at a time",
   );
   assert.match(protocolMismatch(own, { oldest: 1, newest: 1 }) ?? "", /speaks version 1 .* on that node/);
 });
@@ -26,8 +26,10 @@ it("nodes one release apart talk; farther apart both say which one is too old, a
   c.transport.setPeers([{ id: 1, address: `127.0.0.1:${a.port}` }]);
   const said = (node: typeof a, pattern: RegExp) => node.problems.some((text) => pattern.test(text));
   await until("both to say it", () => {
-    const onC = /speaks version 1 of the peer protocol, this node versions 2 to 3: upgrade pg_replica on that node/;
-    const onA = /speaks versions 2 to 3 of the peer protocol, this node version 1: upgrade pg_replica on this node/;
+    const onC =
+      /speaks version 1 of the peer protocol, but this node speaks versions 2 to 3: upgrade pg_replica on that node/;
+    const onA =
+      /speaks versions 2 to 3 of the peer protocol, but this node speaks version 1: upgrade pg_replica on this node/;
     return said(c, onC) && said(a, onA);
   });
   assert.deepEqual([c.transport.connected(), a.raft, a.app], [[], [], []]);
@@ -35,7 +37,7 @@ it("nodes one release apart talk; farther apart both say which one is too old, a
   const place = { host: "127.0.0.1", port: future.port, secret: null, tls: null, timeoutMs: 5000 };
   await assert.rejects(
     guestRequest(place, { kind: "clusterInfo" }),
-    /speaks versions 98 to 99 of the peer protocol, this node versions 1 to/,
+    /speaks versions 98 to 99 of the peer protocol, but this node speaks versions 1 to/,
   );
   assert.deepEqual(future.guests, []);
 });
@@ -149,7 +151,7 @@ it("a node of a cluster that was given up is told", async (t) => {
   await until("told", () => told.length > 0);
   assert.match(
     told[0] ?? "",
-    /^the peer at 127\.0\.0\.1:\d+ says that \(node "n2" \(id 2\)\) belongs to cluster "old", which an operator gave up with force-quorum: it goes on as cluster "new"$/,
+    /^the peer at 127\.0\.0\.1:\d+ says that \(node "n2" \(id 2\)\) belongs to cluster "old", which an operator replaced with cluster "new" using force-quorum$/,
   );
 });
 

@@ -26,6 +26,6 @@ test("a copy from a point in the primary's own history is taken", () => {
 test("a copy with something of its own is refused, with where they part", () => {
   assert.equal(copy(1, "0/5000028"), "timeline 1 at 0/5000028, and the primary left that timeline at 0/5000000");
   assert.match(copy(3, "0/7000000", "0/9000000") ?? "", /left that timeline at 0\/8000000/);
-  assert.match(copy(2, "0/4000000") ?? "", /no part of the primary's history \(it is on timeline 4\)/);
-  assert.match(copy(7, "0/4000000") ?? "", /no part/);
+  assert.match(copy(2, "0/4000000") ?? "", /not part of the primary's history \(it is on timeline 4\)/);
+  assert.match(copy(7, "0/4000000") ?? "", /not part/);
 });

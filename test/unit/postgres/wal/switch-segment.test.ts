@@ -131,7 +131,7 @@ test("a standby follows nobody without the fork's segment, be it asked or not", 
     slotName: "b",
     forks: [fork],
   };
-  const missing = { code: "NOT_POINTED", message: /^WAL segment 000000020000000000000001 is not here yet/ };
+  const missing = { code: "NOT_POINTED", message: /^WAL segment 000000020000000000000001 is not available yet/ };
   await assert.rejects(server.follow(target), missing);
   await assert.rejects(server.followUnasked(target), missing);
 });
