@@ -109,10 +109,13 @@ describe("bad input: files and ports of a node", () => {
     try {
       const prepared = await node.pgReplica("prepare", "-D", node.pgdata, "--bindir", cluster.bindir);
       assert.equal(prepared.code, 2, prepared.text);
-      assert.match(prepared.text, /\/pg_replica \(pg_replica\.state_dir\) can not be read: make it .* owned by/);
+      assert.match(
+        prepared.text,
+        /\/pg_replica \(pg_replica\.state_dir\) cannot be read: give .* to the server's user/,
+      );
       const ran = await node.runServer();
       assert.equal(ran.code, 1, ran.text);
-      assert.match(ran.text, /FATAL: .*pg_replica: could not look for "\S+rejoin\.json": Permission denied/);
+      assert.match(ran.text, /FATAL: .*pg_replica: could not stat file "\S+rejoin\.json": Permission denied/);
       assert.match(ran.text, /HINT: .*The server's user must be able to read the directory pg_replica\.state_dir/);
     } finally {
       chmodSync(node.stateDir, mode);
@@ -142,13 +145,10 @@ describe("bad input: files and ports of a node", () => {
     try {
       node.start();
       await node.says(
-        /error: \S+\/pg_replica \(pg_replica\.state_dir\) is no directory: move it away, or correct the setting/,
+        /error: \S+\/pg_replica \(pg_replica\.state_dir\) is not a directory: move it elsewhere, or correct the setting/,
       );
       await node.says(/prepare refused to go on: an operator has to act/);
-      await assert.rejects(
-        lockStateDir(node.stateDir, 0),
-        /EEXIST.*Something that is no directory stands in its place/,
-      );
+      await assert.rejects(lockStateDir(node.stateDir, 0), /EEXIST.*The path is not a directory/);
       assert.equal(readFileSync(node.stateDir, "utf8"), "somebody's");
     } finally {
       rmSync(node.stateDir);
@@ -164,7 +164,7 @@ describe("bad input: files and ports of a node", () => {
     assert.match(said, /\/pg_replica\/meta: the checksum is wrong: the file was edited or damaged/);
     assert.match(
       said,
-      /Do not edit or delete single files: remove the whole state directory and let the node join again/,
+      /Do not edit or delete individual files: remove the whole state directory and let the node join again/,
     );
     mend();
     await comesUp();
@@ -175,7 +175,7 @@ describe("bad input: files and ports of a node", () => {
     const said = await startsInVain(/the agent can not start: .*/);
     assert.match(
       said,
-      /\/pg_replica\/raft-log: the first batch, which was durable before the file got its name, is damaged/,
+      /\/pg_replica\/raft-log: the first batch is damaged, although it was flushed when the file was created/,
     );
     assert.match(said, /remove the whole state directory and let the node join again under a new id/);
     mend();
@@ -186,7 +186,7 @@ describe("bad input: files and ports of a node", () => {
     const path = join(node.stateDir, "raft-log");
     renameSync(path, `${path}.aside`);
     const said = await startsInVain(/the agent can not start: .*/);
-    assert.match(said, /raft-log: the Raft log is missing although meta is there/);
+    assert.match(said, /raft-log: the Raft log is missing although meta exists/);
     renameSync(`${path}.aside`, path);
     await comesUp();
   });

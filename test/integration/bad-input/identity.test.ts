@@ -106,8 +106,8 @@ describe("bad input: who a node is", () => {
     const before = identityOf(copy);
     copy.start();
     const [said] = await copy.says(/the agent can not start: .*meta: this state directory is a copy.*/);
-    assert.match(said, /the node's own one was inode \d+.*, this one is inode \d+/);
-    assert.match(said, /make another node with "pg_replica join"/);
+    assert.match(said, /the original was inode \d+.*, but this one is inode \d+/);
+    assert.match(said, /create another node with "pg_replica join"/);
     await copy.says(/starting it again in \d+ ms/);
     await copy.stop();
     assert.deepEqual(identityOf(copy), before);

@@ -75,13 +75,13 @@ scenario("a node is restored by a command, whose result is judged before it is a
   await expectRefused(
     cluster,
     "echo no such stanza >&2; exit 37",
-    /error: the clone command failed: sh exited with status 37; it said last:\n\s*no such stanza/,
+    /error: the clone command failed: sh exited with status 37; last output:\n\s*no such stanza/,
   );
   await expectRefused(cluster, "true", /left no data directory in PG_REPLICA_TARGET \(.*\): no PG_VERSION/);
   await expectRefused(
     cluster,
     `cp -a ${stranger}/. "$PG_REPLICA_TARGET"`,
-    /restored another database: its system identifier is \d+, the cluster's \d+/,
+    /restored another database: its system identifier is \d+, but the cluster's is \d+/,
   );
   await expectRefused(
     cluster,
@@ -93,7 +93,7 @@ scenario("a node is restored by a command, whose result is judged before it is a
   await expectRefused(
     cluster,
     bare,
-    /needs WAL from [0-9A-F]+\/[0-9A-F]+ on, and the segment [0-9A-F]{24} is neither in its pg_wal, nor on a, nor brought/,
+    /needs WAL starting at [0-9A-F]+\/[0-9A-F]+, but segment [0-9A-F]{24} is not available from its pg_wal, from node "a" or through/,
   );
   const wrong = await joinB(cluster, "--clone-fallback");
   assert.deepEqual([wrong.code, /--clone-fallback requires --clone-command/.test(wrong.text)], [2, true], wrong.text);
@@ -123,7 +123,7 @@ scenario("a node is restored by a command, whose result is judged before it is a
   assert.match(execFileSync("cat", [place("seen")], { encoding: "utf8" }), /^b a \d+ host=127\.0\.0\.1 port=/);
   b.startHost();
   await cluster.waitForHealthy(deadlineMs);
-  assert.match(await b.logTail(1000), /ignoring what is left of a recovery up to a point: recovery_target_name/);
+  assert.match(await b.logTail(1000), /ignoring leftover point-in-time recovery settings: recovery_target_name/);
   assert.match(await b.logTail(1000), /following a under token/);
   const files = await ask(
     cluster,

@@ -79,9 +79,9 @@ async function expectTold(cluster: DemoCluster, name: string): Promise<void> {
     `${name} to be told that its cluster was given up, and to know it at its next start`,
     async () => {
       const log = await cluster.node(name).logTail(400);
-      const told = /which an operator gave up with force-quorum: it goes on as cluster .*: this node does not go on/;
+      const told = /which an operator replaced with cluster .* using force-quorum: this node does not go on/;
       const kept =
-        /the agent can not start: .*gave up with force-quorum.*This node has no part in either\. Stop its server/;
+        /the agent can not start: .*replaced with cluster .* using force-quorum.*This node has no part in either\. Stop its server/;
       return (told.test(log) && kept.test(log)) || log.slice(-600);
     },
     deadlineMs,
@@ -165,7 +165,7 @@ underLoad(
       await cluster.node(name).stopHost();
       const refused = await forceQuorum(cluster, name, "--yes");
       assert.equal(refused.code, 2, refused.text);
-      assert.match(refused.text, /gave up with force-quorum.*\nhint: Join that cluster/);
+      assert.match(refused.text, /replaced with cluster .* using force-quorum.*\nhint: Join that cluster/);
     }
 
     // A standby goes on from what it has; the old primary is none, and is copied.

@@ -53,7 +53,7 @@ async function loseTwoPrimaries(cluster: DemoCluster): Promise<string> {
 underLoad(
   "a rejoin that can not begin is given up, so that the node votes and its position counts",
   async (cluster, load) => {
-    assert.match(await loseTwoPrimaries(cluster), /the rejoin is given up for now/);
+    assert.match(await loseTwoPrimaries(cluster), /postponing the rejoin/);
     await settle(load, "none");
   },
 );

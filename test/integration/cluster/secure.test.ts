@@ -183,7 +183,7 @@ const attacks: ReadonlyArray<readonly [string, (attempt: Attempt) => Promise<voi
       const [victim, thief] = on.members.filter(({ name }) => name !== on.node.name);
       assert(victim !== undefined && thief !== undefined);
       const [, outcome] = await shake(on, victim, on.secret, thief.name);
-      assert.match(JSON.stringify(outcome), /refused.*certificate that is not made out for its name/);
+      assert.match(JSON.stringify(outcome), /refused.*certificate that was not issued for its name/);
     },
   ],
   [

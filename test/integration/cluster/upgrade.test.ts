@@ -67,8 +67,8 @@ underLoad(
     const said = await Promise.all([far, primary, other].map((name) => watchLog(cluster, name)));
     await restartWith(cluster, far, await build(cluster, { oldest: 7, newest: 8 }));
     const wanted = [
-      /the peer at \S+ \(member \d\) speaks versions? 1(?: to 2)? of the peer protocol, this node versions 7 to 8: upgrade pg_replica on that node/,
-      /the peer at \S+ (?:\(member \d\) )?speaks versions 7 to 8 of the peer protocol, this node versions? 1(?: to 2)?: upgrade pg_replica on this node, one release at a time/,
+      /the peer at \S+ \(member \d\) speaks versions? 1(?: to 2)? of the peer protocol, but this node speaks versions 7 to 8: upgrade pg_replica on that node/,
+      /the peer at \S+ (?:\(member \d\) )?speaks versions 7 to 8 of the peer protocol, but this node speaks versions? 1(?: to 2)?: upgrade pg_replica on this node, one release at a time/,
     ];
     await cluster.waitFor(
       `${far} and ${primary} to say why they do not talk`,

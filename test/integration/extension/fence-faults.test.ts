@@ -92,7 +92,7 @@ describe("fence: held in the windows of a commit", () => {
   it("closes the connection when the lease ends after the check, before or after the commit record", async () => {
     assert.equal(await insertHeldAt("after_check", true), "closed");
     assert.equal(await insertHeldAt("after_commit", true), "closed");
-    assert.match(server.log(), /the lease ended during a commit/);
+    assert.match(server.log(), /the lease expired during a commit/);
   });
 
   it("closes the connection when another library has written in the commit, after the check, without a lease", async () => {

@@ -258,7 +258,7 @@ describe("fence: between a commit and its answer", () => {
       while ((await observer.query(waiting)).rows.length === 0);
       await server.ask({ type: "expire" });
       await observer.query(`SELECT pg_cancel_backend(pid) FROM (${waiting}) AS w`);
-      const complaints = (): number => (server.log().match(/the lease ended during a commit/g) ?? []).length;
+      const complaints = (): number => (server.log().match(/the lease expired during a commit/g) ?? []).length;
       assert.equal(await answer, "closed");
       // Written after the connection was closed.
       await until("the server's log says why", () => complaints() > 0);

@@ -60,7 +60,7 @@ describe("the gate before the first write", () => {
     await server.promote();
     await grant("1.1");
     assert.equal((await open("1.1")).open, false);
-    assert.match(server.log(), /refused the agent's request "open": the lease has ended/);
+    assert.match(server.log(), /refused the agent's request "open": the lease has expired/);
     await server.renew("1.1", minute);
     await assert.rejects(write(), fenced);
     await assert.rejects(

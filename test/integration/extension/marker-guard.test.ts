@@ -35,7 +35,7 @@ describe("the marker of a managed server", () => {
 
   it("is written by the agent only", async () => {
     const write = `SELECT pg_replica._mark('${marker(1)}')`;
-    await assert.rejects(server.value(write), /only the agent/);
+    await assert.rejects(server.value(write), /only the pg_replica agent/);
     await asAgent(write);
     await assert.rejects(server.value("DELETE FROM pg_replica.token"), /cannot delete from view/);
     for (const comment of ["NULL", `'${marker(9)}'`]) {

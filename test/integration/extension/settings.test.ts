@@ -15,13 +15,13 @@ describe("settings", () => {
     ["peers", "a=host:0", /"0" .* is not a port/],
     ["peers", "a=host:65536", /not a port/],
     ["peers", "a=host:1,", /empty entry/],
-    ["peers", "a=fe80::1:7400", /must stand in brackets/],
+    ["peers", "a=fe80::1:7400", /must be enclosed in brackets/],
     ["peers", "a=[fe80::1:7400", /bracket .* is not closed/],
     ["peers", "A=host:1", /"A" .* is not a valid node name/],
-    ["peers", "a=x:1,b=y:1,a=z:1", /"a" stands there twice/],
+    ["peers", "a=x:1,b=y:1,a=z:1", /"a" appears more than once/],
     ["peers", "a=:1", /is not a host name/],
-    ["tags", "nofailovr", /not a tag/],
-    ["tags", "failover_priority=high", /needs a whole number/],
+    ["tags", "nofailovr", /not a recognized tag/],
+    ["tags", "failover_priority=high", /needs a non-negative integer/],
     ["tags", "nosync=maybe", /must be true or false/],
   ] as const) {
     it(`${name} = '${value}' is refused with what is wrong and what to write`, async () => {

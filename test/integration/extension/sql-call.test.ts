@@ -172,7 +172,10 @@ describe("SQL functions through the agent", () => {
     const configs = server.messages("config").length;
     await until("the reload", () => server.messages("config").length > configs || server.log().includes("node_path"));
     process.kill(server.messages("started").at(-1)?.pid as number, "SIGKILL");
-    await until("the end of the agent", () => server.log().includes("ended by signal 9"));
-    await assert.rejects(server.value("SELECT * FROM pg_replica.status()"), { code: "08006", hint: /log says why/ });
+    await until("the end of the agent", () => server.log().includes("terminated by signal 9"));
+    await assert.rejects(server.value("SELECT * FROM pg_replica.status()"), {
+      code: "08006",
+      hint: /see the server log/,
+    });
   });
 });

@@ -60,15 +60,15 @@ describe("start: every start is a standby start", () => {
     withServer({ recovery_target_time: "2020-01-01 00:00:00+00", recovery_target_timeline: "1" }, async (server) => {
       server.write("recovery.signal", "");
       assert.notEqual(await server.tryStart(), 0);
-      assert.match(server.log(), /FATAL: .*is to recover up to a point, and would go past it/);
-      assert.match(server.log(), /"recovery\.signal" is there, .*: recovery_target_time, recovery_target_timeline\./);
+      assert.match(server.log(), /FATAL: .*is configured for point-in-time recovery and would replay past the target/);
+      assert.match(server.log(), /"recovery\.signal" exists, .* sets recovery_target_time, recovery_target_timeline\./);
       assert.equal(server.has("standby.signal"), false, "the recovery can go on as it was meant");
       rmSync(join(server.data, "recovery.signal"));
 
       await server.start();
       assert.match(
         server.log(),
-        /LOG: .*ignoring what is left of a recovery up to a point: recovery_target_time, recovery_target_timeline\n/,
+        /LOG: .*ignoring leftover point-in-time recovery settings: recovery_target_time, recovery_target_timeline\n/,
       );
       assert.equal(await server.value("SHOW recovery_target_time"), "");
       assert.equal(await server.value("SHOW recovery_target_timeline"), "latest");
@@ -234,14 +234,14 @@ describe("start: refused", () => {
     withServer({}, async (server) => {
       server.configure("unix_socket_directories", server.data);
       assert.notEqual(await server.tryStart(), 0);
-      assert.match(server.log(), /FATAL: .*no place for the agent's local socket/);
+      assert.match(server.log(), /FATAL: .*no usable directory for the agent's local socket/);
     }));
 
   it("with a bad value in postgresql.conf, instead of taking the default", () =>
     withServer({ "pg_replica.peers": "a=h:1,a=h:2" }, async (server) => {
       assert.notEqual(await server.tryStart(), 0);
       assert.match(server.log(), /FATAL: .*invalid value for parameter "pg_replica.peers"/);
-      assert.match(server.log(), /DETAIL: .*"a" stands there twice/);
+      assert.match(server.log(), /DETAIL: .*"a" appears more than once/);
     }));
 
   it("with a number out of range in postgresql.conf", () =>
@@ -294,7 +294,7 @@ describe("start: whatever is not a server start is left alone", () => {
       await server.stop();
       server.write("pg_replica/meta", "{}");
       assert.notEqual(await server.tryStart(), 0);
-      assert.match(server.log(), /belongs to a cluster and would take writes beside its primary/);
+      assert.match(server.log(), /belongs to a cluster and would start as a second primary/);
       server.write("standby.signal", "");
       await server.start();
       assert.equal(await server.value("SELECT pg_is_in_recovery()"), true, "as a standby it harms nobody");

@@ -120,7 +120,7 @@ describe("supervisor: the conversation on fd 3", () => {
       server.write("postgresql.conf", text);
       const before = server.log().length;
       assert.equal((await reloaded()).tags.nosync, true);
-      assert.match(server.log().slice(before), /WARNING: .* do not name node "a" \(pg_replica\.node_id\) any more/);
+      assert.match(server.log().slice(before), /WARNING: .* no longer name node "a" \(pg_replica\.node_id\)/);
     }
     server.write("postgresql.conf", withoutTags);
     assert.equal((await reloaded()).tags.nosync, false);
@@ -155,7 +155,7 @@ describe("supervisor: the conversation on fd 3", () => {
     }
     const known = await server.ask({ type: "expire" });
     assert.equal(known.token, "0.0");
-    const complaints = server.log().match(/did not understand a line of the agent/g);
+    const complaints = server.log().match(/ignoring invalid message from the agent/g);
     assert.equal(complaints?.length, 5);
     assert.ok(
       server
@@ -212,7 +212,7 @@ describe("supervisor: the conversation on fd 3", () => {
     process.kill(first, "SIGKILL");
     await until("a second agent", () => agentPid(server) !== first);
     assert.equal((await client.query("SELECT 1 AS one")).rows[0].one, 1);
-    assert.match(server.log(), /agent was ended by signal 9/);
+    assert.match(server.log(), /agent was terminated by signal 9/);
     const old = await server.ask({
       type: "renew",
       token: "4.1",
@@ -333,11 +333,11 @@ describe("supervisor: ends", () => {
   it("backs off from an agent that ends at once", async () => {
     const server = await started({ "pg_replica.node_path": "/bin/false" });
     try {
-      await until("four ends", () => (server.log().match(/the agent ended with exit code 1/g) ?? []).length >= 4);
+      await until("four ends", () => (server.log().match(/the agent exited with exit code 1/g) ?? []).length >= 4);
       const delays = [...server.log().matchAll(/starting it again in (\d+) ms/g)].map((match) => Number(match[1]));
       assert.deepEqual(delays.slice(0, 4), [100, 200, 400, 800]);
       // An old Node.js, or half of a program, says nothing that names its cause.
-      assert.match(server.log(), /HINT: .*"\/bin\/false" \(pg_replica\.node_path\) Node\.js 20 or newer/);
+      assert.match(server.log(), /HINT: .*"\/bin\/false" \(pg_replica\.node_path\) is Node\.js 20 or newer/);
     } finally {
       await server.destroy();
     }

@@ -174,7 +174,7 @@ describe("synchronous_commit in quorum mode", () => {
     const client = await server.connect();
     await client.query("SET application_name = 'remote writer'");
     await client.query("SET synchronous_commit = remote_write");
-    const lines = () => server.log().match(/synchronous_commit = remote_write counts as "on"/g)?.length ?? 0;
+    const lines = () => server.log().match(/synchronous_commit = remote_write is treated as "on"/g)?.length ?? 0;
     const before = lines();
     await client.query(insert("once"));
     await client.query(insert("twice"));

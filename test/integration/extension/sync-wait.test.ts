@@ -133,7 +133,7 @@ describe("waiting for a standby in quorum mode", () => {
       await replicated(way.unseenOnStandby ? `SELECT pg_last_wal_replay_lsn() >= '${lsn}'` : way.seen);
       assert.deepEqual(
         notices.filter((text) => text.includes("cancel")),
-        ["pg_replica: a request to cancel came too late: the commit was waiting for a standby"],
+        ["pg_replica: cancel request came too late: the commit was waiting for a standby"],
       );
       // The cancel is used up, and the next one works.
       await client.query("SELECT 1");

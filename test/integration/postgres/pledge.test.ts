@@ -258,7 +258,7 @@ for (const kind of ["plain server", "server with workers", "server with the libr
         );
         process.kill(hung, "SIGSTOP");
         try {
-          assert.match(String((await impatient.observe()).why), /the connection is given up/);
+          assert.match(String((await impatient.observe()).why), /closing the connection/);
           await assert.rejects(impatient.pledge({ ...request, deadlineMs: 100 }), (error: Error) => {
             assert.match(error.message, new RegExp(`may still change the configuration \\(process ${hung}\\)`));
             return true;

@@ -97,7 +97,7 @@ describe("what a primary has not archived", () => {
     a.configure(settings().replace("cp", `test ! -f ${archive}/%f && cp`));
     assert.match(
       (await a.prepare()).text,
-      new RegExp(`lacks 1 WAL file \\(${first}\\).* perhaps since the archive has it`),
+      new RegExp(`lacks 1 WAL file \\(${first}\\).* possibly because the file is already archived`),
     );
     assert.deepEqual(filesToArchive(a.pgdata), [first]);
     a.configure(settings());
@@ -180,13 +180,13 @@ describe("what the archive does not take", () => {
     b.configure(settings().replace(/archive_command.*/, "archive_command = 'sleep 1'"));
     const { action, text } = await b.prepare({ archiveLimitMs: 9000 });
     assert.equal(action, "none", text);
-    assert.match(text, /lacks \d+ WAL files \(.*\).* the archive does not take them all within 9 s/);
+    assert.match(text, /lacks \d+ WAL files \(.*\).* archiving did not finish within 9 s/);
   });
 
   it("is named when only a running server could archive it", { skip: majorOf(bindir) < 15 }, async () => {
     b.configure(settings().replace(/archive_command.*/, "archive_library = 'basic_archive'"));
     const { action, text } = await b.prepare();
     assert.equal(action, "none", text);
-    assert.match(text, /the archive lacks .* archive_library works only inside of a running server/);
+    assert.match(text, /the archive lacks .* archive_library can only be used by a running server/);
   });
 });

@@ -111,7 +111,7 @@ describe("prepare", () => {
     const result = await a.prepare();
     assert.equal(result.action, "rewound", result.text);
     assert.doesNotMatch(result.text, /crash recovery/);
-    assert.match(result.text, /fetched .* from b, which pg_rewind reads/);
+    assert.match(result.text, /fetched .* from b up to .*, because pg_rewind needs it/);
     expectNeededWalOnly(a);
     await startsAndStreams(a, b);
     assert.equal(await countLost(a, "clean"), 0);
@@ -170,7 +170,7 @@ describe("prepare", () => {
     await b.ask(a);
     const result = await b.prepare({ killInRewind: "tool" });
     assert.equal(result.action, "rewound", result.text);
-    assert.match(result.text, /the rewind failed: pg_rewind was ended by SIGKILL/);
+    assert.match(result.text, /the rewind failed: pg_rewind was terminated by SIGKILL/);
     await startsAndStreams(b, a);
   });
 

@@ -76,7 +76,7 @@ describe("prepare", () => {
     a.stop();
     const result = await a.prepare({ sourceDeadlineMs: 300 });
     assert.equal(result.action, "given-up", result.text);
-    assert.match(result.text, /given up.*\n.*in recovery/);
+    assert.match(result.text, /postponing the rejoin.*\n.*in recovery/);
     assert.deepEqual(result.steps, ["given-up"]);
     assert.deepEqual(readRejoinNote(a.stateDir), { ending: "given-up", token: "2.5", unfinished: "1.3" });
     forgetRejoinNote(a.stateDir);
@@ -118,7 +118,7 @@ describe("prepare", () => {
     const { action, text } = await b.prepare();
     assert.equal(action, "none", text);
     // Stopped in the middle of its start, it may have something that others of the server wait for.
-    assert.match(text, new RegExp(`ending what a dead server has left behind in .* \\(pid .*\\b${pid}\\b`));
+    assert.match(text, new RegExp(`terminating processes left behind by a crashed server in .* \\(pid .*\\b${pid}\\b`));
     b.start();
     client.destroy();
   });
@@ -153,7 +153,7 @@ describe("prepare", () => {
     await diverge(a, b, "candidate");
     const gone = { node: "c", dsn: "host=127.0.0.1 port=1 user=postgres dbname=postgres" };
     await a.ask(b, { source: gone, candidates: [{ node: "b", dsn: b.dsn }] });
-    assert.match((await a.prepare()).text, /given up for now: the primary is b now/);
+    assert.match((await a.prepare()).text, /postponing the rejoin: the primary is b now/);
     await a.ask(b, { source: gone, candidates: [{ node: "b", dsn: b.dsn }] });
     const result = await a.prepare();
     assert.equal(result.action, "rebuilt", result.text);
@@ -195,7 +195,7 @@ describe("prepare", () => {
     const gone = { node: "c", dsn: "host=127.0.0.1 port=1 user=postgres dbname=postgres" };
     await b.ask(a, { token: "3.1", source: gone, candidates: [{ node: "a", dsn: a.dsn }] });
     const result = await b.prepare({ sourceDeadlineMs: 300 });
-    assert.match(result.text, /given up.*\n.*\n.*marker of 2\.5, not that of 3\.1 or a newer one/);
+    assert.match(result.text, /postponing the rejoin.*\n.*\n.*marker of 2\.5, not that of 3\.1 or a newer one/);
     assert.deepEqual(result.steps, ["given-up"]);
     assert.ok(existsSync(join(b.pgdata, "PG_VERSION")), "nothing was destroyed");
     await b.ask(a, { token: "3.1", source: gone, candidates: [{ node: "a", dsn: a.dsn }] });
