@@ -235,7 +235,7 @@ export class Components implements NodeContext {
     return buildView(this.#viewSources());
   }
 
-  /** The others have no majority without this node, whose server has ended at `sinceMs`. */
+  /** True if the other nodes have no majority without this one, whose server exited at `sinceMs`. */
   isMissed(sinceMs: Millis): boolean {
     const { selfId, driver, peerStatus } = this;
     const isAlive = (id: NodeId) => peerStatus.isAlive(id);
@@ -393,7 +393,7 @@ export class Components implements NodeContext {
         this.leader.roundConfirmed(readState);
         if (this.readBarrier.confirmed(readState)) this.reconciler.kick();
       },
-      onFatal: (error) => this.#agent.fail(`the control plane of this node can not go on: ${describeError(error)}`),
+      onFatal: (error) => this.#agent.fail(`the control plane of this node cannot continue: ${describeError(error)}`),
       idle: () =>
         idleOf({
           state: this.state(),
@@ -450,7 +450,7 @@ export class Components implements NodeContext {
     };
   }
 
-  /** Renews the lease while this node is its committed holder; stops the moment the state moved on. */
+  /** Stops renewing the lease as soon as this node is no longer its committed holder. */
   #followLease(): void {
     const { token } = this.lease;
     if (token === null || whyNotRenewed(this.state(), { from: this.selfId, token }) === null) return;
@@ -467,12 +467,15 @@ export class Components implements NodeContext {
     if ((peers.length === 0 && members.length === 0) || key === this.#peersKey) return;
     this.#peersKey = key;
     this.transport.setPeers(peers);
-    // A new member can not stream before its slot is there.
+    // A new member cannot stream until its slot exists.
     void this.slots.maintain();
     this.peerStatus.keepOnly(new Set(peers.map((peer) => peer.id)));
   }
 
-  /** Several members may have moved at once: without a leader no log tells where they are. */
+  /**
+   * Looks a member up in pg_replica.peers. If several members move at once, there is no leader to record their
+   * addresses.
+   */
   #configuredAddress(id: NodeId): string | null {
     const name = memberById(this.state(), id)?.name;
     const peer = this.config().peers.find((one) => one.name === name);
@@ -481,7 +484,9 @@ export class Components implements NodeContext {
 
   #noteLag(lagMs: number): void {
     if (lagMs <= this.leaseMs() / 4) return;
-    this.log.warning(`the agent's event loop stood still for ${lagMs} ms: is this machine out of memory or CPU?`);
+    this.log.warning(
+      `the agent's event loop stalled for ${lagMs} ms; check whether this machine is short of memory or CPU`,
+    );
   }
 
   #sendGossip(): void {

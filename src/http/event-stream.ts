@@ -1,6 +1,6 @@
 /**
- * /events: the cluster's state as server-sent events. One timer and one text serve all readers, so that they cost the
- * agent no more than one does; a reader that does not keep up is cut off, and comes back by itself.
+ * /events streams the cluster's state as server-sent events. All clients share one timer and one payload, so many cost
+ * no more than one. A slow client is disconnected and reconnects by itself.
  */
 import type { NodeView } from "../control/types.js";
 import { pageEvents, pageState } from "./page-model.js";
@@ -30,10 +30,13 @@ export class EventStream {
     return this.#readers.size;
   }
 
-  /** @param headers more headers of the answer */
+  /** @param headers additional response headers */
   open(headers: Readonly<Record<string, string>>): Response {
     if (this.#readers.size >= maxReaders) {
-      return json(503, { error: "too-many", message: `${maxReaders} readers follow the events of this node already` });
+      return json(503, {
+        error: "too-many",
+        message: `too many event stream clients on this node (limit ${maxReaders})`,
+      });
     }
     let reader: Reader | null = null;
     const stream = new ReadableStream<Uint8Array>(
@@ -86,7 +89,7 @@ export class EventStream {
       if ((reader.desiredSize ?? 0) > 0) reader.enqueue(chunk);
       else {
         this.#remove(reader);
-        reader.error(new Error("the reader does not keep up"));
+        reader.error(new Error("the client is reading too slowly"));
       }
     }
   }

@@ -1,4 +1,4 @@
-/** Where the members stand in the picture, what the arrows say, and the sentence above it. Pure. */
+/** Computes the topology diagram's node positions, arrow labels and headline. */
 import { replicationTree } from "../control/sites/tree.js";
 import type { PageMember, PageState } from "../http/page-model.js";
 
@@ -20,7 +20,7 @@ export interface Layout {
   readonly width: number;
   readonly height: number;
   readonly places: readonly Place[];
-  /** Where a primary would stand; null: one does. */
+  /** The position of the placeholder for a missing primary, or null if there is a primary. */
   readonly ghost: { readonly x: number; readonly y: number } | null;
   readonly arrows: ReadonlyArray<{ readonly from: Place; readonly to: Place; readonly label: string }>;
 }
@@ -82,7 +82,7 @@ export function roleText(member: PageMember): string {
 
 export function memberTone(member: PageMember): Tone {
   if (member.role === "primary") return "good";
-  // Whatever it does, it is meant to.
+  // Any state is expected during maintenance.
   if (member.maintenance) return "idle";
   if (member.role === "witness") return member.state === "unreachable" ? "bad" : "idle";
   if (member.role === "standby" && member.state === "streaming") return "idle";
@@ -92,13 +92,13 @@ export function memberTone(member: PageMember): Tone {
 export function pill(state: PageState): { readonly text: string; readonly tone: Tone } {
   if (!state.quorum) return { text: "no majority", tone: "bad" };
   if (state.phase !== "steady" && state.phase !== "empty") return { text: "failover in progress", tone: "warn" };
-  if (!state.writable) return { text: "no primary takes writes", tone: "bad" };
+  if (!state.writable) return { text: "no primary accepts writes", tone: "bad" };
   if (state.paused) return { text: "failover paused", tone: "warn" };
   const troubled = state.members.some((member) => memberTone(member) !== "idle" && memberTone(member) !== "good");
   return troubled ? { text: "degraded", tone: "warn" } : { text: "healthy", tone: "good" };
 }
 
-/** What is so, in words; also what a screen reader is told when it changes. */
+/** Summarizes the cluster's state. Screen readers announce this text when it changes. */
 export function headline(state: PageState): string {
   const data = state.members.filter((member) => member.role !== "witness");
   const standbys = data.filter((member) => member.role !== "primary");
@@ -113,7 +113,8 @@ export function headline(state: PageState): string {
       state.members.filter(({ maintenance }) => maintenance),
       "in maintenance",
     );
-  if (!state.quorum) return `${state.node} reaches no majority of the members: what it shows may be old.${gone}`;
+  if (!state.quorum)
+    return `${state.node} cannot reach a majority of the members; this page may be out of date.${gone}`;
   switch (state.phase) {
     case "empty":
       return "The cluster has not had a primary yet.";
@@ -124,10 +125,10 @@ export function headline(state: PageState): string {
       return `${state.primary ?? "A node"} is being promoted.${gone}`;
     case "steady": {
       if (!state.writable)
-        return `${state.primary ?? "The primary"} was the last primary and takes no writes now.${gone}`;
-      const follow = `${streaming} of ${standbys.length} standbys ${standbys.length === 1 ? "streams" : "stream"}.`;
+        return `${state.primary ?? "The primary"} was the last primary and no longer accepts writes.${gone}`;
+      const follow = `${streaming} of ${standbys.length} standbys ${standbys.length === 1 ? "is" : "are"} streaming.`;
       const paused = state.paused ? " Automatic failover is paused." : "";
-      return `${state.primary} is the primary and takes writes; ${follow}${gone}${paused}`;
+      return `${state.primary} is the primary and accepts writes; ${follow}${gone}${paused}`;
     }
   }
 }

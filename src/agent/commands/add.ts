@@ -1,4 +1,4 @@
-/** `add`: a server that runs with the library and belongs to no cluster yet becomes a member of this one. */
+/** `add` admits a running server that has the library loaded and belongs to no cluster. */
 
 import * as v from "valibot";
 import { describeError } from "../../control/errors.js";
@@ -20,7 +20,7 @@ import { serverMajor } from "../membership/bootstrap.js";
 import { waitUntil } from "../runtime/clock.js";
 import { type Args, type CommandContext, noMajority } from "./context.js";
 
-/** How the server at a connection string is reached; tests bring their own. */
+/** Access to the new server. Tests replace it. */
 export interface CandidateAccess {
   readonly inspect: (dsn: string) => Promise<Candidate>;
   readonly ask: (dsn: string, command: string, args: object) => Promise<unknown>;
@@ -28,7 +28,7 @@ export interface CandidateAccess {
 
 const realAccess: CandidateAccess = { inspect: realInspect, ask: realAsk };
 
-/** Together with the candidate's own wait it stays below the 30 s that the SQL function waits for its agent. */
+/** This plus the new node's own wait stays below the SQL function's 30 s timeout. */
 const voterWaitMs = 8_000;
 const pollMs = 50;
 
@@ -44,7 +44,7 @@ export interface Added {
   readonly text: string;
 }
 
-/** Everything that can be known is checked before the other server is told anything. @throws CommandError */
+/** Runs every possible check before asking the new server to join. @throws CommandError */
 export async function addNode(
   context: CommandContext,
   args: Args,
@@ -73,37 +73,38 @@ export async function addNode(
 
 function candidateDsn(value: unknown): string {
   const wrong = (why: string, hint: string) => new CommandError("bad-dsn", why, hint, "22023");
-  const example = "Give it as in 'host=10.0.0.4 port=5432 user=postgres dbname=postgres passfile=/path'.";
+  const example =
+    "Use a connection string such as 'host=10.0.0.4 port=5432 user=postgres dbname=postgres passfile=/path'.";
   if (typeof value !== "string" || value.trim() === "") {
-    throw wrong("no connection string of the new server was given", example);
+    throw wrong("no connection string was given for the new server", example);
   }
   try {
     const parameters = parseConninfo(value);
     if (secretsIn(value).length > 0) {
       throw wrong(
-        "the connection string holds a password, which logs and statistics of statements would show",
-        "Put it into a file that this node's server can read, and name that: passfile=FILE. Other secrets belong in a service file.",
+        "the connection string contains a password, which would appear in logs and statement statistics",
+        "Store the password in a file that this node's server can read, and use passfile=FILE. Other secrets belong in a service file.",
       );
     }
     if (!["host", "hostaddr", "service"].some((keyword) => parameters.get(keyword))) {
-      throw wrong("the connection string names no host: it would lead to this node itself", example);
+      throw wrong("the connection string names no host, so it would connect to this node", example);
     }
     if (expandHosts(value).length > 1) {
       throw wrong("the connection string names several hosts", "One node is added at a time: name one host.");
     }
   } catch (error) {
     if (!(error instanceof ConninfoError)) throw error;
-    throw wrong(`the connection string is not understood: ${error.message}`, example);
+    throw wrong(`invalid connection string: ${error.message}`, example);
   }
   return value;
 }
 
-/** One change of the members at a time: two half-made ones would count towards a majority that is not there yet. */
+/** Allows one membership change at a time. Two unfinished ones would count toward a majority that does not exist yet. */
 function requireOneChange(context: CommandContext): void {
   const state = context.state();
   const view = context.view();
   if (!view.quorum) {
-    const why = noMajority(context) ?? "this node knows no leader at the moment";
+    const why = noMajority(context) ?? "no Raft leader is known to this node";
     throw new CommandError("no-leader", why, "Try again when pg_replica list shows a leader.");
   }
   const leaving = state.members.filter(({ id }) => state.leaving.includes(id)).map(({ name }) => name);
@@ -112,10 +113,10 @@ function requireOneChange(context: CommandContext): void {
     .map(({ name }) => name);
   if (leaving.length === 0 && joining.length === 0) return;
   const what =
-    joining.length > 0 ? `${joining.join(", ")} is being added still` : `${leaving.join(", ")} is being removed still`;
+    joining.length > 0 ? `${joining.join(", ")} is still being added` : `${leaving.join(", ")} is still being removed`;
   throw new CommandError(
     "in-progress",
-    `${what}, and the members are changed one at a time`,
+    `${what}, and only one membership change can run at a time`,
     "Wait until pg_replica list shows only voters, then try again.",
   );
 }
@@ -124,14 +125,14 @@ async function reached<T>(place: string, answer: Promise<T>): Promise<T> {
   return answer.catch((error: unknown) => {
     throw new CommandError(
       "unreachable",
-      `the server at ${place} can not be asked: ${describeError(error)}`,
-      "It has to run, and to let this node's server in (pg_hba.conf). On a machine without one, run pg_replica join there: it copies the primary and adds itself.",
+      `could not query the server at ${place}: ${describeError(error)}`,
+      "Check that the server is running and that its pg_hba.conf admits this node. If that machine has no server yet, run pg_replica join there to clone the primary and add the node.",
       "08001",
     );
   });
 }
 
-/** Pure. @throws CommandError when this server can not be a member as it is */
+/** Pure. @throws CommandError if the server cannot become a member in its current state */
 function checkCandidate(candidate: Candidate, state: ControlState, place: string): void {
   const refuse = (code: string, message: string, hint: string) => {
     throw new CommandError(code, message, hint);
@@ -140,14 +141,14 @@ function checkCandidate(candidate: Candidate, state: ControlState, place: string
   if (major !== state.serverMajor) {
     refuse(
       "wrong-major",
-      `the server at ${place} is PostgreSQL ${major}, the cluster runs ${state.serverMajor}`,
+      `the server at ${place} is PostgreSQL ${major}, but the cluster runs ${state.serverMajor}`,
       "Physical replication needs the same major version on all nodes.",
     );
   }
   if (candidate.systemIdentifier !== state.systemIdentifier) {
     refuse(
       "wrong-system",
-      `the server at ${place} has system identifier ${candidate.systemIdentifier}, the cluster ${state.systemIdentifier}: it is no copy of this database`,
+      `the server at ${place} is not a copy of this database: it has system identifier ${candidate.systemIdentifier}, but the cluster has ${state.systemIdentifier}`,
       "Stop it, empty its data directory and run pg_replica join there.",
     );
   }
@@ -155,7 +156,7 @@ function checkCandidate(candidate: Candidate, state: ControlState, place: string
     refuse(
       "not-loaded",
       `the server at ${place} runs without pg_replica`,
-      "Stop it and run pg_replica join there: it adopts a standby in place, says what changes, and adds it.",
+      "Stop it and run pg_replica join there, which adopts the standby in place, lists the changes and adds the node.",
     );
   }
   if (candidate.nodeId === "") {
@@ -168,32 +169,32 @@ function checkCandidate(candidate: Candidate, state: ControlState, place: string
   if (!candidate.isSuperuser) {
     refuse(
       "no-superuser",
-      `${candidate.role} is no superuser of the server at ${place}, and only one may tell its agent to join`,
-      "Name the user that the other nodes' pg_replica.advertise_dsn names.",
+      `role "${candidate.role}" is not a superuser on the server at ${place}, so it cannot ask the agent to join`,
+      "Connect as the user in the other nodes' pg_replica.advertise_dsn.",
     );
   }
   if (!candidate.hasExtension) {
     refuse(
       "no-extension",
-      `the database that ${place} names has no extension pg_replica`,
-      "Name the database of the other nodes' pg_replica.advertise_dsn: dbname=postgres, unless it says another.",
+      `extension pg_replica is not installed in the specified database at ${place}`,
+      "Connect to the database in the other nodes' pg_replica.advertise_dsn (dbname=postgres by default).",
     );
   }
 }
 
-/** Its agent's answer. @throws CommandError with what that agent said */
+/** Parses the reply of the new node's agent. @throws CommandError with that agent's error */
 async function told(node: string, answer: Promise<unknown>): Promise<v.InferOutput<typeof invitedSchema>> {
   const parsed = v.safeParse(
     invitedSchema,
     await answer.catch((error: unknown) => {
-      const hint = hintOf(error) || "See its server's log.";
+      const hint = hintOf(error) || "See that node's server log.";
       throw new CommandError("refused", `node ${node}: ${describeError(error)}`, hint);
     }),
   );
   if (parsed.success) return parsed.output;
   throw new CommandError(
     "not-understood",
-    `the answer of node ${node} is not understood: ${v.summarize(parsed.issues).replaceAll("\n", " ")}`,
+    `node ${node} sent an invalid reply (at "${v.getDotPath(parsed.issues[0]) ?? "top level"}")`,
     "Install the same version of pg_replica there.",
     "08P01",
   );
@@ -202,7 +203,7 @@ async function told(node: string, answer: Promise<unknown>): Promise<v.InferOutp
 function checkMembership(clusterId: string | null, state: ControlState, node: string, place: string): void {
   if (clusterId === null) return;
   if (clusterId === state.clusterId) {
-    throw new CommandError("is-member", `the server at ${place} is node ${node} of this cluster already`, "");
+    throw new CommandError("is-member", `the server at ${place} is already node ${node} of this cluster`, "");
   }
   throw new CommandError(
     "other-cluster",
@@ -211,12 +212,12 @@ function checkMembership(clusterId: string | null, state: ControlState, node: st
   );
 }
 
-/** Its agent holds no lease, so that it takes no writes; but it is out of recovery, with a history of its own. */
+/** A server outside recovery has its own WAL history, even though it rejects writes without a lease. */
 function refusePrimary({ inRecovery, nodeId }: Candidate, place: string): void {
   if (inRecovery) return;
   throw new CommandError(
     "not-a-standby",
-    `the server at ${place} (node ${nodeId}) is not in recovery: what it has of its own would be thrown away`,
+    `the server at ${place} (node ${nodeId}) is not in recovery, so adding it would discard its own changes`,
     "Stop it, empty its data directory and run pg_replica join there.",
   );
 }
@@ -226,17 +227,17 @@ function refuseNamesake(context: CommandContext, node: string): void {
   if (namesake === undefined) return;
   throw new CommandError(
     "duplicate-node",
-    `the cluster has a node "${node}" already, and it is alive at ${namesake.address}`,
+    `node "${node}" is already running at ${namesake.address}`,
     "Give the new server another pg_replica.node_id, and restart it.",
   );
 }
 
-/** It may have asked its own pg_replica.peers first. */
+/** The node may have found another cluster through its own pg_replica.peers first. */
 function checkJoined(clusterId: string | null, state: ControlState, node: string): void {
   if (clusterId === state.clusterId) return;
   throw new CommandError(
     "other-cluster",
-    `node ${node} has joined cluster ${clusterId ?? "?"}, which its pg_replica.peers name, and not this one (${state.clusterId})`,
+    `node ${node} joined cluster ${clusterId ?? "?"} through its pg_replica.peers, instead of this cluster (${state.clusterId})`,
     "Stop it, correct its pg_replica.peers, remove its state directory and start it again.",
   );
 }

@@ -1,4 +1,4 @@
-/** How this node stands with its cluster: whether a majority is reached, whether it is a member. Changes are logged once. */
+/** Tracks whether this node can reach a majority and is still a member. Each change is logged once. */
 
 import { isFormerMember } from "../../control/index.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
@@ -23,12 +23,12 @@ export class QuorumStatus {
     this.#sinceMs = options.clock.now();
   }
 
-  /** Since a Raft leader was last known to this node. */
+  /** The time since this node last knew a Raft leader. */
   get leaderSeenAgoMs(): number {
     return this.#options.clock.now() - this.#leaderSeenAtMs;
   }
 
-  /** For how long a leader has been known without a break; 0: none is. */
+  /** How long a leader has been known without interruption, or 0 if none is known. */
   get ledForMs(): number {
     return this.#ledSinceMs === null ? 0 : this.#options.clock.now() - this.#ledSinceMs;
   }
@@ -38,7 +38,7 @@ export class QuorumStatus {
     return driver.status().removedAt > 0 || isFormerMember(driver.state, selfId);
   }
 
-  /** With each tick. */
+  /** Call on every tick. */
   look(): void {
     const { driver, log, config, clock } = this.#options;
     const isLed = driver.status().leader !== 0;
@@ -48,7 +48,7 @@ export class QuorumStatus {
     if (this.#isRemovalSaid || !this.isRemoved) return;
     this.#isRemovalSaid = true;
     log.error(
-      `this node was removed from the cluster: it takes no part in elections and follows no primary any more. Stop its server; or stop it, remove its state directory ${config().stateDir} and start it, so that it joins again as a new member`,
+      `this node was removed from the cluster and no longer votes or follows a primary. Stop its server. To join again as a new member, also remove its state directory ${config().stateDir} and start the server`,
     );
   }
 
@@ -56,11 +56,11 @@ export class QuorumStatus {
     const { driver, peerStatus, log, clock, selfId } = this.#options;
     const leaseMs = this.#options.leaseMs();
     const isLost = !isLed && clock.now() - Math.max(this.#leaderSeenAtMs, this.#sinceMs) > leaseMs;
-    if (isLed && this.#isMajorityLost) log.info("a majority of the members is reached again");
+    if (isLed && this.#isMajorityLost) log.info("a majority of the members is reachable again");
     if (isLost && !this.#isMajorityLost && !this.isRemoved) {
       const silent = driver.state.members.filter(({ id }) => id !== selfId && !peerStatus.isAlive(id));
       log.warning(
-        `no majority of the members was reached for ${leaseMs} ms (not heard of: ${silent.map(({ name }) => name).join(", ") || "none"}): nobody is promoted, and no primary takes writes, until it is`,
+        `no majority of the members has been reachable for ${leaseMs} ms (no contact with: ${silent.map(({ name }) => name).join(", ") || "none"}); promotions and writes are blocked until a majority returns`,
       );
     }
     this.#isMajorityLost = isLost || (this.#isMajorityLost && !isLed);

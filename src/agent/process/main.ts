@@ -12,7 +12,7 @@ import { systemEnvironment } from "./system-environment.js";
 const configDeadlineMs = 10_000;
 
 export async function runAgent(): Promise<void> {
-  // What runs a few times a second for months is optimized again and again in vain: it has no loop that would gain by it.
+  // The agent has no hot loops, so V8 would waste CPU time optimizing the same code repeatedly.
   setFlagsFromString("--no-opt");
   keepStdioBlocking();
   let agent: Agent | null = null;
@@ -40,7 +40,7 @@ export async function runAgent(): Promise<void> {
     const config = await new Promise<AgentConfig>((resolve, reject) => {
       firstConfig = resolve;
       setTimeout(
-        () => reject(new AgentError("no-config", `no configuration came within ${configDeadlineMs} ms`)),
+        () => reject(new AgentError("no-config", `no configuration was received within ${configDeadlineMs} ms`)),
         configDeadlineMs,
       ).unref();
     });
@@ -51,7 +51,7 @@ export async function runAgent(): Promise<void> {
     );
     await agent.start();
   } catch (error) {
-    end(link, 1, `the agent can not start: ${describeWithHint(error)}`);
+    end(link, 1, `the agent cannot start: ${describeWithHint(error)}`);
   }
 }
 

@@ -1,15 +1,16 @@
 /**
- * A smart shutdown ends when the last client has left, and to PostgreSQL the agent's own sessions are clients: it would never
- * end, while nobody can connect any more and no other node takes over. So the agent asks for a fast one in their place.
+ * Completes a smart shutdown. PostgreSQL counts the agent's sessions as clients and would wait for them forever, while
+ * rejecting connections and without a failover. The agent therefore requests a fast shutdown once the other clients
+ * have left.
  */
 import { describeError } from "../../control/errors.js";
 import type { Logger } from "../runtime/logger.js";
 
 export interface SmartStopOptions {
   readonly log: Logger;
-  /** Whether somebody has asked the postmaster to stop. */
+  /** True if the postmaster has been asked to stop. */
   readonly isStopping: () => boolean | Promise<boolean>;
-  /** How many clients are connected, without this agent. */
+  /** Counts the connected clients, excluding this agent. */
   readonly countClients: () => Promise<number>;
   readonly stopFast: () => void;
 }
@@ -30,7 +31,7 @@ export class SmartStop {
     this.#endWhenAlone()
       // A fast shutdown is under way already, and ends these sessions too.
       .catch((error: unknown) =>
-        log.debug(`the clients of the stopping server were not counted: ${describeError(error)}`),
+        log.debug(`could not count the clients of the stopping server: ${describeError(error)}`),
       )
       .finally(() => {
         this.#isLooking = false;
@@ -40,7 +41,7 @@ export class SmartStop {
   async #endWhenAlone(): Promise<void> {
     const { log, isStopping } = this.#options;
     if (!(await isStopping())) return;
-    if (!this.#isNoticed) log.info("a shutdown was asked for: it waits until the last client has left");
+    if (!this.#isNoticed) log.info("smart shutdown requested; waiting for all clients to disconnect");
     this.#isNoticed = true;
     if ((await this.#options.countClients()) === 0) this.#options.stopFast();
   }

@@ -37,9 +37,9 @@ export interface DemoOptions {
   /** Empty or new; short, since it holds Unix sockets. */
   readonly directory: string;
   readonly bindir?: string | undefined;
-  /** Default a, b, c; the first one makes the cluster. */
+  /** Defaults to a, b, c. The first node bootstraps the cluster. */
   readonly names?: readonly string[];
-  /** How many of them `start()` makes; the rest can `join()` later. Default: all. */
+  /** The number of nodes that `start()` creates (all by default). The rest can `join()` later. */
   readonly startWith?: number;
   /** Default: all on this machine's loopback address. */
   readonly host?: (name: string) => DemoHost;
@@ -115,7 +115,7 @@ export class DemoNode {
     return pid;
   }
 
-  /** As if the machine lost power: supervisor, agent, server, all at once. Resolves when all of them are gone. */
+  /** Simulates a power failure by killing the supervisor, agent and server. Resolves when all have exited. */
   async killHost(): Promise<void> {
     // Kill the agent first, so that it cannot notice the server's exit and release the lease.
     for (const pid of this.#agents()) endAtOnce(pid);
@@ -134,7 +134,7 @@ export class DemoNode {
   }
 
   startHost(): void {
-    if (this.#supervisor !== null) throw new Error(`the host of node ${this.name} is on already`);
+    if (this.#supervisor !== null) throw new Error(`the host of node ${this.name} is already running`);
     const bindir = this.host.bindir ?? this.cluster.bindir;
     const args = ["supervise", "-D", this.pgdata, "--bindir", bindir, "--log", this.logFile];
     const child = this.cluster.spawn(args, "ignore", this.host);
@@ -244,7 +244,7 @@ export class DemoCluster {
     return node;
   }
 
-  /** Makes and starts everything; resolves when all nodes stream and vote. */
+  /** Creates and starts the nodes. Resolves when all of them stream and vote. */
   async start(): Promise<void> {
     const [first, ...others] = this.nodes.slice(0, this.#options.startWith);
     if (first === undefined) throw new Error("a cluster needs a node");
@@ -275,7 +275,7 @@ export class DemoCluster {
 
   /** Stops all processes, cleanly if possible, and keeps the directory. */
   async stop(): Promise<void> {
-    // A start that is still under way goes no further.
+    // This aborts a start in progress.
     this.#stopped = true;
     const supervisors = this.nodes.map((node) => node.supervisorPid);
     for (const { pid } of this.#children) {
@@ -297,7 +297,7 @@ export class DemoCluster {
     }
   }
 
-  /** For libpq: always leads to the primary. */
+  /** Returns a libpq connection string that always reaches the primary. */
   connectionString(): string {
     const hosts = this.nodes.map((node) => `${node.address}:${node.port}`).join(",");
     return `postgresql://${this.user}@${hosts}/postgres?target_session_attrs=read-write&passfile=${encodeURIComponent(this.passfile)}`;
@@ -369,7 +369,7 @@ export class DemoCluster {
     if (missing === null) return;
     throw new CliError(
       "timeout",
-      `waited ${deadlineMs} ms in vain for ${description}${missing === "" ? "" : `; last seen: ${missing}`}`,
+      `timed out after ${deadlineMs} ms waiting for ${description}${missing === "" ? "" : `; last seen: ${missing}`}`,
       `The servers' logs are ${join(this.directory, "*.log")}.`,
       exitCodes.failed,
     );
@@ -407,7 +407,7 @@ export class DemoCluster {
       child.on("error", reject);
       child.on("close", (code, signal) => resolve(code ?? signal ?? "?"));
     });
-    if (status !== 0) throw new Error(`pg_replica ${args[0]} ended with ${status}:\n${said.trim()}`);
+    if (status !== 0) throw new Error(`pg_replica ${args[0]} exited with ${status}:\n${said.trim()}`);
   }
 
   #environment(): NodeJS.ProcessEnv {
@@ -415,7 +415,7 @@ export class DemoCluster {
     return { PATH, LANG: LANG ?? "C.UTF-8", HOME: this.directory, ...(TMPDIR === undefined ? {} : { TMPDIR }) };
   }
 
-  /** The secrets and directories that all nodes share; `start()` makes them itself. */
+  /** Creates the secrets and directories that all nodes share. `start()` calls this itself. */
   async makeFiles(): Promise<void> {
     await mkdir(this.directory, { recursive: true, mode: 0o700 });
     if (readdirSync(this.directory).length > 0) {
@@ -488,7 +488,7 @@ export async function createDemoCluster(options: DemoOptions): Promise<DemoClust
   await mkdir(options.directory, { recursive: true, mode: 0o700 });
   const directory = await realpath(options.directory);
   if (/[\s'"\\=,]/.test(directory)) {
-    throw new CliError("bad-directory", `"${directory}" holds blanks or quotes`, "Name a directory without them.");
+    throw new CliError("bad-directory", `"${directory}" contains spaces or quotes`, "Name a directory without them.");
   }
   const ports = await freePorts(3 * (options.names?.length ?? 3));
   return new DemoCluster(
@@ -540,7 +540,7 @@ export function serverAccount(): Account | null {
   } catch (error) {
     throw new CliError(
       "no-account",
-      "there is no user postgres to run the servers as (they refuse to run as root)",
+      'cannot run the servers as root, and user "postgres" does not exist',
       "Run this as an ordinary user.",
       exitCodes.refused,
       { cause: error },
@@ -559,7 +559,7 @@ function processesIn(directory: string): FoundProcess[] {
     try {
       if (readlinkSync(`/proc/${pid}/cwd`) !== directory) return [];
       const args = readFileSync(`/proc/${pid}/cmdline`, "utf8").split("\0").slice(0, -1);
-      // A zombie has no command line and no working directory worth a signal.
+      // A zombie has no command line and needs no signal.
       return args.length === 0 ? [] : [{ pid, args }];
     } catch {
       // The process has exited or belongs to another user.

@@ -1,4 +1,4 @@
-/** Who else of a cluster answers while its majority is thought to be lost: asked before one node is made a new cluster. */
+/** Finds the other members that still respond, before force-quorum turns one node into a new cluster. */
 import { resolve } from "node:path";
 import {
   compareLsn,
@@ -19,7 +19,7 @@ import { CliError } from "../errors.js";
 
 export interface Survivor {
   readonly member: Member;
-  /** Null: something answers there, and does not say what it knows. */
+  /** Null if the address responds but provides no view. */
   readonly view: Pick<NodeView, "clusterId" | "systemIdentifier" | "self"> | null;
 }
 
@@ -32,7 +32,7 @@ export async function findSurvivors(others: readonly Member[], asker: string, pl
   return answers.filter((answer) => answer !== null);
 }
 
-/** Anything that answers there counts as alive: only silence can be a dead host. */
+/** Any response counts as alive, because only a silent host can be dead. */
 async function ask(member: Member, name: string, credentials: CliCredentials): Promise<Survivor | null> {
   const place = { ...splitAddress(member.address), ...credentials, timeoutMs: askTimeoutMs, name };
   try {
@@ -55,13 +55,13 @@ async function nodeCredentials(place: Configured): Promise<CliCredentials> {
   return readCredentials({ secretFile, tlsCertFile, tlsKeyFile, tlsCaFile });
 }
 
-/** @throws CliError when the old cluster can go on by itself, as far as can be seen from here, or has a successor already */
+/** @throws CliError if the old cluster appears to have a majority, or already has a successor */
 export function refuseOthers(state: ControlState, voters: readonly NodeId[], survivors: readonly Survivor[]): void {
   const successor = survivors.find(({ view }) => view !== null && isCompeting(view, state, state.superseded));
   if (successor !== undefined) {
     throw new CliError(
       "superseded",
-      `${successor.member.name} is alive in cluster ${successor.view?.clusterId}, which was made of this one's data: another one would be a second primary`,
+      `${successor.member.name} is alive in cluster ${successor.view?.clusterId}, which was created from this cluster's data: forcing a quorum here would create a second primary`,
       "Join that cluster: pg_replica join on this node or on an emptied directory.",
     );
   }
@@ -73,12 +73,12 @@ export function refuseOthers(state: ControlState, voters: readonly NodeId[], sur
       : `${alive.map(({ member }) => member.name).join(", ")} and this node are`;
   throw new CliError(
     "majority",
-    `${who} a majority of ${voters.length} voter${voters.length === 1 ? "" : "s"}: nothing is lost`,
-    "Start this node's server instead. To give nodes up that are alive, use pg_replica remove.",
+    `${who} a majority of ${voters.length} voter${voters.length === 1 ? "" : "s"}: the quorum is not lost`,
+    "Start this node's server instead. To remove running nodes, use pg_replica remove.",
   );
 }
 
-/** What an operator has to know to choose the right survivor. */
+/** Describes the possible data loss, so that the operator can choose the right survivor. */
 export function describeLosses(
   state: ControlState,
   own: Member,
@@ -90,7 +90,7 @@ export function describeLosses(
     const { acks, members } = state.durability;
     const names = members.filter((id) => id !== own.id).map((id) => nodeName(state, id));
     lines.push(
-      `Quorum mode was on: commits were acknowledged that ${acks + 1} of ${members.length} nodes had. Some may be on ${names.join(", ")} only.`,
+      `Quorum mode was on: commits were acknowledged once ${acks + 1} of ${members.length} nodes had them. Some may be on ${names.join(", ")} only.`,
     );
   }
   const least = compareLsn(minRecoveryPoint, checkpointLsn) > 0 ? minRecoveryPoint : checkpointLsn;
@@ -98,7 +98,7 @@ export function describeLosses(
     if (member.kind === "witness") continue;
     const has = view?.self.receiveLsn ?? view?.self.replayLsn ?? null;
     const position = has === null ? "" : ` and has WAL up to ${has}, ${own.name} up to ${least} at least`;
-    lines.push(`${member.name} is alive${position}: if it has more, make the new cluster of that one.`);
+    lines.push(`${member.name} is alive${position}: if it has more WAL, run force-quorum on that node instead.`);
   }
   return lines;
 }

@@ -1,4 +1,4 @@
-/** `prepare`: brings the data directory back onto the primary's history before a start, when that was asked for. */
+/** `prepare`: performs any pending rewind or copy of the data directory before the server starts. */
 
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -30,16 +30,16 @@ const refusals: ReadonlySet<string> = new Set([
 const hints: Readonly<Record<string, string>> = {
   PREPARE_NOT_A_DATA_DIRECTORY: "Check -D and PGDATA.",
   PREPARE_WRONG_USER: "Run this as the server's user.",
-  EACCES: "Make the data directory and all that is in it owned by the server's user, then run this again.",
-  EIO: "The disk fails: see the kernel's log. On another one, empty the directory and run pg_replica join.",
-  EROFS: "Nothing is lost: see why the volume is read-only (the kernel's log), mount it anew, and run this again.",
+  EACCES: "Make the server's user the owner of the data directory and its contents, then run this again.",
+  EIO: "The disk is failing; see the kernel log. Replace it and run pg_replica join on an empty directory.",
+  EROFS: "Nothing is lost. Check the kernel log for why the volume is read-only, remount it, and run this again.",
 };
 
 export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promise<void> {
   const { prepare } = await import("../../postgres/prepare/index.js");
   const warn = (text: string) => terminal.note(`warning: ${text}`);
   const bar = new ProgressBar(terminal);
-  // A reload is for the server. Without this it would end a rewind half-way.
+  // SIGHUP is meant for the server. Unhandled, it would abort a rewind.
   process.on("SIGHUP", () => undefined);
   const pgdata = resolve(flags.pgdata);
   const bindir = findBindir(flags.bindir);
@@ -54,7 +54,8 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
       maxRateKb,
       libraries,
     } = await settings.catch(async (error: unknown) => {
-      // The same mistake may be in the configuration of every standby, and the primary would be left alone.
+      // Keep voting: every standby may have the same configuration error, which would leave the primary without a
+      // majority.
       await vote({ stateDir: usualStateDir, warn }, 0);
       throw error;
     });
@@ -72,7 +73,7 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
     bar.end();
     if (libraries !== null && keepOutWithoutLibrary(pgdata, stateDir, libraries)) {
       terminal.note(
-        "warning: shared_preload_libraries does not name pg_replica: this server starts as a plain standby that follows nobody, since it could be a second primary. Put pg_replica back, and restart it",
+        "warning: shared_preload_libraries does not name pg_replica: this server starts as a plain standby without replication, because it could otherwise be a second primary. Add pg_replica to the setting and restart the server",
       );
     }
     if (outcome.action !== "none") terminal.note(describeOutcome(outcome));
@@ -104,7 +105,7 @@ async function voteAfterFailure(pgdata: string, options: VoteOnlyAgentOptions): 
     noteStart(pgdata, options.stateDir);
   } catch (error) {
     // The server may still start, for example on a full disk.
-    options.warn(`if this start fails, this node may not vote afterwards: ${describeError(error)}`);
+    options.warn(`if this start fails, this node may be unable to vote afterwards: ${describeError(error)}`);
   }
 }
 
@@ -116,7 +117,7 @@ async function vote(options: VoteOnlyAgentOptions, failedAgoMs: number): Promise
 
 /** `configured` is null if there is no configuration file. */
 async function readSettings(flags: PrepareFlags, configured: Configured | null) {
-  // The default place is looked at then; the server itself refuses to start while a rejoin is due.
+  // Fall back to the default state directory. The server itself refuses to start while a rejoin is pending.
   if (configured === null) return { stateDir: flags.stateDir, maxRateKb: flags.maxRate ?? 0, libraries: null };
   const [stateDir, maxRateKb, libraries] = await Promise.all([
     flags.stateDir ?? readStateDirectory(configured),

@@ -27,7 +27,7 @@ async function config(files: Readonly<Record<string, string>>, mode = 0o600): Pr
   return { ...names, server: { pgdata: directory } } as unknown as AgentConfig;
 }
 
-test("each line is a secret, the first one is the own one; short and too many ones are refused by line", async () => {
+test("each line is a secret and the first is this node's; short or surplus secrets are rejected by line", async () => {
   const [one, two] = ["0123456789abcdef", "fedcba9876543210"];
   const { secrets, tls } = await loadCredentials(await config({ secretFile: `${one}\n\n  ${two}  \n` }));
   assert.deepEqual([secrets.map(String), tls], [[one, two], null]);
@@ -39,7 +39,7 @@ test("each line is a secret, the first one is the own one; short and too many on
   await assert.rejects(loadCredentials(await config({ secretFile: one }, 0o644)), /mode 644/);
 });
 
-test("an agent that everybody can talk to says so, at its start and when its secret is taken away", async () => {
+test("an agent without authentication warns at startup and when its secret is removed", async () => {
   const open = { ...(await config({})), raftPort: 7400 };
   let current: AgentConfig = { ...(await config({ secretFile: "0123456789abcdef" })), raftPort: 7400 };
   const log = new EventEmitter();
@@ -53,7 +53,7 @@ test("an agent that everybody can talk to says so, at its start and when its sec
       onOtherKind: nothing,
     });
   const warning = () => once(log, "warning", { signal: AbortSignal.timeout(10_000) });
-  const said = /whoever reaches port 7400 can take part in this cluster/;
+  const said = /anyone who can reach port 7400 can join this cluster/;
   const guarded = files();
   const early = (text: string) => assert.fail(text);
   log.on("warning", early);
@@ -66,15 +66,12 @@ test("an agent that everybody can talk to says so, at its start and when its sec
   assert.match(String(atStart[0]), said);
 });
 
-test("a key that is open, of another certificate, or no key at all is refused before anything uses it", async () => {
+test("a key that is public, mismatched or malformed is rejected before use", async () => {
   const [a, b] = [authority.issue("DNS:a"), authority.issue("DNS:b")];
   const files = { tlsCertFile: a.cert, tlsKeyFile: a.key, tlsCaFile: a.ca };
   assert.deepEqual((await loadCredentials(await config(files))).tls, a);
-  await assert.rejects(
-    loadCredentials(await config({ ...files, tlsKeyFile: b.key })),
-    /tls_cert_file.* can not be used/,
-  );
-  await assert.rejects(loadCredentials(await config({ ...files, tlsKeyFile: "no key" })), /can not be used/);
+  await assert.rejects(loadCredentials(await config({ ...files, tlsKeyFile: b.key })), /could not use .*tls_cert_file/);
+  await assert.rejects(loadCredentials(await config({ ...files, tlsKeyFile: "no key" })), /could not use/);
   await assert.rejects(loadCredentials(await config(files, 0o644)), /tls_key_file\) can be read or written by others/);
   const http = { httpTlsCertFile: a.cert, httpTlsKeyFile: a.key };
   assert.deepEqual(await loadHttpTls(await config(http)), { cert: a.cert, key: a.key });
@@ -82,11 +79,11 @@ test("a key that is open, of another certificate, or no key at all is refused be
   await assert.rejects(loadHttpTls(await config({ httpTlsCaFile: a.ca })), /must be set together/);
   await assert.rejects(
     loadHttpTls(await config({ ...http, httpTlsKeyFile: b.key })),
-    /http_tls_cert_file.* can not be used/,
+    /could not use .*http_tls_cert_file/,
   );
 });
 
-test("a certificate that ends soon is warned of at the start, and then once a day", async () => {
+test("an expiring certificate causes a warning at startup and then once a day", async () => {
   const { cert, key, ca } = authority.issueFor(2, "DNS:a");
   const current = { ...(await config({ tlsCertFile: cert, tlsKeyFile: key, tlsCaFile: ca })), raftPort: 7400 };
   const said: string[] = [];

@@ -20,7 +20,7 @@ function configOf(stateDir: string): AgentConfig {
   };
 }
 
-test("a stand-in gets the node's configuration, with paths of secrets and no secrets", async (t) => {
+test("a vote-only agent gets the node's configuration with the paths of secrets but no secrets", async (t) => {
   const stateDir = await temporaryDir(t);
   await saveVoteOnlyConfig(configOf(stateDir));
   const path = join(stateDir, "rejoin.agent");
@@ -37,7 +37,7 @@ test("a configuration that is missing or not understood is an error that names t
   const stateDir = await temporaryDir(t);
   await assert.rejects(readVoteOnlyConfig(stateDir, "rejoin"), {
     code: "no-configuration",
-    message: /rejoin\.agent can not be used/,
+    message: /could not use file .*rejoin\.agent/,
   });
   for (const text of ["{", "{}", '{"nodeId":1}']) {
     await writeFile(join(stateDir, "rejoin.agent"), text);

@@ -44,7 +44,7 @@ const main = fileURLToPath(new URL("../../../../src/cli/main.js", import.meta.ur
 
 const isGone = (pid: number) => !existsSync(`/proc/${pid}`);
 
-test("it is gone when end() is done, also when it does not listen", async (t) => {
+test("the agent has exited when end() resolves, even if it is unresponsive", async (t) => {
   for (const script of [
     "setInterval(() => {}, 1000)",
     'process.on("SIGTERM", () => {}); setInterval(() => {}, 1000)',
@@ -56,7 +56,7 @@ test("it is gone when end() is done, also when it does not listen", async (t) =>
   }
 });
 
-test("it is told how far the copy is, and the one after it too", async (t) => {
+test("the agent and its replacement receive the progress of the copy", async (t) => {
   const script = `process.stdin.once("data", (text) => {
     require("fs").appendFileSync(process.argv[2] + "/told", String(text));
     process.exit(1);
@@ -69,7 +69,7 @@ test("it is told how far the copy is, and the one after it too", async (t) => {
   await standIn.end();
 });
 
-test("it is told of a reload", async (t) => {
+test("the agent is notified of a reload", async (t) => {
   const script = `const say = (text) => require("fs").appendFileSync(process.argv[2] + "/said", text);
     process.on("SIGHUP", () => say("reloaded")); setInterval(() => {}, 1000); say("runs ");`;
   const { standIn, directory } = start(t, script);
@@ -80,13 +80,10 @@ test("it is told of a reload", async (t) => {
   await standIn.end();
 });
 
-test("one that fails is started again, and one that can never run is not", async (t) => {
+test("a failed agent is restarted, unless it can never run", async (t) => {
   const failing = start(t, "process.exit(1)");
   await until(() => failing.pids().length === 2, "a second attempt");
-  assert.match(
-    failing.warnings[0] ?? "",
-    /^the agent that votes while the server is down has ended with 1; trying again/,
-  );
+  assert.match(failing.warnings[0] ?? "", /^the vote-only agent exited with 1; trying again/);
   await failing.standIn.end();
   const refusing = start(t, "process.exit(2)");
   await until(() => refusing.pids().length === 1 && refusing.pids().every(isGone), "it to end");
@@ -94,7 +91,7 @@ test("one that fails is started again, and one that can never run is not", async
   assert.deepEqual(refusing.warnings, []);
 });
 
-test("one that votes before a start does so until it ends or its time is over, and is not started again", async (t) => {
+test("an agent that votes before a start runs until it exits or times out, and is not restarted", async (t) => {
   const stateDir = mkdtempSync(join(tmpdir(), "pgr-"));
   t.after(() => rmSync(stateDir, { recursive: true, force: true }));
   const vote = async (script: string, failedAgoMs: number) => {
@@ -108,17 +105,17 @@ test("one that votes before a start does so until it ends or its time is over, a
   assert.equal(readFileSync(join(stateDir, "runs"), "utf8"), "--while-missed\n".repeat(2));
 });
 
-test("a program that can not be started costs a warning", async () => {
+test("a program that cannot be started causes a warning", async () => {
   const program = ["/no/such/program"];
   const warnings: string[] = [];
   await new VoteOnlyAgent({ stateDir: "/", program, warn: () => assert.fail("it was ended before") }).end();
   const standIn = new VoteOnlyAgent({ stateDir: "/", program, warn: (text) => warnings.push(text) });
   await until(() => warnings.length === 1, "the warning");
-  assert.match(warnings[0] ?? "", /can not be started: .*ENOENT/);
+  assert.match(warnings[0] ?? "", /could not be started: .*ENOENT/);
   await standIn.end();
 });
 
-test("its input ends with the process that started it, whatever ends that", async (t) => {
+test("the agent's input closes when its parent exits for any reason", async (t) => {
   const directory = mkdtempSync(join(tmpdir(), "pgr-"));
   t.after(() => rmSync(directory, { recursive: true, force: true }));
   const file = join(directory, "pid");
@@ -140,7 +137,7 @@ test("its input ends with the process that started it, whatever ends that", asyn
   await until(() => isGone(pid), "it to end");
 });
 
-test("nobody votes for a node without a configuration, or that is no member; it is said once", async (t) => {
+test("an unconfigured or non-member node does not vote, and this is reported once", async (t) => {
   const stateDir = mkdtempSync(join(tmpdir(), "pgr-"));
   t.after(() => rmSync(stateDir, { recursive: true, force: true }));
   const run = async () => {
@@ -154,11 +151,11 @@ test("nobody votes for a node without a configuration, or that is no member; it 
   };
   assert.match(
     await run(),
-    /^2: pg_replica: warning: this node does not vote while its server is down: .*rejoin\.agent can not/,
+    /^2: pg_replica: warning: this node does not vote while its server is down: could not use file .*rejoin\.agent/,
   );
   const flags = { nodeId: "b", peers: "a=h1:7400,b=h2:7400", raftPort: 7400, httpPort: 0, listenAddresses: "*" };
   await saveVoteOnlyConfig(witnessConfig({ ...flags, stateDir, logLevel: "info", maximumLagOnFailover: 1 }));
-  assert.match(await run(), /^2: .* belongs to no member of a cluster\n$/);
+  assert.match(await run(), /^2: .* does not belong to a cluster member\n$/);
 });
 
 test("members that have all moved at once find each other by pg_replica.peers", async (t) => {

@@ -15,10 +15,10 @@ import {
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { waitForQuorum } from "../../../src/cli/demo/demo-failover.js";
-import { ask, names, type PrimaryStatus, settle, standing } from "./checks.js";
-import { pgReplica } from "./commands.js";
-import type { Load } from "./load.js";
-import { useCluster } from "./scenario.js";
+import { ask, names, type PrimaryStatus, settle, standing } from "../../integration/cluster/checks.js";
+import { pgReplica } from "../../integration/cluster/commands.js";
+import type { Load } from "../../integration/cluster/load.js";
+import { useCluster } from "../../integration/cluster/scenario.js";
 
 // Of some 25 MB: the copies last for several leases, and do not end together.
 const rates: Readonly<Record<string, string>> = { a: "1MB", b: "1500kB", c: "2MB" };
@@ -186,7 +186,7 @@ underLoad("no standby's server starts, for a new tablespace's sake, and the prim
   // On this one machine a directory of its own for each server: they work in their data directories.
   const location = "/proc/self/cwd/space";
   ownSpace(before.primary);
-  await assert.rejects(create(location), { code: "58P01", message: /is not there on ., .$/ });
+  await assert.rejects(create(location), { code: "58P01", message: /does not exist on ., .$/ });
   const shared = makeDirectory(cluster, join(cluster.directory, "shared"));
   await assert.rejects(create(shared), { code: "55006", message: /would use the same files/ });
 
