@@ -182,6 +182,8 @@ export async function readStateDirectory(options: Configured): Promise<string> {
 /** Returns the configuration file that was named on the server's last command line, if any. */
 export function lastConfigFile(pgdata: string): string | undefined {
   for (const directory of [pgdata, join(stagingPlace(pgdata), "staging")]) {
+    // An unusable state directory is reported later, with its cause.
+    if (!existsSync(directory)) continue;
     const started = readFileIfThere(join(directory, "postmaster.opts")) ?? "";
     const named = /"?(?:--config[-_]file=|config[-_]file=)([^"\n]+)"?/.exec(started)?.[1]?.trim();
     if (named !== undefined && existsSync(named)) return named;

@@ -243,7 +243,7 @@ test("with an external postgresql.conf, both the printed command and the systemd
   const option = /Environment=CONFIG_OPTION=(\S+)\)$/m.exec(adopted.text)?.[1] ?? "";
   const unit = readFileSync("packaging/systemd/pg_replica.service", "utf8");
   const lineOf = (key: string) =>
-    (new RegExp(`^${key}=\\S+ (.*)$`, "m").exec(unit)?.[1] ?? "")
+    (new RegExp(`^${key}=/usr/bin/env \\S+ (.*)$`, "m").exec(unit)?.[1] ?? "")
       .replace("$CONFIG_OPTION", option)
       .replace(/\$\{PGDATA\}/, a.pgdata)
       .replace(/\$\{PGBIN\}/, cluster.bindir)
