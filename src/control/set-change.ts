@@ -210,6 +210,9 @@ export function trackUnsynced(
   const promotion = promotionOf(state, state.current);
   const holder = currentHolder(state);
   if (promotion === undefined || holder === null || promotion.forkLsn === null) return noneUnsynced;
+  // No standby can stream while the primary restarts in place, so that time must not count against them.
+  const hasRestarted = tokensEqual(state.restartPermit?.token ?? null, state.current);
+  if (hasRestarted && !gossip.get(holder)?.gossip.lease) return noneUnsynced;
   const key = formatToken(promotion.token);
   const earlier: ReadonlyMap<NodeId, Millis> = before.key === key ? before.sinceMs : new Map();
   const sinceMs = new Map<NodeId, Millis>();

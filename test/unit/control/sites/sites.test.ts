@@ -7,7 +7,7 @@ import { parseDocument } from "../../../../src/control/cluster-config/input.js";
 import { versionNeeded } from "../../../../src/control/command-versions.js";
 import { neededPositions } from "../../../../src/control/durability.js";
 import { decideLeader } from "../../../../src/control/failover.js";
-import { setChange } from "../../../../src/control/set-change.js";
+import { noneUnsynced, setChange, trackUnsynced } from "../../../../src/control/set-change.js";
 import { cascadeUpstream } from "../../../../src/control/sites/cascade.js";
 import { returnToPreferredSite } from "../../../../src/control/sites/preference.js";
 import { policyProblems } from "../../../../src/control/sites/refusal.js";
@@ -215,4 +215,20 @@ test("a full copy comes from the same site if it can", () => {
   assert.deepEqual(sources(["c"]), ["c", "primary"]);
   assert.deepEqual(sources(["a", "b"]), ["primary"]);
   assert.deepEqual(sources(["down"]), ["primary"]);
+});
+
+test("a standby has a whole lease to reconnect after a restart in place", () => {
+  const cluster = quorumCluster(["a", "b", "w"]);
+  const permit = { token: cluster.first, shutdownLsn: "0/200" };
+  cluster.apply({ type: "permitRestart", ...permit });
+  cluster.apply({ type: "claimRestart", ...permit, claim: "x" });
+  const { state } = cluster;
+  const down = trackUnsynced(noneUnsynced, { state, gossip: heard(cluster, [1], { state: "stopped" }), now: 0 });
+  const renewing = heard(cluster, [1], { lease: { token: cluster.first, remainingMs: 1000 } });
+  const changeAfter = (ms: number) =>
+    setChange(
+      leaderInput(state, { unsyncedSinceMs: trackUnsynced(down, { state, gossip: renewing, now: now - ms }).sinceMs }),
+    );
+  assert.equal(changeAfter(100), null);
+  assert.match(JSON.stringify(changeAfter(2 * state.leaseMs)), /"acks":0/);
 });
