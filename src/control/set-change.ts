@@ -82,14 +82,15 @@ function wantedUnder(policy: QuorumPolicy, input: LeaderInput, holder: NodeId): 
   const streaming = standbys.filter((id) => !isLate(input, id));
   // If no standby streams although several are alive, the fault is likely the primary's, which must not continue alone.
   const living = streaming.length > 0 ? streaming : livingOf(input, standbys, able.length === 1);
-  const set = strongestSet(
-    policy,
-    primary,
-    able.filter(({ id }) => living.includes(id)),
-    raft.voters,
-  );
+  const available = able.filter(({ id }) => living.includes(id));
+  const set = strongestSet(policy, primary, available, raft.voters);
   if (set !== null && (set.acks > 0 || hasWorkingMajority(input))) return set;
-  return keepsPolicy(state, primary, present) ? null : strongestSet(policy, primary, able, raft.voters);
+  if (keepsPolicy(state, primary, present)) return null;
+  // After force-quorum there may be no member in another site. A local standby is then better than none.
+  return (
+    strongestSet(policy, primary, able, raft.voters) ??
+    strongestSet({ ...policy, second_site: "preferred", strict: true }, primary, available, raft.voters)
+  );
 }
 
 /** Measured in leases. A rewind finishes within this time, whereas a copy may take hours. */

@@ -7,6 +7,7 @@ import { parseDocument } from "../../../../src/control/cluster-config/input.js";
 import { versionNeeded } from "../../../../src/control/command-versions.js";
 import { neededPositions } from "../../../../src/control/durability.js";
 import { decideLeader } from "../../../../src/control/failover.js";
+import { forceQuorum } from "../../../../src/control/force-quorum.js";
 import { noneUnsynced, setChange, trackUnsynced } from "../../../../src/control/set-change.js";
 import { cascadeUpstream } from "../../../../src/control/sites/cascade.js";
 import { returnToPreferredSite } from "../../../../src/control/sites/preference.js";
@@ -231,4 +232,13 @@ test("a standby has a whole lease to reconnect after a restart in place", () => 
     );
   assert.equal(changeAfter(100), null);
   assert.match(JSON.stringify(changeAfter(2 * state.leaseMs)), /"acks":0/);
+});
+
+test("after force-quorum, commits wait for a local standby until a second site has a member", () => {
+  const cluster = inSites(quorumCluster(names, 1, [1, 3, 4]), { quorum: { second_site: "required" } });
+  const alone = forceQuorum(cluster.state, { selfId: 1, incarnation: "i", clusterId: "new", index: 99, atMs: 0 });
+  assert.equal(setChange(leaderInput(alone)), null);
+  const joined = { ...alone, members: [...alone.members, located("east", 5)] };
+  const action = setChange(leaderInput(joined, { gossip: heard(cluster, [1, 6]) }));
+  assert.match(JSON.stringify(action), /"members":\[1,6\],"acks":1/);
 });
