@@ -3,6 +3,7 @@
 import type { Finding } from "../../control/findings.js";
 import { currentHolder, isElectable, majorityOf, nodeName } from "../../control/index.js";
 import { candidateHint, whyNotPromoted } from "../../control/progress.js";
+import { ruleThatNeeds } from "../../control/sites/sync-set.js";
 import type { CommandBody, ControlState, Member, NodeView, Outcome, ScheduledRestart } from "../../control/types.js";
 import type { RestartProbes } from "../../postgres/types.js";
 import type { NodeId } from "../../raft/types.js";
@@ -124,4 +125,12 @@ export function requireCandidate(state: ControlState, holder: NodeId | null, tar
     candidateHint(named),
     "22023",
   );
+}
+
+/** @throws CommandError if a quorum rule would never let this standby leave the synchronous set */
+export function requireDispensable(state: ControlState, { id, name }: Member): void {
+  const rule = ruleThatNeeds(state, id);
+  if (rule === null) return;
+  const hint = `Add a standby that does, or run "pg_replica config unset ${rule}".`;
+  throw new CommandError("not-ready", `commits need node "${name}": no other standby satisfies ${rule}`, hint);
 }

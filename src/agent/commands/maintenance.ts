@@ -4,7 +4,7 @@ import { maintenanceRisks } from "../../control/index.js";
 import type { ControlState, Member } from "../../control/types.js";
 import { CommandError } from "../errors.js";
 import { waitUntil } from "../runtime/clock.js";
-import { type Args, accepted, type CommandContext, namedMember, primaryId } from "./context.js";
+import { type Args, accepted, type CommandContext, namedMember, primaryId, requireDispensable } from "./context.js";
 
 /** How long the answer waits for the node to leave the synchronous set. */
 const leaveSetTimeoutMs = 10_000;
@@ -13,7 +13,10 @@ export async function setMaintenance(context: CommandContext, args: Args): Promi
   const on = args.on !== false;
   const member = namedMember(context, args.node);
   const { name, id } = member;
-  if (on) refusePrimary(context.state(), member);
+  if (on) {
+    refusePrimary(context.state(), member);
+    requireDispensable(context.state(), member);
+  }
   accepted(context, await context.submit({ type: "maintenance", id, on }));
   if (!on) return `${name} is in service again`;
   const isFree = await waitUntil(context.clock, () => !isWaitedFor(context.state(), member), leaveSetTimeoutMs);

@@ -4,7 +4,7 @@ import { majorityOf, memberById, nodeName } from "../../control/index.js";
 import type { ControlState, Member } from "../../control/types.js";
 import { CommandError } from "../errors.js";
 import { waitUntil } from "../runtime/clock.js";
-import { type Args, accepted, type CommandContext, namedMember, primaryId } from "./context.js";
+import { type Args, accepted, type CommandContext, namedMember, primaryId, requireDispensable } from "./context.js";
 
 /** How long the answer waits for the removal itself; the cluster goes on with it afterwards. */
 const removalWaitMs = 10_000;
@@ -41,6 +41,7 @@ function memberToRemove(context: CommandContext, node: unknown): Member {
       "Switch over to another node first (pg_replica switchover), or use pg_replica remove --force to do both.",
     );
   }
+  requireDispensable(state, member);
   return member;
 }
 

@@ -8,7 +8,7 @@
 import type { NodeId } from "../../raft/types.js";
 import type { LeaderInput } from "../decisions.js";
 import { acksFor, canSync, hasSet } from "../durability.js";
-import { memberById } from "../membership.js";
+import { currentHolder, memberById } from "../membership.js";
 import { heardWithin, positionOf } from "../positions.js";
 import type { ControlState, Member, SyncSet } from "../types.js";
 import { inOtherSites, type QuorumPolicy } from "./policy.js";
@@ -70,6 +70,18 @@ export function setForPromotion(input: LeaderInput, chosen: Member): SyncSet | u
   const others = [...state.durability.members, ...ids(standbys)].filter(mayConfirm);
   const members = [...new Set([chosen.id, ...others])].sort((a, b) => a - b);
   return members.length > 1 ? { members, acks: 1 } : undefined;
+}
+
+/** Returns the rule that keeps this standby in the set because no other member could replace it, or null. */
+export function ruleThatNeeds(state: ControlState, id: NodeId): string | null {
+  const policy = quorumPolicy(state);
+  const primary = memberById(state, currentHolder(state) ?? 0);
+  if (policy === undefined || primary === undefined || !state.durability.members.includes(id)) return null;
+  const rest = state.members.filter(
+    (one) => one !== primary && one.id !== id && canSync(one) && !state.leaving.includes(one.id),
+  );
+  if (strongestSet(policy, primary, rest, []) !== null) return null;
+  return policy.second_site === "required" ? "quorum.second_site" : "quorum.strict";
 }
 
 function ids(members: readonly Member[]): NodeId[] {

@@ -7,6 +7,7 @@ import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import { noDurability } from "../../../../src/control/durability.js";
 import { type Finding, restartBlocker, skipped } from "../../../../src/control/findings.js";
 import type { CommandBody, ControlState, Member, NodeView, Outcome, Phase } from "../../../../src/control/types.js";
+import { quorumCluster } from "../../control/fixtures.js";
 import { fakeMember, primaryView } from "../../http/fake-view.js";
 
 const token = { term: 2, index: 7 };
@@ -478,4 +479,19 @@ test("readiness checks never refuse an emergency failover", async () => {
   assert.equal(await outcomeWith(findings, { target: "b" }, { healthy: false }), "begin");
   assert.equal(await outcomeWith(findings, { target: "b", allow_data_loss: true }), "begin");
   assert.equal(await outcomeWith(findings, { target: "b", planned: false }), "handover");
+});
+
+test("the last standby that satisfies a quorum rule cannot be taken out of service", async () => {
+  const attempt = (command: string, names: string[]) => {
+    const cluster = quorumCluster(names);
+    cluster.apply({ type: "configure", base: 0, document: { quorum: { strict: true } }, summary: "" });
+    return handleCommand({ ...context({ state: cluster.state }).context, view: primaryView }, "dryRun", {
+      command,
+      node: "b",
+    });
+  };
+  for (const command of ["maintenance", "remove"]) {
+    await assert.rejects(attempt(command, ["a", "b", "w"]), /no other standby satisfies quorum.strict/);
+    assert.equal(await attempt(command, ["a", "b", "c"]), null);
+  }
 });
