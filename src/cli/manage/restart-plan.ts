@@ -132,9 +132,20 @@ function chooseSuccessor(
   standbys: readonly MemberView[],
   candidate: string | null,
 ): string | undefined {
-  const eligible = namesOf(standbys.filter((member) => whyNotPromoted(member) === null));
+  const whyNot = (member: MemberView) =>
+    whyNotPromoted(member) ??
+    (view.synchronous === "quorum" && member.tags.nosync ? "it is never a synchronous standby" : null);
+  const site = view.policies?.sites?.preferred ?? view.members.find(({ name }) => name === view.primary)?.tags.site;
+  const inSite = ({ tags }: MemberView) => Number(tags.site === site);
+  const eligible = standbys
+    .filter((member) => whyNot(member) === null)
+    .sort(
+      (a, b) =>
+        inSite(b) - inSite(a) || b.tags.failoverPriority - a.tags.failoverPriority || (a.name < b.name ? -1 : 1),
+    )
+    .map(({ name }) => name);
   if (candidate !== null && !eligible.includes(candidate)) {
-    const why = candidate === view.primary ? "it is the primary" : whyNotPromoted(serverNamed(view, candidate));
+    const why = candidate === view.primary ? "it is the primary" : whyNot(serverNamed(view, candidate));
     throw new CliError("not-electable", `cannot promote node "${candidate}": ${why}`, "Name another node.");
   }
   const away = view.members.find(({ maintenance }) => maintenance !== undefined);

@@ -127,3 +127,18 @@ test("every combination of raised and lowered limits takes effect without leavin
     }
   }
 });
+
+test("the successor can be promoted in quorum mode, and is chosen by site and then by priority", () => {
+  const successor = (ofB: object, changes: Partial<NodeView> = {}) => {
+    const members = view().members.map((one) => ({
+      ...one,
+      tags: { ...one.tags, site: "east", ...(one.name === "b" && ofB) },
+    }));
+    return planRestart(view({ members, ...changes }), options).switchover?.to;
+  };
+  assert.equal(successor({ nosync: true }, { synchronous: "quorum" }), "c");
+  assert.equal(successor({ nosync: true }, { synchronous: "async" }), "b");
+  assert.equal(successor({ site: "west" }), "c");
+  assert.equal(successor({ failoverPriority: -1 }), "c");
+  assert.equal(successor({ site: "west", failoverPriority: -1 }, { policies: { sites: { preferred: "west" } } }), "b");
+});
