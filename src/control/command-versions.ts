@@ -27,7 +27,7 @@ const memberVersions = {
 };
 
 export const commandVersions: CommandVersions = {
-  bootstrap: 1,
+  bootstrap: { command: 1, ...memberVersions },
   addMember: { command: 1, serverMajor: 1, ...memberVersions },
   updateMember: { command: 1, ...memberVersions },
   removeMember: 1,

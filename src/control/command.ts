@@ -225,6 +225,7 @@ const joinToken = c.object<JoinToken>({
 
 const checkState = c.object<ControlState>({
   format: c.oneOf(1),
+  protocol: c.optional(c.integer(2)),
   clusterId: c.text,
   systemIdentifier: c.text,
   serverMajor: counter,

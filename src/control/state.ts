@@ -5,6 +5,7 @@
 
 import { configure } from "./cluster-config/revisions.js";
 import { checkTags } from "./command.js";
+import { versionNeeded } from "./command-versions.js";
 import {
   beginSetChange,
   changingTo,
@@ -76,6 +77,13 @@ export function emptyControlState(): ControlState {
 
 /** Applies one committed command. Pure and total: the same inputs give the same result on every node. */
 export function applyCommand(state: ControlState, command: Command, place: Place): Applied {
+  const applied = dispatch(state, command, place);
+  const protocol = versionNeeded(command);
+  if (applied.state === state || protocol <= (state.protocol ?? 1)) return applied;
+  return { ...applied, state: { ...applied.state, protocol } };
+}
+
+function dispatch(state: ControlState, command: Command, place: Place): Applied {
   if (command.type !== "bootstrap" && state.clusterId === "") {
     return refuse(state, "not-bootstrapped", `${command.type}: this cluster has not been bootstrapped`);
   }

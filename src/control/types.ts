@@ -236,6 +236,8 @@ export interface ScheduledRestart extends RestartRequest {
 
 export interface ControlState {
   readonly format: 1;
+  /** The newest peer protocol that an applied command has needed, and so every member speaks. Absent while it is 1. */
+  readonly protocol?: number;
   readonly clusterId: string;
   readonly systemIdentifier: string;
   readonly serverMajor: number;

@@ -207,6 +207,7 @@ export class IncomingLink {
     const request = wellFormed("request", () => parseGuestRequest(frame));
     const answer = this.#options.events.onGuest(request, {
       name: guest.name,
+      protocol: this.#acceptor.peerVersion,
       address: this.remote,
       certifies: (nodeName) => certifies(this.#socket, nodeName),
     });

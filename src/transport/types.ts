@@ -43,6 +43,8 @@ export interface PeerIdentity {
 }
 
 export interface GuestPeer {
+  /** The newest peer protocol that the caller speaks. Defaults to this release's. */
+  readonly protocol?: number;
   readonly name: string;
   readonly address: string;
   /** True if the caller's certificate was issued for this node name, or if TLS is off. */

@@ -14,15 +14,11 @@ const versions: CommandVersions = {
 /** @param spoken of the other members, as the transport has heard it */
 export function refusalOf(
   command: Command,
-  { members, config, slots, archive, joinTokens, restartPermit }: ControlState,
+  { members, protocol = 1 }: ControlState,
   selfId: NodeId,
   spoken: ReadonlyMap<NodeId, number> = new Map(),
 ): Refusal | null {
   const { newest } = spokenProtocol;
-  // Every member understood the commands that set these fields, so one that is down now need not say so again.
-  const oldest = Math.max(
-    spokenProtocol.oldest,
-    (config ?? slots ?? archive ?? joinTokens ?? restartPermit) === undefined ? 0 : 2,
-  );
+  const oldest = Math.max(spokenProtocol.oldest, protocol);
   return notUnderstood(command, { members, spoken: new Map(spoken).set(selfId, newest), oldest }, versions);
 }

@@ -24,7 +24,7 @@ export interface GuestContext {
 export async function answerGuest(
   context: GuestContext,
   request: GuestRequest,
-  peer: Pick<GuestPeer, "certifies">,
+  peer: Pick<GuestPeer, "certifies" | "protocol">,
 ): Promise<GuestResponse> {
   switch (request.kind) {
     case "clusterInfo":
@@ -44,7 +44,7 @@ type Request<K extends GuestRequest["kind"]> = Extract<GuestRequest, { kind: K }
 async function register(
   context: GuestContext,
   request: Request<"register">,
-  { certifies }: Pick<GuestPeer, "certifies">,
+  { certifies, protocol }: Pick<GuestPeer, "certifies" | "protocol">,
 ): Promise<GuestResponse> {
   if (!certifies(request.member.name)) {
     return {
@@ -53,6 +53,10 @@ async function register(
       message: `this node's certificate is not valid for the name "${request.member.name}" (SAN)`,
       hint: `Issue a certificate with subjectAltName=DNS:${request.member.name}.`,
     };
+  }
+  if (protocol !== undefined && protocol < (context.state.protocol ?? 1)) {
+    const message = `node "${request.member.name}" is too old for the features that this cluster uses: upgrade pg_replica on it`;
+    return { ok: false, code: "old-member", message };
   }
   const namesake = livingNamesake(context, request.member);
   if (namesake !== null) {

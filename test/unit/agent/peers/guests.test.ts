@@ -16,11 +16,11 @@ const record = (incarnation: string): Omit<Member, "id"> => ({
 });
 
 /** Node a is asked to take in another b. */
-async function register(liveness: Pick<GuestContext, "isAlive" | "mayLive">) {
+async function register(liveness: Pick<GuestContext, "isAlive" | "mayLive">, protocol = 2) {
   const submitted: CommandBody[] = [];
   const context = {
     selfId: 1,
-    state: { ...emptyControlState(), clusterId: "c", members: [{ id: 2, ...record("old") }] },
+    state: { ...emptyControlState(), protocol: 2, clusterId: "c", members: [{ id: 2, ...record("old") }] },
     isAuthenticated: true,
     ...liveness,
     submit: async (command: CommandBody) => {
@@ -31,7 +31,7 @@ async function register(liveness: Pick<GuestContext, "isAlive" | "mayLive">) {
   };
   const member = record("new");
   const request = { kind: "register", member, systemIdentifier: "7", serverMajor: 15 } as const;
-  const answer = await answerGuest(context, request, { certifies: () => true });
+  const answer = await answerGuest(context, request, { certifies: () => true, protocol });
   return { answer, submitted };
 }
 
@@ -63,4 +63,9 @@ test("a certificate is renewed only for the node that holds it", async () => {
   const ask = (node: string) =>
     answerGuest(context, { kind: "command", command: "signCertificate", args: { node } }, peer);
   assert.deepEqual([(await ask("w")).ok, (await ask("a")).ok], [true, false]);
+});
+
+test("a node that could not read the log is not registered", async () => {
+  const { answer, submitted } = await register(heard(false, false), 1);
+  assert.deepEqual([answer.ok || answer.code, submitted], ["old-member", []]);
 });
