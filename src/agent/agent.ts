@@ -322,6 +322,7 @@ export class Agent implements Owner {
         this.log.info("an operator asked for a restart of this server");
         components.reconciler.restartServer();
       },
+      drainForRestart: (drain, stop) => components.reconciler.switchover.drainForRestart(drain, stop),
       inPlace: components.inPlace,
       restartSchedule: components.restartSchedule,
       restartProbes: this.#env.restartProbes,

@@ -21,6 +21,11 @@ export function cancellation(before: NodeView, view: NodeView): HistoryEntry | u
   return view.history.find((entry) => entry.index > lastIndex(before) && /cancel/i.test(entry.kind));
 }
 
+/** The beginning of the history entry for a restart whose drain failed. */
+export function restartCanceled(node: string): string {
+  return `The restart of node "${node}" was canceled`;
+}
+
 /** Returns why this member is never promoted regardless of its position, or null if it is eligible. */
 export function whyNotPromoted(member: MemberView | Member): string | null {
   if (("kind" in member ? member.kind : member.role) === "witness") return "it is a witness";

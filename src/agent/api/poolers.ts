@@ -27,8 +27,8 @@ const reconnectMs = 1000;
 export class Poolers {
   readonly #options: PoolersOptions;
   readonly #startedAtMs: number;
-  /** `drainedFor` is the log index of a switchover. */
-  readonly #seen = new Map<string, { readonly atMs: number; readonly drainedFor: number | null }>();
+  /** `drainedFor` identifies a drain by its progress object. */
+  readonly #seen = new Map<string, { readonly atMs: number; readonly drainedFor: SwitchoverProgress | null }>();
   /** The open polls, with the revision that each already has. */
   readonly #polls = new Map<AbortController, string>();
 
@@ -51,8 +51,8 @@ export class Poolers {
 
   /** The connected poolers that may still send a transaction to this server. */
   undrained(): string[] {
-    const atIndex = this.#options.state().handover?.atIndex;
-    return this.connected().filter((name) => this.#seen.get(name)?.drainedFor !== atIndex);
+    const { progress } = this.#options.reconciler.switchover;
+    return this.connected().filter((name) => this.#seen.get(name)?.drainedFor !== progress);
   }
 
   /** Takes a `PoolerReport` and the `digest` of the pooler's key. Resolves when there is something new for the pooler. */
@@ -68,7 +68,8 @@ export class Poolers {
     const isCurrent = revision === this.#revision();
     const isDraining = this.#status() === "drain";
     // A report that predates this drain says nothing about it: the pooler may be about to resume.
-    const drainedFor = isCurrent && isDraining && reported === "drained" ? (state().handover?.atIndex ?? null) : null;
+    const drainedFor =
+      isCurrent && isDraining && reported === "drained" ? this.#options.reconciler.switchover.progress : null;
     if (reported === "down") this.#seen.delete(String(name));
     else this.#seen.set(String(name), { atMs: clock.now(), drainedFor });
     // A pooler has one request open at a time, so one that is still draining must be free to report again.
@@ -103,6 +104,7 @@ export class Poolers {
     }
     if (holder === null || state.phase.kind !== "steady" || isReleased(state)) return "hold";
     const said = gossip.get(holder)?.gossip;
+    if (said?.restartWaitMs !== undefined) return "hold";
     const isLeaving = said?.switchover?.draining || said?.state === "stopping" || said?.state === "stopped";
     return state.handover !== null && isLeaving ? "hold" : "open";
   }

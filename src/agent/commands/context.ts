@@ -4,7 +4,15 @@ import type { Finding } from "../../control/findings.js";
 import { currentHolder, isElectable, majorityOf, nodeName } from "../../control/index.js";
 import { candidateHint, whyNotPromoted } from "../../control/progress.js";
 import { ruleThatNeeds } from "../../control/sites/sync-set.js";
-import type { CommandBody, ControlState, Member, NodeView, Outcome, ScheduledRestart } from "../../control/types.js";
+import type {
+  CommandBody,
+  ControlState,
+  DrainOptions,
+  Member,
+  NodeView,
+  Outcome,
+  ScheduledRestart,
+} from "../../control/types.js";
 import type { RestartProbes } from "../../postgres/types.js";
 import type { NodeId } from "../../raft/types.js";
 import { CommandError } from "../errors.js";
@@ -32,6 +40,8 @@ export interface CommandContext {
   readonly whyNotCopyable: (source: Member) => Promise<string | null>;
   /** Stops the local server in good order; whoever supervises it starts it again. */
   readonly restartServer: () => void;
+  /** See `Switchover.drainForRestart`. */
+  readonly drainForRestart?: (drain: DrainOptions | undefined, stop: () => Promise<void>) => Promise<void> | null;
   /** See `RestartInPlace`. */
   readonly inPlace: { whyNot(): string | null; plan(waitMs: number): Promise<boolean> };
   /** See `RestartSchedule`. */

@@ -1,6 +1,8 @@
 /** Commands that restart one member's server, now or later. They are forwarded to that member's agent. */
+
 import * as v from "valibot";
 import { describeError } from "../../control/errors.js";
+import { restartCanceled } from "../../control/progress.js";
 import { unmetCondition } from "../../control/restart-conditions.js";
 import { wouldFailOver } from "../../control/restart-permit.js";
 import type { Member, RestartRequest } from "../../control/types.js";
@@ -11,6 +13,7 @@ import { type Args, type CommandContext, namedMember, primaryId } from "./contex
 import { requireServer, requireSteady } from "./node.js";
 import { requireRestartable } from "./preflight.js";
 import { dueTime } from "./schedule.js";
+import { drainOptions } from "./switchover.js";
 
 /** How long the leader waits for a primary that restarts in place, unless the request says otherwise. */
 const defaultTimeoutMs = 300_000;
@@ -21,11 +24,28 @@ export async function restartNode(context: CommandContext, args: Args): Promise<
   const request = parseRequest(args);
   await requireConditions(context, member, request);
   await checkRestart(context, member, request);
-  const isPlanned = await context.inPlace.plan(request.timeoutMs ?? defaultTimeoutMs);
-  if (!isPlanned && needsPermit(context, member)) {
-    throw notInPlace(member, context.inPlace.whyNot() ?? "its state directory is not writable");
+  const stop = async () => {
+    checkRole(context, member, request);
+    const isPlanned = await context.inPlace.plan(request.timeoutMs ?? defaultTimeoutMs);
+    if (!isPlanned && needsPermit(context, member)) {
+      throw notInPlace(member, context.inPlace.whyNot() ?? "its state directory is not writable");
+    }
+    context.restartServer();
+  };
+  const draining =
+    primaryId(context.state()) === member.id && context.drainForRestart?.(drainOptions(args).drain, stop);
+  if (draining) {
+    // A drain can outlast the caller's connection, so a cancellation is reported through history.
+    void draining.catch((error: unknown) => {
+      const at = new Date(context.clock.wallMs()).toISOString();
+      return context.submit({
+        type: "notice",
+        text: `${restartCanceled(member.name)} at ${at}: ${describeError(error)}.`,
+      });
+    });
+    return `node "${member.name}" will restart when its running transactions have finished`;
   }
-  context.restartServer();
+  await stop();
   return `node "${member.name}" is shutting down and will be restarted by its service manager`;
 }
 

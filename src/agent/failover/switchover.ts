@@ -5,11 +5,13 @@
 
 import { describeError } from "../../control/errors.js";
 import { candidateLimitMs, drainTimeoutMs, isCheckpointWorthwhile, notReadyFor } from "../../control/handover.js";
-import type { CommandBody, ControlState, Lsn, SwitchoverProgress } from "../../control/types.js";
+import { tokensEqual } from "../../control/token.js";
+import type { CommandBody, ControlState, DrainOptions, Lsn, SwitchoverProgress } from "../../control/types.js";
 import { isSlotOf } from "../../postgres/replication/slots.js";
 import type { LocalServer, OpenTransaction } from "../../postgres/types.js";
 import type { Poolers } from "../api/poolers.js";
 import type { NodeContext } from "../context.js";
+import { CommandError } from "../errors.js";
 import type { Cancellation } from "../runtime/cancellation.js";
 import { sleep, withTimeout } from "../runtime/clock.js";
 import type { Hooks } from "../server/hooks.js";
@@ -44,6 +46,7 @@ export class Switchover {
   readonly #options: SwitchoverOptions;
   readonly #parts: SwitchoverParts;
   #progress: SwitchoverProgress | null = null;
+  #isRestarting = false;
   #observedAtMs = 0;
   #candidateSeenAtMs = 0;
   /** Prevents a second pause if the cancellation has to be proposed again. */
@@ -63,7 +66,7 @@ export class Switchover {
     const { state, log, selfName } = this.#options;
     const { reconciler } = this.#parts;
     const { handover } = state();
-    if (handover === null) return;
+    if (handover === null || this.#isRestarting) return;
     const { from, atIndex } = handover;
     const isCanceled = () => state().handover?.atIndex !== atIndex;
     if (this.#failure?.atIndex !== atIndex) {
@@ -100,7 +103,7 @@ export class Switchover {
         failUnlessForced(await this.#await(hooks.preSwitchover(from, hook.signal), signal));
       }
       const timeoutMs = drainTimeoutMs(drain, config().drainTimeoutMs, poolers.connected().length > 0);
-      if (timeoutMs > 0) failUnlessForced(await this.#drain(timeoutMs, signal));
+      if (timeoutMs > 0) failUnlessForced(await this.#drain(timeoutMs, () => this.#nextPoll(signal)));
       await server.endSessions();
       signal.throwIfAborted();
       const why = this.#whyNoCandidate();
@@ -115,6 +118,42 @@ export class Switchover {
       if (hook !== null) hooks.repeatRole();
       throw error;
     }
+  }
+
+  /**
+   * Drains for a restart in place and then calls `stop`. Rejects with the cause, after releasing all clients, if the restart is
+   * canceled. Returns null without calling `stop` if no drain is wanted.
+   */
+  drainForRestart(drain: DrainOptions | undefined, stop: () => Promise<void>): Promise<void> | null {
+    const { server, poolers, config, state, clock, log, announce } = this.#options;
+    if (this.#isRestarting)
+      throw new CommandError("in-progress", "a restart is already waiting for transactions to finish");
+    const timeoutMs = drainTimeoutMs(drain, config().drainTimeoutMs, poolers.connected().length > 0);
+    if (timeoutMs === 0) return null;
+    const { current } = state();
+    const nextPoll = async () => {
+      await sleep(clock, pollMs);
+      if (state().handover !== null || !tokensEqual(state().current, current))
+        throw new Error("a change of primary has begun");
+    };
+    const run = async () => {
+      this.#isRestarting = true;
+      try {
+        const why = await this.#drain(timeoutMs, nextPoll);
+        if (why !== null && drain?.force !== true) throw new Error(why);
+        if (why !== null) log.warning(`forcing the restart although ${why}`);
+        await stop();
+      } catch (error) {
+        log.warning(`the restart was canceled: ${describeError(error)}`);
+        server.holdTransactions(0).catch(() => undefined);
+        throw error;
+      } finally {
+        this.#isRestarting = false;
+        this.#progress = null;
+        announce();
+      }
+    };
+    return run();
   }
 
   async #stop({ from: token }: Handover): Promise<void> {
@@ -165,16 +204,16 @@ export class Switchover {
   }
 
   /** Returns what was still running at the timeout, or null. */
-  async #drain(timeoutMs: number, signal: AbortSignal): Promise<string | null> {
+  async #drain(timeoutMs: number, nextPoll: () => Promise<void>): Promise<string | null> {
     const { clock, server, poolers } = this.#options;
     // The first run of this query loads catalogs. Get that done before any client waits.
     await server.openTransactions().catch(() => undefined);
     const untilMs = clock.now() + timeoutMs;
     this.#report("waiting for running transactions to finish", true);
     // Poolers come first: one whose transaction the server held back could never finish pausing.
-    while (poolers.undrained().length > 0 && clock.now() < untilMs) await this.#nextPoll(signal);
+    while (poolers.undrained().length > 0 && clock.now() < untilMs) await nextPoll();
     const late = poolers.undrained();
-    for (; ; await this.#nextPoll(signal)) {
+    for (; ; await nextPoll()) {
       const open = await server
         .holdTransactions(transactionHoldMs)
         .then(() => server.openTransactions())

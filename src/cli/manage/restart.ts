@@ -1,5 +1,7 @@
 /** `restart`: restarts one server or all of them in turn, or schedules a restart. */
+
 import { compareLsn } from "../../control/lsn.js";
+import { lastIndex, restartCanceled } from "../../control/progress.js";
 import type { NodeView, RestartRequest } from "../../control/types.js";
 import type { PendingRestart } from "../../postgres/types.js";
 import { type AgentClient, parseView, readView } from "../client/agent-client.js";
@@ -46,7 +48,13 @@ export async function runRestart(agent: AgentClient, options: RestartOptions, te
     if (restartedPrimary !== null) await waitForReplay(agent, restartedPrimary, name, options.deadlineMs);
     const before = await nodeView(agent, name);
     await agent.call("restart", requestFor(name));
-    const after = await waitForRestart(agent, name, before.self.postmasterStartTime, options.deadlineMs);
+    const after = await waitForRestart(
+      agent,
+      name,
+      before.self.postmasterStartTime,
+      options.deadlineMs,
+      lastIndex(before),
+    );
     reportRestart(after, terminal);
     if (name !== view.primary) continue;
     checkRestartInPlace(before, after, terminal);
@@ -199,14 +207,28 @@ export async function waitForRestart(
   node: string,
   before: string | null,
   deadlineMs: number,
+  requestedAfterIndex = Number.POSITIVE_INFINITY,
 ): Promise<NodeView> {
+  let canceled: string | undefined;
   // Errors are retried, because the agent that is asked may be restarting too.
   const missing = await missingAfter(deadlineMs, pollMs, async () => {
-    const { self } = await nodeView(agent, node);
+    const { self, history } = await nodeView(agent, node);
+    canceled = history.find(
+      ({ index, text }) => index > requestedAfterIndex && text.startsWith(restartCanceled(node)),
+    )?.text;
+    if (canceled !== undefined) return true;
     const isNew = self.postmasterStartTime !== null && self.postmasterStartTime !== before;
     if (!isNew) return `it is ${self.state}, not restarted yet`;
     return isFollowing(self) || self.writable || `it has started and is ${self.state}`;
   });
+  if (canceled !== undefined) {
+    throw new CliError(
+      "not-ready",
+      canceled,
+      "Try again with a longer --drain-timeout, or with --force.",
+      exitCodes.failed,
+    );
+  }
   if (missing === null) return nodeView(agent, node);
   throw new CliError(
     "timeout",

@@ -14,13 +14,13 @@ export function withDrain(command: Command): Command {
   return command
     .option(
       "--drain-timeout <seconds>",
-      "how long a switchover waits for running transactions (default: pg_replica.drain_timeout)",
+      "how long the primary waits for running transactions (default: pg_replica.drain_timeout)",
       seconds(0, 3600),
     )
-    .option("--force", "switch over even if the drain times out or pre_switchover fails");
+    .option("--force", "continue even if the drain times out or pre_switchover fails");
 }
 
-/** Returns a client that adds the drain options to any switchover that it requests. */
+/** Returns a client that adds the drain options to any switchover or restart that it requests. */
 export async function drainingAgentOf(flags: TargetOptions & DrainFlags): Promise<AgentClient> {
   const agent = await agentOf(flags);
   if (flags.drainTimeout === undefined && flags.force === undefined) return agent;
@@ -33,6 +33,9 @@ export async function drainingAgentOf(flags: TargetOptions & DrainFlags): Promis
   return {
     ...agent,
     call: (command, args) =>
-      agent.call(command, ["failover", "schedule", "dryRun"].includes(command) ? { ...args, ...drain } : args),
+      agent.call(
+        command,
+        ["failover", "schedule", "restart", "dryRun"].includes(command) ? { ...args, ...drain } : args,
+      ),
   };
 }
