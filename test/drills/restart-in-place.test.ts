@@ -2,7 +2,9 @@
 import assert from "node:assert/strict";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import pg from "pg";
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
+import { serverConfig } from "../../src/cli/demo/demo-failover.js";
 import { ask, expectIdentical, names, settle, standing } from "../integration/cluster/checks.js";
 import { pgReplica } from "../integration/cluster/commands.js";
 import { useCluster, watchLog } from "../integration/cluster/scenario.js";
@@ -39,6 +41,22 @@ underLoad("a restart in place loses no commit and restores standby.signal", asyn
   assert.equal(await unloggedRows(cluster, "a"), 1000);
   assert.ok(existsSync(join(cluster.node("a").pgdata, "standby.signal")));
   await settle(load, "none");
+});
+
+scenario("a restart in place drains, and a long transaction cancels it unless it is forced", async (cluster) => {
+  const session = new pg.Client(serverConfig(cluster, cluster.node("a")));
+  await session.connect();
+  session.on("error", () => undefined);
+  try {
+    await session.query("BEGIN");
+    const restart = ["restart", "a", "--in-place", "--yes", "--drain-timeout", "1"];
+    assert.match((await pgReplica(cluster, "b", ...restart)).err, /was canceled .* waiting for process/);
+    await session.query("SELECT 1");
+    const { code, err } = await pgReplica(cluster, "b", ...restart, "--force");
+    assert.equal(code, 0, err);
+  } finally {
+    await session.end();
+  }
 });
 
 scenario("a paused cluster keeps unlogged rows when the primary is stopped last", async (cluster) => {
