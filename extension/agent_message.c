@@ -1,9 +1,9 @@
 /*
  * agent_message.c
- *		The JSON lines between the supervisor and the agent (docs/internals/supervisor-protocol.md).
+ *		Encodes and parses the JSON lines between the supervisor and the agent (docs/internals/supervisor-protocol.md).
  *
- * The supervisor runs outside of any transaction and must survive whatever the agent sends: everything that may throw
- * runs under PG_TRY here, and a line that is not understood is just that.
+ * The supervisor runs outside any transaction and must survive whatever the agent sends. Everything that can throw
+ * therefore runs under PG_TRY, and an invalid line is only reported.
  */
 #include "pg_replica.h"
 
@@ -33,7 +33,7 @@ text_field(Jsonb *object, const char *name)
 	return value ? pnstrdup(value->val.string.val, value->val.string.len) : NULL;
 }
 
-/* Whole numbers from 0 up. */
+/* Reads a non-negative integer field. */
 static bool
 number_field(Jsonb *object, const char *name, int64 *number)
 {
@@ -45,7 +45,7 @@ number_field(Jsonb *object, const char *name, int64 *number)
 	return *number >= 0;
 }
 
-/* A whole decimal number of at most 64 bits that fills the text up to `end`. */
+/* Parses an unsigned 64-bit decimal number that must extend to `end`. */
 static bool
 parse_uint64(const char *text, const char *end, uint64 *number)
 {
@@ -88,7 +88,7 @@ uint64_text_field(Jsonb *object, const char *name, uint64 *number)
 	return text != NULL && parse_uint64(text, text + strlen(text), number);
 }
 
-/* An agent's "error" is a WARNING of the server: ERROR would end this worker's loop. */
+/* The agent's "error" level maps to WARNING, because ERROR would abort this worker's loop. */
 static bool
 parse_level(const char *name, int *level)
 {

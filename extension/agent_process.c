@@ -1,11 +1,11 @@
 /*
  * agent_process.c
- *		Starting the agent, and the non-blocking pipe of lines to it.
+ *		Starts the agent and manages the non-blocking, line-based pipe to it.
  *
- * The agent runs in a session of its own: PostgreSQL signals the process groups of its children at shutdown, and the
- * agent must outlive the server a little, to hand its lease over. It ends by itself when fd 3 ends, so it gets no
- * parent-death signal, and it is never killed from here: an agent that dies by a signal after it was handed to a
- * postmaster that is process 1 would look like a crashed backend.
+ * The agent runs in its own session, because PostgreSQL signals its children's process groups at shutdown and the agent
+ * must briefly outlive the server to release its lease. The agent exits when fd 3 closes, so it needs no parent-death
+ * signal. It is never killed from here: if it were reparented to a postmaster running as PID 1, its death by a signal
+ * would look like a backend crash.
  */
 #include "pg_replica.h"
 
@@ -22,7 +22,7 @@
 
 #define AGENT_OUT_MAX (1024 * 1024)
 
-/* Everything the child needs, made before fork: after it only async-signal-safe calls are allowed. */
+/* Everything the child needs. It is prepared before fork, after which only async-signal-safe calls are allowed. */
 typedef struct SpawnPlan
 {
 	char	   *program;
@@ -95,7 +95,7 @@ bundle_path(void)
 	return psprintf("%s/pg_replica/pg_replica.mjs", share);
 }
 
-/* A duplicate out of the way of 0..4, so that dup2 in the child can not overwrite its own source. */
+/* Duplicates fd above 0..4, so that dup2 in the child cannot overwrite its own source. */
 static int
 duplicate_high(int fd)
 {
@@ -114,12 +114,12 @@ close_from(int first, int max_fd)
 }
 
 /*
- * For node's memory: a young generation of a few MB instead of 48, and no threads for the garbage collector, which has
- * next to nothing to do. Whoever sets NODE_OPTIONS for the server has decided otherwise.
+ * These options save memory: a young generation of a few MB instead of 48, and no threads for the mostly idle garbage
+ * collector. NODE_OPTIONS in the server's environment overrides them.
  */
 static const char *const node_options = "--max-semi-space-size=1 --v8-pool-size=0";
 
-/* In the child. The exit code 1 of a failed exec is what the parent logs; nothing else can be said here. */
+/* Runs in the child, which cannot log. A failed exec exits with code 1, which the parent reports. */
 static void
 run_agent(const SpawnPlan *plan)
 {
@@ -256,7 +256,7 @@ agent_process_hang_up(AgentProcess *agent)
 	agent->broken = false;
 }
 
-/* Hands over each whole line of `in`; what is left is the beginning of the next. */
+/* Passes each complete line of `in` to the handler and keeps the partial line that remains. */
 static void
 take_lines(AgentProcess *agent, void (*handle) (const char *line, void *arg), void *arg)
 {
@@ -276,7 +276,7 @@ take_lines(AgentProcess *agent, void (*handle) (const char *line, void *arg), vo
 		start = end;
 	else if (end - start > AGENT_LINE_MAX)
 	{
-		/* Longer than any message: hand over the beginning, which is then logged as not understood. */
+		/* The line is longer than any message. Pass on its beginning, which is logged as invalid. */
 		start[200] = '\0';
 		handle(start, arg);
 		agent->skipping = true;
@@ -292,7 +292,7 @@ agent_process_read(AgentProcess *agent, void (*handle) (const char *line, void *
 {
 	char		chunk[8192];
 
-	/* A bounded number of rounds: signals and the postmaster's death must get their turn. */
+	/* Limit the rounds so that signals and postmaster death are still handled. */
 	for (int round = 0; round < 32 && agent->fd >= 0; round++)
 	{
 		ssize_t		got = recv(agent->fd, chunk, sizeof(chunk), 0);
@@ -340,7 +340,7 @@ agent_process_send(AgentProcess *agent, const char *line)
 {
 	if (agent->fd < 0 || agent->broken)
 		return;
-	/* Half a conversation is worse than none: an agent that has not read a megabyte is hung up on. */
+	/* Disconnect an agent that has left a megabyte unread. Dropping only some messages would be worse. */
 	if (agent->out.len + strlen(line) + 1 > AGENT_OUT_MAX)
 	{
 		agent->broken = true;

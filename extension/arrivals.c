@@ -1,10 +1,11 @@
 /*
  * arrivals.c
- *		Clients that connect to a server which is about to open as primary wait for that.
+ *		Holds new connections while the server is about to become a writable primary.
  *
- * Told that the server is read-only, they would hang up, try the other hosts and come again: each time a process, a handshake
- * and a password check, on the processor that the promotion needs. And who tries only once would fail for a few milliseconds.
- * The agent says when (src/agent/server/connection-hold.ts). This is no part of the fence: who has waited is fenced like everybody else.
+ * A client that found the server read-only would disconnect, try the other hosts and come back. Each attempt costs a
+ * process, a handshake and a password check, using CPU that the promotion needs. A client that tries only once would
+ * fail by a few milliseconds. The agent decides when to hold (src/agent/server/connection-hold.ts). This is not part of
+ * the fence, which applies to a held session like any other.
  */
 #include "pg_replica.h"
 
@@ -24,12 +25,15 @@
 #include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
-/* How the application_name of the agent and of the tools begins. Whoever else takes such a name only does not wait. */
+/*
+ * application_name prefix of the agent and the tools. Another client gains nothing by using it except skipping the
+ * wait.
+ */
 #define OWN_PREFIX "pg_replica"
 
 typedef struct ArrivalsShared
 {
-	pg_atomic_uint64 until_ns;	/* by CLOCK_BOOTTIME, so that it ends without the agent, too; 0: nobody waits */
+	pg_atomic_uint64 until_ns;	/* CLOCK_BOOTTIME deadline, so the hold expires without the agent; 0 if none */
 	pg_atomic_uint64 drain_until_ns;	/* the same for new transactions */
 	ConditionVariable admitted;
 } ArrivalsShared;
@@ -76,7 +80,7 @@ pg_replica_admit_arrivals(void)
 		ConditionVariableBroadcast(&shared->admitted);
 }
 
-/* Until the hold ends, but not beyond `limit_ns`. */
+/* Returns the time until the hold ends or `limit_ns` is reached, whichever is first. */
 static long
 left_ms(uint64 limit_ns)
 {
@@ -87,7 +91,7 @@ left_ms(uint64 limit_ns)
 	return until_ns > now_ns ? (long) ((until_ns - now_ns) / NANOS_PER_MILLI) : 0;
 }
 
-/* PostgreSQL looks at the reserved connections only after the authentication: nobody may wait on one of them. */
+/* PostgreSQL checks the reserved connections only after authentication, and a waiting client must not occupy one. */
 static bool
 leaves_reserve_free(void)
 {
@@ -100,7 +104,7 @@ leaves_reserve_free(void)
 #endif
 }
 
-/* The opening may be waiting for them: standbys, those that are rewound to become one, and hooks on this host. */
+/* Standbys, nodes being rewound and hooks on this host are exempt, because enabling writes may depend on them. */
 static bool
 is_exempt(const Port *port)
 {
@@ -118,11 +122,11 @@ pg_replica_connection_wait_limit_ns(void)
 static void
 wait_for_opening(void)
 {
-	/* A hold may be begun anew. */
+	/* The hold may be restarted, so each connection has its own limit. */
 	uint64		limit_ns = pg_replica_connection_wait_limit_ns();
 	long		wait_ms;
 
-	/* With a snapshot this process could be in the way of replay, which the promotion waits for. */
+	/* A snapshot held here could block replay, which the promotion waits for. */
 	InvalidateCatalogSnapshot();
 	set_ps_display("waiting for the primary to open");
 	ConditionVariablePrepareToSleep(&shared->admitted);
@@ -131,7 +135,7 @@ wait_for_opening(void)
 	ConditionVariableCancelSleep();
 }
 
-/* The client has not been told yet that it is in, nor anything about the server. */
+/* Runs before the client learns that it is authenticated or receives any server parameter. */
 static void
 authenticated(Port *port, int status)
 {

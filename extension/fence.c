@@ -1,24 +1,25 @@
 /*
  * fence.c
- *		Keeps every backend from writing while this node holds no open lease.
+ *		Prevents all backends from writing unless this node holds an open lease.
  *
- * Each backend reads the clock itself, so the fence holds with the supervisor and the agent killed, frozen or swapped
- * out. It is checked where a statement starts (what a hot standby refuses is refused), where a transaction that has
- * written commits, and again between the commit and its acknowledgement: a commit that crosses the deadline there is
- * never acknowledged, the connection closes instead, as it does when the server dies. docs/internals/fence.md has the argument
- * and what was seen for each class of statements.
+ * Each backend reads the clock itself, so the fence holds even if the supervisor and the agent are killed, frozen or
+ * swapped out. The lease is checked when a statement starts (rejecting what a hot standby rejects), when a writing
+ * transaction commits, and between the commit and its acknowledgement. A commit that crosses the deadline is never
+ * acknowledged; the connection closes, as it would if the server died. docs/internals/fence.md gives the reasoning and
+ * the behavior of each class of statements.
  *
- * Who is not fenced, and why:
- *	- a server in recovery: PostgreSQL itself refuses writes; the lease counts from the promotion on;
- *	- autovacuum: it changes no row that a client can see and acknowledges nothing to anyone, and stopping it could let
- *	  transaction ids run out;
- *	- the agent's marker session (superuser with this supervisor's marker_key) before `open`, never past the deadline;
- *	- a superuser who repairs what blocks the marker (repair.c), also never past the deadline;
- *	- a transaction that has written to temporary tables only: they end with the session, here or anywhere.
- * Parallel workers inherit XactReadOnly from their leader, are refused xids by PostgreSQL, and only the leader commits:
- * they are looked at when a function that writes without an id ran in them.
- * Other background workers (logical apply, extensions' own) are fenced like a client: what they commit must not be
- * confirmed to anyone either. They do not start work until the node is open (worker_wait.c).
+ * The following are exempt:
+ * - A server in recovery. PostgreSQL itself rejects writes, and the lease applies from the promotion on.
+ * - Autovacuum. It changes no visible row and acknowledges nothing, and stopping it could exhaust transaction IDs.
+ * - The agent's marker session (a superuser with this supervisor's marker_key) before `open`, but never past the
+ *   deadline.
+ * - A superuser who repairs what blocks the marker (repair.c), also never past the deadline.
+ * - A transaction that wrote only to temporary tables, which never outlive the session.
+ *
+ * Parallel workers inherit XactReadOnly, cannot obtain XIDs and leave the commit to their leader, so they are checked
+ * only after running a function that writes without an XID. Other background workers (logical apply, other extensions)
+ * are fenced like clients, because their commits must not be confirmed either. They do not start work until the node is
+ * open (worker_wait.c).
  */
 #include "pg_replica.h"
 
@@ -65,22 +66,22 @@ typedef enum FenceState
 static ExecutorStart_hook_type previous_executor_start = NULL;
 static ProcessUtility_hook_type previous_process_utility = NULL;
 
-/* What is known about the transaction at hand; emptied at its end. */
+/* State of the current transaction, reset when it ends. */
 typedef struct TransactionFacts
 {
-	bool		has_effect;		/* it did something that counts as a write and may need no transaction id */
+	bool		has_effect;		/* it performed a write that may not need an XID */
 	bool		beyond_temporary;	/* it may have changed more than temporary tables */
-	bool		changes_rows;	/* of tables that a standby has as well, if it has found any */
-	bool		had_id;			/* when its commit was checked */
-	bool		must_be_acknowledged;	/* its commit was checked, so the answer is checked as well */
-	bool		is_marker;		/* of the marker session; looked up while catalogs can still be read */
+	bool		changes_rows;	/* it ran DML on WAL-logged tables, even if no row matched */
+	bool		had_id;			/* it had an XID when its commit was checked */
+	bool		must_be_acknowledged;	/* its commit was checked, so the reply must be too */
+	bool		is_marker;		/* it is in the marker session; set while catalogs are readable */
 	bool		is_repair;		/* the current utility statement was admitted as a repair */
-	bool		became_read_only;	/* by the fence, not by its own wish */
+	bool		became_read_only;	/* the fence made it read-only, not the client */
 } TransactionFacts;
 
 static TransactionFacts transaction = {0};
 
-/* The key alone decides nothing: setting it needs a superuser, and so does using it. Other sessions have none to read. */
+/* The key alone is not enough: both setting it and using it require a superuser. Other sessions have no key to read. */
 bool
 pg_replica_is_marker_session(void)
 {
@@ -88,7 +89,7 @@ pg_replica_is_marker_session(void)
 		pg_replica_marker_key_matches(pg_replica_marker_key) && superuser_arg(GetSessionUserId());
 }
 
-/* The clock first, recovery last: RecoveryInProgress() reads shared memory as long as recovery lasts. */
+/* Check the clock before recovery, because RecoveryInProgress() reads shared memory for as long as recovery lasts. */
 static FenceState
 fence_state(bool marker)
 {
@@ -208,7 +209,10 @@ is_temporary(Oid relation)
 	return OidIsValid(relation) && get_rel_persistence(relation) == RELPERSISTENCE_TEMP;
 }
 
-/* Not from the catalog's cache: the executor is about to open it, so that this touches no memory that it would not. It is locked. */
+/*
+ * Opens the relation instead of using the syscache: the executor is about to open it too, so this touches no additional
+ * memory. The relation is already locked.
+ */
 static char
 persistence_of(Oid target)
 {
@@ -219,7 +223,10 @@ persistence_of(Oid target)
 	return persistence;
 }
 
-/* The persistence of the longest-lived table that it changes. Unlogged, when it names none: that is not known to be temporary. */
+/*
+ * Returns the persistence of the most durable target table. A statement without targets counts as unlogged, because it
+ * is not known to be temporary.
+ */
 static char
 persistence_of_targets(const PlannedStmt *statement)
 {
@@ -258,7 +265,7 @@ executor_start(QueryDesc *query, int eflags)
 
 	if (changes_rows(query) && !(eflags & EXEC_FLAG_EXPLAIN_ONLY) && (state != FENCE_CLEAR || !transaction.changes_rows))
 		check_change(query, state);
-	/* Row locks, nextval() and whatever functions do inside. */
+	/* Read-only mode blocks row locks, nextval() and writes inside functions. */
 	if (state != FENCE_CLEAR)
 		become_read_only();
 	FAULT_POINT("statement_checked");
@@ -274,7 +281,7 @@ pg_replica_changes_rows(void)
 	return transaction.changes_rows;
 }
 
-/* A function of PostgreSQL that writes is about to be called (fence_functions.c). */
+/* Called before a built-in function that writes (fence_functions.c). */
 void
 pg_replica_check_function(const char *name, bool minds_read_only)
 {
@@ -311,7 +318,7 @@ writes_though_read_only(const Node *statement)
 		IsA(statement, ReindexStmt) || IsA(statement, ClusterStmt);
 }
 
-/* Of those, the ones that can end without a commit that the transaction callback sees. */
+/* The subset of those statements that can finish without a commit visible to the transaction callback. */
 static bool
 needs_look_afterwards(const Node *statement)
 {
@@ -319,8 +326,8 @@ needs_look_afterwards(const Node *statement)
 }
 
 /*
- * Can this statement change anything but temporary tables by itself? What it runs inside is looked at there. This
- * matters for unlogged tables only: everything else that is changed shows in the WAL.
+ * Can this statement itself change anything but temporary tables? Nested statements are checked separately. This
+ * matters only for unlogged tables, because every other change shows in the WAL.
  */
 static bool
 goes_beyond_temporary(const Node *statement)
@@ -358,10 +365,10 @@ check_utility(const Node *statement)
 	FenceState	state;
 
 	transaction.is_repair = false;
-	/* The next transaction inherits what this one was to be, not what the fence made of it. */
+	/* A chained transaction inherits the mode that the client chose, not the one that the fence imposed. */
 	if (is_chained(statement) && transaction.became_read_only)
 		XactReadOnly = false;
-	/* COMMIT and ROLLBACK must work in an aborted transaction, where catalogs can not be read. */
+	/* COMMIT and ROLLBACK must work in an aborted transaction, where catalogs cannot be read. */
 	if (IsAbortedTransactionBlockState())
 		return;
 	pg_replica_guard_marker(statement);
@@ -383,7 +390,7 @@ check_utility(const Node *statement)
 		transaction.beyond_temporary = true;
 }
 
-/* It has ended with its work done, perhaps under another transaction's id, or under none. */
+/* Checks the lease after a statement that finished its work under another transaction's XID, or without one. */
 static void
 look_afterwards(bool is_repair)
 {
@@ -412,8 +419,8 @@ process_utility(UTILITY_PARAMETERS)
 /* ---- commit ---- */
 
 /*
- * A parallel worker of a subscription does not speak to the publisher, its leader does: it confirms what was prepared as
- * soon as this worker says that it is done, without asking what is flushed. The signal reaches it before that.
+ * A parallel apply worker's leader confirms a prepared transaction to the publisher as soon as the worker reports it
+ * done, without checking the flush position. This signal reaches the leader before that report.
  */
 static void
 end_leader_of_subscription(void)
@@ -427,11 +434,11 @@ end_leader_of_subscription(void)
 }
 
 /*
- * Let the client see a closed connection instead of success. Called after the commit record is written, so nothing
- * here may throw; the backend ends at its next check for interrupts, before it flushes anything.
+ * Makes the client see a closed connection instead of success. The commit record is already written, so nothing here
+ * may throw. The backend exits at its next interrupt check, before flushing any output.
  *
- * A logical apply worker has no connection to close, and may report to its publisher before that check. What it
- * reports as safe is what is flushed here up to the end of each commit: this one's is set beyond any.
+ * A logical apply worker has no connection to close and may send feedback before that check. It confirms a commit once
+ * local WAL is flushed to the commit's end, so that end is set to an unreachable position.
  */
 void
 pg_replica_suppress_acknowledgement(const char *reason)
@@ -453,7 +460,7 @@ pg_replica_suppress_acknowledgement(const char *reason)
 
 /*
  * PostgreSQL commits a transaction asynchronously and without standbys when it has an id but wrote no WAL: it changed
- * temporary or unlogged tables. A page image that a mere reading wrote counts as WAL here: such a commit is refused.
+ * temporary or unlogged tables. A page image written by a read counts as WAL here, so such a commit is refused.
  */
 static bool
 changed_only_temporary(void)
@@ -462,7 +469,9 @@ changed_only_temporary(void)
 		!transaction.beyond_temporary && !transaction.has_effect;
 }
 
-/* A subscription's worker does it without a statement: under the prepared transaction's id, within one that has none. */
+/*
+ * An apply worker finishes a prepared transaction without a statement, inside a transaction that has no XID of its own.
+ */
 static bool
 has_finished_prepared(void)
 {
@@ -487,7 +496,7 @@ check_commit(const char *what)
 		transaction.is_marker = true;
 		state = fence_state(true);
 	}
-	/* What a worker has finished stays finished; all that is left is not to confirm it. */
+	/* A prepared transaction that a worker finished cannot be undone; only its confirmation can be withheld. */
 	if (state != FENCE_CLEAR && !has_finished_prepared())
 		refuse(state, what);
 	transaction.must_be_acknowledged = true;
@@ -495,8 +504,8 @@ check_commit(const char *what)
 }
 
 /*
- * A library that was loaded before this one is called after it, and some write in the middle of a commit. PostgreSQL does so
- * too, when it empties or drops temporary tables.
+ * Detects writes after the pre-commit check. Libraries loaded earlier are called later, and some write during commit.
+ * So does PostgreSQL when it truncates or drops temporary tables.
  */
 static bool
 has_written_since(void)
@@ -531,7 +540,7 @@ fence_event(XactEvent event)
 			return;
 
 		case XACT_EVENT_PARALLEL_PRE_COMMIT:
-			/* What a function did here without an id is not known to the leader. */
+			/* The leader does not know what a function wrote here without an XID. */
 			if (transaction.has_effect)
 				check_commit("a parallel query");
 			return;
@@ -548,8 +557,8 @@ fence_event(XactEvent event)
 }
 
 /*
- * The library's only one: each call from the server into it costs a short statement more than all that is done here. The
- * fence comes last, so that it looks at the answer after the wait for standbys.
+ * The library's only transaction callback, because each extra callback costs a short statement more than all the work
+ * done here. The fence runs last so that it checks the lease after the wait for standbys.
  */
 static void
 transaction_callback(XactEvent event, void *arg)
@@ -563,8 +572,8 @@ transaction_callback(XactEvent event, void *arg)
 }
 
 /*
- * The callback that is registered last runs first, and the answer must be checked after everything that can wait: call
- * this before others register theirs.
+ * Call this before other callbacks are registered. They run in reverse order, and the acknowledgement must be checked
+ * after everything that can wait.
  */
 void
 pg_replica_install_commit_fence(void)

@@ -81,7 +81,7 @@ static const struct config_enum_entry log_level_options[] = {
 };
 
 #define NODE_ID_MAX 63
-/* What pg_basebackup takes, in kilobytes a second. */
+/* The range that pg_basebackup accepts, in kB/s. */
 #define REBUILD_RATE_MIN 32
 #define REBUILD_RATE_MAX 1048576
 #define MAX_REQUIRED_STANDBYS 1000
@@ -105,7 +105,7 @@ valid_node_id(const char *name, size_t length)
 	return true;
 }
 
-/* Copy of text[0..length) without the blanks around it. */
+/* Returns a copy of text[0..length) without surrounding whitespace. */
 static char *
 trimmed(const char *text, size_t length)
 {
@@ -119,7 +119,7 @@ trimmed(const char *text, size_t length)
 	return pnstrdup(text, length);
 }
 
-/* Splits at commas; entries without the blanks around them. The empty text gives no entry. */
+/* Splits at commas and trims the entries. An empty string has no entries. */
 static List *
 split_at_commas(const char *text)
 {
@@ -157,7 +157,7 @@ parse_whole_number(const char *text, long min, long max, int *value)
 	return true;
 }
 
-/* One "name=host:port". False: *problem says what is wrong with it. */
+/* Parses one "name=host:port". On failure, returns false and sets *problem. */
 static bool
 parse_peer(const char *entry, PgReplicaPeer *peer, char **problem)
 {
@@ -430,7 +430,7 @@ check_rebuild_max_rate(int *value, void **extra, GucSource source)
 	return false;
 }
 
-/* Processes prove with this that they have read a configuration (docs/internals/supervisor-protocol.md). */
+/* Processes acknowledge a configuration reload through this hook (docs/internals/supervisor-protocol.md). */
 static void
 assign_reload_generation(int value, void *extra)
 {
@@ -659,7 +659,7 @@ define_agent(void)
 							HIDDEN_FLAGS, NULL, pg_replica_assign_required_standbys, NULL);
 }
 
-/* What the configuration says before the settings are defined: PostgreSQL keeps it as unchecked text. */
+/* Until these settings are defined, PostgreSQL keeps their configured values as unchecked text. */
 static const char *const all_settings[] = {
 	"pg_replica.enabled", "pg_replica.node_id", "pg_replica.peers", "pg_replica.bootstrap", "pg_replica.advertise_dsn",
 	"pg_replica.replication_user",
@@ -699,7 +699,7 @@ pg_replica_define_settings(bool strict)
 	EmitWarningsOnPlaceholders("pg_replica");
 #endif
 
-	/* Check again what was configured, without setting it: FATAL with the check's own DETAIL and HINT. */
+	/* Validate the configured values without applying them. A failure is FATAL, with the check's DETAIL and HINT. */
 	for (int i = 0; i < lengthof(all_settings); i++)
 	{
 		if (configured[i] == NULL)
@@ -722,7 +722,7 @@ pg_replica_synchronous_name(void)
 	return synchronous_options[pg_replica_synchronous].name;
 }
 
-/* The published promise: a long statement may have begun before this session could read of it. */
+/* Also consults the published promise, because a long statement may have started before this session could reload. */
 bool
 pg_replica_quorum_mode(void)
 {

@@ -1,19 +1,18 @@
 /*
  * lease.c
- *		The lease word in shared memory, and the SQL functions that read it.
+ *		The shared-memory lease, and the SQL functions that read it.
  *
- * The supervisor is the only writer; every backend reads. What decides about writing is ONE atomic 64-bit word, so that
- * a reader can never see half of a change: the deadline by CLOCK_BOOTTIME in nanoseconds, its two lowest bits replaced
- * by `open` and by the number of the slot with the deadlines of the other two clocks. A new deadline goes into the slot
- * that is not in use, then into the word: a writer that is stopped half way leaves the old deadline whole, and nobody
- * waits for it. 0 is "expired and closed", the state at every start of the server. The token beside it is only shown
- * and compared by the supervisor; it is changed only while the word is 0.
+ * Only the supervisor writes the lease; every backend reads it. Permission to write depends on one atomic 64-bit word,
+ * so a reader never sees a partial update. The word is the CLOCK_BOOTTIME deadline in nanoseconds, with its two lowest
+ * bits replaced by `open` and by the index of the slot holding the other two clocks' deadlines. A new deadline is
+ * written to the unused slot and then to the word, so a writer that stops halfway leaves the old deadline intact and
+ * blocks no reader. 0 means expired and closed, the state at every server start. The token is only displayed, and
+ * compared by the supervisor; it changes only while the word is 0.
  *
- * Why three clocks. CLOCK_MONOTONIC stands still while the machine is suspended, CLOCK_BOOTTIME does not, but on some
- * machines both stand still while the hypervisor pauses them, and only CLOCK_REALTIME is put right afterwards. The
- * holder of a lease counts whichever has gone furthest since its stamp: a clock that stops, or is set back, can not
- * lengthen the lease while another one goes on. A wall clock that is set forward ends the lease early; the next renewal
- * brings it back.
+ * Three clocks are needed. CLOCK_MONOTONIC stops during suspend and CLOCK_BOOTTIME does not. On some machines both stop
+ * during a hypervisor pause, and only CLOCK_REALTIME is corrected afterwards. The holder uses whichever clock has
+ * advanced most since the lease start, so a clock that stops or is set back cannot extend the lease while another runs.
+ * A forward step of the wall clock expires the lease early, until the next renewal.
  */
 #include "pg_replica.h"
 
@@ -77,7 +76,9 @@ request_shared_memory(void)
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_arrivals_size()));
 }
 
-/* Runs at each (re)initialisation of shared memory, so that the lease is born expired after a crash restart as well. */
+/*
+ * Runs at each (re)initialisation of shared memory, so that the lease starts out expired after a crash restart as well.
+ */
 static void
 create_shared_memory(void)
 {
@@ -141,7 +142,7 @@ read_clock(clockid_t clock)
 {
 	struct timespec now;
 
-	/* It can fail only for a clock that the kernel does not have; a time without end keeps the fence shut then. */
+	/* This fails only if the kernel lacks the clock. Returning the maximum time keeps the fence closed. */
 	if (clock_gettime(clock, &now) != 0)
 		return PG_UINT64_MAX;
 	return (uint64) now.tv_sec * UINT64CONST(1000000000) + (uint64) now.tv_nsec;
@@ -170,7 +171,7 @@ time_left(uint64 deadline_ns, uint64 now_ns)
 	return deadline_ns > now_ns ? deadline_ns - now_ns : 0;
 }
 
-/* The deadline and the open bit as they stood together at one time. When they change under us again and again: expired. */
+/* Returns a consistent reading of the deadline and the open bit. If they keep changing, the lease counts as expired. */
 static PgReplicaTimes
 read_deadline(bool *open)
 {
@@ -203,7 +204,10 @@ read_deadline(bool *open)
 	return deadline;
 }
 
-/* Is no clock within `margin_ns` of its deadline? That is read first: a clock read before it would say less than is true. */
+/*
+ * True if no clock is within `margin_ns` of its deadline. The deadline is read first, since an earlier clock reading
+ * would be stale.
+ */
 static bool
 lasts(uint64 margin_ns, bool *open)
 {
@@ -224,10 +228,12 @@ pg_replica_lease_valid(bool *open)
 }
 
 /*
- * For the start of a statement, never for a commit: was the lease open and valid when PostgreSQL received the statement at hand? False
- * also when that is not sure. Three clocks cost a short statement more than all else here, so that a look serves those that come right
- * after it, by the time that PostgreSQL has read for each. What runs inside of a statement has no time of its own, and is looked at anew;
- * so is all after a wall clock that went back, and after a change of the word.
+ * Was the lease open and valid when PostgreSQL received the current statement? Returns false if uncertain. Use this at
+ * statement start, never for a commit.
+ *
+ * Reading three clocks is the fence's main cost for a short statement, so one check is reused for statements that
+ * closely follow it, judged by their start timestamps. Nested statements have no timestamp of their own and are always
+ * checked. A backward step of the wall clock or a change of the word also forces a new check.
  */
 bool
 pg_replica_lease_open_for_statement(void)
@@ -264,8 +270,8 @@ pg_replica_set_drain_since(TimestampTz since)
 }
 
 /*
- * The whole word, for showing and for the supervisor. When the token changes under us again and again, the answer is
- * "expired and closed": a torn read must never look valid.
+ * Reads the whole lease, for display and for the supervisor. If the token keeps changing, the result is expired and
+ * closed, because a torn read must never look valid.
  */
 PgReplicaLease
 pg_replica_lease_read(void)
@@ -311,7 +317,10 @@ pg_replica_token_compare(PgReplicaToken a, PgReplicaToken b)
 	return 0;
 }
 
-/* The word becomes (token, expired, closed). The word is emptied first: no reader sees the new token with the old time. */
+/*
+ * Sets the lease to (token, expired, closed). The word is cleared first, so no reader sees the new token with the old
+ * deadline.
+ */
 void
 pg_replica_lease_grant(PgReplicaToken token)
 {
@@ -326,9 +335,9 @@ pg_replica_lease_grant(PgReplicaToken token)
 }
 
 /*
- * The lease goes on until one clock is `duration_ns` past its reading in the stamp. Stamps are ordered by CLOCK_BOOTTIME,
- * which nobody can set: a later one replaces the deadlines of all three clocks, or a wall clock that was set back would
- * leave a deadline behind that it takes an hour to reach. The lowest bits are given away, downwards: 3 ns earlier at most.
+ * Extends the lease until any clock is `duration_ns` past its reading in `stamp`. Stamps are ordered by CLOCK_BOOTTIME,
+ * which cannot be set. A later stamp replaces all three deadlines; otherwise setting the wall clock back would leave
+ * its deadline far in the future. The flag bits round the deadline down by at most 3 ns.
  */
 void
 pg_replica_lease_extend(const PgReplicaTimes *stamp, uint64 duration_ns)
@@ -373,7 +382,7 @@ pg_replica_lease_expire(void)
 	pg_memory_barrier();
 }
 
-/* A new random key for each start of the supervisor; the key of an earlier one is void from then on. */
+/* Generates a random key at each supervisor start, which invalidates the previous key. */
 const char *
 pg_replica_new_marker_key(void)
 {
@@ -443,14 +452,14 @@ pg_replica_note_marker_place(Oid database, Oid role)
 	pg_atomic_write_u32(&shared->marker_role, role);
 }
 
-/* Where this server has written the marker last; invalid: not since its start. */
+/* The database in which the marker was last written; InvalidOid if none was written since server start. */
 Oid
 pg_replica_marker_database(void)
 {
 	return shared != NULL ? pg_atomic_read_u32(&shared->marker_database) : InvalidOid;
 }
 
-/* Whose session that was. */
+/* The role that last wrote the marker. */
 Oid
 pg_replica_marker_role(void)
 {
@@ -458,8 +467,8 @@ pg_replica_marker_role(void)
 }
 
 /*
- * Shall a repeating line be written? It is remembered here, because each attempt to connect is a process of its own.
- * Two processes at once may both write: it is only a log.
+ * Should a repeating line be logged now? The state is shared because each connection attempt is a separate process. A
+ * race between two processes only duplicates a log line.
  */
 bool
 pg_replica_log_is_due(int line, uint64 text, uint64 interval_ns)

@@ -1,13 +1,13 @@
 /*
  * marker_guard.c
- *		Writes the marker, by which an election knows whose WAL a node holds, and keeps it where it is.
+ *		Writes and protects the promotion marker, which tells an election whose WAL a node holds.
  *
- * The marker is the comment of the function that writes it (pg_replica.token shows it). It is transactional, in the WAL and in
- * every copy of the data like a row of a table, and no part of what logical replication sends or changes.
+ * The marker is stored as the comment on the function that writes it, and pg_replica.token shows it. Like a table row,
+ * it is transactional, WAL-logged and present in every copy, but logical replication neither sends nor changes it.
  *
- * A node whose data lost it would count as older than all others, whatever it has received. So nobody drops it, by DROP
- * EXTENSION or any other way, while pg_replica manages the server. In a database where none was ever written it is missed
- * by nobody.
+ * A node that lost the marker would rank behind all others, whatever WAL it has. It therefore cannot be dropped, by
+ * DROP EXTENSION or otherwise, while pg_replica manages the server. Databases that never held a marker are not
+ * protected.
  */
 #include "pg_replica.h"
 
@@ -41,7 +41,7 @@ refuse(const char *what)
 					 "environment, and then drop the extension.")));
 }
 
-/* By name: they are looked up in whichever database the session is connected to. */
+/* Objects are matched by name, because the session may be connected to any database. */
 static bool
 is_ours(const char *name, const char *wanted, Oid namespace)
 {
@@ -68,14 +68,14 @@ is_marked(void)
 	return OidIsValid(function) && GetComment(function, ProcedureRelationId, 0) != NULL;
 }
 
-/* Of a database or a role, and of where the marker was written last, if it was. */
+/* True if this database or role is the one last used to write the marker. */
 static bool
 is_used(Oid one, Oid used)
 {
 	return OidIsValid(used) && one == used;
 }
 
-/* With it the agents would lose the marker, and the database that they log in to: no node could be promoted any more. */
+/* The agents would lose the marker and the database that they log in to, so no node could be promoted. */
 static void
 refuse_database(const char *what)
 {
@@ -109,7 +109,7 @@ pg_replica_guard_drop(Oid classId, Oid objectId)
 		refuse_role("drop");
 }
 
-/* COMMENT ON the function itself, of which no object access hook is told. */
+/* Checks COMMENT ON the marker function, which does not invoke the object access hook. */
 static void
 check_comment(const CommentStmt *comment)
 {
@@ -137,7 +137,7 @@ turns_off(const List *options, const char *name)
 	return false;
 }
 
-/* The agents that are in stay in; after their next start there would be no primary, and nobody could take this back. */
+/* Connected agents would keep working, but after they restart there would be no primary on which to undo the change. */
 static void
 check_alter_database(const AlterDatabaseStmt *alter)
 {

@@ -29,9 +29,9 @@ extern PGDLLEXPORT void _PG_init(void);
 #define STANDBY_SIGNAL "standby.signal"
 #define RECOVERY_SIGNAL "recovery.signal"
 
-/* ---- which process ---- */
+/* ---- process detection ---- */
 
-/* Does this argument, a cluster of short options, contain -C? *takes_next: its last option's value is the next one. */
+/* Does this group of short options contain -C? Sets *takes_next if the next argument is its last option's value. */
 static bool
 has_option_c(const char *argument, bool *takes_next)
 {
@@ -51,8 +51,8 @@ has_option_c(const char *argument, bool *takes_next)
 }
 
 /*
- * `postgres -C name` for a setting that is computed at run time goes through here with every global looking like a
- * real start; only the command line tells. When that can not be read, be careful: no start is better than a wrong one.
+ * For a setting computed at run time, only the command line distinguishes `postgres -C name` from a real start. If the
+ * command line is unreadable, fail rather than risk an unsafe start.
  */
 static bool
 only_shows_a_setting(void)
@@ -93,7 +93,7 @@ disabled_by_environment(void)
 	return value != NULL && strcmp(value, "1") == 0;
 }
 
-/* ---- what must be right before a start ---- */
+/* ---- startup checks ---- */
 
 static void
 refuse_if_there(const char *directory, const char *name)
@@ -212,7 +212,7 @@ clear_upstream(void)
 {
 	pg_replica_edit_auto_conf(list_make4("primary_conninfo", "''", "primary_slot_name", ""));
 	SetConfigOption("primary_conninfo", "", PGC_POSTMASTER, PGC_S_FILE);
-	/* Not when it is unset: the next reload would report it as removed from the file. */
+	/* Skip an unset value, which the next reload would report as removed from the file. */
 	if (GetConfigOption("primary_slot_name", false, false)[0] != '\0')
 		SetConfigOption("primary_slot_name", "", PGC_POSTMASTER, PGC_S_FILE);
 	if (GetConfigOption("primary_conninfo", false, false)[0] != '\0')
@@ -223,7 +223,7 @@ clear_upstream(void)
 				 errhint("Remove it from the command that starts the server.")));
 }
 
-/* A copy that was never consistent: the WAL of its backup may be in the archive only. */
+/* True for a copy that has never reached consistency. The WAL of its backup may exist only in the archive. */
 static bool
 is_unfinished_copy(void)
 {
@@ -312,7 +312,7 @@ ignore_recovery_targets(void)
 	initStringInfo(&ignored);
 	for (int i = 0; i < lengthof(targets); i++)
 	{
-		/* Only what is set: the server takes no second target, not even an empty one. */
+		/* Override only targets that are set, because the server rejects a second target even if it is empty. */
 		if (strcmp(GetConfigOption(targets[i].name, false, false), targets[i].none) == 0)
 			continue;
 		appendStringInfo(&ignored, "%s%s", ignored.len == 0 ? "" : ", ", targets[i].name);
@@ -339,7 +339,7 @@ ignore_recovery_targets(void)
 static void
 raise_limits(bool as_primary)
 {
-	/* The server has checked it a moment ago. */
+	/* The server has just verified the CRC. */
 	bool		crc_is_right;
 	ControlFileData *recorded = get_controlfile(DataDir, &crc_is_right);
 	const struct
@@ -375,7 +375,7 @@ raise_limits(bool as_primary)
 }
 
 #if PG_VERSION_NUM >= 140000 && defined(HAVE_SYNCFS)
-/* PostgreSQL looks for other file systems behind links only: of pg_wal, and of tablespaces. */
+/* PostgreSQL expects other file systems only behind the symbolic links of pg_wal and tablespaces. */
 static bool
 is_on_one_volume(void)
 {
@@ -432,7 +432,7 @@ _PG_init(void)
 	pg_replica_install_shared_memory();
 	if (real && !pg_replica_enabled && !disabled_by_environment())
 		refuse_second_primary();
-	/* The recovery in single-user mode before a rewind is a part of the same wait. */
+	/* Single-user recovery before a rewind adds to the same downtime. */
 	if (!IsPostmasterEnvironment || (real && pg_replica_enabled))
 		prefer_syncfs();
 	if (!real || !pg_replica_enabled)

@@ -1,19 +1,19 @@
 /*
  * pg_replica.h
- *		Shared declarations of the C part of pg_replica: settings, the lease word, the fence, the supervisor worker.
+ *		Shared declarations of the C part of pg_replica: settings, the lease, the fence, the supervisor worker.
  *
- * pg_replica.c		_PG_init: which process are we in, forced settings, standby start
+ * pg_replica.c		_PG_init: process detection, forced settings, standby start
  * guc.c			the settings and their checks
- * lease.c			the lease word in shared memory, and the SQL functions that read it
- * sync_list.c		who has read the list of synchronous standbys
+ * lease.c			the shared-memory lease, and the SQL functions that read it
+ * sync_list.c		which processes have read the list of synchronous standbys
  * fence.c			hooks that keep every backend from writing without a lease
- * fence_functions.c	of it: PostgreSQL's functions that write without a statement that says so
- * marker_guard.c	nobody but the agent touches the marker
- * sessions.c		what sessions of a fenced server are told, and the end of those that have written
+ * fence_functions.c	fences built-in functions that write
+ * marker_guard.c	writes and protects the promotion marker
+ * sessions.c		reports read-only status to sessions and terminates fenced writers
  * repair.c			statements that a superuser may run while the marker is blocked
  * worker_wait.c	other extensions' background workers wait for the primary to open
  * arrivals.c		new connections wait for a server that is about to open
- * sync_wait.c		quorum mode: no acknowledgement that no standby stands behind
+ * sync_wait.c		quorum mode: acknowledges only commits that standbys have confirmed
  * fault_points.c	where tests hold a process; in the fault-injection build only
  * supervisor.c		the background worker's loop: lease, reloads, shutdown, postmaster death
  * agent_process.c	starting and reaping the agent process, the non-blocking pipe to it
@@ -26,7 +26,7 @@
  * slot_copies.c	reads and writes replication slots for the agent
  * stream_wait.c	logical WAL senders wait for the standbys
  * json_writer.c	JSON output
- * log_throttle.c	one line in 10 s of those that a standby without an upstream repeats
+ * log_throttle.c	limits repeated lines of a standby without an upstream to one per 10 s
  * socket_call.c	SQL function -> agent over its local socket
  *
  * Linux only: CLOCK_BOOTTIME and /proc are used.
@@ -48,7 +48,10 @@
 #define PG_REPLICA_VERSION "0.3.0"
 #define NANOS_PER_MILLI INT64CONST(1000000)
 
-/* PostgreSQL finds these by name. All that follows is the library's own, and is reached without a table of addresses. */
+/*
+ * PostgreSQL looks these up by name. All later symbols are private to the library, so access to them needs no
+ * indirection.
+ */
 extern PGDLLEXPORT void pg_replica_supervisor_main(Datum arg);
 extern PGDLLEXPORT void pg_replica_worker_main(Datum arg);
 #pragma GCC visibility push(hidden)
@@ -118,12 +121,12 @@ extern void pg_replica_define_settings(bool strict);
 /* The state directory as an absolute path (palloc'd). */
 extern char *pg_replica_state_directory(void);
 
-/* Of PostgreSQL or an extension; NULL: there is none. */
+/* Finds a setting of PostgreSQL or an extension. Returns NULL if there is none. */
 extern struct config_generic *pg_replica_find_setting(const char *name);
 
 /*
- * Do the configuration files, as last read, still name this node? When pg_replica.conf is not included any more, or is another
- * node's, what they say of pg_replica.* is not meant for this server.
+ * Do the configuration files, as last read, still name this node? When pg_replica.conf is not included any more, or is
+ * another node's, their pg_replica.* values are not meant for this server.
  */
 extern bool pg_replica_configured_as_started(void);
 
@@ -138,7 +141,7 @@ extern bool pg_replica_quorum_mode(void);
 extern bool pg_replica_parse_peers(const char *text, List **peers, char **problem, char **advice);
 extern bool pg_replica_parse_tags(const char *text, PgReplicaTags *tags, char **problem, char **advice);
 
-/* ---- the lease word (lease.c) ---- */
+/* ---- the shared-memory lease (lease.c) ---- */
 
 #define MARKER_KEY_LENGTH 64	/* hexadecimal digits */
 
@@ -148,7 +151,9 @@ typedef struct PgReplicaToken
 	uint64		index;
 } PgReplicaToken;
 
-/* One reading of each clock, in nanoseconds. A lease counts by the one that has gone furthest since its stamp. */
+/*
+ * One reading of each clock, in nanoseconds. A lease is measured by the clock that has advanced most since its start.
+ */
 typedef struct PgReplicaTimes
 {
 	uint64		boottime_ns;
@@ -167,7 +172,7 @@ extern void pg_replica_install_shared_memory(void);
 extern bool pg_replica_shared_memory_ready(void);
 extern void pg_replica_require_shared_memory(void);
 
-/* CLOCK_BOOTTIME in nanoseconds: it goes on while the machine is suspended. */
+/* CLOCK_BOOTTIME in nanoseconds. It keeps running while the machine is suspended. */
 extern uint64 pg_replica_boottime_ns(void);
 extern PgReplicaTimes pg_replica_times(void);
 
@@ -188,12 +193,12 @@ extern void pg_replica_lease_expire(void);
 extern const char *pg_replica_new_marker_key(void);
 extern int	pg_replica_token_compare(PgReplicaToken a, PgReplicaToken b);
 
-/* For the startup process: it has read a configuration with this pg_replica.reload_generation. */
+/* Called by the startup process after it reads a configuration with this pg_replica.reload_generation. */
 extern void pg_replica_acknowledge_generation(int generation);
 extern int	pg_replica_acknowledged_generation(void);
 
 /*
- * pg_replica.required_standbys as the checkpointer has it, in the low 32 bits; the others count its changes. Only the
+ * The low 32 bits hold the checkpointer's pg_replica.required_standbys, and the high bits count its changes. Only the
  * checkpointer publishes.
  */
 extern void pg_replica_publish_promise(int required_standbys);
@@ -221,7 +226,7 @@ extern bool pg_replica_log_is_due(int line, uint64 text, uint64 interval_ns);
 
 /* ---- the fence (fence.c) ---- */
 
-/* Of a ProcessUtility_hook, and to call the next one with. */
+/* The parameters of a ProcessUtility_hook, and the arguments for calling the next hook. */
 #if PG_VERSION_NUM >= 140000
 #define UTILITY_PARAMETERS \
 	PlannedStmt *statement, const char *queryString, bool readOnlyTree, ProcessUtilityContext context, \
@@ -244,10 +249,10 @@ extern bool pg_replica_finishes_prepared(const Node *statement);
 /* A function that writes is about to run: refuse it, make the transaction read-only, or remember it. */
 extern void pg_replica_check_function(const char *name, bool minds_read_only);
 
-/* May this session not write now? */
+/* True if this session is currently not allowed to write. */
 extern bool pg_replica_fenced(void);
 
-/* The same for showing: works outside of a transaction, where a marker session counts like any other. */
+/* The same, for display. Works outside a transaction, where the marker session is treated like any other. */
 extern bool pg_replica_session_reads_only(void);
 
 /* True if the fence admitted the current statement as a repair. */
@@ -277,10 +282,10 @@ extern int	pg_replica_end_write_sessions(TransactionId horizon);
 /* Is this the agent's own session? Reads catalogs: needs a transaction that has not failed. */
 extern bool pg_replica_is_marker_session(void);
 
-/* Has the transaction at hand run a statement that changes rows, whether it has found any or not? */
+/* True if the current transaction has run a statement that changes rows, even if no row matched. */
 extern bool pg_replica_changes_rows(void);
 
-/* Closes the connection without an answer. For the time after the commit record: never throws. */
+/* Closes the connection without a reply. Never throws, so it is safe after the commit record is written. */
 extern void pg_replica_suppress_acknowledgement(const char *reason);
 
 /* ---- new connections (arrivals.c) ---- */
@@ -289,7 +294,7 @@ extern Size pg_replica_arrivals_size(void);
 extern void pg_replica_arrivals_attach(void);
 extern void pg_replica_install_arrivals(void);
 
-/* Until when, by CLOCK_BOOTTIME, a connection that has just been authenticated may be kept waiting. */
+/* The CLOCK_BOOTTIME until which a newly authenticated connection may be held. */
 extern uint64 pg_replica_connection_wait_limit_ns(void);
 
 /* For the supervisor only. */
@@ -304,7 +309,7 @@ extern void pg_replica_set_drain_since(TimestampTz since);
 
 /* ---- waiting for a standby (sync_wait.c) ---- */
 
-/* Before the fence's hooks for statements, whose refusal then comes first. */
+/* Call this before installing the fence's statement hooks, so that the fence rejects a statement first. */
 extern void pg_replica_install_sync_wait(void);
 extern void pg_replica_sync_wait_event(XactEvent event);
 extern void pg_replica_assign_required_standbys(int value, void *extra);
@@ -398,9 +403,9 @@ typedef struct AgentProcess
 	pid_t		pid;			/* 0: not running */
 	int			fd;				/* our end of the socketpair, -1: none */
 	StringInfoData in;			/* bytes of lines not yet complete */
-	StringInfoData out;			/* bytes that the socket did not take yet */
+	StringInfoData out;			/* bytes not yet written to the socket */
 	bool		skipping;		/* inside a line that is too long */
-	bool		broken;			/* the agent does not read: hang up, it exits */
+	bool		broken;			/* the agent is not reading; disconnect so that it exits */
 } AgentProcess;
 
 #define AGENT_LINE_MAX (64 * 1024)
@@ -410,7 +415,7 @@ extern void agent_process_init(AgentProcess *agent);
 /* Starts the agent. On failure: false and *problem (palloc'd) says why. */
 extern bool agent_process_start(AgentProcess *agent, const char *node_path, char **problem);
 
-/* Reads what is there; calls `handle` for each whole line. False: the agent has closed its end. */
+/* Reads the available input and calls `handle` for each complete line. Returns false if the agent closed its end. */
 extern bool agent_process_read(AgentProcess *agent, void (*handle) (const char *line, void *arg), void *arg);
 
 /* Queues a line (the newline is added) and writes what the socket takes. Never blocks. */
@@ -443,16 +448,16 @@ typedef struct AgentMessage
 	PgReplicaToken token;
 	uint64		stamp_ns;
 	int64		duration_ms;
-	int			level;			/* of a log line: an elevel below ERROR */
-	char	   *text;			/* of a log line */
+	int			level;			/* log messages only: an elevel below ERROR */
+	char	   *text;			/* log messages only */
 	bool		immediate;		/* of a stop */
 } AgentMessage;
 
-/* False: not understood. Allocates in the current context; never throws. */
+/* Returns false for an invalid line. Allocates in the current context; never throws. */
 extern bool agent_message_parse(const char *line, AgentMessage *message);
 extern bool pg_replica_parse_token(const char *text, PgReplicaToken *token);
 
-/* Each gives one line without the newline, palloc'd. */
+/* Each returns one palloc'd line without the newline. */
 extern char *agent_message_config(const char *marker_key);
 extern char *agent_message_stamp(int64 id, uint64 stamp_ns);
 extern char *agent_message_lease(int64 id, PgReplicaLease lease);

@@ -84,7 +84,7 @@ agent_unreachable(const char *path, const char *what)
 			 errhint("The server restarts the agent within 10 seconds. If the problem persists, see the server log.")));
 }
 
-/* Waits for `event` on the socket until `deadline`; throws when interrupted or too late. `socket` -1: only the time. */
+/* Waits for `event` until `deadline`, and throws on interrupt or timeout. With `socket` -1, it only sleeps. */
 static void
 wait_for_socket(pgsocket socket, int event, TimestampTz deadline, long at_most_ms)
 {
@@ -104,7 +104,7 @@ wait_for_socket(pgsocket socket, int event, TimestampTz deadline, long at_most_m
 	CHECK_FOR_INTERRUPTS();
 }
 
-/* A local socket connects at once or says EAGAIN while the agent's queue of connections is full. */
+/* A local socket connects immediately, or returns EAGAIN while the agent's listen queue is full. */
 static void
 connect_agent(pgsocket sock, const char *path, TimestampTz deadline)
 {
@@ -122,8 +122,8 @@ connect_agent(pgsocket sock, const char *path, TimestampTz deadline)
 }
 
 /*
- * In a directory where others may make files, /tmp for example, anybody can take the socket's name while no agent runs:
- * what is asked may hold a password, and the answer would be believed.
+ * In a shared directory such as /tmp, any user can take the socket's name while no agent runs. Verify the peer, because
+ * the request may contain a password and the reply is trusted.
  */
 static void
 require_own_agent(pgsocket sock, const char *path)
@@ -247,7 +247,7 @@ text_member(JsonbContainer *object, const char *name)
 	return value != NULL && value->type == jbvString ? pnstrdup(value->val.string.val, value->val.string.len) : NULL;
 }
 
-/* Five of 0-9A-Z, and a class that means an error; anything else becomes internal_error. */
+/* Accepts five characters of 0-9A-Z in an error class. Anything else becomes internal_error. */
 static int
 error_code(const char *sqlstate)
 {
@@ -305,7 +305,7 @@ result_of(const char *reply)
 	return JsonbToCString(NULL, &JsonbValueToJsonb(value)->root, 0);
 }
 
-/* The answer as JSON text; `args` is JSON, too. An error of the agent is one of this statement. */
+/* Sends a command with JSON `args` and returns the JSON reply. An error from the agent is raised in this statement. */
 static char *
 ask_agent(const char *command, const char *args)
 {
@@ -325,7 +325,7 @@ ask_agent(const char *command, const char *args)
 	appendStringInfoString(&request, "{\"command\":");
 	escape_json(&request, command);
 	appendStringInfo(&request, ",\"args\":%s}", args);
-	/* One line: newlines in the arguments can only be blanks between JSON tokens. */
+	/* The request must be one line. Newlines in the arguments can only be whitespace between JSON tokens. */
 	for (int i = 0; i < request.len; i++)
 		if (request.data[i] == '\n' || request.data[i] == '\r')
 			request.data[i] = ' ';
@@ -414,13 +414,16 @@ pg_replica_wait_for_switchover(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* CREATE TABLESPACE: the agent asks the others for the directory, without which their servers would end. */
+/*
+ * Before CREATE TABLESPACE, the agent checks that the directory exists on the other nodes, whose servers would
+ * otherwise stop.
+ */
 void
 pg_replica_check_tablespace(const CreateTableSpaceStmt *create)
 {
 	StringInfoData args;
 
-	/* Whoever may not make one is told so by PostgreSQL. */
+	/* PostgreSQL reports the missing privilege itself. */
 	if (!superuser())
 		return;
 	initStringInfo(&args);

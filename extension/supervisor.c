@@ -1,9 +1,9 @@
 /*
  * supervisor.c
- *		The background worker "pg_replica supervisor": starts the agent, owns the lease word, relays log lines.
+ *		The background worker "pg_replica supervisor": starts the agent, owns the shared-memory lease, relays log lines.
  *
- * It has no database connection and does nothing that could fail with an error: were it to crash, every backend would
- * be reset. It never waits for the agent. When the agent dies, the lease word stays as it is and runs out by itself.
+ * It has no database connection and does nothing that could fail with an error: a crash would reset every backend. It
+ * never waits for the agent. When the agent dies, the lease is left to expire.
  */
 #include "pg_replica.h"
 
@@ -41,29 +41,29 @@
 /* An agent that lived this long is not in a crash loop. */
 #define BACKOFF_RESET_NS (INT64CONST(10000) * NANOS_PER_MILLI)
 #define RENEW_MAX_MS (10 * 60 * 1000)
-/* A backend in the middle of an fsync ends only after it; waiting for it is cheaper than waiting for the lease. */
+/* A backend cannot exit during an fsync. Waiting for it is faster than waiting for the lease to expire. */
 #define ORPHAN_WAIT_MS 400
 #define ORPHAN_WAIT_MAX_MS 10000
-/* How often the sessions of a server that lost its lease are looked at. */
+/* How often sessions are checked after the server has lost its lease. */
 #define SWEEP_EVERY_MS 100
-/* How many stamps may be under way: a renewal takes one and an agent asks for about ten in a lease. */
+/* Maximum number of outstanding lease start times. Each renewal uses one, about ten per lease duration. */
 #define STAMPS_KEPT 256
 
 typedef struct Supervisor
 {
 	AgentProcess agent;
 	const char *marker_key;
-	char	   *config;			/* the agent's; NULL: not known */
-	char	   *node_path;		/* what it is started with */
+	char	   *config;			/* the agent's configuration; NULL if unknown */
+	char	   *node_path;		/* the program that runs the agent */
 	uint64		agent_started_ns;
 	bool		agent_spoke;	/* since then */
 	uint64		next_start_ns;	/* 0: now */
 	int			backoff_ms;
 	bool		may_arm;		/* restart_after_crash is off */
-	bool		lease_seen;		/* valid at the last look */
-	uint64		lease_ended_ns; /* when it was noticed on a primary; else 0 */
-	TransactionId sweep_horizon;	/* transactions before it are to end; invalid: not decided yet */
-	bool		swept;			/* all of them have ended */
+	bool		lease_seen;		/* the lease was valid at the last check */
+	uint64		lease_ended_ns; /* when expiry was noticed on a primary, or 0 */
+	TransactionId sweep_horizon;	/* older transactions are terminated; invalid until chosen */
+	bool		swept;			/* all those transactions have ended */
 	PgReplicaTimes stamps[STAMPS_KEPT];
 	int			stamp_next;
 } Supervisor;
@@ -109,7 +109,10 @@ remember_stamp(Supervisor *supervisor, const PgReplicaTimes *stamp)
 	supervisor->stamp_next = (supervisor->stamp_next + 1) % STAMPS_KEPT;
 }
 
-/* The agent carries a stamp's CLOCK_BOOTTIME; the other clocks were kept here. NULL: not handed out, or long ago. */
+/*
+ * Finds the clock readings for a stamp, of which the agent carries only CLOCK_BOOTTIME. Returns NULL if it is unknown
+ * or too old.
+ */
 static const PgReplicaTimes *
 known_stamp(const Supervisor *supervisor, uint64 boottime_ns)
 {
@@ -138,7 +141,9 @@ grant_token(const Supervisor *supervisor, const AgentMessage *message)
 		refuse("token", "restart_after_crash is on, so a crashed server could come back writable");
 	else if (order < 0)
 		refuse("token", "it is not newer than the current lease token");
-	/* The same one: an agent that was started again beside its primary. The word stays, the answer tells how it is. */
+	/*
+	 * An equal token means that the agent restarted on a running primary. The lease is kept, and the reply reports it.
+	 */
 	else if (order > 0)
 		pg_replica_lease_grant(message->token);
 }
@@ -167,10 +172,10 @@ open_lease(const AgentMessage *message)
 
 	if (lease.token.term == 0 || pg_replica_token_compare(message->token, lease.token) != 0)
 		refuse("open", "its token does not match the current lease token");
-	/* Opened now, it would let clients write from the first moment after a promotion, before the marker is there. */
+	/* Opening now would let clients write right after the promotion, before the marker exists. */
 	else if (RecoveryInProgress())
 		refuse("open", "the server is still in recovery");
-	/* Opened now, the next renewal alone would let clients write, whatever happened in between. */
+	/* Opening now would let the next renewal enable writes, whatever happened in between. */
 	else if (!pg_replica_lease_valid(&open))
 		refuse("open", "the lease has expired");
 	else
@@ -180,7 +185,7 @@ open_lease(const AgentMessage *message)
 	}
 }
 
-/* When the next renewal, due a fifth of the lease later, has not come either, there is nothing to wait for. */
+/* Wait for one more renewal, due a fifth of the lease later, before terminating sessions. */
 static uint64
 sweep_after_ns(void)
 {
@@ -188,8 +193,8 @@ sweep_after_ns(void)
 }
 
 /*
- * Ends the sessions that have written, once a lease has ended: no commit of theirs is ever acknowledged, but they hold
- * locks, and whoever waits for them should look for the new primary. Again and again until all are gone.
+ * After the lease expires, terminates the sessions that have written, repeating until all are gone. Their commits can
+ * never be acknowledged, but their locks block clients that should look for the new primary.
  */
 static void
 sweep_sessions(Supervisor *supervisor)
@@ -200,7 +205,7 @@ sweep_sessions(Supervisor *supervisor)
 	int			ended;
 
 	supervisor->lease_seen = pg_replica_lease_valid(&open);
-	/* A server that never had a lease has let nobody write. */
+	/* A server that never had a lease has allowed no writes. */
 	if (supervisor->lease_seen || pg_replica_lease_read().token.term == 0 || RecoveryInProgress())
 	{
 		supervisor->lease_ended_ns = 0;
@@ -222,7 +227,7 @@ sweep_sessions(Supervisor *supervisor)
 	supervisor->swept = ended == 0;
 }
 
-/* ---- what the agent says ---- */
+/* ---- messages from the agent ---- */
 
 static void
 give_stamp(Supervisor *supervisor, int64 id, const PgReplicaTimes *read_at)
@@ -237,7 +242,7 @@ answer_lease(Supervisor *supervisor, int64 id)
 	agent_process_send(&supervisor->agent, agent_message_lease(id, pg_replica_lease_read()));
 }
 
-/* Only the startup process waits for this: it has found no more WAL anywhere. */
+/* Only the startup process reports this wait event, which means that no source has more WAL. */
 static bool
 is_at_end_of_wal(void)
 {
@@ -247,7 +252,7 @@ is_at_end_of_wal(void)
 	return false;
 }
 
-/* Where recovery stands, for an agent that the server does not let in. */
+/* Reports recovery progress to an agent that cannot connect to the server. */
 static void
 answer_replay(Supervisor *supervisor, int64 id)
 {
@@ -329,7 +334,7 @@ handle_line(const char *line, void *arg)
 				(errmsg("pg_replica: ignoring invalid message from the agent: %.200s", line)));
 }
 
-/* ---- the agent's life ---- */
+/* ---- agent lifecycle ---- */
 
 static void
 schedule_start(Supervisor *supervisor)
@@ -344,8 +349,8 @@ schedule_start(Supervisor *supervisor)
 }
 
 /*
- * Files that have lost this node's settings would have its agent do without the cluster's secret, end quorum mode and announce
- * another address, as soon as somebody reloads.
+ * Ignores configuration files that have lost this node's settings. Otherwise a reload would make the agent drop the
+ * cluster secret, leave quorum mode and advertise another address.
  */
 static void
 take_settings(Supervisor *supervisor)
@@ -373,7 +378,7 @@ start_agent(Supervisor *supervisor)
 {
 	char	   *problem = NULL;
 
-	/* Stamps of an earlier agent say nothing about this one's rounds. */
+	/* Stamps issued to an earlier agent are not valid for this one's renewals. */
 	memset(supervisor->stamps, 0, sizeof(supervisor->stamps));
 	if (!agent_process_start(&supervisor->agent, supervisor->node_path, &problem))
 	{
@@ -401,7 +406,7 @@ log_agent_end(const Supervisor *supervisor, int status, int delay_ms)
 		ereport(LOG,
 				(errmsg("pg_replica: the agent exited with exit code %d; starting it again in %d ms",
 						WEXITSTATUS(status), delay_ms),
-	/* It could not even begin: all there is are words of Node.js about syntax, options or modules. */
+	/* If the agent never started, the log has only Node.js errors about syntax, options or modules. */
 				 supervisor->agent_spoke || WEXITSTATUS(status) == 0 ? 0 :
 				 errhint("The agent reported no cause. Check that \"%s\" (pg_replica.node_path) is Node.js 20 or newer and "
 						 "that pg_replica is installed completely.", supervisor->node_path)));
@@ -415,7 +420,7 @@ reap_agent(Supervisor *supervisor)
 
 	if (supervisor->agent.pid == 0 || waitpid(supervisor->agent.pid, &status, WNOHANG) != supervisor->agent.pid)
 		return;
-	/* Its last words are still in the socket. */
+	/* The agent's last messages are still in the socket. */
 	(void) agent_process_read(&supervisor->agent, handle_line, supervisor);
 	agent_process_hang_up(&supervisor->agent);
 	supervisor->agent.pid = 0;
@@ -426,7 +431,7 @@ reap_agent(Supervisor *supervisor)
 
 /* ---- the postmaster died ---- */
 
-/* Runs the same program as we do? Guards against a process id that was given to somebody else meanwhile. */
+/* True if the process runs the same executable as this one. This guards against PID reuse. */
 static bool
 runs_our_program(pid_t pid)
 {
@@ -457,7 +462,7 @@ is_in_our_directory(pid_t pid)
 		ours.st_ino == theirs.st_ino;
 }
 
-/* Gone, or dead and only waiting for its new parent to notice. */
+/* True if the process is gone or is a zombie. */
 static bool
 has_ended(pid_t pid)
 {
@@ -474,7 +479,7 @@ has_ended(pid_t pid)
 	length = fread(text, 1, sizeof(text) - 1, file);
 	fclose(file);
 	text[length] = '\0';
-	/* "pid (name) state ...", and a name may hold anything. */
+	/* The format is "pid (name) state ...", and the name can contain any character. */
 	state = strrchr(text, ')');
 	return length == 0 || (state != NULL && (state[2] == 'Z' || state[2] == 'X'));
 }
@@ -486,7 +491,10 @@ typedef struct Orphans
 	int			left;
 } Orphans;
 
-/* The other processes of the server. `only_writers`: those in a database, who may be about to acknowledge a commit. */
+/*
+ * Kills the server's other processes. `only_writers` selects those connected to a database, which may be about to
+ * acknowledge a commit.
+ */
 static Orphans
 kill_orphans(bool only_writers)
 {
@@ -522,7 +530,7 @@ have_ended_within(Orphans *orphans, uint64 wait_ms)
 	}
 }
 
-/* Writes what is queued, waiting for the agent for as long as `ms`. */
+/* Writes the queued output, waiting up to `ms` for the agent. */
 static void
 flush_within(AgentProcess *agent, int ms)
 {
@@ -539,8 +547,8 @@ flush_within(AgentProcess *agent, int ms)
 }
 
 /*
- * Until the agent has closed its side, for as long as `ms`. Ending with something unread, or before a write of the agent
- * that is under way, would be an error on its side, and what we said last would be lost with it.
+ * Waits up to `ms` for the agent to close its end. Closing with unread input, or while the agent is writing, would
+ * cause an error on its side and discard our last message.
  */
 static void
 hang_up_gently(AgentProcess *agent, int ms)
@@ -566,7 +574,7 @@ static void
 postmaster_died(Supervisor *supervisor)
 {
 	PgReplicaLease lease = pg_replica_lease_read();
-	/* Without their end the others wait until the lease would have run out: no need to give up seeing it before. */
+	/* Unless these processes exit, the other nodes wait for lease expiry, so there is no reason to give up sooner. */
 	uint64		wait_ms = Max(ORPHAN_WAIT_MS, pg_replica_lease_remaining_ms(&lease));
 	Orphans		writers;
 	Orphans		others;
@@ -583,7 +591,7 @@ postmaster_died(Supervisor *supervisor)
 	others = kill_orphans(false);
 	(void) have_ended_within(&others, ORPHAN_WAIT_MS);
 	hang_up_gently(&supervisor->agent, ORPHAN_WAIT_MS);
-	/* No exit handlers: they would touch shared memory that the killed may have left in any state. */
+	/* Skip the exit handlers, because the killed processes may have left shared memory inconsistent. */
 	_exit(1);
 }
 
@@ -592,12 +600,12 @@ postmaster_died(Supervisor *supervisor)
 static void
 shut_down(Supervisor *supervisor)
 {
-	/* The end of fd 3 is the real message; shutdown of the server never waits for the agent. */
+	/* Closing fd 3 is what stops the agent. Server shutdown never waits for it. */
 	agent_process_send(&supervisor->agent, agent_message_shutdown());
 	agent_process_hang_up(&supervisor->agent);
 	/*
-	 * Not 0: somebody may have sent SIGTERM to this worker alone, and the postmaster would never start it again. When
-	 * the server is stopping, no worker is started again in either case.
+	 * Exit with 1 so that the postmaster restarts this worker if it alone received SIGTERM. During server shutdown no
+	 * worker is restarted anyway.
 	 */
 	proc_exit(1);
 }
@@ -640,7 +648,7 @@ start_wait_ms(const Supervisor *supervisor)
 	return supervisor->next_start_ns <= now ? 0 : (long) ((supervisor->next_start_ns - now) / NANOS_PER_MILLI) + 1;
 }
 
-/* Until the lease ends, or the next sweep is due. */
+/* Returns the time until the lease expires or the next sweep is due. */
 static long
 lease_wait_ms(const Supervisor *supervisor)
 {

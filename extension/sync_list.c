@@ -1,14 +1,15 @@
 /*
  * sync_list.c
- *		Who has read the list of synchronous standbys that the agent has set.
+ *		Tracks which processes have read the synchronous standby list that the agent set.
  *
- * That a list stands in pg_stat_replication proves nothing. Whether a commit waits at all is a flag that only the
- * checkpointer sets, and whom it waits for is decided by each walsender's own copy of the configuration. So these
- * processes say themselves which pg_replica.reload_generation they have read: the checkpointer in one word, each
- * walsender in its own, together with its pid, since a slot of the walsender array is used again.
+ * pg_stat_replication does not prove that a list is in force. Whether a commit waits depends on a flag that only the
+ * checkpointer sets, and each walsender's own configuration decides which standbys release it. These processes
+ * therefore publish the pg_replica.reload_generation that they have read. A walsender also publishes its PID, because
+ * entries of the walsender array are reused.
  *
- * A process writes its generation while it reads the file, so it may act by the rest of that file a moment later: a list
- * is in force once all have read a second generation after the one that brought it (src/postgres/replication/sync-standbys.ts).
+ * A process publishes its generation while reading the file and may apply the rest a moment later. A list is therefore
+ * in force only when all have read a second generation after the one that set it
+ * (src/postgres/replication/sync-standbys.ts).
  */
 #include "pg_replica.h"
 
@@ -57,7 +58,7 @@ pg_replica_sync_list_attach(void)
 	}
 }
 
-/* In the process that has just read pg_replica.reload_generation. */
+/* Called in the process that has just read pg_replica.reload_generation. */
 void
 pg_replica_sync_list_acknowledge(int generation)
 {
@@ -69,14 +70,14 @@ pg_replica_sync_list_acknowledge(int generation)
 	{
 		SenderAcknowledgement *mine = &shared->senders[MyWalSnd - WalSndCtl->walsnds];
 
-		/* The pid last: with it, a reader takes the generation for this process's. */
+		/* Write the PID last, because it makes readers attribute the generation to this process. */
 		pg_atomic_write_u32(&mine->generation, (uint32) generation);
 		pg_write_barrier();
 		pg_atomic_write_u32(&mine->pid, (uint32) MyProcPid);
 	}
 }
 
-/* Does this walsender send WAL, so that it can let a commit go or be counted for one? */
+/* True if this walsender is streaming, so that it can release a commit or count toward its quorum. */
 static bool
 sends_wal(WalSnd *sender, pid_t *pid)
 {
@@ -86,7 +87,7 @@ sends_wal(WalSnd *sender, pid_t *pid)
 	*pid = sender->pid;
 	state = sender->state;
 	SpinLockRelease(&sender->mutex);
-	/* Those that do something else (a base backup, SQL) read the file before they begin to send. */
+	/* A walsender that is running a base backup or SQL reloads the file before it starts streaming. */
 	return *pid != 0 && (state == WALSNDSTATE_CATCHUP || state == WALSNDSTATE_STREAMING || state == WALSNDSTATE_STOPPING);
 }
 

@@ -2,24 +2,24 @@
  * sync_wait.c
  *		Quorum mode: no commit is acknowledged before standbys have confirmed it.
  *
- * PostgreSQL lets a commit wait for its synchronous standbys after the commit record is on the local disk. There it can
- * no longer fail, so when the wait is broken off PostgreSQL warns and then reports success: after a query cancel or a
- * timeout, and with no warning at all when synchronous_standby_names is emptied. After a failover such a commit is gone.
- * Three things are done about it here, for PREPARE TRANSACTION, COMMIT PREPARED and ROLLBACK PREPARED as for COMMIT:
+ * PostgreSQL waits for synchronous standbys after flushing the commit record, when the commit can no longer fail. If
+ * the wait is interrupted it reports success: with a warning after a cancel or timeout, and silently when
+ * synchronous_standby_names is cleared. A failover can lose such a commit. Three measures prevent this for COMMIT,
+ * PREPARE TRANSACTION, COMMIT PREPARED and ROLLBACK PREPARED:
  *
- *	- Before: synchronous_commit is raised to `on` for this transaction, and a list of standbys that asks for fewer
- *	  than the cluster has promised is refused while the transaction can still be rolled back.
- *	- During: SIGINT is blocked. Query cancel, statement_timeout and lock_timeout all come as that signal. The wait
- *	  goes on; termination, shutdown and the postmaster's death end it, and PostgreSQL closes the connection then.
- *	- After: what was confirmed is read from shared memory. A commit that is not confirmed, whatever the reason, is
- *	  not acknowledged: the connection closes, and the client must treat the outcome as unknown.
+ * - Before the wait, synchronous_commit is raised to `on` for the transaction. A list that requires fewer standbys than
+ *   the cluster has promised is rejected while the transaction can still roll back.
+ * - During the wait, SIGINT is blocked, which covers query cancel, statement_timeout and lock_timeout. Termination,
+ *   shutdown and postmaster death still end the wait, but PostgreSQL then closes the connection.
+ * - After the wait, the confirmed position is read from shared memory. If the commit is unconfirmed for any reason, the
+ *   connection closes and the client must treat the outcome as unknown.
  *
- * XACT_EVENT_COMMIT and XACT_EVENT_PREPARE come after the wait (PostgreSQL 13 to 18): RecordTransactionCommit() and
- * EndPrepare() wait, the callbacks run later. A prepared transaction is finished under its own xid, which no callback
- * sees: that is done around the utility statement, and for a subscription's worker at the commit around it.
+ * In PostgreSQL 13 to 18, RecordTransactionCommit() and EndPrepare() wait before the XACT_EVENT_COMMIT and
+ * XACT_EVENT_PREPARE callbacks run. A prepared transaction is finished under its own XID, which no callback sees, so it
+ * is handled around the utility statement or, in an apply worker, at the enclosing commit.
  *
- * Who is left alone: everybody in asynchronous mode; autovacuum, which answers nobody; the agent's own sessions, which
- * have to work while a standby is missing.
+ * None of this applies in asynchronous mode, to autovacuum, which has no client, or to the agent's sessions, which must
+ * work while a standby is missing.
  */
 #include "pg_replica.h"
 
@@ -63,11 +63,14 @@
 
 static ProcessUtility_hook_type previous_process_utility = NULL;
 
-/* The commit that is under way. */
+/* State of the commit in progress. */
 static bool must_be_confirmed = false;
 static int required_at_start = 0;
 
-/* It began in asynchronous mode, which may end before its record is written: it may queue behind another NOTIFY. */
+/*
+ * The commit began in asynchronous mode, which may end before its record is written, for example while it waits behind
+ * another NOTIFY.
+ */
 static bool may_be_promised = false;
 
 /* Whether cancels are held back, whether this module blocked SIGINT to do so, and whether one was already pending. */
@@ -75,7 +78,7 @@ static bool cancel_is_held = false;
 static bool unblock_cancel = false;
 static bool cancel_came_before = false;
 
-/* One line a session: an application that lowers it does so in each transaction. */
+/* Log once per session, because an application that lowers synchronous_commit does so in every transaction. */
 static bool raise_was_logged = false;
 
 /* What the checkpointer had published when this process read its configuration last. */
@@ -84,14 +87,17 @@ static uint64 promise_at_reading = 0;
 /* ---- the promise ---- */
 
 /*
- * A backend in the middle of a commit does not read its configuration, so it is told through shared memory when the
- * cluster ends the promise. By the checkpointer: it is the one that wakes who waits when the list becomes empty, and it
- * does so after it has read all settings.
+ * A committing backend does not reload its configuration, so it learns through shared memory that the cluster has ended
+ * the promise. The checkpointer publishes this, because it wakes the waiters when the list becomes empty, and does so
+ * after reading all settings.
  */
 void
 pg_replica_assign_required_standbys(int value, void *extra)
 {
-	/* The system logger, and the statistics collector of versions 13 and 14, let go of it, and read their configuration too. */
+	/*
+	 * The syslogger, and the statistics collector in 13 and 14, detach from shared memory but still reload the
+	 * configuration.
+	 */
 	if (UsedShmemSegAddr == NULL)
 		return;
 	if (MyBackendType == B_CHECKPOINTER && value >= 0)
@@ -100,8 +106,8 @@ pg_replica_assign_required_standbys(int value, void *extra)
 }
 
 /*
- * How many standbys the cluster has promised. The agent always says a number, 0 too; when there is none, somebody has
- * written the files anew without it, and that ends no promise.
+ * Returns how many standbys the cluster has promised. The agent always writes a number, even 0, so a missing value
+ * means that someone else rewrote the files, which does not end the promise.
  */
 int
 pg_replica_promised_standbys(void)
@@ -110,7 +116,7 @@ pg_replica_promised_standbys(void)
 		: (int) (uint32) pg_replica_published_promise();
 }
 
-/* Not the same as "the checkpointer has 0": one that hangs has not heard of the promise yet. */
+/* A published 0 is not enough, because a stuck checkpointer may not have seen the promise yet. */
 static bool
 promise_has_ended(void)
 {
@@ -157,7 +163,7 @@ check_standby_list(void)
 					 "the server's command line, then reload the configuration.")));
 }
 
-/* For this transaction only, so that SHOW stays true. */
+/* Applies to this transaction only, so that SHOW still reports the session's value. */
 static void
 set_synchronous_commit(const char *value)
 {
@@ -165,7 +171,7 @@ set_synchronous_commit(const char *value)
 							 false);
 }
 
-/* A role, a database, a function or the client asked for less. */
+/* Overrides a lower level set by a role, a database, a function or the client. */
 static void
 raise_synchronous_commit(void)
 {
@@ -188,7 +194,7 @@ only_interrupt(sigset_t *set)
 	sigaddset(set, SIGINT);
 }
 
-/* A cancel that has come already still ends the transaction here: nothing is committed yet. */
+/* A cancel that is already pending still aborts the transaction here, since nothing is committed yet. */
 static void
 hold_cancel(void)
 {
@@ -200,7 +206,7 @@ hold_cancel(void)
 	unblock_cancel = !sigismember(&before, SIGINT);
 	cancel_is_held = true;
 	CHECK_FOR_INTERRUPTS();
-	/* Where interrupts are held off that did nothing, and the wait would see the flag. */
+	/* The check above does nothing while interrupts are held off, and the wait would then see the flag. */
 	cancel_came_before = QueryCancelPending;
 	QueryCancelPending = false;
 }
@@ -219,7 +225,7 @@ begin(void)
 
 /* ---- after the commit ---- */
 
-/* True: a cancel came, and nothing is left that it could end. */
+/* Returns true if a cancel arrived when there was nothing left to cancel. */
 static bool
 release_cancel(bool statement_is_done)
 {
@@ -238,8 +244,8 @@ release_cancel(bool statement_is_done)
 	if (drop)
 	{
 		/*
-		 * It was aimed at a statement that has succeeded. Let through, it could still replace that statement's result by
-		 * an error (writing a log line checks for interrupts), and the client would repeat what is done.
+		 * Discard a cancel aimed at a statement that succeeded. It could still replace the result with an error
+		 * (logging checks for interrupts), and the client would repeat committed work.
 		 */
 		if (unblock_cancel)
 			(void) sigtimedwait(&interrupt, NULL, &now);
@@ -259,7 +265,7 @@ release_cancel(bool statement_is_done)
 	return drop;
 }
 
-/* The position only grows, and who has waited for it has seen it: mostly nobody has to be kept from writing it. */
+/* The position only grows and a backend that waited has already seen it, so the lock is usually unnecessary. */
 static bool
 is_confirmed(XLogRecPtr lsn)
 {
@@ -276,8 +282,8 @@ is_confirmed(XLogRecPtr lsn)
 }
 
 /*
- * Waits once more. It returns at once when there is nothing to wait for, and that may be so for a moment only: the
- * checkpointer, which makes waiting begin, reads a first list at about the same time as this backend, or a little later.
+ * Repeats the wait. PostgreSQL returns immediately until the checkpointer enables waiting, and the checkpointer may
+ * read the first list slightly later than this backend.
  */
 static void
 wait_again(XLogRecPtr lsn)
@@ -294,8 +300,8 @@ wait_again(XLogRecPtr lsn)
 }
 
 /*
- * PostgreSQL's wait is over, and not because of a confirmation of this. The lsn of a PREPARE is not told, so it may lie past
- * the one that PostgreSQL waited for; and a recovery conflict's late cancel comes by another signal.
+ * Handles a wait that ended before `lsn` was confirmed. The exact LSN of a PREPARE is not available, so `lsn` may be
+ * past the one that PostgreSQL waited for. Also, a late recovery-conflict cancel arrives by another signal.
  */
 static void
 insist(XLogRecPtr lsn)
@@ -303,7 +309,7 @@ insist(XLogRecPtr lsn)
 	wait_again(lsn);
 	if (is_confirmed(lsn))
 		return;
-	/* The cluster has ended its promise meanwhile: the list went away with its consent. */
+	/* The cluster has ended the promise in the meantime, so the list was removed on purpose. */
 	if (promise_has_ended())
 		return;
 	if (!ProcDiePending)
@@ -326,7 +332,7 @@ warn_of_late_cancel(void)
 					 "transaction is then unknown.")));
 }
 
-/* Interrupts are held off. `lsn` is not read when nobody has to confirm. */
+/* Interrupts must be held off. `lsn` is unused if no confirmation is required. */
 static void
 finish(XLogRecPtr lsn, bool statement_is_done)
 {
@@ -345,7 +351,7 @@ finish(XLogRecPtr lsn, bool statement_is_done)
 		warn_of_late_cancel();
 }
 
-/* The record's end, or a little past it, but nothing that is not on its way to the standbys. */
+/* Returns a position at or slightly past the record's end, but never beyond what is being sent to the standbys. */
 static XLogRecPtr
 end_of_finished(void)
 {
@@ -354,7 +360,7 @@ end_of_finished(void)
 	return XactLastRecEnd != 0 ? Min(XactLastRecEnd, flushed) : flushed;
 }
 
-/* A prepared transaction has been finished: by this backend, but not as its own. */
+/* Called after this backend has finished a prepared transaction, which is not its own transaction. */
 static void
 finish_prepared(bool statement_is_done)
 {
@@ -364,12 +370,12 @@ finish_prepared(bool statement_is_done)
 }
 
 /*
- * A subscription's worker finishes prepared transactions without a statement, and runs with synchronous_commit = off, so
- * it has not waited for them. This is the commit around that: it has no xid of its own, but has written WAL. It comes
- * before the worker tells its publisher.
+ * An apply worker finishes prepared transactions without a statement and with synchronous_commit = off, so it has not
+ * waited for them. Wait at the enclosing commit, which has written WAL without an XID and precedes the feedback to the
+ * publisher.
  *
- * The first thing that it tells is how far the workers before it have come, and one of them may have been ended while it
- * waited. So its first commit, before it connects, waits for all that is there.
+ * A worker's first feedback reports the progress of earlier workers, one of which may have been terminated while
+ * waiting. Its first commit, made before it connects, therefore waits for all existing WAL.
  */
 static void
 confirm_work_of_subscription(void)
@@ -384,9 +390,9 @@ confirm_work_of_subscription(void)
 }
 
 /*
- * It was to change rows and has not: INSERT .. ON CONFLICT DO NOTHING has found one, for example. That may be the one whose
- * commit was not confirmed, and whose client, disconnected then, is back to repeat it: "there already" must be true after a
- * failover as well. What can be seen has been flushed.
+ * Handles DML that changed no row, such as INSERT .. ON CONFLICT DO NOTHING. The client may be retrying an unconfirmed
+ * commit, so the row that it found must survive a failover too. Waiting for the flush position is enough, because
+ * everything visible has been flushed.
  */
 static void
 confirm_what_was_found(void)
@@ -421,8 +427,8 @@ pg_replica_sync_wait_event(XactEvent event)
 				return;
 			}
 			/*
-			 * A session that ends drops its temporary tables. Nobody is told, and a process that is ending heeds no signal:
-			 * waiting for a standby that is gone, it would keep its connection's place, and the server from stopping.
+			 * An exiting session drops its temporary tables. No client sees that commit, and an exiting process ignores
+			 * signals, so waiting for a lost standby would hold a connection slot and block shutdown.
 			 */
 			if (proc_exit_inprogress)
 			{
@@ -440,7 +446,7 @@ pg_replica_sync_wait_event(XactEvent event)
 			return;
 
 		case XACT_EVENT_COMMIT:
-			/* Inside a procedure, or a utility that commits on its way, there is more to cancel. */
+			/* A procedure, or a utility statement that commits internally, still has work that can be canceled. */
 			finish(XactLastCommitEnd, ActivePortal == NULL);
 			return;
 
@@ -481,7 +487,7 @@ names_this_library(char *value)
 	return false;
 }
 
-/* After the next start this server would have no fence: a primary that was replaced meanwhile would be a second one. */
+/* Without the library the server would restart unfenced, and a replaced primary would become a second primary. */
 static void
 keep_library(VariableSetStmt *set)
 {
@@ -495,7 +501,10 @@ keep_library(VariableSetStmt *set)
 					 "= 'pg_replica', 'pg_stat_statements'.")));
 }
 
-/* Emptying the list acknowledges all who wait; who may do that is the cluster, by its committed durability set. */
+/*
+ * Clearing the list acknowledges every waiting commit, so only the cluster's committed synchronous standby set may
+ * change it.
+ */
 static void
 check_alter_system(const AlterSystemStmt *statement)
 {
@@ -553,7 +562,7 @@ process_utility(UTILITY_PARAMETERS)
 	if (IsA(statement->utilityStmt, AlterSystemStmt))
 	{
 #if PG_VERSION_NUM >= 170000
-		/* An operator who keeps people from ALTER SYSTEM does not mean the agent, which follows and fails over by it. */
+		/* allow_alter_system = off does not apply to the agent, which needs ALTER SYSTEM to follow and to fail over. */
 		if (pg_replica_is_marker_session())
 			AllowAlterSystem = true;
 #endif

@@ -67,7 +67,7 @@ wait_for_slot(const char *member)
 	wanted = psprintf("%s" UINT64_FORMAT "_" UINT64_FORMAT, prefix, lease.token.term, lease.token.index);
 	while (is_slot_to_come(prefix, wanted) && pg_replica_boottime_ns() < limit_ns)
 	{
-		/* With a snapshot this process could be in the way of replay, which a promotion waits for. */
+		/* A snapshot held here could block replay, which a promotion waits for. */
 		InvalidateCatalogSnapshot();
 		set_ps_display("waiting for its replication slot");
 		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, SLOT_POLL_MS, PG_WAIT_EXTENSION);

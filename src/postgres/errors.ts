@@ -1,6 +1,6 @@
 /** What went wrong with the local server. Codes are stable; the message says what, where, and what was missing. */
 export type ServerErrorCode =
-  /** No connection: refused, hung, not accepting. */
+  /** The connection was refused, hung or rejected. */
   | "SERVER_UNREACHABLE"
   /** The server did not answer in time; the connection was destroyed. */
   | "SERVER_DEADLINE"
@@ -8,7 +8,7 @@ export type ServerErrorCode =
   | "SERVER_STATEMENT"
   /** The server is not in the state that the call needs. */
   | "SERVER_STATE"
-  /** The standby can not follow that primary yet, or has to be judged anew: its settings do not name it. */
+  /** The standby was not pointed at that primary, because it cannot follow it yet or must be evaluated again. */
   | "NOT_POINTED"
   /** The end of streaming could not be proven in time. */
   | "PLEDGE_NOT_PROVEN"

@@ -10,17 +10,17 @@ import type { MemberSlots } from "./replication/slots.js";
 import type { WalPiece } from "./wal/lost-commits.js";
 
 /**
- * One look at the local server. `reachable` false: the rest is null. But of one that is rejecting because it waits for WAL that
- * does not come it is known that it is in recovery, has replayed all that it has, and where that ends; or only the second, where its
- * WAL ends before its data are consistent.
+ * The result of one poll of the local server. If `reachable` is false, the other fields are null, except when the
+ * server rejects connections while waiting for WAL. Then it is known to be in recovery and to have replayed all its
+ * WAL, up to a known position. If that WAL ends before consistency, only the completion of replay is known.
  */
 export interface ServerObservation {
   readonly reachable: boolean;
-  /** Why not, in PostgreSQL's or the system's words. */
+  /** Why the server is unreachable, as reported by PostgreSQL or the operating system. */
   readonly why: string | null;
-  /** Unreachable because it runs and lets nobody in (57P03): it starts, or stops. */
+  /** The server rejects all connections (57P03) because it is starting or stopping. */
   readonly rejecting: boolean;
-  /** It runs, and does not let the agent in: it is full, or the agent's role may not log in any more. */
+  /** The server is running but refuses the agent: it has no free connection, or the agent's role cannot log in. */
   readonly refusing: boolean;
   /** True if the background workers are unavailable, so that the agent depends on a SQL login. */
   readonly usesLogin?: boolean;
@@ -32,21 +32,25 @@ export interface ServerObservation {
   readonly writeLsn: Lsn | null;
   readonly flushLsn: Lsn | null;
   readonly replayPaused: boolean;
-  /** Settings for which PostgreSQL has paused replay by itself: the primary has more. Only a restart helps. */
+  /**
+   * Settings that made PostgreSQL pause replay because the primary's values are higher. Only a restart resolves this.
+   */
   readonly lowerThanPrimary: readonly string[];
   readonly lagSeconds: number | null;
   readonly receiver: { readonly status: string; readonly latestEndLsn: Lsn | null } | null;
-  /** In recovery, no receiver, and the startup process has parked itself at the end of the WAL: a positive signal. */
+  /**
+   * True if the server is in recovery, has no receiver, and its startup process is seen waiting at the end of the WAL.
+   */
   readonly replayDone: boolean;
   /**
-   * As this server has them in force; null when unreachable. The first one of a server that lets nobody in is what
-   * postgresql.auto.conf says. May hold a password: never log it.
+   * The upstream settings in force, or null if unreachable. For a server that rejects connections, `primaryConninfo`
+   * comes from postgresql.auto.conf. It may contain a password, so never log it.
    */
   readonly primaryConninfo: string | null;
   readonly primarySlotName: string | null;
   /** restore_command is in force, and can be taken out without a restart. */
   readonly readsArchive: boolean;
-  /** Replay stands still until a restore_command has ended. */
+  /** Replay is waiting for restore_command to finish. */
   readonly waitsForArchive: boolean;
   /** Row of pg_replica.token; null when the extension is not there yet. */
   readonly markerToken: Token | null;
@@ -56,11 +60,11 @@ export interface ServerObservation {
   readonly postmasterStartTime: string | null;
   /** Null while the server is idle, because PostgreSQL then skips checkpoints. */
   readonly checkpointTimeoutMs: number | null;
-  /** As this server's sessions see it; whether it is in force is another matter (`setSyncList`). */
+  /** The value that sessions see, which is not necessarily in force (see `setSyncList`). */
   readonly synchronousStandbyNames: string | null;
   /** How many standbys this server's sessions demand for a commit before they acknowledge it. */
   readonly requiredStandbys: number | null;
-  /** Whoever receives WAL from this server: standbys, subscribers, archivers. */
+  /** All receivers of this server's WAL: standbys, subscribers and archivers. */
   readonly standbys: ReadonlyArray<{ readonly pid: number; readonly slotName: string }>;
 }
 
@@ -68,16 +72,22 @@ export interface FollowTarget {
   readonly token: Token;
   /** The primary's advertised connection string. */
   readonly dsn: string;
-  /** Of the host that it names. Absent or empty: PostgreSQL has to find them out itself. */
+  /** Resolved addresses of the primary's host. If absent or empty, PostgreSQL resolves the name. */
   readonly addresses?: readonly string[];
   /** Carries the Raft id, so that a wiped node never acknowledges as its old self; the slot carries the token too. */
   readonly applicationName: string;
   readonly slotName: string;
-  /** Whether it may read its archive: only while it lacks WAL that this primary has no more. */
+  /** True if the standby may read its archive, which is only while it needs WAL that the primary has removed. */
   readonly archive?: boolean;
-  /** From the timeline that this standby is on to the primary's, oldest first. Absent or empty: it is on that one, or they are not known. */
+  /**
+   * The switch points from this standby's timeline to the primary's, oldest first. Absent or empty if there are none or
+   * they are unknown.
+   */
   readonly forks?: readonly Fork[];
-  /** What it had received when it was judged, of a standby that still has the old primary's address. Absent: nothing can come. */
+  /**
+   * The receive position at which a standby that still points at the old primary was evaluated. Absent if no more WAL
+   * can arrive.
+   */
   readonly receivedLsn?: Lsn | null;
 }
 
@@ -91,9 +101,9 @@ export interface PledgeResult {
 export interface LogicalSlotWish {
   /** As for `MemberSlots`. */
   readonly token: Token;
-  /** Members that are heard of as streaming from this server. */
+  /** Members reported to be streaming from this server. */
   readonly streaming: ReadonlyArray<Member["id"]>;
-  /** Streams from the present primary, which is another node. */
+  /** True if this server streams from the current primary, which is another node. */
   readonly following: boolean;
   readonly upstreamHasFailoverSlots: boolean;
 }
@@ -121,69 +131,78 @@ export interface LocalServer {
    */
   observe(isRoutine?: boolean, expectedMarker?: ExpectedMarker): Promise<ServerObservation>;
   /**
-   * Ends streaming for good and proves it: clears primary_conninfo and restore_command durably,
-   * reload, SIGTERM to the receiver, waits for the startup process's own acknowledgement and for replay to be done.
-   * With `waitLsn`, first waits (up to `waitMs`) until that position is replayed.
+   * Stops streaming permanently and verifies it: clears primary_conninfo and restore_command durably, reloads, sends
+   * SIGTERM to the receiver, and waits for the startup process's own acknowledgement and for replay to be done. With
+   * `waitLsn`, first waits (up to `waitMs`) until that position is replayed.
    * @throws ServerError with what was missing when `deadlineMs` passes.
    */
   pledge(options: PledgeOptions): Promise<PledgeResult>;
   /**
-   * Repeats pg_promote(false) every 20 ms until out of recovery; gives the new timeline and where its history leaves
-   * `parentTimeline`, that of the last marker here (null: not known, then where it began). The new one's number is above
-   * `newestTimeline`.
+   * Repeats the promotion request until recovery ends. Returns the new timeline, numbered above `newestTimeline`, and
+   * its switch point from `parentTimeline`, the timeline of the last local marker. If that is null, the switch point is
+   * the start of the new timeline.
    */
   promote(
     deadlineMs: number,
     parentTimeline?: number | null,
     newestTimeline?: number,
   ): Promise<{ readonly timeline: number; readonly forkLsn: Lsn }>;
-  /** Where this server's history, now on `timeline`, has left an earlier one; null: it does not come from there. */
+  /** Returns where the history of `timeline` branched off `earlier`, or null if it does not descend from it. */
   leftTimelineAt(timeline: number, earlier: number): Lsn | null;
   /** Points the standby at `target`; idempotent. */
   follow(target: FollowTarget): Promise<void>;
-  /** The same for a standby that lets nobody in, by its configuration file; null: it follows nobody any more. */
+  /**
+   * Like `follow`, but edits the configuration file of a standby that rejects connections. Null clears the upstream.
+   */
   followUnasked(target: FollowTarget | null): Promise<void>;
   /**
-   * Has commits of this server wait for `list.acks` of `list.members` (none: takes a list of ours out), and proves it in
-   * force: the checkpointer and every walsender have read it. Works on a standby too, for the time after its promotion.
-   * @throws ServerError with who has not read it when `deadlineMs` passes; what was set stays, to be proven later.
+   * Makes commits wait for `list.acks` of `list.members`, and verifies that the checkpointer and every walsender have
+   * read the list. An empty list removes one set by pg_replica. On a standby, the list applies after promotion.
+   * @throws ServerError naming the processes that have not read it by `deadlineMs`; the setting remains and can be
+   *   verified later
    */
   setSyncList(list: SyncList, deadlineMs: number): Promise<void>;
-  /** Writes a record, flushed here when this resolves: whoever has it flushed has everything before it. Waits for nobody. */
+  /** Writes and flushes a WAL record without waiting for standbys. A standby that flushes it has all earlier WAL. */
   writeRecord(): Promise<Lsn>;
-  /** Goes on in the next WAL segment, with a record in it. */
+  /** Switches to the next WAL segment and writes a record in it. */
   switchWal(): Promise<void>;
   /** Whether `list.acks` of `list.members` have flushed everything up to `lsn`. */
   isFlushedBy(list: SyncList, lsn: Lsn): Promise<boolean>;
-  /** In a marker session, waiting for no standby: CREATE EXTENSION if missing, upsert the token row, transactional logical message. */
+  /**
+   * Writes the marker and a transactional logical message in a marker session, creating the extension if needed. Waits
+   * for no standby.
+   */
   writeMarker(marker: Marker & { readonly markerKey: string }): Promise<void>;
-  /** Member slots: create missing, advance to what members confirmed, drop those of former members and lost ones. */
+  /**
+   * Creates missing member slots, advances them to the confirmed positions, and drops lost slots and those of former
+   * members.
+   */
   maintainSlots(wanted: MemberSlots): Promise<void>;
   /** Absent if the node cannot have slots other than those of its members. */
   readonly slotAccess?: SlotAccess;
-  /** Does what PostgreSQL 17 asks for to keep logical slots in step. */
+  /** Configures PostgreSQL 17's synchronization of logical slots. */
   keepLogicalSlots(wish: LogicalSlotWish): Promise<SlotsFound>;
   /** Writes and flushes a WAL record, as a commit does. */
   probeCommit(markerKey: string): Promise<void>;
   /** Resolves when the postmaster has answered a new connection, in whatever state the server is. */
   probeConnection(): Promise<void>;
-  /** @returns a position behind the checkpoint: whoever has replayed it has everything that was written before. */
+  /** @returns a position after the checkpoint; a standby that has replayed it has all earlier writes */
   checkpoint(onProgress?: (buffersLeft: number) => void): Promise<Lsn>;
   /** Makes new client transactions wait for the next `ms`; 0 releases them. */
   holdTransactions(ms: number): Promise<void>;
   openTransactions(): Promise<OpenTransaction[]>;
   /**
-   * Ends this agent's own connections, which are made anew when they are needed, and waits a moment for their processes: a
-   * server that is stopped next has that many fewer to wait for.
+   * Closes this agent's connections and briefly waits for their backends to exit, which speeds up a following shutdown.
+   * The connections reopen on demand.
    */
   endSessions(): Promise<void>;
-  /** Committed transactions in a piece of this server's WAL. @throws when it can not be read in time */
+  /** Counts the commits in a range of this server's WAL. @throws if the WAL cannot be read in time */
   countCommits(piece: WalPiece, deadlineMs: number): Promise<number>;
   /** Runs one short read-only query as a superuser. Values are returned as `to_json` renders them. */
   inspect<T extends Record<string, unknown>>(text: string, values?: readonly unknown[]): Promise<T[]>;
   /** Undefined if the server has no workers. */
   readonly parser?: ConfigParser | undefined;
-  /** Without the sessions of this node's agent. */
+  /** Counts client sessions, excluding those of this node's agent. */
   countClients(): Promise<number>;
   close(): Promise<void>;
 }
@@ -193,7 +212,7 @@ export interface RejoinIntent {
   readonly format: 1;
   readonly token: string;
   readonly source: { readonly node: string; readonly dsn: string };
-  /** Other members, for when the cluster has failed over meanwhile and `source` is no primary any more. */
+  /** Other members to try if the cluster has failed over and `source` is no longer the primary. */
   readonly candidates?: ReadonlyArray<{ readonly node: string; readonly dsn: string }>;
   readonly method: "rewind" | "rebuild";
   /** The argument of `reinit --source`. */
@@ -204,13 +223,13 @@ export interface RejoinIntent {
   readonly node?: string;
   readonly clusterId?: string;
   readonly why: string;
-  /** Token of an earlier rejoin that was not complete yet when this one was asked for; missing: there was none. */
+  /** The token of an earlier rejoin that was still incomplete when this one was requested, if any. */
   readonly unfinished?: string;
-  /** From the source: the timeline its checkpoint must be on before a rewind is trusted. */
+  /** The timeline that the source's checkpoint must be on before a rewind is trusted. */
   readonly timeline: number;
   /**
-   * The node's data are a part of the primary's history, unless its server has begun a timeline above this one: only the
-   * stopped server can tell. Missing: they are not.
+   * If set, the node has not diverged unless its server started a timeline above this one, which can be checked only
+   * after it stops. Absent if the node has diverged.
    */
   readonly unpromotedOn?: number;
   /** The newest timeline that is known to be in the history of both this node and the source. */

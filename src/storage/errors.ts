@@ -1,13 +1,13 @@
 import { describeError } from "../control/errors.js";
 
 export type StorageErrorCode =
-  /** The operating system refused a read, write, rename or sync. Final for the storage that met it. */
+  /** The operating system refused a read, write, rename or sync. The storage instance is unusable afterwards. */
   | "STORAGE_IO"
-  /** Durable bytes are not what was written: never repaired by guessing. */
+  /** The stored bytes differ from what was written. No repair is attempted. */
   | "STORAGE_CORRUPT"
   /** Written by a version that this one does not know. */
   | "STORAGE_FORMAT"
-  /** A file that must be there is missing. */
+  /** A required file is missing. */
   | "STORAGE_MISSING"
   /** The directory belongs to another node, server or cluster. */
   | "STORAGE_FOREIGN"

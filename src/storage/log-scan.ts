@@ -3,12 +3,12 @@
  * acknowledged: dropped) and damage to acknowledged data (halt). Rule 47: the next batch is written only after the
  * previous one is synced, so only the very last one can be legitimately incomplete.
  *
- * The file is allocated ahead of the log: behind the last batch come zeros, or the seal and zeros. What is known to have
- * been synced is said by the batch itself (the first one of a file: it was synced before the file had its name), by the
- * next batch, or by the seal. A file that is shorter than a batch in it says was cut.
+ * The file is allocated ahead of the log: after the last batch come zeros, or the seal and zeros. A batch is known to
+ * be synced if the next batch or the seal says so, or if it is the first, which is synced before the file is renamed
+ * into place. A file shorter than the size recorded in a batch was truncated.
  *
- * Not decidable here: damage to exactly the last batch and its seal, or before the seal has reached the disk. Every open
- * rewrites the file into one first batch.
+ * Damage looks like a torn tail if it affects exactly the last batch and its seal, or occurs before the seal reaches
+ * disk. Every open rewrites the file into one first batch.
  */
 import type { ScannedBatch } from "./batch-codec.js";
 import { baseFlag, batchFormatVersion, batchMagic, readBatch, readHeader, sealFlag } from "./batch-codec.js";
@@ -47,12 +47,12 @@ export function scanLog(path: string, file: Buffer): LogScan {
   }
   const last = batches.at(-1);
   if (last === undefined) throw damagedStart(path, file);
-  // Behind an intact seal there may be the later sectors of a batch that was to overwrite it.
+  // An intact seal may be followed by the later sectors of a batch that was about to overwrite it.
   checkTorn(path, file, end, last);
   return { batches, tornBytes: sealed ? 0 : endOfWritten(file, end) - end, sealed };
 }
 
-/** The file without the zeros at its end, but not less than `from`. */
+/** Returns the file's length without trailing zeros, but at least `from`. */
 function endOfWritten(file: Buffer, from: number): number {
   let end = file.length;
   while (end > from && file[end - 1] === 0) end--;
@@ -63,7 +63,7 @@ function read(path: string, file: Buffer, offset: number): ScannedBatch | null {
   try {
     return readBatch(file, offset);
   } catch (error) {
-    // The checksum is right and the contents are not: this was written so, and no disk did it.
+    // The checksum matches, so the batch was written this way and the disk is not at fault.
     throw corrupt(path, `the batch at byte ${offset} cannot be decoded (${String(error)})`);
   }
 }

@@ -1,4 +1,4 @@
-/** The file `meta`: whose state directory this is (docs/internals/decisions.md D3, D4). */
+/** The `meta` file identifies the node that owns a state directory (docs/internals/decisions.md D3, D4). */
 import { stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import * as v from "valibot";
@@ -86,7 +86,7 @@ export async function formatStateDir(dir: string, meta: Meta, home = dir): Promi
       "Remove the whole state directory and let the node join again.",
     );
   }
-  // Whoever made the directory may have been killed before its name was durable.
+  // The process that created the directory may have been killed before syncing its parent.
   await attempt(dirname(dir), "syncing the directory", () => realDisk.syncDirectory(dirname(dir)));
   await storeMeta(dir, meta, home);
 }
@@ -128,7 +128,7 @@ export async function writeMeta(dir: string, meta: Meta): Promise<void> {
   await storeMeta(dir, meta);
 }
 
-/** Pair check: what is written is what is meant, and what is read back is what was written. */
+/** Validates the data before writing it, and verifies it by reading it back. */
 async function storeMeta(dir: string, meta: Meta, home = dir): Promise<void> {
   const path = metaPath(dir);
   const checked = parseMeta(path, meta);
@@ -139,23 +139,23 @@ async function storeMeta(dir: string, meta: Meta, home = dir): Promise<void> {
 }
 
 /**
- * Which directory `meta` was written for, beside what {@link Meta} says: its inode and, in nanoseconds, when that was made; "" for
- * what is not known.
+ * Identifies the directory that `meta` was written for, by inode and birth time in nanoseconds ("" if unknown). It is
+ * stored alongside {@link Meta}.
  */
 const placeSchema = v.object({ directory: v.optional(v.string(), ""), born: v.optional(v.string(), "") });
 type Place = v.InferOutput<typeof placeSchema>;
 
 /**
  * Refuses a copy of a state directory (a copied data directory, a restored backup): under one identity two nodes would
- * vote twice, and an older copy has forgotten what it voted and acknowledged. A copy is another inode; or, on a machine that was
- * set up in the same way, the same number, and made at another time.
+ * vote twice, and an older copy has forgotten what it voted and acknowledged. A copy has another inode number or, on an
+ * identically provisioned machine, at least another birth time.
  *
  * @throws StorageError STORAGE_FOREIGN
  */
 export async function refuseCopy(dir: string): Promise<void> {
   const path = metaPath(dir);
   const place = v.safeParse(placeSchema, await readCheckedJson(path));
-  // None is made yet, or by the first version.
+  // The file does not exist yet, or predates these fields.
   if (!place.success || place.output.directory === "") return;
   const made = place.output;
   const found = await placeOf(dir);
@@ -172,7 +172,7 @@ export async function refuseCopy(dir: string): Promise<void> {
 /** Stays the same when the directory is renamed or its file system is mounted elsewhere. */
 async function placeOf(dir: string): Promise<Place> {
   const { ino, birthtimeNs, ctimeNs } = await attempt(dir, "reading", () => stat(dir, { bigint: true }));
-  // Where no time of birth is kept it is 0, or that of the last change.
+  // File systems without birth times report 0 or the change time.
   const isKept = birthtimeNs > 0n && birthtimeNs !== ctimeNs;
   return { directory: String(ino), born: isKept ? String(birthtimeNs) : "" };
 }

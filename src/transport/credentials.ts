@@ -1,9 +1,9 @@
-/** What a node proves itself with, and what it takes from others. Both can be replaced while it runs. */
+/** The credentials that a node presents and accepts. Both can be replaced at run time. */
 import { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
 
-/** PEM texts. `ca` is the cluster's own authority, or several: whoever they signed may be a member. */
+/** PEM texts. `ca` holds the cluster's authorities; any certificate that they signed can identify a member. */
 export interface TlsFiles {
   readonly cert: string;
   readonly key: string;
@@ -11,7 +11,7 @@ export interface TlsFiles {
 }
 
 export interface PeerCredentials {
-  /** The first is what this node proves itself with; all of them are accepted. None: peers are not authenticated. */
+  /** This node authenticates with the first secret and accepts all of them. If empty, peers are not authenticated. */
   readonly secrets: readonly Uint8Array[];
   /**
    * Comment lines of the secret file, which release 0.1.0 uses as secrets. To allow a rolling upgrade, they are accepted
@@ -21,14 +21,14 @@ export interface PeerCredentials {
   readonly tls: TlsFiles | null;
 }
 
-/** When a certificate ends: of several in one PEM text the first, which is the node's own. @throws when it is none */
+/** Returns the expiry time of the first certificate in `pem`, which is the node's own. @throws if it is invalid */
 export function certificateEndMs(pem: string): number {
   return Date.parse(new X509Certificate(pem).validTo);
 }
 
 const expiryNoticeMs = 30 * 86_400_000;
 
-/** What is to be said of a certificate that ends soon, or has ended; null: nothing yet. */
+/** Describes a certificate that has expired or expires soon. Returns null otherwise. */
 export function describeExpiry(endMs: number, nowMs: number): string | null {
   if (endMs - nowMs >= expiryNoticeMs) return null;
   const day = new Date(endMs).toISOString().slice(0, 10);
@@ -38,7 +38,7 @@ export function describeExpiry(endMs: number, nowMs: number): string | null {
 /** A leading dot would match any name below it. */
 const nodeName = /^[a-z0-9_-][a-z0-9_.-]{0,62}$/;
 
-/** Whether the peer's certificate was made out (as a DNS name in SAN) for this node; true without TLS. */
+/** Whether the peer's certificate was issued (as a DNS name in SAN) for this node; true without TLS. */
 export function certifies(socket: Socket, name: string): boolean {
   if (!(socket instanceof TLSSocket)) return true;
   const certificate = socket.getPeerX509Certificate();

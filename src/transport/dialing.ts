@@ -5,7 +5,7 @@ import type { TlsFiles } from "./credentials.js";
 import { lookup } from "./lookup.js";
 import { defaultTuning } from "./tuning.js";
 
-/** `onOpen` runs once the connection (and TLS) stands. */
+/** `onOpen` runs once the connection is established, including TLS. */
 export function dial(
   host: string,
   port: number,
@@ -21,8 +21,8 @@ export function dial(
       ...tls,
       minVersion: "TLSv1.3",
       rejectUnauthorized: true,
-      // The chain must lead to the cluster's own CA. A certificate names a node, not an address: who answers is compared
-      // with it when the handshake says which node that is.
+      // The chain must lead to the cluster's CA. A certificate names a node, not an address, so the name is checked
+      // once the handshake has identified the peer.
       checkServerIdentity: () => undefined,
     },
     onOpen,

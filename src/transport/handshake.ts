@@ -1,5 +1,5 @@
 /**
- * Who is at the other end. Four frames, then traffic:
+ * Identifies and authenticates the peer in four frames:
  *
  *   dialer   hello(identity, whom it wants, nonce, knock)   ->
  *            <-  challenge(identity, nonce, whether a secret is required)                    acceptor
@@ -10,22 +10,21 @@
  * both know, so that nodes of two releases in a row talk while a cluster is upgraded one node at a time. These four frames
  * themselves are the same in all versions, so that each side can tell what is wrong.
  *
- * The knock is an HMAC over the hello: who can not make one gets no answer at all, so that nothing is told to strangers. It
- * proves no more than that its maker has seen a hello: the proofs do. They cover both nonces, both identities and the role
- * of their maker: an answer that is sent back, or recorded and replayed, proves nothing. The secret itself never travels.
- * An acceptor may take several secrets while one is replaced: the knock tells which one this connection is about. Without
- * TLS the frames after the handshake are not authenticated: on a network that others can write to, use TLS.
+ * The knock is an HMAC over the hello. A peer without a valid knock gets no reply and so learns nothing. A knock can be
+ * replayed, so authentication rests on the proofs. They cover both nonces, both identities and the sender's role, which
+ * defeats reflection and replay. The secret is never sent. During rotation an acceptor has several secrets, and the
+ * knock selects one. Without TLS, frames after the handshake are not authenticated, so use TLS on untrusted networks.
  */
 
 import { createHmac, randomBytes, timingSafeEqual } from "node:crypto";
 import * as v from "valibot";
 import type { PeerIdentity, ProtocolRange } from "./types.js";
 
-/** Of this program; the tests make builds that announce another one. */
+/** The protocol versions of this program. Tests override them to imitate other releases. */
 export const spokenProtocol: ProtocolRange = (globalThis as { PG_REPLICA_PROTOCOL?: ProtocolRange })
   .PG_REPLICA_PROTOCOL ?? { oldest: 1, newest: 2 };
 
-/** Strangers say it and logs repeat it: nothing that begins a line of its own or speaks to a terminal. */
+/** This text comes from unauthenticated peers and is logged, so it must not contain newlines or terminal controls. */
 const text = v.pipe(v.string(), v.maxLength(1024), v.regex(/^[^\p{C}\p{Zl}\p{Zp}]*$/u));
 const nonce = v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/));
 const identityEntries = {
@@ -37,7 +36,7 @@ const identityEntries = {
 const preambleSchema = v.object({
   magic: v.literal("pg_replica"),
   protocol: v.number(),
-  /** Left out: it speaks one version only. */
+  /** Absent if the peer supports only one version. */
   oldestProtocol: v.exactOptional(v.number()),
 });
 const helloSchema = v.object({
@@ -61,12 +60,12 @@ const outcomeSchema = v.variant("t", [
   v.object({ t: v.literal("refused"), why: text, superseded: v.exactOptional(text) }),
 ]);
 
-/** The handshake failed; `message` reads on after the peer's name ("... wants cluster x"). */
+/** The handshake failed; `message` continues a sentence that starts with the peer's name ("... wants cluster x"). */
 export class HandshakeError extends Error {
   override readonly name = "HandshakeError";
   constructor(
     message: string,
-    /** What the remote is sent before the connection ends: reasons only after it proved the secret. */
+    /** The frame to send before closing. It gives a reason only if the peer has proved the secret. */
     readonly last: object | null = null,
   ) {
     super(message);
@@ -78,7 +77,7 @@ export class PeerRefusal extends Error {
   override readonly name = "PeerRefusal";
   constructor(
     message: string,
-    /** The peer's cluster was given up by an operator, and this one goes on in its place: it must not go on either. */
+    /** True if an operator replaced the peer's cluster with this one, so the peer must stop. */
     readonly isSuperseded = false,
   ) {
     super(message);
@@ -103,7 +102,7 @@ interface Transcript {
   readonly dialerNonce: string;
   readonly acceptor: PeerIdentity;
   readonly acceptorNonce: string;
-  /** What the dialer and the acceptor said that they speak: nobody in between can make them use an older one. */
+  /** The versions announced by the dialer and the acceptor. Including them prevents downgrade attacks. */
   readonly protocols: readonly [Said, Said];
 }
 
@@ -153,7 +152,7 @@ function readPreamble(frame: unknown, expected: string): { readonly range: Proto
 
 const saidOf = ({ oldest, newest }: ProtocolRange): Said => [newest, oldest];
 
-/** Why nodes that speak these can not talk, naming the one that is to be upgraded; null: they can. Pure. */
+/** Explains why two ranges are incompatible and which node to upgrade. Returns null if they overlap. */
 export function protocolMismatch(own: ProtocolRange, peer: ProtocolRange): string | null {
   if (peer.oldest <= own.newest && own.oldest <= peer.newest) return null;
   const old = peer.oldest > own.newest ? "this node" : "that node";
@@ -170,11 +169,11 @@ function preambleOf({ oldest, newest }: ProtocolRange): object {
 
 export interface DialerOptions {
   readonly self: PeerIdentity;
-  /** 0: whoever answers (guests). */
+  /** The member to reach. Guests use 0 to accept any node. */
   readonly to: number;
   readonly secret: Uint8Array | null;
   readonly check: (peer: PeerIdentity) => void;
-  /** The peer, which has proved the secret, says that this node's cluster was given up and goes on without it. */
+  /** Called when an authenticated peer reports that this node's cluster has been superseded. */
   readonly onSuperseded?: (why: string) => void;
   readonly protocol?: ProtocolRange;
 }
@@ -183,7 +182,7 @@ export interface DialerOptions {
 export class Dialer {
   readonly hello: object;
   peer: PeerIdentity | null = null;
-  /** The newest version that the peer speaks; 0: it has not said. */
+  /** The peer's newest protocol version, or 0 if not yet known. */
   peerVersion = 0;
   /** True if the peer uses comment lines of its secret file as secrets. */
   peerUsesLegacySecrets = false;
@@ -239,7 +238,7 @@ export class Dialer {
     const { secret } = this.#options;
     const outcome = parse(outcomeSchema, frame, "a welcome");
     if (outcome.t === "refused") {
-      // It ends this node's part in its cluster: not by the word of somebody who does not know the secret.
+      // This notice takes the node out of its cluster, so it requires proof of the secret.
       const said = outcome.superseded;
       if (said !== undefined && sameProof(said, makeProof(secret, "superseded", transcript))) {
         this.#options.onSuperseded?.(outcome.why);
@@ -255,7 +254,7 @@ export class Dialer {
 
 export interface AcceptorOptions {
   readonly self: PeerIdentity;
-  /** Any of them will do; none: nothing has to be proved. */
+  /** The accepted secrets. If empty, no proof is required. */
   readonly secrets: readonly Uint8Array[];
   /** Returns the additional secrets that are accepted from this member. */
   readonly legacySecretsOf?: (id: number) => readonly Uint8Array[];
@@ -267,9 +266,9 @@ export interface AcceptorOptions {
 /** The side that is dialed. `peer` is set, and trusted, once `receive` says done. */
 export class Acceptor {
   peer: PeerIdentity | null = null;
-  /** The newest version that the peer speaks; 0: it has not said. */
+  /** The peer's newest protocol version, or 0 if not yet known. */
   peerVersion = 0;
-  /** What the other side has; null: nothing is required. */
+  /** The secret that the peer uses, or null if none is required. */
   secret: Uint8Array | null = null;
   readonly #options: AcceptorOptions;
   readonly #nonce = newNonce();
@@ -287,7 +286,7 @@ export class Acceptor {
   }
 
   #onHello(frame: unknown): { reply: object; done: boolean } {
-    // Before anything is answered, even what is wrong.
+    // Check the secret before sending any reply, even an error.
     this.secret = this.#secretOf(frame);
     const { range, said } = readPreamble(frame, "a hello");
     const { self, secrets } = this.#options;
@@ -303,7 +302,7 @@ export class Acceptor {
       skipsComments: true,
     };
     const mismatch = protocolMismatch(this.#protocol, range);
-    // The dialer then sees by itself what is wrong.
+    // The reply lets the dialer diagnose the mismatch itself.
     if (mismatch !== null) throw new HandshakeError(mismatch, challenge);
     const hello = parse(helloSchema, frame, "a hello");
     this.peerVersion = range.newest;
@@ -318,7 +317,7 @@ export class Acceptor {
     return { reply: challenge, done: false };
   }
 
-  /** What the dialer has; null: nothing is required. @throws HandshakeError when it has none of ours */
+  /** Returns the dialer's secret, or null if none is required. @throws HandshakeError if no accepted secret matches */
   #secretOf(frame: unknown): Uint8Array | null {
     const { secrets } = this.#options;
     if (secrets.length === 0) return null;

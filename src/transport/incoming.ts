@@ -1,4 +1,4 @@
-/** A connection that somebody opened to this node: handshake, then either a member that only sends, or a guest. */
+/** An inbound connection. After the handshake, the peer is either a member that only sends, or a guest. */
 
 import type { Socket } from "node:net";
 import { describeError } from "../control/errors.js";
@@ -14,21 +14,21 @@ import type { Tuning } from "./tuning.js";
 import type { GuestResponse, PeerIdentity, TransportOptions } from "./types.js";
 import { parseMemberFrame, raftFrame } from "./wire.js";
 
-/** A guest asks; it has nothing large to say. */
+/** Guests send only small requests. */
 const maxGuestFrameBytes = 1024 * 1024;
 
 export interface IncomingEvents {
-  /** From where that member speaks at the moment; null: it does not. */
+  /** Returns the address that the member is connected from, or null. */
   placeOf(id: NodeId): string | null;
   /** Returns the additional secrets that are currently accepted from this member. */
   legacySecretsOf(id: NodeId): readonly Uint8Array[];
-  /** @param version the newest of the peer protocol that the peer speaks */
+  /** @param version the peer's newest protocol version */
   onMember(link: IncomingLink, peer: PeerIdentity, version: number): void;
   onEnd(link: IncomingLink): void;
 }
 
 export class IncomingLink {
-  /** Set once it is known to be a member. */
+  /** Set once the peer is identified as a member. */
   peer: PeerIdentity | null = null;
   readonly #options: TransportOptions;
   readonly #tuning: Tuning;
@@ -77,7 +77,7 @@ export class IncomingLink {
     );
   }
 
-  /** Something came in since the last beat. */
+  /** True if anything was received since the last tick. */
   get isHeard(): boolean {
     return this.peer !== null && this.#silentTicks === 0;
   }
@@ -86,7 +86,7 @@ export class IncomingLink {
     this.#connection.close();
   }
 
-  /** Ends when it was made with a secret that is not accepted any more, or when the authorities are others. */
+  /** Closes the connection if its secret is no longer accepted or the CAs have changed. */
   credentialsChanged(isOtherCa: boolean): void {
     if (isOtherCa || !this.#hasAcceptedSecret(this.peer?.id ?? 0)) this.close();
   }
@@ -96,7 +96,7 @@ export class IncomingLink {
     return isAccepted(this.#acceptor.secret, { secrets: [...secrets, ...this.#events.legacySecretsOf(id)], tls });
   }
 
-  /** Other traffic goes over this node's own connection to the peer; a stranger has none. */
+  /** Replies on this connection. Traffic normally uses the outgoing link, but there is none to an unknown peer. */
   answer(message: Message): void {
     this.#connection.send(raftFrame(message));
   }
@@ -128,7 +128,7 @@ export class IncomingLink {
     if (!certifies(this.#socket, peer.name)) refuse("has a certificate that was not issued for its name");
     const verdict = accepts(peer);
     if (!verdict.ok) refuse(`is not accepted: ${verdict.why}`);
-    // A process has one link. Two with one identity would vote twice, and pass for one that renews its lease.
+    // Each process has one link. Two processes with one identity could vote twice and renew each other's lease.
     const place = this.#events.placeOf(peer.id);
     if (place !== null && place !== this.remote) {
       refuse(
@@ -151,7 +151,7 @@ export class IncomingLink {
     const peer = this.#acceptor.peer!;
     if (peer.id === 0) {
       this.#guest = peer;
-      // Without authentication anybody is a guest, and no more of them are let in than of other strangers.
+      // Without authentication anyone can be a guest, so guests still count against the limit for unknown peers.
       if (this.#acceptor.secret !== null || this.#options.credentials().tls !== null) this.#seat.leave(false);
       this.#connection.frameLimitBytes = maxGuestFrameBytes;
       this.#closeAfter(this.#tuning.handshakeTimeoutMs);
@@ -164,7 +164,10 @@ export class IncomingLink {
     this.#events.onMember(this, peer, this.#acceptor.peerVersion);
   }
 
-  /** Members ping; one that does not is gone without a FIN. Ticks are counted, as on the other side. */
+  /**
+   * Members send pings, so a silent one has vanished without a FIN. Silence is counted in ticks, as on the dialing
+   * side.
+   */
   watchSilence(): void {
     if (this.peer === null) return;
     this.#silentTicks += 1;

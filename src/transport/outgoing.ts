@@ -1,4 +1,4 @@
-/** The link over which this node sends to one peer: dials, shakes hands, watches that the peer still answers. */
+/** The outgoing link to one peer. It connects, performs the handshake and checks that the peer still responds. */
 import type { Socket } from "node:net";
 import { splitAddress } from "../control/view.js";
 import type { Message, NodeId } from "../raft/types.js";
@@ -15,13 +15,13 @@ import type { AppMessage, PeerIdentity, TransportOptions } from "./types.js";
 import { parseMemberFrame, raftFrame } from "./wire.js";
 
 export interface OutgoingEvents {
-  /** @param version the newest of the peer protocol that the peer speaks */
+  /** @param version the peer's newest protocol version */
   onUp(version: number): void;
-  /** An established link ended, not by our own wish. */
+  /** Called when an established link closes unexpectedly. */
   onDown(): void;
 }
 
-/** Not being there (yet) is normal for a peer and no problem to report. */
+/** These errors mean that the peer is down or not started yet, which is normal and not reported. */
 const silentErrors = new Set([
   "ECONNREFUSED",
   "ETIMEDOUT",
@@ -34,7 +34,7 @@ const silentErrors = new Set([
 
 const hungUp = "closed the connection during the handshake: its log says why (another secret, version or TLS setting)";
 
-/** For whoever asks why there is no link; "it" is the peer. */
+/** Explains why there is no link. In the text, "it" is the peer. */
 function describeFailure(ending: Ending, opened: boolean, wasEstablished: boolean): string {
   if (ending.kind === "problem") return `it ${ending.text}`;
   if (ending.kind === "closed" && !opened) return "no answer";
@@ -44,7 +44,7 @@ function describeFailure(ending: Ending, opened: boolean, wasEstablished: boolea
 
 export class OutgoingLink {
   readonly address: string;
-  /** Where it was dialed last: there, or where else it may be. */
+  /** The address last dialed, which may be an alternative address. */
   #place = "";
   readonly #id: NodeId;
   readonly #options: TransportOptions;
@@ -57,7 +57,7 @@ export class OutgoingLink {
   #established = false;
   #peerUsesLegacySecrets = false;
   #failure: string | null = null;
-  /** Dialing, and the peer's system has not answered yet; null: it has, or this is not dialing. */
+  /** The socket whose connection attempt is still unanswered, or null. */
   #unheard: Socket | null = null;
   #retry: NodeJS.Timeout | null = null;
   #timer: NodeJS.Timeout | null = null;
@@ -88,7 +88,7 @@ export class OutgoingLink {
     return this.#established;
   }
 
-  /** How the last attempt ended, or the connection that there was; null: it is there, or was not tried to its end yet. */
+  /** Why the last attempt or connection ended. Null if the link is up or no attempt has finished. */
   get failure(): string | null {
     return this.#failure;
   }
@@ -127,7 +127,7 @@ export class OutgoingLink {
     this.#dial();
   }
 
-  /** Dials again when it was made with a secret that is not accepted any more, or when the authorities are others. */
+  /** Reconnects if the link's secret is no longer accepted or the CAs have changed. */
   credentialsChanged(isOtherCa: boolean): void {
     if (isOtherCa || !isAccepted(this.#secret, this.#options.credentials())) this.#connection?.close();
   }
@@ -205,16 +205,16 @@ export class OutgoingLink {
     }, this.#tuning.handshakeTimeoutMs);
   }
 
-  /** A packet that a partition has swallowed is sent again after 1 s, 3 s, 7 s: a new attempt gets through sooner. */
+  /** TCP retransmits a SYN lost in a partition after 1 s, 3 s and 7 s, so a new attempt gets through sooner. */
   #watchAttempts(socket: Socket, connection: Connection): void {
     this.#unheard = socket;
     let timer: NodeJS.Timeout | undefined;
     const heard = () => {
       clearTimeout(timer);
-      // Its end may come after the next one has been begun.
+      // This attempt may end after the next one has started.
       if (this.#unheard === socket) this.#unheard = null;
     };
-    // Not from the start: it may take longer to find out the address.
+    // Start the timer only after name resolution, which may take longer.
     socket.on("connectionAttempt", () => {
       clearTimeout(timer);
       timer = setTimeout(() => connection.close(), this.#tuning.connectTimeoutMs);

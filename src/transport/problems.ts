@@ -1,6 +1,6 @@
 /** Logs each problem with a peer once, until the peer connects or the problem has not recurred for a minute. */
 const maxPeers = 1024;
-/** Lines about strangers in one minute: any number of addresses may call, and a log is a disk. */
+/** Maximum log lines per minute about unknown peers, which could otherwise fill the disk. */
 const maxStrangerLines = 60;
 const minuteMs = 60_000;
 const maxCausesPerPeer = 16;
@@ -25,7 +25,7 @@ export class Problems {
     if (lastMs === undefined && causes.size >= maxCausesPerPeer) causes.clear();
     causes.set(text, nowMs);
     if (lastMs !== undefined && nowMs - lastMs <= minuteMs) return;
-    // Strangers come from any number of addresses; the oldest are forgotten.
+    // Unknown peers can use any number of addresses, so evict the oldest.
     this.#said.delete(peer);
     this.#said.set(peer, causes);
     const oldest = this.#said.keys().next();

@@ -154,7 +154,7 @@ const guestRequest: Schema<GuestRequest> = v.variant("kind", [
 ]);
 
 const guestResponse: Schema<GuestResponse> = v.variant("ok", [
-  // A result of undefined has no place in JSON: it arrives as a missing key.
+  // JSON cannot represent undefined, so such a result arrives as a missing key.
   v.pipe(
     v.object({ ok: v.literal(true), result: v.optional(v.unknown()) }),
     v.transform(({ result }) => ({ ok: true as const, result })),

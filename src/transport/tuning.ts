@@ -1,21 +1,21 @@
-/** Limits that are no settings of an operator; tests tighten them. */
+/** Internal limits that operators cannot set. Tests tighten them. */
 export interface Tuning {
-  /** Until the peer's system answers an attempt to connect; more than any round trip. */
+  /** Timeout for a TCP connection attempt. It must exceed any round trip. */
   readonly connectTimeoutMs: number;
   /** How long to try one address of a host name that has several. */
   readonly addressTimeoutMs: number;
   /** From the start of a connection to the end of the handshake, TLS included. */
   readonly handshakeTimeoutMs: number;
-  /** What waits for one peer at most; the oldest appends go first. */
+  /** Maximum bytes queued for one peer. The oldest appends are dropped first. */
   readonly outboxBytes: number;
   readonly pingIntervalMs: number;
   readonly maxUnansweredPings: number;
-  /** Connections that have not finished the handshake, and guests, at one time. */
+  /** Maximum concurrent guests and connections that have not finished the handshake. */
   readonly maxStrangers: number;
-  /** New ones in a second, from one address and from all that are no members' (lobby.ts). */
+  /** Maximum new connections per second, from one address and from all non-member addresses (lobby.ts). */
   readonly strangersPerAddress: number;
   readonly strangersPerSecond: number;
-  /** A guest's answer may take this long (a switchover is a command too). */
+  /** Timeout for answering a guest. It must allow for slow commands such as a switchover. */
   readonly guestTimeoutMs: number;
   /** Uniform in [0, 1), for the jitter of reconnecting. */
   readonly random: () => number;

@@ -1,4 +1,4 @@
-/** Client sessions of the local server: counting and ending them. */
+/** Counts and terminates client sessions of the local server. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Deadline } from "../deadline.js";
 import { ServerError } from "../errors.js";
@@ -17,11 +17,12 @@ export async function countClients(session: Session): Promise<number> {
 }
 
 /**
- * @param spared process ids of sessions that stay: the agent's own
- * @returns how many sessions were ended
+ * @param spared PIDs of the agent's own sessions, which are kept
+ * @returns the number of sessions terminated
  */
 export async function endReaders(session: Session, spared: readonly number[]): Promise<number> {
-  // Chosen first, ended then: of conditions side by side PostgreSQL evaluates the cheapest first, which may be the end.
+  // Select before terminating. In a single WHERE clause, PostgreSQL might evaluate the termination first as the
+  // cheapest condition.
   const ended = await session.query<{ pid: number }>(
     `WITH chosen AS MATERIALIZED (
         SELECT a.pid FROM pg_stat_activity a
@@ -34,8 +35,8 @@ export async function endReaders(session: Session, spared: readonly number[]): P
 }
 
 /**
- * A backend that was given up while it hung may go on at any time, with an order that is an old one by then: to follow a primary
- * that was replaced, for example. Resolves when none of `abandoned` is left.
+ * Resolves when every backend in `abandoned` has exited. A stuck backend can resume at any time and run a stale
+ * command, such as following a replaced primary.
  */
 export async function endAbandoned(session: Session, abandoned: Set<number>, deadline: Deadline): Promise<void> {
   while (abandoned.size > 0) {

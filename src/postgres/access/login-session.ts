@@ -1,6 +1,6 @@
 /**
- * A connection to the local server that is made when it is needed, runs one task at a time, and never makes its user
- * wait longer than a deadline: a server that is stopped, frozen or stuck on its disk must not hang the agent with it.
+ * An on-demand connection to the local server that runs one task at a time. Every wait has a deadline, so that a
+ * stopped, frozen or disk-bound server cannot hang the agent.
  */
 
 import { Socket } from "node:net";
@@ -17,15 +17,15 @@ export interface SessionOptions {
   readonly purpose: string;
   readonly socketDirectory: string;
   readonly port: number;
-  /** User, password and database are taken from it; everything else is local. When it changes, so does the connection. */
+  /** Supplies only the user, password and database. The session reconnects when it changes. */
   readonly dsn: () => string;
-  /** Opens this session past the fence (src of the key: `AgentConfig.markerKey`); empty: an ordinary session. */
+  /** Lets this session bypass the fence (see `AgentConfig.markerKey`). Empty for an ordinary session. */
   readonly markerKey: string;
   readonly connectDeadlineMs: number;
   readonly queryDeadlineMs: number;
   /** A walsender that also speaks SQL (`replication=database`). */
   readonly replication?: boolean;
-  /** Told of a backend that was given up in the middle of a statement, and may still carry it out. */
+  /** Called for a backend that was abandoned during a statement and may still execute it. */
   readonly onAbandoned?: (pid: number) => void;
 }
 
@@ -47,7 +47,7 @@ interface Connected {
   readonly socket: Socket;
   readonly pid: number;
   readonly dsn: string;
-  /** Set by the connection's end, whoever ended it. */
+  /** Set when either side closes the connection. */
   lost: Error | null;
 }
 
@@ -70,12 +70,12 @@ export class LoginSession implements Session {
     return this.run((statements) => statements.query<T>(text, values, deadlineMs));
   }
 
-  /** Runs a task alone on the connection. After an error that is not a statement's, the connection is given up. */
+  /** Runs a task with exclusive use of the connection. Any error other than a statement error closes the connection. */
   run<T>(task: (statements: Statements) => Promise<T>): Promise<T> {
     return this.#queue.run(() => this.#runTask(task));
   }
 
-  /** Ends the connection after what it has to do; the next task makes a new one. */
+  /** Closes the connection after the queued tasks. The next task reconnects. */
   disconnect(): void {
     void this.#queue.run(() => this.#drop());
   }
@@ -114,7 +114,7 @@ export class LoginSession implements Session {
     try {
       await this.#within(deadlineMs, socket, () => "a connection", client.connect());
       const key = this.#options.markerKey;
-      // As a parameter: the text of statements is shown in pg_stat_activity.
+      // Pass the key as a parameter, because pg_stat_activity shows statement text.
       const keyed = key === "" ? "" : ", set_config('pg_replica.marker_key', $1, false)";
       const text = `SELECT pg_backend_pid() AS pid, ${newerSettingsSql}${keyed}`;
       const setUp = client.query<{ pid: number }>(text, key === "" ? [] : [key]);
@@ -144,7 +144,7 @@ export class LoginSession implements Session {
     } catch (error) {
       const sqlState = sqlStateOf(error);
       if (error instanceof ServerError && error.code === "SERVER_DEADLINE") this.#options.onAbandoned?.(connected.pid);
-      // 57P: the server ends the session. An error without a state comes from the connection.
+      // 57P means that the server terminated the session. An error without a SQLSTATE is a connection error.
       if (sqlState === null || sqlState.startsWith("57P")) this.#drop();
       if (error instanceof ServerError) throw error;
       throw new ServerError(
@@ -155,7 +155,7 @@ export class LoginSession implements Session {
     }
   }
 
-  /** The loser of the race is not waited for: destroying the socket ends it, and its late error says nothing new. */
+  /** A timed-out operation is not awaited. Destroying the socket aborts it, and its late error adds nothing. */
   async #within<T>(deadlineMs: number, socket: Socket, what: () => string, running: Promise<T>): Promise<T> {
     let timer: NodeJS.Timeout | undefined;
     const late = new Promise<never>((_, reject) => {
@@ -178,7 +178,7 @@ export class LoginSession implements Session {
     this.#connected = null;
     if (connected === null) return;
     connected.lost ??= new Error("the session was abandoned");
-    // A Terminate message first where that is possible at once; the server notices the closed socket anyway.
+    // Send Terminate if that needs no wait. The server notices the closed socket anyway.
     if (connected.socket.writable) connected.socket.end(terminateMessage, () => connected.socket.destroy());
     else connected.socket.destroy();
     connected.socket.unref();
@@ -217,7 +217,7 @@ const terminateMessage = Buffer.from([0x58, 0, 0, 0, 4]);
 
 function firstWords(text: string): string {
   const line = text.trim().replace(/\s+/g, " ");
-  // A literal may be a password: nothing from the first quote on is repeated.
+  // A literal may be a password, so omit everything from the first quote on.
   const safe = line.split("'")[0] ?? "";
   return `"${safe.length > 60 ? `${safe.slice(0, 60)}...` : safe.trim()}"`;
 }

@@ -1,30 +1,29 @@
 /**
- * The timeline that a standby is replaying. No SQL function tells it in recovery: pg_control holds the one of the last
- * restartpoint, pg_stat_wal_receiver the one being received. IDENTIFY_SYSTEM on a walsender does: on a standby it
- * answers with the timeline of the last replayed record (PostgreSQL 13 to 18). A walsender takes one of
- * max_wal_senders and a new connection costs more than everything else that a look does, so it is asked only when the
- * timeline may have changed, and the connection is closed again.
+ * Finds the timeline that a standby is replaying. No SQL function reports it: pg_control has the last restartpoint's
+ * timeline, and pg_stat_wal_receiver the one being received. IDENTIFY_SYSTEM returns that of the last replayed record
+ * (PostgreSQL 13 to 18). It uses one of max_wal_senders and costs more than the rest of a poll, so it runs only when
+ * the timeline may have changed, on a short-lived connection.
  */
 import { ServerError } from "../errors.js";
 import type { LoginSession } from "./login-session.js";
 
-/** What a look tells about whether the timeline may have changed. */
+/** Poll results that indicate whether the timeline may have changed. */
 export interface TimelineHint {
   /** Start time of the postmaster: a restart replays from an earlier place. */
   readonly startedAt: string;
   /** The newest timeline whose history file is in pg_wal; 1 when there is none. */
   readonly newest: number;
-  /** Changes whenever the server may have begun to go over to another timeline; null: not looked at. */
+  /** Changes whenever the server may have started a timeline switch. Null if not polled. */
   readonly more: string | null;
   /** The timeline that is being received; null: none. */
   readonly received: number | null;
-  /** As far as replay has come. */
+  /** The replay position. */
   readonly replayLsn: string | null;
 }
 
 /**
- * For the select list of a look. Replay goes over to a timeline only with its history file, which it reads from pg_wal
- * or keeps there when it came from an archive.
+ * An expression for the poll's select list. Replay switches to a timeline only when its history file is in pg_wal,
+ * where files restored from the archive are kept too.
  */
 export const newestTimelineSql = `coalesce((SELECT max(('x' || left(f, 8))::bit(32)::int)
     FROM pg_ls_dir('pg_wal') f WHERE f ~ '^[0-9A-F]{8}[.]history$'), 1)`;
@@ -37,13 +36,15 @@ export class ReplayTimeline {
     this.#open = open;
   }
 
-  /** Null: the server has to be asked. A timeline never goes back while the server runs, and never beyond the newest. */
+  /**
+   * Returns null if the server must be queried. A running server's timeline never decreases or exceeds the newest one.
+   */
   known(hint: TimelineHint): number | null {
     if (this.#known === null || this.#known.hint.startedAt !== hint.startedAt) return null;
     const { timeline } = this.#known;
     if (timeline === hint.newest) return timeline;
     if (hint.more === null || this.#known.hint.more !== hint.more) return null;
-    // A new timeline is announced before replay comes to it: asked in between, the server still told the old one.
+    // A new timeline is announced before replay reaches it, and a query in between still returns the old one.
     const replayedNothing = this.#known.hint.replayLsn === hint.replayLsn;
     return timeline === hint.received || replayedNothing ? timeline : null;
   }

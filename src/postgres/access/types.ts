@@ -97,7 +97,7 @@ export interface ServerAccess {
   status(): Promise<ServerStatus>;
   /** The last pg_replica.reload_generation that the startup process has read; null if the server cannot tell. */
   startupGeneration(): Promise<number | null>;
-  /** The last one that the checkpointer and all walsenders have read. */
+  /** Returns the last reload generation that the checkpointer and all walsenders have read. */
   syncListGeneration(): Promise<number>;
   /** Durable on return, and in force after the next reload. */
   configure(changes: SettingChanges): Promise<void>;

@@ -1,8 +1,8 @@
 /**
- * `pg_replica join` on an empty directory: a copy of the primary that is complete or recognisably not.
+ * Copies the primary into an empty directory for `pg_replica join`, so that an incomplete copy is always recognizable.
  *
- * The copy is made in `PGDATA/pg_replica/staging` and moved into place when it is whole, `PG_VERSION` last: PostgreSQL
- * refuses to start before. `pg_replica/clone.phase` says that the directory is ours and how far it is.
+ * The copy is made in `PGDATA/pg_replica/staging` and moved into place when complete. `PG_VERSION` moves last, because
+ * PostgreSQL does not start without it. `pg_replica/clone.phase` marks the directory as ours and records progress.
  */
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -28,7 +28,7 @@ class CloneError extends Error {
 }
 
 export interface CloneOptions {
-  /** Empty, missing, or holding a clone that was interrupted. A `pg_replica/` of its own may be there and is kept. */
+  /** Must be empty or missing, or hold an interrupted clone. An existing `pg_replica/` is kept. */
   readonly pgdata: string;
   readonly bindir: string;
   /** The primary (or a standby); the user needs the REPLICATION attribute. */
@@ -39,15 +39,15 @@ export interface CloneOptions {
   readonly maxRateKb?: number | undefined;
   /** Instead of pg_basebackup. */
   readonly command?: CloneCommand;
-  /** When the command's copy is of no use, pg_basebackup makes one. */
+  /** Use pg_basebackup if the command's copy is unusable. */
   readonly fallback?: boolean;
-  /** What the source's `pg_replica.conf` sets, by lower-case name: that file is not taken over. */
+  /** Receives the settings in the source's `pg_replica.conf` by lower-case name, since that file is not copied. */
   readonly onLeftSettings?: (settings: ReadonlyMap<string, string>) => void;
   /** Called after each durable step, by name; tests end the process here. */
   readonly onStep?: (name: string) => void;
 }
 
-/** What a clone does not take over from its source: another node's identity, logs and running state. */
+/** Entries that a clone omits: the source's identity, logs and runtime state. */
 const left: ReadonlySet<string> = new Set([
   "pg_replica",
   "pg_replica.conf",
@@ -131,7 +131,7 @@ async function copy(options: CloneOptions, pgdata: string, lock: ToolLock, step:
   await copyWalGuard(options.sourceDsn, staging, (message) => options.log?.(message));
 }
 
-/** @returns whether the command's copy is there and good; false: another one is to be made */
+/** @returns true if the command produced a usable copy, false if another copy is needed */
 async function restored(
   options: CloneOptions,
   command: CloneCommand,
@@ -167,7 +167,7 @@ async function baseBackup(options: CloneOptions, staging: string, lock: ToolLock
 
 function takeOver(pgdata: string, step: (name: string) => void): void {
   const staging = join(stagingPlace(pgdata), "staging");
-  // Forced by the extension as well, but a start without it must not make a second primary either.
+  // The extension creates this file too, but a start without the extension must not produce a second primary.
   replaceFileDurably(join(pgdata, "standby.signal"), "");
   const others = (existsSync(staging) ? readdirSync(staging) : []).filter(
     (name) => !left.has(name) && !ownEntries.includes(name),

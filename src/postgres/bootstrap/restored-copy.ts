@@ -31,7 +31,7 @@ export class RestoredCopyError extends Error {
 export interface CloneCommand {
   /** For /bin/sh. */
   readonly text: string;
-  /** The primary, and who this node is to be: documented names, see docs/setup/install.md. */
+  /** The primary and the new node's identity, passed under the names documented in docs/setup/install.md. */
   readonly source: { readonly node: string; readonly dsn: string };
   readonly node: string;
   readonly clusterId: string;
@@ -41,7 +41,7 @@ export interface CloneCommand {
 
 interface Restore {
   readonly command: CloneCommand;
-  /** Empty or not there. */
+  /** Must be empty or missing. */
   readonly target: string;
   readonly bindir: string;
   readonly lockFd: number;
@@ -123,7 +123,7 @@ function readControl(target: string, hint: string): ControlFileDetails {
   }
 }
 
-/** From its start on, all of what the primary has written since is at hand, and the copy has nothing else. */
+/** Checks that the copy has not diverged and that all of the primary's WAL since its start is available. */
 async function checkHistory(
   restore: Restore,
   client: pg.Client,
@@ -159,8 +159,8 @@ async function checkHistory(
 }
 
 /**
- * Why a copy has what the primary's history has not; null: it comes from a point in it. Pure.
- * @param timeline the primary's, with the content of its history file
+ * Describes how a copy diverges from the primary's history, or returns null if it does not.
+ * @param timeline the primary's timeline, followed by the content of its history file
  */
 export function divergence(
   control: Pick<ControlFileDetails, "timeline" | "checkpointLsn" | "minRecoveryPoint">,
@@ -199,7 +199,7 @@ async function bringMissingWal(
   }
 }
 
-/** What was to end the restore has no place on a standby, and restore_command may bring what is no part of the history. */
+/** A standby must have no recovery target, and restore_command could fetch WAL from outside the primary's history. */
 function withoutRecoverySettings(target: string): void {
   rmSync(join(target, "recovery.signal"), { force: true });
   const automatic = join(target, "postgresql.auto.conf");

@@ -103,7 +103,7 @@ function readValue(text: string, start: number, keyword: string): { text: string
     }
     if (quoted ? character === "'" : isBlank(character)) return { text: value, end: quoted ? at + 1 : at };
     if (character === "\\") {
-      // A backslash at the very end stands for nothing, as in libpq.
+      // A trailing backslash is dropped, as in libpq.
       value += text[at + 1] ?? "";
       at += 2;
     } else {

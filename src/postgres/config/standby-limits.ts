@@ -9,13 +9,13 @@ import { type Configured, readSetting } from "./settings.js";
 export interface Limit {
   readonly name: keyof StandbyLimits;
   readonly configured: number;
-  /** What pg_control records: the least that this server runs with. */
+  /** The value in pg_control, which is the minimum that this server runs with. */
   readonly recorded: number;
 }
 
 /**
- * Those that would have no effect in this stopped server.
- * @param among settings that may be others than when the limits were recorded: each costs a process
+ * Returns the limits whose configured values are too low to take effect in this stopped server.
+ * @param among the settings that may have changed since the limits were recorded; reading each costs a process
  * @throws ToolError
  */
 export async function lowLimits(options: Configured, among?: readonly string[]): Promise<Limit[]> {

@@ -17,7 +17,7 @@ import { isStray, removeData, scratchPrefix } from "./strays.js";
 
 /**
  * What a rejoin replaces. Everything else (configuration, keys, logs, `pg_replica/`) is the node's own and never moves.
- * `PG_VERSION` comes first: PostgreSQL refuses a directory without it, so it is the first to go and the last to return.
+ * `PG_VERSION` comes first: PostgreSQL refuses a directory without it, so it is moved out first and moved back last.
  */
 export const ownEntries: readonly string[] = [
   "PG_VERSION",
@@ -47,10 +47,10 @@ export const ownEntries: readonly string[] = [
   "postmaster.pid",
 ];
 
-/** Where administrators mount a volume, or memory: these stay in place while the others are moved. */
+/** Common mount points for a volume or tmpfs. These stay in place while the other entries move. */
 const mayBeMounted: readonly string[] = ["pg_wal", "pg_stat_tmp"];
 
-/** The first entry that can not be moved and has to be; null: there is none. */
+/** Returns the first entry that must be moved but cannot be, or null. */
 export function fixedEntry(pgdata: string): string | null {
   return ownEntries.find((name) => !mayBeMounted.includes(name) && isMountPoint(join(pgdata, name))) ?? null;
 }
@@ -77,7 +77,7 @@ function moveEntry(name: string, from: string, to: string, step: Step): void {
   const [here, there] = [join(from, name), join(to, name)];
   if (!isThere(here)) return;
   if (isMountPoint(here)) {
-    // PostgreSQL's tools find the WAL by a link, as where it is on another volume from the beginning.
+    // PostgreSQL's tools reach the WAL through a link, as they do when it was created on another volume.
     if (name === "pg_wal" && !isThere(there)) symlinkSync(here, there);
   } else if (isMountPoint(there) && (name === "pg_stat_tmp" || lstatSync(here).isSymbolicLink())) {
     rmSync(here, { recursive: true });
@@ -125,13 +125,13 @@ export function deleteEntries(directory: string): void {
   }
 }
 
-/** Leaves a directory empty; nothing happens when it is not there. */
+/** Empties a directory if it exists. */
 export function emptyDirectory(path: string): void {
   if (!existsSync(path)) return;
   for (const name of readdirSync(path)) rmSync(join(path, name), { recursive: true, force: true });
 }
 
-/** Also true for a link that points nowhere. */
+/** Also true for a dangling link. */
 export function isThere(path: string): boolean {
   return lstatSync(path, { throwIfNoEntry: false }) !== undefined;
 }

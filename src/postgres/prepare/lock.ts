@@ -1,12 +1,12 @@
 /**
- * One `prepare` (or clone) at a time on a data directory, and none of its tools left behind.
+ * Allows one `prepare` or clone per data directory, and cleans up orphaned tools.
  *
- * The lock is flock(2) on `prepare.lock`. Node cannot call it, so util-linux's `flock` does, on a file that it inherits
- * from us: the lock belongs to the open file, not to the process, so it stays when `flock` exits and is shared by every
- * tool that inherits the file as well. It ends when the last of them closes it. Two things follow:
- *  - the kernel decides who has the lock, also between containers that share the volume but not the process table;
- *  - a tool that outlives a killed `prepare` (pg_basebackup's WAL streamer is a fork that nothing ends) keeps the lock,
- *    and is found by the file that it has open. It is killed before anything else is done, as it may still write.
+ * The lock is flock(2) on `prepare.lock`. Node cannot call it, so util-linux's `flock` locks an inherited descriptor.
+ * The lock belongs to the open file: it survives the exit of `flock`, is shared by every tool that inherits the file,
+ * and is released at the last close. As a result:
+ * - The kernel arbitrates the lock, even between containers that share the volume but not the process table.
+ * - A tool that outlives a killed `prepare`, such as pg_basebackup's forked WAL streamer, keeps the lock and can be
+ *   found by its open file. It is killed first, because it may still write.
  */
 import { spawnSync } from "node:child_process";
 import { closeSync, constants, fstatSync, ftruncateSync, openSync, readFileSync, writeSync } from "node:fs";
@@ -16,7 +16,7 @@ import { PrepareError } from "./errors.js";
 import { endAtOnce, holdersOf, type RunningProcess, startTimeOf } from "./processes.js";
 
 export interface ToolLock {
-  /** To be handed to every tool. */
+  /** Every tool must inherit this descriptor. */
   readonly fd: number;
   release(): void;
 }
@@ -25,8 +25,8 @@ const tools: ReadonlySet<string> = new Set(["pg_basebackup", "pg_rewind", "postg
 const takeOverMs = 10_000;
 
 /**
- * @param directory where the lock file lies; must exist
- * @throws PrepareError `PREPARE_LOCKED` when another prepare or clone is at work
+ * @param directory an existing directory for the lock file
+ * @throws PrepareError `PREPARE_LOCKED` if another prepare or clone is running
  */
 export async function acquireToolLock(directory: string, log: (message: string) => void): Promise<ToolLock> {
   const path = join(directory, "prepare.lock");
@@ -60,7 +60,7 @@ export async function acquireToolLock(directory: string, log: (message: string) 
   }
 }
 
-/** Over what is there, which needs no room: on a disk that a killed copy has filled, the next run has to get past this. */
+/** Overwrites in place, which needs no space, because a killed copy may have filled the disk. */
 function noteOwner(fd: number): void {
   const text = `${process.pid} ${startTimeOf(process.pid)}\n`;
   writeSync(fd, text.padEnd(ownerBytes), 0);
@@ -69,7 +69,7 @@ function noteOwner(fd: number): void {
 
 const ownerBytes = 48;
 
-/** The process that wrote itself down when it got the lock, if it still runs. */
+/** Returns the recorded owner of the lock, if it is still running. */
 function liveOwner(path: string): number | null {
   const [pid, startTime] = readFileSync(path, "utf8").trim().split(" ");
   if (pid === undefined || startTime === undefined || Number(pid) === process.pid) return null;
@@ -89,14 +89,14 @@ function tryLock(fd: number): boolean {
 }
 
 /**
- * Looks twice. A prepare that starts while we walk through /proc may be passed by and only its tool be seen; it has the
- * file open before its tool has, so the second walk sees it.
+ * Scans /proc twice. The first scan can miss a starting prepare and see only its tool. The prepare opens the file
+ * before its tool does, so the second scan finds it.
  */
 async function settledHolders(fd: number): Promise<RunningProcess[]> {
   const file = fstatSync(fd, { bigint: true });
   const first = new Set(holdersOf(file).map((holder) => holder.pid));
   const second = holdersOf(file);
-  // Whoever is new is no left-over, or not seen long enough to say so: reported as long as it is no tool.
+  // A new holder is not known to be an orphan, so it is reported only if it is not a tool.
   return second.filter((holder) => first.has(holder.pid) || !tools.has(holder.program));
 }
 

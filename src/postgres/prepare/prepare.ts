@@ -39,9 +39,7 @@ import type { Assistant, PrepareOptions, PrepareOutcome } from "./types.js";
 import { timelineOf } from "./wal-chain.js";
 import { copyWalGuard } from "./wal-guard.js";
 
-/**
- * @throws PrepareError, ToolError or an I/O error; whatever it is, the next run goes on from the recorded phase
- */
+/** @throws PrepareError, ToolError or an I/O error; in every case the next run resumes from the recorded phase */
 export async function prepare(options: PrepareOptions): Promise<PrepareOutcome> {
   const pgdata = resolve(options.pgdata);
   const stateDir = resolve(options.stateDir ?? join(pgdata, "pg_replica"));

@@ -1,9 +1,10 @@
 /**
- * A socket between pg_rewind and its source that leaves the WAL out of the source's list of files. pg_rewind copies every
- * file in the source's pg_wal, used or recycled, which is mostly far more than what has diverged; the few segments that the
- * rewound node needs are fetched afterwards (wal-fetch.ts). Everything else passes through as it is.
+ * A relay between pg_rewind and its source that removes the WAL from the source's file list. pg_rewind would copy all
+ * of pg_wal, including recycled files, which is usually far more than has diverged. The few segments needed are fetched
+ * afterwards (wal-fetch.ts). All other traffic passes unchanged.
  *
- * The source is reached as everywhere else (TLS, password files); pg_rewind connects to a socket that only this user can open.
+ * The relay logs in to the source as usual (TLS, password files). pg_rewind connects to a socket that only this user
+ * can open.
  */
 
 import { createHash } from "node:crypto";
@@ -17,7 +18,7 @@ import { openSession } from "../client/connection.js";
 import { protocolMessage as frame } from "../client/libpq.js";
 
 const port = 5432;
-/** Requests that come before a session. */
+/** Request codes of the startup phase. */
 const sslRequest = 80877103;
 const gssRequest = 80877104;
 const protocol3 = 196608;
@@ -37,11 +38,11 @@ export class RewindRelay {
 
   /**
    * @param sourceDsn a server to rewind against
-   * @param pgdata of the node that is rewound: what a killed run for it has left is removed
+   * @param pgdata the directory being rewound; leftovers of a killed run for it are removed
    * @param rewrite applied to the text of each simple query
    */
   static async open(sourceDsn: string, pgdata: string, rewrite: Rewrite = (sql) => sql): Promise<RewindRelay> {
-    // Not in PGDATA, where a socket makes pg_rewind of another node fail. Short: it holds a socket.
+    // A socket in PGDATA would make another node's pg_rewind fail. The name is short because socket paths are limited.
     const prefix = `pgr-rewind-${createHash("sha256").update(pgdata).digest("hex").slice(0, 12)}-`;
     removeLeftovers(prefix);
     const directory = mkdtempSync(join(tmpdir(), prefix));
@@ -80,7 +81,7 @@ export class RewindRelay {
   #keep(socket: Duplex): void {
     this.#sockets.add(socket);
     socket.on("close", () => this.#sockets.delete(socket));
-    // Its end reaches the other side; what is cut off, pg_rewind tells in its own words.
+    // The close propagates to the other side, and pg_rewind reports the failure.
     socket.on("error", () => socket.destroy());
   }
 
@@ -106,8 +107,8 @@ export class RewindRelay {
 }
 
 /**
- * Only this user's: anybody may make such a directory there, and could put a link to this server's data in the place of a part of
- * it while it is removed.
+ * Removes only this user's directories. Another user could replace part of theirs with a link to this server's data
+ * during the removal.
  */
 function removeLeftovers(prefix: string): void {
   for (const name of readdirSync(tmpdir()).filter((one) => one.startsWith(prefix))) {
@@ -128,7 +129,7 @@ function errorResponse(text: string): Buffer {
   return frame("E", Buffer.from(`SFATAL\0C08006\0M${text.replaceAll("\0", "")}\0\0`));
 }
 
-/** What libpq sends, message by message. */
+/** Splits libpq's output into protocol messages. */
 class MessageReader {
   readonly #socket: Socket;
   readonly #chunks: AsyncIterator<Buffer>;
@@ -139,7 +140,7 @@ class MessageReader {
     this.#chunks = (socket as AsyncIterable<Buffer>)[Symbol.asyncIterator]();
   }
 
-  /** Reads the startup packet; offers of encryption before it are declined, the socket is local. */
+  /** Reads the startup packet. Encryption requests are declined, because the socket is local. */
   async startup(): Promise<void> {
     for (;;) {
       const head = await this.#peek(8);
@@ -163,7 +164,7 @@ class MessageReader {
     return message.subarray(0, length);
   }
 
-  /** At least so many bytes, without taking them; null when the connection ends before. */
+  /** Returns at least `bytes` bytes without consuming them, or null if the connection closes first. */
   async #peek(bytes: number): Promise<Buffer | null> {
     while (this.#buffer.length < bytes) {
       const { value, done } = await this.#chunks.next();

@@ -1,4 +1,4 @@
-/** Finding the server to rewind against or to copy from, and being sure that it is the right one. */
+/** Finds and verifies the server to rewind against or copy from. */
 
 import { setTimeout as sleep } from "node:timers/promises";
 import type pg from "pg";
@@ -13,11 +13,11 @@ import type { RejoinIntent } from "../types.js";
 import { PrepareError } from "./errors.js";
 import { timelineName } from "./wal-chain.js";
 
-/** A primary of the right cluster, as it was when it was asked. */
+/** A primary of this cluster, as last queried. */
 export interface Source {
   readonly node: string;
   readonly dsn: string;
-  /** Of its last checkpoint, and of what it writes. */
+  /** The timeline of both its last checkpoint and its current WAL. */
   readonly timeline: number;
   /** OID to directory, on the source. */
   readonly tablespaces: ReadonlyMap<string, string>;
@@ -35,9 +35,9 @@ export interface SourceWish {
   readonly log: (message: string) => void;
 }
 
-/** A checkpoint of a large, busy server takes its time even when it is asked to hurry. */
+/** Even a fast checkpoint takes a long time on a large, busy server. */
 const queryTimeoutMs = 600_000;
-/** Of a list, or a megabyte of a file. The host may be gone without a word. */
+/** Timeout for a listing or a megabyte of a file, since the host may vanish without closing the connection. */
 const answerTimeoutMs = 60_000;
 const lockTimeoutMs = 2000;
 const retryMs = 250;
@@ -78,7 +78,8 @@ export async function findSource(wish: SourceWish): Promise<Source> {
 }
 
 /**
- * The least that `findSource` asks for, for whoever would stop a server in vain otherwise. Null: a primary answers there.
+ * Makes the minimal check of `findSource`, so that callers do not stop a server needlessly. Returns null if a primary
+ * answers.
  */
 export async function whyNoPrimary(dsn: string): Promise<string | null> {
   const options = { application_name: "pg_replica", query_timeout: askTimeoutMs };
@@ -97,7 +98,7 @@ export async function whyNoPrimary(dsn: string): Promise<string | null> {
   return why;
 }
 
-/** A source, or the reason why this server is none. */
+/** Returns the source, or the reason why this server is unusable. */
 async function examine(node: string, dsn: string, wish: SourceWish): Promise<Source | string> {
   const options = { application_name: "pg_replica prepare", query_timeout: queryTimeoutMs };
   try {
@@ -155,8 +156,8 @@ export async function readTablespaces(client: pg.Client): Promise<Source["tables
 }
 
 /**
- * On its timeline: right after a promotion pg_control still shows the old one, and pg_rewind would see no divergence. Another checkpoint
- * would write all that its clients have changed since, for nothing.
+ * True if the source has a checkpoint on its current timeline. Right after a promotion pg_control still shows the old
+ * one, and pg_rewind would see no divergence. A further checkpoint would only cause needless writes.
  */
 async function hasCheckpointed(client: pg.Client): Promise<boolean> {
   const sql = `SELECT pg_walfile_name(pg_current_wal_lsn()) LIKE lpad(upper(to_hex(timeline_id)), 8, '0') || '%' AS done
@@ -165,8 +166,8 @@ async function hasCheckpointed(client: pg.Client): Promise<boolean> {
 }
 
 /**
- * Before version 15 only superusers may ask for one by name. The start of a backup makes one too, at once; the backup ends
- * with the connection.
+ * Before version 15, CHECKPOINT requires a superuser. Starting a backup also forces an immediate checkpoint, and the
+ * backup ends with the connection.
  */
 async function checkpoint(client: pg.Client, major: number): Promise<void> {
   const sql =
@@ -175,7 +176,10 @@ async function checkpoint(client: pg.Client, major: number): Promise<void> {
   await client.query(allowed ? "CHECKPOINT" : "SELECT pg_start_backup('pg_replica', true, false)");
 }
 
-/** The newest promotion that the source's data know of; null: none, or it was never a primary of this cluster. */
+/**
+ * Returns the newest promotion in the source's data, or null if there is none or it was never a primary of this
+ * cluster.
+ */
 async function readMarker(client: pg.Client): Promise<Token | null> {
   const { present } = await oneRow<{ present: boolean }>(
     client,
@@ -186,7 +190,10 @@ async function readMarker(client: pg.Client): Promise<Token | null> {
   return rows[0] === undefined ? null : parseToken(rows[0].token);
 }
 
-/** The agent vouched for one promotion: another server, or a later timeline, may hide an equal number of another one. */
+/**
+ * The agent verified one promotion. On another server or a later timeline, the same timeline number may belong to a
+ * different one.
+ */
 function distrust(node: string, timeline: number, intent: RejoinIntent): string | null {
   if (timeline !== intent.timeline) return `the cluster has moved on from timeline ${intent.timeline} to ${timeline}`;
   if (node !== intent.source.node) return `the primary is ${node} now, not ${intent.source.node}`;
@@ -200,7 +207,7 @@ export async function seesInSpace(source: Source, name: string): Promise<boolean
   return connected(source, async (client) => (await oneRow<{ seen: boolean }>(client, sql, [name])).seen);
 }
 
-/** Names of the source's WAL files, the content of its history file, and where it is now. */
+/** Returns the source's WAL file names, history file and current position. */
 export async function readSourceWal(source: Source): Promise<SourceWal> {
   return connected(source, (client) => readWalOf(client, source.timeline));
 }
@@ -211,7 +218,7 @@ export interface SourceWal {
   readonly currentLsn: bigint;
 }
 
-/** As `readSourceWal`, over a connection that is there. */
+/** Like `readSourceWal`, on an existing connection. */
 export async function readWalOf(client: pg.Client, timeline: number): Promise<SourceWal> {
   const files = await client.query<{ name: string }>("SELECT name FROM pg_ls_waldir()");
   const { history } = await oneRow<{ history: string | null }>(
@@ -234,7 +241,7 @@ export async function readSourceSegment(
   return connected(source, (client) => readSegmentOf(client, name, bytes, write));
 }
 
-/** As `readSourceSegment`, over a connection that is there. */
+/** Like `readSourceSegment`, on an existing connection. */
 export async function readSegmentOf(
   client: pg.Client,
   name: string,
@@ -243,7 +250,7 @@ export async function readSegmentOf(
 ): Promise<number> {
   let done = 0;
   while (done < bytes) {
-    // As text it comes in hexadecimal, twice as long.
+    // The default text encoding is hexadecimal, which would double the size.
     const { text } = await oneRow<{ text: string | null }>(
       client,
       "SELECT encode(pg_read_binary_file($1, $2, $3, true), 'base64') AS text",

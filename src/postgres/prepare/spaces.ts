@@ -1,7 +1,7 @@
 /**
- * The tablespaces of a full copy. pg_basebackup insists on empty directories, but those of tablespaces are often volumes, with
- * lost+found in them, or hold what a killed copy has left. So each is copied into a directory inside of its own, which is
- * moved up when the copy is whole.
+ * Places the tablespaces of a full copy. pg_basebackup requires empty directories, but a tablespace directory often
+ * contains lost+found or leftovers of a killed copy. Each tablespace is therefore copied into a subdirectory and moved
+ * up when the copy is complete.
  */
 import { existsSync, mkdirSync, readdirSync, realpathSync, rmdirSync, rmSync, statSync, symlinkSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -17,7 +17,7 @@ export function incoming(pgdata: string, space: string): string {
   return join(space, `${scratchPrefix}copy-${statSync(pgdata).ino}`);
 }
 
-/** Where this node has its tablespaces: in no directory of another server, whose data would go. */
+/** Chooses this node's tablespace directories, avoiding any that hold another server's data. */
 export async function placeSpaces(
   pgdata: string,
   { major, tablespaces: own }: Pick<Layout, "major" | "tablespaces">,
@@ -32,7 +32,7 @@ export async function placeSpaces(
     if (!(await isShared(incoming(pgdata, path), source.sees))) found[oid] = path;
   }
   for (const [oid, theirs] of source.tablespaces) {
-    // One that this server has never had: whatever is in there is another's.
+    // If this server never had the tablespace, any data there belongs to another server.
     found[oid] ??=
       own[oid] === undefined && dataIn(theirs, major).length === 0 ? theirs : join(pgdata, "pg_replica.spaces", oid);
   }
@@ -70,7 +70,7 @@ export function removeIncoming(pgdata: string, { walDirectory, tablespaces }: La
   }
 }
 
-/** For pg_basebackup: the source's directories to this node's. */
+/** Maps the source's directories to this node's, for pg_basebackup. */
 export function spaceMapping(
   pgdata: string,
   source: ReadonlyMap<string, string>,
@@ -79,7 +79,7 @@ export function spaceMapping(
   return new Map([...source].map(([oid, theirs]) => [theirs, incoming(pgdata, spaces[oid] ?? theirs)]));
 }
 
-/** The copy is whole: everything goes to its place, and the links of `copy` with it. */
+/** Moves the tablespaces of a complete copy into place and updates the links in `copy`. */
 export function settleSpaces(pgdata: string, copy: string, oids: Iterable<string>, spaces: Spaces): void {
   for (const oid of oids) settleVolume(pgdata, spaces[oid] as string, join(copy, "pg_tblspc", oid));
 }

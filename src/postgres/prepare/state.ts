@@ -11,8 +11,8 @@ const phases = ["recover", "move-out", "ready", "rewind", "apply", "rebuild", "m
 export type PhaseName = (typeof phases)[number];
 
 /**
- * Why a rejoin has left the node's data as they were. `given-up`: there was no source, before anything was destroyed.
- * `unchanged`: they are a part of the primary's history as they are.
+ * Why a rejoin kept the node's data. `given-up`: no source was found, and nothing had been destroyed yet. `unchanged`:
+ * the node has not diverged from the primary.
  */
 const keptFor = ["given-up", "unchanged"] as const;
 export type Kept = (typeof keptFor)[number];
@@ -26,9 +26,11 @@ export interface Phase {
   readonly phase: PhaseName;
   /** Directory under PGDATA/pg_replica that `move-in` takes the entries from. */
   readonly from: "staging" | "staging.new" | null;
-  /** `move-in` brings back what was there: the agent has to know, since it counted the node's WAL as lost. */
+  /**
+   * Set if `move-in` restores the original data. The agent needs to know, because it counted the node's WAL as lost.
+   */
   readonly kept?: Kept;
-  /** Whether single-user recovery wrote WAL of its own: then "no rewind required" is not to be believed. */
+  /** True if single-user recovery wrote WAL, in which case "no rewind required" cannot be trusted. */
   readonly recovered: boolean;
 }
 
@@ -83,10 +85,13 @@ const layoutFile = "rejoin.layout";
 const journalFile = "rejoin.rewind";
 const postponedFile = "rejoin.postponed";
 const noteFile = (ending: Ending) => `rejoin.${ending}`;
-/** Written by each agent for the one that votes while the server is down (src/agent/process/vote-only-config.ts). */
+/**
+ * Written by each agent for the vote-only agent that runs while the server is down
+ * (src/agent/process/vote-only-config.ts).
+ */
 export const voteOnlyFile = "rejoin.agent";
 
-/** Null: no rejoin is asked for. @throws PrepareError when the file is there but cannot be understood. */
+/** Returns null if no rejoin is pending. @throws PrepareError if the file is invalid */
 export function readIntent(stateDir: string): RejoinIntent | null {
   return readJson(join(stateDir, intentFile), intentSchema, "PREPARE_BAD_INTENT");
 }
@@ -157,7 +162,10 @@ export interface RejoinNote {
   readonly unfinished: string | null;
 }
 
-/** What the last `prepare` left for the agent; null: nothing, or the agent has seen it. @throws PrepareError */
+/**
+ * Returns the note from the last `prepare`, or null if there is none or the agent has consumed it.
+ * @throws PrepareError
+ */
 export function readRejoinNote(stateDir: string): RejoinNote | null {
   for (const ending of endings) {
     const found = readJson(join(stateDir, noteFile(ending)), noteSchema, "PREPARE_BAD_INTENT");
@@ -171,8 +179,8 @@ export function forgetRejoinNote(stateDir: string): void {
 }
 
 /**
- * In one step, so that no crash leaves both or neither: the intent becomes the note for the agent. It is the only one, whether
- * or not an agent has seen the one before.
+ * Atomically turns the intent into the note for the agent, so that a crash leaves exactly one of them. Any earlier note
+ * is replaced, even if unread.
  */
 export function leaveNote(stateDir: string, ending: Ending): void {
   const intent = join(stateDir, intentFile);
@@ -183,7 +191,7 @@ export function leaveNote(stateDir: string, ending: Ending): void {
   fsyncDirectory(stateDir);
 }
 
-/** The end of a rejoin. The phase goes last: until then every step is repeated, and harmless. */
+/** Finishes a rejoin. The phase is removed last; until then every step can safely be repeated. */
 export function clearState(stateDir: string, kept: Kept | undefined, step: (name: string) => void): void {
   removeFileDurably(join(stateDir, layoutFile));
   removeJournal(stateDir);
@@ -219,7 +227,7 @@ export function surveyLayout(pgdata: string, major: number): Layout {
   const tablespaces: Record<string, string> = {};
   const links = join(pgdata, "pg_tblspc");
   for (const oid of existsSync(links) ? readdirSync(links) : []) {
-    // In-place tablespaces (for tests of PostgreSQL) are directories: they go with the rest.
+    // In-place tablespaces, used by PostgreSQL's tests, are plain directories and move with the rest.
     const target = linkTarget(join(links, oid));
     if (target !== null) tablespaces[oid] = target;
   }

@@ -16,7 +16,7 @@ export interface PrepareOptions {
   readonly stateDir?: string;
   /** postgresql.conf when it is outside PGDATA; default: what the server was last started with. */
   readonly configFile?: string | undefined;
-  /** For a full copy, in kilobytes a second; 0: no limit. */
+  /** Rate limit for a full copy in kB/s, or 0 for none. */
   readonly maxRateKb?: number;
   /** Returns a setting as written, or "". Called only for a full copy, because each call starts a process. */
   readonly readSetting?: (name: string) => Promise<string>;
@@ -41,9 +41,9 @@ export interface PrepareOptions {
 
 export interface PrepareOutcome {
   /**
-   * `none`: nothing was asked for. `rewound`, `rebuilt`: as it says. `unchanged`: there is no divergence.
-   * `finished`: an earlier run had done the work, this one only moved the entries back. `given-up`: there was no server to
-   * rejoin from, and the data directory is what it was.
+   * `none`: no rejoin was pending. `rewound`, `rebuilt`: the data was rewound or copied. `unchanged`: there is no
+   * divergence. `finished`: an earlier run had done the work, this one only moved the entries back. `given-up`: there
+   * was no server to rejoin from, and the data directory is untouched.
    */
   readonly action: "none" | "rewound" | "unchanged" | "rebuilt" | "finished" | "given-up";
   /** Why the rejoin was asked for, and why it became a rebuild if it did. */

@@ -1,19 +1,19 @@
 /**
- * Is all the WAL there that the rewound node will replay? Without this check a node whose WAL was recycled sits for ever
- * in "requested WAL segment has already been removed".
+ * Checks that all the WAL that a rewound node must replay is available. Otherwise the node would retry forever with
+ * "requested WAL segment has already been removed".
  */
 
 export interface WalChain {
   /** Where replay begins: backup_label, or the redo position of pg_control. */
   readonly startLsn: bigint;
-  /** Where the source is. */
+  /** The source's current position. */
   readonly endLsn: bigint;
   readonly timeline: number;
   /** Content of the timeline's history file on the source; "" for timeline 1. */
   readonly history: string;
   readonly segmentBytes: number;
   readonly localFiles: ReadonlySet<string>;
-  /** Local files of later segments are recycled ones, with a name but no content; null: all are good. */
+  /** Local segments past this position are recycled files without valid content. Null if all are valid. */
   readonly localEndLsn: bigint | null;
   readonly sourceFiles: ReadonlySet<string>;
 }
@@ -24,7 +24,7 @@ interface Piece {
   readonly lastSegment: bigint;
 }
 
-/** Names the first segment that is nowhere, or null when the chain is complete. */
+/** Returns the first unavailable segment, or null if the chain is complete. */
 export function findMissingSegment(chain: WalChain): string | null {
   const size = BigInt(chain.segmentBytes);
   const localLast = chain.localEndLsn === null ? null : chain.localEndLsn / size;
@@ -75,15 +75,16 @@ export function segmentName(timeline: number, segment: bigint, segmentBytes: big
   return `${timelineName(timeline)}${hex(segment / perId)}${hex(segment % perId)}`;
 }
 
-/** The number that `segmentName` was given. */
+/** Returns the segment number of a file name; the inverse of `segmentName`. */
 export function segmentOf(name: string, segmentBytes: bigint): bigint {
   const perId = 0x1_0000_0000n / segmentBytes;
   return BigInt(`0x${name.slice(8, 16)}`) * perId + BigInt(`0x${name.slice(16, 24)}`);
 }
 
 /**
- * A segment that pg_rewind misses of its target, and up to `count - 1` before it, as far as `chain`'s source has the same: that of the
- * fork and later ones say what has diverged. Newest first; empty: the missing one is none of them.
+ * Returns a segment that pg_rewind needs on its target and up to `count - 1` earlier ones, newest first, provided that
+ * the source has the same content. Segments from the switch point on record the divergence and do not qualify. The
+ * result is empty if the missing segment does not.
  */
 export function commonSegments(
   chain: Pick<WalChain, "timeline" | "history" | "segmentBytes" | "sourceFiles">,
@@ -104,18 +105,18 @@ export function commonSegments(
   return found[0] === missing ? found : [];
 }
 
-/** Of a segment or a history file; 0: it is neither. */
+/** Returns the timeline of a segment or history file, or 0 for any other name. */
 export function timelineOf(name: string): number {
   return Number.parseInt(/^([0-9A-F]{8})(?:[0-9A-F]{16}|\.history)/.exec(name)?.[1] ?? "0", 16);
 }
 
-/** By the history files among the `files` of pg_wal: the first timeline has none. */
+/** Derives the newest timeline from the history files in pg_wal. Timeline 1 has none. */
 export function newestTimeline(files: readonly string[]): number {
   const timelines = files.flatMap((name) => /^([0-9A-F]{8})\.history$/.exec(name)?.[1] ?? []);
   return Math.max(1, ...timelines.map((hex) => Number.parseInt(hex, 16)));
 }
 
-/** Where the timeline that `history` belongs to left an earlier one; null: it does not come from that one. */
+/** Returns where `history` branched off `timeline`, or null if it does not descend from it. */
 export function forkOf(history: string, timeline: number): bigint | null {
   return historyForks(history).find((fork) => fork.timeline === timeline)?.lsn ?? null;
 }

@@ -1,7 +1,7 @@
 /**
- * Brings the WAL that a rewound node needs before it is consistent: from the last checkpoint that both sides have to the
- * source's position when pg_rewind was through. pg_rewind is shown none of the source's WAL (rewind-relay.ts). The server
- * starts without an upstream and lets nobody in until it is consistent, so the WAL must be here before.
+ * Fetches the WAL that a rewound node needs to reach consistency: from the last common checkpoint to the source's
+ * position when pg_rewind finished. pg_rewind does not see the source's WAL (rewind-relay.ts). The server starts
+ * without an upstream and rejects connections until it is consistent, so the WAL must be fetched first.
  */
 import { closeSync, existsSync, fsync, openSync, renameSync, rmSync, writeSync } from "node:fs";
 import { join } from "node:path";
@@ -19,12 +19,12 @@ export interface WalWish {
   readonly toLsn: bigint;
 }
 
-/** Null when all of it is here; otherwise the segment that the source does not have any more. */
+/** Returns null on success, or the name of a segment that the source has removed. */
 export async function fetchWal({ source, directory, chain, toLsn }: WalWish): Promise<string | null> {
   const size = BigInt(chain.segmentBytes);
   for (const { segment, names } of chainSegments({ ...chain, endLsn: toLsn })) {
     const left = toLsn - segment * size;
-    // Nothing is in it yet.
+    // The segment is still empty.
     if (left <= 0n) break;
     const needed = Number(left < size ? left : size);
     const name = names.find((candidate) => chain.sourceFiles.has(candidate));

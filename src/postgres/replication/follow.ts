@@ -6,7 +6,7 @@ import { firstWithReloadableArchive, isArchiveConfigured, leaveArchive } from ".
 import { ServerError } from "../errors.js";
 import type { FollowTarget } from "../types.js";
 
-/** What a receiver should use where the primary's own string says nothing: a dead host is given up in seconds. */
+/** Defaults for options that the primary's connection string omits. They detect a dead host within seconds. */
 const receiverDefaults: Readonly<Record<string, string>> = {
   connect_timeout: "2",
   keepalives_idle: "5",
@@ -22,11 +22,11 @@ export function receiverConninfo(target: FollowTarget): string {
     // A receiver follows the server that the token names, whatever that server's sessions report.
     target_session_attrs: null,
   };
-  // PostgreSQL 17 brings the primary's logical slots over an ordinary connection; older receivers do not look at it.
+  // PostgreSQL 17 synchronizes logical slots over an ordinary connection. Older receivers ignore dbname.
   if (!given.has("dbname")) changes.dbname = "postgres";
   const { addresses = [] } = target;
   if (addresses.length > 0) {
-    // Names can not be asked for while a DNS is down, and a receiver that waits for one does not end when it is told to.
+    // Pass resolved addresses, because DNS may be down and a receiver blocked in a lookup ignores termination.
     changes.hostaddr = addresses.join(",");
     changes.host = addresses.map(() => given.get("host")).join(",");
   }

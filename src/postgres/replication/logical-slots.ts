@@ -29,7 +29,7 @@ interface Look extends Row {
   foreign_slots: ForeignSlot[];
 }
 
-/** Columns and settings that an older server lacks read as false, or as nothing. */
+/** Columns and settings that an older server lacks read as false or empty. */
 const lookSql = `
 SELECT current_setting('server_version_num')::int AS version, pg_is_in_recovery() AS in_recovery,
   current_setting('wal_level') = 'logical' AS logical,

@@ -10,12 +10,12 @@ export interface Marker {
   readonly node: string;
 }
 
-/** A marker is committed locally; a longer wait means that this promotion can not open. */
+/** A marker is committed locally; a longer wait means that this promotion cannot open. */
 const markerDeadlineMs = 10_000;
 
 /**
- * One statement is one transaction, and one way to the server and back. Its commit waits for the local disk and nothing
- * else, like all that the agent commits: nobody streams from here, to acknowledge anything, before the marker is written.
+ * A single statement needs one transaction and one round trip. Like all of the agent's commits, it waits only for the
+ * local disk. No standby streams from here before the marker is written, so none could confirm it.
  */
 const markSql = `
 SELECT pg_replica._mark($1), pg_logical_emit_message(true, 'pg_replica', $2)::text AS message
@@ -24,7 +24,7 @@ WHERE NOT EXISTS (SELECT FROM pg_replica.token t WHERE (t.term, t.index) > ($3::
 /** The session must have the marker key: this is written before the server is open. */
 export async function writeMarker(session: Session, marker: Marker): Promise<void> {
   return session.run(async (statements) => {
-    // The cluster's first primary: asked for the table it would write an error into a log that is a minute old.
+    // The cluster's first primary creates the extension up front, to keep a spurious error out of its new log.
     if (marker.parent === null) await createExtension(statements);
     await withExtension(statements, () => mark(statements, marker));
   });
@@ -65,7 +65,7 @@ async function mark(statements: Statements, marker: Marker): Promise<void> {
   }
 }
 
-/** What the view pg_replica.token takes apart. */
+/** Formats the text that the pg_replica.token view parses. */
 function markerText({ token, parent, node }: Marker): string {
   const after = parent === null ? "none" : formatToken(parent);
   return `token ${formatToken(token)} after ${after}, node ${node}, ${new Date().toISOString()}`;

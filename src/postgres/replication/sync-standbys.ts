@@ -1,8 +1,8 @@
 /**
- * The list of synchronous standbys: setting it, proving it in force, and who has flushed what.
+ * Sets the synchronous standby list, verifies that it is in force, and checks the standbys' flush positions.
  *
- * Proof: the checkpointer and all walsenders acknowledge a reload that came with the list, and then a second one. Each
- * acknowledges while it reads the file; the second one says that it is through with what it does after the first.
+ * The checkpointer and all walsenders must acknowledge the reload that sets the list and then a second reload. A
+ * process acknowledges while reading the file, so only the second acknowledgement shows that it has applied the first.
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
@@ -18,12 +18,12 @@ const pollMs = 2;
 /** A walsender that was started after a reload has nothing new to read: it acknowledges the next one. */
 const patienceMs = 100;
 
-/** `synchronous_standby_names` for a list; empty for one of nobody. */
+/** Formats a list for `synchronous_standby_names`. A list without members gives the empty string. */
 export function formatSyncList({ members, acks }: SyncList): string {
   return acks === 0 ? "" : `ANY ${acks} (${members.map(memberName).join(", ")})`;
 }
 
-/** A list that this product has set; null: empty, or an operator's own. */
+/** Parses a list set by pg_replica. Returns null if it is empty or was set by an operator. */
 export function parseSyncList(text: string): SyncList | null {
   const [, acks, names] = /^ANY (\d+) \(([a-z0-9_, ]+)\)$/.exec(text) ?? [];
   if (acks === undefined || names === undefined) return null;

@@ -40,7 +40,7 @@ export interface ControlFileDetails extends ControlFile {
   readonly minRecoveryPointTimeline: number;
   /** A copy whose backup's end was not replayed yet. */
   readonly isUnfinishedCopy: boolean;
-  /** The least that this server starts with. */
+  /** The minimum values that this server can start with. */
   readonly limits: StandbyLimits;
 }
 
@@ -62,13 +62,13 @@ const crcOffset: Readonly<Record<number, number>> = {
   1800: 292, // 18 added default_char_signedness before the nonce
 };
 
-/** floatFormat: a constant that comes out wrong when the layout or the byte order is another one. */
+/** floatFormat is a constant that reveals a different layout or byte order. */
 const floatProbe = 1234567.0;
 
 /**
  * @param pgdata the data directory, or a directory that holds a copy of its `global/`
- * @throws ControlFileError when the file cannot be read, is of another version, or its CRC is wrong. The server writes it
- *   without a lock against readers: a reader of a running server repeats a read that found damage.
+ * @throws ControlFileError when the file cannot be read, is of another version, or its CRC is wrong. A running server
+ *   writes the file without locking, so callers should retry a torn read.
  */
 export function readControlFile(pgdata: string): ControlFileDetails {
   const path = join(pgdata, "global", "pg_control");
@@ -153,23 +153,23 @@ export function changeControlFile(original: Buffer, change: { timeline?: number;
   return bytes;
 }
 
-/** Of a running server that lets everybody in: whether it is a primary's. False while the file is being written, too. */
+/** True if a server that accepts connections is a primary. Also returns false while the file is being written. */
 export function isInProduction(pgdata: string): boolean {
   return readWhileRunning(pgdata)?.state === "in production";
 }
 
-/** Of a running server; null: it is being written. */
+/** Returns a running server's recorded limits, or null while the file is being written. */
 export function recordedLimits(pgdata: string): StandbyLimits | null {
   return readWhileRunning(pgdata)?.limits ?? null;
 }
 
-/** Of a running standby that has replayed up to `lsn`; null: the file is being written. */
+/** Whether a running standby is consistent after replaying to `lsn`. Returns null while the file is being written. */
 export function isConsistentAt(pgdata: string, lsn: Lsn): boolean | null {
   const control = readWhileRunning(pgdata);
   return control && !control.isUnfinishedCopy && compareLsn(lsn, control.minRecoveryPoint) >= 0;
 }
 
-/** Whether the last server here has ended without a shutdown; false when its directory is gone or damaged, too. */
+/** True if the server last exited without a clean shutdown. False if its directory is missing or damaged. */
 export function hasCrashed(pgdata: string): boolean {
   try {
     return !readControlFile(pgdata).state.startsWith("shut down");

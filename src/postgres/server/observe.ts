@@ -129,10 +129,10 @@ function formatTimestamp(microseconds: number): string {
 }
 
 /**
- * Whether a standby whose primary has ended has replayed everything that it got from it, up to `waitLsn` or to the end:
- * "later" while its receiver is at work, "never" when what it got ends inside a record. The look asks for the receiver,
- * for replay and for what was received in this order, so that nothing can come in between. Since the server started,
- * nothing was received before all older WAL was replayed; one that has received nothing has to be parked.
+ * Whether a standby whose primary has stopped has replayed all WAL received, up to `waitLsn` or to the end. Returns
+ * "later" while the receiver is active, and "never" if the WAL ends inside a record. The poll reads the receiver, the
+ * replay position and the receive position in that order, so no WAL can arrive unnoticed. A server receives nothing
+ * until it has replayed all older WAL; one that has received nothing must be idle at the end of WAL.
  */
 export function replayedAll(seen: ServerObservation, waitLsn: Lsn | null): "yes" | "later" | "never" {
   const { inRecovery, replayLsn, receiveLsn, receiver, replayDone } = seen;
@@ -144,13 +144,13 @@ export function replayedAll(seen: ServerObservation, waitLsn: Lsn | null): "yes"
   return replayDone ? "never" : "later";
 }
 
-/** What is seen of a server that can not be asked. */
+/** Builds the observation of a server that cannot be queried. */
 export function unreachable(why: string, sqlState: string | null = null): ServerObservation {
   return {
     reachable: false,
     why,
     rejecting: sqlState === rejectingState,
-    // 57P: it shuts down or crashes, and does so to everybody.
+    // 57P means a shutdown or crash, which affects every client.
     refusing: sqlState !== null && !sqlState.startsWith("57P"),
     inRecovery: null,
     timeline: null,

@@ -1,4 +1,4 @@
-/** The local server as a process: stopping it, and knowing from its files when it has stopped. */
+/** Signals the local server and determines from its files whether it has stopped. */
 
 import {
   closeSync,
@@ -25,7 +25,7 @@ import { ControlFileError, readControlFile } from "./control-file.js";
 const signals = { fast: "SIGINT", immediate: "SIGQUIT", reload: "SIGHUP", promote: "SIGUSR1" } as const;
 
 /**
- * Signals the postmaster of `pgdata`; does not wait for its end.
+ * Signals the postmaster of `pgdata`; does not wait for it to exit.
  * @param expectedPid when known: a server with another pid is not touched
  * @returns false when no server runs there
  */
@@ -33,12 +33,12 @@ export async function stopServer(pgdata: string, mode: "fast" | "immediate", exp
   return signalServer(pgdata, mode, expectedPid);
 }
 
-/** Has it read its configuration files again. Otherwise as `stopServer`. */
+/** Makes the server reload its configuration. Parameters and result are as for `stopServer`. */
 export async function reloadServer(pgdata: string, expectedPid?: number): Promise<boolean> {
   return signalServer(pgdata, "reload", expectedPid);
 }
 
-/** As `pg_ctl promote` does it: that needs no connection. Asks only, and may be repeated. */
+/** Requests promotion like `pg_ctl promote`, without a connection. Does not wait, and can be repeated. */
 export function promoteServer(pgdata: string): void {
   writeFileSync(join(pgdata, "promote"), "");
   signalServer(pgdata, "promote");
@@ -65,8 +65,8 @@ function signalServer(pgdata: string, what: keyof typeof signals, expectedPid?: 
 }
 
 /**
- * A postmaster lives there; backends that one has left behind do not count. Its file outlives a crash, and names then whoever has
- * its pid by now.
+ * True if a postmaster is running; orphaned backends do not count. After a crash, postmaster.pid may name an unrelated
+ * process.
  */
 export function isServerRunning(pgdata: string): boolean {
   // A stand-alone backend writes its pid negated.
@@ -75,22 +75,22 @@ export function isServerRunning(pgdata: string): boolean {
 }
 
 /**
- * Of a server that is gone: its postmaster has seen all of its processes end, as after the crash of a backend or an immediate
- * stop. It takes postmaster.pid away only then, and one that was killed leaves it. But for its own fatal errors: those leave
- * processes. A directory that was moved away under its server, or whose volume is gone, says nothing.
+ * True if the stopped server's postmaster saw all of its processes exit, as after a backend crash or an immediate
+ * shutdown. Only then does it remove postmaster.pid; a killed postmaster leaves the file. The exception is a fatal
+ * error in the postmaster itself, which leaves processes behind. A moved directory or a lost volume proves nothing.
  */
 export function hasEndedWhole(pgdata: string): boolean {
   const isThere = existsSync(join(pgdata, "global", "pg_control"));
   return isThere && readPidFile(pgdata) === null && serversIn(pgdata).every(isLogCollector);
 }
 
-/** With `logging_collector`: it ends after everybody who could write to its log, as the agent that asks here, and commits nothing. */
+/** The logging collector commits nothing, and exits only after every writer to the log, including this agent. */
 function isLogCollector(pid: number): boolean {
-  // After a role of that name there would be more.
+  // The title of a session whose role is named "logger" would have more words.
   return /^postgres: (?:.*: )?logger$/.test(titleOf(pid));
 }
 
-/** Somebody has asked for its end, in whatever way. */
+/** True if a shutdown has been requested in any mode. */
 export function isStopping(pgdata: string): boolean {
   return showsStopping(readPidFile(pgdata));
 }
@@ -110,7 +110,7 @@ export function isReady(pgdata: string): boolean {
   return readPidFile(pgdata)?.split("\n")[7]?.trim() === "ready" && isServerRunning(pgdata);
 }
 
-/** Tells one run of the server from the next, which in a container has the same pid. "": none runs. */
+/** Identifies one run of the server, since a container reuses the PID. Returns "" if no server is running. */
 export function serverRunOf(pgdata: string): string {
   // miscadmin.h, LOCK_FILE_LINE_PID and LOCK_FILE_LINE_START_TIME
   const [pid, , startedAt] = readPidFile(pgdata)?.split("\n") ?? [];
@@ -137,14 +137,14 @@ function readPostmasterPid(pgdata: string): number | null {
   return pid;
 }
 
-/** As pg_terminate_backend() does it, where nobody can connect any more. @returns how many were there still */
+/** Terminates backends like pg_terminate_backend(), without a connection. @returns how many were still running */
 export function endBackends(pgdata: string, pids: readonly number[]): number {
   const left = serversIn(pgdata).filter((pid) => pids.includes(pid));
   for (const pid of left) signalUnlessGone(pid, "SIGTERM");
   return left.length;
 }
 
-/** postmaster.pid survives a crash, and its pid may be anybody's by now: a postmaster lives in its data directory. */
+/** postmaster.pid survives a crash and its PID may be reused, so check the process's working directory. */
 function runsIn(pid: number, pgdata: string): boolean {
   try {
     return readlinkSync(`/proc/${pid}/cwd`) === realpathSync(pgdata);
@@ -159,10 +159,10 @@ function runsIn(pid: number, pgdata: string): boolean {
 export function isAsleep(pid: number): boolean {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, "latin1");
-    // "pid (name) state ...", and a name may hold anything.
+    // The format is "pid (name) state ...", and the name can contain any character.
     return stat.charAt(stat.lastIndexOf(")") + 2) === "S";
   } catch {
-    // Its end is told by another way.
+    // The exit of the process is detected elsewhere.
     return false;
   }
 }
@@ -197,7 +197,7 @@ function readShutdown(pgdata: string): { lsn: Lsn } | { why: string } {
     if (control.state !== "shut down") return { why: `its state is "${control.state}"` };
     return { lsn: checkpointEnd(pgdata, control) };
   } catch (error) {
-    // The server writes pg_control without a lock against readers: the next read is whole.
+    // The server writes pg_control without locking, so retry a torn read.
     if (error instanceof ControlFileError && error.code === "CONTROL_FILE_DAMAGED") return { why: error.message };
     throw error;
   }
@@ -229,7 +229,10 @@ function readUint32(file: number, path: string, offset: bigint): number {
   return bytes[0] ?? 0;
 }
 
-/** Where replay stands after a record: xlog_internal.h, MAXALIGN and page headers of 24 (40 at a segment's start). */
+/**
+ * Returns the replay position after a record: xlog_internal.h, MAXALIGN and page headers of 24 (40 at a segment's
+ * start).
+ */
 export function recordEnd(start: bigint, recordBytes: number, pageBytes: number, segmentBytes: bigint): bigint {
   const page = BigInt(pageBytes);
   let left = align8(BigInt(recordBytes));

@@ -1,4 +1,4 @@
-/** Runs PostgreSQL's own programs and says what went wrong in their words. */
+/** Runs PostgreSQL's programs and reports failures with their output. */
 import { spawn } from "node:child_process";
 import { accessSync, constants, existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
@@ -21,7 +21,7 @@ export class ToolError extends Error {
     readonly code: "TOOL_NOT_FOUND" | "TOOL_FAILED" | "TOOL_KILLED",
     readonly tool: string,
     message: string,
-    /** What the tool said last, oldest first. */
+    /** The tool's last output lines, oldest first. */
     readonly lastLines: readonly string[],
   ) {
     super(message);
@@ -51,18 +51,18 @@ interface ToolRun extends ToolOptions {
   readonly args: readonly string[];
   readonly environment?: Readonly<Record<string, string | undefined>>;
   readonly cwd?: string;
-  /** For its standard input. */
+  /** Text for the tool's standard input. */
   readonly input?: string;
   /** Receives each line of standard output. */
   readonly onOutput?: (line: string) => void;
-  /** After so long it is killed with everything that it started. */
+  /** After this time, the tool and all of its children are killed. */
   readonly limitMs?: number;
 }
 
 /**
- * Runs one tool to its end, with an empty standard input unless one is given, and English messages (some of them are read here).
- * @returns its last lines, standard output and standard error in the order of arrival
- * @throws ToolError when it is not there, is killed, or exits with another status than 0
+ * Runs a tool to completion. Standard input is empty by default, and messages are in English because some are parsed.
+ * @returns the last lines of standard output and standard error, in order of arrival
+ * @throws ToolError if the tool is missing, is killed or exits with a nonzero status
  */
 export async function runTool(run: ToolRun): Promise<string[]> {
   const program = join(run.bindir, run.tool);
@@ -84,7 +84,7 @@ export async function runTool(run: ToolRun): Promise<string[]> {
     cwd: run.cwd,
     signal: run.signal,
     killSignal: "SIGKILL",
-    // A process group of its own, to be ended as a whole.
+    // Use a separate process group, so that it can be killed as a whole.
     detached: run.limitMs !== undefined,
   });
   let isOverdue = false;
@@ -95,7 +95,7 @@ export async function runTool(run: ToolRun): Promise<string[]> {
           isOverdue = true;
           if (child.pid !== undefined) endAtOnce(-child.pid);
         }, run.limitMs);
-  // A tool that ends before it has read all says why.
+  // A tool that exits before reading all input reports the cause itself.
   child.stdin?.on("error", () => undefined).end(run.input);
   const lines: string[] = [];
   const take = (line: string) => {
@@ -124,7 +124,7 @@ export async function runTool(run: ToolRun): Promise<string[]> {
     timer = setTimeout(resolve, 500);
   });
   await Promise.race([ended, late]);
-  // It would keep this process alive, and a server that waits for `prepare` from its start.
+  // The timer would keep this process alive and delay the server start that waits for `prepare`.
   clearTimeout(timer);
   for (const output of outputs) output.destroy();
   if (status === 0) return lines;
@@ -143,7 +143,7 @@ export function expandCommand(command: string, values: Readonly<Record<string, s
 }
 
 async function readLines(stream: Readable, take: (line: string) => void): Promise<void> {
-  // readline ends lines at \r too: progress is written so.
+  // readline also splits at \r, which ends progress lines.
   for await (const line of createInterface({ input: stream, crlfDelay: 0 })) take(line);
 }
 
@@ -188,11 +188,11 @@ export function toolConnection(
 
 export interface BaseBackup extends ToolOptions {
   readonly sourceDsn: string;
-  /** Must not exist or be empty; only its parent is looked at otherwise. */
+  /** Must be missing or empty. */
   readonly target: string;
   /** Where the WAL goes when pg_wal is to be a link. */
   readonly walDirectory?: string | undefined;
-  /** Tablespace directories: the source's to this node's. */
+  /** Maps the source's tablespace directories to this node's. */
   readonly tablespaces?: ReadonlyMap<string, string>;
   /** Kilobytes a second, 32 to 1048576; 0: no limit. */
   readonly maxRateKb?: number | undefined;
@@ -200,8 +200,8 @@ export interface BaseBackup extends ToolOptions {
 }
 
 /**
- * pg_basebackup with all the WAL that it needs, fsynced. Pages that are damaged on the source are told of, and copied as they are: it
- * goes on with them, and without the copy nobody could take over from it.
+ * Runs pg_basebackup, including the required WAL, and syncs the result. Damaged pages are reported and copied
+ * unchanged: the source keeps running with them, and without a copy no node could take over.
  */
 export async function runBaseBackup(options: BaseBackup): Promise<void> {
   try {
@@ -213,11 +213,11 @@ export async function runBaseBackup(options: BaseBackup): Promise<void> {
     options.warn(
       `the source has damaged pages; retrying the copy with those pages included. Repair them on the source: ${found}`,
     );
-    // This copy is left where it is, without its WAL.
+    // The failed run leaves its copy behind, without the WAL.
     const { target, walDirectory = target } = options;
     const spaces = join(target, "pg_tblspc");
     const ours = existsSync(spaces) ? readdirSync(spaces).map((name) => join(spaces, name)) : [];
-    // The links to the tablespaces go last.
+    // Remove the tablespace links last.
     for (const directory of [...ours, walDirectory, target]) emptyDirectory(directory);
     await baseBackup(options, ["--no-verify-checksums"]);
   }
@@ -241,7 +241,7 @@ const escapeEquals = (path: string) => path.replaceAll("=", "\\=");
 
 export interface Rewind extends ToolOptions {
   readonly sourceDsn: string;
-  /** That leads to a relay, which asks for nothing: it has shown who it is to the source. */
+  /** True if the source is a relay, which has already authenticated and needs no credentials. */
   readonly isRelayed: boolean;
   readonly target: string;
 }
@@ -261,7 +261,7 @@ export async function runRewind(options: Rewind): Promise<boolean> {
   return !lines.some((line) => line.includes("no rewind required"));
 }
 
-/** The segment of its target's own WAL for which a rewind ended, before it had changed anything; null: it was something else. */
+/** Returns the missing target WAL segment that stopped a rewind before any change, or null for other failures. */
 export function missingSegment(error: ToolError): string | null {
   const said = error.lastLines.map((line) => /could not open file ".*\/pg_wal\/([0-9A-F]{24})"/.exec(line)?.[1]);
   return said.findLast((name) => name !== undefined) ?? null;
@@ -281,10 +281,10 @@ export async function runSingleUserRecovery(options: SingleUser): Promise<void> 
   await runTool(singleUser(options, "template1"));
 }
 
-/** Its own configuration wins over the environment: a server made in Germany says in German what is read here. */
+/** The server's lc_messages overrides the environment, and the messages parsed here must be in English. */
 export const inEnglish = ["-c", "lc_messages=C"];
 
-/** Statements of one line each, on a stopped server; the first one that fails ends it. @throws ToolError */
+/** Runs one-line statements on a stopped server, stopping at the first error. @throws ToolError */
 export async function runSingleUserSql(
   options: SingleUser & { readonly database: string; readonly statements: readonly string[] },
 ): Promise<void> {
@@ -300,7 +300,7 @@ function singleUser(options: SingleUser, database: string, settings: readonly st
     "max_slot_wal_keep_size=-1",
     "archive_mode=off",
     "pg_replica.enabled=off",
-    // Otherwise its log would go where nobody shows it.
+    // Log to stderr, so that errors can be reported.
     "logging_collector=off",
     "log_destination=stderr",
     "log_min_messages=warning",

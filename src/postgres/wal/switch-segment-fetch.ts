@@ -1,4 +1,4 @@
-/** What a standby lacks of the WAL segment in which its new primary's timeline begins, when PostgreSQL would not ask for it. */
+/** Fetches the WAL segment in which the new primary's timeline begins, when PostgreSQL would not request it. */
 
 import { closeSync, existsSync, openSync } from "node:fs";
 import { basename, join } from "node:path";
@@ -19,10 +19,11 @@ import { leaveToItsSource } from "./archive-status.js";
 import { pageBytes, read } from "./switch-segment.js";
 
 /**
- * Before a standby turns to a new timeline. Where the old primary has ended inside a record that goes on in the next segment, PostgreSQL
- * asks for that one only: it confirms what comes from there on, without the end of the segment before, and panics when it looks for that.
- * So the fork's segment is taken from the primary here, all of it: what the standby has may have left the primary's history earlier.
- * PostgreSQL 13 then replays nothing until a whole page of the next segment has come, and confirms what it has meanwhile.
+ * Runs before a standby follows a new timeline. If the old primary stopped inside a record that continues in the next
+ * segment, PostgreSQL requests only that next segment. It confirms WAL from there on without the end of the previous
+ * segment, and panics when it needs it. The switch segment is therefore fetched from the primary in full, since the
+ * standby's copy may have diverged earlier. PostgreSQL 13 then replays nothing until a whole page of the next segment
+ * arrives, but still confirms what it has.
  */
 export async function bringForkSegment(server: Configured, forks: readonly Fork[], dsn: string): Promise<void> {
   const [first] = forks;
@@ -31,7 +32,8 @@ export async function bringForkSegment(server: Configured, forks: readonly Fork[
   const size = readControlFile(pgdata).walSegmentBytes;
   const fork = parseLsn(first.lsn);
   const segment = fork / BigInt(size);
-  // Of several forks in it: recovery reads the file of the newest timeline, which has what came between them, too.
+  // If the segment has several switch points, recovery reads the newest timeline's file, which includes the WAL between
+  // them.
   const { from } = first;
   const { to } = forks.findLast(({ lsn }) => parseLsn(lsn) / BigInt(size) === segment) ?? first;
   const path = (timeline: number, at = segment) => join(pgdata, "pg_wal", segmentName(timeline, at, BigInt(size)));
@@ -54,14 +56,17 @@ export async function bringForkSegment(server: Configured, forks: readonly Fork[
   throw new ServerError("NOT_POINTED", `WAL segment ${wanted.name} is not available yet: ${why}`);
 }
 
-/** With the note that PostgreSQL makes of what it streams: with archive_mode = always it makes one itself, for this node's archive. */
+/**
+ * Gives the segment the archive status of a streamed one. With archive_mode = always, PostgreSQL queues it for this
+ * node's archive itself.
+ */
 export async function place({ pgdata, bindir }: Configured, name: string, whole: Buffer): Promise<void> {
   const mode = await readSetting({ pgdata, bindir, configFile: lastConfigFile(pgdata), name: "archive_mode" });
   if (mode !== "always") leaveToItsSource(pgdata, name);
   replaceFileDurably(join(pgdata, "pg_wal", name), whole);
 }
 
-/** Its last page is of this place, and not what the file held before it was used again. */
+/** True if the last page belongs to this segment and is not left over from before the file was recycled. */
 function isWrittenToItsEnd(path: string, begin: bigint, size: number): boolean {
   if (!existsSync(path)) return false;
   const file = openSync(path, "r");
@@ -76,22 +81,22 @@ function isWrittenToItsEnd(path: string, begin: bigint, size: number): boolean {
 
 interface Segment {
   readonly name: string;
-  /** Name of the one after it. */
+  /** The name of the next segment. */
   readonly next: string;
   readonly size: number;
   readonly end: Lsn;
 }
 
 /**
- * All of it: with a part PostgreSQL would wait for ever, and confirm what comes in the next one. Null: the primary has neither any more,
- * so nothing comes, and this standby is copied again, as any that was away for too long. The role that asks may only replicate
- * (`replicationRoleSql`).
+ * Reads the whole segment. Given only part, PostgreSQL would wait forever while confirming WAL of the next one. Returns
+ * null if the primary has removed both segments; the standby then receives nothing and is re-cloned. The role has only
+ * replication privileges (`replicationRoleSql`).
  */
 export async function readWritten(client: pg.Client, { name, next, size, end }: Segment): Promise<Buffer | null> {
   const isWritten = async () =>
     (await oneRow<{ written: boolean }>(client, "SELECT pg_current_wal_flush_lsn() >= $1 AS written", [end])).written;
   if (!(await isWritten())) {
-    // One that is not open yet refuses, and does so by itself (`SyncStandbys`).
+    // A primary that is not yet writable refuses this, but switches segments itself (`SyncStandbys`).
     const refusal = await client.query("SELECT pg_switch_wal()").then(() => "", describeError);
     if (!(await isWritten())) throw new Error(`the primary has not finished writing it. ${refusal}`.trim());
   }

@@ -1,10 +1,10 @@
 /**
- * What a promoted server's history file says of the timelines before.
+ * Reads and corrects a promoted server's timeline history.
  *
- * PostgreSQL takes the newest timeline that it has heard of for the parent of a new one. A standby that has just turned to a
- * primary, and has not received all of the WAL before that one's fork yet, has heard of its timeline and never come to it. When it is
- * promoted, its history claims that the older timeline goes on up to that fork, past the position where this server has left it.
- * Nodes with other WAL there would pass for ones that can follow: with the cluster, with PostgreSQL and with pg_rewind.
+ * PostgreSQL uses the newest known timeline as the parent of a new one. A standby that has just started following a
+ * primary knows that primary's timeline even before it reaches the switch point. If it is promoted then, its history
+ * claims that the older timeline continues to that switch point, past where this server left it. Nodes with different
+ * WAL in that range would appear able to follow, to the cluster, PostgreSQL and pg_rewind alike.
  */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -16,7 +16,10 @@ import { forkOf, historyForks, newestTimeline, timelineName } from "../prepare/w
 import { readControlFile } from "../server/control-file.js";
 import { filesToArchive, noteArchived } from "./archive-status.js";
 
-/** The newest history here. To be called before anybody reads it: after a promotion, and before a start in case that was missed. */
+/**
+ * Corrects the newest history file. Call this before the file is read: after a promotion, and before a start in case
+ * that was missed.
+ */
 export function correctHistory(pgdata: string): void {
   const directory = join(pgdata, "pg_wal");
   const timeline = newestTimeline(readdirSync(directory));
@@ -42,19 +45,22 @@ export function readHistory(pgdata: string, timeline: number): string {
   return readFileIfThere(join(pgdata, "pg_wal", `${timelineName(timeline)}.history`)) ?? "";
 }
 
-/** Where the history of `timeline` has left an earlier one; null: it does not come from that one, or its file is not here. */
+/**
+ * Returns where `timeline` branched off `earlier`, or null if it does not descend from it or its history file is
+ * missing.
+ */
 export function leftTimelineAt(pgdata: string, timeline: number, earlier: number): Lsn | null {
   const lsn = forkOf(withoutUnreached(readHistory(pgdata, timeline)), earlier);
   return lsn === null ? null : formatLsn(lsn);
 }
 
-/** Where a reserved timeline has left the one before it. */
+/** The placeholder switch point of a reserved timeline. */
 const nowhere = "FFFFFFFF/FFFFFFFF";
 
 /**
- * Before a promotion: PostgreSQL gives the new timeline the first number of which it finds no history, and a server that was away
- * has none of a primary that came and went meanwhile. Two timelines of one number would overwrite each other's files in the
- * archive, and no node could be rewound from one to the other. So it hears of all up to `newest`, as ones that it never came to.
+ * Reserves the timelines up to `newest` before a promotion, recording them as never reached. PostgreSQL picks the first
+ * number without a history file, and a server that was offline may have missed a primary. Two timelines with one number
+ * would overwrite each other in the archive, and no node could be rewound from one to the other.
  */
 export function reserveTimelines(pgdata: string, newest: number): void {
   const directory = join(pgdata, "pg_wal");
@@ -71,8 +77,9 @@ export function reserveTimelines(pgdata: string, newest: number): void {
 }
 
 /**
- * With archive_mode = always a standby archives each history that its primary sends, also one that only reserves a number. The archive
- * may have the real one: a command that overwrites nothing would refuse the other for ever, and all WAL behind it would wait.
+ * With archive_mode = always a standby archives each history that its primary sends, also one that only reserves a
+ * number. The archive may have the real one: a command that refuses to overwrite would then fail forever and block all
+ * later WAL.
  */
 export function keepReservedFromArchive(pgdata: string): void {
   for (const name of filesToArchive(pgdata)) {
@@ -93,7 +100,10 @@ export function withoutUnreached(history: string): string {
   return [...lines.slice(0, left), last, ""].join("\n");
 }
 
-/** Of the timeline that this server writes on. @throws ServerError when its history is not here, or does not tell */
+/**
+ * Returns the switch point of this server's current timeline.
+ * @throws ServerError if the history is missing or invalid
+ */
 export function readForkLsn(pgdata: string, timeline: number, parentTimeline: number | null): Lsn {
   // The first timeline forks off nothing and has no history file.
   if (timeline === 1) return "0/0";
@@ -101,9 +111,9 @@ export function readForkLsn(pgdata: string, timeline: number, parentTimeline: nu
 }
 
 /**
- * Each line of a history file: a timeline, the position at which this one's history leaves it, the reason, separated by
- * tabs. The last line is where this promotion began. A promotion before it that ended without a marker has a line of its
- * own, though nobody knows of it; what counts for the others is where the timeline that they share with us was left.
+ * Each line of a history file has a timeline, its switch point and a reason, separated by tabs. The last line is where
+ * this promotion began. An earlier promotion that wrote no marker also has a line, but is unknown to the cluster. The
+ * other nodes need the switch point of the timeline that they share with this one.
  */
 export function parseForkLsn(history: string, timeline: number, parentTimeline: number | null = null): Lsn {
   const lines = history

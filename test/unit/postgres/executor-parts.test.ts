@@ -11,17 +11,17 @@ import { leftTimelineAt, parseForkLsn, withoutUnreached } from "../../../src/pos
 
 describe("receiver's connection string", () => {
   const target = { token: { term: 1, index: 2 }, applicationName: "pg_replica_3", slotName: "pg_replica_3_1_2" };
-  it("carries the member's name and gives up a dead host in seconds", () => {
+  it("includes the member's name and detects a dead host within seconds", () => {
     const parameters = parseConninfo(receiverConninfo({ ...target, dsn: "host=a port=1 user=u application_name=x" }));
     assert.equal(parameters.get("application_name"), "pg_replica_3");
     assert.equal(parameters.get("connect_timeout"), "2");
     assert.equal(parameters.get("host"), "a");
   });
-  it("leaves what the operator has set", () => {
+  it("keeps the operator's options", () => {
     const parameters = parseConninfo(receiverConninfo({ ...target, dsn: "host=a connect_timeout=9" }));
     assert.equal(parameters.get("connect_timeout"), "9");
   });
-  it("has each address of the host with its name, which counts for certificates and the password file", () => {
+  it("pairs each address with the host name, which certificates and the password file need", () => {
     const addresses = ["fd00::1", "10.0.0.1"];
     const parameters = parseConninfo(receiverConninfo({ ...target, dsn: "host=a port=1", addresses }));
     assert.deepEqual(
@@ -52,18 +52,18 @@ describe("fork position", () => {
 });
 
 describe("history of a promotion", () => {
-  it("leaves a timeline where the server has left it, and names none that it never came to", () => {
+  it("records the actual switch point and omits unreached timelines", () => {
     const history = "1\t0/3000000\tno\n\n2\t0/5020F20\tno\n\n3\t0/5001950\tno recovery target specified\n";
     const correct = "1\t0/3000000\tno\n2\t0/5001950\tno recovery target specified\n";
     assert.equal(withoutUnreached(history), correct);
     const twice = `${history}\n4\t0/5001000\tno\n`;
     assert.equal(withoutUnreached(twice), "1\t0/3000000\tno\n2\t0/5001000\tno\n");
   });
-  it("is left as it is when each timeline was left after the one before", () => {
+  it("is unchanged when its switch points are in order", () => {
     const histories = ["", "1\t0/3000000\tno\n", "1\t0/3000000\tno\n\n2\t0/3000000\tno\n\n3\t1/10\tno\n"];
     for (const history of histories) assert.equal(withoutUnreached(history), history);
   });
-  it("tells where an earlier timeline was left, if this one comes from there", (t) => {
+  it("gives the switch point of an ancestor timeline", (t) => {
     const pgdata = mkdtempSync(join(tmpdir(), "pg_replica-history-"));
     t.after(() => rmSync(pgdata, { recursive: true, force: true }));
     mkdirSync(join(pgdata, "pg_wal"));
@@ -84,10 +84,10 @@ describe("end of a WAL record", () => {
   it("may be the very end of a page", () => {
     assert.equal(recordEnd(0x3001f88n, 114, 8192, segment), 0x3002000n);
   });
-  it("counts the header of a page that the record goes over to", () => {
+  it("includes the page header when the record crosses a page boundary", () => {
     assert.equal(recordEnd(0x3001fc8n, 114, 8192, segment), 0x3002000n + 24n + 64n);
   });
-  it("counts the long header of a segment that the record goes over to", () => {
+  it("includes the long header when the record crosses a segment boundary", () => {
     assert.equal(recordEnd(0x3ffffc8n, 114, 8192, segment), 0x4000000n + 40n + 64n);
   });
 });
@@ -102,11 +102,11 @@ describe("the postmaster's pid", () => {
       await rm(directory, { recursive: true });
     }
   };
-  it("may be 1, in a container; the process must live in the data directory all the same", async () => {
+  it("may be 1 in a container, but the process must run in the data directory", async () => {
     // Whether it does can be looked at by its own user and by root only.
     assert.match(await stop("1\n/data\n"), /^false$|cannot be checked/);
   });
-  it("is none of a stand-alone backend, and none of a damaged file", async () => {
+  it("is rejected for a single-user backend or a damaged file", async () => {
     for (const text of ["-17\n", "0\n", "x\n"]) assert.match(await stop(text), /does not name a postmaster/);
   });
 });

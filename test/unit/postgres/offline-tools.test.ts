@@ -56,7 +56,7 @@ describe("the reader of pg_control", () => {
     }
   });
 
-  it("tells from where on a standby that can not be asked is consistent", () => {
+  it("finds the consistency point of a standby that cannot be queried", () => {
     const consistentAt = (lsn: string, write: (bytes: Buffer) => void = () => undefined) => {
       const recovering = (bytes: Buffer) => {
         bytes.writeBigUInt64LE(0x1_0000_0100n, 136);
@@ -75,7 +75,7 @@ describe("the reader of pg_control", () => {
     rmSync(join(directory, "global"), { recursive: true });
   });
 
-  it("tells that a server that lets nobody in has no more WAL, also when that ends before its data are consistent", async () => {
+  it("detects the end of WAL on a server that rejects connections, even before consistency", async () => {
     mkdirSync(join(directory, "global"), { recursive: true });
     const recovering = (bytes: Buffer) => bytes.writeBigUInt64LE(0x1_0000_0100n, 136);
     writeFileSync(join(directory, "global", "pg_control"), image(1300, 288, recovering));
@@ -111,7 +111,7 @@ describe("the reader of pg_control", () => {
   });
 });
 
-it("a setting that is not known is not set, also for a server that speaks German", async () => {
+it("an unknown setting reads as unset, even with German server messages", async () => {
   const german = `case " $* " in
   *" lc_messages=C "*) echo 'FATAL:  unrecognized configuration parameter "pg_replica.state_dir"' ;;
   *) echo 'FATAL:  unbekannter Konfigurationsparameter »pg_replica.state_dir«' ;;
@@ -135,7 +135,7 @@ describe("running a tool", () => {
     return name;
   };
 
-  it("gives the tool's last words in the error", async () => {
+  it("includes the tool's last output in the error", async () => {
     const run = runTool({ bindir: directory, tool: tool("fails", "echo 'pg: no such thing' >&2; exit 3"), args: [] });
     await assert.rejects(run, {
       code: "TOOL_FAILED",
@@ -143,18 +143,18 @@ describe("running a tool", () => {
     });
   });
 
-  it("says when the program is not there", async () => {
+  it("reports a missing program", async () => {
     await assert.rejects(runTool({ bindir: directory, tool: "missing", args: [] }), { code: "TOOL_NOT_FOUND" });
   });
 
-  it("leaves no timer behind, which the start of a server would wait for", async () => {
+  it("leaves no timer that would delay the server start", async () => {
     const timers = () => process.getActiveResourcesInfo().filter((kind) => kind === "Timeout").length;
     const before = timers();
     await runTool({ bindir: directory, tool: tool("quick", "exit 0"), args: [] });
     assert.equal(timers(), before);
   });
 
-  it("hands progress on and keeps it out of the output", async () => {
+  it("reports progress and omits it from the output", async () => {
     const seen: number[] = [];
     const script = "printf '  10/40 kB (25%%), 0/1 tablespace\\r 40/40 kB (100%%)\\n' >&2; echo done";
     const lines = await runTool({
@@ -209,7 +209,7 @@ exit 1`;
 });
 
 describe("the lock of the tools", () => {
-  it("ends a tool that a killed prepare left behind, and is then free", async () => {
+  it("is acquired after terminating a tool orphaned by a killed prepare", async () => {
     const path = join(directory, "prepare.lock");
     const fd = openSync(path, "a");
     // A program by the name of a tool, that inherits the locked file as pg_basebackup's WAL streamer does.

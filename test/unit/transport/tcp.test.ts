@@ -43,7 +43,7 @@ it("Raft and other messages arrive complete, in order, with binary data", async 
   });
 });
 
-it("a member whose name is not resolved is dialed where it has come from", async (t) => {
+it("a member whose name does not resolve is dialed at the address it connected from", async (t) => {
   const [a, b] = [await startNode(t, 1), await startNode(t, 2)];
   a.transport.setPeers([{ id: 2, address: `b.invalid:${b.port}` }]);
   b.transport.setPeers([{ id: 1, address: `127.0.0.1:${a.port}` }]);
@@ -67,7 +67,7 @@ it("a large snapshot crosses in one piece", async (t) => {
   assert.ok(message?.type === "InstallSnapshot" && Buffer.from(message.snapshot.data).equals(data));
 });
 
-it("the same secret connects, another one and none do not, and nothing is told to the stranger", async (t) => {
+it("only a matching secret connects, and a rejected peer learns nothing", async (t) => {
   const a = await startNode(t, 1, { secret });
   const b = await startNode(t, 2, { secret });
   await connectPair(a, b);
@@ -85,7 +85,7 @@ it("the same secret connects, another one and none do not, and nothing is told t
   assert.match(a.problems[0]!, /127\.0\.0\.1 .*"n3".*does not know the cluster secret/);
 });
 
-it("a proof that is sent back or made for another role or nonce proves nothing", () => {
+it("a reflected proof, or one for another role or nonce, is rejected", () => {
   const self = identity(1);
   const dialer = new Dialer({ self, to: 2, secret, check: () => undefined });
   const acceptor = new Acceptor({ self: identity(2), secrets: [secret], check: () => undefined });
@@ -103,7 +103,7 @@ it("a proof that is sent back or made for another role or nonce proves nothing",
   assert.ok(!JSON.stringify([dialer.hello, challenge, proof]).includes(secret.toString()));
 });
 
-it("a member that is not at its address is looked for where else it may be", async (t) => {
+it("a member that is unreachable at its address is dialed at its alternative addresses", async (t) => {
   const b = await startNode(t, 2);
   const a = await startNode(t, 1, { otherAddress: (id) => (id === 2 ? `127.0.0.1:${b.port}` : null) });
   a.transport.setPeers([{ id: 2, address: `127.0.0.1:${await freePort()}` }]);
@@ -130,7 +130,7 @@ it("another cluster, another id and an unknown member are refused with a reason 
   assert.equal(a.problems.length, 3);
 });
 
-it("HTTP, PostgreSQL and TLS clients and oversize frames are named and cut off", async (t) => {
+it("HTTP, PostgreSQL and TLS clients and oversize frames are identified and disconnected", async (t) => {
   const a = await startNode(t, 1);
   const oversize = Buffer.alloc(5, "{");
   oversize.writeUInt32BE(64 * 1024 + 1, 0);
@@ -158,7 +158,7 @@ it("HTTP, PostgreSQL and TLS clients and oversize frames are named and cut off",
   assert.equal(a.problems.length, before, "each cause is said once");
 });
 
-it("a half-open handshake ends at its deadline, and one too many takes the seat of another", async (t) => {
+it("a half-open handshake times out, and a connection over the limit evicts another", async (t) => {
   const a = await startNode(t, 1, { tuning: { handshakeTimeoutMs: 300, maxStrangers: 2, random: () => 0 } });
   const silent = [await stranger(t, a.port), await stranger(t, a.port)];
   silent[1]!.socket.write(Buffer.from([0, 0]));
@@ -169,7 +169,7 @@ it("a half-open handshake ends at its deadline, and one too many takes the seat 
   assert.match(a.problems[0]!, /did not complete the handshake/);
 });
 
-it("a peer that accepts and says nothing, or another protocol, is reported by the dialer", async (t) => {
+it("the dialer reports a peer that stays silent or uses another protocol", async (t) => {
   const sockets: Socket[] = [];
   const server = createServer((socket) => {
     sockets.push(socket);
@@ -241,7 +241,7 @@ function linkOfMember(t: TestContext, node: TestNode, frame: object): Socket {
   return socket;
 }
 
-it("a copy of a member's machine is refused as long as the member speaks, and is told why", async (t) => {
+it("a copy of a member's machine is refused with a reason while the member is connected", async (t) => {
   const [a, b] = [await startNode(t, 1), await startNode(t, 2)];
   await connectPair(a, b);
   /** @returns why it was refused; "": it was not */
@@ -263,7 +263,7 @@ it("a copy of a member's machine is refused as long as the member speaks, and is
   assert.equal(await copyOfB(), "", "nothing tells it from the member that has moved");
 });
 
-it("a peer that is frozen without closing is given up after unanswered pings", async (t) => {
+it("a frozen peer is disconnected after unanswered pings", async (t) => {
   const a = await startNode(t, 1, { tuning: { pingIntervalMs: 20, maxUnansweredPings: 3 } });
   // Its socket stays open.
   const port = await fakeMember(t, () => undefined);
@@ -272,7 +272,7 @@ it("a peer that is frozen without closing is given up after unanswered pings", a
   assert.equal(a.disconnects[0], 2);
 });
 
-it("a peer that talks is pinged now and then, a silent one with each beat", async (t) => {
+it("an active peer is pinged occasionally, and a silent one on every tick", async (t) => {
   let beat = (): void => undefined;
   const repeat = (_everyMs: number, run: () => void) => {
     beat = run;
@@ -348,7 +348,7 @@ it("guests ask once, with the secret, and get the answer on the same connection"
   await assert.rejects(ask({ port: await freePort() }), { code: "TRANSPORT_REFUSED", message: /nothing is listening/ });
 });
 
-it("a guest hears in time that nobody answers, and that somebody else does", async (t) => {
+it("a guest promptly reports a missing or unexpected listener", async (t) => {
   const sockets: Socket[] = [];
   let greeting: string | null = null;
   const server = createServer((socket) => {
@@ -379,7 +379,7 @@ it("a port in use is named together with its setting", async (t) => {
   });
 });
 
-it("connections that can not be accepted are told of, and end nothing", async (t) => {
+it("accept errors are reported and are not fatal", async (t) => {
   const told: string[] = [];
   const [server] = await listen({
     addresses: "127.0.0.1",
@@ -404,7 +404,7 @@ it("listen addresses read as PostgreSQL's: all, none, or a list", async (t) => {
   await assert.rejects(ask("127.0.0.1", none.port), { code: "TRANSPORT_REFUSED" });
 });
 
-it("members that are gone are disconnected without news of it", async (t) => {
+it("removed members are disconnected without an event", async (t) => {
   const [a, b] = [await startNode(t, 1), await startNode(t, 2)];
   await connectPair(a, b);
   a.transport.setPeers([]);

@@ -5,7 +5,7 @@ import { Acceptor, Dialer, HandshakeError, PeerRefusal, protocolMismatch } from 
 import { createTransport, guestRequest } from "../../../src/transport/index.js";
 import { connectPair, freePort, identity, startNode, until } from "./helpers.js";
 
-test("ranges that meet talk, others name the side that has to be upgraded", () => {
+test("overlapping ranges are compatible, and a mismatch names the node to upgrade", () => {
   const own = { oldest: 2, newest: 3 };
   for (const peer of [own, { oldest: 1, newest: 2 }, { oldest: 3, newest: 9 }]) {
     assert.equal(protocolMismatch(own, peer), null);
@@ -17,7 +17,7 @@ test("ranges that meet talk, others name the side that has to be upgraded", () =
   assert.match(protocolMismatch(own, { oldest: 1, newest: 1 }) ?? "", /speaks version 1 .* on that node/);
 });
 
-it("nodes one release apart talk; farther apart both say which one is too old, and nothing gets through", async (t) => {
+it("adjacent releases connect; more distant ones exchange nothing and both name the older node", async (t) => {
   const a = await startNode(t, 1, { protocol: { oldest: 1, newest: 1 } });
   const b = await startNode(t, 2, { protocol: { oldest: 1, newest: 2 } });
   await connectPair(a, b);
@@ -42,7 +42,7 @@ it("nodes one release apart talk; farther apart both say which one is too old, a
   assert.deepEqual(future.guests, []);
 });
 
-it("each node knows the newest version that a member speaks, whoever dialed, and keeps it while that one is away", async (t) => {
+it("each node learns a member's newest version in either direction and keeps it after a disconnect", async (t) => {
   const a = await startNode(t, 1, { protocol: { oldest: 1, newest: 2 } });
   const b = await startNode(t, 2, { protocol: { oldest: 1, newest: 3 } });
   a.transport.setPeers([{ id: 2, address: `127.0.0.1:${b.port}` }]);
@@ -62,7 +62,7 @@ it("each node knows the newest version that a member speaks, whoever dialed, and
   await until("a to hear it", () => a.transport.spoken().get(2) === 2);
 });
 
-test("a peer in between can not make two nodes use less than both speak", () => {
+test("an intermediary cannot downgrade the protocol version", () => {
   const secret = Buffer.from("secret");
   const protocol = { oldest: 1, newest: 2 };
   const dialer = new Dialer({ self: identity(1), to: 2, secret, check: () => undefined, protocol });
@@ -102,7 +102,7 @@ function superseded(theirs: string | null, ours: string | null): string[] {
   return told;
 }
 
-test("only who knows the secret can end a node's part in its cluster", () => {
+test("a superseded notice requires the secret", () => {
   const told: string[] = [];
   const secret = Buffer.from("s");
   const dialer = new Dialer({
@@ -122,7 +122,7 @@ test("only who knows the secret can end a node's part in its cluster", () => {
   assert.deepEqual(superseded(null, null), ["its cluster was given up"]);
 });
 
-it("a node of a cluster that was given up is told", async (t) => {
+it("a node of a superseded cluster is notified", async (t) => {
   const told: string[] = [];
   const survivor = await startNode(t, 1, {
     self: identity(1, "new"),
@@ -155,7 +155,7 @@ it("a node of a cluster that was given up is told", async (t) => {
   );
 });
 
-it("a node that has moved gets what it is sent over its own connection, until it can be dialed", async (t) => {
+it("a node that has moved receives messages over its own connection until it can be dialed", async (t) => {
   const a = await startNode(t, 1);
   const b = await startNode(t, 2);
   // The leader has its old address.

@@ -21,7 +21,7 @@ function fakeServer(timeline: number) {
 
 const streaming: TimelineHint = { startedAt: "now", newest: 2, more: "streams 2", received: 2, replayLsn: "0/1000" };
 
-test("a timeline that is announced before replay has come to it is asked for again", async () => {
+test("queries again when a timeline is announced before replay reaches it", async () => {
   const { server, replay } = fakeServer(2);
   assert.equal(await replay.read(streaming), 2);
   const announced = { ...streaming, newest: 3, more: "streams 3", received: 3, replayLsn: "0/2000" };
@@ -30,7 +30,7 @@ test("a timeline that is announced before replay has come to it is asked for aga
   assert.equal(await replay.read({ ...announced, replayLsn: "0/2100" }), 3);
 });
 
-test("a server is not asked again while nothing was replayed, nor while it goes on along its timeline", async () => {
+test("does not query again while replay is idle or stays on its timeline", async () => {
   const { server, replay } = fakeServer(2);
   const elsewhere = { ...streaming, newest: 3 };
   assert.equal(await replay.read(elsewhere), 2);
@@ -41,7 +41,7 @@ test("a server is not asked again while nothing was replayed, nor while it goes 
   assert.equal(server.asked, 2);
 });
 
-test("a server on its newest timeline is never asked again, and a restarted one always", async () => {
+test("queries a server on its newest timeline again only after a restart", async () => {
   const { server, replay } = fakeServer(2);
   assert.equal(await replay.read({ ...streaming, more: null }), 2);
   assert.equal(await replay.read({ ...streaming, more: "other", replayLsn: "0/9000" }), 2);

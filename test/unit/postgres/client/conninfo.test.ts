@@ -52,7 +52,7 @@ describe("keyword/value connection strings", () => {
     assert.deepEqual(parsed("  \n"), {});
   });
 
-  it("says where a quoted value does not end", () => {
+  it("reports the position of an unterminated quoted value", () => {
     const error = failure("host=a application_name='x");
     assert.equal(error.code, "CONNINFO_SYNTAX");
     assert.equal(error.position, 25);
@@ -68,7 +68,7 @@ describe("keyword/value connection strings", () => {
     assert.match(error.message, /"hots"/);
   });
 
-  it("never repeats what may be a piece of a password", () => {
+  it("never includes a possible password fragment in an error", () => {
     for (const text of [
       "password=top secret host=a",
       "password=top secret=1 host=a",
@@ -100,7 +100,7 @@ describe("keyword/value connection strings", () => {
     );
   });
 
-  it("either reads a text or says where it is wrong, whatever the text is", () => {
+  it("parses any text or reports the position of the error", () => {
     const piece = fc.constantFrom(
       "host",
       "=",
@@ -156,7 +156,7 @@ describe("connection URIs", () => {
     assert.deepEqual(parsed("postgresql:///db?host=/tmp"), { dbname: "db", host: "/tmp" });
   });
 
-  it("knows ssl=true as sslmode=require", () => {
+  it("treats ssl=true as sslmode=require", () => {
     assert.deepEqual(parsed("postgresql://a?ssl=true"), { host: "a", sslmode: "require" });
   });
 
@@ -169,7 +169,7 @@ describe("connection URIs", () => {
     assert.equal(failure("postgresql://a/b?%00=1").position, 18);
   });
 
-  it("gives the parts back that were encoded into it", () => {
+  it("decodes the parts that were encoded", () => {
     const part = fc.string({ unit: "grapheme", minLength: 1 }).filter((text) => !text.includes("\0"));
     fc.assert(
       fc.property(part, part, part, (user, password, dbname) => {

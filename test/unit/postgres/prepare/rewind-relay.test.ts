@@ -18,7 +18,7 @@ const listing = `WITH RECURSIVE files (path, filename, size, isdir) AS (
 SELECT path || filename, size, isdir FROM files;
 `;
 
-describe("what pg_rewind asks", () => {
+describe("a query from pg_rewind", () => {
   it("is replaced when it lists the files, and no file name is read as SQL", () => {
     const changed = rewriteQuery(message("Q", `${listing}\0`), replaceFileList(["global/it's"]));
     assert.equal(changed.readInt32BE(1), changed.length - 1);
@@ -39,7 +39,7 @@ describe("what pg_rewind asks", () => {
   });
 });
 
-describe("what a killed run has left in the temporary directory", () => {
+describe("a temporary directory left by a killed run", () => {
   /** Beside the relay's own directory, whose name begins with what stands for this node. */
   async function leftover(owner?: number): Promise<string> {
     const pgdata = `/nowhere/${process.pid}`;

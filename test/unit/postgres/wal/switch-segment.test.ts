@@ -52,7 +52,7 @@ test("after a power failure any part of what was received may be missing", () =>
   assert(completed(parent, ahead)?.equals(whole), "the parent has less, and then what it held before");
 });
 
-test("one that lacks nothing is left alone", () => {
+test("a complete segment is unchanged", () => {
   for (const isInOrder of [true, false]) {
     assert.equal(completed(whole, firstPart(fork), isInOrder), null);
     assert.equal(completed(whole, whole, isInOrder), null);
@@ -80,7 +80,7 @@ function primaryWith(files: Readonly<Record<string, Buffer>>): pg.Client {
   return { query: (sql: string, values: [string, number, number] = ["", 0, 0]) => query(sql, values) } as never;
 }
 
-test("a segment is taken over when the primary has written all of it, by the role that only replicates", async () => {
+test("the replication role fetches a segment once the primary has finished writing it", async () => {
   const segment = { name: "k", next: "l", size, end: "0/3000000" };
   assert((await readWritten(primaryWith({ "pg_wal/k": whole }), segment))?.equals(whole));
   await assert.rejects(readWritten(primaryWith({ "pg_wal/k": whole.subarray(1) }), segment), /has only/);
@@ -88,7 +88,7 @@ test("a segment is taken over when the primary has written all of it, by the rol
   assert.equal(await readWritten(primaryWith({}), segment), null, "nor the next one: PostgreSQL gets nothing, either");
 });
 
-test("a segment that was taken over is its source's to archive, unless each node archives everything", async () => {
+test("a fetched segment is archived only by its source, unless every node archives", async () => {
   const pgdata = mkdtempSync(join(directory, "data"));
   mkdirSync(join(pgdata, "pg_wal", "archive_status"), { recursive: true });
   for (const mode of ["on", "always"]) {
@@ -99,7 +99,7 @@ test("a segment that was taken over is its source's to archive, unless each node
   assert.deepEqual(readdirSync(join(pgdata, "pg_wal", "archive_status")), ["on.done"]);
 });
 
-test("a standby follows nobody without the fork's segment, be it asked or not", async (t) => {
+test("a standby does not follow without the switch segment, whether or not it accepts connections", async (t) => {
   const pgdata = mkdtempSync(join(directory, "data"));
   for (const name of ["global", "pg_wal"]) mkdirSync(join(pgdata, name));
   const segment = Buffer.alloc(1 << 20);
