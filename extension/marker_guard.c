@@ -1,13 +1,13 @@
 /*
  * marker_guard.c
- *		Writes the marker, by which an election knows whose WAL a node holds, and keeps it where it is.
+ *		Writes and protects the promotion marker, which tells an election whose WAL a node holds.
  *
- * The marker is the comment of the function that writes it (pg_replica.token shows it). It is transactional, in the WAL and in
- * every copy of the data like a row of a table, and no part of what logical replication sends or changes.
+ * The marker is stored as the comment on the function that writes it, and pg_replica.token shows it. Like a table row,
+ * it is transactional, WAL-logged and present in every copy, but logical replication neither sends nor changes it.
  *
- * A node whose data lost it would count as older than all others, whatever it has received. So nobody drops it, by DROP
- * EXTENSION or any other way, while pg_replica manages the server. In a database where none was ever written it is missed
- * by nobody.
+ * A node that lost the marker would rank behind all others, whatever WAL it has. It therefore cannot be dropped, by
+ * DROP EXTENSION or otherwise, while pg_replica manages the server. Databases that never held a marker are not
+ * protected.
  */
 #include "pg_replica.h"
 
@@ -36,12 +36,12 @@ refuse(const char *what)
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_IN_USE),
 			 errmsg("cannot %s pg_replica.token while pg_replica manages this server", what),
-			 errdetail("The cluster compares its nodes by it; without it a failover could lose commits."),
-			 errhint("To take pg_replica away, remove standby.signal, start the server with PG_REPLICA_DISABLE=1 in its "
-					 "environment and drop the extension then.")));
+			 errdetail("The cluster uses this table to compare its nodes. Without it, a failover could lose commits."),
+			 errhint("To uninstall pg_replica, remove standby.signal, start the server with PG_REPLICA_DISABLE=1 in its "
+					 "environment, and then drop the extension.")));
 }
 
-/* By name: they are looked up in whichever database the session is connected to. */
+/* Objects are matched by name, because the session may be connected to any database. */
 static bool
 is_ours(const char *name, const char *wanted, Oid namespace)
 {
@@ -68,22 +68,22 @@ is_marked(void)
 	return OidIsValid(function) && GetComment(function, ProcedureRelationId, 0) != NULL;
 }
 
-/* Of a database or a role, and of where the marker was written last, if it was. */
+/* True if this database or role is the one last used to write the marker. */
 static bool
 is_used(Oid one, Oid used)
 {
 	return OidIsValid(used) && one == used;
 }
 
-/* With it the agents would lose the marker, and the database that they log in to: no node could be promoted any more. */
+/* The agents would lose the marker and the database that they log in to, so no node could be promoted. */
 static void
 refuse_database(const char *what)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_IN_USE),
 			 errmsg("cannot %s the database that pg_replica uses", what),
-			 errdetail("Its agents log in there and keep pg_replica.token in it."),
-			 errhint("Name another one in pg_replica.advertise_dsn (dbname=...) on every node and reload them first.")));
+			 errdetail("The agents connect to this database, and it contains pg_replica.token."),
+			 errhint("First set another database in pg_replica.advertise_dsn (dbname=...) on every node and reload.")));
 }
 
 static void
@@ -92,8 +92,8 @@ refuse_role(const char *what)
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_IN_USE),
 			 errmsg("cannot %s the role that pg_replica uses", what),
-			 errdetail("Its agents log in as this superuser; without it no node could be promoted any more."),
-			 errhint("Name another one in pg_replica.advertise_dsn (user=...) on every node, reload them, and switch over first.")));
+			 errdetail("The agents log in as this superuser. Without it, no node could be promoted."),
+			 errhint("First set another role in pg_replica.advertise_dsn (user=...) on every node, reload, and switch over.")));
 }
 
 /* An object is about to be dropped. */
@@ -109,7 +109,7 @@ pg_replica_guard_drop(Oid classId, Oid objectId)
 		refuse_role("drop");
 }
 
-/* COMMENT ON the function itself, of which no object access hook is told. */
+/* Checks COMMENT ON the marker function, which does not invoke the object access hook. */
 static void
 check_comment(const CommentStmt *comment)
 {
@@ -137,7 +137,7 @@ turns_off(const List *options, const char *name)
 	return false;
 }
 
-/* The agents that are in stay in; after their next start there would be no primary, and nobody could take this back. */
+/* Connected agents would keep working, but after they restart there would be no primary on which to undo the change. */
 static void
 check_alter_database(const AlterDatabaseStmt *alter)
 {
@@ -174,7 +174,7 @@ pg_replica_mark(PG_FUNCTION_ARGS)
 	if (!pg_replica_is_marker_session())
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("only the agent of pg_replica writes pg_replica.token")));
+				 errmsg("only the pg_replica agent can modify pg_replica.token")));
 	pg_replica_note_marker_place(MyDatabaseId, GetSessionUserId());
 	CreateComments(fcinfo->flinfo->fn_oid, ProcedureRelationId, 0, text_to_cstring(PG_GETARG_TEXT_PP(0)));
 	PG_RETURN_VOID();

@@ -29,9 +29,9 @@ extern PGDLLEXPORT void _PG_init(void);
 #define STANDBY_SIGNAL "standby.signal"
 #define RECOVERY_SIGNAL "recovery.signal"
 
-/* ---- which process ---- */
+/* ---- process detection ---- */
 
-/* Does this argument, a cluster of short options, contain -C? *takes_next: its last option's value is the next one. */
+/* Does this group of short options contain -C? Sets *takes_next if the next argument is its last option's value. */
 static bool
 has_option_c(const char *argument, bool *takes_next)
 {
@@ -51,8 +51,8 @@ has_option_c(const char *argument, bool *takes_next)
 }
 
 /*
- * `postgres -C name` for a setting that is computed at run time goes through here with every global looking like a
- * real start; only the command line tells. When that can not be read, be careful: no start is better than a wrong one.
+ * For a setting computed at run time, only the command line distinguishes `postgres -C name` from a real start. If the
+ * command line is unreadable, fail rather than risk an unsafe start.
  */
 static bool
 only_shows_a_setting(void)
@@ -93,7 +93,7 @@ disabled_by_environment(void)
 	return value != NULL && strcmp(value, "1") == 0;
 }
 
-/* ---- what must be right before a start ---- */
+/* ---- startup checks ---- */
 
 static void
 refuse_if_there(const char *directory, const char *name)
@@ -110,7 +110,7 @@ refuse_if_there(const char *directory, const char *name)
 	if (errno != ENOENT && errno != ENOTDIR)
 		ereport(FATAL,
 				(errcode_for_file_access(),
-				 errmsg("pg_replica: could not look for \"%s\": %m", path),
+				 errmsg("pg_replica: could not stat file \"%s\": %m", path),
 				 errhint("The server's user must be able to read the directory pg_replica.state_dir.")));
 	pfree(path);
 }
@@ -145,7 +145,7 @@ check_configuration(void)
 	if (socket_path == NULL)
 		ereport(FATAL,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
-				 errmsg("pg_replica: there is no place for the agent's local socket"),
+				 errmsg("pg_replica: no usable directory for the agent's local socket"),
 				 errdetail("%s.", problem),
 				 errhint("Set unix_socket_directories to a directory outside of the data directory with a short path.")));
 }
@@ -163,11 +163,11 @@ refuse_second_primary(void)
 	if (access(identity, F_OK) == 0 && access(STANDBY_SIGNAL, F_OK) != 0)
 		ereport(FATAL,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("pg_replica: this server belongs to a cluster and would take writes beside its primary"),
-				 errdetail("pg_replica.enabled is off, \"%s\" is there, and standby.signal is not.", identity),
-				 errhint("Set pg_replica.enabled = on to keep it in the cluster. To take it out for good, stop the other "
-						 "nodes or remove it there, and remove the directory \"%s\" here; PG_REPLICA_DISABLE=1 in the "
-						 "environment starts it once as it is.", directory)));
+				 errmsg("pg_replica: this server belongs to a cluster and would start as a second primary"),
+				 errdetail("pg_replica.enabled is off, \"%s\" exists, and standby.signal does not.", identity),
+				 errhint("Set pg_replica.enabled = on to keep the server in the cluster. To leave permanently, remove this "
+						 "node from the cluster or stop the other nodes, then remove the directory \"%s\". To start the "
+						 "server once without pg_replica, set PG_REPLICA_DISABLE=1 in its environment.", directory)));
 }
 
 /* ---- the standby start ---- */
@@ -212,18 +212,18 @@ clear_upstream(void)
 {
 	pg_replica_edit_auto_conf(list_make4("primary_conninfo", "''", "primary_slot_name", ""));
 	SetConfigOption("primary_conninfo", "", PGC_POSTMASTER, PGC_S_FILE);
-	/* Not when it is unset: the next reload would report it as removed from the file. */
+	/* Skip an unset value, which the next reload would report as removed from the file. */
 	if (GetConfigOption("primary_slot_name", false, false)[0] != '\0')
 		SetConfigOption("primary_slot_name", "", PGC_POSTMASTER, PGC_S_FILE);
 	if (GetConfigOption("primary_conninfo", false, false)[0] != '\0')
 		ereport(FATAL,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
 				 errmsg("pg_replica: primary_conninfo must not be set on the server's command line"),
-				 errdetail("pg_replica points each node at its primary itself."),
+				 errdetail("pg_replica manages this setting on every node."),
 				 errhint("Remove it from the command that starts the server.")));
 }
 
-/* A copy that was never consistent: the WAL of its backup may be in the archive only. */
+/* True for a copy that has never reached consistency. The WAL of its backup may exist only in the archive. */
 static bool
 is_unfinished_copy(void)
 {
@@ -312,7 +312,7 @@ ignore_recovery_targets(void)
 	initStringInfo(&ignored);
 	for (int i = 0; i < lengthof(targets); i++)
 	{
-		/* Only what is set: the server takes no second target, not even an empty one. */
+		/* Override only targets that are set, because the server rejects a second target even if it is empty. */
 		if (strcmp(GetConfigOption(targets[i].name, false, false), targets[i].none) == 0)
 			continue;
 		appendStringInfo(&ignored, "%s%s", ignored.len == 0 ? "" : ", ", targets[i].name);
@@ -323,13 +323,13 @@ ignore_recovery_targets(void)
 	if (access(RECOVERY_SIGNAL, F_OK) == 0)
 		ereport(FATAL,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("pg_replica: this server is to recover up to a point, and would go past it"),
-				 errdetail("\"%s\" is there, and in the configuration: %s.", RECOVERY_SIGNAL, ignored.data),
-				 errhint("Start it with PG_REPLICA_DISABLE=1 in its environment until it has recovered and is promoted. To "
-						 "have all of its WAL instead, remove \"%s/%s\".", DataDir, RECOVERY_SIGNAL)));
+				 errmsg("pg_replica: this server is configured for point-in-time recovery and would replay past the target"),
+				 errdetail("\"%s\" exists, and the configuration sets %s.", RECOVERY_SIGNAL, ignored.data),
+				 errhint("Run the server with PG_REPLICA_DISABLE=1 in its environment until it has recovered and is "
+						 "promoted. To replay all of its WAL instead, remove \"%s/%s\".", DataDir, RECOVERY_SIGNAL)));
 	ereport(LOG,
-			(errmsg("pg_replica: ignoring what is left of a recovery up to a point: %s", ignored.data),
-			 errhint("Take it out of the configuration.")));
+			(errmsg("pg_replica: ignoring leftover point-in-time recovery settings: %s", ignored.data),
+			 errhint("Remove them from the configuration.")));
 }
 
 /*
@@ -339,7 +339,7 @@ ignore_recovery_targets(void)
 static void
 raise_limits(bool as_primary)
 {
-	/* The server has checked it a moment ago. */
+	/* The server has just verified the CRC. */
 	bool		crc_is_right;
 	ControlFileData *recorded = get_controlfile(DataDir, &crc_is_right);
 	const struct
@@ -375,7 +375,7 @@ raise_limits(bool as_primary)
 }
 
 #if PG_VERSION_NUM >= 140000 && defined(HAVE_SYNCFS)
-/* PostgreSQL looks for other file systems behind links only: of pg_wal, and of tablespaces. */
+/* PostgreSQL expects other file systems only behind the symbolic links of pg_wal and tablespaces. */
 static bool
 is_on_one_volume(void)
 {
@@ -432,7 +432,7 @@ _PG_init(void)
 	pg_replica_install_shared_memory();
 	if (real && !pg_replica_enabled && !disabled_by_environment())
 		refuse_second_primary();
-	/* The recovery in single-user mode before a rewind is a part of the same wait. */
+	/* Single-user recovery before a rewind adds to the same downtime. */
 	if (!IsPostmasterEnvironment || (real && pg_replica_enabled))
 		prefer_syncfs();
 	if (!real || !pg_replica_enabled)

@@ -81,10 +81,10 @@ agent_unreachable(const char *path, const char *what)
 			(errcode(ERRCODE_CONNECTION_FAILURE),
 			 errmsg("could not reach the pg_replica agent of this node"),
 			 errdetail("%s \"%s\": %m", what, path),
-			 errhint("The server starts it again within 10 seconds; if it does not come back, the server's log says why.")));
+			 errhint("The server restarts the agent within 10 seconds. If the problem persists, see the server log.")));
 }
 
-/* Waits for `event` on the socket until `deadline`; throws when interrupted or too late. `socket` -1: only the time. */
+/* Waits for `event` until `deadline`, and throws on interrupt or timeout. With `socket` -1, it only sleeps. */
 static void
 wait_for_socket(pgsocket socket, int event, TimestampTz deadline, long at_most_ms)
 {
@@ -104,7 +104,7 @@ wait_for_socket(pgsocket socket, int event, TimestampTz deadline, long at_most_m
 	CHECK_FOR_INTERRUPTS();
 }
 
-/* A local socket connects at once or says EAGAIN while the agent's queue of connections is full. */
+/* A local socket connects immediately, or returns EAGAIN while the agent's listen queue is full. */
 static void
 connect_agent(pgsocket sock, const char *path, TimestampTz deadline)
 {
@@ -122,8 +122,8 @@ connect_agent(pgsocket sock, const char *path, TimestampTz deadline)
 }
 
 /*
- * In a directory where others may make files, /tmp for example, anybody can take the socket's name while no agent runs:
- * what is asked may hold a password, and the answer would be believed.
+ * In a shared directory such as /tmp, any user can take the socket's name while no agent runs. Verify the peer, because
+ * the request may contain a password and the reply is trusted.
  */
 static void
 require_own_agent(pgsocket sock, const char *path)
@@ -132,15 +132,15 @@ require_own_agent(pgsocket sock, const char *path)
 	socklen_t	length = sizeof(peer);
 
 	if (getsockopt(sock, SOL_SOCKET, SO_PEERCRED, &peer, &length) != 0)
-		agent_unreachable(path, "Could not ask who listens on");
+		agent_unreachable(path, "Could not get the credentials of the process listening on");
 	if (peer.uid == geteuid() || peer.uid == 0)
 		return;
 	ereport(ERROR,
 			(errcode(ERRCODE_CONNECTION_FAILURE),
 			 errmsg("could not reach the pg_replica agent of this node"),
 			 errdetail("Another operating system user (%u) listens on \"%s\".", (unsigned int) peer.uid, path),
-			 errhint("End that program. Let unix_socket_directories begin with a directory where only the server's user may "
-					 "make files.")));
+			 errhint("Stop that program, and make the first entry of unix_socket_directories a directory that only the "
+					 "server's user can write to.")));
 }
 
 static void
@@ -186,7 +186,7 @@ receive_reply(pgsocket sock, const char *path, TimestampTz deadline)
 			if (reply.len > REPLY_MAX)
 				ereport(ERROR,
 						(errcode(ERRCODE_PROTOCOL_VIOLATION),
-						 errmsg("the answer of the pg_replica agent is longer than %d bytes", REPLY_MAX)));
+						 errmsg("reply from the pg_replica agent is longer than %d bytes", REPLY_MAX)));
 		}
 		else if (got == 0)
 		{
@@ -215,7 +215,7 @@ exchange(const char *path, const char *request, size_t length)
 	{
 		sock = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 		if (sock == PGINVALID_SOCKET)
-			agent_unreachable(path, "Could not make a socket for");
+			agent_unreachable(path, "Could not create a socket for");
 		connect_agent(sock, path, deadline);
 		require_own_agent(sock, path);
 		send_request(sock, path, request, length, deadline);
@@ -247,7 +247,7 @@ text_member(JsonbContainer *object, const char *name)
 	return value != NULL && value->type == jbvString ? pnstrdup(value->val.string.val, value->val.string.len) : NULL;
 }
 
-/* Five of 0-9A-Z, and a class that means an error; anything else becomes internal_error. */
+/* Accepts five characters of 0-9A-Z in an error class. Anything else becomes internal_error. */
 static int
 error_code(const char *sqlstate)
 {
@@ -277,8 +277,8 @@ not_understood(void)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_PROTOCOL_VIOLATION),
-			 errmsg("the answer of the pg_replica agent was not understood"),
-			 errhint("The extension and the agent may be of different versions: install both again.")));
+			 errmsg("invalid reply from the pg_replica agent"),
+			 errhint("The extension and the agent might have different versions. Reinstall both.")));
 }
 
 static char *
@@ -305,7 +305,7 @@ result_of(const char *reply)
 	return JsonbToCString(NULL, &JsonbValueToJsonb(value)->root, 0);
 }
 
-/* The answer as JSON text; `args` is JSON, too. An error of the agent is one of this statement. */
+/* Sends a command with JSON `args` and returns the JSON reply. An error from the agent is raised in this statement. */
 static char *
 ask_agent(const char *command, const char *args)
 {
@@ -325,7 +325,7 @@ ask_agent(const char *command, const char *args)
 	appendStringInfoString(&request, "{\"command\":");
 	escape_json(&request, command);
 	appendStringInfo(&request, ",\"args\":%s}", args);
-	/* One line: newlines in the arguments can only be blanks between JSON tokens. */
+	/* The request must be one line. Newlines in the arguments can only be whitespace between JSON tokens. */
 	for (int i = 0; i < request.len; i++)
 		if (request.data[i] == '\n' || request.data[i] == '\r')
 			request.data[i] = ' ';
@@ -414,13 +414,16 @@ pg_replica_wait_for_switchover(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* CREATE TABLESPACE: the agent asks the others for the directory, without which their servers would end. */
+/*
+ * Before CREATE TABLESPACE, the agent checks that the directory exists on the other nodes, whose servers would
+ * otherwise stop.
+ */
 void
 pg_replica_check_tablespace(const CreateTableSpaceStmt *create)
 {
 	StringInfoData args;
 
-	/* Whoever may not make one is told so by PostgreSQL. */
+	/* PostgreSQL reports the missing privilege itself. */
 	if (!superuser())
 		return;
 	initStringInfo(&args);

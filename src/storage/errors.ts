@@ -1,13 +1,13 @@
 import { describeError } from "../control/errors.js";
 
 export type StorageErrorCode =
-  /** The operating system refused a read, write, rename or sync. Final for the storage that met it. */
+  /** The operating system refused a read, write, rename or sync. The storage instance is unusable afterwards. */
   | "STORAGE_IO"
-  /** Durable bytes are not what was written: never repaired by guessing. */
+  /** The stored bytes differ from what was written. No repair is attempted. */
   | "STORAGE_CORRUPT"
   /** Written by a version that this one does not know. */
   | "STORAGE_FORMAT"
-  /** A file that must be there is missing. */
+  /** A required file is missing. */
   | "STORAGE_MISSING"
   /** The directory belongs to another node, server or cluster. */
   | "STORAGE_FOREIGN"
@@ -33,7 +33,7 @@ export class StorageError extends Error {
 }
 
 export const rejoinHint =
-  "Do not edit or delete single files: remove the whole state directory and let the node join again under a new id.";
+  "Do not edit or delete individual files: remove the whole state directory and let the node join again under a new id.";
 
 export function corrupt(path: string, what: string): StorageError {
   return new StorageError("STORAGE_CORRUPT", path, what, rejoinHint);
@@ -52,8 +52,8 @@ export function ioError(path: string, doing: string, cause: unknown): StorageErr
     : code === "EACCES" || code === "EPERM"
       ? "Make the state directory and its files owned by the server's operating system user."
       : code === "EEXIST" || code === "ENOTDIR"
-        ? "Something that is no directory stands in its place: move it away, or correct pg_replica.state_dir."
-        : "Check the disk and its mount, then restart the node; what is durable is read again at the start.";
+        ? "The path is not a directory. Move the file elsewhere, or correct pg_replica.state_dir."
+        : "Check the disk and its mount, then restart the node to reload its state from disk.";
   return new StorageError("STORAGE_IO", path, `${doing} failed: ${text}`, hint, cause);
 }
 

@@ -1,4 +1,4 @@
-/** The file `meta`: whose state directory this is (docs/internals/decisions.md D3, D4). */
+/** The `meta` file identifies the node that owns a state directory (docs/internals/decisions.md D3, D4). */
 import { stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import * as v from "valibot";
@@ -50,7 +50,7 @@ export function checkFormat(path: string, value: unknown): void {
   throw new StorageError(
     "STORAGE_FORMAT",
     path,
-    `it has format ${format.output.format}, this program knows format 1`,
+    `it has format ${format.output.format}, but this program supports format 1`,
     "Start the version of pg_replica that wrote it.",
   );
 }
@@ -70,8 +70,8 @@ export async function formatStateDir(dir: string, meta: Meta, home = dir): Promi
     throw new StorageError(
       "STORAGE_IN_USE",
       path,
-      `the directory is formatted already, for node "${existing.nodeName}"`,
-      "Use it as it is, or remove the whole state directory to start anew.",
+      `the directory is already formatted for node "${existing.nodeName}"`,
+      "Use it as it is, or remove the whole state directory to start over.",
     );
   }
   await refuseNodeState(dir);
@@ -86,7 +86,7 @@ export async function formatStateDir(dir: string, meta: Meta, home = dir): Promi
       "Remove the whole state directory and let the node join again.",
     );
   }
-  // Whoever made the directory may have been killed before its name was durable.
+  // The process that created the directory may have been killed before syncing its parent.
   await attempt(dirname(dir), "syncing the directory", () => realDisk.syncDirectory(dirname(dir)));
   await storeMeta(dir, meta, home);
 }
@@ -122,13 +122,13 @@ export async function writeMeta(dir: string, meta: Meta): Promise<void> {
       "STORAGE_FOREIGN",
       path,
       `${key} would change from "${before}" to "${meta[key]}"`,
-      "An identity is never changed: remove the whole state directory and let the node join again.",
+      "A node's identity cannot be changed: remove the whole state directory and let the node join again.",
     );
   }
   await storeMeta(dir, meta);
 }
 
-/** Pair check: what is written is what is meant, and what is read back is what was written. */
+/** Validates the data before writing it, and verifies it by reading it back. */
 async function storeMeta(dir: string, meta: Meta, home = dir): Promise<void> {
   const path = metaPath(dir);
   const checked = parseMeta(path, meta);
@@ -139,23 +139,23 @@ async function storeMeta(dir: string, meta: Meta, home = dir): Promise<void> {
 }
 
 /**
- * Which directory `meta` was written for, beside what {@link Meta} says: its inode and, in nanoseconds, when that was made; "" for
- * what is not known.
+ * Identifies the directory that `meta` was written for, by inode and birth time in nanoseconds ("" if unknown). It is
+ * stored alongside {@link Meta}.
  */
 const placeSchema = v.object({ directory: v.optional(v.string(), ""), born: v.optional(v.string(), "") });
 type Place = v.InferOutput<typeof placeSchema>;
 
 /**
  * Refuses a copy of a state directory (a copied data directory, a restored backup): under one identity two nodes would
- * vote twice, and an older copy has forgotten what it voted and acknowledged. A copy is another inode; or, on a machine that was
- * set up in the same way, the same number, and made at another time.
+ * vote twice, and an older copy has forgotten what it voted and acknowledged. A copy has another inode number or, on an
+ * identically provisioned machine, at least another birth time.
  *
  * @throws StorageError STORAGE_FOREIGN
  */
 export async function refuseCopy(dir: string): Promise<void> {
   const path = metaPath(dir);
   const place = v.safeParse(placeSchema, await readCheckedJson(path));
-  // None is made yet, or by the first version.
+  // The file does not exist yet, or predates these fields.
   if (!place.success || place.output.directory === "") return;
   const made = place.output;
   const found = await placeOf(dir);
@@ -164,15 +164,15 @@ export async function refuseCopy(dir: string): Promise<void> {
   throw new StorageError(
     "STORAGE_FOREIGN",
     path,
-    `this state directory is a copy or was restored: the node's own one was ${describePlace(made)}, this one is ${describePlace(found)}, and a node's identity must not be used twice`,
-    'If the original still exists, do not start this copy; make another node with "pg_replica join". If it is gone, remove this state directory (not the data directory): the node registers under a new id when it starts.',
+    `this state directory is a copy or was restored, and a node's identity must not be used twice: the original was ${describePlace(made)}, but this one is ${describePlace(found)}`,
+    'If the original still exists, do not start this copy; create another node with "pg_replica join". If it is gone, remove this state directory (not the data directory): the node registers under a new id when it starts.',
   );
 }
 
 /** Stays the same when the directory is renamed or its file system is mounted elsewhere. */
 async function placeOf(dir: string): Promise<Place> {
   const { ino, birthtimeNs, ctimeNs } = await attempt(dir, "reading", () => stat(dir, { bigint: true }));
-  // Where no time of birth is kept it is 0, or that of the last change.
+  // File systems without birth times report 0 or the change time.
   const isKept = birthtimeNs > 0n && birthtimeNs !== ctimeNs;
   return { directory: String(ino), born: isKept ? String(birthtimeNs) : "" };
 }

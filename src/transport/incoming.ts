@@ -1,4 +1,4 @@
-/** A connection that somebody opened to this node: handshake, then either a member that only sends, or a guest. */
+/** An inbound connection. After the handshake, the peer is either a member that only sends, or a guest. */
 
 import type { Socket } from "node:net";
 import { describeError } from "../control/errors.js";
@@ -14,21 +14,21 @@ import type { Tuning } from "./tuning.js";
 import type { GuestResponse, PeerIdentity, TransportOptions } from "./types.js";
 import { parseMemberFrame, raftFrame } from "./wire.js";
 
-/** A guest asks; it has nothing large to say. */
+/** Guests send only small requests. */
 const maxGuestFrameBytes = 1024 * 1024;
 
 export interface IncomingEvents {
-  /** From where that member speaks at the moment; null: it does not. */
+  /** Returns the address that the member is connected from, or null. */
   placeOf(id: NodeId): string | null;
   /** Returns the additional secrets that are currently accepted from this member. */
   legacySecretsOf(id: NodeId): readonly Uint8Array[];
-  /** @param version the newest of the peer protocol that the peer speaks */
+  /** @param version the peer's newest protocol version */
   onMember(link: IncomingLink, peer: PeerIdentity, version: number): void;
   onEnd(link: IncomingLink): void;
 }
 
 export class IncomingLink {
-  /** Set once it is known to be a member. */
+  /** Set once the peer is identified as a member. */
   peer: PeerIdentity | null = null;
   readonly #options: TransportOptions;
   readonly #tuning: Tuning;
@@ -77,7 +77,7 @@ export class IncomingLink {
     );
   }
 
-  /** Something came in since the last beat. */
+  /** True if anything was received since the last tick. */
   get isHeard(): boolean {
     return this.peer !== null && this.#silentTicks === 0;
   }
@@ -86,7 +86,7 @@ export class IncomingLink {
     this.#connection.close();
   }
 
-  /** Ends when it was made with a secret that is not accepted any more, or when the authorities are others. */
+  /** Closes the connection if its secret is no longer accepted or the CAs have changed. */
   credentialsChanged(isOtherCa: boolean): void {
     if (isOtherCa || !this.#hasAcceptedSecret(this.peer?.id ?? 0)) this.close();
   }
@@ -96,7 +96,7 @@ export class IncomingLink {
     return isAccepted(this.#acceptor.secret, { secrets: [...secrets, ...this.#events.legacySecretsOf(id)], tls });
   }
 
-  /** Other traffic goes over this node's own connection to the peer; a stranger has none. */
+  /** Replies on this connection. Traffic normally uses the outgoing link, but there is none to an unknown peer. */
   answer(message: Message): void {
     this.#connection.send(raftFrame(message));
   }
@@ -109,30 +109,30 @@ export class IncomingLink {
     if (!this.#hasAcceptedSecret(peer.id)) refuse("uses a secret that was withdrawn during the handshake");
     if (peer.id === 0) {
       if (peer.clusterId !== "" && peer.clusterId !== self.clusterId) {
-        refuse(`wants cluster "${peer.clusterId}", this node belongs to cluster "${self.clusterId}"`);
+        refuse(`wants cluster "${peer.clusterId}", but this node belongs to cluster "${self.clusterId}"`);
       }
       return;
     }
     if (this.#options.hasSuperseded?.(peer.clusterId) === true) {
       refuse(
-        `belongs to cluster "${peer.clusterId}", which an operator gave up with force-quorum: it goes on as cluster "${self.clusterId}"`,
+        `belongs to cluster "${peer.clusterId}", which an operator replaced with cluster "${self.clusterId}" using force-quorum`,
         true,
       );
     }
     if (peer.clusterId !== self.clusterId) {
-      refuse(`belongs to cluster "${peer.clusterId}", this node to cluster "${self.clusterId}"`);
+      refuse(`belongs to cluster "${peer.clusterId}", but this node belongs to cluster "${self.clusterId}"`);
     }
     if (to !== self.id)
-      refuse(`wants member ${to}, this node is member ${self.id}: correct the address of one of them`);
-    if (peer.id === self.id) refuse("claims the id of this very node");
-    if (!certifies(this.#socket, peer.name)) refuse("has a certificate that is not made out for its name");
+      refuse(`wants member ${to}, but this node is member ${self.id}: correct the address of one of them`);
+    if (peer.id === self.id) refuse("claims this node's own id");
+    if (!certifies(this.#socket, peer.name)) refuse("has a certificate that was not issued for its name");
     const verdict = accepts(peer);
     if (!verdict.ok) refuse(`is not accepted: ${verdict.why}`);
-    // A process has one link. Two with one identity would vote twice, and pass for one that renews its lease.
+    // Each process has one link. Two processes with one identity could vote twice and renew each other's lease.
     const place = this.#events.placeOf(peer.id);
     if (place !== null && place !== this.remote) {
       refuse(
-        `speaks from ${place} already, not from ${this.remote}: one of the two is a copy of the other's machine. Stop the copy, and remove its state directory before it starts again`,
+        `is connected from both ${place} and ${this.remote}: one machine is a copy of the other. Stop the copy, and remove its state directory before it starts again`,
       );
     }
   }
@@ -151,7 +151,7 @@ export class IncomingLink {
     const peer = this.#acceptor.peer!;
     if (peer.id === 0) {
       this.#guest = peer;
-      // Without authentication anybody is a guest, and no more of them are let in than of other strangers.
+      // Without authentication anyone can be a guest, so guests still count against the limit for unknown peers.
       if (this.#acceptor.secret !== null || this.#options.credentials().tls !== null) this.#seat.leave(false);
       this.#connection.frameLimitBytes = maxGuestFrameBytes;
       this.#closeAfter(this.#tuning.handshakeTimeoutMs);
@@ -164,7 +164,10 @@ export class IncomingLink {
     this.#events.onMember(this, peer, this.#acceptor.peerVersion);
   }
 
-  /** Members ping; one that does not is gone without a FIN. Ticks are counted, as on the other side. */
+  /**
+   * Members send pings, so a silent one has vanished without a FIN. Silence is counted in ticks, as on the dialing
+   * side.
+   */
   watchSilence(): void {
     if (this.peer === null) return;
     this.#silentTicks += 1;
@@ -185,7 +188,7 @@ export class IncomingLink {
         this.#connection.send({ t: "pong" });
         return;
       case "pong":
-        throw new FrameError("answered a question that was not asked");
+        throw new FrameError("sent an unsolicited reply");
       case "app":
         events.onApp(peer.id, parsed.message);
         return;
@@ -202,11 +205,12 @@ export class IncomingLink {
   }
 
   #onGuestFrame(guest: PeerIdentity, frame: unknown): void {
-    if (this.#asked) throw new FrameError("asked twice on one connection");
+    if (this.#asked) throw new FrameError("sent a second request on one connection");
     this.#asked = true;
     const request = wellFormed("request", () => parseGuestRequest(frame));
     const answer = this.#options.events.onGuest(request, {
       name: guest.name,
+      protocol: this.#acceptor.peerVersion,
       address: this.remote,
       certifies: (nodeName) => certifies(this.#socket, nodeName),
     });

@@ -3,7 +3,16 @@
 import type { Finding } from "../../control/findings.js";
 import { currentHolder, isElectable, majorityOf, nodeName } from "../../control/index.js";
 import { candidateHint, whyNotPromoted } from "../../control/progress.js";
-import type { CommandBody, ControlState, Member, NodeView, Outcome, ScheduledRestart } from "../../control/types.js";
+import { ruleThatNeeds } from "../../control/sites/sync-set.js";
+import type {
+  CommandBody,
+  ControlState,
+  DrainOptions,
+  Member,
+  NodeView,
+  Outcome,
+  ScheduledRestart,
+} from "../../control/types.js";
 import type { RestartProbes } from "../../postgres/types.js";
 import type { NodeId } from "../../raft/types.js";
 import { CommandError } from "../errors.js";
@@ -34,6 +43,8 @@ export interface CommandContext {
   readonly whyNotCopyable: (source: Member) => Promise<string | null>;
   /** Shuts the local server down cleanly so that its service manager restarts it. */
   readonly restartServer: () => void;
+  /** See `Switchover.drainForRestart`. */
+  readonly drainForRestart?: (drain: DrainOptions | undefined, stop: () => Promise<void>) => Promise<void> | null;
   /** See `RestartInPlace`. */
   readonly inPlace: { whyNot(): string | null; plan(waitMs: number): Promise<boolean> };
   /** See `RestartSchedule`. */
@@ -127,4 +138,12 @@ export function requireCandidate(state: ControlState, holder: NodeId | null, tar
     candidateHint(named),
     "22023",
   );
+}
+
+/** @throws CommandError if a quorum rule would never let this standby leave the synchronous set */
+export function requireDispensable(state: ControlState, { id, name }: Member): void {
+  const rule = ruleThatNeeds(state, id);
+  if (rule === null) return;
+  const hint = `Add a standby that does, or run "pg_replica config unset ${rule}".`;
+  throw new CommandError("not-ready", `commits need node "${name}": no other standby satisfies ${rule}`, hint);
 }

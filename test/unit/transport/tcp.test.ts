@@ -43,7 +43,7 @@ it("Raft and other messages arrive complete, in order, with binary data", async 
   });
 });
 
-it("a member whose name is not resolved is dialed where it has come from", async (t) => {
+it("a member whose name does not resolve is dialed at the address it connected from", async (t) => {
   const [a, b] = [await startNode(t, 1), await startNode(t, 2)];
   a.transport.setPeers([{ id: 2, address: `b.invalid:${b.port}` }]);
   b.transport.setPeers([{ id: 1, address: `127.0.0.1:${a.port}` }]);
@@ -67,7 +67,7 @@ it("a large snapshot crosses in one piece", async (t) => {
   assert.ok(message?.type === "InstallSnapshot" && Buffer.from(message.snapshot.data).equals(data));
 });
 
-it("the same secret connects, another one and none do not, and nothing is told to the stranger", async (t) => {
+it("only a matching secret connects, and a rejected peer learns nothing", async (t) => {
   const a = await startNode(t, 1, { secret });
   const b = await startNode(t, 2, { secret });
   await connectPair(a, b);
@@ -85,7 +85,7 @@ it("the same secret connects, another one and none do not, and nothing is told t
   assert.match(a.problems[0]!, /127\.0\.0\.1 .*"n3".*does not know the cluster secret/);
 });
 
-it("a proof that is sent back or made for another role or nonce proves nothing", () => {
+it("a reflected proof, or one for another role or nonce, is rejected", () => {
   const self = identity(1);
   const dialer = new Dialer({ self, to: 2, secret, check: () => undefined });
   const acceptor = new Acceptor({ self: identity(2), secrets: [secret], check: () => undefined });
@@ -99,11 +99,11 @@ it("a proof that is sent back or made for another role or nonce proves nothing",
   assert.equal(acceptor.receive(proof).done, true);
   const echo = new Dialer({ self, to: 2, secret, check: () => undefined });
   const hello = echo.hello as { nonce: string };
-  assert.throws(() => echo.receive({ ...challenge, nonce: hello.nonce }), /our own challenge/);
+  assert.throws(() => echo.receive({ ...challenge, nonce: hello.nonce }), /this node's own challenge/);
   assert.ok(!JSON.stringify([dialer.hello, challenge, proof]).includes(secret.toString()));
 });
 
-it("a member that is not at its address is looked for where else it may be", async (t) => {
+it("a member that is unreachable at its address is dialed at its alternative addresses", async (t) => {
   const b = await startNode(t, 2);
   const a = await startNode(t, 1, { otherAddress: (id) => (id === 2 ? `127.0.0.1:${b.port}` : null) });
   a.transport.setPeers([{ id: 2, address: `127.0.0.1:${await freePort()}` }]);
@@ -115,8 +115,8 @@ it("another cluster, another id and an unknown member are refused with a reason 
     accepts: (peer) => (peer.id === 9 ? { ok: false, why: "no member has id 9" } : { ok: true }),
   });
   const cases = [
-    { self: identity(2, "c2"), to: 1, pattern: /belongs to cluster "c2", this node to cluster "c1"/ },
-    { self: identity(2), to: 7, pattern: /wants member 7, this node is member 1/ },
+    { self: identity(2, "c2"), to: 1, pattern: /belongs to cluster "c2", but this node belongs to cluster "c1"/ },
+    { self: identity(2), to: 7, pattern: /wants member 7, but this node is member 1/ },
     { self: identity(9), to: 1, pattern: /no member has id 9/ },
   ];
   for (const { self, to, pattern } of cases) {
@@ -130,7 +130,7 @@ it("another cluster, another id and an unknown member are refused with a reason 
   assert.equal(a.problems.length, 3);
 });
 
-it("HTTP, PostgreSQL and TLS clients and oversize frames are named and cut off", async (t) => {
+it("HTTP, PostgreSQL and TLS clients and oversize frames are identified and disconnected", async (t) => {
   const a = await startNode(t, 1);
   const oversize = Buffer.alloc(5, "{");
   oversize.writeUInt32BE(64 * 1024 + 1, 0);
@@ -140,7 +140,7 @@ it("HTTP, PostgreSQL and TLS clients and oversize frames are named and cut off",
     [Buffer.from([0x16, 0x03, 0x01, 0x02, 0x00, 0x01]), /looks like TLS/],
     [oversize, /another protocol/],
     [encodeFrame({ t: "hello", magic: "other" }), /does not speak the protocol of pg_replica/],
-    [encodeFrame({ t: "hello", magic: "pg_replica", protocol: 99 }), /version 99 .* this node versions? 1/],
+    [encodeFrame({ t: "hello", magic: "pg_replica", protocol: 99 }), /version 99 .* this node speaks versions? 1/],
   ];
   for (const [bytes, pattern] of cases) {
     const { socket, closed } = await stranger(t, a.port);
@@ -158,7 +158,7 @@ it("HTTP, PostgreSQL and TLS clients and oversize frames are named and cut off",
   assert.equal(a.problems.length, before, "each cause is said once");
 });
 
-it("a half-open handshake ends at its deadline, and one too many takes the seat of another", async (t) => {
+it("a half-open handshake times out, and a connection over the limit evicts another", async (t) => {
   const a = await startNode(t, 1, { tuning: { handshakeTimeoutMs: 300, maxStrangers: 2, random: () => 0 } });
   const silent = [await stranger(t, a.port), await stranger(t, a.port)];
   silent[1]!.socket.write(Buffer.from([0, 0]));
@@ -169,7 +169,7 @@ it("a half-open handshake ends at its deadline, and one too many takes the seat 
   assert.match(a.problems[0]!, /did not complete the handshake/);
 });
 
-it("a peer that accepts and says nothing, or another protocol, is reported by the dialer", async (t) => {
+it("the dialer reports a peer that stays silent or uses another protocol", async (t) => {
   const sockets: Socket[] = [];
   const server = createServer((socket) => {
     sockets.push(socket);
@@ -241,7 +241,7 @@ function linkOfMember(t: TestContext, node: TestNode, frame: object): Socket {
   return socket;
 }
 
-it("a copy of a member's machine is refused as long as the member speaks, and is told why", async (t) => {
+it("a copy of a member's machine is refused with a reason while the member is connected", async (t) => {
   const [a, b] = [await startNode(t, 1), await startNode(t, 2)];
   await connectPair(a, b);
   /** @returns why it was refused; "": it was not */
@@ -255,15 +255,15 @@ it("a copy of a member's machine is refused as long as the member speaks, and is
     const [outcome] = await once(socket, "data");
     return (JSON.parse(outcome.toString("utf8", 4)) as { why?: string }).why ?? "";
   };
-  assert.match(await copyOfB(), /speaks from 127\.0\.0\.1 already, not from 127\.0\.0\.2: .* a copy/);
-  assert.match(a.problems.join(), /speaks from 127\.0\.0\.1 already/);
+  assert.match(await copyOfB(), /is connected from both 127\.0\.0\.1 and 127\.0\.0\.2: .* a copy/);
+  assert.match(a.problems.join(), /is connected from both 127\.0\.0\.1 and/);
   assert.deepEqual(a.transport.connected(), [2]);
   await b.transport.stop();
   await until("its end is seen", () => a.disconnects.length > 0);
   assert.equal(await copyOfB(), "", "nothing tells it from the member that has moved");
 });
 
-it("a peer that is frozen without closing is given up after unanswered pings", async (t) => {
+it("a frozen peer is disconnected after unanswered pings", async (t) => {
   const a = await startNode(t, 1, { tuning: { pingIntervalMs: 20, maxUnansweredPings: 3 } });
   // Its socket stays open.
   const port = await fakeMember(t, () => undefined);
@@ -272,7 +272,7 @@ it("a peer that is frozen without closing is given up after unanswered pings", a
   assert.equal(a.disconnects[0], 2);
 });
 
-it("a peer that talks is pinged now and then, a silent one with each beat", async (t) => {
+it("an active peer is pinged occasionally, and a silent one on every tick", async (t) => {
   let beat = (): void => undefined;
   const repeat = (_everyMs: number, run: () => void) => {
     beat = run;
@@ -345,10 +345,10 @@ it("guests ask once, with the secret, and get the answer on the same connection"
   await assert.rejects(ask({ clusterId: "c2" }), { code: "TRANSPORT_DENIED", message: /wants cluster "c2"/ });
   await assert.rejects(ask({ secret: null }), { code: "TRANSPORT_DENIED", message: /secret/ });
   await assert.rejects(ask({ secret: Buffer.from("no") }), { code: "TRANSPORT_DENIED" });
-  await assert.rejects(ask({ port: await freePort() }), { code: "TRANSPORT_REFUSED", message: /nothing listens/ });
+  await assert.rejects(ask({ port: await freePort() }), { code: "TRANSPORT_REFUSED", message: /nothing is listening/ });
 });
 
-it("a guest hears in time that nobody answers, and that somebody else does", async (t) => {
+it("a guest promptly reports a missing or unexpected listener", async (t) => {
   const sockets: Socket[] = [];
   let greeting: string | null = null;
   const server = createServer((socket) => {
@@ -379,7 +379,7 @@ it("a port in use is named together with its setting", async (t) => {
   });
 });
 
-it("connections that can not be accepted are told of, and end nothing", async (t) => {
+it("accept errors are reported and are not fatal", async (t) => {
   const told: string[] = [];
   const [server] = await listen({
     addresses: "127.0.0.1",
@@ -404,7 +404,7 @@ it("listen addresses read as PostgreSQL's: all, none, or a list", async (t) => {
   await assert.rejects(ask("127.0.0.1", none.port), { code: "TRANSPORT_REFUSED" });
 });
 
-it("members that are gone are disconnected without news of it", async (t) => {
+it("removed members are disconnected without an event", async (t) => {
   const [a, b] = [await startNode(t, 1), await startNode(t, 2)];
   await connectPair(a, b);
   a.transport.setPeers([]);

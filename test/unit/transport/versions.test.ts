@@ -5,19 +5,19 @@ import { Acceptor, Dialer, HandshakeError, PeerRefusal, protocolMismatch } from 
 import { createTransport, guestRequest } from "../../../src/transport/index.js";
 import { connectPair, freePort, identity, startNode, until } from "./helpers.js";
 
-test("ranges that meet talk, others name the side that has to be upgraded", () => {
+test("overlapping ranges are compatible, and a mismatch names the node to upgrade", () => {
   const own = { oldest: 2, newest: 3 };
   for (const peer of [own, { oldest: 1, newest: 2 }, { oldest: 3, newest: 9 }]) {
     assert.equal(protocolMismatch(own, peer), null);
   }
   assert.equal(
     protocolMismatch(own, { oldest: 4, newest: 5 }),
-    "speaks versions 4 to 5 of the peer protocol, this node versions 2 to 3: upgrade pg_replica on this node, one release at a time",
+    "speaks versions 4 to 5 of the peer protocol, but this node speaks versions 2 to 3: upgrade pg_replica on this node, one release at a time",
   );
   assert.match(protocolMismatch(own, { oldest: 1, newest: 1 }) ?? "", /speaks version 1 .* on that node/);
 });
 
-it("nodes one release apart talk; farther apart both say which one is too old, and nothing gets through", async (t) => {
+it("adjacent releases connect; more distant ones exchange nothing and both name the older node", async (t) => {
   const a = await startNode(t, 1, { protocol: { oldest: 1, newest: 1 } });
   const b = await startNode(t, 2, { protocol: { oldest: 1, newest: 2 } });
   await connectPair(a, b);
@@ -26,8 +26,10 @@ it("nodes one release apart talk; farther apart both say which one is too old, a
   c.transport.setPeers([{ id: 1, address: `127.0.0.1:${a.port}` }]);
   const said = (node: typeof a, pattern: RegExp) => node.problems.some((text) => pattern.test(text));
   await until("both to say it", () => {
-    const onC = /speaks version 1 of the peer protocol, this node versions 2 to 3: upgrade pg_replica on that node/;
-    const onA = /speaks versions 2 to 3 of the peer protocol, this node version 1: upgrade pg_replica on this node/;
+    const onC =
+      /speaks version 1 of the peer protocol, but this node speaks versions 2 to 3: upgrade pg_replica on that node/;
+    const onA =
+      /speaks versions 2 to 3 of the peer protocol, but this node speaks version 1: upgrade pg_replica on this node/;
     return said(c, onC) && said(a, onA);
   });
   assert.deepEqual([c.transport.connected(), a.raft, a.app], [[], [], []]);
@@ -35,12 +37,12 @@ it("nodes one release apart talk; farther apart both say which one is too old, a
   const place = { host: "127.0.0.1", port: future.port, secret: null, tls: null, timeoutMs: 5000 };
   await assert.rejects(
     guestRequest(place, { kind: "clusterInfo" }),
-    /speaks versions 98 to 99 of the peer protocol, this node versions 1 to/,
+    /speaks versions 98 to 99 of the peer protocol, but this node speaks versions 1 to/,
   );
   assert.deepEqual(future.guests, []);
 });
 
-it("each node knows the newest version that a member speaks, whoever dialed, and keeps it while that one is away", async (t) => {
+it("each node learns a member's newest version in either direction and keeps it after a disconnect", async (t) => {
   const a = await startNode(t, 1, { protocol: { oldest: 1, newest: 2 } });
   const b = await startNode(t, 2, { protocol: { oldest: 1, newest: 3 } });
   a.transport.setPeers([{ id: 2, address: `127.0.0.1:${b.port}` }]);
@@ -60,7 +62,7 @@ it("each node knows the newest version that a member speaks, whoever dialed, and
   await until("a to hear it", () => a.transport.spoken().get(2) === 2);
 });
 
-test("a peer in between can not make two nodes use less than both speak", () => {
+test("an intermediary cannot downgrade the protocol version", () => {
   const secret = Buffer.from("secret");
   const protocol = { oldest: 1, newest: 2 };
   const dialer = new Dialer({ self: identity(1), to: 2, secret, check: () => undefined, protocol });
@@ -100,7 +102,7 @@ function superseded(theirs: string | null, ours: string | null): string[] {
   return told;
 }
 
-test("only who knows the secret can end a node's part in its cluster", () => {
+test("a superseded notice requires the secret", () => {
   const told: string[] = [];
   const secret = Buffer.from("s");
   const dialer = new Dialer({
@@ -120,7 +122,7 @@ test("only who knows the secret can end a node's part in its cluster", () => {
   assert.deepEqual(superseded(null, null), ["its cluster was given up"]);
 });
 
-it("a node of a cluster that was given up is told", async (t) => {
+it("a node of a superseded cluster is notified", async (t) => {
   const told: string[] = [];
   const survivor = await startNode(t, 1, {
     self: identity(1, "new"),
@@ -149,11 +151,11 @@ it("a node of a cluster that was given up is told", async (t) => {
   await until("told", () => told.length > 0);
   assert.match(
     told[0] ?? "",
-    /^the peer at 127\.0\.0\.1:\d+ says that \(node "n2" \(id 2\)\) belongs to cluster "old", which an operator gave up with force-quorum: it goes on as cluster "new"$/,
+    /^the peer at 127\.0\.0\.1:\d+ says that \(node "n2" \(id 2\)\) belongs to cluster "old", which an operator replaced with cluster "new" using force-quorum$/,
   );
 });
 
-it("a node that has moved gets what it is sent over its own connection, until it can be dialed", async (t) => {
+it("a node that has moved receives messages over its own connection until it can be dialed", async (t) => {
   const a = await startNode(t, 1);
   const b = await startNode(t, 2);
   // The leader has its old address.
