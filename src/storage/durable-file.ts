@@ -4,6 +4,7 @@ import {
   existsSync,
   fchmodSync,
   fchownSync,
+  fsync,
   fsyncSync,
   openSync,
   readFileSync,
@@ -14,6 +15,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { basename, dirname, join } from "node:path";
+import { promisify } from "node:util";
 import { realDisk } from "./disk.js";
 import { errorCode } from "./errors.js";
 
@@ -28,24 +30,56 @@ export function fsyncDirectory(path: string): void {
 }
 
 /**
- * Replaces a file: write beside it, fsync, rename over it, fsync the directory. A file that is there keeps its mode and
- * owner, and a link to it stays a link; a new one belongs to the owner of its directory even when root makes it.
+ * Replaces a file atomically. An existing file keeps its mode and owner, and a link to it stays a link. A new file belongs
+ * to the owner of its directory even if root creates it.
  */
 export function replaceFileDurably(path: string, content: string | Uint8Array, newMode = 0o600): void {
+  for (const fd of replacement(path, content, newMode, "tmp")) fsyncSync(fd);
+}
+
+/** Like `replaceFileDurably`, but the flushes do not block. @throws if the file exists and no longer contains `expected` */
+export async function replaceFileAsync(
+  path: string,
+  content: Uint8Array,
+  newMode: number,
+  expected?: Uint8Array,
+): Promise<void> {
+  // The suffix differs because a blocking replacement of the same file can run during a flush.
+  for (const fd of replacement(path, content, newMode, "new", expected)) await promisify(fsync)(fd);
+}
+
+/** Yields each descriptor that must be flushed before the next step. */
+function* replacement(
+  path: string,
+  content: string | Uint8Array,
+  newMode: number,
+  suffix: string,
+  expected?: Uint8Array,
+): Generator<number> {
   const target = existsSync(path) ? realpathSync(path) : path;
   const previous = statSync(target, { throwIfNoEntry: false });
-  const temporary = join(dirname(target), `.${basename(target)}.tmp`);
-  const fd = openSync(temporary, "w", newMode);
+  const temporary = join(dirname(target), `.${basename(target)}.${suffix}`);
+  rmSync(temporary, { force: true });
+  const file = openSync(temporary, "wx", 0o600);
   try {
-    if (previous !== undefined) fchmodSync(fd, previous.mode & 0o777);
-    giveTo(previous ?? statSync(dirname(target)), fd);
-    writeFileSync(fd, content);
-    fsyncSync(fd);
+    fchmodSync(file, (previous?.mode ?? newMode) & 0o777);
+    giveTo(previous ?? statSync(dirname(target)), file);
+    writeFileSync(file, content);
+    yield file;
+    if (previous !== undefined && expected !== undefined && !readFileSync(target).equals(expected)) {
+      throw new Error(`"${path}" was modified concurrently`);
+    }
+    renameSync(temporary, target);
   } finally {
-    closeSync(fd);
+    closeSync(file);
+    rmSync(temporary, { force: true });
   }
-  renameSync(temporary, target);
-  fsyncDirectory(dirname(target));
+  const directory = openSync(dirname(target), "r");
+  try {
+    yield directory;
+  } finally {
+    closeSync(directory);
+  }
 }
 
 /** Makes an empty file, whose name is all that has to reach the disk; it belongs to the owner of its directory, too. */

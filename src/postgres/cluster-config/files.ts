@@ -1,11 +1,8 @@
-/** Reads and writes the files that hold the cluster configuration. Flushes are asynchronous, so they delay no lease renewal. */
-import { readFileSync, renameSync } from "node:fs";
-import { open, readFile, realpath, rm, stat } from "node:fs/promises";
-import { basename, dirname, join, resolve } from "node:path";
+import { readFile, stat } from "node:fs/promises";
+import { dirname, join, resolve } from "node:path";
 import type { NodeConfig } from "../../control/cluster-config/document.js";
 import { describeError } from "../../control/errors.js";
-import { realDisk } from "../../storage/disk.js";
-import { isMissing } from "../../storage/durable-file.js";
+import { isMissing, replaceFileAsync } from "../../storage/durable-file.js";
 import { type Installation, readStartSettings } from "../checks/settings.js";
 import { parameterFile, renderParameters, withInclude, withRules } from "./render.js";
 
@@ -65,26 +62,7 @@ export function changesOf(files: FilePlan): FileChange[] {
  * @param expected the content on which `bytes` is based
  */
 export async function writeBytes(path: string, bytes: string, expected?: string): Promise<void> {
-  const target = await realpath(path).catch(() => path);
-  const previous = await stat(target).catch(() => null);
-  const { mode, uid, gid } = previous ?? (await stat(dirname(target)));
-  const temporary = join(dirname(target), `.${basename(target)}.new`);
-  const file = await open(temporary, "w", 0o600);
-  try {
-    await file.chmod(mode & (previous === null ? 0o640 : 0o777));
-    if (process.geteuid?.() === 0) await file.chown(uid, gid);
-    await file.writeFile(bytes, "latin1");
-    await file.sync();
-    // An operator may have saved the file during the flush. These two calls are synchronous to keep the gap minimal.
-    if (previous !== null && expected !== undefined && readFileSync(target, "latin1") !== expected) {
-      throw new Error(`"${path}" was modified concurrently`);
-    }
-    renameSync(temporary, target);
-  } catch (error) {
-    await rm(temporary, { force: true });
-    throw error;
-  } finally {
-    await file.close();
-  }
-  await realDisk.syncDirectory(dirname(target));
+  const { mode } = await stat(dirname(path));
+  const encode = (text: string) => Buffer.from(text, "latin1");
+  await replaceFileAsync(path, encode(bytes), mode & 0o640, expected === undefined ? undefined : encode(expected));
 }
