@@ -56,9 +56,12 @@ export class MemberKeeper {
     // The maintenance flag is set by an operator and does not come from this node's settings.
     const { maintenance: _, ...own } = known;
     const record = { ...wanted, id: meta.raftId, tags: checkTags(wanted.tags, "") };
-    if (JSON.stringify(sorted(record)) !== JSON.stringify(sorted(own))) {
-      this.#submit({ type: "updateMember", member: record });
-    }
+    const differs = (member: object) => JSON.stringify(sorted(member)) !== JSON.stringify(sorted(own));
+    // Newer tags are refused while a member runs 0.1.0, which must not hold back the other changes.
+    const { nofailover, failoverPriority, nosync, noloadbalance } = wanted.tags;
+    const compatible = { ...record, tags: { ...own.tags, nofailover, failoverPriority, nosync, noloadbalance } };
+    const member = state.protocol === undefined && differs(compatible) ? compatible : record;
+    if (differs(member)) this.#submit({ type: "updateMember", member });
   }
 
   #warnOfPassword(config: AgentConfig): void {

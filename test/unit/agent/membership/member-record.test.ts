@@ -3,10 +3,10 @@ import { test } from "node:test";
 import { ChangedSettings } from "../../../../src/agent/config/changed-settings.js";
 import { MemberKeeper } from "../../../../src/agent/membership/member-record.js";
 import type { AgentConfig, CommandBody, ControlState, Outcome } from "../../../../src/control/types.js";
-import { quorumCluster, steadyCluster } from "../../control/fixtures.js";
+import { quorumCluster, steadyCluster, tags } from "../../control/fixtures.js";
 import { LogLines, live, nodeContext, settle } from "../fakes.js";
 
-function keeper({ state }: { readonly state: ControlState } = steadyCluster()) {
+function keeper({ state }: { readonly state: ControlState } = steadyCluster(), settings: object = {}) {
   const log = new LogLines();
   const submitted: CommandBody[] = [];
   let failoverTimeoutMs = 1000;
@@ -20,8 +20,8 @@ function keeper({ state }: { readonly state: ControlState } = steadyCluster()) {
     changed,
     readBarrier: live(() => ({ caughtUp })),
     network: { hostname: () => "a" },
-    identity: { meta: { raftId: 1 }, knownPeers: [] } as never,
-    config: () => ({ failoverTimeoutMs, synchronous }) as AgentConfig,
+    identity: { meta: { raftId: 1, incarnation: "disk-a" }, knownPeers: [] } as never,
+    config: () => ({ failoverTimeoutMs, synchronous, ...settings }) as AgentConfig,
     driver: { state, status: () => ({ role: "leader" }) as never } as { state: ControlState } as never,
     gossip: new Map(),
     lease: { settlement: () => settlement },
@@ -128,4 +128,22 @@ test("the holder tells the others that its longer lease is over", async () => {
   members.keepSettings();
   await settle();
   assert.deepEqual(submitted, [settlement]);
+});
+
+test("a tag that 0.1.0 does not know is announced after the other changes, so its refusal cannot block them", () => {
+  const cluster = steadyCluster();
+  const settings = {
+    nodeId: "a",
+    peers: [],
+    advertiseDsn: "host=a",
+    raftPort: 7400,
+    httpPort: 0,
+    tags: { ...tags, nosync: true, site: "east" },
+  };
+  for (const expected of [{ ...tags, nosync: true }, settings.tags]) {
+    const { members, submitted } = keeper(cluster, settings);
+    members.keepRecord();
+    cluster.apply(submitted[0] as CommandBody);
+    assert.deepEqual(cluster.state.members[0]?.tags, expected);
+  }
 });
