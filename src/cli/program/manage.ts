@@ -98,6 +98,10 @@ export function addManageCommands(program: Command, terminal: Terminal): void {
     .option("--candidate <node>", "with --rolling: standby to promote")
     .option("--timeout <seconds>", "how long to wait for each server", seconds(1, 3600), 120)
     .action(async (node: string | undefined, flags: RestartFlags) => {
+      if ((flags.scheduled ?? "now") !== "now" && ("drainTimeout" in flags || "force" in flags)) {
+        const message = "--scheduled cannot be combined with --drain-timeout or --force";
+        throw new CliError("bad-usage", message, "A scheduled restart uses pg_replica.drain_timeout.");
+      }
       const { runRestart } = await import("../manage/restart.js");
       const options = {
         ...changeOf(flags),
