@@ -10,27 +10,27 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "No node of cluster {{ $labels.cluster }} takes writes"
-          description: "pg_replica explain says why nobody was promoted."
+          summary: "No node of cluster {{ $labels.cluster }} accepts writes"
+          description: "Run pg_replica explain to see why no node was promoted."
       - alert: PgReplicaTwoPrimaries
         expr: sum by (cluster) (pg_replica_writable) > 1
         for: 15s
         labels: { severity: critical }
         annotations:
-          summary: "Two nodes of cluster {{ $labels.cluster }} say that they take writes"
-          description: "Right after a failover one scrape may be older than the other; for longer it must not be."
+          summary: "Two nodes of cluster {{ $labels.cluster }} report that they accept writes"
+          description: "This is harmless only right after a failover, when one scrape can be out of date."
       - alert: PgReplicaNoMajority
         expr: pg_replica_quorum == 0
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.node }} has had no word from a majority of the members"
+          summary: "{{ $labels.node }} cannot reach a majority of the members"
       - alert: PgReplicaNodeDown
         expr: min by (cluster, member) (pg_replica_member_maintenance) == 0 and max by (cluster, member) (pg_replica_member_reachable) == 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "No node of cluster {{ $labels.cluster }} hears of {{ $labels.member }}"
+          summary: "No node of cluster {{ $labels.cluster }} can reach {{ $labels.member }}"
       - alert: PgReplicaServerDown
         expr: pg_replica_up == 0 and pg_replica_maintenance == 0
         for: 1m
@@ -43,13 +43,13 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "No node of cluster {{ $labels.cluster }} answers Prometheus: all are down, or none is scraped"
-          description: "Ends by itself a day after the last answer, when the cluster was taken away."
+          description: "If the cluster was decommissioned, this alert ends a day after the last scrape."
       - alert: PgReplicaNotStreaming
         expr: pg_replica_standby == 1 and pg_replica_streaming == 0 and pg_replica_maintenance == 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "Standby {{ $labels.node }} does not stream"
+          summary: "Standby {{ $labels.node }} is not streaming"
       - alert: PgReplicaLag
         expr: pg_replica_lag_bytes > 64 * 1024 * 1024 and pg_replica_maintenance == 0
         for: 5m
@@ -73,14 +73,14 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "A failover of cluster {{ $labels.cluster }} does not end"
+          summary: "A failover of cluster {{ $labels.cluster }} is not completing"
       - alert: PgReplicaWaiting
         expr: max by (cluster) (pg_replica_waiting) == 1 unless max by (cluster) (pg_replica_failover_in_progress) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "Cluster {{ $labels.cluster }} waits for nodes: commits may hang"
-          description: "pg_replica list says for which, and why."
+          description: "Run pg_replica list to see which nodes, and why."
       - alert: PgReplicaFailoverNotReady
         expr: >-
           max by (cluster) (pg_replica_failover_ready) == 0
@@ -116,7 +116,7 @@ groups:
         for: 1h
         labels: { severity: info }
         annotations:
-          summary: "{{ $labels.node }} has settings that wait for a restart"
+          summary: "{{ $labels.node }} has settings that require a restart"
       - alert: PgReplicaMaintenance
         expr: max by (cluster, member) (pg_replica_member_maintenance) == 1
         for: 1d

@@ -1,7 +1,7 @@
 /** Bugs in the replication of the cluster configuration. */
 import { bug, type Mutant } from "./mutant.js";
 
-const rule = "5d";
+const rule = "5e";
 const applier = "src/agent/config/applier.js";
 const changes = { changesConfig: true };
 const crashes = { ...changes, stepCrashChance: 0.08 };

@@ -68,12 +68,7 @@ export function startScheduled(
   if (!tokensEqual(from, state.current)) return drop("a failover had begun");
   const { target, drain } = scheduled;
   const started = handover(cleared, { type: "handover", from, target, atMs, by, ...(drain && { drain }) });
-  if (started.outcome.ok) return started;
-  if (started.outcome.code !== "not-electable" || scheduled.target === null) return drop(started.outcome.message);
-  // History is replicated state, so this text must match what a 0.1.0 node derives from the same entry.
-  return drop(
-    `${nodeName(state, scheduled.target)} can not be promoted: it is no member, holds no data, is tagged nofailover, in maintenance or the primary`,
-  );
+  return started.outcome.ok ? started : drop(started.outcome.message);
 }
 
 /**

@@ -177,7 +177,7 @@ underLoad("a standby that somebody promotes by hand never takes a write, and fol
     `${promoted} to be rewound`,
     async () => {
       const log = await cluster.node(promoted).logTail(2000);
-      return /which no promotion of \S+ has made.*; rewinding from/.test(log) || "its log does not say so";
+      return /which no promotion of \S+ created.*; rewinding from/.test(log) || "its log does not say so";
     },
     60_000,
   );
