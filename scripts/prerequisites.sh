@@ -39,6 +39,19 @@ plan_debian_packages() {
   for package; do is_installed "$package" || planned_packages+=("$package"); done
 }
 
+# plan_same_version PACKAGE COMPANION: the newest headers would upgrade the installed server, so prefer its own.
+plan_same_version() {
+  if ! have apt-get || is_installed "$1"; then return; fi
+  local version
+  version=$(dpkg-query -W -f '${Version}\n' "$2" 2>/dev/null | head -n 1) || true
+  update_apt
+  if [ -n "$version" ] && grep -qF " $version |" < <(apt-cache madison "$1"); then
+    planned_packages+=("$1=$version")
+  else
+    planned_packages+=("$1")
+  fi
+}
+
 # plan_program PROGRAM PACKAGE...
 plan_program() { have "$1" || planned_packages+=("${@:2}"); }
 
@@ -86,7 +99,9 @@ plan_postgres() {
   fi
   check_major "$pg_major"
   if [[ $PG_CONFIG == /usr/lib/postgresql/* ]]; then
-    plan_debian_packages "postgresql-$pg_major" "postgresql-server-dev-$pg_major" libkrb5-dev libssl-dev
+    plan_debian_packages "postgresql-$pg_major" libkrb5-dev libssl-dev
+    plan_same_version "postgresql-server-dev-$pg_major" "postgresql-$pg_major"
+    plan_same_version libpq-dev libpq5
   elif ! has_headers "$PG_CONFIG"; then
     die "the server headers for $PG_CONFIG are not installed" "Install the development package, such as postgresql$pg_major-devel."
   fi
@@ -123,18 +138,21 @@ plan_node() {
   export PATH=$directory/bin:$PATH
 }
 
+server_is_running() { grep -qsa "^/usr/lib/postgresql/$1/bin/postgres" /proc/[0-9]*/cmdline; }
+
 check_plan() {
-  local simulation
+  local simulation major
   have apt-get || die "required software is missing: ${planned_packages[*]}" "Install it and run this script again."
   can_be_root || die "required packages are missing, and this user cannot install them" \
     "Run as root: apt-get install ${planned_packages[*]}"
   update_apt
   simulation=$(LC_ALL=C apt-get install --simulate --no-install-recommends --no-remove "${planned_packages[@]}" 2>&1) ||
     die "apt cannot install ${planned_packages[*]}:"$'\n'"$simulation"
-  if grep -qE '^Inst postgresql-[0-9]+ \[' <<<"$simulation"; then
+  for major in $(sed -nE 's/^Inst postgresql-([0-9]+) \[.*/\1/p' <<<"$simulation"); do
+    server_is_running "$major" || continue
     die "installing ${planned_packages[*]} would upgrade PostgreSQL and restart its servers" \
       "When a restart is acceptable, run: apt-get install ${planned_packages[*]}"
-  fi
+  done
 }
 
 install_planned() {

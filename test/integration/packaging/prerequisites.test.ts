@@ -1,7 +1,8 @@
 // How the scripts and install-extension obtain or report their prerequisites. Downloads come from a local mirror.
 import assert from "node:assert/strict";
-import { execFileSync, spawnSync } from "node:child_process";
+import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
+import { once } from "node:events";
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
@@ -73,11 +74,28 @@ test("the scripts reject bad input before they install or build anything", () =>
   }
 });
 
-test("a plan that would upgrade an installed server is refused", () => {
-  const apt = script("apt/apt-get", "echo 'Inst postgresql-15 [15.3-0] (15.8-0 Debian:12 [amd64])'");
+/** Runs shell commands against an apt that has PostgreSQL 99.3 installed, and offers the given headers. */
+function withApt(commands: string, headers: readonly string[]) {
+  const apt = script("apt/apt-get", "echo 'Inst postgresql-99 [99.3-0] (99.8-0 Debian:12 [amd64])'");
+  script("apt/apt-cache", headers.map((version) => `echo "$2 | ${version} | main"`).join("\n"));
+  script("apt/dpkg-query", 'test "$4" = postgresql-99 && echo 99.3-0');
   script("apt/id", "echo 0");
-  const commands = "source scripts/lib.sh; planned_packages=(postgresql-server-dev-15); install_planned";
-  const { status, stderr } = run("bash", ["-ec", commands], { PATH: `${dirname(apt)}:${process.env.PATH}` });
+  const plan = "source scripts/lib.sh; plan_same_version postgresql-server-dev-99 postgresql-99";
+  return run("bash", ["-ec", `${plan}; ${commands}`], { PATH: `${dirname(apt)}:${process.env.PATH}` });
+}
+
+test("the headers of the installed server are preferred to newer ones", () => {
+  const plan = (headers: readonly string[]) => withApt("echo $planned_packages", headers).stdout.trim();
+  assert.equal(plan(["99.8-0", "99.3-0"]), "postgresql-server-dev-99=99.3-0");
+  assert.equal(plan(["99.8-0"]), "postgresql-server-dev-99");
+});
+
+test("a plan that would upgrade a server is refused while it is running", async (context) => {
+  assert.equal(withApt("install_planned", ["99.8-0"]).status, 0);
+  const server = spawn("cat", { argv0: "/usr/lib/postgresql/99/bin/postgres" });
+  context.after(() => server.kill());
+  await once(server, "spawn");
+  const { status, stderr } = withApt("install_planned", ["99.8-0"]);
   assert.match(stderr, /would upgrade PostgreSQL and restart its servers/);
   assert.equal(status, 1);
 });
