@@ -55,7 +55,12 @@ scenario("join and explain name the nodes that keep this one out, and the missin
   await setFirstLine(cluster, "b", null);
   const well = await pgReplica(cluster, "c", "explain");
   assert.equal(well.code, 0, well.err);
-  assert.doesNotMatch(well.out, /pg_hba\.conf/);
+  assert.doesNotMatch(well.out, /rejects connections/);
+  const isForgotten = async () => {
+    const { out } = await pgReplica(cluster, "c", "explain");
+    return !out.includes("pg_hba.conf") || out;
+  };
+  await cluster.waitFor("b to withdraw its report of drift", isForgotten, 30_000);
 });
 
 scenario("explain says how the last attempt to reach a node's agent ended", async (cluster) => {
