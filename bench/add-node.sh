@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# How long it takes to add a node, until it votes, beside plain pg_basebackup of the same server in the same run.
+# Measures how long a new node takes to become a voter, compared with plain pg_basebackup of the same server.
 #   bench/add-node.sh [--json] [--size-gb N] [--rounds N] [--dir DIR]
-# Exit code 0: the floor held; 1: it did not; 2: it could not be measured.
+# Exit code 0: the target was met; 1: it was missed; 2: it could not be measured.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/../scripts/lib.sh"
 

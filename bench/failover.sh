@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Time from a fault to the first acknowledged write of a client, beside what bare PostgreSQL needs in the same run.
+# Time from a fault to the first acknowledged write of a client, compared with bare PostgreSQL in the same run.
 #   bench/failover.sh [--json] [--rounds N] [--cause postmaster|host|silent|hung|disk|switchover|all] [--nodes N]
 #                     [--failover-timeout-ms N]
-#   bench/failover.sh --sizes [--json] [--rounds N]      3 to 9 nodes, each with the same share of a processor (root)
-#   bench/failover.sh --with-patroni [--resume] [--json] [--rounds N]   three nodes beside three that Patroni manages
+#   bench/failover.sh --sizes [--json] [--rounds N]      3 to 9 nodes, each with the same CPU share (root)
+#   bench/failover.sh --with-patroni [--resume] [--json] [--rounds N]   three nodes, compared with Patroni
 # Exit code 0: within budget; 1: over budget; 2: it could not be measured.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/../scripts/lib.sh"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Processor time and memory of the agent and of what it makes its server do, on a primary and a standby, idle and under load.
+# Measures the CPU time and memory of the agent and its server-side work, on a primary and a standby, idle and loaded.
 #   bench/footprint.sh [--json] [--nodes N] [--seconds N]
 # Exit code 0: the idle agent stays under its limits; 1: it does not; 2: it could not be measured.
 set -euo pipefail

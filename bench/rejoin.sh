@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# How fast a node is copied again, beside plain pg_basebackup in the same run, and how much a rewind moves.
+# Measures the speed of a re-clone, compared with plain pg_basebackup, and how much data a rewind transfers.
 #   bench/rejoin.sh [--json] [--gigabytes N] [--rounds N] [--max-wal-size SIZE] [--wal-keep-size SIZE] [--dir DIR]
-# Exit code 0: every floor held; 1: one did not; 2: it could not be measured.
+# Exit code 0: all targets were met; 1: one was missed; 2: it could not be measured.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/../scripts/lib.sh"
 

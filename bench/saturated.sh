@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Whether a healthy primary stays primary while pgbench keeps every processor busy, with a short failover timeout.
+# Checks that a healthy primary stays primary while pgbench keeps every CPU busy, with a short failover timeout.
 #   bench/saturated.sh [--minutes N] [--failover-timeout-ms N] [--clients N] [--json]
 # Exit code 0: no failover; 1: there was one; 2: it could not be measured.
 set -euo pipefail

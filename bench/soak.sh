@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Whether agents and servers' workers grow over time: three nodes, idle for the first half and under pgbench for the other.
+# Checks agents and workers for growth over time: three nodes, idle for the first half and under pgbench for the second.
 #   bench/soak.sh [--minutes N] [--rate N] [--every SECONDS] [--json]
 # Exit code 0: nothing grows; 1: something does; 2: it could not be measured.
 set -euo pipefail

@@ -3,12 +3,12 @@
 # make FAULT_INJECTION=1 [install] builds (installs) a second library for the tests, and nothing else: the same sources
 # with the points of fault_points.h compiled in, in a directory of its own. A server loads it with
 #   dynamic_library_path = '$libdir/pg_replica_fault_injection:$libdir'
-# The library that is shipped never has them.
+# The library that is shipped never contains them.
 SOURCES = pg_replica guc lease sync_list fence marker_guard sessions repair worker_wait arrivals sync_wait member_names walsenders \
 	primary_start cluster_config log_throttle log_relay supervisor agent_process agent_message socket_call \
 	status worker worker_control worker_sql slot_copies stream_wait config_files json_writer fence_functions
 
-# Without the folder's name in the debug information the same sources give the same library wherever they are built.
+# Keep the build directory out of the debug information, so that builds are reproducible.
 PG_CFLAGS = -Wall -Werror -fdebug-prefix-map="$(CURDIR)"=.
 PG_CONFIG ?= pg_config
 PGXS := $(shell $(PG_CONFIG) --pgxs)
@@ -22,7 +22,7 @@ ifneq ($(FAULT_INJECTION),1)
 MODULE_big = pg_replica
 OBJS = $(addsuffix .o,$(SOURCES))
 EXTENSION = pg_replica
-# Of every version, and from each to the next: docs/contributing/releasing.md
+# The scripts of every version and upgrade step; see docs/contributing/releasing.md.
 DATA = $(wildcard sql/pg_replica--*.sql)
 # PGXS installs these into bindir. PROGRAM cannot be used, because it shares OBJS with MODULE_big.
 SCRIPTS_built = pg_replica_libpq

@@ -146,7 +146,7 @@ run_agent(const SpawnPlan *plan)
 	_exit(1);
 }
 
-/* The self-contained program and the installed command have this name; both know where the agent is. */
+/* The standalone executable and the installed command both have this name, and both can locate the agent. */
 static bool
 is_pg_replica(const char *path)
 {

@@ -45,7 +45,7 @@ pg_replica_read_file(const char *path, size_t *length)
 	return text.data;
 }
 
-/* Is `line` an assignment to the setting `name`? */
+/* Returns true if `line` assigns a value to the setting `name`. */
 static bool
 assigns(const char *line, size_t length, const char *name)
 {

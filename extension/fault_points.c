@@ -1,8 +1,8 @@
 /*
  * fault_points.c
- *		Holds a process at a named point until a test lets it go. Compiled into the fault-injection build only.
+ *		Holds a process at a named point until a test releases it. Compiled into the fault-injection build only.
  *
- * A point can stand where a commit is final: nothing here may throw, allocate, take a lock or handle an interrupt.
+ * A point can be reached after a commit is final, so nothing here may throw, allocate, take a lock or handle an interrupt.
  */
 #include "pg_replica.h"
 
@@ -23,7 +23,7 @@
 
 static char directory[MAXPGPATH] = "";
 
-/* In the postmaster; every process inherits the path. */
+/* Runs in the postmaster, so every process inherits the path. */
 void
 pg_replica_install_fault_points(void)
 {

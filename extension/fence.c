@@ -107,7 +107,7 @@ fence_state(bool marker)
 	return state;
 }
 
-/* As fence_state, but looks for the marker key only when that could make a difference. Needs a transaction. */
+/* Like fence_state, but checks for the marker key only if that could change the result. Needs a transaction. */
 static FenceState
 session_fence_state(void)
 {
@@ -166,7 +166,7 @@ become_read_only(void)
 	XactReadOnly = true;
 }
 
-/* Each statement passes here first. */
+/* Called at the start of every statement. */
 static FenceState
 check_statement(void)
 {
@@ -459,8 +459,9 @@ pg_replica_suppress_acknowledgement(const char *reason)
 }
 
 /*
- * PostgreSQL commits a transaction asynchronously and without standbys when it has an id but wrote no WAL: it changed
- * temporary or unlogged tables. A page image written by a read counts as WAL here, so such a commit is refused.
+ * PostgreSQL commits asynchronously, without standbys, if a transaction has an ID but wrote no WAL, which means that it
+ * changed only temporary or unlogged tables. A page image written by a read counts as WAL here, so such a commit is
+ * refused.
  */
 static bool
 changed_only_temporary(void)
@@ -514,7 +515,7 @@ has_written_since(void)
 		(transaction.beyond_temporary || (MyXactFlags & XACT_FLAGS_ACCESSEDTEMPNAMESPACE) == 0);
 }
 
-/* The commit is final, and confirmed by the standbys if any have to. May it be acknowledged? */
+/* Decides whether a commit may be acknowledged. The commit is already final, and confirmed by any required standbys. */
 static void
 check_acknowledgement(void)
 {
@@ -581,7 +582,7 @@ pg_replica_install_commit_fence(void)
 	RegisterXactCallback(transaction_callback, NULL);
 }
 
-/* The hook that is installed last is the outermost: call this after others have installed theirs. */
+/* Call this after the other modules have installed their hooks, because the last hook installed is the outermost. */
 void
 pg_replica_install_statement_fence(void)
 {

@@ -1,13 +1,13 @@
 /*
  * fence_functions.c
- *		The fence around PostgreSQL's functions that write although the statement around them only reads.
+ *		Fences built-in functions that write even when they are called from a read-only statement.
  *
- * SELECT pg_switch_wal() is a SELECT, needs no transaction id, and runs in a read-only transaction; a function called
- * by the fastpath protocol passes no executor at all. PostgreSQL tells object_access_hook of each function that it is
- * about to call: the functions below are refused there while the node is fenced. When they run under a valid lease,
- * the transaction is remembered as one that writes, so that the fence looks at its commit and its answer too.
+ * SELECT pg_switch_wal() needs no transaction ID and runs in a read-only transaction, and a fastpath call bypasses the
+ * executor. PostgreSQL calls object_access_hook before each function, so the functions below are refused there while
+ * the node is fenced. Under a valid lease, they mark the transaction as writing, so that the fence also checks its
+ * commit and its reply.
  *
- * Not here, because they are no writes: dropping and advancing slots (local, and needed when a disk fills up), advisory
+ * These are not treated as writes: dropping and advancing slots (local, and needed when a disk fills up), advisory
  * locks, statistics, signals to other backends. Functions of other extensions that change tables are caught like any
  * transaction that has an id.
  */
@@ -21,9 +21,9 @@
 
 typedef struct WritingFunction
 {
-	const char *symbol;			/* of the C function: the same in all versions, unlike the macros for oids */
+	const char *symbol;			/* the C function's name, which unlike the OID macros is the same in all versions */
 	const char *name;
-	bool		minds_read_only;	/* PostgreSQL refuses it in a read-only transaction, where it matters */
+	bool		minds_read_only;	/* PostgreSQL itself refuses it in a read-only transaction when necessary */
 } WritingFunction;
 
 static const WritingFunction writing_functions[] = {
@@ -31,7 +31,7 @@ static const WritingFunction writing_functions[] = {
 	{"nextval_oid", "nextval()", true},
 	{"setval_oid", "setval()", true},
 	{"setval3_oid", "setval()", true},
-	/* Minded by PostgreSQL from 16 on. */
+	/* PostgreSQL 16 and later check these for read-only transactions. */
 	{"be_lo_creat", "lo_creat()", false},
 	{"be_lo_create", "lo_create()", false},
 	{"be_lo_from_bytea", "lo_from_bytea()", false},
@@ -43,7 +43,7 @@ static const WritingFunction writing_functions[] = {
 	{"be_lo_unlink", "lo_unlink()", false},
 	{"be_lowrite", "lowrite()", false},
 	{"pg_notify", "pg_notify()", false},
-	/* Into the WAL, without a transaction. */
+	/* These write WAL outside a transaction. */
 	{"pg_logical_emit_message_bytea", "pg_logical_emit_message()", false},
 	{"pg_logical_emit_message_text", "pg_logical_emit_message()", false},
 	{"pg_create_restore_point", "pg_create_restore_point()", false},
@@ -54,7 +54,7 @@ static const WritingFunction writing_functions[] = {
 	{"brin_summarize_new_values", "brin_summarize_new_values()", false},
 	{"brin_summarize_range", "brin_summarize_range()", false},
 	{"gin_clean_pending_list", "gin_clean_pending_list()", false},
-	/* Slots: whoever relies on a new one would lose it when this node rejoins. */
+	/* A new slot would be lost when this node rejoins. */
 	{"pg_create_physical_replication_slot", "pg_create_physical_replication_slot()", false},
 	{"pg_create_logical_replication_slot", "pg_create_logical_replication_slot()", false},
 	{"pg_copy_physical_replication_slot_a", "pg_copy_physical_replication_slot()", false},
@@ -64,7 +64,7 @@ static const WritingFunction writing_functions[] = {
 	{"pg_copy_logical_replication_slot_c", "pg_copy_logical_replication_slot()", false},
 };
 
-/* One more than the position above; 0: not among them. Asked for each function of each statement. */
+/* The index in the table above plus one, or 0 if the function is not listed. Consulted for every function call. */
 static uint8 position_of[FirstGenbkiObjectId];
 
 static object_access_hook_type previous_object_access = NULL;
@@ -92,7 +92,7 @@ pg_replica_install_function_fence(void)
 
 	for (int i = 0; i < lengthof(writing_functions); i++)
 	{
-		/* This PostgreSQL may have it not yet, or not any more. */
+		/* The function may not exist in this version of PostgreSQL. */
 		Oid			oid = fmgr_internal_function(writing_functions[i].symbol);
 
 		if (OidIsValid(oid) && oid < lengthof(position_of))

@@ -140,7 +140,7 @@ split_at_commas(const char *text)
 	}
 }
 
-/* Decimal digits only, within min..max. */
+/* Parses decimal digits into a value within min..max. */
 static bool
 parse_whole_number(const char *text, long min, long max, int *value)
 {
@@ -253,7 +253,7 @@ pg_replica_parse_peers(const char *text, List **peers, char **problem, char **ad
 	return true;
 }
 
-/* "nosync", "nosync=true" and "nosync=false"; NULL value: true. */
+/* Accepts "nosync", "nosync=true" and "nosync=false". A NULL value means true. */
 static bool
 parse_flag(const char *value, bool *flag)
 {
@@ -348,8 +348,8 @@ pg_replica_parse_tags(const char *text, PgReplicaTags *tags, char **problem, cha
 }
 
 /*
- * The parsers palloc. A check hook can run at any time, also in a long-lived context of the postmaster or of the
- * supervisor: run them in a context that is thrown away.
+ * The parsers palloc, and a check hook can run in a long-lived context of the postmaster or supervisor, so run them in
+ * a temporary context.
  */
 static MemoryContext
 enter_check_context(MemoryContext *old)
@@ -760,6 +760,6 @@ pg_replica_configured_as_started(void)
 {
 	struct config_generic *node_id = pg_replica_find_setting("pg_replica.node_id");
 
-	/* The command line wins over the files, whatever they say. */
+	/* The command line takes precedence over the files. */
 	return node_id == NULL || node_id->source > PGC_S_FILE || !(node_id->status & GUC_PENDING_RESTART);
 }

@@ -35,7 +35,7 @@ typedef struct PgReplicaShared
 {
 	pg_atomic_uint64 word;		/* deadline by CLOCK_BOOTTIME with WORD_OPEN and WORD_SLOT */
 	DeadlineSlot slots[2];
-	pg_atomic_uint64 promise;	/* sync_wait.c; in the word's cache line, since each commit reads both */
+	pg_atomic_uint64 promise;	/* for sync_wait.c; shares the lease's cache line, because each commit reads both */
 	pg_atomic_uint64 drain_since;	/* arrivals.c; likewise, since each statement reads it */
 	pg_atomic_uint64 version;	/* odd while token is being changed */
 	pg_atomic_uint64 term;

@@ -15,7 +15,7 @@
 
 static emit_log_hook_type previous_emit_log = NULL;
 
-/* Which of the lines that repeat is this? -1: none of them. */
+/* Returns the index of the repeating message that this matches, or -1. */
 static int
 repeating_line(const ErrorData *error)
 {

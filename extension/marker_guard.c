@@ -50,7 +50,7 @@ is_ours(const char *name, const char *wanted, Oid namespace)
 	return schema != NULL && strcmp(schema, "pg_replica") == 0;
 }
 
-/* The function that has the marker, or the view that shows it. */
+/* Returns true for the function that stores the marker and the view that shows it. */
 static bool
 keeps_marker(Oid classId, Oid objectId)
 {
@@ -96,7 +96,7 @@ refuse_role(const char *what)
 			 errhint("First set another role in pg_replica.advertise_dsn (user=...) on every node, reload, and switch over.")));
 }
 
-/* An object is about to be dropped. */
+/* Called before an object is dropped. */
 void
 pg_replica_guard_drop(Oid classId, Oid objectId)
 {
@@ -121,7 +121,7 @@ check_comment(const CommentStmt *comment)
 		refuse("change");
 }
 
-/* Does ALTER DATABASE or ALTER ROLE take this property away? */
+/* Returns true if this ALTER DATABASE or ALTER ROLE turns the given property off. */
 static bool
 turns_off(const List *options, const char *name)
 {

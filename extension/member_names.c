@@ -1,13 +1,14 @@
 /*
  * member_names.c
- *		Who may stream from this server under the name of a member.
+ *		Restricts which roles may stream under a member's name.
  *
  * In quorum mode a commit is acknowledged when members have confirmed it, and PostgreSQL knows a member by its
- * application_name alone. Any role with REPLICATION, one for backups for example, could take such a name and confirm what
- * no member has. So these names are kept for superusers and the role in pg_replica.replication_user.
+ * application_name alone. Any role with REPLICATION, one for backups for example, could take such a name and confirm
+ * WAL that no member has. These names are therefore reserved for superusers and the role in
+ * pg_replica.replication_user.
  *
- * A walsender's name is what it is when a transaction ends: the one that begins every session, or one that has changed it.
- * START_REPLICATION is refused inside of a transaction, so none streams under a name that was not looked at.
+ * The name is checked at the end of each walsender transaction, which covers both session startup and any SET.
+ * START_REPLICATION cannot run inside a transaction, so it never uses an unchecked name.
  */
 #include "pg_replica.h"
 
@@ -22,7 +23,7 @@ may_be_a_member(Oid role, const char *name)
 	return superuser_arg(role) || (name != NULL && strcmp(name, pg_replica_replication_user) == 0);
 }
 
-/* After the commit. A SET LOCAL hides the name of a SET before it, which then comes back. */
+/* Check after the commit, because SET LOCAL can hide an earlier SET until then. */
 static const char *
 name_that_stays(void)
 {
@@ -33,7 +34,7 @@ name_that_stays(void)
 	return application_name;
 }
 
-/* In a walsender only. */
+/* Only walsenders are checked. */
 void
 pg_replica_check_member_name(XactEvent event)
 {

@@ -204,8 +204,9 @@ skip_recovery(void)
 }
 
 /*
- * Start without an upstream: only the agent knows, once it has heard from a majority, whom this node may follow. The
- * file is rewritten and the value in memory cleared as if read from it, so that the agent's ALTER SYSTEM applies.
+ * Start without an upstream, because only the agent knows which primary this node may follow, once it has heard from a
+ * majority. The value is cleared in the file, and in memory as if it had been read from the file, so that the agent's
+ * ALTER SYSTEM applies.
  */
 static void
 clear_upstream(void)
@@ -271,10 +272,10 @@ force_setting(const char *name, const char *value)
 static void
 force_settings(void)
 {
-	/* A crash must end the server, so that the next start comes through here. */
+	/* A crash must stop the server, so that the next start runs these checks. */
 	force_setting("restart_after_crash", "off");
 	force_setting("hot_standby", "on");
-	/* pg_rewind needs hint bits in the WAL, by this or by checksums. */
+	/* pg_rewind needs either this setting or data checksums. */
 	if (!DataChecksumsEnabled())
 		force_setting("wal_log_hints", "on");
 	/* No standby can replay WAL written at level minimal. */
@@ -284,7 +285,7 @@ force_settings(void)
 	/* A pledge needs the startup process's wait event. */
 	force_setting("track_activities", "on");
 #endif
-	/* A standby that lost its receiver would sleep 5 s before it looks at a promotion request. */
+	/* Otherwise a standby without a WAL receiver sleeps for 5 s before it notices a promotion request. */
 	force_setting("wal_retrieve_retry_interval", "500ms");
 }
 
@@ -428,7 +429,7 @@ _PG_init(void)
 	pg_replica_define_settings(real);
 	if (disabled_by_environment())
 		SetConfigOption("pg_replica.enabled", "off", PGC_POSTMASTER, PGC_S_OVERRIDE);
-	/* Also in `postgres -C shared_memory_size`, which must count it. */
+	/* This also runs for `postgres -C shared_memory_size`, which must include our shared memory. */
 	pg_replica_install_shared_memory();
 	if (real && !pg_replica_enabled && !disabled_by_environment())
 		refuse_second_primary();

@@ -125,8 +125,8 @@ extern char *pg_replica_state_directory(void);
 extern struct config_generic *pg_replica_find_setting(const char *name);
 
 /*
- * Do the configuration files, as last read, still name this node? When pg_replica.conf is not included any more, or is
- * another node's, their pg_replica.* values are not meant for this server.
+ * Returns true if the configuration files, as last read, still name this node. If pg_replica.conf is no longer
+ * included, or belongs to another node, its pg_replica.* values must not be applied.
  */
 extern bool pg_replica_configured_as_started(void);
 
@@ -134,10 +134,10 @@ extern bool pg_replica_configured_as_started(void);
 extern const char *pg_replica_log_level_name(void);
 extern const char *pg_replica_synchronous_name(void);
 
-/* Does the operator want quorum mode, or has the cluster promised it? Stays true until both have ended. */
+/* Returns true if quorum mode is configured, or is still in force for the cluster. */
 extern bool pg_replica_quorum_mode(void);
 
-/* Parse a setting's text. On failure: false, and *problem and *advice say what is wrong and what to write. */
+/* These parse a setting's value. On failure they return false and set *problem and *advice. */
 extern bool pg_replica_parse_peers(const char *text, List **peers, char **problem, char **advice);
 extern bool pg_replica_parse_tags(const char *text, PgReplicaTags *tags, char **problem, char **advice);
 
@@ -246,7 +246,7 @@ extern void pg_replica_install_function_fence(void);
 /* COMMIT PREPARED, ROLLBACK PREPARED */
 extern bool pg_replica_finishes_prepared(const Node *statement);
 
-/* A function that writes is about to run: refuse it, make the transaction read-only, or remember it. */
+/* Called before a writing function runs. Refuses the call, makes the transaction read-only, or records the write. */
 extern void pg_replica_check_function(const char *name, bool minds_read_only);
 
 /* True if this session is currently not allowed to write. */
@@ -279,7 +279,7 @@ extern void pg_replica_session_sees(bool fenced);
 extern TransactionId pg_replica_next_transaction_id(void);
 extern int	pg_replica_end_write_sessions(TransactionId horizon);
 
-/* Is this the agent's own session? Reads catalogs: needs a transaction that has not failed. */
+/* Returns true in the agent's own session. Reads catalogs, so it needs a transaction that has not failed. */
 extern bool pg_replica_is_marker_session(void);
 
 /* True if the current transaction has run a statement that changes rows, even if no row matched. */
@@ -412,7 +412,7 @@ typedef struct AgentProcess
 
 extern void agent_process_init(AgentProcess *agent);
 
-/* Starts the agent. On failure: false and *problem (palloc'd) says why. */
+/* Starts the agent. On failure, returns false and sets *problem (palloc'd). */
 extern bool agent_process_start(AgentProcess *agent, const char *node_path, char **problem);
 
 /* Reads the available input and calls `handle` for each complete line. Returns false if the agent closed its end. */

@@ -1,13 +1,15 @@
 /*
  * sessions.c
- *		What the sessions of a fenced server are told, and the end of those that have written.
+ *		Makes a fenced server look read-only to clients, and terminates sessions that have written.
  *
- * Clients and poolers look for the primary by what a server says of itself: libpq by the values that are reported at
- * the start of a session (default_transaction_read_only, in_hot_standby), older ones, JDBC and others by
- * SHOW transaction_read_only. A fenced server must answer like a standby then, and must take it back when it is open,
- * also to sessions that stay. So these settings are not changed, they are shown: "on" while this session may not write,
- * else what they are. A changed value would be undone by the ROLLBACK of the transaction in which it was changed.
- * pg_is_in_recovery() is left alone: the agent, and everybody who repairs a server, needs the truth.
+ * Clients and poolers find the primary by its settings. libpq uses the values reported at session start
+ * (default_transaction_read_only, in_hot_standby); older versions, JDBC and others use SHOW transaction_read_only. A
+ * fenced server must answer like a standby, and must report the change to existing sessions when it opens.
+ *
+ * These settings are therefore only displayed as "on" while the session may not write. A real change would be undone by
+ * a ROLLBACK.
+ *
+ * pg_is_in_recovery() is not affected, because the agent and anyone repairing a server need its true value.
  */
 #include "pg_replica.h"
 
@@ -32,7 +34,7 @@ typedef enum SessionView
 	VIEW_WRITABLE
 } SessionView;
 
-/* What the client of this session was last told about the server. */
+/* The state that was last reported to this session's client. */
 static SessionView told = VIEW_UNKNOWN;
 
 static struct config_bool *default_read_only = NULL;
@@ -77,35 +79,35 @@ show_in_hot_standby(void)
 	return on_or_off(RecoveryInProgress() || pg_replica_session_reads_only());
 }
 
-/* Settings are reported before the server is ready for the next query, and only if what they show has changed. */
+/* PostgreSQL reports a setting before ReadyForQuery, and only if its displayed value has changed. */
 static void
 report_again(void)
 {
 	struct config_generic *setting = &default_read_only->gen;
 
 	/*
-	 * The same value from the same place: nothing is changed but that it is looked at. Local, so that what a transaction has
-	 * set for itself ends with it.
+	 * Set the same value from the same source, which only makes PostgreSQL check it for reporting. The change is local,
+	 * so that a transaction's own setting still ends with the transaction.
 	 */
 	(void) set_config_option(setting->name, DefaultXactReadOnly ? "on" : "off", setting->scontext, setting->source,
 							 GUC_ACTION_LOCAL, true, 0, false);
 	SetConfigOption("in_hot_standby", RecoveryInProgress() ? "on" : "off", PGC_INTERNAL, PGC_S_OVERRIDE);
 }
 #else
-/* Before 14 neither is reported to clients: they ask. */
+/* Before version 14, neither setting is reported, so clients query them. */
 static void
 report_again(void)
 {
 }
 #endif
 
-/* At the start of each statement. */
+/* Called at the start of each statement. */
 void
 pg_replica_session_sees(bool fenced)
 {
 	SessionView view = RecoveryInProgress() ? VIEW_STANDBY : fenced ? VIEW_FENCED : VIEW_WRITABLE;
 
-	/* Settings can not be changed while parallel workers run; a later statement will do. */
+	/* Settings cannot be changed in parallel mode. A later statement will report them. */
 	if (view == told || whereToSendOutput != DestRemote || IsInParallelMode())
 		return;
 	told = view;
@@ -121,10 +123,13 @@ pg_replica_session_sees(bool fenced)
 #define transaction_id_of(proc) (ProcGlobal->allPgXact[(proc)->pgprocno].xid)
 #define flags_of(proc) (ProcGlobal->allPgXact[(proc)->pgprocno].vacuumFlags)
 #endif
-/* Not by isRegularBackend, which version 18 has instead of isBackgroundWorker: replication connections run SQL, too. */
+/*
+ * Do not use isRegularBackend, which replaces isBackgroundWorker in version 18, because replication connections can
+ * also run SQL.
+ */
 #define is_background_worker(proc) ((proc)->procgloballist == &ProcGlobal->bgworkerFreeProcs)
 
-/* The first transaction id that is not given out yet. */
+/* Returns the next transaction ID to be assigned. */
 TransactionId
 pg_replica_next_transaction_id(void)
 {
@@ -136,10 +141,10 @@ pg_replica_next_transaction_id(void)
 }
 
 /*
- * Ends every client session whose transaction has a transaction id before `horizon`. Such a transaction can not commit
- * any more, but it holds its locks, and its client does not know. Later ids belong to transactions on temporary tables,
- * which a fenced server allows. Looked at without locks, as pg_terminate_backend() does. For the supervisor; returns how
- * many were signalled.
+ * Terminates every client session whose transaction ID precedes `horizon`. Such a transaction can no longer commit, but
+ * still holds its locks. Later IDs belong to transactions on temporary tables, which a fenced server allows. The
+ * process array is read without locks, as in pg_terminate_backend(). Called by the supervisor; returns the number of
+ * sessions signaled.
  */
 int
 pg_replica_end_write_sessions(TransactionId horizon)

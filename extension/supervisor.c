@@ -322,7 +322,7 @@ obey(Supervisor *supervisor, const AgentMessage *message, const PgReplicaTimes *
 static void
 handle_line(const char *line, void *arg)
 {
-	/* The time is taken before anything else: a stamp must not be later than the request. */
+	/* Read the clock first, so that the lease start time is never later than the request. */
 	PgReplicaTimes read_at = pg_replica_times();
 	AgentMessage message;
 
@@ -449,7 +449,7 @@ runs_our_program(pid_t pid)
 	return our_length == their_length && memcmp(ours, theirs, our_length) == 0;
 }
 
-/* Every process of a server works in its data directory, as we do. */
+/* Every server process has the data directory as its working directory, like this one. */
 static bool
 is_in_our_directory(pid_t pid)
 {
@@ -484,7 +484,7 @@ has_ended(pid_t pid)
 	return length == 0 || (state != NULL && (state[2] == 'Z' || state[2] == 'X'));
 }
 
-/* Processes that were killed and have not been seen to end yet. */
+/* Killed processes whose exit has not been observed yet. */
 typedef struct Orphans
 {
 	pid_t	   *pids;
@@ -507,7 +507,7 @@ kill_orphans(bool only_writers)
 
 		if (only_writers && !OidIsValid(proc->databaseId))
 			continue;
-		/* Before PostgreSQL 17 a free entry keeps its last process id, which may be another server's by now. */
+		/* Before PostgreSQL 17, a free entry keeps its last process ID, which may now belong to another server. */
 		if (pid <= 0 || pid == MyProcPid || !runs_our_program(pid) || !is_in_our_directory(pid) || kill(pid, SIGKILL) != 0)
 			continue;
 		orphans.pids[orphans.left++] = pid;

@@ -58,7 +58,7 @@
 #define flushed_lsn() GetFlushRecPtr()
 #endif
 
-/* How long a list that this backend has read may take to be in force. */
+/* How long to wait for a list that this backend has read to take effect. */
 #define LIST_PATIENCE_MS 2000
 
 static ProcessUtility_hook_type previous_process_utility = NULL;
@@ -81,7 +81,7 @@ static bool cancel_came_before = false;
 /* Log once per session, because an application that lowers synchronous_commit does so in every transaction. */
 static bool raise_was_logged = false;
 
-/* What the checkpointer had published when this process read its configuration last. */
+/* The value that the checkpointer had published when this process last read its configuration. */
 static uint64 promise_at_reading = 0;
 
 /* ---- the promise ---- */

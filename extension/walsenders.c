@@ -15,7 +15,7 @@
 #include "utils/ps_status.h"
 #include "utils/snapmgr.h"
 
-/* About as long as it takes to make a slot. */
+/* Roughly the time needed to create a slot. */
 #define SLOT_POLL_MS 5
 
 static ClientAuthentication_hook_type previous_authentication = NULL;

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Known vulnerabilities of what the bundle is made of, and its licences. Without a registry that answers such questions it says
-# so, and checks the rest.
-#   scripts/audit.sh             tells what is known
-#   scripts/audit.sh --strict    and fails when it is high or critical: for a release. The tests do not, since what an advisory
-#                                says today must not change whether the code of yesterday passes.
+# Checks the bundled packages for known vulnerabilities and unreviewed licences. If the registry has no audit service,
+# the script says so and checks only the licences.
+#   scripts/audit.sh             reports the findings
+#   scripts/audit.sh --strict    also fails on high or critical findings; use it for a release
+#
+# The tests do not use --strict, because a new advisory must not make unchanged code fail.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 node scripts/licences.mjs --check

@@ -54,7 +54,7 @@ const common = {
   define: {
     "globalThis.PG_REPLICA_VERSION": JSON.stringify(version),
     "globalThis.PG_REPLICA_PAGE": JSON.stringify(await page()),
-    // node-postgres asks where it runs. Without this, Node.js 20 loads all of fetch() for the answer.
+    // node-postgres probes its runtime. Without this, Node.js 20 would load all of fetch() to answer.
     navigator: JSON.stringify({ userAgent: "Node.js" }),
   },
   legalComments: "none",

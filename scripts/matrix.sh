@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
-# Builds, tests and fails over pg_replica on each PostgreSQL major version that it supports, each in a Debian of its own.
+# Builds, tests and fails over pg_replica on each PostgreSQL major version that it supports, each in its own Debian root.
 #   scripts/matrix.sh                  13 (bullseye), 15 (bookworm), 17 (trixie), 18 (sid)
 #   scripts/matrix.sh --only 17        one of them; repeat it for more
 #   scripts/matrix.sh --full           every integration test, not just those of what differs between versions
-#   scripts/matrix.sh --keep           leaves the Debian roots there and says where
-#   scripts/matrix.sh --dir DIR        makes them in DIR or uses those that are there, and leaves them
-#   scripts/matrix.sh --mirror URL     another Debian mirror than the one that apt uses on this machine
+#   scripts/matrix.sh --keep           keeps the Debian roots and prints their location
+#   scripts/matrix.sh --dir DIR        creates or reuses them in DIR, and keeps them
+#   scripts/matrix.sh --mirror URL     uses this Debian mirror instead of the one configured in apt
 #   scripts/matrix.sh --json           the result as one line of JSON; without it, one line a version
 # Needs root, debootstrap and this machine's Node.js, which also runs inside. Every command inside has mount, process,
 # IPC and network namespaces of its own: whatever way this script ends, no mount, process or used port stays behind.
-# Exit code 0: everything passed on every version; 1: something failed; 2: it could not be tried.
+# Exit code 0: everything passed on every version; 1: something failed; 2: the tests could not run.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 
@@ -51,7 +51,7 @@ check_machine() {
   if [ -n "$proxy" ]; then export http_proxy=$proxy; fi
 }
 
-# Runs a command inside the root of a version. With the last process of the namespaces the mounts go as well.
+# Runs a command inside the root for a version. The mounts disappear when the last process in the namespaces exits.
 inside() {
   local root=$1; shift
   # shellcheck disable=SC2016
@@ -82,7 +82,7 @@ make_root() {
   mkdir -p "$root"
   unshare --mount --propagation private --pid --fork --kill-child \
     debootstrap --variant=minbase "${suites[$major]}" "$root" "$mirror" </dev/null
-  # apt inside must judge the mirror's files as the one outside does.
+  # apt inside the root must verify the mirror with the same settings as apt outside.
   apt-config dump | grep -E '^Acquire::(Check-|Retries|http|https)' >"$root/etc/apt/apt.conf.d/90host" || true
   mkdir -p "$root/etc/postgresql-common" "$root/pg_replica/node_modules"
   echo 'create_main_cluster = false' >"$root/etc/postgresql-common/createcluster.conf"
@@ -94,13 +94,13 @@ make_root() {
   touch "$root/.pg_replica_ready"
 }
 
-# What is to be tested: this tree, built here; only the C part is built inside.
+# Copies this tree, already built. Only the C code is compiled inside the root.
 copy_product() {
   local root=$1 into=$1/pg_replica
   find "$into" -mindepth 1 -maxdepth 1 ! -name node_modules -exec rm -rf --one-file-system {} +
   mkdir -p "$into/node_modules"
   cp -R CHANGELOG.md Makefile package.json build dist docs extension test "$into/"
-  # Objects of another compiler or server must not pass for those of this one.
+  # Remove object files that were built with another compiler or server.
   find "$into/extension" \( -name '*.o' -o -name '*.so' -o -name '*.bc' -o -name pg_replica_libpq \) -delete
   install -m 755 "$(readlink -f "$(command -v node)")" "$root/usr/local/bin/node"
 }
@@ -110,7 +110,7 @@ build() {
   copy_product "$root"
   inside "$root" node --version
   inside "$root" make -C /pg_replica/extension PG_CONFIG="$pg_config" COPT="-Wall -Werror" install
-  # For the tests only: the same with points at which a test can hold a process.
+  # Also build the fault-injection library, which only the tests use.
   inside "$root" make -C /pg_replica/extension PG_CONFIG="$pg_config" COPT="-Wall -Werror" FAULT_INJECTION=1 install
   inside "$root" make -C /pg_replica PG_CONFIG="$pg_config" install-agent
 }
@@ -125,12 +125,12 @@ fence_tests() {
     xargs node --test --enable-source-maps --test-concurrency=1 --test-reporter=spec"
 }
 
-# Three nodes; primaries are killed, and another one has to accept writes.
+# Starts three nodes, kills the primary, and checks that another node accepts writes.
 smoke() {
   inside "$2" bash -c "cd /pg_replica && node dist/pg_replica.mjs demo --failover --bindir /usr/lib/postgresql/$1/bin"
 }
 
-# attempt WHAT COMMAND...: sets `outcome`; what was said goes into the version's log. Never call it in a condition, where
+# attempt WHAT COMMAND...: sets `outcome`; the output goes to the version's log. Never call it in a condition, where
 # bash ignores `set -e`.
 attempt() {
   local what=$1 status; shift

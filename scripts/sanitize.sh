@@ -2,10 +2,10 @@
 # Runs the C tests with AddressSanitizer and UndefinedBehaviorSanitizer in the extension.
 #   scripts/sanitize.sh                 the regression tests and every integration test of the extension
 #   scripts/sanitize.sh FILE...         the regression tests and these files (build/test/integration/extension/*.test.js)
-#   scripts/sanitize.sh --keep          leaves the PostgreSQL that it makes there and says where
-# PostgreSQL itself is not built anew: a copy of the installed one loads libasan first (LD_PRELOAD), so that what the
-# extension does with memory is seen, whoever allocated it; leaks are not looked for, since memory contexts free in bulk.
-# Exit code 0: nothing was found and everything passed.
+#   scripts/sanitize.sh --keep          keeps its copy of PostgreSQL and prints the location
+# PostgreSQL itself is not rebuilt. A copy of the installed server preloads libasan, which checks all of the
+# extension's memory accesses. Leak detection is off, because memory contexts free in bulk. Exit code 0: nothing was
+# found and everything passed.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 
@@ -19,7 +19,7 @@ for argument in "$@"; do
   esac
 done
 
-# A library that is not there is named without its directory by gcc.
+# If a library is missing, gcc prints its name without a directory.
 runtime_library() {
   local path; path=$(gcc -print-file-name="$1")
   case $path in /*) readlink -f "$path" ;; *) die "gcc has no $1: install its sanitizers (Debian: they come with gcc)" ;; esac
@@ -36,8 +36,9 @@ copy_postgresql() {
   bindir=$root$("$PG_CONFIG" --bindir)
 }
 
-# Loaded before a program that was built without it, libasan leaves a lock of glibc's gettext read-locked (it looks for
-# functions that glibc has not, and glibc translates the error). Who registers translations then waits for ever.
+# When preloaded into an uninstrumented program, libasan leaves a gettext lock in glibc read-locked: it looks up
+# functions that glibc lacks, and glibc translates the error. Any later attempt to register translations would block
+# forever.
 without_translations() {
   cat >"$root/untranslated.c" <<'END'
 char *bindtextdomain(const char *domain, const char *directory) { return (char *) directory; }
@@ -47,7 +48,7 @@ END
   gcc -shared -fPIC -o "$root/untranslated.so" "$root/untranslated.c"
 }
 
-# The tests' own LD_PRELOAD comes last: the sanitizer insists on being first.
+# The tests' own LD_PRELOAD entries come last, because the sanitizer must be loaded first.
 preload_sanitizer() {
   mv "$bindir/postgres" "$bindir/postgres.real"
   cat >"$bindir/postgres" <<END
@@ -89,7 +90,7 @@ failed=false
 say "regression tests"
 make -s -C "$root/extension" PG_CONFIG="$bindir/pg_config" installcheck || failed=true
 say "integration tests"
-# The versions of the extension are tested with a copy of the server's program, which is a script here and leads back.
+# The extension version tests copy the server's executable, but here that is a wrapper script that runs the original.
 if [ ${#files[@]} -eq 0 ]; then
   mapfile -t files < <(find build/test/integration/extension -name '*.test.js' ! -name versions.test.js | sort)
 fi

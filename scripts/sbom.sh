@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The packages that the bundle is made of, as CycloneDX JSON on standard output.
+# Prints the bundled packages as CycloneDX JSON.
 #   scripts/sbom.sh > pg_replica.cdx.json
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."

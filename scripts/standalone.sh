@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Makes the agent and the command in one program for hosts without Node.js, which it holds a copy of:
+# Builds a single executable that contains the agent, the command and Node.js:
 #   scripts/standalone.sh [FILE]          (default: dist/pg_replica)
 # NODE names the Node.js to copy (default: the one in PATH): 20 or newer, as nodejs.org and NodeSource build it.
 set -euo pipefail

@@ -15,12 +15,13 @@ say "extension: clean build with warnings as errors"
 make -s -C extension PG_CONFIG="$PG_CONFIG" clean
 make -s -C extension PG_CONFIG="$PG_CONFIG" COPT=-Werror
 
-# Nothing is fetched from here on, and with it each of some thousand starts of Node.js would read all root certificates.
+# Nothing is downloaded after this point, and the variable would make each of thousands of Node.js processes load all
+# root certificates.
 unset NODE_EXTRA_CA_CERTS
 
 tests() { find "build/test/$1" -name '*.test.js' | sort; }
 
-# Nobody finds a failure in thousands of lines of TAP: each is shown again at the end, as the runner does it on a terminal.
+# Repeat the failures at the end, because they are hard to find in thousands of lines of TAP.
 run_tests() {
   local run=(--test --enable-source-maps "$@") log=build/tests.tap
   if [ -t 1 ]; then node "${run[@]}"; return; fi
@@ -33,19 +34,19 @@ run_tests() {
 
 say "unit and simulator tests"
 mapfile -t files < <(tests unit)
-# Left to itself the runner keeps one processor free.
+# By default, the runner leaves one CPU unused.
 run_tests --test-concurrency="$(nproc)" "${files[@]}"
 
-# They wait for elections and leases, too: a third one uses what two leave of two processors.
+# These tests often wait for elections and leases, so three of them can share two CPUs.
 integration() { run_tests --test-concurrency="$(($(nproc) + 1))" "$@"; }
 
 if [ "${1:-}" != --unit ]; then
   say "extension: regression tests"
   make -s PG_CONFIG="$PG_CONFIG" installcheck
   say "integration tests (real PostgreSQL servers)"
-  # Installs anew, so that no server may start meanwhile.
+  # This test reinstalls the extension, so no other server may start while it runs.
   integration build/test/integration/readme.test.js
-  # The short ones last, so that nobody waits for one that is long.
+  # Run the short files last, so that a long one does not delay the end.
   mapfile -t files < <(for part in prepare bad-input cluster postgres packaging lab extension; do tests "integration/$part"; done)
   integration "${files[@]}"
 fi

@@ -1,6 +1,6 @@
 /**
- * Adding a node to a running cluster, from `pg_replica join` until it streams and votes, beside plain pg_basebackup of the same
- * server, in turns. Real servers and agents.
+ * Times the addition of a node, from `pg_replica join` until it streams and votes, alternating with plain pg_basebackup
+ * of the same server. Uses real servers and agents.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { loadavg, tmpdir } from "node:os";
@@ -13,7 +13,7 @@ import { bindir } from "../../test/integration/prepare/servers.js";
 import { round, summarize } from "../lib/statistics.js";
 import { fill, numberFrom, plainCopy, timed } from "./copies.js";
 
-/** Times the plain copy. */
+/** The target, as a multiple of the time of the plain copy. */
 const floor = 1.15;
 const queryTimeoutMs = 600_000;
 const joinDeadlineMs = 600_000;
@@ -59,7 +59,7 @@ interface Added {
   readonly totalSeconds: number;
 }
 
-/** With the words that an operator has to say, and the waiting for what he wants. */
+/** Includes the commands that an operator would run, and the wait for the node to vote. */
 async function addNode(cluster: DemoCluster): Promise<Added> {
   let copySeconds = 0;
   const totalSeconds = await timed(async () => {

@@ -1,4 +1,4 @@
-/** A TCP relay that counts: what goes through it is what was moved. */
+/** A TCP relay that counts the bytes passing through it. */
 import { connect, createServer, type Server, type Socket } from "node:net";
 
 export class ByteCounter {
@@ -26,7 +26,7 @@ export class ByteCounter {
     return counter;
   }
 
-  /** What the server behind it has sent, in bytes. */
+  /** Bytes sent by the server behind the relay. */
   get receivedBytes(): number {
     return this.#received;
   }
@@ -47,7 +47,7 @@ export class ByteCounter {
       [server, client],
     ] as const) {
       this.#sockets.add(from);
-      // The other side ends with it; what was lost is the user's to notice.
+      // An error closes both sides, and the client reports the failure.
       from.on("error", () => to.destroy());
       from.on("close", () => {
         this.#sockets.delete(from);

@@ -1,9 +1,9 @@
-/** Servers with much in them, and plain pg_basebackup of them: what copies of pg_replica are measured beside. */
+/** Creates large servers and copies them with plain pg_basebackup, the baseline for pg_replica's own copies. */
 import { execFileSync, spawnSync } from "node:child_process";
 import { join } from "node:path";
 import { bindir, user } from "../../test/integration/prepare/servers.js";
 
-/** A kilobyte a row, in pieces that a checkpoint can keep up with. */
+/** Inserts rows of 1 kB, in batches small enough for checkpoints to keep up. */
 export async function fill(query: (sql: string) => Promise<unknown>, gigabytes: number): Promise<void> {
   await query("CREATE TABLE big (n int, filler text)");
   await query("ALTER TABLE big ALTER filler SET STORAGE plain");
@@ -18,7 +18,7 @@ export async function fill(query: (sql: string) => Promise<unknown>, gigabytes: 
 }
 
 export function plainCopy(dsn: string, target: string): void {
-  // The switches that pg_replica uses, without the name.
+  // The pg_basebackup options that pg_replica uses, except the name.
   const args = ["-d", dsn, "-D", target, "-c", "fast", "-X", "stream", "--no-manifest", "--no-password"];
   const result = spawnSync(join(bindir, "pg_basebackup"), args, {
     ...user,
@@ -28,10 +28,10 @@ export function plainCopy(dsn: string, target: string): void {
   if (result.status !== 0) throw new Error(`pg_basebackup: ${result.stderr}`);
 }
 
-/** Dirty pages of the round before would be written at this one's cost. */
+/** Flush now, or the previous round's dirty pages would be written during this one. */
 const flushDisk = () => execFileSync("sync");
 
-/** Seconds that `work` takes. */
+/** Returns the duration of `work` in seconds. */
 export async function timed(work: () => Promise<void> | void): Promise<number> {
   flushDisk();
   const startMs = performance.now();
@@ -39,7 +39,7 @@ export async function timed(work: () => Promise<void> | void): Promise<number> {
   return (performance.now() - startMs) / 1000;
 }
 
-/** @throws Error when the option's text is no number from `least` on */
+/** @throws Error if the option is not a number of at least `least` */
 export function numberFrom(least: number, option: string, text: string): number {
   const value = Number(text);
   if (!(value >= least)) throw new Error(`${option} takes a number from ${least}, not "${text}"`);

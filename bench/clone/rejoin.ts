@@ -1,6 +1,6 @@
 /**
- * A node that comes back: how fast it is copied again beside plain pg_basebackup of the same server, in turns, and how much
- * of the cluster a rewind of a small divergence moves. Real servers, no agents: what is measured is `prepare`.
+ * Measures `prepare` on real servers without agents: the speed of a re-clone, alternating with plain pg_basebackup, and
+ * the fraction of the database that a rewind of a small divergence transfers.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { loadavg, tmpdir } from "node:os";
@@ -57,7 +57,7 @@ function readOptions(): Options {
   };
 }
 
-/** Leaves the standby with as much WAL as a server of some age has, which pg_rewind alone would copy from it. */
+/** Gives the standby as much WAL as a long-running server has. Plain pg_rewind would copy all of it. */
 async function writePast(primary: Server, standby: Server, gigabytes: number): Promise<void> {
   const rows = Math.ceil((gigabytes * 2 ** 30) / 1024);
   await primary.query(`CREATE TABLE past AS SELECT n, repeat(md5(n::text), 30) FROM generate_series(1, ${rows}) n`);
@@ -79,7 +79,7 @@ interface Rewound {
   readonly walBytes: number;
 }
 
-/** Everything from the source goes through the counter, until the node streams. */
+/** All traffic from the source passes through the counter until the node streams. */
 async function rewind(node: Server, source: Server, counter: ByteCounter): Promise<Rewound> {
   await node.ask(source, { source: { node: source.name, dsn: dsnThrough(counter) } });
   const walBytes = Number(await source.value("SELECT sum(size)::bigint FROM pg_ls_waldir()"));

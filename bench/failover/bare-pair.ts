@@ -1,8 +1,8 @@
 /**
- * A primary and a standby without the extension and without any manager: what PostgreSQL itself needs for a failover or
- * a switchover when the one who starts it knows everything beforehand. Same client, same settings, same machine, and as many
- * hosts for the client to ask: the others are standbys that only read. Where commits wait for standbys, the others follow the
- * primary, and are led to the next one as soon as it is out of recovery.
+ * The baseline: a primary and a standby without the extension or any manager. It shows how long PostgreSQL itself needs
+ * for a failover or switchover that is fully prepared in advance. The client, settings, machine and number of hosts are
+ * the same as for pg_replica; the extra hosts are read-only standbys. With synchronous commits, they stream from the
+ * primary and are repointed as soon as its successor leaves recovery.
  */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
@@ -21,9 +21,9 @@ export interface BarePairOptions {
   /** Empty or missing. */
   readonly directory: string;
   readonly bindir: string;
-  /** As the managed servers have them. */
+  /** The same settings as on the managed servers. */
   readonly settings: Readonly<Record<string, string>>;
-  /** That the client knows, the pair among them. */
+  /** The number of hosts in the client's list, including the pair. */
   readonly hosts: number;
   /** How many standbys a commit waits for. */
   readonly acknowledgements: number;
@@ -37,7 +37,10 @@ interface BareServer {
 }
 
 const deadlineMs = 30_000;
-/** The promotion is asked for again and again, as in the product: one request can be slept over (one retry interval). */
+/**
+ * The promotion request is repeated, as in the product, because the startup process can sleep through one for a retry
+ * interval.
+ */
 const kickMs = 20;
 
 export class BarePair {
@@ -62,7 +65,7 @@ export class BarePair {
     this.#others = ports.slice(2).map((_, at) => server(`bare${at + 3}`, at + 2));
   }
 
-  /** Nothing is made before `start()`. */
+  /** Creates nothing until `start()`. */
   static async prepare(options: BarePairOptions): Promise<BarePair> {
     return new BarePair(options, await freePorts(options.hosts));
   }
@@ -88,10 +91,11 @@ export class BarePair {
     return { host: "127.0.0.1", port: server.port, user: "postgres", password: this.#password, database: "postgres" };
   }
 
-  /** SIGKILL of the primary's postmaster, then at once the promotion of the standby. @returns when it was killed */
+  /** Kills the primary's postmaster and promotes the standby immediately. @returns the time of the kill */
   killAndPromote(writer: ClusterWriter): Promise<number> {
     return this.#replacing(async (promoter) => {
-      // Nobody compares positions here: a follower with more than the promoted one could not follow it, and commits would hang.
+      // Positions are not compared here. A follower that was ahead of the promoted standby could not follow it, and
+      // commits would hang.
       if (this.#followers.length > 0) {
         await writer.stop();
         await this.waitForStreaming();
@@ -108,14 +112,14 @@ export class BarePair {
   shutDownAndPromote(): Promise<void> {
     return this.#replacing(async (promoter) => {
       await withClient(this.config(this.primary), (client) => client.query("CHECKPOINT"));
-      // What pg_ctl stop -m fast sends; its own waiting (ten looks a second) would only make the limit larger.
+      // Send the signal directly: pg_ctl polls only ten times a second, which would slow the baseline.
       this.primary.process?.kill("SIGINT");
       await promoter.untilReplayed(await waitForShutdownCheckpoint(this.primary.pgdata, deadlineMs));
       await promoter.untilDone();
     });
   }
 
-  /** After a fault: the standby is the primary now, the other one is made anew from it. */
+  /** Swaps the roles after a fault, and re-clones the old primary from the new one. */
   async swap(): Promise<void> {
     const lost = this.primary;
     await this.#ended(lost);
@@ -144,7 +148,7 @@ export class BarePair {
     for (const server of this.servers) await this.#ended(server);
   }
 
-  /** The standbys beside the pair that are not on their own. */
+  /** The standbys outside the pair that stream from the primary. */
   get #followers(): readonly BareServer[] {
     return this.#options.acknowledgements > 0 ? this.#others : [];
   }
@@ -163,7 +167,7 @@ export class BarePair {
       listen_addresses: "127.0.0.1",
       unix_socket_directories: directory,
       wal_log_hints: "on",
-      // The product forces this one; PostgreSQL's own 5 s would only make the limit larger.
+      // The product forces this value. PostgreSQL's default of 5 s would slow the baseline.
       wal_retrieve_retry_interval: "500ms",
       synchronous_standby_names: acknowledgements > 0 ? `ANY ${acknowledgements} (*)` : "",
       ...settings,
@@ -171,7 +175,7 @@ export class BarePair {
     await appendFile(join(pgdata, "postgresql.conf"), lines.join(""));
     await this.#launch(this.primary);
     await this.#clone(this.standby);
-    // Who need not acknowledge anything follows nobody, and has not to be led to the next primary.
+    // A standby that confirms no commits has no upstream, so it need not be repointed.
     const options = acknowledgements > 0 ? [] : ["-c", "primary_conninfo="];
     for (const other of this.#others) await this.#clone(other, ...options);
     await this.waitForStreaming();
@@ -188,7 +192,7 @@ export class BarePair {
     const log = openSync(join(this.#options.directory, `${server.name}.log`), "a", 0o600);
     const args = ["-D", server.pgdata, "-p", String(server.port), ...options];
     const child = spawn(join(this.#options.bindir, "postgres"), args, {
-      // Its own group: Ctrl-C is for the bench, which stops the servers itself.
+      // Use a separate process group, so that Ctrl-C reaches only the benchmark, which stops the servers itself.
       detached: true,
       stdio: ["ignore", log, log],
       ...(this.#account ?? {}),
@@ -206,7 +210,10 @@ export class BarePair {
     );
   }
 
-  /** `body` ends when the standby is out of recovery; then the others follow it. All sessions are opened beforehand. */
+  /**
+   * Runs `body`, which resolves when the standby has left recovery, and then repoints the followers. All sessions are
+   * opened in advance.
+   */
   async #replacing<T>(body: (promoter: Promoter) => Promise<T>): Promise<T> {
     const clients: pg.Client[] = [];
     const connect = async (server: BareServer) => {
@@ -273,7 +280,7 @@ class Promoter {
     const untilMs = performance.now() + deadlineMs;
     for (;;) {
       await this.client.query("SELECT pg_promote(false)").catch((error: unknown) => {
-        // Out of recovery already.
+        // The standby has already left recovery.
         if (!(error instanceof pg.DatabaseError) || error.code !== "55000") throw error;
       });
       const { rows } = await this.client.query<{ in_recovery: boolean }>("SELECT pg_is_in_recovery() AS in_recovery");

@@ -1,13 +1,13 @@
 /**
- * Hosts on one machine that do not take each other's processor: each gets the same share of one, however many there are, by a
- * control group of its own (the kernel's Documentation/scheduler/sched-bwc.rst). Version 1 or 2 of them; it needs root.
+ * Gives each simulated host the same CPU share, regardless of the number of hosts, by putting it in its own control
+ * group (see the kernel's Documentation/scheduler/sched-bwc.rst). Supports cgroup v1 and v2, and needs root.
  */
 
 import { accessSync, constants, existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describeError } from "../../src/control/errors.js";
 
-/** The least that the kernel hands out at a time: the shorter it is, the more a share is like a slow processor. */
+/** The kernel's minimum quota. The shorter it is, the more a share behaves like a slow CPU. */
 const quotaMicros = 1000;
 
 export interface CpuController {
@@ -15,7 +15,7 @@ export interface CpuController {
   readonly directory: string;
 }
 
-/** @param mounts as in /proc/self/mounts. @throws Error when no hierarchy limits processor time */
+/** @param mounts the content of /proc/self/mounts @throws Error if no hierarchy has the CPU controller */
 export function findCpuController(mounts = readFileSync("/proc/self/mounts", "utf8")): CpuController {
   for (const line of mounts.split("\n")) {
     const [, directory = "", type] = line.split(" ");
@@ -34,7 +34,7 @@ export class ProcessorShares {
   readonly #periodMicros: number;
   readonly #groups = new Map<string, string>();
 
-  /** @param share of one processor, up to 1. @throws Error when this user can not make control groups */
+  /** @param share a fraction of one CPU, up to 1 @throws Error if this user cannot create control groups */
   constructor(share: number, controller = findCpuController()) {
     this.#controller = controller;
     this.#periodMicros = Math.round(quotaMicros / share);
@@ -46,9 +46,9 @@ export class ProcessorShares {
   }
 
   /**
-   * From now on each host, with all that its processes start, has its share and no more.
-   * @param hosts process ids, by a name that stays the host's own
-   * @returns what gives them the whole machine again
+   * Limits each host, including the processes that it starts later, to its share.
+   * @param hosts process IDs by host name
+   * @returns a function that removes the limits
    */
   limit(hosts: ReadonlyMap<string, readonly number[]>): () => void {
     for (const [name, pids] of hosts) for (const pid of pids) moveUnlessEnded(pid, this.#groupOf(name));
@@ -59,7 +59,7 @@ export class ProcessorShares {
     return () => setAll(null);
   }
 
-  /** When all of their processes have ended. */
+  /** Call this after all processes in the groups have exited. */
   remove(): void {
     for (const group of this.#groups.values()) rmdirSync(group);
     this.#groups.clear();

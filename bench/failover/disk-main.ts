@@ -1,4 +1,7 @@
-/** Started by `failover-disk.ts`: a cluster whose nodes have a volume each. Prints the milliseconds of the rounds. */
+/**
+ * Runs the full-disk rounds on a cluster with one volume per node, and prints their durations in milliseconds. Started
+ * by `disk.ts`.
+ */
 import { join } from "node:path";
 import { serverAccount } from "../../src/cli/demo/demo-cluster.js";
 import { SmallDisk } from "../../test/lab/disk.js";
@@ -8,7 +11,7 @@ import type { FailoverOptions } from "./options.js";
 import { diskFilled } from "./rounds.js";
 import { makeCluster, Rounds, startScene } from "./run.js";
 
-/** Room for `max_wal_size`, and for what slots keep while a node comes back. */
+/** Room for `max_wal_size`, plus the WAL that slots retain while a node rejoins. */
 const diskMb = 1500;
 
 enterLab();

@@ -1,4 +1,4 @@
-/** The rounds with a full volume, in a process of their own: it enters namespaces, and its mounts end with it. */
+/** Runs the full-disk rounds in a separate process, so that its namespaces and mounts disappear when it exits. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { text } from "node:stream/consumers";
@@ -11,7 +11,10 @@ import type { Summaries } from "./result.js";
 
 const program = fileURLToPath(new URL("./disk-main.js", import.meta.url));
 
-/** Empty when it was not asked for, or beside other causes where it can not be measured. @throws Error when it is the only one there */
+/**
+ * Returns no results if this cause was not requested, or cannot be measured here.
+ * @throws Error if it cannot be measured and is the only cause
+ */
 export async function measureFullDisk(options: FailoverOptions): Promise<Summaries> {
   if (!options.causes.includes("disk")) return new Map();
   const problem = labProblem();

@@ -1,6 +1,6 @@
 /**
- * How long a multi-host client can not write when its primary fails or is switched over, beside what bare PostgreSQL
- * needs on the same machine in the same run.
+ * Measures the write outage of a multi-host client in a failover or switchover, compared with bare PostgreSQL in the
+ * same run.
  */
 
 import { loadavg } from "node:os";

@@ -6,11 +6,11 @@ import type { Programs } from "./run.js";
 
 export interface FailoverOptions extends Conditions, Programs {
   readonly json: boolean;
-  /** Several sizes in turns, each server with the same share of a processor. */
+  /** Alternate between several cluster sizes, giving each server the same CPU share. */
   readonly sizes: boolean;
-  /** The same on a cluster that Patroni manages. */
+  /** Also measure a cluster that Patroni manages. */
   readonly withPatroni: boolean;
-  /** What an earlier run has measured is not measured again. */
+  /** Reuse the results of an interrupted run. */
   readonly resume: boolean;
 }
 

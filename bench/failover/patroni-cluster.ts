@@ -1,6 +1,6 @@
 /**
- * Three servers that Patroni manages, with one etcd, all on the loopback address: the same client and the same faults as for a
- * cluster of pg_replica. Only for comparison, where the machine has both programs.
+ * Three servers managed by Patroni, with one etcd, all on the loopback address. They get the same client and faults as
+ * a pg_replica cluster. Used only for comparison, if both programs are installed.
  */
 
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
@@ -31,7 +31,7 @@ export interface PatroniOptions {
 
 const deadlineMs = 180_000;
 
-/** @returns what is missing for it, in words; null when it can run here */
+/** @returns a description of the missing prerequisites, or null if Patroni can run here */
 export function patroniProblem(): string | null {
   const missing = ["patroni", "etcd"].filter((name) => findProgram(name) === null);
   if (missing.length === 0) return null;
@@ -89,7 +89,7 @@ export class PatroniCluster implements Subject {
     });
   }
 
-  /** Nothing is made before `start()`. */
+  /** Creates nothing until `start()`. */
   static async prepare(options: PatroniOptions): Promise<PatroniCluster> {
     return new PatroniCluster(options, await freePorts(8));
   }
@@ -117,7 +117,7 @@ export class PatroniCluster implements Subject {
     await this.steady();
   }
 
-  /** Both standbys have replayed everything, and Patroni knows of nothing that is under way. */
+  /** Waits until both standbys have replayed everything and Patroni is idle. */
   async steady(): Promise<SubjectNode> {
     let primary: Node | null = null;
     await waitUntil("a primary and two standbys that have replayed everything", async () => {
@@ -180,7 +180,7 @@ export class PatroniCluster implements Subject {
     return started?.pid ?? null;
   }
 
-  /** Patroni first, so that it sees nothing of the server's end. The etcd is on another host. */
+  /** Kill Patroni first, so that it does not see the server exit. etcd counts as being on another host. */
   async #killHost(node: Node): Promise<void> {
     const patroni = this.#processes.get(node.name);
     if (patroni?.pid !== undefined) signal(-patroni.pid, "SIGKILL");
@@ -200,7 +200,7 @@ export class PatroniCluster implements Subject {
     if (!answer.ok) throw new Error(`Patroni refused the switchover (${answer.status}): ${await answer.text()}`);
   }
 
-  /** As any node that answers sees them. */
+  /** Returns the members as reported by the first node that answers. */
   async #members(): Promise<readonly Member[]> {
     const problems: string[] = [];
     for (const { name, apiPort } of this.#nodes) {
@@ -249,7 +249,7 @@ export class PatroniCluster implements Subject {
         ],
         parameters: {
           unix_socket_directories: directory,
-          // As pg_replica has it: PostgreSQL's own 5 s would only make it slower.
+          // The same value as with pg_replica. PostgreSQL's default of 5 s would slow Patroni down.
           wal_retrieve_retry_interval: "500ms",
           ...settings,
         },
@@ -275,7 +275,7 @@ export class PatroniCluster implements Subject {
     const log = openSync(join(directory, `${name}.log`), "a", 0o600);
     const child = spawn(program, args, {
       cwd: directory,
-      // Its own group: Ctrl-C is for the bench, which ends everything itself.
+      // Use a separate process group, so that Ctrl-C reaches only the benchmark, which stops everything itself.
       detached: true,
       stdio: ["ignore", log, log],
       env: { PATH: process.env.PATH, LANG: "C.UTF-8", HOME: directory },

@@ -1,19 +1,19 @@
-/** What is compared with Patroni, and how that is set. */
+/** The configurations and results of the comparison with Patroni. */
 
 import type { Machine } from "../lib/machine.js";
 import type { Cause, Kind } from "./result.js";
 
-/** Seconds, by the names that Patroni gives them. */
+/** Timeouts in seconds, under Patroni's names. */
 export interface PatroniTimes {
   readonly ttl: number;
   readonly loop_wait: number;
   readonly retry_timeout: number;
-  /** So long a crashed primary may take to come back before another one is made. */
+  /** How long a crashed primary may take to restart before a standby is promoted. */
   readonly primary_start_timeout: number;
 }
 
 export const speeds: ReadonlyArray<{ readonly name: string; readonly times: PatroniTimes }> = [
-  // The least that Patroni's manual allows for each.
+  // The minimum values that Patroni's manual allows.
   { name: "Patroni, fastest", times: { ttl: 20, loop_wait: 1, retry_timeout: 3, primary_start_timeout: 0 } },
   { name: "Patroni, defaults", times: { ttl: 30, loop_wait: 10, retry_timeout: 10, primary_start_timeout: 300 } },
 ];
@@ -24,7 +24,7 @@ export const comparedCauses = ["postmaster", "host", "switchover"] as const sati
 export interface ManagerRun {
   readonly name: string;
   readonly settings: string;
-  /** Milliseconds of each round. */
+  /** The duration of each round, in milliseconds. */
   readonly values: Readonly<Partial<Record<Kind, readonly number[]>>>;
 }
 

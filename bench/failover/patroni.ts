@@ -1,4 +1,4 @@
-/** The same client and the same faults on a cluster that Patroni manages, at two speeds. */
+/** Runs the same client and faults against a Patroni cluster, with two sets of timeouts. */
 import { loadavg } from "node:os";
 import { join } from "node:path";
 import Table from "cli-table3";

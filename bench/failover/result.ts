@@ -16,21 +16,21 @@ export const kindNames: Readonly<Record<Kind, string>> = {
   bareSwitchover: "bare: fast shutdown, pg_promote",
 };
 
-/** One cluster, and what happens to it. */
+/** One cluster and the faults to inject into it. */
 export interface Conditions {
   readonly rounds: number;
   readonly causes: readonly Cause[];
   readonly nodes: number;
   readonly failoverTimeoutMs: number;
-  /** The cluster in quorum mode, and commits of the bare primary wait for as many standbys. */
+  /** True if the cluster uses quorum mode. The bare primary then waits for the same number of standbys. */
   readonly quorum: boolean;
 }
 
 export type Summaries = ReadonlyMap<Kind, Summary>;
 
 /**
- * What takes turns on one cluster: a full disk needs another one. A switchover is compared with a bare one, everything else with a
- * bare promotion.
+ * The kinds of round that alternate on one cluster; a full disk needs a separate one. The baseline is a bare switchover
+ * for switchovers, and a bare promotion for everything else.
  */
 export function kindsOf(asked: readonly Cause[]): ReadonlyArray<Exclude<Kind, "disk">> {
   const wanted = asked.filter((cause) => cause !== "disk");
@@ -41,8 +41,8 @@ export function kindsOf(asked: readonly Cause[]): ReadonlyArray<Exclude<Kind, "d
 }
 
 /**
- * How long the client waits for an answer before it takes a server for silent: shorter than any failover from a silent
- * host can be, so that a client which notices late is not what is measured.
+ * How long the client waits for a reply before it gives up on a server. This is shorter than any failover from a silent
+ * host, so that the client's own delay is not measured.
  */
 export function clientDeadlineMs(failoverTimeoutMs: number): number {
   return Math.min(1000, 0.8 * failoverTimeoutMs);
@@ -67,11 +67,11 @@ export interface FailoverResult extends Omit<Conditions, "causes"> {
   readonly hostOverTimeoutInBare: number | null;
   readonly switchoverRatio: number | null;
   readonly floors: Readonly<Record<Cause, Floor | null>>;
-  /** Milliseconds of each round. */
+  /** The duration of each round, in milliseconds. */
   readonly values: Readonly<Partial<Record<Kind, readonly number[]>>>;
 }
 
-/** All keys are always there; what was not measured is null. */
+/** Every key is always present. Values that were not measured are null. */
 export function evaluate(conditions: Conditions, summaries: Summaries): FailoverResult {
   const { rounds, nodes, failoverTimeoutMs, quorum } = conditions;
   const median = (kind: Kind) => summaries.get(kind)?.median ?? null;

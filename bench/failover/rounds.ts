@@ -1,4 +1,6 @@
-/** One round of each measurement: a client writes all the time, something happens, and the client tells how long it took. */
+/**
+ * One round of each measurement: a client writes continuously, a fault is injected, and the client reports the outage.
+ */
 import { setTimeout as delay } from "node:timers/promises";
 import { ClusterWriter, type WriterOptions, withClient } from "../../src/cli/demo/cluster-writer.js";
 import type { SmallDisk } from "../../test/lab/disk.js";
@@ -7,14 +9,17 @@ import type { Subject, SubjectNode } from "./subject.js";
 
 export const table = "bench_writes";
 const deadlineMs = 120_000;
-/** Writes before the fault, so that everything that streams or is cached is as it is in a busy cluster. */
+/** The number of writes before the fault, which warm up streaming and caches. */
 const writesBefore = 50;
 
 /** The id of the first row of the next round: rows of earlier rounds stay. */
 let nextId = 1;
 
 interface Hosts {
-  /** Called when the client writes, before the fault: it may slow the servers down. @returns what ends that */
+  /**
+   * Called before the fault, once the client is writing. It may slow the servers down.
+   * @returns a function that undoes this
+   */
   readonly confine?: (() => () => void) | undefined;
 }
 
@@ -25,14 +30,14 @@ export interface BareScene extends Hosts {
 /** One cluster, and the client that writes to it. */
 export interface Scene extends Hosts {
   readonly subject: Subject;
-  /** How long the client waits for an answer before it takes a server for silent. */
+  /** How long the client waits for a reply before it gives up on a server. */
   readonly clientDeadlineMs: number;
 }
 
 /** @returns milliseconds from the fault to the first acknowledged write that was sent after it */
 export function postmasterKilled(scene: Scene): Promise<number> {
   return outage(scene, (old) => {
-    // Found beforehand, as for the bare pair: looking through the machine's processes is no part of the outage.
+    // Find the processes in advance, as for the bare pair, so that the search is not counted as outage.
     const postmaster = old.postmasterPid();
     if (postmaster === null) throw new Error(`node ${old.name} has no postmaster to kill`);
     return { begin: () => void process.kill(postmaster, "SIGKILL"), heal: () => {} };
@@ -51,7 +56,7 @@ export function serverHung(scene: Scene): Promise<number> {
   return outage(scene, (old) => freezing(() => old.freezeServer()));
 }
 
-/** From one moment to the next, as when another program takes all that is free. */
+/** Fill the volume at once, as if another program had taken all free space. */
 export function diskFilled(scene: Scene, disks: ReadonlyMap<string, SmallDisk>): Promise<number> {
   return outage(scene, ({ name }) => {
     const disk = disks.get(name);
@@ -75,7 +80,7 @@ function freezing(freeze: () => () => void): Fault {
   };
 }
 
-/** The node that failed is back at the end, so that the next round finds all of them. */
+/** Bring the failed node back, so that the next round starts with all nodes. */
 async function outage(scene: Scene, faultOf: (old: SubjectNode) => Fault): Promise<number> {
   const old = await scene.subject.steady();
   const fault = faultOf(old);
@@ -103,14 +108,15 @@ export async function switchedOver(scene: Scene): Promise<number> {
     await command;
     return gap;
   });
-  // The start of the old primary would make the next round slower, which is that of a bare limit.
+  // Wait for the old primary to start, or its startup would slow the next round, which measures the baseline.
   await scene.subject.steady();
   return took;
 }
 
 /**
- * A standby gets the segment in which a new timeline begins once more from its first byte, and a commit that waits for that standby
- * waits for all of it. The bare pair's is always next to empty, since the copy that ends each of its rounds begins a new one.
+ * A standby receives the first segment of a new timeline again from its beginning, and a synchronous commit waits for
+ * all of it. The bare pair's segment is always nearly empty, because the base backup at the end of each round starts a
+ * new one.
  */
 async function beginSegment(subject: Subject): Promise<void> {
   const { name } = await subject.steady();
@@ -148,7 +154,7 @@ function clientOf({ subject, clientDeadlineMs, confine }: Scene): Client {
   return { servers: subject.servers, attemptTimeoutMs: clientDeadlineMs, leavesSilent: true, confine };
 }
 
-/** @param measure gets the client, and which start of which server it has written to until now */
+/** @param measure receives the client, and the server instance that it has been writing to */
 async function withWriter<T>(
   { confine, ...client }: Client,
   measure: (writer: ClusterWriter, before: string) => Promise<T>,
@@ -160,7 +166,7 @@ async function withWriter<T>(
   try {
     await waitFor(writer, "the client to write", () => writer.acknowledged.length >= writesBefore);
     free = confine?.();
-    // A write that waited meanwhile is no part of a gap.
+    // A write that was waiting during the preparation must not count as part of the gap.
     const written = writer.acknowledged.length;
     await waitFor(writer, "the client to go on", () => writer.acknowledged.length > written);
     return await measure(writer, writer.last?.returned ?? "");
@@ -171,7 +177,9 @@ async function withWriter<T>(
   }
 }
 
-/** A server that was started again is another one: what its old processes still acknowledge is not the end of the outage. */
+/**
+ * A restarted server counts as a new instance, so that acknowledgements from its old processes do not end the outage.
+ */
 async function firstElsewhere(writer: ClusterWriter, sinceMs: number, before: string): Promise<{ ackedMs: number }> {
   const find = () => writer.acknowledged.find(({ sentMs, returned }) => sentMs >= sinceMs && returned !== before);
   await waitFor(writer, "the client to write on another server than before", () => find() !== undefined);
@@ -185,7 +193,10 @@ async function writeGap(writer: ClusterWriter, sinceMs: number, before: string):
   return first.ackedMs - last.ackedMs;
 }
 
-/** Looks only: times come from the client's own notes, so the interval of the looks does not count. */
+/**
+ * Polls until the condition holds. Times come from the client's own records, so the polling interval does not affect
+ * them.
+ */
 async function waitFor(writer: ClusterWriter, what: string, done: () => boolean): Promise<void> {
   const untilMs = performance.now() + deadlineMs;
   while (!done()) {

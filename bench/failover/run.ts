@@ -1,4 +1,4 @@
-/** One cluster and one bare pair, and all the rounds on them. */
+/** Runs all rounds on one cluster and one bare pair. */
 import { chmod, copyFile, mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { prepareTable } from "../../src/cli/demo/cluster-writer.js";
@@ -26,15 +26,15 @@ import { ReplicaSubject } from "./subject.js";
 
 export interface Programs {
   readonly bindir: string;
-  /** Another build of pg_replica than the installed one. */
+  /** A build of pg_replica to use instead of the installed one. */
   readonly bundle: string | null;
-  /** The servers' folder stays. */
+  /** Keep the servers' directory afterwards. */
   readonly keep: boolean;
 }
 
 export const serverSettings = { shared_buffers: "32MB", max_wal_size: "256MB" };
 
-/** All causes but the full disk, which is `failover-disk.ts`. */
+/** Measures every cause except a full disk, which is in `disk.ts`. */
 export async function measure(conditions: Conditions, programs: Programs): Promise<Summaries> {
   if (kindsOf(conditions.causes).length === 0) return new Map();
   return inDirectory(programs.keep, async (directory) => {
@@ -52,7 +52,7 @@ export async function measure(conditions: Conditions, programs: Programs): Promi
   });
 }
 
-/** A cluster, its bare limit, and what was measured on them so far. */
+/** A cluster, its bare baseline, and their results so far. */
 export class Stage {
   readonly #cluster: DemoCluster;
   readonly #pair: BarePair;
@@ -72,14 +72,14 @@ export class Stage {
     this.#rounds = new Rounds(conditions, cluster);
   }
 
-  /** Nothing runs before `start()`. @param shares what each server has of the machine while a round is measured; null: all of it */
+  /** Starts nothing until `start()`. @param shares each server's CPU share during a round, or null for no limit */
   static async create(
     conditions: Conditions,
     programs: Programs,
     directory: string,
     shares: ProcessorShares | null = null,
   ): Promise<Stage> {
-    // The servers' user has to get through it.
+    // The servers' user must be able to traverse this directory.
     await mkdir(directory, { recursive: true, mode: 0o711 });
     const cluster = await makeCluster(conditions, programs, join(directory, "c"));
     const pair = await BarePair.prepare({
@@ -87,7 +87,7 @@ export class Stage {
       bindir: programs.bindir,
       settings: serverSettings,
       hosts: conditions.nodes,
-      // With the primary itself a majority, as the product has it.
+      // These standbys and the primary form a majority, as in the product.
       acknowledgements: conditions.quorum ? Math.floor(conditions.nodes / 2) : 0,
     });
     return new Stage(conditions, cluster, pair, shares);
@@ -134,7 +134,7 @@ export async function startScene({ nodes, failoverTimeoutMs }: Conditions, clust
   return { subject: new ReplicaSubject(cluster), clientDeadlineMs: clientDeadlineMs(failoverTimeoutMs) };
 }
 
-/** One round of each kind; it resolves with milliseconds. */
+/** For each kind, a function that runs one round and resolves with its duration in milliseconds. */
 type Runs = ReadonlyArray<readonly [Kind, () => Promise<number>]>;
 
 function runsOf({ causes }: Conditions, scene: Scene, bare: BareScene): Runs {
@@ -150,7 +150,7 @@ function runsOf({ causes }: Conditions, scene: Scene, bare: BareScene): Runs {
   return kindsOf(causes).map((kind) => [kind, runs[kind]]);
 }
 
-/** Rounds of all kinds take turns, so that they share the machine's moods. */
+/** Alternate the kinds, so that changes in the machine's speed affect them equally. */
 export class Rounds {
   readonly #values = new Map<Kind, number[]>();
 
@@ -163,7 +163,7 @@ export class Rounds {
     return new Map([...this.#values].map(([kind, list]) => [kind, summarize(list)]));
   }
 
-  /** One of each kind. */
+  /** Runs one round of each kind. */
   async run(number: number, runs: Runs): Promise<void> {
     const { cluster } = this;
     const { quorum, rounds, nodes } = this.conditions;
@@ -194,7 +194,7 @@ export async function makeCluster(
   const copy = `${directory}.mjs`;
   await copyFile(bundle, copy);
   await chmod(copy, 0o644);
-  // The supervisor starts "NODE BUNDLE agent"; this stands in for NODE and takes the other bundle.
+  // The supervisor runs "NODE BUNDLE agent". This script replaces NODE and runs the other bundle.
   const node = `${directory}.node`;
   await writeFile(node, `#!/bin/sh\nshift\nexec "${process.execPath}" "${copy}" "$@"\n`);
   await chmod(node, 0o755);

@@ -1,4 +1,4 @@
-/** The tables of the rounds, on the terminal. */
+/** Prints the results as tables. */
 import Table from "cli-table3";
 import { summarize } from "../lib/statistics.js";
 import { type FailoverResult, type Floor, type Kind, kindNames } from "./result.js";

@@ -14,7 +14,7 @@ const defaultTimeoutMs = 3000;
 
 export const sizes: readonly Point[] = [3, 5, 7, 9].map((nodes) => ({ nodes, failoverTimeoutMs: defaultTimeoutMs }));
 
-/** More nodes may not make the end of a server last longer: the slowest size's median to the fastest one's. */
+/** The limit for the ratio of the slowest size's median to the fastest size's, after a postmaster kill. */
 const flatLimit = 1.2;
 
 export interface Flatness {
@@ -34,7 +34,7 @@ export interface MeasuredSizes {
   readonly loadBefore: readonly number[];
 }
 
-/** Of a processor, whatever the size: there is as much for each node of the largest cluster, and for the client. */
+/** Each node's CPU share at every size, chosen so that the largest cluster and the client fit on the machine. */
 export function shareOfHost(processors: number): number {
   return Math.min(1, processors / (Math.max(...sizes.map(({ nodes }) => nodes)) + 1));
 }

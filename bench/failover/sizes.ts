@@ -1,6 +1,6 @@
 /**
- * Whether a failover takes longer with more nodes where each has a host of its own. On one machine nine nodes wait for the processors
- * that three have to themselves; here each has the same share of one, and all sizes take turns.
+ * Measures whether a failover takes longer with more nodes. On one machine, nine nodes would compete for CPUs that
+ * three have to themselves, so each node gets the same CPU share, and the sizes alternate.
  */
 import { availableParallelism, loadavg } from "node:os";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-/** What a measured failover needs of a cluster, whoever manages it. */
+/** The operations that the benchmark needs from a cluster, whether pg_replica or Patroni manages it. */
 import type { WriterOptions } from "../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
@@ -9,7 +9,7 @@ export type Servers = WriterOptions["servers"];
 
 export interface Subject {
   readonly servers: Servers;
-  /** Until every node works and nothing is under way. @returns the primary */
+  /** Waits until every node is healthy and no change is in progress. @returns the primary */
   steady(): Promise<SubjectNode>;
 }
 
@@ -18,11 +18,11 @@ export interface SubjectNode {
   postmasterPid(): number | null;
   killHost(): Promise<void>;
   startHost(): void;
-  /** All of the node stands still: nobody gets an answer, nor a reset. @returns what makes it go on */
+  /** Freezes the whole node, so that peers get neither replies nor resets. @returns a function that resumes it */
   freezeHost(): () => void;
-  /** The server stands still, and who manages it lives. */
+  /** Freezes the server but not its manager. */
   freezeServer(): () => void;
-  /** To any other node. Resolves when the command has ended. */
+  /** Switches over to any other node. Resolves when the command has finished. */
   switchOver(): Promise<void>;
 }
 
@@ -39,7 +39,7 @@ export class ReplicaSubject implements Subject {
     return this.#cluster.nodes.map((node) => ({ name: node.name, config: serverConfig(this.#cluster, node) }));
   }
 
-  /** Healthy, the Raft leader on the primary again, and nothing under way. */
+  /** Waits until the cluster is healthy and idle, and the primary is the Raft leader again. */
   async steady(): Promise<SubjectNode> {
     const cluster = this.#cluster;
     await cluster.waitForHealthy(deadlineMs);
@@ -49,7 +49,8 @@ export class ReplicaSubject implements Subject {
       async () => {
         const view = await primary.view();
         if (view.leader !== primary.name) return `the leader is ${view.leader ?? "nobody"}`;
-        // Not by the view: in a calm cluster what a standby tells may always be older than the primary's last probe.
+        // Do not use the view: in an idle cluster, a standby's report can always be older than the primary's last
+        // probe.
         return (await standbysBehind(cluster)) || true;
       },
       deadlineMs,

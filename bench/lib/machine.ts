@@ -1,4 +1,4 @@
-/** What a result was measured on. */
+/** Describes the machine on which a result was measured. */
 import { execFileSync } from "node:child_process";
 import { cpus, release, totalmem } from "node:os";
 import { join } from "node:path";
@@ -12,10 +12,10 @@ export interface Machine {
   readonly kernel: string;
   readonly node: string;
   readonly postgres: string;
-  /** Processor time; they differ much between machines, virtual ones above all. */
+  /** CPU time of these operations, which varies widely between machines, especially virtual ones. */
   readonly systemCallMicros: number;
   readonly pageFaultMicros: number;
-  /** During the bench; older results do not have it. */
+  /** Measured during the benchmark; absent from older results. */
   readonly stealPercent?: number;
 }
 
@@ -34,7 +34,7 @@ export function machine(bindir: string): Machine {
   };
 }
 
-/** Of this process: how busy the machine is does not count. */
+/** Uses this process's CPU time, so that other load does not affect the result. */
 function cpuMicros(work: () => void): number {
   const before = process.cpuUsage();
   work();
@@ -46,7 +46,7 @@ const calls = 100_000;
 
 function systemCallMicros(): number {
   const total = cpuMicros(() => {
-    // Asks the kernel each time: a parent can change.
+    // This makes a system call every time, because the parent process can change.
     for (let number = 0; number < calls; number++) process.ppid;
   });
   return round(total / calls, 2);

@@ -1,4 +1,4 @@
-/** Results of the parts of a long run, kept until all are there: a run that broke off goes on where it was. */
+/** Stores the results of each part of a long run, so that an interrupted run can resume. */
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 
@@ -6,7 +6,7 @@ export class Parts<T> {
   readonly #file: string;
   readonly #found = new Map<string, T>();
 
-  /** What an earlier run has left counts only when the caller says so: the program may be another one since. */
+  /** Earlier results are reused only on request, because the program may have changed since. */
   constructor(file: string, { resume }: { readonly resume: boolean }) {
     this.#file = file;
     if (!resume || !existsSync(file)) return;
@@ -24,7 +24,7 @@ export class Parts<T> {
     return part;
   }
 
-  /** All of it is told. */
+  /** Call this once the complete result has been reported. */
   forget(): void {
     rmSync(this.#file, { force: true });
   }

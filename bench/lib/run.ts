@@ -1,9 +1,9 @@
-/** What every bench needs around its measurement. */
+/** Setup and cleanup shared by all benchmarks. */
 import { chmod, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-/** For the servers' files; removed afterwards, unless they are to be kept. */
+/** The directory for the servers' files. It is removed afterwards, unless the caller keeps it. */
 export async function inDirectory<T>(keep: boolean, use: (directory: string) => Promise<T>): Promise<T> {
   const directory = await mkdtemp(join(tmpdir(), "pg_replica-bench-"));
   await chmod(directory, 0o711);
@@ -15,27 +15,28 @@ export async function inDirectory<T>(keep: boolean, use: (directory: string) => 
   }
 }
 
-/** One for all pairs of a bench: each would add its listeners. */
+/** Shared by all pairs of a benchmark, to avoid adding listeners for each. */
 let stopped: Promise<never> | null = null;
 
-/** Ctrl-C ends the measurement, and what it started ends with it. */
+/** Ctrl-C stops the measurement and the processes that it started. */
 export async function unlessStopped<T>(work: Promise<T>): Promise<T> {
   stopped ??= new Promise<never>((_, reject) => {
     const stop = () => reject(new Error("stopped"));
-    // More than once: `timeout` sends it to the process and to its group, and the second one would end it in the middle of that.
+    // Keep the handler installed: `timeout` signals both the process and its group, and the second signal would
+    // interrupt the cleanup.
     process.on("SIGINT", stop).on("SIGTERM", stop).on("SIGHUP", stop);
   });
-  // What fails after that has been stopped is no news.
+  // Errors are expected once the servers have been stopped.
   work.catch(() => undefined);
   return Promise.race([work, stopped]);
 }
 
-/** Progress: the result alone goes to standard output. */
+/** Prints progress to standard error. Standard output is reserved for the result. */
 export function note(text: string): void {
   console.error(text);
 }
 
-/** @throws Error when the option's text is no whole number from 1 on */
+/** @throws Error if the option is not a positive integer */
 export function wholeNumber(option: string, text: string): number {
   const value = Number(text);
   if (!Number.isInteger(value) || value < 1) throw new Error(`${option} takes a number from 1, not "${text}"`);

@@ -1,4 +1,4 @@
-/** What is told of a few measured values. */
+/** Summary statistics for small samples. */
 export interface Summary {
   readonly median: number;
   readonly min: number;
@@ -11,7 +11,7 @@ export function summarize(values: readonly number[]): Summary {
   return { median: percentile(values, 50), min: percentile(values, 0), max: percentile(values, 100), values };
 }
 
-/** Between two values the place decides (linear). @throws Error when there are no values */
+/** Interpolates linearly between neighboring values. @throws Error if there are no values */
 export function percentile(values: readonly number[], percent: number): number {
   if (values.length === 0) throw new Error("there is nothing to summarize");
   const sorted = [...values].sort((a, b) => a - b);
@@ -28,8 +28,8 @@ export function round(value: number, digits = 1): number {
 const resamples = 2000;
 
 /**
- * Where the median of what `values` were drawn from lies with 95 % (percentile bootstrap). The same values give the same
- * answer. @throws Error when there are no values
+ * Returns the 95% confidence interval of the median (percentile bootstrap). The result is deterministic.
+ * @throws Error if there are no values
  */
 export function medianInterval(values: readonly number[]): readonly [number, number] {
   const random = generator(2_463_534_242);

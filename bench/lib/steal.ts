@@ -1,11 +1,14 @@
-/** Steal time: a virtual machine's processor had work, and its host ran something else (proc_stat(5)). */
+/** Measures steal time, during which a virtual CPU had work but the hypervisor ran something else (proc_stat(5)). */
 import { readFileSync } from "node:fs";
 import { round } from "./statistics.js";
 
-/** The columns of /proc/stat from `user` to `steal`; those of guests, behind them, are counted in `user` and `nice` already. */
+/**
+ * The columns of /proc/stat from `user` to `steal`. The guest columns that follow are already included in `user` and
+ * `nice`.
+ */
 const columns = 8;
 
-/** @returns percent of all processors' time, idle too, between two texts of /proc/stat */
+/** @returns steal time as a percentage of all CPU time, including idle time, between two readings of /proc/stat */
 export function stealPercent(before: string, after: string): number {
   const earlier = ticksOf(before);
   const passed = ticksOf(after).map((ticks, column) => ticks - (earlier[column] ?? 0));
@@ -22,7 +25,7 @@ function ticksOf(stat: string): number[] {
 const readStat = () => readFileSync("/proc/stat", "utf8");
 const atStart = readStat();
 
-/** Since the start of this bench. */
+/** Returns the steal percentage since the benchmark started. */
 export function stealPercentSoFar(): number {
   return stealPercent(atStart, readStat());
 }

@@ -1,15 +1,15 @@
-/** What one durable append costs here without anything around it: the limit of a commit. */
+/** Measures a single durable append, which is the lower bound for a commit. */
 import { type FileHandle, open, rm, statfs } from "node:fs/promises";
 import { join } from "node:path";
 
-/** @returns milliseconds of each append of so many bytes followed by fdatasync */
+/** @returns the duration in milliseconds of each append and fdatasync */
 export function bareAppends(directory: string, count: number, bytes: number): Promise<number[]> {
   return bareMajorityAppends(directory, count, bytes, 1);
 }
 
 /**
- * The same for so many files at once, as when all nodes of a group have their logs on one disk: each time ends when most
- * of the files are durable. Needs a libuv thread for each file (UV_THREADPOOL_SIZE).
+ * Appends to several files at once, as when all nodes keep their logs on one disk. Each sample ends when a majority of
+ * the files is durable. Needs one libuv thread per file (UV_THREADPOOL_SIZE).
  */
 export async function bareMajorityAppends(
   directory: string,

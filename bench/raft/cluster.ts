@@ -1,4 +1,4 @@
-/** A Raft group of processes on this machine: starts, freezes and kills them, and asks them how they are. */
+/** Starts, freezes, kills and queries a Raft group of local processes. */
 import { type ChildProcess, fork } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
@@ -16,14 +16,14 @@ export interface RaftClusterOptions {
   readonly compactEvery: number;
 }
 
-/** Bounds a run that hangs; nothing measured comes near it. */
+/** Ends a run that hangs. No measured time comes close to it. */
 const deadlineMs = 60_000;
 const pollMs = 20;
 const program = fileURLToPath(new URL("./node.js", import.meta.url));
 
 type Answer = NodeReport | LoadResult;
 
-/** Every process that was started and has not ended; killed when this process exits, on whatever path. */
+/** The running child processes, which are killed however this process exits. */
 const alive = new Set<ChildProcess>();
 process.on("exit", () => {
   for (const child of alive) child.kill("SIGKILL");
@@ -45,7 +45,7 @@ export class RaftProcess {
   readonly #child: ChildProcess;
   readonly #cluster: RaftCluster;
   readonly #waiting = new Map<number, (answer: Answer) => void>();
-  /** Rejects when the process ends although nobody killed it, or says that it can not go on. */
+  /** Rejects if the process exits unexpectedly or reports a fatal error. */
   readonly #failed: Promise<never>;
   #fail: (error: Error) => void = () => undefined;
   #nextRequest = 1;
@@ -98,7 +98,7 @@ export class RaftProcess {
     this.#child.kill("SIGCONT");
   }
 
-  /** Resolves when it is gone. */
+  /** Resolves when the process has exited. */
   async kill(): Promise<void> {
     this.#killed = true;
     if (this.#child.exitCode !== null || this.#child.signalCode !== null) return;
@@ -115,7 +115,7 @@ export class RaftProcess {
   }
 
   #tell(message: ToNode): void {
-    // It fails when the process has ended, which "exit" tells better.
+    // Sending fails if the process has exited, and the "exit" event reports that.
     this.#child.send(message, () => undefined);
   }
 
@@ -138,7 +138,7 @@ export class RaftCluster {
   readonly #nodes = new Map<number, RaftProcess>();
   readonly #listeners = new Set<(id: number, event: NodeEvent, atMs: number) => void>();
 
-  /** Resolves when the group has a leader and everybody follows it. */
+  /** Resolves when the group has a leader and all nodes follow it. */
   static async start(options: RaftClusterOptions): Promise<RaftCluster> {
     const cluster = new RaftCluster(options, await freePorts(options.size));
     try {
@@ -196,7 +196,7 @@ export class RaftCluster {
     for (const listener of [...this.#listeners]) listener(id, event, atMs);
   }
 
-  /** The first such event from now on, and when it came. */
+  /** Resolves with the next event of this kind and its time. */
   async next<Kind extends NodeEvent["kind"]>(
     kind: Kind,
     matches: (id: number) => boolean,
@@ -215,7 +215,10 @@ export class RaftCluster {
     }
   }
 
-  /** One leader that has committed in its term, everybody connected, everything applied everywhere. @returns the leader */
+  /**
+   * Waits until one leader has committed in its term, and all nodes are connected and have applied everything.
+   * @returns the leader
+   */
   async steady(): Promise<number> {
     const untilMs = performance.now() + deadlineMs;
     for (;;) {

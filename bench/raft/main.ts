@@ -1,4 +1,6 @@
-/** What a Raft group costs by its size: the product's core, log, driver and transport, each node in its own process. */
+/**
+ * Measures Raft at several group sizes, with the product's core, log, driver and transport, and one process per node.
+ */
 
 import { rmSync } from "node:fs";
 import { mkdir, mkdtemp, readFile, writeFile } from "node:fs/promises";
@@ -58,7 +60,7 @@ async function main(): Promise<number> {
   const place = options.directory ?? tmpdir();
   await mkdir(place, { recursive: true });
   const directory = await mkdtemp(join(place, "pg_replica-raft-bench-"));
-  // On whatever path this process ends; a node that is dying may still make a file.
+  // Clean up however this process exits. Retries are needed because a dying node can still create a file.
   process.on("exit", () => rmSync(directory, { recursive: true, force: true, maxRetries: 10, retryDelay: 50 }));
   try {
     const result = await unlessStopped(measure(options, directory));

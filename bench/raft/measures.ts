@@ -1,4 +1,4 @@
-/** What the Raft bench measures of one group size. */
+/** The Raft benchmark's measurements for one group size. */
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { compactEvery } from "../../src/agent/consensus/raft-settings.js";
@@ -9,10 +9,10 @@ import { RaftCluster } from "./cluster.js";
 import type { RaftBenchOptions } from "./options.js";
 import type { NodeReport } from "./protocol.js";
 
-/** About what a command of the control plane takes. */
+/** The approximate size of a cluster command. */
 export const payloadBytes = 128;
 export const batchOutstanding = 256;
-/** One entry of that size in the log's own format: the bare append writes as much. */
+/** The on-disk size of such an entry. The baseline append writes the same amount. */
 const bareAppendBytes = payloadBytes + 100;
 const countedSingle = 200;
 const countedBatched = 5000;
@@ -29,20 +29,23 @@ export interface PerCommit {
   readonly cpuMs: number;
 }
 
-/** In units of the minimum election timeout beside milliseconds. */
+/** Times in milliseconds, and as multiples of the minimum election timeout. */
 export interface LeaderLoss extends Latency {
   readonly medianTimeouts: number;
   readonly p99Timeouts: number;
-  /** What the timers alone make of the median: see {@link idealTimeouts}. */
+  /** The median that the timers alone would give: see {@link idealTimeouts}. */
   readonly idealMedianTimeouts: number;
 }
 
 export interface SingleClient extends Latency {
   readonly perSecond: number;
-  /** One append + fdatasync alone, and the median over it. */
+  /** A single append and fdatasync, and the ratio of the median to it. */
   readonly bare: Latency;
   readonly ratio: number;
-  /** As many at once as there are nodes, until most are durable: what this one disk allows, and the median over it. */
+  /**
+   * One concurrent append per node until a majority is durable, which is this disk's limit, and the ratio of the median
+   * to it.
+   */
   readonly bareTogether: Latency;
   readonly ratioTogether: number;
 }
@@ -61,11 +64,11 @@ export interface SizeResult {
     readonly entries: number;
     readonly medianMs: number;
     readonly maxMs: number;
-    /** Of the median: until the process runs our code, and reading the log. */
+    /** Parts of the median: process startup, and reading the log. */
     readonly processMs: number;
     readonly openMs: number;
   };
-  /** Leaders that changed during the batched load although nobody killed them. */
+  /** Unprovoked leader changes during the batched load. */
   readonly disturbances: number;
 }
 
@@ -103,7 +106,7 @@ async function measureCommits(
   proposals: number,
   tell: (text: string) => void,
 ): Promise<Commits> {
-  // First, since code that has not run yet is slow: what is timed comes after it.
+  // Run this first, to warm up the code before the timed measurements.
   const perCommitBatched = await countedLoad(cluster, Math.min(countedBatched, proposals), batchOutstanding);
   const single = await measureSingle(cluster, directory, options);
   tell(`one client: ${single.perSecond} commits/s, median ${single.medianMs} ms (bare ${single.bare.medianMs} ms)`);
@@ -128,7 +131,7 @@ async function measureCommits(
   };
 }
 
-/** The bare appends before and after: such a machine changes from one second to the next. */
+/** Measure the baseline before and after, because a shared machine's speed changes from second to second. */
 async function measureSingle(
   cluster: RaftCluster,
   directory: string,
@@ -165,7 +168,7 @@ interface Load {
   readonly disturbances: number;
 }
 
-/** A leader that loses its office under the load is told, and the rest goes through the next one. */
+/** If the leader steps down under the load, the remaining proposals go to its successor. */
 async function load(cluster: RaftCluster, count: number, outstanding: number): Promise<Load> {
   const latenciesMs: number[] = [];
   let [done, elapsedMs, disturbances] = [0, 0, 0];
@@ -180,7 +183,7 @@ async function load(cluster: RaftCluster, count: number, outstanding: number): P
   }
 }
 
-/** Apart from the others, since counting bytes takes time. */
+/** Measured separately, because counting bytes takes time. */
 async function countedLoad(cluster: RaftCluster, count: number, outstanding: number): Promise<PerCommit> {
   await cluster.steady();
   for (const node of cluster.nodes) node.countBytes(true);
@@ -207,8 +210,9 @@ function latency(timesMs: readonly number[]): Latency {
 type LossKind = "killed" | "silent";
 
 /**
- * killed: the process dies and the kernel ends its connections, as when an agent crashes. silent: it is frozen and its
- * connections stay, as when a host loses power; then only the election timeout tells.
+ * killed: the process dies and the kernel closes its connections, as when an agent crashes.
+ * silent: the process is frozen and its connections stay open, as when a host loses power, so only the election timeout
+ * detects the failure.
  */
 async function measureLosses(
   cluster: RaftCluster,
@@ -222,7 +226,7 @@ async function measureLosses(
     const leader = await cluster.steady();
     // So that the rounds do not all start at the same distance from a heartbeat.
     await delay(Math.random() * 2 * heartbeatIntervalMs);
-    // On a busy machine it may have lost its office meanwhile; then nobody would take over from it.
+    // On a busy machine the node may no longer be the leader, and then no election would follow.
     if (!(await cluster.node(leader).report()).leads) continue;
     times.push(await (kind === "killed" ? loseByKill(cluster, leader) : loseByFreeze(cluster, leader)));
   }
@@ -261,9 +265,9 @@ async function loseByFreeze(cluster: RaftCluster, leader: number): Promise<numbe
 }
 
 /**
- * The median that the timers alone give, in election timeouts: the first of n - 1 followers whose timer ends, with no
- * time for messages, disk or ticks. A timer is uniform in [E, 2E) from the last heartbeat, which was half an interval ago;
- * after the end of a connection it is uniform in one to three heartbeat intervals from then.
+ * Returns the median that the timers alone would give, in election timeouts: the earliest expiry among n - 1 followers,
+ * ignoring messages, disk and ticks. A timer is uniform in [E, 2E) from the last heartbeat, on average half an interval
+ * ago. After a closed connection, it is uniform between one and three heartbeat intervals.
  */
 export function idealTimeouts(kind: LossKind, size: number, electionTimeoutMs: number, heartbeatMs: number): number {
   const firstOfTheOthers = 1 - 0.5 ** (1 / (size - 1));
@@ -273,7 +277,7 @@ export function idealTimeouts(kind: LossKind, size: number, electionTimeoutMs: n
 
 // ----------------------------------------------------------------------------------------------------------- restart
 
-/** With a log that is never compacted, so that there is something to read: the product keeps less. */
+/** Compaction is disabled, so that the restart has a long log to read. The product keeps fewer entries. */
 async function measureRestart(
   { options, directory }: Plan,
   size: number,

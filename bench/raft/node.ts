@@ -1,6 +1,6 @@
 /**
- * One node of the Raft bench in its own process: the product's core, driver, log and transport, and a state machine that
- * only counts. Ends when its channel to the bench does.
+ * One node of the Raft benchmark: the product's core, driver, log and transport, with a state machine that only counts.
+ * It exits when its channel to the benchmark closes.
  */
 
 import { readdirSync, statSync } from "node:fs";
@@ -100,7 +100,7 @@ class BenchNode {
     }
   }
 
-  /** Keeps so many proposals outstanding: the clients are on the leader's own node, as the agent is. */
+  /** Keeps a fixed number of proposals outstanding. The clients run on the leader, as the agent does. */
   async load({ count, outstanding, payloadBytes }: LoadRequest): Promise<LoadResult> {
     const driver = this.#driver as Driver;
     const every = Math.ceil(count / maxLatencies);
@@ -147,7 +147,7 @@ class BenchNode {
   }
 }
 
-/** The real disk. The directory is largest right before a new file takes the place of an old one. */
+/** Wraps the real disk to sample the directory's size just before each rename, when it is largest. */
 class CountedDisk {
   readonly #directory: string;
   syncs = 0;
@@ -184,7 +184,7 @@ class CountedDisk {
   measure(): void {
     this.bytes = 0;
     for (const name of readdirSync(this.#directory)) {
-      // A temporary file may have got its final name meanwhile.
+      // A temporary file may have been renamed since the listing.
       const file = statSync(join(this.#directory, name), { throwIfNoEntry: false });
       if (file !== undefined) this.bytes += Math.max(file.size, file.blocks * 512);
     }
@@ -225,7 +225,7 @@ function openTransport({ id, ports, secret, leaseMs }: NodeConfig, driver: Drive
 }
 
 function tell(message: FromNode): void {
-  // Fails only when the bench is gone, and then this process ends by "disconnect".
+  // This fails only if the benchmark has exited, and then the "disconnect" event stops this process.
   process.send?.(message, undefined, undefined, () => undefined);
 }
 
@@ -237,7 +237,7 @@ function serve(): void {
   let node: BenchNode | null = null;
   let started: Promise<void> = Promise.resolve();
   process.on("disconnect", () => process.exit(0));
-  // Ctrl-C reaches the whole process group; the bench ends its nodes itself.
+  // Ctrl-C reaches the whole process group, but the benchmark stops its nodes itself.
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.on(signal, () => undefined);
   process.on("uncaughtException", fatal);
   process.on("unhandledRejection", fatal);

@@ -4,16 +4,16 @@ import { parseArgs } from "node:util";
 export interface RaftBenchOptions {
   readonly json: boolean;
   readonly nodes: readonly number[];
-  /** Leader losses of each kind. */
+  /** The number of leader failures of each kind. */
   readonly rounds: number;
   /** Through each group. */
   readonly proposals: number;
   readonly singleProposals: number;
   readonly restartRounds: number;
   readonly restartEntries: number;
-  /** Election timeout and heartbeat follow from it, as they do in the product. */
+  /** The election timeout and heartbeat interval are derived from this, as in the product. */
   readonly leaseMs: number;
-  /** Null: a new one in the system's place for temporary files. */
+  /** Null selects a new temporary directory. */
   readonly directory: string | null;
   readonly docs: boolean;
 }
@@ -28,7 +28,7 @@ export const raftBenchUsage = `raft.sh [--json] [--nodes 3,5,7,9] [--rounds N] [
   --docs       write the table into docs/contributing/benchmarking.md
   --quick      a few of everything: shows that it runs, measures nothing`;
 
-/** Null when only the usage was asked for. @throws Error naming the argument that is wrong. */
+/** Returns null for --help. @throws Error that names the invalid argument */
 export function readRaftOptions(args: readonly string[]): RaftBenchOptions | null {
   const { values } = parseArgs({
     args: [...args],

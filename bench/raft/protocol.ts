@@ -1,14 +1,14 @@
-/** What the Raft bench and its node processes tell each other over their channel. */
+/** Messages between the Raft benchmark and its node processes. */
 export interface NodeConfig {
   readonly id: number;
   readonly directory: string;
-  /** Of all nodes; the id is the place, from 1. */
+  /** One entry per node. A node's ID is its index plus 1. */
   readonly ports: readonly number[];
   /** base64 */
   readonly secret: string;
   readonly leaseMs: number;
   readonly compactEvery: number;
-  /** The node says "reached" once it has applied so much. */
+  /** The node sends "reached" once it has applied this many entries. */
   readonly watchCommit: number;
 }
 
@@ -21,9 +21,9 @@ export interface LoadRequest {
 export interface LoadResult {
   readonly done: number;
   readonly elapsedMs: number;
-  /** Of the proposals, or of an even sample of at most `maxLatencies`, in milliseconds. */
+  /** Proposal latencies in milliseconds, sampled evenly if there are more than `maxLatencies`. */
   readonly latenciesMs: readonly number[];
-  /** Why it ended before all were done: this node is no longer the leader. */
+  /** Set if the run ended early because this node is no longer the leader. */
   readonly interrupted: string | null;
 }
 
@@ -35,12 +35,12 @@ export interface NodeReport {
   readonly lastIndex: number;
   readonly connected: number;
   readonly messages: number;
-  /** On the wire; counted only while asked to, since it costs. */
+  /** Bytes on the wire. Counted only on request, because counting takes time. */
   readonly bytes: number;
   readonly syncs: number;
   readonly cpuMs: number;
   readonly rssBytes: number;
-  /** The largest and the present size of the whole state directory. */
+  /** The peak and current sizes of the state directory. */
   readonly directoryMaxBytes: number;
   readonly directoryBytes: number;
 }
@@ -52,7 +52,7 @@ export type ToNode =
   | { readonly kind: "countBytes"; readonly on: boolean };
 
 export type FromNode =
-  /** How long the process took to come so far, and of that its storage. */
+  /** The startup time of the process, and the part spent opening its storage. */
   | { readonly kind: "up"; readonly processMs: number; readonly openMs: number }
   /** The no-op of this node's term is committed. */
   | { readonly kind: "leading"; readonly term: number }

@@ -1,4 +1,4 @@
-/** The Raft bench's results as Markdown, and their place in a document. */
+/** Formats the Raft benchmark's results as Markdown and inserts them into a document. */
 import { writeBetween } from "../report/document.js";
 import type { Latency, SizeResult } from "./measures.js";
 import { batchOutstanding, payloadBytes } from "./measures.js";
@@ -94,7 +94,7 @@ export function markdown(result: RaftResult): string {
 const begin = "<!-- raft bench: written by bench/raft.sh --docs -->";
 const end = "<!-- raft bench: end -->";
 
-/** @throws Error when the document has no place for it */
+/** @throws Error if the document lacks the marker comments */
 export function intoDocument(document: string, text: string): string {
   return writeBetween(document, begin, end, text);
 }

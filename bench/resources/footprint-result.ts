@@ -2,7 +2,7 @@
 import type { Machine } from "../lib/machine.js";
 import type { Memory } from "./processes.js";
 
-/** Of one core; memory that is the process's alone. */
+/** CPU use as a share of one core, and private memory. */
 export const limits = { agentCpuPercent: 1.5, agentPrivateDirtyBytes: 25 * 1024 * 1024 } as const;
 
 export const parts = ["agent", "supervisor", "sessions", "connections"] as const;
@@ -24,7 +24,7 @@ export interface NodeCost {
   readonly parts: Readonly<Record<Part, PartCost>>;
   /** Of the agent. */
   readonly wakeupsPerSecond: number;
-  /** Of the whole server; on an idle one they are the agent's. */
+  /** Counted for the whole server. On an idle server, the agent causes all of them. */
   readonly transactionsPerSecond: number;
   readonly walRecordsPerSecond: number;
 }

@@ -1,6 +1,6 @@
 /**
- * What a node of pg_replica needs beside PostgreSQL: processor time and memory of the agent, of the worker that supervises
- * it, and of what it makes its server do, on a primary and on a standby, idle and under load.
+ * Measures the CPU time and memory that pg_replica adds to a node: the agent, its supervisor and the work that it gives
+ * the server. Covers a primary and a standby, idle and under load.
  */
 
 import { chmod, mkdtemp, rm } from "node:fs/promises";
@@ -36,8 +36,8 @@ const usage = `footprint.sh [--json] [--nodes N] [--seconds N]
   --seconds  for which each state is watched (default 30)`;
 
 /**
- * After a start: V8 has compiled what is hot, and the cluster has nothing left to do. And V8 has collected the garbage of the start,
- * which it does once, some 8 to 20 s later, for as much processor time as 20 s of idling take.
+ * How long to wait after a start, until V8 has compiled the hot code and the cluster is idle. This also covers V8's one
+ * collection of startup garbage after 8 to 20 s, which costs as much CPU time as 20 s of idling.
  */
 const settleMs = 30_000;
 
@@ -130,7 +130,7 @@ function costBetween(before: Reading, after: Reading): NodeCost {
 async function watch(cluster: DemoCluster, seconds: number): Promise<Readonly<Record<Role, NodeCost>>> {
   const primary = await cluster.waitForPrimary(cluster.nodes.map(({ name }) => name));
   const standby = cluster.nodes.find((node) => node !== primary) as DemoNode;
-  // The first reading's own connection is over, and its end counted, before the second one that counts.
+  // Wait until the first reading's own connection has closed and been counted, before taking the reading that is used.
   await Promise.all([read(cluster, primary), read(cluster, standby)]);
   await delay(500);
   const before = [await read(cluster, primary), await read(cluster, standby)] as const;

@@ -1,13 +1,13 @@
-/** What a process and a directory use, from /proc and the file system. Linux only. */
+/** Reads the resource use of a process or directory from /proc and the file system. Linux only. */
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 
-/** Of a second; the kernel's unit for processor time in /proc, the same everywhere. */
+/** /proc reports CPU time in these ticks per second on every system. */
 const ticksPerSecond = 100;
 
 export interface Usage {
   readonly rssMb: number;
-  /** Changed by this process and shared with nobody: of a server's process, without the shared buffers. */
+  /** Private dirty memory. For a server process, this excludes shared buffers. */
   readonly privateMb: number;
   readonly cpuSeconds: number;
   readonly descriptors: number;
@@ -31,13 +31,13 @@ export function parentOf(pid: number): number {
   return Number(fieldsOf(pid)[1]);
 }
 
-/** From the third one on, the state; the second one, the name, may hold anything. */
+/** Parse from the third field, the state, because the name in the second can contain any character. */
 function fieldsOf(pid: number): string[] {
   const text = readFileSync(`/proc/${pid}/stat`, "utf8");
   return text.slice(text.lastIndexOf(")") + 2).split(" ");
 }
 
-/** Of all files below, in kilobytes; a file that goes away meanwhile counts nothing. */
+/** Returns the total size of the files in kilobytes, ignoring files that disappear during the scan. */
 export function sizeKb(directory: string): number {
   const sizes = readdirSync(directory, { recursive: true, encoding: "utf8" }).map((name) =>
     statSync(join(directory, name), { throwIfNoEntry: false }),

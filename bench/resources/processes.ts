@@ -1,24 +1,24 @@
-/** What the processes of a server and its agent have cost, from /proc. */
+/** Reads the resource use of a server's processes and its agent from /proc. */
 import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 
 export interface ServerProcess {
   readonly pid: number;
-  /** As `ps` shows it: PostgreSQL's processes say there what they are. */
+  /** The title that `ps` shows, in which PostgreSQL's processes state their role. */
   readonly title: string;
 }
 
 export interface Memory {
   readonly rssBytes: number;
-  /** What is shared counts in part. */
+  /** Shared pages are counted proportionally. */
   readonly pssBytes: number;
-  /** What nobody else has and no file could give back: what the process really costs. */
+  /** Memory that is neither shared nor backed by a file, which is the real cost of the process. */
   readonly privateDirtyBytes: number;
 }
 
-/** Of this many a second, whatever the kernel's own tick is (USER_HZ). */
+/** Ticks per second in /proc (USER_HZ), regardless of the kernel's own tick rate. */
 const ticksPerSecond = 100;
 
-/** Server, backends and agent work in the data directory, and nothing else does. */
+/** Only the server, its backends and the agent have the data directory as their working directory. */
 export function serverProcesses(pgdata: string): ServerProcess[] {
   return readdirSync("/proc")
     .filter((name) => /^\d+$/.test(name))
@@ -35,25 +35,25 @@ export function isAgent({ title }: ServerProcess): boolean {
   return title.endsWith(" agent");
 }
 
-/** Processor time of all its threads that live. */
+/** CPU time of all live threads. */
 export function ownCpuMs(pid: number): number {
   return sumOfThreads(pid, (thread) => Number(readFileSync(`${thread}/schedstat`, "utf8").split(" ")[0]) / 1e6);
 }
 
-/** How often it has gone to sleep, in all: each time something woke it again. */
+/** The number of times that the process has slept, which equals its wakeups. */
 export function sleeps(pid: number): number {
   return sumOfThreads(pid, (thread) => numberOf(readFileSync(`${thread}/status`, "utf8"), "voluntary_ctxt_switches"));
 }
 
-/** Processor time of its children that have ended and that it has taken notice of, and theirs. */
+/** CPU time of the children that it has reaped, and of their descendants. */
 export function childrenCpuMs(pid: number): number {
   const fields = statOf(pid);
   return ((Number(fields[13]) + Number(fields[14])) * 1000) / ticksPerSecond;
 }
 
 /**
- * Whether a child has ended that it has not taken notice of: until then nobody tells that child's processor time. It has no memory
- * (vsize), and so no title, for a good while before it is a zombie.
+ * Returns true if a child is exiting or has not been reaped, so that its CPU time is not reported anywhere yet. Such a
+ * child loses its memory (vsize) and title well before it becomes a zombie.
  */
 export function hasEndedChildren(pid: number): boolean {
   return readdirSync("/proc")
@@ -62,7 +62,7 @@ export function hasEndedChildren(pid: number): boolean {
     .some((fields) => Number(fields[1]) === pid && fields[20] === "0");
 }
 
-/** Of a server with all that works in its directory, what has ended too. */
+/** Returns the CPU time of all processes that run in the server's directory, including those that have exited. */
 export function serverCpuMs(pgdata: string, postmaster: number): number {
   return cpuMsWithEnded(serverProcesses(pgdata), postmaster);
 }
@@ -74,8 +74,9 @@ function cpuMsWithEnded(living: readonly ServerProcess[], postmaster: number): n
 }
 
 /**
- * The part of `serverCpuMs` that pg_replica spends by the clock, whatever the load: agent, supervisor, the agent's sessions (the only ones
- * on the server's socket), and the connections that it probes with. Of use between two moments in which no other session began or ended.
+ * Returns the part of `serverCpuMs` that pg_replica uses regardless of load: the agent, the supervisor, the agent's
+ * sessions (the only ones on the Unix socket) and its probe connections. Two readings are comparable only if no other
+ * session began or ended between them.
  */
 export function upkeepCpuMs(pgdata: string, postmaster: number): number {
   const isUpkeep = (one: ServerProcess) =>
@@ -83,13 +84,13 @@ export function upkeepCpuMs(pgdata: string, postmaster: number): number {
   return cpuMsWithEnded(serverProcesses(pgdata).filter(isUpkeep), postmaster);
 }
 
-/** Whether a server has sessions whose title holds `part`, or ended ones whose processor time it has not counted yet. */
+/** Returns true if the server has sessions whose title contains `part`, or exited sessions that it has not reaped. */
 export function hasSessions(pgdata: string, postmaster: number, part: string): boolean {
-  // In this order: one that ends between the two looks is seen by the second.
+  // The order matters: a session that exits between the two checks is found by the second.
   return serverProcesses(pgdata).some(({ title }) => title.includes(part)) || hasEndedChildren(postmaster);
 }
 
-/** From the third field on, the state: the name before it may hold anything. */
+/** Parse from the third field, the state, because the name before it can contain any character. */
 function statOf(pid: number): readonly string[] {
   const stat = readFileSync(`/proc/${pid}/stat`, "latin1");
   return stat.slice(stat.lastIndexOf(")") + 2).split(" ");
@@ -113,7 +114,7 @@ function numberOf(text: string, name: string): number {
   return Number(found);
 }
 
-/** Nothing of a process that has ended since it was listed. */
+/** Skip a process that has exited since it was listed. */
 function unlessEnded<T>(read: () => T | null): T[] {
   try {
     const found = read();

@@ -1,6 +1,6 @@
 /**
- * False failovers: three nodes on one machine whose processors pgbench keeps busy all the time. Nothing fails, so each
- * failover is one too many, and so is a lease that ran out before a renewal brought it back.
+ * Counts false failovers in a three-node cluster while pgbench keeps every CPU busy. No fault is injected, so every
+ * failover or expired lease is an error.
  */
 
 import { cpus, loadavg } from "node:os";
@@ -58,7 +58,7 @@ function readOptions(): Options | null {
 
 type Seen = Pick<SaturatedResult, "failovers" | "leastLeaseMs">;
 
-/** Each look is a new connection, as clients make them: it has to wait for a processor like everybody. */
+/** Each check opens a new connection, as a client would, and has to compete for the CPU. */
 async function watch(cluster: DemoCluster, primary: DemoNode, isOver: () => boolean): Promise<Seen> {
   let leastLeaseMs = Number.POSITIVE_INFINITY;
   while (!isOver()) {
@@ -98,7 +98,7 @@ async function measure(options: Options, directory: string): Promise<Seen & { re
     const load = pgbench("-n", "-M", "prepared", "-c", String(clients), "-T", String(minutes * 60)).finally(() => {
       isOver = true;
     });
-    // Its error comes out below.
+    // The error is reported below.
     load.catch(() => undefined);
     const seen = await watch(cluster, primary, () => isOver);
     const failovers = seen.failovers - before;

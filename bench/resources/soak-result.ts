@@ -2,7 +2,7 @@
 import type { Machine } from "../lib/machine.js";
 import type { Bound, Trend } from "./soak-verdict.js";
 
-/** What may rise within the judged half of a phase. */
+/** The growth allowed in the second half of a phase. */
 export const bounds = {
   agentRssMb: { part: 0.1, least: 0 },
   agentPrivateMb: { part: 0.1, least: 0 },
@@ -29,10 +29,13 @@ export interface Finding extends Trend {
 
 export interface SoakResult {
   readonly minutes: number;
-  /** Transactions a second of pgbench. */
+  /** pgbench's transactions per second. */
   readonly rate: number;
   readonly primary: string;
-  /** How often pgbench lost its server, and was started again: a machine that was suspended has lost its lease as well. */
+  /**
+   * How often pgbench lost its connection and was restarted. A suspended machine loses its lease, which has this
+   * effect.
+   */
   readonly interruptions: number;
   readonly flat: boolean;
   readonly findings: readonly Finding[];
@@ -45,7 +48,7 @@ export interface SaturatedResult {
   readonly failoverTimeoutMs: number;
   readonly clients: number;
   readonly failovers: number;
-  /** The least that was left of the lease at any look; 0: it had run out. */
+  /** The lowest remaining lease time in any sample. 0 means that the lease expired. */
   readonly leastLeaseMs: number;
   readonly tps: number;
   readonly held: boolean;

@@ -1,4 +1,4 @@
-/** Whether what a long run was seen to use grows. Pure. */
+/** Decides whether resource use grew during a long run. Pure. */
 import { percentile, round } from "../lib/statistics.js";
 
 export interface Point {
@@ -6,7 +6,7 @@ export interface Point {
   readonly value: number;
 }
 
-/** How much a value may rise within the judged time and count as flat: the larger of the two. */
+/** A value counts as flat if it grows by less than the larger of these two limits. */
 export interface Bound {
   readonly part: number;
   readonly least: number;
@@ -16,13 +16,13 @@ export interface Trend {
   readonly median: number;
   readonly max: number;
   readonly perHour: number;
-  /** Within the judged time, by its slope. */
+  /** The growth over the evaluated period, computed from the slope. */
   readonly rise: number;
   readonly mayRise: number;
   readonly flat: boolean;
 }
 
-/** The first half is the program's start into its work; the second one is judged. @throws Error when there are too few points */
+/** Evaluates the second half of the samples. The first half is warm-up. @throws Error if there are too few samples */
 export function trendOf(points: readonly Point[], { part, least }: Bound): Trend {
   const judged = points.slice(Math.floor(points.length / 2));
   const [first, last] = [judged[0], judged.at(-1)];
@@ -46,7 +46,10 @@ export function trendOf(points: readonly Point[], { part, least }: Bound): Trend
   };
 }
 
-/** Median of the slopes between all pairs of points (Theil and Sen): a garbage collection here and there does not turn it. */
+/**
+ * Returns the median slope between all pairs of points (Theil-Sen), which occasional garbage collections do not
+ * distort.
+ */
 export function slope(points: readonly Point[]): number {
   const slopes = points.flatMap((a, index) =>
     points

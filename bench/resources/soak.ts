@@ -1,6 +1,6 @@
 /**
- * What three nodes use while nothing happens, and while clients write: memory, processor time, open files, state and
- * history. Sampled all the time, and judged at the end: a slope that is not flat is a leak, or will fill a disk.
+ * Samples the memory, CPU time, open files, state and history of three nodes, first idle and then under load. A value
+ * that keeps growing indicates a leak or would eventually fill a disk.
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
@@ -65,7 +65,7 @@ function wholeNumber(option: string, text: string): number {
 const interruption = new AbortController();
 const interrupted = interruption.signal;
 
-/** One look at a node. */
+/** One sample of a node. */
 interface Look {
   readonly atMs: number;
   readonly agentPid: number;
@@ -93,7 +93,7 @@ async function lookAt(cluster: DemoCluster, node: DemoNode): Promise<Look> {
 
 type Series = Record<Measure, Point[]>;
 
-/** Samples every node until the time is over. @throws Error when an agent was replaced: its successor starts small */
+/** Samples every node until the time is up. @throws Error if an agent restarted, which would reset its memory use */
 async function sample(cluster: DemoCluster, seconds: number, everySeconds: number): Promise<Map<string, Series>> {
   const all = new Map<string, Series>();
   const before = new Map<string, Look>();
@@ -154,7 +154,7 @@ async function soak(options: Options, directory: string): Promise<Soaked> {
       const seconds = Math.ceil((options.minutes * 60) / phases.length);
       console.error(`${phase}: ${seconds} s`);
       const load = phase === "load" ? keepLoad(cluster, options, seconds) : Promise.resolve(0);
-      // Its error comes out below.
+      // The error is reported below.
       load.catch(() => undefined);
       const series = await sample(cluster, seconds, everySeconds);
       interruptions += await load;
@@ -170,7 +170,7 @@ async function soak(options: Options, directory: string): Promise<Soaked> {
   }
 }
 
-/** @returns how often pgbench had to be started again */
+/** @returns the number of times that pgbench was restarted */
 async function keepLoad(cluster: DemoCluster, options: Options, seconds: number): Promise<number> {
   const untilMs = performance.now() + seconds * 1000;
   for (let starts = 0; ; starts += 1) {
@@ -191,7 +191,7 @@ function pgbench(cluster: DemoCluster, node: DemoNode, args: readonly string[]):
   return spawn(join(cluster.bindir, "pgbench"), [...args, cluster.nodeConnectionString(node.name)], {
     cwd: cluster.directory,
     stdio: "ignore",
-    // Ctrl-C is for the soak, which judges what it has seen.
+    // Ctrl-C must reach only the soak test, which then evaluates its samples.
     detached: true,
     ...(serverAccount() ?? {}),
   });
@@ -204,7 +204,7 @@ function ended(child: ChildProcess): Promise<void> {
   });
 }
 
-/** A line for each measure; a node's cell has the median and, behind it, what it rose in the judged time. */
+/** Prints one line per measure. Each node's cell shows the median and the growth over the evaluated period. */
 function show(primary: string, findings: readonly Finding[]): void {
   const nodes = [...new Set(findings.map(({ node }) => node))];
   const names = nodes.map((node) => (node === primary ? `${node} (primary)` : node));

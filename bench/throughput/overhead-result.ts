@@ -12,39 +12,40 @@ export const kindNames: Readonly<Record<Kind, string>> = {
 /** One run of pgbench. */
 export interface Slice {
   readonly perSecond: number;
-  /** Of the servers and agents, a transaction; pgbench's own is not in it. */
+  /** CPU time of the servers and agents per transaction, excluding pgbench. */
   readonly cpuMicros: number;
 }
 
-/** Two runs that took turns. */
+/** Two interleaved runs. */
 export interface Pair {
   readonly stock: Slice;
   readonly managed: Slice;
-  /** How much of the machine the agents took, with all that they make their servers do. */
+  /** The share of the machine used by the agents, including the work that they give their servers. */
   readonly upkeepShare: number;
 }
 
-/** What one side has done in its turns. */
+/** The totals of one side over its turns. */
 export interface Work {
   readonly transactions: number;
   readonly turnsMs: number;
-  /** Of its servers and agents, in the turns of both sides. */
+  /** The CPU time of this side's servers and agents, during the turns of both sides. */
   readonly cpuMs: number;
 }
 
-/** Both sides' turns with the same clients. */
+/** A heat consists of both sides' turns with one set of clients. */
 export interface Heat {
   readonly stock: Work;
   readonly managed: Work;
-  /** The agents' processor time, of the `machineMs` that all processors had in the turns of both sides. */
+  /** The agents' CPU time, out of `machineMs`, the time of all CPUs during both sides' turns. */
   readonly upkeepMs: number;
   readonly machineMs: number;
 }
 
 /**
- * The heat with the median ratio. Agents go on in the stock side's turns, and would so drop out of the ratio: the stock side is given back
- * the share of the machine that they took, in all heats, so that what they do seldom counts too.
- * @throws Error when there is no heat
+ * Returns the heat with the median ratio. The agents keep running during the stock side's turns, which would cancel
+ * their cost out of the ratio. The stock side is therefore credited with the agents' share of the machine, taken over
+ * all heats so that infrequent work also counts.
+ * @throws Error if there are no heats
  */
 export function pairOf(heats: readonly Heat[]): Pair {
   const ratio = ({ stock, managed }: Heat) => sliceOf(managed).perSecond / sliceOf(stock).perSecond;
@@ -65,13 +66,13 @@ function sliceOf({ transactions, turnsMs, cpuMs }: Work): Slice {
   return { perSecond: (transactions * 1000) / turnsMs, cpuMicros: (cpuMs * 1000) / transactions };
 }
 
-/** The least share of stock throughput that is good enough. */
+/** The target, as a minimum fraction of stock throughput. */
 export const floor = 0.98;
 
 export interface KindResult {
   /** Median, quartiles and extremes of the pairs' ratios, managed to stock. */
   readonly medianRatio: number;
-  /** Where the median lies with 95 %, by the pairs' own spread (bootstrap). */
+  /** The 95% bootstrap confidence interval of the median. */
   readonly interval: readonly [number, number];
   readonly lowerQuartile: number;
   readonly upperQuartile: number;
@@ -80,14 +81,14 @@ export interface KindResult {
   readonly ratios: readonly number[];
   readonly stockTps: number;
   readonly managedTps: number;
-  /** Quartiles' distance of the stock runs among themselves, by their median: the noise that each ratio stands in. */
+  /** The interquartile range of the stock runs divided by their median, as a measure of noise. */
   readonly stockSpread: number;
-  /** Processor time a transaction, managed to stock: more than 1 costs. Other programs disturb it less than throughput. */
+  /** The ratio of CPU time per transaction, managed to stock. Other programs disturb it less than throughput. */
   readonly cpuRatio: number;
   readonly cpuInterval: readonly [number, number];
   readonly stockCpuMicros: number;
   readonly managedCpuMicros: number;
-  /** The part of the loss that is the agents', in percent. */
+  /** The part of the loss that the agents cause, in percent. */
   readonly upkeepPercent: number;
   readonly held: boolean;
 }
@@ -126,10 +127,13 @@ export function evaluate(pairs: readonly Pair[], floor: number): KindResult {
   };
 }
 
-/** With fewer, even all of them come out above 1 by chance more often than once in forty times. */
+/** With fewer pairs, the chance that all ratios exceed 1 by luck is more than 1 in 40. */
 const fewestPairsForBias = 6;
 
-/** pg_replica makes nothing faster: where that seems certain, the two sides differ in something else, and no floor is shown. */
+/**
+ * pg_replica cannot make PostgreSQL faster. A significant speedup means that the sides differ in some other way, so the
+ * result is not trusted.
+ */
 export function isBiased({ ratios, interval }: Pick<KindResult, "ratios" | "interval">): boolean {
   return ratios.length >= fewestPairsForBias && interval[0] > 1;
 }
@@ -139,8 +143,8 @@ function rounded([from, to]: readonly [number, number]): readonly [number, numbe
 }
 
 /**
- * How many transactions pgbench says at its end that it has made.
- * @throws Error when it does not say so, or when transactions have failed
+ * Returns the transaction count from pgbench's summary.
+ * @throws Error if the summary is missing or transactions failed
  */
 export function readTransactions(output: string): number {
   const count = /^number of transactions actually processed: ([1-9][0-9]*)/m.exec(output);

@@ -33,14 +33,14 @@ export class OverheadServer {
     this.#node = cluster.node("a");
   }
 
-  /** Nothing is made before `prepare()`. */
+  /** Creates nothing until `prepare()`. */
   static async create(options: OverheadServerOptions): Promise<OverheadServer> {
     const { directory, bindir, fsync } = options;
     const settings = serverSettings(fsync);
     return new OverheadServer(options, await createDemoCluster({ directory, bindir, names: ["a"], settings }));
   }
 
-  /** Makes the node and pgbench's tables, and leaves it stopped. */
+  /** Creates the node and pgbench's tables, and leaves the server stopped. */
   async prepare(): Promise<void> {
     await this.#cluster.start();
     this.#variant = "managed";
@@ -60,7 +60,7 @@ export class OverheadServer {
   async stop(): Promise<void> {
     if (this.#variant === "stock") await this.#stopStock();
     else await this.#node.stopHost();
-    // An agent outlives its server until the next agent comes, and none comes with the stock server.
+    // An agent outlives its server until the next agent replaces it, and the stock server starts none.
     await this.#node.killHost();
     this.#variant = null;
   }
@@ -76,7 +76,7 @@ export class OverheadServer {
     return pid;
   }
 
-  /** That it is what it is called: a measurement of the wrong thing would look perfect. */
+  /** Verify which variant is running, because comparing a server with itself would give a perfect result. */
   async #expectLibraries(variant: Variant): Promise<void> {
     const rows = await this.#query("SELECT current_setting('shared_preload_libraries') AS libraries");
     const libraries = (rows as readonly { readonly libraries: string }[])[0]?.libraries;
@@ -90,13 +90,13 @@ export class OverheadServer {
   }
 
   async #startStock(): Promise<void> {
-    // Every start of a node is a standby's, also without the library.
+    // A node's data directory always starts as a standby, even without the library.
     rmSync(join(this.#node.pgdata, "standby.signal"), { force: true });
     const log = openSync(this.#node.logFile, "a", 0o600);
     const child = spawn(
       join(this.#options.bindir, "postgres"),
       ["-D", this.#node.pgdata, "-c", "shared_preload_libraries="],
-      // Its own group: Ctrl-C is for the bench, which stops the server itself.
+      // Use a separate process group, so that Ctrl-C reaches only the benchmark, which stops the server itself.
       { detached: true, stdio: ["ignore", log, log], ...(serverAccount() ?? {}) },
     );
     closeSync(log);

@@ -1,4 +1,4 @@
-/** The table of throughput beside stock PostgreSQL, on the terminal. */
+/** Prints the throughput comparison with stock PostgreSQL as a table. */
 import Table from "cli-table3";
 import { round } from "../lib/statistics.js";
 import { isBiased, type KindResult } from "./overhead-result.js";

@@ -1,6 +1,6 @@
 /**
- * What pg_replica costs a primary that holds a valid lease: two servers run side by side, one with the library and its real
- * agent, one without, and take turns (`turns.ts`). For each pair both start anew with their parts exchanged.
+ * Measures pg_replica's overhead on a primary with a valid lease. Two servers, one with the library and a real agent
+ * and one without, run in alternating turns (`turns.ts`). For each pair of runs, both restart with their roles swapped.
  */
 
 import { availableParallelism } from "node:os";
@@ -23,7 +23,10 @@ const usage = `overhead.sh [--json] [--control] [--pairs N] [--seconds N] [--cli
   --scale    of pgbench's tables (default 20: 300 MB)
   --fsync    default off, so that the disk does not hide what the processor does`;
 
-/** V8 collects the garbage of a start, once, 8 to 10 s after it if it is left in peace: as much processor time as 20 s of an agent's work. */
+/**
+ * An idle V8 collects its startup garbage once, after 8 to 10 s, which costs as much CPU time as 20 s of the agent's
+ * work.
+ */
 const settleMs = 10_000;
 
 type Pairs = ReadonlyMap<Kind, readonly Pair[]>;

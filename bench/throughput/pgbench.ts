@@ -1,4 +1,4 @@
-/** pgbench's tables, and a pgbench that works only while it is its turn. */
+/** Creates pgbench's tables, and runs a pgbench that can be paused between turns. */
 import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -12,15 +12,15 @@ import { readTransactions } from "./overhead-result.js";
 export interface Load {
   /** Which script pgbench runs. */
   readonly args: readonly string[];
-  /** No transaction of that script gets by without it. */
+  /** Every transaction of the script uses this. */
   readonly table: string;
   readonly clients: number;
 }
 
-/** Where the load goes; its sessions can be told from all others by it. */
+/** The connection target of the load, which also distinguishes its sessions from all others. */
 export const database = "bench";
 const deadlineMs = 60_000;
-/** Never reached: `finish()` rings its alarm. */
+/** This duration is never reached, because `finish()` sends the alarm signal first. */
 const durationSeconds = 86_400;
 
 /** Of both sides. */
@@ -28,24 +28,24 @@ export function serverSettings(fsync: "on" | "off"): Readonly<Record<string, str
   return {
     shared_buffers: "512MB",
     fsync,
-    // Nothing but the benchmark's own work may happen during a run.
+    // These settings keep background work out of the measurement.
     autovacuum: "off",
     max_wal_size: "8GB",
     checkpoint_timeout: "1h",
-    // A promotion or a copy leaves no WAL files to use again; the other side must not profit from those that it has.
+    // A promotion or copy leaves no WAL files to recycle, so the other side must not benefit from recycling either.
     wal_recycle: "off",
     wal_init_zero: "off",
-    // So soon after a checkpoint each update would write its page into the WAL, which takes long, and not always as long.
+    // Right after a checkpoint, each update would log a full page, which is slow and varies from run to run.
     full_page_writes: "off",
   };
 }
 
-/** One of PostgreSQL's programs, as the owner of the servers. */
+/** Runs a PostgreSQL program as the servers' user. */
 export function runTool({ bindir, directory }: DemoCluster, name: string, args: readonly string[]) {
   return promisify(execFile)(join(bindir, name), args, { cwd: directory, ...(serverAccount() ?? {}) });
 }
 
-/** For libpq, without a database. */
+/** Returns a libpq connection string without a database name. */
 export function connectionTo({ user, passfile }: DemoCluster, port: number): string {
   return `host=127.0.0.1 port=${port} user=${user} passfile=${passfile}`;
 }
@@ -54,7 +54,7 @@ async function execute(cluster: DemoCluster, port: number, where: string, sql: s
   await runTool(cluster, "psql", ["-qXc", sql, `${connectionTo(cluster, port)} dbname=${where}`]);
 }
 
-/** Those of pgbench, and `single` for single inserts. */
+/** Creates pgbench's tables, and the table `single` for single inserts. */
 export async function makeTables(cluster: DemoCluster, port: number, scale: number): Promise<void> {
   await execute(cluster, port, "postgres", `CREATE DATABASE ${database}`);
   const table = "CREATE TABLE single (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, at timestamptz NOT NULL)";
@@ -62,15 +62,16 @@ export async function makeTables(cluster: DemoCluster, port: number, scale: numb
   await runTool(cluster, "pgbench", ["-iqs", String(scale), `${connectionTo(cluster, port)} dbname=${database}`]);
 }
 
-/** To be called before each heat. */
+/** Call this before each heat. */
 export async function levelTables(cluster: DemoCluster, port: number): Promise<void> {
-  // Each transaction of TPC-B scans them, and they do not grow alike on both sides: one that has grown gets another plan.
+  // Each TPC-B transaction scans these tables. They bloat differently on the two sides, and a bloated table gets
+  // another plan.
   await execute(cluster, port, database, "VACUUM (FULL, ANALYZE) pgbench_branches, pgbench_tellers");
-  // Reading pages in would make both sides slower alike, and so hide what one costs more.
+  // Reading pages from disk would slow both sides equally and hide the difference between them.
   await execute(cluster, port, database, "SELECT pg_prewarm('pgbench_accounts'), pg_prewarm('pgbench_accounts_pkey')");
 }
 
-/** Those that this process may run on. */
+/** Returns the CPUs on which this process may run. */
 function processors(): number[] {
   const list = /^Cpus_allowed_list:\s+(.+)$/m.exec(readFileSync("/proc/self/status", "utf8"))?.[1] ?? "0";
   return list.split(",").flatMap((range) => {
@@ -79,19 +80,19 @@ function processors(): number[] {
   });
 }
 
-/** One process of pgbench, for one processor. */
+/** One pgbench process, bound to one CPU. */
 interface Part {
   readonly processor: number;
   readonly running: ReturnType<typeof runTool>;
 }
 
 /**
- * A client and its backend are bound to the same processor. Left alone they stay wherever the kernel has put them first, together or
- * apart, which changes a run by a twentieth. Together they are fastest, so that whatever is added to a statement shows most.
+ * Each client is bound to the same CPU as its backend. Otherwise the kernel's initial placement changes a run by about
+ * 5%. They are fastest together, which makes any per-statement overhead most visible.
  */
 export class Pgbench {
   readonly #parts: readonly Part[];
-  /** One that stands still would stay for ever, however the bench ends. */
+  /** A paused process would otherwise outlive the benchmark. */
   readonly #kill = () => this.#signal("SIGKILL");
   readonly #ended: Promise<ReadonlyArray<{ readonly stdout: string }>>;
 
@@ -106,13 +107,13 @@ export class Pgbench {
     process.on("exit", this.#kill);
   }
 
-  /** Connected, and paused before its first commit: all that it counts happens in its turns. */
+  /** Connects the clients and pauses them before their first commit, so that all counted work happens during turns. */
   static async ready(cluster: DemoCluster, port: number, load: Load): Promise<Pgbench> {
     const connection = `${connectionTo(cluster, port)} dbname=${database}`;
     return withClient(toClientConfig(connection), async (client) => {
       await client.query(`BEGIN; LOCK TABLE ${load.table}`);
       const pgbench = new Pgbench(cluster, connection, load);
-      // Each connects all its clients first, and then stands in the first PREPARE.
+      // Each process connects all its clients, and then blocks in its first PREPARE.
       const allWait = async () =>
         (await client.query("SELECT FROM pg_locks WHERE NOT granted")).rows.length >= pgbench.#parts.length;
       await Promise.race([pgbench.#ended, cluster.waitFor("pgbench to connect", allWait, deadlineMs)]);
@@ -131,7 +132,7 @@ export class Pgbench {
     this.#signal("SIGCONT");
   }
 
-  /** @returns how many transactions it has made @throws Error when one has failed */
+  /** @returns the number of transactions completed @throws Error if a transaction failed */
   async finish(): Promise<number> {
     this.#signal("SIGALRM");
     this.resume();

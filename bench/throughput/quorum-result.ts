@@ -1,4 +1,4 @@
-/** What `bench/throughput/quorum.ts` measures, and what is good enough. */
+/** The workloads and target of `bench/throughput/quorum.ts`. */
 
 export const kinds = ["insert", "tpcb"] as const;
 export type Kind = (typeof kinds)[number];
@@ -8,5 +8,7 @@ export const kindNames: Readonly<Record<Kind, string>> = {
   tpcb: "pgbench (TPC-B) -M prepared",
 };
 
-/** The least share of the throughput of stock PostgreSQL with as many synchronous standbys. */
+/**
+ * The target, as a minimum fraction of the throughput of stock PostgreSQL with the same number of synchronous standbys.
+ */
 export const floor = 0.97;

@@ -12,7 +12,7 @@ import type { RunningServer, Side } from "./turns.js";
 
 const deadlineMs = 60_000;
 
-/** The cluster, once all stream and commits wait for one of them. */
+/** Resolves when all standbys stream and commits wait for one of them. */
 export async function managedTrio(cluster: DemoCluster): Promise<Side> {
   await cluster.waitForHealthy(deadlineMs);
   const primary = await cluster.waitForPrimary(cluster.nodes.map(({ name }) => name));
@@ -53,16 +53,16 @@ export class StockTrio {
     this.#servers = [server(1), server(2), server(3)];
   }
 
-  /** Its servers are named `prefix` and a number. Nothing is made before `start()`. */
+  /** The servers are named `prefix` plus a number. Creates nothing until `start()`. */
   static async create(cluster: DemoCluster, prefix: string): Promise<StockTrio> {
     return new StockTrio(cluster, prefix, await freePorts(3));
   }
 
-  /** Copies of `source`, so that the settings are the same by themselves. */
+  /** Starts copies of `source`, which therefore have the same settings. */
   async start(source: Side): Promise<Side> {
     const [primary, ...standbys] = this.#servers;
     await this.#copy(source.port, primary);
-    // A primary of pg_replica has it too.
+    // A pg_replica primary also has this.
     rmSync(join(primary.pgdata, "standby.signal"));
     const names = standbys.map(({ name }) => name).join(", ");
     this.#launch(primary, { synchronous_standby_names: `ANY 1 (${names})` });
@@ -73,7 +73,7 @@ export class StockTrio {
       "SELECT NOT pg_is_in_recovery() AS done",
     );
     for (const standby of standbys) {
-      // With a slot each, as in any cluster that must not lose a standby: a slot's position is work for the primary.
+      // Give each standby a slot, as pg_replica does, because maintaining slots is work for the primary.
       await this.#copy(primary.port, standby, ["-R", "-C", "-S", standby.name]);
       const upstream = `${connectionTo(this.#cluster, primary.port)} application_name=${standby.name}`;
       this.#launch(standby, {
@@ -114,7 +114,7 @@ export class StockTrio {
     const log = openSync(join(this.#cluster.directory, `${server.name}.log`), "a", 0o600);
     const all = { shared_preload_libraries: "", port: String(server.port), ...settings };
     const args = Object.entries(all).flatMap(([name, value]) => ["-c", `${name}=${value}`]);
-    // Its own group: Ctrl-C is for the bench, which stops the servers itself.
+    // Use a separate process group, so that Ctrl-C reaches only the benchmark, which stops the servers itself.
     const child = spawn(join(this.#cluster.bindir, "postgres"), ["-D", server.pgdata, ...args], {
       detached: true,
       stdio: ["ignore", log, log],
@@ -126,7 +126,7 @@ export class StockTrio {
   }
 }
 
-/** Until the server at `port` answers `question` with a true `done`. */
+/** Waits until `question` returns a true `done` column on the server at `port`. */
 async function waitOn(cluster: DemoCluster, port: number, what: string, question: string): Promise<void> {
   const config = toClientConfig(`${connectionTo(cluster, port)} dbname=postgres`);
   const isDone = async () => {

@@ -1,6 +1,6 @@
 /**
- * What quorum mode costs beside stock PostgreSQL that waits for as many standbys: a cluster of three, and three servers
- * without pg_replica that are copies of its primary, measured in turns.
+ * Compares quorum mode with stock synchronous replication. A three-node cluster alternates with three copies of its
+ * primary that run without pg_replica.
  */
 
 import { chmod, writeFile } from "node:fs/promises";
@@ -25,7 +25,10 @@ const usage = `quorum.sh [--json] [--control] [--pairs N] [--seconds N] [--clien
   --scale    of pgbench's tables (default 20: 300 MB)
   --fsync    default on`;
 
-/** Until the agents have collected the garbage of their start (see `footprint.ts`), which on a busy machine V8 puts off past 30 s. */
+/**
+ * How long to wait until the agents have collected their startup garbage (see `footprint.ts`). On a busy machine, V8
+ * can defer this for over 30 s.
+ */
 const settleMs = 45_000;
 
 async function loadsIn(directory: string, clients: number): Promise<ReadonlyMap<Kind, Load>> {
@@ -38,7 +41,7 @@ async function loadsIn(directory: string, clients: number): Promise<ReadonlyMap<
   ]);
 }
 
-/** Both sides are made anew for them. */
+/** Creates both sides afresh, and measures these pairs on them. */
 async function runPairs(
   options: ThroughputOptions,
   directory: string,
@@ -57,7 +60,8 @@ async function runPairs(
     const stock = await copies.start(source);
     const managed = control ? await standIn.start(source) : source;
     if (control) await cluster.stop();
-    // After the copy: a standby that has replayed the tables has them in its buffers, one that was copied with them reads them in.
+    // Do this after the copy. A standby that replays the tables has them in its buffers, but a copied one must read
+    // them from disk.
     await onBoth(stock, managed, managedFirst, (side) => fillTrio(side, scale));
     const loads = await loadsIn(cluster.directory, clients);
     await settled;

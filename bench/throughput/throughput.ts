@@ -1,4 +1,4 @@
-/** What the benches of throughput have in common: their options, and what they tell at their end. */
+/** Options and reporting shared by the throughput benchmarks. */
 import { loadavg } from "node:os";
 import { parseArgs } from "node:util";
 import { findBindir } from "../../src/cli/setup/bindir.js";
@@ -13,13 +13,13 @@ type Numbers = Readonly<Record<(typeof numbers)[number], number>>;
 
 export interface ThroughputOptions extends Numbers {
   readonly json: boolean;
-  /** Stock PostgreSQL on both sides: what differs then is the bench's own error. */
+  /** Run stock PostgreSQL on both sides, to measure the benchmark's own error. */
   readonly control: boolean;
   readonly fsync: "on" | "off";
   readonly bindir: string;
 }
 
-/** Of a result, beside what it says of each kind. */
+/** The fields of a result, other than those of each workload. */
 export interface ThroughputConditions extends Numbers {
   readonly fsync: string;
   readonly floor: number;
@@ -61,8 +61,8 @@ export function readThroughputOptions(usage: string, defaults: Numbers & { reado
 }
 
 /**
- * Each pair has to be of servers that were started for it: the luck of a start (where its memory lies) lasts until the next one, and would
- * pass for a difference that is certain.
+ * Each pair needs freshly started servers. A server's memory layout affects its speed until it restarts, and would
+ * otherwise look like a significant difference.
  */
 export async function collectPairs<Kind extends string>(
   count: number,

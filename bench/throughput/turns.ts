@@ -1,6 +1,6 @@
 /**
- * Two servers that are measured in short turns. The speed of a shared machine changes by a tenth from one second to the next, which is ten
- * times what is looked for; in turns of a fiftieth of a second both have the same machine.
+ * Measures two servers in short alternating turns. A shared machine's speed varies by 10% from second to second, ten
+ * times the effect being measured. With turns of 20 ms, both servers see the same conditions.
  */
 import { availableParallelism } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
@@ -10,7 +10,10 @@ import { type Heat, type Pair, pairOf, type Work } from "./overhead-result.js";
 import { database, type Load, levelTables, Pgbench } from "./pgbench.js";
 
 const turnMs = 20;
-/** Each with new clients and backends: about one in ten of those is slower by a tenth or more, for as long as it lives. */
+/**
+ * Each heat uses new clients and backends, because about one process in ten is at least 10% slower for its whole
+ * lifetime.
+ */
 const heatsOfPair = 5;
 const deadlineMs = 60_000;
 
@@ -19,7 +22,7 @@ export interface RunningServer {
   readonly postmaster: number;
 }
 
-/** A primary that takes writes, and all that works for it. */
+/** A writable primary and its supporting processes. */
 export interface Side {
   readonly cluster: DemoCluster;
   readonly port: number;
@@ -29,13 +32,13 @@ export interface Side {
 
 export interface Turns<Kind> {
   readonly loads: ReadonlyMap<Kind, Load>;
-  /** Of each side in a pair, all its turns together. */
+  /** The total duration of one side's turns in a pair. */
   readonly seconds: number;
-  /** In everything; to be changed from pair to pair. */
+  /** The side that goes first at every step. Alternate it between pairs. */
   readonly managedFirst: boolean;
 }
 
-/** One pair of each kind. */
+/** Measures one pair for each workload. */
 export async function takeTurns<Kind>(
   { loads, seconds, managedFirst }: Turns<Kind>,
   stock: Side,
@@ -45,7 +48,7 @@ export async function takeTurns<Kind>(
   for (const [kind, load] of loads) {
     const heats: Heat[] = [];
     while (heats.length < heatsOfPair) {
-      // At the same time: one after the other, two servers that were the same differed by a hundredth.
+      // Do this concurrently. When it was done in sequence, identical servers differed by 1%.
       await onBoth(stock, managed, managedFirst, ({ cluster, port }) => levelTables(cluster, port));
       const runs = await onBoth(stock, managed, managedFirst, (side) => Run.ready(side, load));
       heats.push(await runHeat(...runs, seconds / heatsOfPair, managedFirst));
@@ -55,7 +58,7 @@ export async function takeTurns<Kind>(
   return pairs;
 }
 
-/** At the same time. @returns what `work` gives for the stock side, and for the other */
+/** Runs `work` on both sides concurrently. @returns the stock side's result and the other side's */
 export async function onBoth<T>(stock: Side, managed: Side, managedFirst: boolean, work: (side: Side) => Promise<T>) {
   const begun = managedFirst ? work(managed) : null;
   return Promise.all([work(stock), begun ?? work(managed)]);
@@ -102,7 +105,7 @@ class Run {
   }
 
   async finish(): Promise<Work> {
-    // While its backends live: what it costs to begin and end a session is not in it.
+    // Read this while the backends are still running, to exclude the cost of session startup and exit.
     const cpuMs = this.#cpuMs() - this.#cpuBeforeMs;
     const transactions = await this.#pgbench.finish();
     const { cluster, primary } = this.#side;

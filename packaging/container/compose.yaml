@@ -9,7 +9,7 @@ x-node: &node
     dockerfile: packaging/container/Dockerfile
   image: pg_replica
   restart: unless-stopped
-  # pg_hba.conf has the nodes' names, and Docker's DNS gives an address another name.
+  # pg_hba.conf lists the nodes' names, which must match the reverse lookup in Docker's DNS.
   extra_hosts: ["a:172.30.74.11", "b:172.30.74.12", "c:172.30.74.13"]
   # Docker kills the server after this time, even during its shutdown checkpoint.
   stop_grace_period: 1h

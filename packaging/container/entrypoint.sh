@@ -1,8 +1,8 @@
 #!/bin/sh
-# Makes this node when its data directory is empty, then runs it. Needs an init above it (tini) that reaps processes.
+# Creates the node if its data directory is empty, and then runs it. Needs an init process (tini) to reap children.
 #   PG_REPLICA_NODE_ID      name of the node (default: the host name)
 #   PG_REPLICA_PEERS        name=host:7400,... of all nodes
-#   PG_REPLICA_JOIN         host:7400 of a node to join; empty: this node makes the cluster
+#   PG_REPLICA_JOIN         host:7400 of a node to join; empty: create the cluster
 #   PG_REPLICA_HOST         how the others reach this node (default: the host name)
 #   PG_REPLICA_SECRET_FILE  the cluster's secret, mode 0600, owned by this user
 #   PG_REPLICA_PASSFILE     password file of the superuser, for the other nodes' servers
@@ -28,5 +28,5 @@ if [ ! -e "$PGDATA/PG_VERSION" ] && [ ! -e "$PGDATA/pg_replica/meta" ]; then
     pg_replica init "$@" --pwfile "${PG_REPLICA_PWFILE:?names the file with the password of the superuser}"
   fi
 fi
-# Not postgres itself: when the server dies the container lives on, so that the agent can give its lease back.
+# Run supervise instead of postgres, so that the container survives a server crash and the agent can release its lease.
 exec pg_replica supervise -D "$PGDATA"

@@ -1,7 +1,7 @@
 # Prometheus alert rules for pg_replica. Load with rule_files; every node's http_port is a scrape target (/metrics).
-# A node that was taken out with "pg_replica maintenance on" raises none but the last.
-# When the targets have labels "cluster" or "node" of their own, set honor_labels: true for this job: else Prometheus renames
-# those of pg_replica, and clusters are counted together.
+# A node in maintenance raises only the last alert.
+# When the targets have labels "cluster" or "node" of their own, set honor_labels: true for this job. Otherwise
+# Prometheus renames those of pg_replica, and clusters are counted together.
 groups:
   - name: pg_replica
     rules:

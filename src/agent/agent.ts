@@ -77,7 +77,7 @@ export class Agent implements Owner {
     return this.#stopping || this.#ending;
   }
 
-  /** @throws if this node's identity, secrets, ports or files do not allow it to run */
+  /** @throws if this node's identity, secrets, ports or files prevent it from running */
   async start(): Promise<void> {
     const config = this.#config;
     const env = this.#env;

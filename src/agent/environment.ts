@@ -42,7 +42,7 @@ export interface Environment {
 export interface AgentHandle {
   readonly log: Logger;
   readonly hasServer: boolean;
-  /** As of the last reload. */
+  /** The configuration as of the last reload. */
   readonly config: () => AgentConfig;
   view(): NodeView;
   /** Null until the node has joined its cluster. */
@@ -97,7 +97,7 @@ export interface Postmaster {
   stop(mode: "fast" | "immediate"): void;
   /** Resolves with false if the server is not running. */
   reload(): Promise<boolean>;
-  /** Differs for each start of the server. */
+  /** A value that changes at each start of the server. */
   runId(): string;
   isStopping(): Promise<boolean>;
   isStoppingOrGone(): boolean;

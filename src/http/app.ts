@@ -149,7 +149,7 @@ const pages: ReadonlyMap<string, Page> = new Map<string, Page>([
   ["/metrics", async (view) => content(metricsContentType, await renderMetrics(view))],
 ]);
 
-/** Every path that is answered. */
+/** Every path that the server handles. */
 export const knownPaths: readonly string[] = [...pages.keys()];
 
 function notFound(path: string): Response {

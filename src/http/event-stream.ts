@@ -8,7 +8,7 @@ import { always, json } from "./responses.js";
 
 const tickMs = 250;
 const maxReaders = 32;
-/** Chunks that may wait for a slow reader. */
+/** The maximum number of chunks queued for a slow reader. */
 const maxWaiting = 8;
 
 type Reader = ReadableStreamDefaultController<Uint8Array>;

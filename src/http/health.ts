@@ -8,7 +8,7 @@ import type { HealthQuery } from "./query.js";
 
 export type HealthCheck = (view: NodeView, query: HealthQuery) => boolean;
 
-/** A server answers queries in these states. A witness is in some of them, too. */
+/** The states in which a server answers queries. A witness can also be in some of them. */
 const upStates: ReadonlySet<ServerState> = new Set([
   "running",
   "streaming",

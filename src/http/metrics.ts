@@ -1,7 +1,7 @@
 /**
- * Prometheus metrics of one node: `pg_replica_*` (base units, labels cluster and node) and Patroni's names beside them
- * (labels scope and name), so that dashboards and alerts made for Patroni keep working. What is not known is left out
- * of the answer rather than shown as 0.
+ * Prometheus metrics of one node: `pg_replica_*` (base units, labels cluster and node) and Patroni's names alongside them
+ * (labels scope and name), so that dashboards and alerts made for Patroni keep working. Unknown values are omitted
+ * rather than shown as 0.
  */
 import { Gauge, Registry } from "prom-client";
 import type { Finding } from "../control/findings.js";

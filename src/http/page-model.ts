@@ -86,7 +86,7 @@ export function pageState(view: NodeView, takesChanges: boolean, nowMs: number =
     quorum: view.quorum,
     leaseMs: view.leaseMs,
     leaseRemainingMs: own ? view.self.leaseRemainingMs : (primary?.leaseRemainingMs ?? null),
-    // A node says that it is primary only while its lease is open.
+    // A node reports itself as primary only while its lease is open.
     writable: own ? isWritablePrimary(view) : primary !== undefined && (primary.leaseRemainingMs ?? 0) > 0,
     members: view.members.map(pageMember),
     readiness: { ready: outlook.ready, summary: describeOutlook(outlook), findings: diagnose(view) },

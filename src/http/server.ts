@@ -10,7 +10,7 @@ import { TlsQueue } from "../transport/tls-queue.js";
 import { type AppOptions, createApp } from "./app.js";
 
 export interface HttpServerOptions {
-  /** As pg_replica.listen_addresses. */
+  /** Same format as pg_replica.listen_addresses. */
   readonly host: string;
   /** pg_replica.http_port. */
   readonly port: number;
@@ -36,7 +36,7 @@ export interface HttpServer {
   start(): Promise<void>;
   /** Replaces the certificates for new connections. TLS must already be enabled. */
   renewTls(tls: HttpTls): void;
-  /** Ends open connections too. */
+  /** Also closes open connections. */
   stop(): Promise<void>;
 }
 

@@ -9,7 +9,7 @@ const height = 190;
 
 type Point = number | null;
 
-/** A plot of one value per name; names come and go. */
+/** Plots one value per name. Names can appear and disappear. */
 class Plot {
   readonly #parent: HTMLElement;
   readonly #format: (value: number) => string;

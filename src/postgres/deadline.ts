@@ -1,4 +1,4 @@
-/** Waiting with a limit on the monotonic clock. */
+/** Waits with a deadline on the monotonic clock. */
 export class Deadline {
   readonly #endMs: number;
   constructor(readonly totalMs: number) {

@@ -1,4 +1,4 @@
-/** What went wrong with the local server. Codes are stable; the message says what, where, and what was missing. */
+/** An error from the local server. The codes are stable. */
 export type ServerErrorCode =
   /** The connection was refused, hung or rejected. */
   | "SERVER_UNREACHABLE"
@@ -10,15 +10,15 @@ export type ServerErrorCode =
   | "SERVER_STATE"
   /** The standby was not pointed at that primary, because it cannot follow it yet or must be evaluated again. */
   | "NOT_POINTED"
-  /** The end of streaming could not be proven in time. */
+  /** It could not be verified in time that streaming had stopped. */
   | "PLEDGE_NOT_PROVEN"
   /** Still in recovery when the deadline passed. */
   | "PROMOTION_NOT_DONE"
-  /** A list of synchronous standbys was set, but is not known to be in force. */
+  /** A list of synchronous standbys was set, but is not known to have taken effect. */
   | "SYNC_LIST_NOT_PROVEN"
   /** The data already carry a newer token. */
   | "MARKER_OUTDATED"
-  /** postmaster.pid or pg_control do not say what was expected. */
+  /** postmaster.pid or pg_control has unexpected content. */
   | "SERVER_PROCESS";
 
 export class ServerError extends Error {

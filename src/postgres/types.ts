@@ -1,4 +1,4 @@
-/** What the agent needs of its local PostgreSQL server. One implementation: `local-server.ts`. */
+/** The agent's interface to its local PostgreSQL server, implemented in `local-server.ts`. */
 
 import type { Fork } from "../control/lineage.js";
 import type { CollationVersions, ForeignSlot, Lsn, Member, SyncList, Token } from "../control/types.js";
@@ -48,13 +48,13 @@ export interface ServerObservation {
    */
   readonly primaryConninfo: string | null;
   readonly primarySlotName: string | null;
-  /** restore_command is in force, and can be taken out without a restart. */
+  /** True if restore_command is in effect and can be removed without a restart. */
   readonly readsArchive: boolean;
   /** Replay is waiting for restore_command to finish. */
   readonly waitsForArchive: boolean;
   /** Row of pg_replica.token; null when the extension is not there yet. */
   readonly markerToken: Token | null;
-  /** Names of settings that wait for a restart of the server. */
+  /** The names of settings with a pending restart. */
   readonly pendingSettings: readonly string[];
   readonly collations: CollationVersions;
   readonly postmasterStartTime: string | null;
@@ -62,7 +62,7 @@ export interface ServerObservation {
   readonly checkpointTimeoutMs: number | null;
   /** The value that sessions see, which is not necessarily in force (see `setSyncList`). */
   readonly synchronousStandbyNames: string | null;
-  /** How many standbys this server's sessions demand for a commit before they acknowledge it. */
+  /** The number of standby confirmations that this server's sessions require before they acknowledge a commit. */
   readonly requiredStandbys: number | null;
   /** All receivers of this server's WAL: standbys, subscribers and archivers. */
   readonly standbys: ReadonlyArray<{ readonly pid: number; readonly slotName: string }>;
@@ -74,7 +74,10 @@ export interface FollowTarget {
   readonly dsn: string;
   /** Resolved addresses of the primary's host. If absent or empty, PostgreSQL resolves the name. */
   readonly addresses?: readonly string[];
-  /** Carries the Raft id, so that a wiped node never acknowledges as its old self; the slot carries the token too. */
+  /**
+   * Includes the Raft ID, so that a wiped node cannot confirm commits under its old identity. The slot name also
+   * includes the token.
+   */
   readonly applicationName: string;
   readonly slotName: string;
   /** True if the standby may read its archive, which is only while it needs WAL that the primary has removed. */
@@ -111,7 +114,7 @@ export interface LogicalSlotWish {
 }
 
 export interface SlotsFound {
-  /** There are logical slots that the standbys should keep. */
+  /** True if the standbys should synchronize logical slots. */
   readonly hasFailoverSlots: boolean;
   /** By name. */
   readonly foreign: readonly ForeignSlot[];

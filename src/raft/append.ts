@@ -17,13 +17,13 @@ export function appendEntry(s: NodeState, entry: Entry): void {
   if (frozen.type === "config") afterConfigAppended(s);
 }
 
-/** The leader appended a configuration: it counts from now on. */
+/** Applies a configuration that the leader has just appended. */
 function afterConfigAppended(s: NodeState): void {
   rebuildPeers(s);
   if (s.transferTarget !== 0 && !isVoter(s.log.config, s.transferTarget)) abortTransferTo(s, s.transferTarget);
 }
 
-/** A TimeoutNow that is still on its way finds another end of the log and is dropped (R56). */
+/** A TimeoutNow that is still in flight no longer matches the end of the log, and is dropped (R56). */
 export function abortTransferTo(s: NodeState, target: NodeId): void {
   if (s.transferTarget !== target) return;
   const sent = s.transferSent;

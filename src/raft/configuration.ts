@@ -2,7 +2,7 @@
 import { ConfigurationChangeError } from "./errors.js";
 import type { ConfChange, Configuration, ConfOp, NodeId } from "./types.js";
 
-/** Of a node that has not been told any configuration yet. */
+/** The configuration of a node that has not received one yet. */
 export const emptyConfiguration: Configuration = freezeConfiguration({
   voters: [],
   votersOutgoing: [],
@@ -24,12 +24,12 @@ export function isLearner(config: Configuration, id: NodeId): boolean {
   return config.learners.includes(id);
 }
 
-/** Everybody the log is replicated to, ascending, each once. */
+/** Returns all nodes to which the log is replicated, sorted and without duplicates. */
 export function membersOf(config: Configuration): NodeId[] {
   return sortedIds([...config.voters, ...config.votersOutgoing, ...config.learners, ...config.learnersNext]);
 }
 
-/** A deep, frozen copy with sorted lists; the same object when it is one already. */
+/** Returns a deep, frozen copy with sorted lists, or the same object if it already is one. */
 export function freezeConfiguration(config: Configuration): Configuration {
   if (Object.isFrozen(config) && Object.isFrozen(config.voters)) return config;
   return Object.freeze({
@@ -41,7 +41,7 @@ export function freezeConfiguration(config: Configuration): Configuration {
   });
 }
 
-/** What is wrong with a configuration, or null. */
+/** Returns the reason why a configuration is invalid, or null. */
 export function configurationProblem(config: Configuration): string | null {
   const { voters, votersOutgoing, learners, learnersNext } = config;
   if (voters.length === 0 && membersOf(config).length > 0) return "has members but no voter";
@@ -55,7 +55,7 @@ export function configurationProblem(config: Configuration): string | null {
 
 /**
  * The configuration after a single-server change: the old and the new set of voters differ in at most one node, so that
- * their majorities meet (R32).
+ * their majorities overlap (R32).
  *
  * @throws ConfigurationChangeError when the change needs joint consensus or leads to no legal configuration.
  */

@@ -6,7 +6,7 @@ import { becomeCandidate, becomeFollower, becomeLeader, becomePreCandidate } fro
 import type { MessageOf, NodeState } from "./state.js";
 import type { LogIndex, NodeId } from "./types.js";
 
-/** The election timer ran out. */
+/** Handles the expiry of the election timer. */
 export function electionTimeout(s: NodeState): void {
   if (s.promotable()) {
     preCampaign(s);
@@ -33,10 +33,11 @@ export function preCampaign(s: NodeState): void {
   countVotes(s);
 }
 
-/** Campaigns in the next term; `transfer` when the leader itself asked for it. */
+/** Campaigns in the next term. `transfer` is true if the leader requested it. */
 export function campaign(s: NodeState, transfer: boolean): void {
   becomeCandidate(s);
-  // A request says how long this log is. Were part of it lost in a crash, the grant must not outlive it: then it waits.
+  // A vote request states the length of this log, so it must wait for the disk. Otherwise a crash could lose entries on
+  // which a granted vote relied.
   const durable = s.log.stable === s.log.lastIndex;
   for (const to of votersBesides(s)) {
     const request: MessageOf<"RequestVote"> = {
@@ -54,7 +55,7 @@ export function campaign(s: NodeState, transfer: boolean): void {
   }
 }
 
-/** This node's vote for itself became durable (R4); one of an earlier term never gets here. */
+/** Called when this node's vote for itself in the current term has become durable (R4). */
 export function countSelfVote(s: NodeState): void {
   s.selfVotePending = false;
   s.votes.set(s.id, true);
@@ -62,20 +63,22 @@ export function countSelfVote(s: NodeState): void {
 }
 
 /**
- * While a live leader was heard within the minimum election timeout, requests of others are not even looked at (R19);
- * waived when that leader's connection ended, or for a candidate that the leader named itself.
+ * Vote requests are ignored while a leader has been heard within the minimum election timeout (R19). This is waived if
+ * the connection to the leader has closed, or if the leader named the candidate.
  */
 export function isSticky(s: NodeState): boolean {
   if (s.role === "leader") return true;
   return s.leader !== 0 && !s.stickinessWaived && s.now - s.leaderContactMs < s.options.electionTimeoutMs;
 }
 
-/** This life is young, and a leader may still have to say what the disk must hold (R51). */
+/**
+ * Returns true just after a restart, when a leader may not yet have reported what this node's disk must contain (R51).
+ */
 export function inRestartGrace(s: NodeState): boolean {
   return s.now - s.startedAtMs < (s.options.restartGraceMs ?? 0);
 }
 
-/** To a candidate that is not listened to: nothing, unless it is one that was removed and does not know it (R38). */
+/** An ignored candidate gets no reply, unless it must be told that it was removed (R38). */
 export function tellIfRemoved(s: NodeState, m: MessageOf<"PreVote"> | MessageOf<"RequestVote">): void {
   const told = removalOf(s, m.from);
   if (told.removedAt === undefined) return;
@@ -84,7 +87,7 @@ export function tellIfRemoved(s: NodeState, m: MessageOf<"PreVote"> | MessageOf<
   else s.sendAfterPersist({ type: "RequestVoteResponse", elapsedMs: s.elapsedSinceAck(), ...base });
 }
 
-/** The index of the committed configuration when `id` is in neither that one nor the newest. */
+/** Returns the index of the committed configuration if `id` is in neither that one nor the newest. */
 function removalOf(s: NodeState, id: NodeId): { removedAt?: LogIndex } {
   const { index, config } = s.log.configAt(s.log.commit);
   if (index === 0 || config.voters.length === 0) return {};
@@ -92,9 +95,8 @@ function removalOf(s: NodeState, id: NodeId): { removedAt?: LogIndex } {
 }
 
 /**
- * A peer says that the configuration committed at `removedAt` lacks this node. The conclusion is this node's own: only if
- * an older one that it knows committed had it in, it was removed, and that for good (R39). Who is in no committed
- * configuration that it knows may be about to become a member.
+ * Handles a peer's report that the configuration committed at `removedAt` lacks this node. The node concludes that it
+ * was permanently removed only if it was in an older committed configuration (R39). Otherwise it may be about to join.
  */
 export function onToldRemoved(s: NodeState, removedAt: LogIndex): void {
   if (removedAt <= s.log.commit || !membersOf(s.log.committedConfig).includes(s.id)) return;
@@ -102,7 +104,7 @@ export function onToldRemoved(s: NodeState, removedAt: LogIndex): void {
   if (s.role === "preCandidate" || s.role === "candidate") becomeFollower(s, s.term, 0);
 }
 
-/** The caller has adopted a higher term already. Votes are given whatever the own configuration says (R36). */
+/** The caller has already adopted any higher term. Votes are granted regardless of this node's configuration (R36). */
 export function onRequestVote(s: NodeState, m: MessageOf<"RequestVote">): void {
   const free = s.vote === m.from || (s.vote === 0 && s.leader === 0);
   const granted = m.term === s.term && free && s.log.isUpToDate(m.lastIndex, m.lastTerm);
@@ -125,8 +127,8 @@ export function onRequestVote(s: NodeState, m: MessageOf<"RequestVote">): void {
 }
 
 /**
- * A granted answer carries the term that was asked for, a refusal our own (R20). Of two that ask at the same time one goes
- * on: both would get every answer, then take the votes from each other, and wait for their timers again.
+ * A grant carries the requested term, and a refusal carries this node's term (R20). If two nodes ask at the same time,
+ * only one continues. Otherwise both would win the pre-vote, split the vote, and wait for another timeout.
  */
 export function onPreVote(s: NodeState, m: MessageOf<"PreVote">): void {
   const granted = m.term > s.term && s.log.isUpToDate(m.lastIndex, m.lastTerm);
@@ -137,7 +139,7 @@ export function onPreVote(s: NodeState, m: MessageOf<"PreVote">): void {
   s.sendAfterPersist({ ...response, ...memoryOf(s, m.from), ...told });
 }
 
-/** Of two with the same log the lower number; the other one is up to date already. */
+/** Between equal logs, the lower ID wins. The other node's log is already known to be up to date. */
 function comesFirst({ id, log }: NodeState, m: MessageOf<"PreVote">): boolean {
   return m.lastIndex !== log.lastIndex || m.lastTerm !== log.lastTerm || m.from < id;
 }
@@ -160,7 +162,7 @@ function countVotes(s: NodeState): void {
   const result = tallyVotes(s.log.config, s.votes);
   if (result === "lost") becomeFollower(s, s.term, 0);
   else if (result === "won" && s.role === "preCandidate") campaign(s, false);
-  // Nobody leads on an own vote that a crash could take back.
+  // A candidate cannot become leader until its own vote is durable.
   else if (result === "won" && !s.selfVotePending) becomeLeader(s);
 }
 

@@ -1,12 +1,12 @@
-/** Entries are immutable once they exist: they are shared between the log, messages and whoever applies them. */
+/** Entries are immutable, because the log, messages and the state machine share them. */
 import { freezeConfiguration } from "./configuration.js";
 import type { Entry, Snapshot } from "./types.js";
 
-/** What one entry costs on the wire beside its payload, roughly. */
+/** The approximate wire overhead of an entry, excluding its payload. */
 const entryOverheadBytes = 16;
 const bytesPerMember = 8;
 
-/** A frozen entry: the same object when it is frozen already, else a copy (the bytes are never written to by the core). */
+/** Returns the entry if it is frozen, or else a frozen copy. The core never modifies the payload. */
 export function freezeEntry(entry: Entry): Entry {
   if (Object.isFrozen(entry)) return entry;
   const { term, index } = entry;
@@ -21,7 +21,7 @@ export function freezeSnapshot(snapshot: Snapshot): Snapshot {
   return Object.freeze({ index, term, config: freezeConfiguration(snapshot.config), data });
 }
 
-/** Size for the limit of one append message. */
+/** Returns the size that counts toward the limit of an append message. */
 export function entryBytes(entry: Entry): number {
   if (entry.type === "data") return entryOverheadBytes + entry.data.length;
   if (entry.type === "noop") return entryOverheadBytes;
@@ -30,7 +30,10 @@ export function entryBytes(entry: Entry): number {
   return entryOverheadBytes + bytesPerMember * members;
 }
 
-/** Size for the limit of uncommitted proposals; no-ops and configurations are free, so that they are never refused. */
+/**
+ * Returns the size that counts toward the limit of uncommitted proposals. No-ops and configurations count as zero, so
+ * that they are never refused.
+ */
 export function payloadBytes(entry: Entry): number {
   return entry.type === "data" ? entry.data.length : 0;
 }

@@ -1,14 +1,14 @@
 /** The errors of the core, each with a stable `code`, and the assertion that stays on in production. */
 
-/** The core, its storage or the cluster broke a rule that safety rests on: the process must stop, nothing else is safe. */
+/** The core, its storage or the cluster violated a safety rule. The process must stop. */
 export class RaftInvariantError extends Error {
   readonly code: string = "RAFT_INVARIANT";
   override readonly name: string = "RaftInvariantError";
 }
 
 /**
- * This node's disk is older than what its peers remember of it: it has forgotten votes or entries that it acknowledged.
- * It must never vote or acknowledge under its id again.
+ * This node's disk is older than its peers remember, so it has lost votes or acknowledged entries. It must never vote
+ * or acknowledge under its ID again.
  */
 export class RolledBackError extends RaftInvariantError {
   override readonly code = "RAFT_ROLLED_BACK";
@@ -22,7 +22,7 @@ export class RolledBackError extends RaftInvariantError {
   }
 }
 
-/** A message that does not have the shape of the protocol. A peer's fault, never a reason to stop: drop it and say so. */
+/** A peer sent a malformed message. The caller should log and drop it, and keep running. */
 export class MalformedMessageError extends Error {
   readonly code = "RAFT_MALFORMED_MESSAGE";
   override readonly name = "MalformedMessageError";
@@ -41,16 +41,16 @@ export class ConfigurationChangeError extends Error {
   override readonly name = "ConfigurationChangeError";
 }
 
-/** Options or a persistent state that a node cannot be built from. */
+/** The options or the persistent state are invalid. */
 export class RaftOptionsError extends Error {
   readonly code = "RAFT_OPTIONS";
   override readonly name = "RaftOptionsError";
 }
 
 /**
- * Asserts a rule of the protocol. Stays on in production: a node that stops is an outage, one that goes on is data loss.
- *
- * @throws RaftInvariantError when `condition` is false.
+ * Asserts a protocol rule, also in production: stopping a node causes at most an outage, but continuing could lose
+ * data.
+ * @throws RaftInvariantError if `condition` is false
  */
 export function invariant(condition: boolean, message: string): asserts condition {
   if (!condition) throw new RaftInvariantError(message);

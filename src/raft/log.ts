@@ -17,7 +17,10 @@ interface ConfigAt {
   readonly config: Configuration;
 }
 
-/** What storage holds before anything was written: `config` as of index 0 (default: none, a node that will be told). */
+/**
+ * Returns the initial content of storage, with `config` at index 0. By default, the node waits to receive a
+ * configuration.
+ */
 export function emptyState(config: Configuration = emptyConfiguration): PersistentState {
   return {
     hardState: { term: 0, vote: 0, commit: 0 },
@@ -30,7 +33,9 @@ export class RaftLog {
   #snapshot: Snapshot;
   /** Entry of index i is at i - snapshot.index - 1. */
   readonly #entries: Entry[] = [];
-  /** Ascending; the first is the snapshot's, the last one is in force, committed or not (append-time, R33). */
+  /**
+   * In ascending order, starting with the snapshot's. The last one is in force, whether or not it is committed (R33).
+   */
   #configs: ConfigAt[];
   #commit: LogIndex;
   #applied: LogIndex;
@@ -68,7 +73,7 @@ export class RaftLog {
   get lastIndex(): LogIndex {
     return this.#snapshot.index + this.#entries.length;
   }
-  /** Of the last entry, or of the snapshot when there is none (R18). */
+  /** The term of the last entry, or of the snapshot if there are no entries (R18). */
   get lastTerm(): Term {
     return this.#entries.length === 0 ? this.#snapshot.term : (this.#entries[this.#entries.length - 1] as Entry).term;
   }
@@ -92,7 +97,10 @@ export class RaftLog {
     return this.configAt(this.#commit).config;
   }
 
-  /** The configuration as of `index`, which must not be below the snapshot, and since when it is in force at least. */
+  /**
+   * Returns the configuration as of `index`, which must not precede the snapshot, and an index from which it is known
+   * to apply.
+   */
   configAt(index: LogIndex): ConfigAt {
     for (let i = this.#configs.length - 1; i >= 0; i -= 1) {
       const at = this.#configs[i] as ConfigAt;
@@ -110,13 +118,19 @@ export class RaftLog {
     return this.#entries[offset - 1]?.term;
   }
 
-  /** Whether a log that ends so may lead this one: term first, then index (R18, paper 5.4.1). */
+  /**
+   * Returns true if a log with this last entry is at least as up to date as ours, comparing term and then index (R18,
+   * paper 5.4.1).
+   */
   isUpToDate(lastIndex: LogIndex, lastTerm: Term): boolean {
     const ours = this.lastTerm;
     return lastTerm > ours || (lastTerm === ours && lastIndex >= this.lastIndex);
   }
 
-  /** The highest index <= `index` whose term is not above `term`: where two logs can agree at best (R15). */
+  /**
+   * Returns the highest index <= `index` whose term is at most `term`, which is the last point where two logs can agree
+   * (R15).
+   */
   conflictByTerm(index: LogIndex, term: Term): LogIndex {
     let candidate = Math.min(index, this.lastIndex);
     while (candidate > this.#snapshot.index && (this.term(candidate) as Term) > term) candidate -= 1;
@@ -124,7 +138,7 @@ export class RaftLog {
     return candidate;
   }
 
-  /** Entries from `from` on, at least one (when there is one) and else no more than `maxBytes`. */
+  /** Returns entries starting at `from`, limited to `maxBytes` but including at least one if any exists. */
   slice(from: LogIndex, maxBytes: number): Entry[] {
     const start = from - this.firstIndex;
     const taken: Entry[] = [];
@@ -144,14 +158,14 @@ export class RaftLog {
     return this.#entries.slice(after - base, upTo - base);
   }
 
-  /** A leader's own entry: leaders only append (paper, Leader Append-Only). */
+  /** Appends the leader's own entry. Leaders never overwrite (paper, Leader Append-Only). */
   append(entry: Entry): void {
     this.#push(entry);
   }
 
   /**
-   * A follower's append after the entry before the first one matched. Entries that are there already are left alone, and
-   * the log is cut only at the first conflict (R11).
+   * Appends entries on a follower, after the preceding entry has matched. Existing entries are kept, and the log is
+   * truncated only at the first conflict (R11).
    */
   appendMatching(entries: readonly Entry[]): void {
     let fresh = 0;
@@ -176,7 +190,7 @@ export class RaftLog {
     return true;
   }
 
-  /** Replaces the whole log (R41): the configuration is the snapshot's, whatever stood in the log (R34). */
+  /** Replaces the whole log with the snapshot (R41), including its configuration (R34). */
   restore(snapshot: Snapshot): void {
     invariant(snapshot.index > this.#commit, `snapshot ${snapshot.index} is not past the commit index ${this.#commit}`);
     const frozen = freezeSnapshot(snapshot);
@@ -188,7 +202,7 @@ export class RaftLog {
     this.#stable = frozen.index;
   }
 
-  /** Storage holds the log up to the entry (index, term), unless that was cut from ours in the meantime (R7). */
+  /** Records that storage holds the log up to (index, term), unless that entry has since been truncated (R7). */
   markStable(index: LogIndex, term: Term): void {
     if (index > this.#stable && this.term(index) === term) this.#stable = index;
   }
@@ -198,13 +212,17 @@ export class RaftLog {
     this.markApplied(snapshot.index);
   }
 
-  /** What was applied came out of a completed batch: storage holds it, whatever became of the batch's tail meanwhile. */
+  /**
+   * Applied entries came from a completed batch, so they are durable even if the batch's tail has since been truncated.
+   */
   markApplied(index: LogIndex): void {
     if (index > this.#applied) this.#applied = index;
     if (index > this.#stable) this.#stable = index;
   }
 
-  /** Drops everything up to `upTo`, an applied index, in favour of a snapshot with the term and configuration of then. */
+  /**
+   * Replaces the entries up to `upTo`, an applied index, with a snapshot of the term and configuration at that index.
+   */
   compact(upTo: LogIndex, data: Uint8Array): Snapshot {
     invariant(upTo <= this.#applied, `compaction up to ${upTo} is past the applied index ${this.#applied}`);
     invariant(upTo >= this.#snapshot.index, `compaction up to ${upTo} is below the snapshot ${this.#snapshot.index}`);

@@ -28,7 +28,10 @@ export function proposeConfChange(s: NodeState, change: ConfChange): ProposeResu
   return { ok: true, term: s.term, index };
 }
 
-/** A learner votes only once it holds what is committed: else the cluster would wait for it at the next fault (R37). */
+/**
+ * A learner can vote only once it has all committed entries. Otherwise the cluster would wait for it at the next fault
+ * (R37).
+ */
 function learnerNotCaughtUp(s: NodeState, config: Configuration): string | null {
   for (const id of config.voters) {
     if (!isLearner(s.log.config, id)) continue;

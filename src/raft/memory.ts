@@ -1,16 +1,14 @@
 /**
- * What nodes remember of each other's disks (R51). A disk that comes back older than it was (a restored backup, a rolled
- * back volume) has forgotten votes and acknowledged entries; its node must not vote or acknowledge again under its id.
- * It can not know that by itself, but its peers can tell:
+ * Detects rolled-back disks (R51). A node whose disk was restored to an older state has lost votes and acknowledged
+ * entries, and must not vote or acknowledge under its ID again. It cannot detect this itself, but its peers remember:
  *
  *     reachedTerm  a term that the receiver had durable when it answered the sender: its term is never below that again
  *     heldIndex    the receiver held the log durably up to here: from this very leader's log while the term lasts
- *                  (heartbeats), or committed entries, which are never cut off again (requests for votes, answers)
- *     holdings     a leader's list of what is committed and held by whom, so that others remember it when it is gone
+ *                  (heartbeats), or committed entries, which are never truncated (requests for votes, answers)
+ *     holdings     a leader's list of what is committed and held by each follower, so that this knowledge outlives the leader
  *
- * All of it is memory of this life. Both claims hold for an honest node whatever is late, repeated or reordered, so that
- * whoever finds itself behind them stops. A node that stops counts as crashed: what it acknowledged before is one of the
- * failures that a majority outlives.
+ * All of this is kept only in memory. Both claims hold for a correct node even if messages are late, repeated or
+ * reordered, so a node that finds itself behind them stops. It then counts as crashed, which a majority tolerates.
  */
 
 import { membersOf } from "./configuration.js";
@@ -18,13 +16,13 @@ import { RolledBackError } from "./errors.js";
 import type { NodeState, PeerMemory } from "./state.js";
 import type { Holding, LogIndex, Message, NodeId, Term } from "./types.js";
 
-/** What vote requests and their answers tell the receiver about itself; nothing when nothing is known. */
+/** Returns what this node remembers about the receiver, for vote requests and responses. Empty if nothing is known. */
 export function memoryOf(s: NodeState, id: NodeId): { reachedTerm?: Term; heldIndex?: LogIndex } {
   const memory = s.remembered.get(id);
   return memory === undefined ? {} : { reachedTerm: memory.term, heldIndex: memory.index };
 }
 
-/** Stops this node when the message proves that its disk has forgotten something. */
+/** Stops this node if the message proves that its disk was rolled back. */
 export function checkOwnDisk(s: NodeState, m: Message): void {
   if (!("heldIndex" in m || "reachedTerm" in m)) return;
   const { reachedTerm = 0, heldIndex = 0 } = m;
@@ -33,7 +31,7 @@ export function checkOwnDisk(s: NodeState, m: Message): void {
       `node ${m.from} knows that this node was in term ${reachedTerm}, but the stored term is ${s.term}`,
     );
   }
-  // What an uncommitted entry of an older term claims may be cut off by now.
+  // An uncommitted entry from an older term may have been truncated since.
   if (m.type === "Heartbeat" && m.term < s.term) return;
   if (s.log.lastIndex < heldIndex) {
     const { lastIndex } = s.log;
@@ -43,7 +41,10 @@ export function checkOwnDisk(s: NodeState, m: Message): void {
   }
 }
 
-/** A message that leaves only when the term in it is durable: its sender will not be in an older one again. */
+/**
+ * Records the term of a message that is sent only once that term is durable. Its sender can never return to an older
+ * term.
+ */
 export function noteDurableTerm(s: NodeState, m: Message): void {
   switch (m.type) {
     case "AppendEntriesResponse":
@@ -61,7 +62,7 @@ export function noteDurableTerm(s: NodeState, m: Message): void {
   if (memory !== undefined && memory.term < m.term) memory.term = m.term;
 }
 
-/** What this leader's followers hold of what is committed; every follower gets the list with each heartbeat. */
+/** Returns how much of the committed log each follower holds. Every heartbeat carries this list. */
 export function holdingsOf(s: NodeState): readonly Holding[] {
   const holdings: Holding[] = [];
   for (const { id, match } of s.peers) {
@@ -71,7 +72,7 @@ export function holdingsOf(s: NodeState): readonly Holding[] {
   return holdings;
 }
 
-/** Keeps what a leader knows of its followers, heard of or its own, for the terms to come. */
+/** Stores a leader's knowledge of its followers for later terms. */
 export function noteHoldings(s: NodeState, holdings: readonly Holding[]): void {
   for (const { id, index } of holdings) {
     const memory = memoryOfMember(s, id);
@@ -79,7 +80,7 @@ export function noteHoldings(s: NodeState, holdings: readonly Holding[]): void {
   }
 }
 
-/** Strangers are not remembered: there is no bound to their number. */
+/** Non-members are not recorded, because their number is unbounded. */
 function memoryOfMember(s: NodeState, id: NodeId): PeerMemory | undefined {
   const known = s.remembered.get(id);
   if (known !== undefined || id === s.id || !membersOf(s.log.config).includes(id)) return known;
@@ -88,7 +89,7 @@ function memoryOfMember(s: NodeState, id: NodeId): PeerMemory | undefined {
   return memory;
 }
 
-/** Of nodes that are gone nothing need be remembered: their ids never come back (R39). */
+/** Forgets removed nodes, whose IDs are never reused (R39). */
 export function forgetStrangers(s: NodeState): void {
   const members = membersOf(s.log.config);
   for (const id of s.remembered.keys()) if (!members.includes(id)) s.remembered.delete(id);

@@ -1,4 +1,4 @@
-/** One Raft node: the surface of the core. Dispatches every input to the file that knows the rule. */
+/** One Raft node, the public interface of the core. It dispatches each input to the module that implements the rule. */
 
 import { appendEntry } from "./append.js";
 import {
@@ -50,7 +50,7 @@ import type {
   Unblocked,
 } from "./types.js";
 
-/** A peer's term may run ahead of ours by this much; beyond, it is poison that would use up the terms (R53). */
+/** A peer's term may be ahead of ours by at most this much. Larger jumps could exhaust the term numbers (R53). */
 const maxTermLead = 2 ** 32;
 
 /**
@@ -64,7 +64,10 @@ export function createRaftNode(options: RaftOptions): RaftNode {
   return new Node(new NodeState({ ...options }));
 }
 
-/** For the simulator, which looks at every node after every event: what `status()` would copy. Not to be changed. */
+/**
+ * Gives the simulator read-only access to the state without the cost of `status()`, because it checks every node after
+ * every event.
+ */
 export function peek(node: RaftNode): Readonly<NodeState> | null {
   return node instanceof Node ? node.peek() : null;
 }
@@ -145,7 +148,7 @@ class Node implements RaftNode {
     const s = this.#s;
     s.observe(now);
     if (s.role !== "leader" || !s.peerById.has(peer)) return;
-    // As a tick, so that a leader whose time is up steps down instead.
+    // Treat this as a tick, so that a leader whose time is up steps down instead.
     s.heartbeatDeadlineMs = now;
     tickLeader(s);
   }
@@ -194,7 +197,7 @@ class Node implements RaftNode {
 }
 
 function tickLeader(s: NodeState): void {
-  // Without a majority that answers, another leader may be in office: stop taking proposals (R23).
+  // Without responses from a majority, another leader may have been elected, so stop accepting proposals (R23).
   if (s.now - Math.max(quorumContactMs(s), s.retimedAtMs) >= s.options.electionTimeoutMs) {
     becomeFollower(s, s.term, 0);
     return;
@@ -227,7 +230,7 @@ function proposalRefusal(s: NodeState): ProposeResult | null {
   return { ok: false, reason: "transferring", message };
 }
 
-/** Terms first, then the message itself. */
+/** Handles the message's term first, and then its content. */
 function receive(s: NodeState, m: Message): void {
   if (m.to !== s.id || m.from === s.id || m.term > s.term + maxTermLead) return;
   checkOwnDisk(s, m);
@@ -246,8 +249,8 @@ function receive(s: NodeState, m: Message): void {
 }
 
 /**
- * As if the network had held them back. Who asked has used up its short timers on a node that gave no answer, and would ask
- * again only after a whole election timeout, or two.
+ * Handle the deferred requests as if the network had delayed them. Their senders have used up their short timers, and
+ * would otherwise retry only after one or two full election timeouts.
  */
 function receiveEarlyPreVotes(s: NodeState): void {
   if (s.earlyPreVotes.size === 0 || inRestartGrace(s)) return;
@@ -260,7 +263,7 @@ function ignoresVoteRequest(s: NodeState, m: MessageOf<"PreVote"> | MessageOf<"R
   return inRestartGrace(s) || (m.term > s.term && isSticky(s));
 }
 
-/** The term of a pre-vote, and of the answer that grants it, is one that nobody is in yet (R6). */
+/** A pre-vote, and a response that grants it, carry a term that no node has entered yet (R6). */
 function isHypothetical(m: Message): boolean {
   return m.type === "PreVote" || (m.type === "PreVoteResponse" && m.granted);
 }
@@ -324,7 +327,7 @@ function dispatch(s: NodeState, m: Message): void {
   }
 }
 
-/** A message of this term's leader: whoever is not following it yet does so now. */
+/** Handles a message from this term's leader, becoming its follower if necessary. */
 function followLeader(s: NodeState, from: NodeId): void {
   if (s.role !== "follower" && s.role !== "leader") becomeFollower(s, s.term, from);
   noteLeaderContact(s, from);

@@ -5,17 +5,17 @@ import { forgetStrangers } from "./memory.js";
 import { Progress } from "./progress.js";
 import type { NodeState } from "./state.js";
 
-/** A removed node is sent the log for this many election timeouts more, so that it learns of its removal (R38). */
+/** A removed node keeps receiving the log for this many election timeouts, so that it learns of its removal (R38). */
 const departureElectionTimeouts = 10;
 
-/** Makes the set of peers that of the configuration in force; ids ascending (R63). */
+/** Updates the peers to match the current configuration, in ascending order of ID (R63). */
 export function rebuildPeers(s: NodeState): void {
   const members = membersOf(s.log.config);
   for (const id of members) {
     if (id === s.id) continue;
     const known = s.peerById.get(id);
     if (known !== undefined) known.departingIndex = 0;
-    // A new peer counts as just heard from, or the leader would depose itself at once (R23).
+    // A new peer counts as just heard from, or the leader would step down immediately (R23).
     else s.peerById.set(id, new Progress(id, s.log.lastIndex + 1, s.options.maxInflightAppends, s.now));
   }
   for (const peer of s.peerById.values()) {
@@ -27,7 +27,7 @@ export function rebuildPeers(s: NodeState): void {
   forgetStrangers(s);
 }
 
-/** Lets go of a removed peer that has been sent the commit of its removal, or that took too long. */
+/** Drops a removed peer once it has been sent the commit of its removal, or has timed out. */
 export function forgetDeparted(s: NodeState, peer: Progress): void {
   if (peer.departingIndex === 0) return;
   const knows = peer.match >= peer.departingIndex && peer.sentCommit >= peer.departingIndex;

@@ -11,7 +11,7 @@ import type { LogIndex, Millis, NodeId } from "./types.js";
 
 export type ProgressState = "probe" | "replicate" | "snapshot";
 
-/** Last indexes of the appends that were not answered yet: a ring of fixed size. */
+/** A fixed-size ring of the last indexes of unanswered appends. */
 class InflightWindow {
   readonly #capacity: number;
   readonly #ring: LogIndex[] = [];
@@ -50,7 +50,7 @@ export class Progress {
   state: ProgressState = "probe";
   match: LogIndex = 0;
   next: LogIndex;
-  /** In probe: an append is out, wait for its answer or for the next heartbeat response. */
+  /** In probe state, true while an append is outstanding. Cleared by its response or by the next heartbeat response. */
   probePaused = false;
   pendingSnapshot: LogIndex = 0;
   snapshotSentAtMs: Millis = 0;
@@ -58,9 +58,11 @@ export class Progress {
   contactMs: Millis;
   /** The highest heartbeat round it has answered in this term (R54). */
   ackedRound = 0;
-  /** The highest commit index that was sent to it, so that a new one goes out once (R16). */
+  /** The highest commit index sent to the follower, so that each new one is sent once (R16). */
   sentCommit: LogIndex = 0;
-  /** Not 0: index of the configuration that removed it; it is still sent the log up to there, to learn of it (R38). */
+  /**
+   * If not 0, the index of the configuration that removed the follower. It still receives the log up to there (R38).
+   */
   departingIndex: LogIndex = 0;
   departUntilMs: Millis = 0;
   readonly #inflight: InflightWindow;
@@ -80,7 +82,7 @@ export class Progress {
     return this.state === "snapshot" || this.windowFull || (this.state === "probe" && this.probePaused);
   }
 
-  /** Notes an append with `count` entries after next - 1. */
+  /** Records an append of `count` entries after next - 1. */
   sentAppend(count: number, commit: LogIndex): void {
     if (this.state === "replicate") {
       if (count > 0) {
@@ -100,7 +102,7 @@ export class Progress {
     this.#inflight.clear();
   }
 
-  /** An ack up to `index`. Returns whether it said anything new; a late or repeated one does not. */
+  /** Handles an acknowledgement up to `index`. Returns false if it is late or repeated. */
   acknowledge(index: LogIndex): boolean {
     const fresh = index > this.match;
     if (fresh) this.match = index;
@@ -109,7 +111,10 @@ export class Progress {
     return fresh;
   }
 
-  /** A rejection of the append after `rejected`; `probeAt` is where the logs may agree. False when it is a stale one. */
+  /**
+   * Handles a rejection of the append after `rejected`. `probeAt` is where the logs may agree. Returns false if the
+   * rejection is stale.
+   */
   reject(rejected: LogIndex, probeAt: LogIndex): boolean {
     if (rejected <= this.match || this.state === "snapshot") return false;
     if (this.state === "replicate" ? rejected >= this.next : this.next - 1 !== rejected) return false;

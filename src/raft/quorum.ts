@@ -9,8 +9,8 @@ export interface Acknowledgements {
 export type VoteResult = "won" | "lost" | "pending";
 
 /**
- * The highest value that a majority of the voters has reached; while joint, a majority of both halves. 0 when there are
- * no voters: a node without a configuration can commit nothing.
+ * The highest value that a majority of the voters has reached; while joint, a majority of both halves. Returns 0 if
+ * there are no voters, because a node without a configuration can commit nothing.
  */
 export function committedIndex(config: Configuration, acked: Acknowledgements): LogIndex {
   const incoming = majorityValue(config.voters, acked);
@@ -18,7 +18,7 @@ export function committedIndex(config: Configuration, acked: Acknowledgements): 
   return Math.min(incoming, majorityValue(config.votersOutgoing, acked));
 }
 
-/** The state of an election: won by a majority of every half, lost as soon as one half can no longer be won. */
+/** Returns the state of an election. It is won with a majority of every half, and lost once one half cannot be won. */
 export function tallyVotes(config: Configuration, votes: ReadonlyMap<NodeId, boolean>): VoteResult {
   const incoming = tallyMajority(config.voters, votes);
   if (config.votersOutgoing.length === 0) return incoming;
@@ -30,7 +30,7 @@ export function tallyVotes(config: Configuration, votes: ReadonlyMap<NodeId, boo
 function majorityValue(voters: readonly NodeId[], acked: Acknowledgements): number {
   const count = voters.length;
   if (count === 0) return 0;
-  // Insertion sort, descending: a handful of numbers, and the default sort() is lexicographic (R63).
+  // Use a descending insertion sort, because the list is tiny and the default sort() is lexicographic (R63).
   const values: number[] = [];
   for (const id of voters) {
     const value = acked.get(id) ?? 0;

@@ -2,8 +2,8 @@
  * Linearizable reads and lease confirmations by a quorum round (dissertation 6.4).
  *
  * The token (term, sequence) is made here and used once; heartbeats carry the newest sequence as their round, and an
- * answer to a round confirms all older ones. A follower forwards, under a number that even its own earlier life cannot
- * have used, and tells its caller through a token with a negative sequence.
+ * answer to a round confirms all older ones. A follower forwards the request under a number that it cannot have used
+ * before a restart, and gives its caller a token with a negative sequence.
  */
 import type { Progress } from "./progress.js";
 import { committedIndex } from "./quorum.js";
@@ -11,7 +11,9 @@ import { broadcastHeartbeat } from "./send.js";
 import type { MessageOf, NodeState, PendingRead } from "./state.js";
 import type { NodeId, ReadToken } from "./types.js";
 
-/** Requests that a follower remembers; the oldest, whose answers were lost, go first. */
+/**
+ * The number of forwarded requests that a follower tracks. The oldest, whose responses were lost, are dropped first.
+ */
 const maxForwardedReads = 4096;
 const requestIdSpan = 2 ** 51;
 
@@ -42,7 +44,7 @@ export function onReadIndexResponse(s: NodeState, m: MessageOf<"ReadIndexRespons
   s.readStates.push({ token: { term: s.term, sequence: -m.requestId }, index: m.index });
 }
 
-/** Every request has a round of its own, started after it came in: an older round proves nothing about it (R54). */
+/** Each request starts its own round, because an earlier round proves nothing about it (R54). */
 function startRound(s: NodeState, from: NodeId, requestId: number): number {
   s.readSequence += 1;
   const index = s.termCommitted() ? s.log.commit : 0;
@@ -58,7 +60,7 @@ export function onRoundAcked(s: NodeState, peer: Progress, round: number): void 
   completeReads(s);
 }
 
-/** The term's first commit: only now is it known what was committed before (R54). */
+/** Called at the term's first commit, when the leader learns what was committed before it (R54). */
 export function releaseReads(s: NodeState): void {
   for (const read of s.pendingReads) if (read.index === 0) read.index = s.log.commit;
   completeReads(s);

@@ -1,4 +1,4 @@
-/** What the core hands out and takes back: one Ready at a time, so that one write batch is in flight (R7). */
+/** Produces and completes Readys, one at a time, so that only one write batch is in flight (R7). */
 import { countSelfVote } from "./election.js";
 import { invariant } from "./errors.js";
 import { advanceCommit } from "./replication.js";
@@ -28,7 +28,8 @@ export function takeReady(s: NodeState): Ready {
   const entries = log.range(log.stable, log.lastIndex);
   const applied = snapshot === null ? log.applied : Math.max(log.applied, snapshot.index);
   const voteChanged = s.term !== emitted.term || s.vote !== emitted.vote;
-  // Term and vote are one record with what they enable (R2, R3); a commit index alone needs no sync (R8).
+  // The term and vote are stored in one record with the entries that depend on them (R2, R3). A commit index alone
+  // needs no sync (R8).
   const hardState: HardState | null = hardStateChanged(s) ? { term: s.term, vote: s.vote, commit: log.commit } : null;
   // Assigned rather than spread: a Ready is made for every event.
   const ready: { -readonly [Field in keyof Ready]: Ready[Field] } = {

@@ -33,13 +33,13 @@ export function onHeartbeatResponse(s: NodeState, m: MessageOf<"HeartbeatRespons
   const peer = answeringPeer(s, m.from);
   if (peer === undefined) return;
   peer.probePaused = false;
-  // A snapshot that nobody answered was lost: try again, or the follower would wait for ever.
+  // An unanswered snapshot was lost. Send it again, or the follower would wait forever.
   if (peer.state === "snapshot" && s.now - peer.snapshotSentAtMs >= s.options.electionTimeoutMs) peer.snapshotFailed();
   if (peer.match < s.log.lastIndex || peer.state === "probe") replicateTo(s, peer, true);
   onRoundAcked(s, peer, m.round);
 }
 
-/** A follower's log is durable and equal to ours up to `index`. */
+/** Records that a follower's log is durable and matches ours up to `index`. */
 export function acknowledge(s: NodeState, peer: Progress, index: number): void {
   if (index > s.log.lastIndex) return;
   const fresh = peer.acknowledge(index);
@@ -52,16 +52,17 @@ export function acknowledge(s: NodeState, peer: Progress, index: number): void {
 }
 
 /**
- * An empty append would tell the follower of more commits. One ends at what was sent before it: with a full window a
- * commit beyond that can not be told, and each answer would bring forth another empty append.
+ * Returns true if an empty append would advance the follower's commit index. It can report commits only up to the last
+ * entry sent. With a full window, checking for more would make every response trigger another empty append.
  */
 function lacksCommit(s: NodeState, peer: Progress): boolean {
   return peer.sentCommit < Math.min(s.log.commit, peer.next - 1);
 }
 
 /**
- * Commits what a majority holds durably, this node included only up to what its own storage holds (R4); counted only
- * at an entry of the own term, older ones follow (R9, paper figure 8). Followers are told at once: they act on it.
+ * Commits the entries that a majority holds durably, counting this node only up to what it has stored (R4). Only
+ * entries of the current term are counted; older ones commit with them (R9, paper figure 8). Followers are notified
+ * immediately, because they act on commits.
  */
 export function advanceCommit(s: NodeState): boolean {
   const { log } = s;
@@ -80,12 +81,12 @@ function matchOf(s: NodeState): Acknowledgements {
   return { get: (id) => (id === s.id ? s.log.stable : s.peerById.get(id)?.match) };
 }
 
-/** The latest moment since which a majority has answered (R23). */
+/** Returns the latest time since which a majority has responded (R23). */
 export function quorumContactMs(s: NodeState): number {
   return committedIndex(s.log.config, { get: (id) => (id === s.id ? s.now : s.peerById.get(id)?.contactMs) });
 }
 
-/** The progress of a peer whose response of this term came in; undefined when it is none of ours (R60). */
+/** Records a response in this term and returns the peer's progress, or undefined for an unknown peer (R60). */
 export function answeringPeer(s: NodeState, from: NodeId): Progress | undefined {
   if (s.role !== "leader") return undefined;
   const peer = s.peerById.get(from);
@@ -107,15 +108,15 @@ export function onAppendEntries(s: NodeState, m: MessageOf<"AppendEntries">): vo
     return;
   }
   log.appendMatching(m.entries);
-  // Only what this very message proved equal may be committed: beyond it may stand another leader's tail (R13).
+  // Commit only entries that this message proved to match, because later ones may come from another leader (R13).
   const matched = m.prevIndex + m.entries.length;
   log.commitTo(Math.min(m.commit, matched));
   acknowledgeTo(s, m.from, matched);
 }
 
 /**
- * A leader has all that was ever committed. One that has something else led others whose disks were put back to an earlier state, and
- * this node would count there with a log that it does not have (R12).
+ * A leader has every committed entry. If it has a different one, it was elected by nodes whose disks were rolled back,
+ * and it would count this node as holding entries that it lacks (R12).
  */
 function checkCommitted({ log }: NodeState, m: MessageOf<"AppendEntries">): void {
   for (const { index, term } of m.entries) {
@@ -147,7 +148,7 @@ function rejectAppend(s: NodeState, m: MessageOf<"AppendEntries">): void {
   });
 }
 
-/** To a leader of an older term: it steps down on our term. Silence would leave both waiting for ever (R22). */
+/** Replies to a leader of an older term, which then steps down. Without a reply, both would wait forever (R22). */
 export function answerStaleLeader(s: NodeState, to: NodeId): void {
   s.sendAfterPersist({
     type: "AppendEntriesResponse",
@@ -171,12 +172,14 @@ export function onHeartbeat(s: NodeState, m: MessageOf<"Heartbeat">): void {
     term: s.term,
     round: m.round,
   };
-  // Nothing in it needs the disk but the term it speaks for.
+  // This response needs only its term to be durable.
   if (s.term === s.emitted.term) s.send(response);
   else s.sendAfterPersist(response);
 }
 
-/** A message of the leader of this term is about to be acknowledged: it lives, and our promise starts anew. */
+/**
+ * Called before acknowledging a message from this term's leader. It renews this node's promise not to vote for others.
+ */
 export function noteLeaderContact(s: NodeState, from: NodeId): void {
   invariant(s.leader === 0 || s.leader === from, `nodes ${s.leader} and ${from} both lead in term ${s.term}`);
   s.leader = from;
@@ -188,7 +191,9 @@ export function noteLeaderContact(s: NodeState, from: NodeId): void {
   s.electionDeadlineMs = s.now + s.electionTimeoutMs;
 }
 
-/** The leader's commit index moved: leave a joint configuration, or the office when the change removed this node. */
+/**
+ * Called when the leader's commit index advances. Leaves a joint configuration, or steps down if this node was removed.
+ */
 function afterCommit(s: NodeState): void {
   const { log } = s;
   if (!s.termCommitted() || log.configIndex > log.commit) return;
@@ -196,7 +201,7 @@ function afterCommit(s: NodeState): void {
     const config = leaveJoint(log.config);
     appendEntry(s, { term: s.term, index: log.lastIndex + 1, type: "config", config });
     broadcastAppend(s);
-    // A smaller quorum may be complete already.
+    // The smaller quorum may already be satisfied.
     advanceCommit(s);
     return;
   }

@@ -12,7 +12,7 @@ import type { NodeId, Term } from "./types.js";
 /** Follows `leader` (0: unknown) in `term`; a higher term clears the vote in the same durable record (R2). */
 export function becomeFollower(s: NodeState, term: Term, leader: NodeId | 0): void {
   invariant(term >= s.term, `the term would go back from ${s.term} to ${term}`);
-  // A leader has acknowledged itself until this moment: its own promise outlives its role (R57).
+  // A leader counts as having acknowledged itself until now, so its promise continues after it steps down (R57).
   if (s.role === "leader") {
     s.lastAckMs = s.now;
     noteHoldings(s, holdingsOf(s));
@@ -27,12 +27,15 @@ export function becomeFollower(s: NodeState, term: Term, leader: NodeId | 0): vo
   s.drawElectionTimer();
 }
 
-/** Asks whether an election could be won, and changes nothing that others could notice (R20, dissertation 9.6). */
+/**
+ * Starts a pre-vote, which tests whether an election could be won without changing any other node's state (R20,
+ * dissertation 9.6).
+ */
 export function becomePreCandidate(s: NodeState): void {
   invariant(s.role !== "leader", "a leader does not campaign");
   if (s.role !== "preCandidate") s.preVoteSinceMs = s.now;
   s.role = "preCandidate";
-  // Without this, two followers of a dead leader refuse each other for ever (R21).
+  // Without this, two followers of a dead leader would reject each other forever (R21).
   s.leader = 0;
   leaveVolatileState(s);
   s.votes.set(s.id, true);
@@ -61,7 +64,7 @@ export function becomeLeader(s: NodeState): void {
   leaveVolatileState(s);
   s.shortTimersLeft = 0;
   s.stickinessWaived = false;
-  // What is known about the followers is in place before the role changes and before the no-op exists (R10).
+  // Initialize the followers' progress before changing the role or appending the no-op (R10).
   rebuildPeers(s);
   for (const entry of s.log.range(s.log.commit, s.log.lastIndex)) s.uncommittedBytes += payloadBytes(entry);
   s.termStartIndex = s.log.lastIndex + 1;
@@ -72,7 +75,7 @@ export function becomeLeader(s: NodeState): void {
   broadcastAppend(s);
 }
 
-/** Nothing of an earlier role or term is carried over. */
+/** Clears all state from the previous role or term. */
 function leaveVolatileState(s: NodeState): void {
   s.votes.clear();
   s.selfVotePending = false;

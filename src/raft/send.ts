@@ -9,8 +9,8 @@ export function broadcastAppend(s: NodeState): void {
 }
 
 /**
- * Sends what the follower lacks, as far as its window goes. With `evenEmpty` at least one message goes out (unless it
- * is paused): it carries a new commit index, or it finds out whether what is in flight was lost (R16).
+ * Sends the entries that the follower lacks, up to its window. With `evenEmpty`, at least one message is sent unless
+ * the follower is paused, to carry a new commit index or detect lost appends (R16).
  */
 export function replicateTo(s: NodeState, peer: Progress, evenEmpty: boolean): void {
   let sendEmpty = evenEmpty;
@@ -36,7 +36,7 @@ function sendAppend(s: NodeState, peer: Progress, evenEmpty: boolean): boolean {
   return true;
 }
 
-/** Heartbeats carry no more commit index than the follower is known to match (R13), and the newest read round. */
+/** A heartbeat carries the newest read round, and a commit index no higher than the follower's match (R13). */
 export function broadcastHeartbeat(s: NodeState): void {
   s.heartbeatDeadlineMs = s.now + s.options.heartbeatIntervalMs;
   s.heartbeatQueued = true;

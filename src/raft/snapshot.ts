@@ -7,7 +7,7 @@ export function onInstallSnapshot(s: NodeState, m: MessageOf<"InstallSnapshot">)
   const { log } = s;
   const { snapshot } = m;
   if (snapshot.index > log.commit) {
-    // An entry that is here already proves everything before it: no need to throw the log away.
+    // A matching entry proves that all earlier ones match, so the log can be kept.
     if (log.term(snapshot.index) === snapshot.term) log.commitTo(snapshot.index);
     else log.restore(snapshot);
   }
@@ -25,7 +25,10 @@ export function onInstallSnapshotResponse(s: NodeState, m: MessageOf<"InstallSna
   if (peer !== undefined) acknowledge(s, peer, m.matchIndex);
 }
 
-/** What the transport knows of a snapshot on its way; the follower's own answer says more and may come first. */
+/**
+ * Handles the transport's report on a snapshot in flight. The follower's own response is more precise and may arrive
+ * first.
+ */
 export function reportSnapshot(s: NodeState, id: NodeId, outcome: "installed" | "failed"): void {
   const peer = s.peerById.get(id);
   if (s.role !== "leader" || peer === undefined || peer.state !== "snapshot") return;
@@ -35,6 +38,6 @@ export function reportSnapshot(s: NodeState, id: NodeId, outcome: "installed" | 
     return;
   }
   peer.snapshotFailed();
-  // Not at once again: the next heartbeat response shows that the follower can be reached.
+  // Do not retry until a heartbeat response shows that the follower is reachable.
   peer.probePaused = true;
 }

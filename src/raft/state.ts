@@ -39,7 +39,7 @@ export interface InFlight {
 
 export interface PendingRead {
   readonly sequence: number;
-  /** 0 when asked here, else the follower that forwarded it, with the id it gave. */
+  /** 0 for a local request. Otherwise the follower that forwarded it, and that follower's request ID. */
   readonly from: NodeId;
   readonly requestId: number;
   /** 0 while the term has not committed anything yet (R54). */
@@ -58,17 +58,17 @@ export class NodeState {
   /** Last time given by the caller; meaningless until `started`. */
   now: Millis = 0;
   started = false;
-  /** As the caller last got it. */
+  /** The value last handed to the caller. */
   emitted: HardState;
 
   // Elections.
   electionTimeoutMs: Millis = 0;
   electionDeadlineMs: Millis = 0;
-  /** When the timings last changed: silence counts by the new ones only from then on. */
+  /** When the timings last changed. Silence is measured against the new timings only from then on. */
   retimedAtMs: Millis = Number.NEGATIVE_INFINITY;
   leaderContactMs: Millis = 0;
   stickinessWaived = false;
-  /** Election timers still to be drawn short because the leader's connection ended. */
+  /** The number of short election timers remaining after the connection to the leader closed. */
   shortTimersLeft = 0;
   /** When this node last became a pre-candidate from another role. */
   preVoteSinceMs: Millis = 0;
@@ -78,9 +78,9 @@ export class NodeState {
   /** Local time of the last leader message this node acknowledged (reference 4.2); unused while it leads. */
   lastAckMs: Millis = 0;
   startedAtMs: Millis = 0;
-  /** The last one of each node that came in the restart grace; they are looked at when it is over. */
+  /** The latest vote request from each node during the restart grace period, to be handled when it ends. */
   readonly earlyPreVotes = new Map<NodeId, MessageOf<"PreVote">>();
-  /** Not 0: a peer knows this node removed as of this index (R38). */
+  /** If not 0, the index at which a peer reports that this node was removed (R38). */
   removedAt: LogIndex = 0;
   /** What this node knows of its peers' disks, whatever its role (R51). */
   readonly remembered = new Map<NodeId, PeerMemory>();
@@ -93,10 +93,10 @@ export class NodeState {
   electedAtMs: Millis = 0;
   electionElapsedMs: Millis = 0;
   heartbeatDeadlineMs: Millis = 0;
-  /** Heartbeats wait for the next Ready: no more of them before it (R28). */
+  /** True while heartbeats are queued for the next Ready. No more are queued until then (R28). */
   heartbeatQueued = false;
   uncommittedBytes = 0;
-  /** Proposals since the last Ready: they go out together with it, in one append a follower. */
+  /** True if there were proposals since the last Ready. They are sent with the next, in one append per follower. */
   appendsDue = false;
   transferTarget: NodeId | 0 = 0;
   transferDeadlineMs: Millis = 0;
@@ -127,7 +127,7 @@ export class NodeState {
     this.emitted = { term: this.term, vote: this.vote, commit: this.log.commit };
   }
 
-  /** Takes over the caller's time. */
+  /** Adopts the caller's time. */
   observe(now: Millis): void {
     invariant(Number.isFinite(now), `time ${now} is not a number`);
     if (this.started) {
@@ -135,7 +135,7 @@ export class NodeState {
       this.now = now;
       return;
     }
-    // Promises of an earlier life are unknown: assume that one was given just now (R57).
+    // Promises made before the restart are unknown, so assume that one was made just now (R57).
     this.started = true;
     this.now = now;
     this.startedAtMs = now;
@@ -150,7 +150,7 @@ export class NodeState {
     let wait = this.electionTimeoutMs;
     if (this.shortTimersLeft > 0) {
       this.shortTimersLeft -= 1;
-      // Bounded in number: should elections take longer than this, the next timers are full ones again.
+      // The number of short timers is limited, so slow elections fall back to full timeouts.
       wait = Math.min(wait, heartbeatIntervalMs + Math.floor(random() * 2 * heartbeatIntervalMs));
     }
     this.electionDeadlineMs = this.now + wait;
@@ -167,8 +167,8 @@ export class NodeState {
   }
 
   /**
-   * Whether this node may campaign, by whatever path (R26): a voter in its latest configuration; or, while that one is
-   * not known committed, a voter in the committed one (the new one may never have left the dead leader).
+   * Returns true if this node may campaign (R26). It must be a voter in its latest configuration or, if that is not
+   * known to be committed, in the committed one, because the latest may never have reached any other node.
    */
   promotable(): boolean {
     const { log } = this;
@@ -181,7 +181,7 @@ export class NodeState {
     this.messages.push(message);
   }
 
-  /** For what may leave only when everything decided so far is durable (R1). */
+  /** Queues a message to be sent once all state changes so far are durable (R1). */
   sendAfterPersist(message: Message): void {
     this.messagesAfterPersist.push(message);
   }

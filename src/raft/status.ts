@@ -1,4 +1,4 @@
-/** A deep copy of what a node may be asked about. */
+/** Builds a deep copy of a node's observable state. */
 import { isLearner, isVoter } from "./configuration.js";
 import type { NodeState } from "./state.js";
 import type { Status } from "./types.js";
@@ -33,7 +33,7 @@ export function statusOf(s: NodeState): Status {
   };
 }
 
-/** Of every member, this node included; of removed nodes no more. */
+/** Covers every current member, including this node. */
 function progressOf(s: NodeState): Status["progress"] {
   const { log } = s;
   const rows: Status["progress"] = [];

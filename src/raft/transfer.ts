@@ -7,7 +7,7 @@ import { replicateTo } from "./send.js";
 import type { MessageOf, NodeState } from "./state.js";
 import type { NodeId } from "./types.js";
 
-/** Starts a transfer; to a learner, an unknown node or itself it is ignored (R59), and so it is on a follower. */
+/** Starts a transfer. It is ignored on a follower, or if the target is a learner, unknown or this node (R59). */
 export function transferLeadership(s: NodeState, to: NodeId): void {
   if (s.role !== "leader" || to === s.id || to === s.transferTarget || !isVoter(s.log.config, to)) return;
   const peer = s.peerById.get(to);
@@ -24,7 +24,7 @@ export function onTargetAdvanced(s: NodeState, peer: Progress): void {
   if (peer.id === s.transferTarget && !s.transferSent && peer.match === s.log.lastIndex) sendTimeoutNow(s, peer);
 }
 
-/** The target did not take over in time: serve again. */
+/** Resumes accepting proposals if the target did not take over in time. */
 export function abortOverdueTransfer(s: NodeState): void {
   if (s.transferTarget !== 0 && s.now >= s.transferDeadlineMs) abortTransferTo(s, s.transferTarget);
 }
@@ -44,7 +44,9 @@ function sendTimeoutNow(s: NodeState, peer: Progress): void {
   s.send({ type: "TimeoutNow", from: s.id, to: peer.id, term: s.term, lastIndex, lastTerm });
 }
 
-/** Valid only from the leader of exactly this term, and while the log ends where the leader saw it end (R56). */
+/**
+ * The message is valid only from this term's leader, and only if the log still ends where the leader saw it end (R56).
+ */
 export function onTimeoutNow(s: NodeState, m: MessageOf<"TimeoutNow">): void {
   if (s.role !== "follower" || m.from !== s.leader || !s.promotable()) return;
   if (m.lastIndex !== s.log.lastIndex || m.lastTerm !== s.log.lastTerm) return;

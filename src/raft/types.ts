@@ -58,7 +58,10 @@ export interface Snapshot {
   readonly data: Uint8Array;
 }
 
-/** What storage gives back at start. `entries` are contiguous and follow `snapshot` (index 0, term 0 when none). */
+/**
+ * The state that storage returns at startup. `entries` are contiguous and follow `snapshot` (index 0 and term 0 if
+ * there is none).
+ */
 export interface PersistentState {
   readonly hardState: HardState;
   readonly snapshot: Snapshot;
@@ -73,18 +76,20 @@ interface MessageBase {
 
 /** What the sender remembers of the receiver's disk (R51); absent when it remembers nothing. */
 interface Remembers {
-  /** A term that the receiver had durable once. */
+  /** A term that the receiver is known to have stored durably. */
   readonly reachedTerm?: Term;
-  /** The receiver held the log up to here once: committed entries, or those of the very leader that says so. */
+  /**
+   * An index up to which the receiver is known to have stored committed entries, or entries from the sender as leader.
+   */
   readonly heldIndex?: LogIndex;
 }
 
-/** An answer to somebody who is no member of the configuration that the sender knows committed at this index (R38). */
+/** Set in a response to a node that is absent from the configuration committed at this index (R38). */
 interface TellsRemoval {
   readonly removedAt?: LogIndex;
 }
 
-/** A follower holds what is committed up to `index`. */
+/** Records that a follower holds the committed entries up to `index`. */
 export interface Holding {
   readonly id: NodeId;
   readonly index: LogIndex;
@@ -135,7 +140,7 @@ export type Message =
         readonly type: "Heartbeat";
         readonly commit: LogIndex;
         readonly round: number;
-        /** What the other followers hold, for when this leader is gone (R51). */
+        /** How much the other followers hold, so that this knowledge outlives the leader (R51). */
         readonly holdings?: readonly Holding[];
       })
   | (MessageBase & { readonly type: "HeartbeatResponse"; readonly round: number })
@@ -213,8 +218,8 @@ export interface Status {
    */
   electionElapsedMs: Millis;
   /**
-   * Not 0: a peer says that this node is no member any more as of this index. It does not campaign (R38); a leader that
-   * talks to it again makes it 0.
+   * If not 0, the index at which a peer reports that this node was removed. The node then does not campaign (R38).
+   * Contact from a leader resets it.
    */
   removedAt: LogIndex;
 }
@@ -235,25 +240,25 @@ export interface RaftNode {
    */
   reportUnreachable(peer: NodeId): void;
   /**
-   * The transport has a new connection to `peer`. A leader sends a heartbeat at once: the peer may have seen the last
-   * connection end, and its short timer be over before the next regular one.
+   * The transport has a new connection to `peer`. A leader sends a heartbeat at once: if the peer saw the previous
+   * connection close, its short timer could expire before the next regular heartbeat.
    */
   reportReachable(peer: NodeId, now: Millis): void;
-  /** Other timings from now on; a leader sends a heartbeat at once. Liveness only: no promise rests on them. */
+  /** Changes the timings. A leader sends a heartbeat immediately. Timings affect only liveness, not safety. */
   retime(timings: Pick<RaftOptions, "electionTimeoutMs" | "heartbeatIntervalMs">, now: Millis): void;
   reportSnapshot(peer: NodeId, outcome: "installed" | "failed"): void;
   hasReady(): boolean;
-  /** At most one outstanding. */
+  /** Returns the pending work. At most one Ready can be outstanding. */
   ready(): Ready;
   /**
    * Takes the output that need not wait for a stalled write, so that reads and lease renewals continue (R28). Null unless
    * a Ready has been outstanding for a heartbeat interval. The read states are already applied.
    */
   takeUnblocked(): Unblocked | null;
-  /** Everything in `ready` is durable and its committed entries are applied. */
+  /** Reports that everything in `ready` is durable and that its committed entries are applied. */
   advance(ready: Ready): void;
   /**
-   * Gives the core the application's state at `upTo` (an applied index); the log before it may go, less a tail.
+   * Gives the core the application's state at `upTo` (an applied index); the log before it can be dropped, except for a tail.
    * Returns the snapshot (configuration and term as of `upTo`) for the caller to store.
    */
   compact(upTo: LogIndex, data?: Uint8Array): Snapshot;
@@ -271,8 +276,8 @@ export interface RaftOptions {
   maxUncommittedBytes: number;
   initial: PersistentState;
   /**
-   * After its start a node gives no vote for so long, unless its leader names the candidate: a leader that lives has
-   * the time to say what this node's disk must hold (R51). Default 0; an election timeout is a good value.
+   * How long a node withholds its vote after a start, unless its leader names the candidate. This gives a live leader
+   * time to report what the node's disk must contain (R51). The default is 0; one election timeout is a good value.
    */
   restartGraceMs?: number;
 }

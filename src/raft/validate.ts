@@ -1,7 +1,6 @@
 /**
- * The boundary: whatever a peer sent either becomes a {@link Message} that the core can trust the shape of, or is refused
- * with the name of the field that is wrong (R53, R61). Builds fresh, frozen objects; nothing of the input is kept but
- * the bytes of payloads.
+ * Validates peer input. It either becomes a well-formed {@link Message}, or is rejected with the name of the invalid
+ * field (R53, R61). The result consists of new frozen objects, and shares only payload bytes with the input.
  */
 import { configurationProblem, freezeConfiguration } from "./configuration.js";
 import { MalformedMessageError } from "./errors.js";
@@ -9,7 +8,7 @@ import type { Configuration, Entry, Message, NodeId, Snapshot } from "./types.js
 
 type Fields = Readonly<Record<string, unknown>>;
 
-/** Terms above this leave no room for the elections to come. */
+/** Higher terms would leave no room for future elections. */
 const maxTerm = Number.MAX_SAFE_INTEGER - 2 ** 32;
 const maxEntriesPerMessage = 1_000_000;
 const maxNodesPerConfiguration = 1_000;
@@ -210,7 +209,7 @@ function path(at: string, name: string): string {
   return at === "" ? name : `${at}.${name}`;
 }
 
-/** Short: what a peer sent must not flood the log. */
+/** Keep this short, so that a peer cannot flood the log. */
 function show(value: unknown): string {
   if (value === undefined) return "missing";
   if (typeof value === "number" || typeof value === "boolean" || value === null) return String(value);

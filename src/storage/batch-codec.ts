@@ -18,15 +18,15 @@ import { crc32c } from "./crc32c.js";
 export const batchMagic = Buffer.from("PGRL", "latin1");
 export const batchHeaderBytes = 52;
 export const batchFormatVersion = 1;
-/** First batch of a file: made by temp file and rename, so it was synced before it had a name. */
+/** Marks the first batch of a file, which was synced before the file was renamed into place. */
 export const baseFlag = 1;
 /**
- * No batch: a mark, without a body, where the next batch will be. It is written after its predecessor was synced and
- * says so, and the next batch overwrites it. Until then it is the second place that knows of the sync (R47).
+ * Marks a seal: a header without a body, written after the previous batch was synced, at the position where the next
+ * batch will overwrite it. Until then, it is the evidence of that sync (R47).
  */
 export const sealFlag = 2;
 
-/** Where the log of a file starts: everything up to here is in the snapshot. */
+/** The start of the log in this file. Everything up to here is in the snapshot. */
 export interface LogBase {
   readonly index: number;
   readonly term: number;
@@ -43,7 +43,7 @@ export interface BatchHeader {
   readonly flags: number;
   readonly sequence: number;
   readonly bodyBytes: number;
-  /** The file was at least this long, durably, when the batch was written; 0: not known. */
+  /** The file's minimum durable length when the batch was written, or 0 if unknown. */
   readonly allocatedBytes: number;
   readonly previousCrc: number;
   readonly firstIndex: number;
@@ -75,7 +75,7 @@ export interface Chain {
   readonly crc: number;
 }
 
-/** Says that the batch `chain` stands for, the newest one, is synced. */
+/** Encodes a seal, which records that the newest batch, identified by `chain`, is synced. */
 export function encodeSeal(chain: Chain, allocatedBytes: number): Buffer {
   const { sequence, crc } = chain;
   return encodeBatch(
@@ -112,7 +112,7 @@ function batchCrc(batch: Buffer): number {
   return crc32c(batch.subarray(batchHeaderBytes), crc32c(batch.subarray(0, 48)));
 }
 
-/** The header at `offset`, or null when what its own CRC covers is not all there and intact. */
+/** Returns the header at `offset`, or null if it is incomplete or fails its CRC. */
 export function readHeader(file: Buffer, offset: number): BatchHeader | null {
   if (offset + 48 > file.length) return null;
   const bytes = file.subarray(offset, offset + 48);
@@ -230,7 +230,7 @@ function writeInteger(bytes: Buffer, value: number, at: number): void {
   bytes.writeBigUInt64LE(BigInt(value), at);
 }
 
-/** Rule 53: an integer that a JavaScript number cannot hold exactly is damage, never rounded. */
+/** R53: an integer that a JavaScript number cannot represent exactly is treated as corruption, never rounded. */
 export function readInteger(bytes: Buffer, at: number): number {
   const value = Number(bytes.readBigUInt64LE(at));
   if (!Number.isSafeInteger(value)) throw new RangeError(`integer at ${at} is out of range`);

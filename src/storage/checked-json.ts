@@ -1,4 +1,4 @@
-/** Small JSON files that people may read and nobody may edit: one line of JSON, one line with its CRC. */
+/** Small files that are readable but must not be edited: one line of JSON, and one line with its CRC. */
 import { closeSync, constants, openSync, statSync, write } from "node:fs";
 import { promisify } from "node:util";
 import { crc32c } from "./crc32c.js";
@@ -8,14 +8,14 @@ import { attempt, corrupt, errorCode, ioError } from "./errors.js";
 /** "\ncrc32c 01234567\n" */
 const trailerBytes = 17;
 
-/** @param leastBytes filled up to with spaces, which JSON does not mind */
+/** @param leastBytes the minimum length, reached by padding with spaces */
 export function encodeCheckedJson(value: object, leastBytes = 0): Buffer {
   const text = JSON.stringify(value);
   const json = Buffer.from(text + " ".repeat(Math.max(0, leastBytes - trailerBytes - Buffer.byteLength(text))));
   return Buffer.concat([json, trailer(json)]);
 }
 
-/** Pure. @throws StorageError STORAGE_CORRUPT when a single bit is wrong. */
+/** Pure. @throws StorageError STORAGE_CORRUPT if any bit is wrong */
 export function decodeCheckedJson(path: string, bytes: Buffer): unknown {
   const json = bytes.subarray(0, Math.max(0, bytes.length - trailerBytes));
   const found = bytes.subarray(json.length);
@@ -44,12 +44,12 @@ export async function writeCheckedJson(path: string, value: object, disk: Disk =
   await writeFileAtomically(path, encodeCheckedJson(value), 0o600, disk);
 }
 
-/** What a disk writes whole or not at all: PostgreSQL's pg_control rests on the same. */
+/** The unit that a disk writes atomically. PostgreSQL's pg_control relies on the same assumption. */
 const sectorBytes = 512;
 
 /**
- * As `writeCheckedJson`, for a small file that somebody waits for: overwritten in place, by one write that resolves when it is
- * durable. Each further step would have to wait for a processor, which a failover leaves little of.
+ * Like `writeCheckedJson`, but overwrites a small file in place with a single durable write. This is faster during a
+ * failover, when every extra step has to wait for a CPU.
  */
 export async function overwriteCheckedJson(path: string, value: object): Promise<void> {
   const bytes = encodeCheckedJson(value, sectorBytes);
@@ -69,7 +69,10 @@ export async function overwriteCheckedJson(path: string, value: object): Promise
   }
 }
 
-/** Null: there is none, or of another length. It is small and was read a while ago: nothing here waits for the disk. */
+/**
+ * Returns null if the file is missing or has another length. The file is small and cached, so this does not wait for
+ * the disk.
+ */
 function openSector(path: string): number | null {
   try {
     if (statSync(path).size !== sectorBytes) return null;

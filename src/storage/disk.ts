@@ -1,26 +1,26 @@
 /**
- * The few disk operations that durability rests on, behind one small interface, so that tests can make each of them
- * fail or stop half-way and look at what a power cut would leave. Everything that must survive one goes through here.
+ * The disk operations on which durability depends. They are behind one interface, so that tests can fail or interrupt
+ * each one and inspect what a power failure would leave. All durable writes go through here.
  */
 import { access, chmod, type FileHandle, mkdir, open, readFile, rename, rm } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { attempt, errorCode } from "./errors.js";
 
 export interface DiskFile {
-  /** All of `bytes`. Not durable before {@link DiskFile.sync}. */
+  /** Writes all of `bytes`. They are not durable until {@link DiskFile.sync}. */
   write(bytes: Uint8Array, position: number): Promise<void>;
-  /** Contents and size are on the medium when it resolves. */
+  /** Resolves when the contents and size are durable. */
   sync(): Promise<void>;
   close(): Promise<void>;
 }
 
 export interface Disk {
-  /** With the directories above it, mode 0700, and durable. */
+  /** Durably creates the directory and its parents, with mode 0700. */
   makeDirectory(dir: string): Promise<void>;
   /** Null when there is no such file. */
   read(path: string): Promise<Buffer | null>;
   exists(path: string): Promise<boolean>;
-  /** A new file; fails when there is one. Its name is not durable before {@link Disk.syncDirectory}. */
+  /** Creates a file, and fails if it exists. Its name is not durable until {@link Disk.syncDirectory}. */
   create(path: string, mode: number): Promise<DiskFile>;
   rename(from: string, to: string): Promise<void>;
   /** Nothing happens when there is no such file. */
@@ -57,7 +57,7 @@ export const realDisk: Disk = {
     const first = await mkdir(dir, { recursive: true, mode: 0o700 });
     await chmod(dir, 0o700);
     if (first === undefined) return;
-    // From the new directory up to the one that was there before: each of these names is new.
+    // Sync every level from the new directory up to the first one that already existed.
     for (let at = dir; ; at = dirname(at)) {
       await syncRealDirectory(dirname(at));
       if (at === first || at === dirname(at)) return;
@@ -71,7 +71,7 @@ export const realDisk: Disk = {
   },
   async create(path, mode) {
     const handle = await open(path, "wx", mode);
-    // The umask of the process has no say.
+    // Set the mode explicitly, regardless of the umask.
     if ((mode & process.umask()) !== 0) await handle.chmod(mode);
     return new RealFile(handle);
   },
@@ -94,17 +94,17 @@ async function syncRealDirectory(dir: string): Promise<void> {
   try {
     await handle.sync();
   } finally {
-    // It was opened for reading: nothing can be lost by its end, and nobody waits for it.
+    // The file was opened read-only, so closing it cannot lose data and need not be awaited.
     handle.close().catch(() => undefined);
   }
 }
 
-/** Where {@link replaceFile} prepares a file; a left-over of a crash is never read. */
+/** Returns the temporary path that {@link replaceFile} uses. A file left there by a crash is never read. */
 export function temporaryPath(path: string): string {
   return join(dirname(path), `.${basename(path)}.tmp`);
 }
 
-/** What a crash has left there goes. Nearly always there is nothing, and a promotion waits for each step here. */
+/** Remove a file left by a crash only if one exists, because a promotion waits for every step here. */
 async function createAnew(disk: Disk, path: string, mode: number): Promise<DiskFile> {
   try {
     return await disk.create(path, mode);
@@ -141,7 +141,7 @@ export async function replaceFile(
     await disk.syncDirectory(dirname(path));
     return file;
   } catch (error) {
-    // The first error is the one to report; on a full disk the half-written file must not stay in the way.
+    // Report the first error, but remove the partial file, which would waste space on a full disk.
     await file.close().catch(() => undefined);
     await disk.remove(temporary).catch(() => undefined);
     throw error;

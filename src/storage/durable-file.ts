@@ -1,4 +1,4 @@
-/** Files that must survive a crash of the machine: whole old content or whole new content, never a piece. */
+/** Crash-safe file operations. After a crash, a file has either its old or its new content. */
 import {
   closeSync,
   existsSync,
@@ -82,13 +82,13 @@ function* replacement(
   }
 }
 
-/** Makes an empty file, whose name is all that has to reach the disk; it belongs to the owner of its directory, too. */
+/** Durably creates an empty file with the same owner as its directory. */
 export function markDurably(path: string): void {
   makeEmpty(path);
   fsyncDirectory(dirname(path));
 }
 
-/** The same while other things go on: the file is there at once, and on the disk when this resolves. */
+/** The asynchronous variant. The file exists immediately, and is durable when this resolves. */
 export async function markMeanwhile(path: string): Promise<void> {
   if (!existsSync(path)) makeEmpty(path);
   await realDisk.syncDirectory(dirname(path));
@@ -107,7 +107,7 @@ function giveTo({ uid, gid }: { readonly uid: number; readonly gid: number }, fd
   if (process.geteuid?.() === 0) fchownSync(fd, uid, gid);
 }
 
-/** Removes a file, if it is there, for good. */
+/** Durably removes a file if it exists. */
 export function removeFileDurably(path: string): void {
   rmSync(path, { force: true });
   fsyncDirectory(dirname(path));

@@ -17,7 +17,7 @@ export type StorageErrorCode =
   | "STORAGE_MISUSE"
   | "STORAGE_CLOSED";
 
-/** What was wrong, where, and what to do. `code` is stable. */
+/** A storage error with its path and a hint. `code` is stable. */
 export class StorageError extends Error {
   override readonly name = "StorageError";
   readonly code: StorageErrorCode;
@@ -57,7 +57,7 @@ export function ioError(path: string, doing: string, cause: unknown): StorageErr
   return new StorageError("STORAGE_IO", path, `${doing} failed: ${text}`, hint, cause);
 }
 
-/** @throws StorageError that says what was being done to `path` when `work` fails */
+/** @throws StorageError that names the operation and `path` if `work` fails */
 export async function attempt<T>(path: string, doing: string, work: () => Promise<T>): Promise<T> {
   try {
     return await work();

@@ -1,11 +1,10 @@
 /**
  * Durable Raft state in the files `raft-log` and `snapshot` (docs/internals/storage.md).
  *
- * Each open reads the log, then writes it again as a new file (temporary file, sync, rename): what the page cache of a
- * killed process or a failed sync left behind is on the medium before anything trusts it (rule 46), a torn tail is
- * gone, and all that was read can from then on only be damaged, never torn. The file is allocated ahead in steps filled
- * with zeros, so that a batch is written into blocks that are there: the disk cannot be full in the middle of it, and a
- * file that is shorter than it was is seen to be cut.
+ * Each open reads the log, then writes it again as a new file (temporary file, sync, rename): anything left in the page
+ * cache by a killed process or a failed sync becomes durable before it is trusted (R46), and a torn tail is dropped.
+ * Any later defect in that data is therefore corruption, not a torn write. The file is preallocated with zeros in
+ * steps, so the disk cannot fill up in the middle of a batch, and truncation can be detected.
  */
 import { dirname, join } from "node:path";
 import type { PersistentState, Snapshot } from "../raft/types.js";
@@ -18,7 +17,7 @@ import { encodeSnapshot } from "./snapshot-file.js";
 import { keepSpare, useSpare } from "./spare.js";
 import type { Batch, RaftStorage } from "./types.js";
 
-/** Limits that are no settings of an operator; tests tighten them. */
+/** Internal limits, which tests can lower. */
 export interface StorageTuning {
   /** The log file grows by a multiple of this. */
   readonly growthBytes: number;
@@ -58,7 +57,7 @@ export async function openRaftStorage(
   return storage;
 }
 
-/** Makes the directory (0700) and drops left-overs of a crash. */
+/** Creates the directory (0700) and removes files left by a crash. */
 export async function prepareDirectory(dir: string, files: readonly string[], disk: Disk = realDisk): Promise<void> {
   await attempt(dir, "preparing the state directory", async () => {
     await disk.makeDirectory(dir);
@@ -74,11 +73,11 @@ class FileRaftStorage implements RaftStorage {
   readonly #state: LogState;
   #chain: Chain;
   #file: DiskFile | null = null;
-  /** Up to here there are batches. */
+  /** The end of the last batch. */
   #writtenBytes = 0;
-  /** Up to here there are blocks, synced. */
+  /** The end of the allocated and synced space. */
   #allocatedBytes = 0;
-  /** What is known of the sync of the newest batch beside the batch: see {@link encodeSeal}. */
+  /** Whether the sync of the newest batch is recorded outside the batch: see {@link encodeSeal}. */
   #seal: "unneeded" | "wanted" | "written" = "unneeded";
   #sealTimer: NodeJS.Timeout | null = null;
   #unwrittenCommit = false;
@@ -108,7 +107,7 @@ class FileRaftStorage implements RaftStorage {
       if (batch.snapshot !== undefined) return this.#install(batch, batch.snapshot);
       this.#state.check(batch);
       if (onlyCommitChanged(this.#state.hardState, batch) && !batch.mustSync) {
-        // Not written at all: an unsynced batch followed by another would make two batches that can be torn at once.
+        // Skip the write. An unsynced batch followed by another could leave two torn batches at once.
         this.#state.apply(batch);
         this.#unwrittenCommit ||= batch.hardState !== undefined;
         return;
@@ -165,7 +164,7 @@ class FileRaftStorage implements RaftStorage {
     }
   }
 
-  /** One at a time, in the order of the calls; the first I/O failure is the last thing that this storage does. */
+  /** Runs operations one at a time, in call order. After the first I/O failure, all of them fail. */
   #inOrder(work: () => Promise<void>): Promise<void> {
     this.#waiting += 1;
     const done = this.#queue.then(async () => {
@@ -178,7 +177,7 @@ class FileRaftStorage implements RaftStorage {
     return done;
   }
 
-  /** Not between two batches that follow each other closely: the second one says the same, in its header. */
+  /** No seal is needed between closely spaced batches, because the second one's header records the same sync. */
   async #sealWhenIdle(): Promise<void> {
     if (this.#seal !== "wanted" || this.#waiting > 0) return;
     if (this.#tuning.sealAfterMs === 0) return this.#finalOnError(() => this.#writeSeal());
@@ -236,7 +235,7 @@ class FileRaftStorage implements RaftStorage {
     this.#seal = "wanted";
   }
 
-  /** Makes room for a batch and its seal. Durable before anything is written into it. */
+  /** Durably allocates space for a batch and its seal. */
   async #grow(bytes: number): Promise<boolean> {
     const allocatedBytes = this.#roundUp(this.#writtenBytes + bytes);
     if (allocatedBytes <= this.#allocatedBytes) return false;
@@ -253,9 +252,9 @@ class FileRaftStorage implements RaftStorage {
   }
 
   /**
-   * A snapshot from the leader. The new term and vote go into the log first, so that no crash leaves a snapshot of a
-   * term that this node does not know; then the snapshot, then the log that starts behind it. A crash between the last
-   * two is settled at open, where the snapshot decides where the log starts.
+   * Installs a snapshot from the leader. The new term and vote are logged first, so that a crash cannot leave a
+   * snapshot from a term unknown to this node. The snapshot is written next, and then the new log. After a crash
+   * between those two, the snapshot determines where the log starts.
    */
   async #install(batch: Batch, snapshot: Snapshot): Promise<void> {
     if (snapshot.index <= this.#state.base.index) {
@@ -264,7 +263,7 @@ class FileRaftStorage implements RaftStorage {
         `snapshot ${snapshot.index} is not ahead of the log's start ${this.#state.base.index}`,
       );
     }
-    // Checked against the log as it will be.
+    // Validate the write against the resulting log.
     const next = new LogState(this.#paths.log);
     next.base = { index: snapshot.index, term: snapshot.term };
     next.hardState = this.#state.hardState;
@@ -287,7 +286,7 @@ class FileRaftStorage implements RaftStorage {
     return writeFileAtomically(this.#paths.snapshot, encodeSnapshot(snapshot), 0o600, this.#disk);
   }
 
-  /** What makes room needs some first: on a full volume there is that of the spare file. */
+  /** Compaction needs free space first. On a full volume, releasing the spare file provides it. */
   async #withSpare(work: () => Promise<void>): Promise<void> {
     const dir = dirname(this.#paths.log);
     const wasKept = await useSpare(dir, this.#disk);

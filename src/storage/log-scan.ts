@@ -16,7 +16,7 @@ import { corrupt, StorageError } from "./errors.js";
 
 export interface LogScan {
   readonly batches: readonly ScannedBatch[];
-  /** Bytes of an unacknowledged last batch that are to be dropped; the zeros of the allocation do not count. */
+  /** The size of an unacknowledged last batch that must be dropped, excluding preallocated zeros. */
   readonly tornBytes: number;
   /** The last batch is known to be synced by a seal. */
   readonly sealed: boolean;
@@ -76,7 +76,7 @@ function fits(batch: ScannedBatch, previous: ScannedBatch | undefined): boolean 
   return !isBase && batch.sequence === previous.sequence + 1 && batch.previousCrc === previous.crc;
 }
 
-/** The size is synced before a batch is written into it: no crash makes a file shorter again. */
+/** The size is synced before a batch is written, so a crash cannot shorten the file. */
 function checkLength(path: string, file: Buffer, batch: ScannedBatch): void {
   if (file.length >= batch.allocatedBytes) return;
   throw corrupt(
@@ -94,13 +94,13 @@ function damagedStart(path: string, file: Buffer): StorageError {
   return corrupt(path, "the first batch is damaged, although it was flushed when the file was created");
 }
 
-/** Whatever is found after the damage tells whether the damaged batch was known to be synced. */
+/** Data after the damage shows whether the damaged batch was known to be synced. */
 function checkTorn(path: string, file: Buffer, damaged: number, last: ScannedBatch): void {
   const sequence = last.sequence + 1;
   for (let at = file.indexOf(batchMagic, damaged); at !== -1; at = file.indexOf(batchMagic, at + 1)) {
     const header = safeHeader(file, at);
     if (header === null) continue;
-    // The batch's own, half-written header, or a mark in its place.
+    // This is the batch's own partly written header, or a seal at its position.
     if (header.sequence <= sequence && header.knownSynced < sequence) continue;
     throw corrupt(
       path,

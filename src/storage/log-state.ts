@@ -1,4 +1,4 @@
-/** What the durable log says, kept beside the file: the same rules for the file, for memory and for reading back. */
+/** The in-memory state of the durable log. The same rules validate writes and recovery. */
 import type { Entry, HardState } from "../raft/types.js";
 import type { LogBase } from "./batch-codec.js";
 import { misuse } from "./errors.js";
@@ -19,7 +19,7 @@ export class LogState {
     return this.#entries;
   }
 
-  /** About what the live entries take in the file. */
+  /** The approximate size of the live entries in the file. */
   get entryBytes(): number {
     return this.#entryBytes;
   }
@@ -86,8 +86,8 @@ export class LogState {
   }
 
   /**
-   * The snapshot covers the log up to (index, term). Entries behind it stay only if the log holds exactly that entry
-   * (rule 41); otherwise the whole log is of another history and goes.
+   * Applies a snapshot that covers the log up to (index, term). Later entries are kept only if the log contains that
+   * exact entry (R41). Otherwise the whole log is from another history and is dropped.
    */
   startAt(base: LogBase): void {
     const keep = this.termAt(base.index) === base.term;
@@ -108,7 +108,7 @@ function sizeOf(entry: Entry): number {
   return 32 + (entry.type === "data" ? entry.data.length : 0);
 }
 
-/** Whether the only news is a commit index, which a restarted node learns again from its leader. */
+/** Returns true if only the commit index changed, which a restarted node learns again from its leader. */
 export function onlyCommitChanged(before: HardState, batch: Batch): boolean {
   const { hardState, entries, snapshot } = batch;
   if (entries.length > 0 || snapshot !== undefined) return false;

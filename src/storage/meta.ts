@@ -57,7 +57,7 @@ export function checkFormat(path: string, value: unknown): void {
 
 /**
  * Makes an unused directory (0700) the state directory of one node. `meta` is written last: a directory that has it
- * has a Raft log too, so that a log that is missing later is known to be lost.
+ * has a Raft log too, so a missing log can later be recognized as lost.
  *
  * @param home where the files will be used, when not here.
  * @throws StorageError STORAGE_IN_USE when the directory is formatted or holds Raft state.
@@ -103,10 +103,9 @@ async function refuseNodeState(dir: string): Promise<void> {
 }
 
 /**
- * Completes the identity: name and incarnation stay, and what was left open (cluster id, system identifier, Raft id)
- * is set once.
- *
- * @throws StorageError STORAGE_FOREIGN when it would become another identity, STORAGE_MISSING when not formatted.
+ * Completes the identity. The name and incarnation never change, and the cluster ID, system identifier and Raft ID can
+ * each be set once.
+ * @throws StorageError STORAGE_FOREIGN if a value would change, or STORAGE_MISSING if the directory is not formatted
  */
 export async function writeMeta(dir: string, meta: Meta): Promise<void> {
   const path = metaPath(dir);
@@ -194,7 +193,8 @@ const expectedNames = [
 ] as const;
 
 /**
- * Refuses a state directory of another node, server or cluster, naming both. Facts that `meta` leaves open match.
+ * Refuses a state directory of another node, server or cluster, naming both. Fields that are not set in `meta` match
+ * anything.
  *
  * @throws StorageError STORAGE_FOREIGN
  */

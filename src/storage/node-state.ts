@@ -40,7 +40,7 @@ function parse(path: string, value: unknown): NodeState {
   throw corrupt(path, `it does not hold a node's pledges (${v.summarize(parsed.issues).replaceAll("\n", " ")})`);
 }
 
-/** The empty state when there is none yet. @throws StorageError */
+/** Returns the empty state if the file does not exist yet. @throws StorageError */
 export async function readNodeState(dir: string): Promise<NodeState> {
   const path = join(dir, "node-state");
   const value = await readCheckedJson(path);

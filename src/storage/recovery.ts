@@ -1,6 +1,6 @@
 /**
- * From the bytes of a state directory to the state that a node starts with. Pure, so that tests and the simulator can
- * ask it about any bytes; `file-storage.ts` only reads and writes them.
+ * Computes a node's initial state from the bytes of its state directory. It is pure, so that tests and the simulator
+ * can give it any input; `file-storage.ts` does the I/O.
  */
 import type { HardState, PersistentState, Snapshot } from "../raft/types.js";
 import type { BatchBody, Chain } from "./batch-codec.js";
@@ -14,13 +14,13 @@ import { decodeSnapshot, noSnapshot } from "./snapshot-file.js";
 export interface StateImage {
   readonly log: Buffer | null;
   readonly snapshot: Buffer | null;
-  /** There is a `meta` file, which is made after the first log. */
+  /** True if `meta` exists. It is created after the first log. */
   readonly formatted: boolean;
 }
 
 export interface Recovered {
   readonly initial: PersistentState;
-  /** The same, as the log is kept from here on. */
+  /** The same state, in the form in which the log is maintained. */
   readonly state: LogState;
   /** The newest batch; the next one continues from it. */
   readonly chain: Chain;
@@ -34,9 +34,8 @@ export interface StatePaths {
 }
 
 /**
- * What a node finds when it starts.
- *
- * @param paths for the messages.
+ * Returns the node's initial state.
+ * @param paths used in messages
  * @throws StorageError STORAGE_CORRUPT, STORAGE_FORMAT, STORAGE_MISSING
  */
 export function recoverState(paths: StatePaths, image: StateImage): Recovered {
@@ -82,7 +81,7 @@ function replayLog(
     );
   }
   if (snapshot.index > 0) state.startAt(snapshot);
-  // A commit index may have been written ahead of the snapshot that reaches it; the leader tells it again.
+  // A commit index may have been written before the snapshot that covers it. The leader will send it again.
   const commit = Math.min(state.hardState.commit, state.lastIndex);
   state.hardState = { ...state.hardState, commit };
   const last = batches.at(-1)!;
@@ -98,7 +97,10 @@ function replay(path: string, state: LogState, body: BatchBody): void {
   state.apply(body);
 }
 
-/** The first batch of a new file: everything live, known to be synced because the file has no name before it is. */
+/**
+ * Builds the first batch of a new file from all live state. It counts as synced, because the file is renamed only after
+ * its sync.
+ */
 export function encodeFirstBatch(
   live: { readonly base: LogState["base"]; readonly hardState: HardState; readonly entries: LogState["entries"] },
   chain: Chain,

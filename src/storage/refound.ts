@@ -1,10 +1,11 @@
 /**
- * Replaces a node's state by that of a new cluster that begins with a snapshot. All of it happens in the state directory itself, which
- * may be a volume of its own, or stand where this user can make nothing. The old state is kept in it.
+ * Replaces a node's state with that of a new cluster that starts from a snapshot, and keeps the old state in a
+ * subdirectory. Everything happens inside the state directory, because it may be a mount point or have an unwritable
+ * parent.
  *
- *     refounding        the new state, not complete: of no use after a crash
- *     refounding.away   complete; what is beside it moves into it, to be kept
- *     refounding.in     has all of that; what is in it moves out, to where that was
+ *     refounding        the incomplete new state, discarded after a crash
+ *     refounding.away   complete; the old files are being moved into it
+ *     refounding.in     holds all old files; the new ones are being moved out
  */
 import { readdir, rename, rm, rmdir } from "node:fs/promises";
 import { dirname, join } from "node:path";
@@ -16,22 +17,19 @@ import { formatStateDir } from "./meta.js";
 import { readNodeState, writeNodeState } from "./node-state.js";
 import type { Meta } from "./types.js";
 
-/** Name of the old state in the new one. */
+/** The subdirectory that keeps the old state. */
 export const formerStateName = "before-force-quorum";
 
 const made = "refounding";
 const goingAway = `${made}.away`;
 const comingIn = `${made}.in`;
-/** Of the file system, where the directory is a volume. */
+/** This entry belongs to the file system if the directory is a mount point. */
 const notOurs = "lost+found";
 
-/** Called after each durable step, by name; tests end the process here. */
+/** Called with the name of each durable step. Tests kill the process here. */
 export type RefoundStep = (name: string) => void;
 
-/**
- * What the node has pledged stays. A crash in the middle is finished by {@link finishRefounding}.
- * @throws StorageError
- */
+/** Keeps the node's pledges. After a crash, {@link finishRefounding} completes the replacement. @throws StorageError */
 export async function refoundStateDir(
   dir: string,
   meta: Meta,
@@ -48,7 +46,7 @@ export async function refoundStateDir(
   await storage.close();
   step("persisted");
   await writeNodeState(next, pledges);
-  // Its name lasts: without it the old state has nowhere to go after a power cut.
+  // Make the directory's name durable first, or a power failure could lose the old files moved into it.
   await realDisk.makeDirectory(join(next, formerStateName));
   step("complete");
   await move(next, join(dir, goingAway));
@@ -78,7 +76,7 @@ export async function finishRefounding(dir: string, step: RefoundStep = () => {}
   return true;
 }
 
-/** Neither the old nor the new state is whole before it is finished. @throws StorageError */
+/** Detects an unfinished replacement, in which neither the old nor the new state is complete. @throws StorageError */
 export async function isHalfRefounded(dir: string): Promise<boolean> {
   const names = await namesIn(dir);
   return names.includes(goingAway) || names.includes(comingIn);

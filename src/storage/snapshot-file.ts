@@ -36,7 +36,7 @@ function snapshotCrc(bytes: Buffer): number {
   return crc32c(bytes.subarray(headerBytes), crc32c(bytes.subarray(0, 36)));
 }
 
-/** Pure. @throws StorageError when a single bit is wrong. */
+/** Pure. @throws StorageError if any bit is wrong */
 export function decodeSnapshot(path: string, bytes: Buffer): Snapshot {
   if (bytes.length < headerBytes || !bytes.subarray(0, 4).equals(magic)) {
     throw corrupt(path, "this is not a snapshot, or its first bytes are damaged");
@@ -54,7 +54,7 @@ export function decodeSnapshot(path: string, bytes: Buffer): Snapshot {
   try {
     return decodeBody(bytes);
   } catch (error) {
-    // The checksum is right and the contents are not: this was written so, and no disk did it.
+    // The checksum matches, so the invalid content was written that way and is not disk damage.
     throw corrupt(path, `the snapshot cannot be decoded (${String(error)})`);
   }
 }

@@ -1,15 +1,15 @@
 /**
- * The file `spare`: room for what an agent writes when it starts, first of all its log anew, and when it compacts that. Two standbys of
- * three whose volumes are full would else take the primary's majority along.
+ * The file `spare` reserves space for the agent to rewrite its log at startup and during compaction. Without it, two
+ * standbys with full volumes would cost a three-node cluster its majority.
  */
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
 import { type Disk, realDisk } from "./disk.js";
 
-/** More than a log takes whose entries are compacted (docs/internals/storage.md, section 6). */
+/** More than the size of a compacted log (see docs/internals/storage.md). */
 const spareBytes = 1024 * 1024;
 
-/** @returns whether there was one. What is wrong with the directory is told by whatever is written next. */
+/** @returns true if the file existed. Problems with the directory are reported by the next write. */
 export async function useSpare(dir: string, disk: Disk = realDisk): Promise<boolean> {
   const path = join(dir, "spare");
   const isThere = await disk.exists(path).catch(() => false);
@@ -17,11 +17,11 @@ export async function useSpare(dir: string, disk: Disk = realDisk): Promise<bool
   return isThere;
 }
 
-/** As much of it as there is room for. @throws when that is not all */
+/** Reserves as much space as is available. @throws if that is less than the full size */
 export async function keepSpare(dir: string, disk: Disk = realDisk): Promise<void> {
   const file = await disk.create(join(dir, "spare"), 0o600);
   try {
-    // Not zeros, for which some file systems keep no room.
+    // Avoid zeros, because some file systems allocate no space for them.
     await file.write(randomBytes(spareBytes), 0);
   } finally {
     await file.close();

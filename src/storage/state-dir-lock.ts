@@ -1,13 +1,13 @@
 /**
- * One agent a state directory.
+ * Allows only one agent per state directory.
  *
- * The lock is an abstract unix socket whose name is made from the directory's device and inode: binding is atomic in
- * the kernel, the kernel drops it the moment the holder is gone (SIGKILL included), it leaves nothing stale behind, and
- * symlinks or bind mounts lead to the same name. Node has no flock, and a lock file alone cannot be taken over without a
- * race. Abstract names are private to a network namespace, so a file beside it names the holder (pid, start time, boot):
- * it tells who holds the lock, and catches a holder in another network namespace of the same host.
+ * The lock is an abstract Unix socket named after the directory's device and inode. Binding is atomic, the kernel
+ * releases the name when the holder dies, and symbolic links or bind mounts lead to the same name. Node has no flock,
+ * and a lock file alone cannot be taken over without a race.
  *
- * Who waits for the lock connects to that socket, so that a holder which goes on only until it is replaced knows.
+ * Abstract names are private to a network namespace, so a file also records the holder's PID, start time and boot ID.
+ * It identifies the holder in messages, and detects one in another network namespace. A process that waits for the lock
+ * connects to the socket, which tells a lingering holder that it is being replaced.
  */
 import { readFileSync } from "node:fs";
 import { readFile, stat, unlink } from "node:fs/promises";
@@ -21,7 +21,7 @@ import { prepareDirectory } from "./file-storage.js";
 import { useSpare } from "./spare.js";
 
 export interface StateDirLock {
-  /** Another process waits for it or has tried to get it; or the directory was removed, and who wants the place could not say so. */
+  /** True if another process has asked for the lock, or if the directory was removed so that none could ask. */
   readonly wanted: boolean;
   release(): Promise<void>;
 }
@@ -31,10 +31,9 @@ const holderSchema = v.object({ pid: v.number(), startTime: v.string(), bootId: 
 type Holder = v.InferOutput<typeof holderSchema>;
 
 /**
- * Makes the directory (0700) when there is none.
- *
- * @param waitMs how long to wait for a dying holder.
- * @throws StorageError STORAGE_IN_USE naming the holder.
+ * Creates the directory (0700) if necessary.
+ * @param waitMs how long to wait for a holder that is exiting
+ * @throws StorageError STORAGE_IN_USE, naming the holder
  */
 export async function lockStateDir(dir: string, waitMs: number): Promise<StateDirLock> {
   const path = join(dir, "lock");
@@ -49,7 +48,7 @@ export async function lockStateDir(dir: string, waitMs: number): Promise<StateDi
     const holder = await readHolder(path);
     const foreign = holder !== null && holder.pid !== process.pid && (await isAlive(holder));
     if (server !== null && !foreign) {
-      // For all that the new holder writes, this file first.
+      // Free space for the new holder's writes, starting with this file.
       await useSpare(dir);
       return take(server, path, () => wanted);
     }
@@ -89,12 +88,12 @@ function bind(name: string, path: string, onWanted: () => void): Promise<Server 
   });
 }
 
-/** Tells the holder that it is waited for. */
+/** Notifies the holder that another process is waiting. */
 function knock(name: string): Promise<void> {
   return new Promise((resolve) => {
     const socket = createConnection({ path: name });
     socket.once("connect", () => socket.destroy());
-    // It may have ended just now: then the lock is free.
+    // The holder may have just exited, in which case the lock is free.
     socket.once("error", () => socket.destroy());
     socket.once("close", () => resolve());
   });
@@ -136,7 +135,10 @@ function close(server: Server): Promise<void> {
   return new Promise((resolve) => server.close(() => resolve()));
 }
 
-/** Null when there is none or it is unreadable: the socket is the lock, this file is a second opinion. */
+/**
+ * Returns null if the file is missing or unreadable. The socket is the real lock, and this file is only a secondary
+ * check.
+ */
 async function readHolder(path: string): Promise<Holder | null> {
   let text: string;
   try {
@@ -170,7 +172,7 @@ async function processStartTime(pid: number): Promise<string | null> {
   }
 }
 
-/** Another one after each start of the machine, and on each other machine. */
+/** Returns an ID that is unique to this machine and this boot. */
 export async function bootId(): Promise<string> {
   return (await readFile("/proc/sys/kernel/random/boot_id", "utf8")).trim();
 }

@@ -1,6 +1,6 @@
 /**
- * The file `superseded`: an operator gave this node's cluster up (force-quorum on another node) while this node was away.
- * A node that has it never goes on as a member of that cluster.
+ * The file `superseded` records that force-quorum on another node replaced this node's cluster. A node with this file
+ * never acts as a member of that cluster again.
  */
 import { join } from "node:path";
 import * as v from "valibot";
@@ -9,7 +9,7 @@ import { corrupt } from "./errors.js";
 
 const schema = v.object({ format: v.literal(1), why: v.string() });
 
-/** Who said so, and what; null: nobody did. @throws StorageError */
+/** Returns which node reported this and why, or null if the file does not exist. @throws StorageError */
 export async function readSuperseded(dir: string): Promise<string | null> {
   const path = join(dir, "superseded");
   const value = await readCheckedJson(path);

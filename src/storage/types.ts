@@ -1,4 +1,4 @@
-/** What the agent needs of durable storage (`file-storage.ts`). */
+/** The agent's interface to durable storage, implemented in `file-storage.ts`. */
 
 import type { Entry, HardState, PersistentState, Snapshot } from "../raft/types.js";
 import type { StorageError } from "./errors.js";
@@ -16,7 +16,7 @@ export interface Meta {
   readonly raftId: number;
 }
 
-/** What one `Ready` wants on disk, in one durable batch. */
+/** The durable writes of one `Ready`, stored as a single batch. */
 export interface Batch {
   readonly hardState?: HardState;
   /** Truncate from entries[0].index, then append. */
@@ -29,7 +29,7 @@ export interface Batch {
 export interface RaftStorage {
   /** What was durable at open. */
   readonly initial: PersistentState;
-  /** Why this storage does nothing any more: an I/O error, or that it was closed. Null while it works. */
+  /** The I/O error or closure that stopped this storage, or null while it works. */
   readonly failure: StorageError | null;
   /** Resolves when durable. At most one outstanding; an I/O error is final (the promise rejects and so do all later). */
   persist(batch: Batch): Promise<void>;
@@ -38,7 +38,10 @@ export interface RaftStorage {
   close(): Promise<void>;
 }
 
-/** Small durable facts of the node beside Raft (docs/internals/protocol.md section 7): written and fsynced before they are acted on. */
+/**
+ * The node's durable state outside Raft (docs/internals/protocol.md section 7). Each change is synced before the node
+ * acts on it.
+ */
 export interface NodeState {
   readonly format: 1;
   /** The newest token this node has pledged: it follows or promotes nothing older. "0.0" when none. */
@@ -47,10 +50,13 @@ export interface NodeState {
   readonly pointedAt: string;
   /** The newest token under which this node itself was promoted. "0.0" when none. */
   readonly promotedUnder: string;
-  /** The boot of the machine that this was in; "" when it is not known. */
+  /** The ID of the boot during which that promotion happened, or "" if unknown. */
   readonly promotedIn: string;
-  /** The newest token for whose primary's history this node's WAL was given up; "0.0": none, or its marker was seen here since. */
+  /**
+   * The newest token for which this node's WAL was discarded in a rejoin. "0.0" if there is none, or if that token's
+   * marker has since been replayed.
+   */
   readonly rejoin: string;
-  /** The newest timeline that any member was heard of on and the log does not tell of: an archive may have files of it. */
+  /** The newest timeline reported by any member that is not recorded in the log. An archive may contain its files. */
   readonly newestTimeline: number;
 }

@@ -1,4 +1,4 @@
-/** One socket that carries frames: takes them apart, bounds what waits to be sent, and ends exactly once. */
+/** A socket that carries frames. It decodes input, bounds the send queue, and ends exactly once. */
 
 import type { Socket } from "node:net";
 import { describeError } from "../control/errors.js";
@@ -20,12 +20,15 @@ export interface ConnectionHandlers {
 
 interface Waiting {
   readonly bytes: Buffer;
-  /** Appends, snapshots and gossip are sent again by their makers; heartbeats and votes are worth more. */
+  /**
+   * Appends, snapshots and gossip can be dropped, because their senders repeat them. Heartbeats and votes have
+   * priority.
+   */
   readonly droppable: boolean;
 }
 
 const keepAliveMs = 5000;
-/** Frames up to this size leave in one piece with their neighbours. */
+/** Frames up to this size are combined into one write. */
 const smallBytes = 16 * 1024;
 
 export class Connection {
@@ -75,11 +78,11 @@ export class Connection {
     this.#flushSoon();
   }
 
-  /** What is said in one turn leaves together: each write wakes the peer. */
+  /** Combine the frames from one turn of the event loop, because each write wakes the peer. */
   #flushSoon(): void {
     if (this.#flushing) return;
     this.#flushing = true;
-    // Behind all that promises have still to say in this turn.
+    // Flush after this turn's promise callbacks have queued their frames.
     queueMicrotask(() =>
       process.nextTick(() => {
         this.#flushing = false;
@@ -123,7 +126,7 @@ export class Connection {
     }
   }
 
-  /** The oldest frame, with all small ones right behind it. */
+  /** Takes the oldest frame and the small frames that directly follow it. */
   #takeNext(): Buffer | null {
     const waiting = this.#waiting;
     let count = 0;
@@ -157,7 +160,7 @@ export class Connection {
     this.#waiting = [];
     this.#waitingBytes = 0;
     if (flush) {
-      // The last frame is on its way; whoever does not take it in time loses the socket anyway.
+      // The last frame has been written. If the peer does not read it in time, the socket is destroyed anyway.
       const timer = setTimeout(() => this.#socket.destroy(), 1000);
       this.#socket.once("close", () => clearTimeout(timer));
       this.#socket.resume();

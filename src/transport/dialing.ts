@@ -1,4 +1,4 @@
-/** Opens sockets, plain or TLS, and reads addresses. */
+/** Opens plain or TLS sockets, and parses addresses. */
 import { connect as connectPlain, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
 import type { TlsFiles } from "./credentials.js";

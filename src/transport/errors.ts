@@ -9,7 +9,7 @@ export type TransportErrorCode =
   /** The other side is not (or does not accept us as) a node of this cluster. */
   | "TRANSPORT_DENIED";
 
-/** What was wrong, with whom, and what to do. `code` is stable. */
+/** A transport error that names the peer and the fix. `code` is stable. */
 export class TransportError extends Error {
   override readonly name = "TransportError";
   readonly code: TransportErrorCode;

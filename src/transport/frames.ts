@@ -2,7 +2,7 @@
 import { describeError } from "../control/errors.js";
 
 export const maxFrameBytes = 16 * 1024 * 1024;
-/** Until a peer has proved who it is, it gets no more of our memory than this. */
+/** The frame size limit for a peer that has not authenticated. */
 export const maxHandshakeFrameBytes = 64 * 1024;
 
 const mergeBytes = 4096;
@@ -11,7 +11,7 @@ export class FrameError extends Error {
   override readonly name = "FrameError";
 }
 
-/** @throws FrameError when `parse` does not take what the peer sent */
+/** @throws FrameError if `parse` rejects the peer's input */
 export function wellFormed<T>(what: string, parse: () => T): T {
   try {
     return parse();
@@ -28,7 +28,7 @@ export function encodeFrame(value: object): Buffer {
   return frame;
 }
 
-/** Takes a stream apart. After a {@link FrameError} the stream has no meaning any more. */
+/** Splits a stream into frames. After a {@link FrameError}, the rest of the stream is unusable. */
 export class FrameReader {
   limitBytes = maxHandshakeFrameBytes;
   #chunks: Buffer[] = [];
@@ -38,7 +38,7 @@ export class FrameReader {
   push(chunk: Buffer): void {
     this.#chunks.push(chunk);
     this.#bytes += chunk.length;
-    // A peer that sends byte by byte must not cost a buffer for each of them.
+    // Merge small chunks, so that a peer sending single bytes does not cost one buffer each.
     for (let last = this.#chunks.length - 1; last > 0; last--) {
       const [before, after] = [this.#chunks[last - 1]!, this.#chunks[last]!];
       if (before.length > after.length || after.length > mergeBytes) return;
@@ -46,12 +46,12 @@ export class FrameReader {
     }
   }
 
-  /** Received and not yet given out. */
+  /** The number of bytes received but not yet returned. */
   get waitingBytes(): number {
     return this.#bytes;
   }
 
-  /** Pieces that the waiting bytes lie in. */
+  /** The chunks that hold those bytes. */
   get waitingChunks(): number {
     return this.#chunks.length;
   }
@@ -78,7 +78,7 @@ export class FrameReader {
     }
   }
 
-  /** Tells the usual strangers by their first bytes. */
+  /** Recognizes common foreign protocols by their first bytes. */
   #checkFirst(length: number): void {
     const head = this.#peek(Math.min(this.#bytes, 8));
     const stranger = nameStranger(head);

@@ -1,4 +1,4 @@
-/** Asks a node one question without being a member: joining nodes and the CLI. */
+/** Sends one request to a node without being a member. Used by joining nodes and the CLI. */
 import type { Socket } from "node:net";
 import { Connection, describeEnding, type Ending } from "./connection.js";
 import { certifies, type TlsFiles } from "./credentials.js";
@@ -14,15 +14,15 @@ export interface GuestOptions {
   readonly port: number;
   readonly secret: Uint8Array | null;
   readonly tls: TlsFiles | null;
-  /** From dialing to the answer. */
+  /** The time limit from connecting to receiving the response. */
   readonly timeoutMs: number;
-  /** Empty or left out: whatever cluster answers. */
+  /** If empty or omitted, any cluster is accepted. */
   readonly clusterId?: string;
   /** Shown in the other node's log. */
   readonly name?: string;
 }
 
-/** @throws TransportError: nobody there, nobody in time, not pg_replica, or not allowed. */
+/** @throws TransportError if the node is unreachable, times out, is not pg_replica, or denies access */
 export function guestRequest(options: GuestOptions, request: GuestRequest): Promise<GuestResponse> {
   const { host, port, secret, tls, timeoutMs, clusterId = "", name = "guest" } = options;
   const place = `${host}:${port}`;
@@ -45,7 +45,7 @@ export function guestRequest(options: GuestOptions, request: GuestRequest): Prom
       },
       onEnd(ending) {
         clearTimeout(timer);
-        // After an answer this changes nothing: the promise is settled.
+        // This has no effect after a response, because the promise is already settled.
         reject(endingError(place, ending, welcome));
       },
     });

@@ -6,9 +6,9 @@
  *   dialer   proof(HMAC)                             ->
  *            <-  welcome(HMAC)   or, to a peer that proved the secret, refused(why)          acceptor
  *
- * Both sides say which versions of the peer protocol they speak, from the oldest to the newest, and use the newest that
- * both know, so that nodes of two releases in a row talk while a cluster is upgraded one node at a time. These four frames
- * themselves are the same in all versions, so that each side can tell what is wrong.
+ * Each side states the range of peer protocol versions that it supports, and both use the newest common one, so that
+ * consecutive releases can communicate during a rolling upgrade. These four frames are the same in all versions, so
+ * either side can report a mismatch.
  *
  * The knock is an HMAC over the hello. A peer without a valid knock gets no reply and so learns nothing. A knock can be
  * replayed, so authentication rests on the proofs. They cover both nonces, both identities and the sender's role, which
@@ -178,7 +178,10 @@ export interface DialerOptions {
   readonly protocol?: ProtocolRange;
 }
 
-/** The side that opens the connection. Feed it each frame; it answers with the next one, or null when it is done. */
+/**
+ * The connecting side. Given each received frame, it returns the next frame to send, or null when the handshake is
+ * complete.
+ */
 export class Dialer {
   readonly hello: object;
   peer: PeerIdentity | null = null;
@@ -263,7 +266,7 @@ export interface AcceptorOptions {
   readonly protocol?: ProtocolRange;
 }
 
-/** The side that is dialed. `peer` is set, and trusted, once `receive` says done. */
+/** The accepting side. `peer` is set, and can be trusted, once `receive` reports completion. */
 export class Acceptor {
   peer: PeerIdentity | null = null;
   /** The peer's newest protocol version, or 0 if not yet known. */

@@ -13,11 +13,14 @@ export interface Port {
 
 export interface ListenerOptions extends Port {
   readonly onSocket: (socket: Socket) => void;
-  /** A connection could not be accepted, for want of memory or files: the others go on. */
+  /**
+   * Called if a connection could not be accepted for lack of memory or file descriptors. Other connections are
+   * unaffected.
+   */
   readonly onProblem: (text: string) => void;
 }
 
-/** @throws TransportError; then nothing listens. */
+/** @throws TransportError, after closing any sockets that it opened */
 export async function listen(options: ListenerOptions): Promise<Server[]> {
   const hosts = options.addresses.split(",").flatMap((host) => (host.trim() === "" ? [] : [host.trim()]));
   const servers: Server[] = [];
@@ -30,7 +33,7 @@ export async function listen(options: ListenerOptions): Promise<Server[]> {
   return servers;
 }
 
-/** Whether it can be listened on, at this moment. @throws TransportError */
+/** Checks that the port can be bound now. @throws TransportError */
 export async function requireFreePort(port: Port): Promise<void> {
   const servers = await listen({ ...port, onSocket: (socket) => socket.destroy(), onProblem: () => undefined });
   await closeAll(servers);
@@ -46,7 +49,7 @@ function open(options: ListenerOptions, host: string): Promise<Server> {
   return new Promise((resolve, reject) => {
     const failed = (error: Error) => reject(listenError(options, host, error));
     server.once("error", failed);
-    // Without a host it is all addresses, of IPv4 alone where there are no others.
+    // Without a host, this listens on all addresses, or only on IPv4 if IPv6 is unavailable.
     server.listen({ port, host: host === "*" ? undefined : host }, () => {
       server.off("error", failed);
       server.on("error", (error) => onProblem(`port ${port}: ${error.message}`));

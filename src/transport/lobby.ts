@@ -1,27 +1,27 @@
 /**
- * Where connections wait that have not proved anything yet. It has a fixed number of seats and takes in only so many in a
- * second, from one address and from all strangers together; when it is full, whoever crowds it makes room. Addresses from
- * which somebody has proved to be a member are not limited together with strangers: a flood from elsewhere keeps no member out.
+ * Limits connections that have not authenticated yet, both in number and in rate, per address and in total. When it is
+ * full, a connection from the address with the most is dropped. Addresses from which a member has authenticated are
+ * exempt from the total rate, so a flood from elsewhere cannot lock members out.
  */
 import type { Socket } from "node:net";
 
 export interface LobbyOptions {
   readonly seats: number;
-  /** Connections in a second that one address may open; as many at once as in two seconds. Infinity: no limit. */
+  /** New connections per second from one address, with bursts of twice that. Infinity disables the limit. */
   readonly perAddress: number;
-  /** The same for all addresses together that are not known. */
+  /** The same limit for all unknown addresses together. */
   readonly strangers: number;
   readonly nowMs?: () => number;
-  /** Uniform in [0, 1): whom it hits to make room can not be foreseen. */
+  /** Uniform in [0, 1). Makes it unpredictable which connection is dropped. */
   readonly random?: () => number;
 }
 
 export interface Seat {
-  /** It has proved who it is, and is no longer counted. `isMember`: more may come from its address. */
+  /** Stops counting a connection that has authenticated. If `isMember`, its address gets a higher limit. */
   leave(isMember: boolean): void;
 }
 
-/** A member's address may open this many times more: all nodes behind one address, and all of them restarted. */
+/** A member's address gets this multiple of the limit, enough for all nodes to restart behind one address. */
 const knownFactor = 10;
 const maxRemembered = 1024;
 
@@ -67,10 +67,10 @@ export class Lobby {
     return this.#count;
   }
 
-  /** @returns null when it may not come in: then its socket is closed */
+  /** @returns null if the connection is rejected, in which case its socket is closed */
   admit(socket: Socket): Seat | null {
     const address = socket.remoteAddress ?? "";
-    // Reset by the other side while it waited to be accepted, or one too many.
+    // The peer reset the connection before it was accepted, or exceeded the rate limit.
     if (address === "" || !this.#mayOpen(address)) {
       socket.on("error", () => undefined);
       socket.destroy();
@@ -93,7 +93,7 @@ export class Lobby {
     };
   }
 
-  /** Closes all that wait. */
+  /** Closes all unauthenticated connections. */
   clear(): void {
     for (const socket of [...this.#seated.values()].flat()) socket.destroy();
   }
@@ -133,7 +133,7 @@ export class Lobby {
     this.#count -= 1;
   }
 
-  /** One of the address that has the most seats goes. */
+  /** Drops one connection from the address that has the most. */
   #makeRoom(): void {
     let [largest, crowd]: [string, Socket[]] = ["", []];
     for (const [address, sockets] of this.#seated) {

@@ -1,28 +1,28 @@
 /**
- * Names of members to addresses. The resolver may hang or fail for as long as it likes: the address that a name had last is as good
- * then, since whoever answers there has to prove who it is. One question a name at a time: each one that hangs takes a thread,
- * of which there are few, and other names wait for these.
+ * Resolves members' host names. If the resolver hangs or fails, the last known address is used, which is safe because
+ * peers authenticate. Only one lookup per name runs at a time, because each occupies one of a few threads and can block
+ * other names.
  */
 import { type LookupAddress, lookup as systemLookup } from "node:dns";
 import { isIP, type LookupFunction } from "node:net";
 
-/** More than any resolver needs that works. */
+/** Longer than any working resolver needs. */
 const patienceMs = 500;
 
 export type Resolve = (name: string) => Promise<LookupAddress[]>;
 
 interface Question {
   readonly answer: Promise<LookupAddress[]>;
-  /** Undefined: it fails, or is late. */
+  /** Returns undefined if the lookup fails or times out. */
   readonly soon: Promise<LookupAddress[] | undefined>;
 }
 
 export interface Lookup {
   /** For sockets. */
   readonly lookup: LookupFunction;
-  /** For others that connect; null: the name is not known, or not yet. */
+  /** Returns the cached address for other connections, or null if the name has not been resolved. */
   readonly addressesOf: (name: string) => Promise<readonly string[] | null>;
-  /** For a name that could not be resolved since this process was started. */
+  /** Supplies an address for a name that this process has not been able to resolve. */
   readonly suggest: (name: string, address: string) => void;
 }
 
@@ -84,5 +84,5 @@ export function createLookup(resolve: Resolve = resolveBySystem): Lookup {
   };
 }
 
-/** What all connections of this process share. */
+/** The resolver shared by all connections in this process. */
 export const { lookup, addressesOf, suggest } = createLookup();

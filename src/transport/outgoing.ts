@@ -117,7 +117,7 @@ export class OutgoingLink {
     this.#connection?.close();
   }
 
-  /** The peer has just shown that it is up: no point in waiting out the back-off. */
+  /** Reconnects without waiting for the backoff, because the peer has just shown that it is up. */
   hurry(): void {
     this.#delayMs = this.#options.reconnectMinMs;
     if (this.#unheard !== null) this.#connection?.close();
@@ -262,8 +262,8 @@ export class OutgoingLink {
   }
 
   /**
-   * A host that vanished sends no FIN, and TCP takes minutes to notice (and as long to resume after a partition). Missed
-   * pings are counted and not timed: a process that was frozen itself must not blame its peers on waking up.
+   * A vanished host sends no FIN, and TCP takes minutes to notice that or to resume after a partition. Missed pings are
+   * counted instead of timed, so that a process that was itself frozen does not drop its peers when it resumes.
    */
   ping(): void {
     if (!this.#established) return;

@@ -1,25 +1,25 @@
 /**
- * TLS handshakes are the dearest thing that a stranger can ask for, and they run on the thread that sends the heartbeats.
- * So they begin one at a time, and the next one only when the agent has had three times as long for everything else: a
- * flood makes strangers wait, not the cluster. Addresses take turns, and who says nothing costs nothing.
+ * Rate-limits TLS handshakes, the most expensive work that an unauthenticated peer can cause, because they run on the
+ * thread that sends heartbeats. Handshakes start one at a time, each followed by a pause three times as long, so a
+ * flood delays only new connections. Addresses take turns, and silent connections cost nothing.
  */
 import type { Socket } from "node:net";
 
 export interface TlsQueueOptions {
-  /** Begins the handshake: what came so far is still in the socket. */
+  /** Starts the handshake. Any bytes received so far are still in the socket. */
   readonly start: (socket: Socket) => void;
-  /** For a connection to say something and to get its turn. */
+  /** The time limit for a connection to send data and reach its turn. */
   readonly timeoutMs: number;
   readonly nowMs?: () => number;
 }
 
-/** Milliseconds for the rest, for each that a handshake took. */
+/** The pause after a handshake, as a multiple of its duration. */
 const restFactor = 3;
 
 export class TlsQueue {
   readonly #options: TlsQueueOptions;
   readonly #nowMs: () => number;
-  /** Those that have said something, by address; each with what lets go of it. */
+  /** The connections that have sent data, by address, each with its cleanup function. */
   readonly #waiting = new Map<string, Map<Socket, () => void>>();
   #busy = false;
 
@@ -37,7 +37,7 @@ export class TlsQueue {
       this.#remove(address, socket);
     };
     const ready = () => {
-      // It has closed its side without a word.
+      // The peer closed its side without sending anything.
       if (socket.readableLength === 0) {
         end();
         return;
@@ -59,7 +59,7 @@ export class TlsQueue {
     letGo();
     const startedMs = this.#nowMs();
     this.#options.start(socket);
-    // What it sent is looked at before anything else that waits.
+    // The data that it sent is processed before other pending work.
     setImmediate(() => {
       const restMs = (this.#nowMs() - startedMs) * restFactor;
       setTimeout(() => {
@@ -69,7 +69,7 @@ export class TlsQueue {
     });
   }
 
-  /** Its address goes behind all others. */
+  /** Removes a connection, and moves its address to the back of the queue. */
   #remove(address: string, socket: Socket): void {
     const sockets = this.#waiting.get(address);
     if (sockets?.delete(socket) !== true) return;

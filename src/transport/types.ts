@@ -6,7 +6,7 @@ import type { PeerCredentials } from "./credentials.js";
 /** Non-Raft messages between members. They share the Raft connections. */
 export type AppMessage =
   | { readonly kind: "gossip"; readonly gossip: Gossip }
-  /** Holder to leader. `stampNs` is opaque to the leader and comes back in the answer. */
+  /** Sent by the lease holder to the leader. `stampNs` is opaque to the leader and is echoed in the response. */
   | { readonly kind: "renew"; readonly token: Token; readonly stampNs: string }
   | { readonly kind: "renewed"; readonly token: Token; readonly stampNs: string }
   | { readonly kind: "renewRefused"; readonly token: Token; readonly why: string }

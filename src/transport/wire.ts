@@ -1,4 +1,4 @@
-/** What crosses a member connection after the handshake: binary data as base64, everything checked on arrival. */
+/** Encodes and decodes messages after the handshake. Binary data is base64, and all input is validated. */
 import { type Message, validateMessage } from "../raft/index.js";
 import { FrameError, wellFormed } from "./frames.js";
 import { parseAppMessage } from "./schemas.js";
@@ -24,7 +24,7 @@ export function raftFrame(message: Message): object {
   return { t: "raft", message };
 }
 
-/** @throws FrameError saying what is wrong with it. */
+/** @throws FrameError that describes the invalid input */
 export function parseMemberFrame(value: unknown): MemberFrame {
   if (!isRecord(value)) throw new FrameError("sent a frame that is not an object");
   switch (value.t) {
@@ -40,7 +40,7 @@ export function parseMemberFrame(value: unknown): MemberFrame {
   }
 }
 
-/** Base64 back to bytes; anything that does not look right is left for the validation to refuse. */
+/** Decodes base64 fields. Malformed values are left for the validation to reject. */
 function withBytes(message: unknown): unknown {
   if (!isRecord(message)) return message;
   if (Array.isArray(message.entries)) return { ...message, entries: message.entries.map(dataToBytes) };

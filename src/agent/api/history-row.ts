@@ -1,4 +1,4 @@
-/** An entry of the history as SQL, the command line and event streams show it. */
+/** A history entry, in the form that SQL, the command line and event streams show. */
 import { formatToken } from "../../control/token.js";
 import type { HistoryEntry } from "../../control/types.js";
 

@@ -55,7 +55,7 @@ export class HttpEndpoint {
     });
   }
 
-  /** Read for each request that needs it, so that it can be replaced at any time. */
+  /** The token is read for each request, so that it can be replaced at any time. */
   async #token(): Promise<string | null> {
     try {
       const token = await loadHttpToken(this.#options.config());

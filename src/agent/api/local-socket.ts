@@ -1,5 +1,5 @@
 /**
- * The local socket beside PostgreSQL's own: one JSON line in, one JSON line out. The SQL functions and the CLI use it.
+ * The local socket next to PostgreSQL's own: one JSON line in, one JSON line out. The SQL functions and the CLI use it.
  * Only the server's own user may connect (mode 0600).
  */
 

@@ -59,7 +59,7 @@ export interface DriverOptions<State, Input> {
   readonly onTick?: (withinMs: Millis) => void;
   /** Called after `onTick`. Null means that the node is active and ticks again after `tickIntervalMs`. */
   readonly idle?: () => Idle | null;
-  /** Applied entries between two snapshots. */
+  /** The number of applied entries between snapshots. */
   readonly compactEvery: number;
 }
 

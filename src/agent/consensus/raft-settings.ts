@@ -33,5 +33,5 @@ export function reconnectDelays({ heartbeatIntervalMs }: Pick<LeaseTimings, "hea
   return { reconnectMinMs: 20, reconnectMaxMs: Math.max(100, heartbeatIntervalMs) };
 }
 
-/** Applied entries between two snapshots: a few hundred kB of log at most. */
+/** The number of applied entries between snapshots, which limits the log to a few hundred kB. */
 export const compactEvery = 2000;

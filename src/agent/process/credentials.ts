@@ -125,7 +125,10 @@ function unreadable(path: string, setting: string, cause: unknown): AgentError {
   );
 }
 
-/** Like PostgreSQL's own key files: owned by the server's user (or root, then group-readable) and closed to the others. */
+/**
+ * As for PostgreSQL's key files, the owner must be the server's user or root, and only a root-owned file may be
+ * group-readable.
+ */
 async function readPrivate(config: AgentConfig, setting: string, file: string): Promise<Buffer> {
   const path = inDataDirectory(config, file);
   const handle = await open(path).catch((error: unknown) => {

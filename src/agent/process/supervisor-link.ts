@@ -162,7 +162,7 @@ type Waiter = { readonly resolve: (value: never) => void; readonly reject: (erro
 
 /** The supervisor's output buffer. A status grows with the number of walsenders. */
 const maxLineBytes = 1024 * 1024;
-/** A worker that does not answer for this long is frozen or gone; the lease then runs out by itself. */
+/** A worker that does not answer within this time is frozen or gone. The lease then expires by itself. */
 const requestTimeoutMs = 2000;
 
 export class SupervisorLink {

@@ -37,7 +37,7 @@ export class ConnectionHold {
     if (expectedSuccessor({ state, gossip, now: clock.now() }) === selfId) this.#hold(state.current);
   }
 
-  /** This server is about to leave recovery under `token`. */
+  /** Called when this server is about to leave recovery under `token`. */
   promoting(token: Token): void {
     this.#hold(token);
   }

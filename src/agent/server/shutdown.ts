@@ -72,7 +72,7 @@ export class Shutdown {
     this.#stop("fast");
   }
 
-  /** @param unfinished token of an earlier rejoin that is not complete */
+  /** @param unfinished the token of an earlier rejoin that has not completed */
   async rejoin(
     action: Extract<NodeAction, { type: "rejoin" }>,
     unfinished: Token | null,
@@ -122,7 +122,7 @@ export class Shutdown {
       await link.expire();
     } finally {
       this.#stop("fast");
-      // The next primary lets clients wait from here on (`ConnectionHold`).
+      // This makes the next primary start holding new connections (`ConnectionHold`).
       announce();
       void this.#endLate(receivers);
     }
@@ -152,7 +152,7 @@ export class Shutdown {
     }
   }
 
-  /** A hanging archiver or a lost signal must not keep this node out of the cluster for ever. */
+  /** A hung archiver or a lost signal must not keep this node out of the cluster forever. */
   insist(): void {
     if (this.#options.clock.now() - this.#stopAskedAtMs < stopPatienceMs) return;
     if (this.#isRestart) {

@@ -1,4 +1,4 @@
-/** Keeps a slot for every other data node, so that this server has the WAL that they need next. */
+/** Maintains a slot for every other data node, so that this server retains the WAL that they need. */
 
 import { describeError } from "../../control/errors.js";
 import { currentHolder, memberById, mustLetGo, newerToken, tokensEqual } from "../../control/index.js";
@@ -65,7 +65,7 @@ export class SlotKeeper {
     const holder = currentHolder(state());
     if (phase.kind !== "steady" || holder === null || reconciler.observation?.receiver?.status !== "streaming")
       return false;
-    // A whole switchover may fall between two rounds.
+    // An entire switchover can happen between two rounds.
     if (!tokensEqual(this.#token(), this.#lastToken)) return false;
     if (this.#isVolumeFull() || gossip.get(holder)?.gossip.failoverSlots === true) return false;
     return members.every(({ id, kind }) => kind !== "data" || id === selfId || this.#isHere(id));

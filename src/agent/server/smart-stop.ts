@@ -29,7 +29,7 @@ export class SmartStop {
     const { log } = this.#options;
     this.#isLooking = true;
     this.#endWhenAlone()
-      // A fast shutdown is under way already, and ends these sessions too.
+      // A fast shutdown is already in progress, and will also end these sessions.
       .catch((error: unknown) =>
         log.debug(`could not count the clients of the stopping server: ${describeError(error)}`),
       )

@@ -19,7 +19,7 @@ export class SyncStandbys {
   readonly #server: Pick<LocalServer, "setSyncList" | "writeRecord" | "switchWal" | "isFlushedBy">;
   readonly #clock: Clock;
   #list: SyncList | null = null;
-  /** A record written under `#list`, and whether its members have it. */
+  /** A WAL record written under `#list`, and whether the list's members have it. */
   #proof: { readonly lsn: Lsn; readonly done: boolean } | null = null;
   #hasSwitched = false;
   /** The previous observation, if it showed a different list. */

@@ -48,7 +48,8 @@ export class NotCommitted extends Error {
  */
 export function isUnknownOutcome(error: unknown): boolean {
   if (error instanceof NotCommitted) return false;
-  // 57P: the server ends the session, perhaps after the commit; 08007 says that it is not known.
+  // Class 57P means that the server ended the session, possibly after the commit. 08007 means that the outcome is
+  // unknown.
   return !(error instanceof pg.DatabaseError) || /^(57P|08)/.test(error.code ?? "");
 }
 
@@ -119,7 +120,7 @@ export class ClusterWriter {
       ...server.config,
       connectionTimeoutMillis: timeoutMs,
       query_timeout: timeoutMs,
-      // Not one of the product's own names, which a server treats differently.
+      // Avoid the product's own application names, which servers treat specially.
       application_name: "cluster writer",
     });
     let lost: Error | null = null;
@@ -133,7 +134,7 @@ export class ClusterWriter {
       const { rows } = await client.query<{ read_only: string }>(
         "SELECT current_setting('transaction_read_only') AS read_only",
       );
-      // What target_session_attrs=read-write asks for.
+      // This is the check that target_session_attrs=read-write performs.
       if (rows[0]?.read_only !== "off") throw new Error("the session is read-only");
       this.problems.delete(server.name);
       while (!this.#stopping && lost === null) {
@@ -141,7 +142,7 @@ export class ClusterWriter {
         await this.#write(client, server.name);
       }
     } catch (error) {
-      // A timer may be a moment early by this clock.
+      // A timer can fire slightly early according to this clock.
       const isSilent = performance.now() - askedMs > 0.9 * timeoutMs;
       if (this.#options.leavesSilent && isSilent) this.#askAside(server);
       this.problems.set(server.name, describeError(error));
@@ -194,7 +195,7 @@ export async function prepareTable(config: pg.ClientConfig, table: string): Prom
 /** Runs `use` on a temporary connection. */
 export async function withClient<T>(config: pg.ClientConfig, use: (client: pg.Client) => Promise<T>): Promise<T> {
   const client = new pg.Client({ connectionTimeoutMillis: 5000, query_timeout: 30_000, ...config });
-  // A connection that breaks makes its query fail; without a listener it would end the process as well.
+  // A broken connection fails its query. Without a listener, it would also crash the process.
   client.on("error", () => {});
   await client.connect();
   try {

@@ -48,7 +48,7 @@ export interface DemoOptions {
   readonly settings?: Readonly<Record<string, string>>;
   /** A dedicated replication role. It is passed only to `init`. */
   readonly replicationUser?: string;
-  /** More arguments of `init` and `join`, by the node's name. */
+  /** Additional arguments for `init` and `join`, by node name. */
   readonly moreArguments?: (name: string) => readonly string[];
   /** Program and first arguments of pg_replica; default: what `make install` put beside the server. */
   readonly program?: readonly string[];
@@ -180,12 +180,12 @@ export class DemoNode {
     process.kill(pid, signal);
   }
 
-  /** What this node knows. @throws CliError when its agent does not answer */
+  /** Returns this node's view of the cluster. @throws CliError if its agent does not answer */
   async view(): Promise<NodeView> {
     return readView(await findAgent({ socket: this.socketPath }));
   }
 
-  /** The end of the server's log. */
+  /** Returns the last lines of the server's log. */
   async logTail(lines = 40): Promise<string> {
     const text = await readFile(this.logFile, "utf8").catch((error: unknown) => describeError(error));
     return text.split("\n").slice(-lines).join("\n");
@@ -303,7 +303,7 @@ export class DemoCluster {
     return `postgresql://${this.user}@${hosts}/postgres?target_session_attrs=read-write&passfile=${encodeURIComponent(this.passfile)}`;
   }
 
-  /** For libpq and `pg`: this node's server. */
+  /** The connection string of this node's server, for libpq and `pg`. */
   nodeConnectionString(name: string): string {
     return this.#dsn(this.node(name));
   }
@@ -360,10 +360,7 @@ export class DemoCluster {
     );
   }
 
-  /**
-   * Waits until `predicate` gives true.
-   * @throws Error with the description and what was missing last
-   */
+  /** Waits until `predicate` returns true. @throws Error with the description and the last unmet condition */
   async waitFor(description: string, predicate: Predicate, deadlineMs: number): Promise<void> {
     const missing = await missingAfter(deadlineMs, pollMs, predicate);
     if (missing === null) return;

@@ -122,7 +122,7 @@ function historySteps(history: readonly HistoryEntry[], sinceMs: number): Failov
   });
 }
 
-/** Waits until a statement that was sent after `sinceMs` is acknowledged, by another server than `notBy`. */
+/** Waits until a server other than `notBy` acknowledges a statement that was sent after `sinceMs`. */
 async function waitForWriter(
   cluster: DemoCluster,
   writer: ClusterWriter,

@@ -170,7 +170,7 @@ async function readFacts(options: Installation): Promise<ConfigFacts> {
   const names = [...checkedSettings.filter((name) => name !== "data_checksums"), ...ownSettings, ...otherSettings];
   for (const name of names) {
     settings[name] = await readSetting({ ...options, name }).catch((error: unknown) => {
-      // A setting of a library that is not loaded is known only when it is set.
+      // A parameter of a library that is not loaded is recognized only if it is set.
       if (error instanceof ToolError && /unrecognized configuration parameter/.test(error.message)) return "";
       throw new CliError("unreadable", describeError(error), "Check -D and postgresql.conf.", exitCodes.refused);
     });

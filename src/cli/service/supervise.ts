@@ -13,7 +13,7 @@ import { configOption } from "../setup/node-options.js";
 export interface SuperviseOptions {
   readonly pgdata: string;
   readonly bindir: string;
-  /** postgresql.conf when it is outside of PGDATA; default: what the server was last started with. */
+  /** The path of postgresql.conf if it is outside PGDATA. Defaults to the path used at the server's last start. */
   readonly configFile?: string | undefined;
   readonly restartDelayMs: number;
   /** The log file of the server and this supervisor, or null for standard error. */

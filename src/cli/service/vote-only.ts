@@ -1,4 +1,4 @@
-/** The agent that votes for this node while its server is down, as a process beside `prepare` (src/agent/process/vote-only.ts). */
+/** Runs the vote-only agent (src/agent/process/vote-only.ts) as a child of `prepare` while the server is down. */
 import { type ChildProcess, spawn } from "node:child_process";
 import type { Assistant } from "../../postgres/prepare/index.js";
 import { exitCodes } from "../errors.js";

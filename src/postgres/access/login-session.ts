@@ -103,7 +103,7 @@ export class LoginSession implements Session {
     const socket = new Socket();
     const client = new pg.Client({ ...this.#clientConfig(), stream: () => socket });
     const state: { lost: Error | null } = { lost: null };
-    // Without a listener the loss of an idle connection would end the process.
+    // Without a listener, the loss of an idle connection would crash the process.
     client.on("error", (error) => {
       state.lost ??= error;
     });

@@ -9,7 +9,7 @@ import type { LoginSession } from "./login-session.js";
 
 /** Poll results that indicate whether the timeline may have changed. */
 export interface TimelineHint {
-  /** Start time of the postmaster: a restart replays from an earlier place. */
+  /** The postmaster's start time. After a restart, replay begins at an earlier position. */
   readonly startedAt: string;
   /** The newest timeline whose history file is in pg_wal; 1 when there is none. */
   readonly newest: number;

@@ -35,15 +35,15 @@ export interface CloneOptions {
   readonly sourceDsn: string;
   readonly onProgress?: (progress: Bytes) => void;
   readonly log?: (message: string) => void;
-  /** Kilobytes a second; 0: no limit. */
+  /** Kilobytes per second, or 0 for no limit. */
   readonly maxRateKb?: number | undefined;
-  /** Instead of pg_basebackup. */
+  /** Restores the copy with a command instead of pg_basebackup. */
   readonly command?: CloneCommand;
   /** Use pg_basebackup if the command's copy is unusable. */
   readonly fallback?: boolean;
   /** Receives the settings in the source's `pg_replica.conf` by lower-case name, since that file is not copied. */
   readonly onLeftSettings?: (settings: ReadonlyMap<string, string>) => void;
-  /** Called after each durable step, by name; tests end the process here. */
+  /** Called with the name of each durable step. Tests kill the process here. */
   readonly onStep?: (name: string) => void;
 }
 
@@ -66,7 +66,7 @@ const left: ReadonlySet<string> = new Set([
 /**
  * Leaves a standby that is ready to start, with the source's configuration (except `pg_replica.conf`) and no
  * primary_conninfo. Can be called again after a kill at any point.
- * @throws CloneError, ToolError (what pg_basebackup said), RestoredCopyError, PrepareError `PREPARE_LOCKED`
+ * @throws CloneError, ToolError (with pg_basebackup's output), RestoredCopyError, PrepareError `PREPARE_LOCKED`
  */
 export async function clone(options: CloneOptions): Promise<ControlFileDetails> {
   const pgdata = resolve(options.pgdata);

@@ -1,4 +1,4 @@
-/** Makes the data directory of a cluster's first node. */
+/** Creates the data directory of a cluster's first node. */
 import { runTool } from "../server/tools.js";
 
 export interface InitOptions {
@@ -14,16 +14,16 @@ export interface InitOptions {
 }
 
 /**
- * Runs initdb.
- * @returns what initdb said
- * @throws ToolError with initdb's words; it cleans up after itself and refuses a directory that is not empty
+ * Runs initdb, which refuses a non-empty directory and cleans up after a failure.
+ * @returns initdb's output
+ * @throws ToolError with initdb's message
  */
 export function initCluster(options: InitOptions): Promise<string[]> {
   const { pgdata, bindir, superuser, passwordFile, authLocal, authHost } = options;
   const args = [
-    // The same order on every node, whatever its libraries are.
+    // This collation sorts identically on every node, regardless of library versions.
     ...["-D", pgdata, "--encoding=UTF8", "--locale=C.UTF-8"],
-    // pg_rewind needs them or wal_log_hints, and they find damaged disks.
+    // pg_rewind needs checksums or wal_log_hints, and checksums also detect disk corruption.
     "--data-checksums",
     ...[`--username=${superuser}`, `--auth-local=${authLocal}`, `--auth-host=${authHost}`],
     ...(passwordFile === undefined ? [] : [`--pwfile=${passwordFile}`]),

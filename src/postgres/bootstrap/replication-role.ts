@@ -1,10 +1,10 @@
-/** The role of pg_replica.replication_user: it can read all data, as every copy must, and change nothing. */
+/** Creates the role named by pg_replica.replication_user, which can read all data but change nothing. */
 import { createHash, createHmac, pbkdf2Sync, randomBytes } from "node:crypto";
 import pg from "pg";
 
 export interface ReplicationRole {
   readonly name: string;
-  /** Only for a role that is not there yet; null: it gets none. */
+  /** Used only if the role does not exist yet. Null creates it without a password. */
   readonly password: string | null;
   /** PostgreSQL's major version. */
   readonly major: number;
@@ -19,8 +19,8 @@ export const rewindFunctions = [
 ];
 
 /**
- * Statements of one line each, for the database that the agents use (functions are granted in each database). They can be
- * run again; a role that exists keeps its password.
+ * Returns single-line statements to run in the agents' database, because function grants are per database. They are
+ * idempotent, and an existing role keeps its password.
  */
 export function replicationRoleSql({ name, password, major }: ReplicationRole): string[] {
   const role = pg.escapeIdentifier(name);
@@ -30,12 +30,12 @@ export function replicationRoleSql({ name, password, major }: ReplicationRole): 
   return [
     `DO ${pg.escapeLiteral(body)}`,
     `ALTER ROLE ${role} LOGIN REPLICATION`,
-    // Reads pg_replica.token and the names of WAL files.
+    // Needed to read pg_replica.token and list WAL files.
     `GRANT pg_monitor TO ${role}`,
-    // Only a segment that is written to its end can be taken over (`bringForkSegment`).
+    // Needed to complete a segment, because only complete ones can be fetched (`bringForkSegment`).
     `GRANT EXECUTE ON FUNCTION pg_catalog.pg_switch_wal() TO ${role}`,
     ...rewindFunctions.map((signature) => `GRANT EXECUTE ON FUNCTION pg_catalog.${signature} TO ${role}`),
-    // After a promotion pg_rewind must not read the old timeline in pg_control.
+    // Needed after a promotion, so that pg_rewind does not read the old timeline from pg_control.
     major >= 15
       ? `GRANT pg_checkpoint TO ${role}`
       : `GRANT EXECUTE ON FUNCTION pg_catalog.pg_start_backup(text, boolean, boolean) TO ${role}`,
@@ -44,7 +44,7 @@ export function replicationRoleSql({ name, password, major }: ReplicationRole): 
 
 const iterations = 4096;
 
-/** What PostgreSQL keeps of a password (RFC 5803), so that the password itself is in no statement and in no log. */
+/** Returns the SCRAM verifier (RFC 5803), so that the password itself never appears in a statement or log. */
 export function scramVerifier(password: string, salt: Buffer = randomBytes(16)): string {
   const salted = pbkdf2Sync(password.normalize("NFKC"), salt, iterations, 32, "sha256");
   const key = (text: string) => createHmac("sha256", salted).update(text).digest();

@@ -16,7 +16,7 @@ import { findMissingSegment, forkOf, startOfBackupLabel, type WalChain } from ".
 import { type ControlFileDetails, ControlFileError, readControlFile } from "../server/control-file.js";
 import { expandCommand, runTool, ToolError } from "../server/tools.js";
 
-/** What is wrong with the copy, and what to do. */
+/** Describes why a restored copy is unusable, and how to fix it. */
 export class RestoredCopyError extends Error {
   override readonly name = "RestoredCopyError";
   constructor(

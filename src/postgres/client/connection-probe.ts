@@ -1,7 +1,7 @@
 /**
- * Whether the postmaster still takes new connections. It asks for TLS, as any client may, and hangs up on the answer: the
- * postmaster must accept, fork and hand over for that, but nobody logs in, so that neither a full server nor
- * authentication decides, and nothing is left behind. Costs one short-lived process.
+ * Checks whether the postmaster still accepts connections. The probe sends an SSLRequest and disconnects on the reply.
+ * The postmaster must accept and fork to answer, but no login takes place, so connection limits and authentication do
+ * not matter. Each probe costs one short-lived process.
  */
 
 import { connect } from "node:net";
@@ -12,7 +12,9 @@ import { ServerError } from "../errors.js";
 /** SSLRequest: length 8, code 80877103. Answered with one byte by every version, on Unix sockets with "N". */
 export const sslRequest = Buffer.from([0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f]);
 
-/** @throws ServerError `SERVER_DEADLINE` when no answer came in time, `SERVER_UNREACHABLE` when nobody listens. */
+/**
+ * @throws ServerError `SERVER_DEADLINE` if no reply arrives in time, or `SERVER_UNREACHABLE` if nothing is listening
+ */
 export function probeConnection(socketDirectory: string, port: number, deadlineMs: number): Promise<void> {
   const path = join(socketDirectory, `.s.PGSQL.${port}`);
   return new Promise((resolve, reject) => {
@@ -30,7 +32,7 @@ export function probeConnection(socketDirectory: string, port: number, deadlineM
       socket.destroy();
       resolve();
     });
-    // A full queue of a postmaster that accepts nothing is an error at once (EAGAIN), and no answer either.
+    // A postmaster whose accept queue is full gives EAGAIN immediately, which counts as no reply.
     socket.once("error", (error) => fail("SERVER_UNREACHABLE", describeError(error)));
     socket.once("close", () => {
       clearTimeout(timer);

@@ -20,7 +20,7 @@ export class ConninfoError extends Error {
   }
 }
 
-/** Every keyword that libpq 13 to 18 knows; another one would be refused by PostgreSQL's own tools. */
+/** Every keyword that libpq 13 to 18 recognizes. PostgreSQL's own tools would reject any other. */
 const keywords: ReadonlySet<string> = new Set(
   (
     "service user password passfile channel_binding connect_timeout dbname host hostaddr port client_encoding " +
@@ -47,7 +47,7 @@ const isBlank = (character: string | undefined): boolean =>
 
 /**
  * Reads a libpq connection string: `keyword=value ...` or a `postgresql://` URI (several hosts allowed).
- * A repeated keyword: the last one counts, as in libpq.
+ * If a keyword is repeated, the last value applies, as in libpq.
  * @throws ConninfoError
  */
 export function parseConninfo(text: string): Map<string, string> {
@@ -239,7 +239,7 @@ function quoteValue(keyword: string, value: string): string {
   return `'${value.replace(/[\\']/g, "\\$&")}'`;
 }
 
-/** `dsn` with parameters set (or, for null, taken out), in keyword/value form. */
+/** Returns `dsn` in keyword/value form with the given parameters set, or removed if they are null. */
 export function withParameters(dsn: string, changes: Readonly<Record<string, string | null>>): string {
   const parameters = parseConninfo(dsn);
   for (const [keyword, value] of Object.entries(changes)) {

@@ -1,18 +1,18 @@
-/** A running server that is to become a member of the cluster: what it says of itself, and how its agent is told. */
+/** Inspects a running server that is about to be added to the cluster, and sends requests to its agent. */
 import { oneRow, withConnection } from "./connection.js";
 
-/** Facts about it, as one superuser of it sees them. */
+/** Facts about the server, as seen by a superuser. */
 export interface Candidate {
   readonly systemIdentifier: string;
   readonly versionNum: number;
   readonly inRecovery: boolean;
-  /** The library was loaded at its start. */
+  /** True if the library was preloaded. */
   readonly isLoaded: boolean;
-  /** Its pg_replica.node_id; "": not set. */
+  /** The server's pg_replica.node_id, or "" if it is not set. */
   readonly nodeId: string;
   readonly role: string;
   readonly isSuperuser: boolean;
-  /** The extension is there in the database that was connected to. */
+  /** True if the extension exists in the connection's database. */
   readonly hasExtension: boolean;
 }
 
@@ -39,7 +39,7 @@ SELECT (SELECT system_identifier::text FROM pg_control_system()) AS system,
 
 const options = { application_name: "pg_replica add", query_timeout: 20_000 };
 
-/** @throws ConninfoError, or what the server or the network says */
+/** @throws ConninfoError, or the error from the server or network */
 export function inspectCandidate(dsn: string): Promise<Candidate> {
   return withConnection(dsn, options, async (client) => {
     const row = await oneRow<Row>(client, candidateSql);
@@ -56,7 +56,10 @@ export function inspectCandidate(dsn: string): Promise<Candidate> {
   });
 }
 
-/** Asks that server's agent, as SQL on it does. @throws what the agent refuses with, and as `inspectCandidate` */
+/**
+ * Sends a request to that server's agent through SQL.
+ * @throws the agent's error, or the same errors as `inspectCandidate`
+ */
 export function askCandidate(dsn: string, command: string, args: object): Promise<unknown> {
   return withConnection(dsn, options, async (client) => {
     const sql = "SELECT pg_replica._call($1, $2::json) AS answer";

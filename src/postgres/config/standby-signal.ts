@@ -1,6 +1,7 @@
 /**
- * A member's server that starts without pg_replica, since somebody has set other libraries: without its fence and agent the last
- * primary would go on beside its successor. As a standby that follows nobody it can be read, and mended.
+ * Protects a member whose server starts without pg_replica because shared_preload_libraries was changed. Without its
+ * fence and agent, a former primary would accept writes alongside its successor. As a standby without an upstream, it
+ * can be read and repaired.
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
@@ -8,15 +9,18 @@ import { markDurably, markMeanwhile } from "../../storage/durable-file.js";
 import { clearPrimaryConninfo, namesLibrary } from "./settings.js";
 
 /**
- * Has PostgreSQL start as a standby, whoever starts it and with whatever libraries. It heeds the file in a start only and removes
- * it in a promotion, so that a primary has to get it again.
+ * Creates standby.signal, so that PostgreSQL starts as a standby regardless of who starts it and which libraries it
+ * loads. PostgreSQL reads the file only at startup and removes it at promotion, so a primary must re-create it.
  */
 export function askForStandby(pgdata: string): void {
   const path = signalPath(pgdata);
   if (!existsSync(path)) markDurably(path);
 }
 
-/** The same after a promotion, whose marker goes to the disk meanwhile. Nobody may write there before this has resolved. */
+/**
+ * Re-creates the file after a promotion, concurrently with the marker write. Writes must not be enabled until this
+ * resolves.
+ */
 export function askForStandbyMeanwhile(pgdata: string): Promise<void> {
   return markMeanwhile(signalPath(pgdata));
 }
@@ -26,11 +30,12 @@ function signalPath(pgdata: string): string {
 }
 
 /**
- * Before a start. `libraries`: shared_preload_libraries as `postgres -C` shows it. @returns whether the server starts as a plain
- * standby
+ * Call this before a start.
+ * @param libraries shared_preload_libraries as printed by `postgres -C`
+ * @returns true if the server will start as a plain standby
  */
 export function keepOutWithoutLibrary(pgdata: string, stateDir: string, libraries: string): boolean {
-  // Whoever switches it off by the environment is taking it away on purpose.
+  // An operator who disables pg_replica through the environment is removing it deliberately.
   if (namesLibrary(libraries) || process.env.PG_REPLICA_DISABLE === "1" || !existsSync(join(stateDir, "meta"))) {
     return false;
   }

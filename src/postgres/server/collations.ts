@@ -1,6 +1,6 @@
 /**
- * By whose rules this server sorts text. A copy of the data brings the order of its indexes along, not the library that
- * made it: with another version of it, look-ups miss rows (https://wiki.postgresql.org/wiki/Locale_data_changes).
+ * Reads the versions of this server's collation libraries. Indexes are copied in the order that the source's library
+ * defined, so lookups can miss rows under another version (https://wiki.postgresql.org/wiki/Locale_data_changes).
  */
 import type { CollationVersions } from "../../control/types.js";
 import type { Row, Statements } from "../access/types.js";
@@ -13,12 +13,12 @@ interface ProviderRow extends Row {
 
 const libraries: Readonly<Record<string, string>> = { c: "libc", i: "ICU" };
 
-// Only what databases use by default: with C, nothing depends on a library.
+// Only the databases' default collations are checked. The C collation does not depend on a library.
 const sql = `
 SELECT DISTINCT d.datlocprovider AS provider, pg_database_collation_actual_version(d.oid) AS version
 FROM pg_database d WHERE d.datallowconn AND pg_database_collation_actual_version(d.oid) IS NOT NULL`;
 
-/** Before PostgreSQL 15 no database has a version: that of any of the library's locales is the library's. */
+/** Before PostgreSQL 15, databases have no collation version, so use the version of any of the library's locales. */
 const sqlBefore15 = `
 SELECT DISTINCT c.collprovider AS provider, pg_collation_actual_version(c.oid) AS version
 FROM pg_collation c

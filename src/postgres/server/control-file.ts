@@ -20,7 +20,7 @@ export class ControlFileError extends Error {
   }
 }
 
-/** The settings that a standby may not have lower than the server whose WAL it replays. */
+/** The settings that must be at least as high on a standby as on the server whose WAL it replays. */
 export interface StandbyLimits {
   readonly max_connections: number;
   readonly max_worker_processes: number;
@@ -38,7 +38,7 @@ export interface ControlFileDetails extends ControlFile {
   /** How far a standby must replay to be consistent; "0/0" on a primary. */
   readonly minRecoveryPoint: string;
   readonly minRecoveryPointTimeline: number;
-  /** A copy whose backup's end was not replayed yet. */
+  /** True for a base backup whose end has not been replayed yet. */
   readonly isUnfinishedCopy: boolean;
   /** The minimum values that this server can start with. */
   readonly limits: StandbyLimits;
@@ -55,7 +55,9 @@ const states = [
   "in production",
 ] as const;
 
-/** Byte offset of the CRC by pg_control version; everything read below lies at the same place in all of them. */
+/**
+ * The byte offset of the CRC in each pg_control version. The fields read below have the same offsets in all versions.
+ */
 const crcOffset: Readonly<Record<number, number>> = {
   1300: 288, // 13 to 16
   1700: 288, // 17

@@ -26,7 +26,7 @@ const signals = { fast: "SIGINT", immediate: "SIGQUIT", reload: "SIGHUP", promot
 
 /**
  * Signals the postmaster of `pgdata`; does not wait for it to exit.
- * @param expectedPid when known: a server with another pid is not touched
+ * @param expectedPid if given, a server with another PID is not signaled
  * @returns false when no server runs there
  */
 export async function stopServer(pgdata: string, mode: "fast" | "immediate", expectedPid?: number): Promise<boolean> {
@@ -170,11 +170,11 @@ export function isAsleep(pid: number): boolean {
 const checkPollMs = 1;
 
 /**
- * Waits until pg_control says "shut down" and gives the end of the shutdown checkpoint record.
+ * Waits until pg_control says "shut down" and returns the end of the shutdown checkpoint record.
  *
- * Rule (tried on a standby that has replayed it): pg_last_wal_replay_lsn() is then exactly the record's aligned end:
+ * On a standby that has replayed the record, pg_last_wal_replay_lsn() is exactly the record's aligned end:
  * start + total length, rounded up to 8, plus the header of the next page when the record goes over a page's end. A
- * standby has everything of this server when its replay position is at or beyond that value.
+ * standby has all of this server's WAL when its replay position is at or beyond that value.
  */
 export async function waitForShutdownCheckpoint(pgdata: string, deadlineMs: number): Promise<Lsn> {
   const deadline = new Deadline(deadlineMs);

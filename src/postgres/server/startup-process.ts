@@ -1,20 +1,20 @@
-/** The startup process of a server that lets nobody in, seen from outside. */
+/** Observes the startup process of a server that rejects connections. */
 import type { Lsn } from "../../control/types.js";
 import { processorTicksOf, serversIn, titleOf } from "../prepare/processes.js";
 import type { ServerObservation } from "../types.js";
 import { isConsistentAt } from "./control-file.js";
 import { isAsleep } from "./postmaster.js";
 
-/** Between looks at its end of the WAL, where it looks for more twice a second. */
+/** The CPU ticks that an idle startup process can use between polls. It checks for more WAL twice a second. */
 const restTicks = 1;
-/** A start that rests this long waits for something that does not come. */
+/** A startup process that has been idle this long is waiting for WAL that will not arrive. */
 const restPatienceMs = 3000;
 
-/** As the supervisor reads it in shared memory. */
+/** The replay position, which the supervisor reads from shared memory. */
 export interface ReplayEnd {
   readonly lsn: Lsn;
   readonly timeline: number;
-  /** It has found no more WAL anywhere. */
+  /** True if the process has found no more WAL in any source. */
   readonly atEnd: boolean;
 }
 
@@ -26,7 +26,10 @@ export class StartupProcess {
     this.#pgdata = pgdata;
   }
 
-  /** For how long it has slept whenever it was looked at, and used no processor time worth speaking of: it replays nothing. */
+  /**
+   * How long the process has been asleep at every poll and used almost no CPU time, which means that it is replaying
+   * nothing.
+   */
   #restsForMs(): number {
     const pid = this.#resting?.pid ?? serversIn(this.#pgdata).find(isStartupProcess) ?? null;
     const ticks = pid === null ? null : processorTicksOf(pid);
@@ -41,14 +44,14 @@ export class StartupProcess {
     return nowMs - this.#resting.sinceMs;
   }
 
-  /** It was told to follow another server, or none: what it does next is not known yet. */
+  /** Call this when the upstream changes, because earlier observations then no longer apply. */
   disturbed(): void {
     this.#resting = null;
   }
 
   /**
-   * At the end of all WAL that there is here; null: more may come. Damaged or lost WAL may end before the data are consistent: then it
-   * has no position, and only that there is no more is known.
+   * Returns the position at the end of all local WAL, or null if more may be replayed. If damaged or missing WAL ends
+   * before the data is consistent, the result has no position.
    */
   async end(
     ask: () => Promise<ReplayEnd>,

@@ -107,8 +107,8 @@ export async function runTool(run: ToolRun): Promise<string[]> {
       if (lines.length > keptLines) lines.shift();
     }
   };
-  // A fork of the tool may outlive it and hold the pipes open, so the tool's exit is what counts, not their end; the
-  // short wait after it only lets lines that are already in the pipes arrive.
+  // A child of the tool can outlive it and keep the pipes open, so wait for the tool's exit instead of the end of its
+  // output. The short delay afterwards lets buffered lines arrive.
   const outputs = [child.stdout as Readable, child.stderr as Readable];
   const takeOutput = (line: string) => {
     run.onOutput?.(line);
@@ -137,7 +137,7 @@ export async function runTool(run: ToolRun): Promise<string[]> {
   throw new ToolError(signal === null ? "TOOL_FAILED" : "TOOL_KILLED", run.tool, message, lines);
 }
 
-/** A command of PostgreSQL's configuration with its escapes (%p, %f, %%) filled in, for the shell. */
+/** Expands the escapes (%p, %f, %%) in a shell command from PostgreSQL's configuration. */
 export function expandCommand(command: string, values: Readonly<Record<string, string>>): string {
   return command.replace(/%(.)/g, (found, letter: string) => (letter === "%" ? "%" : (values[letter] ?? found)));
 }
@@ -157,8 +157,8 @@ export function parseProgress(line: string): Bytes | null {
 }
 
 /**
- * A connection string for a command line, where everybody can read it: the password goes through the environment. Dead
- * connections are noticed within half a minute unless the string says otherwise.
+ * Prepares a connection string for a command line, which other users can read, by moving the password to the
+ * environment. Unless the string overrides it, a dead connection is detected within 30 s.
  */
 export function toolConnection(
   dsn: string,
@@ -194,7 +194,7 @@ export interface BaseBackup extends ToolOptions {
   readonly walDirectory?: string | undefined;
   /** Maps the source's tablespace directories to this node's. */
   readonly tablespaces?: ReadonlyMap<string, string>;
-  /** Kilobytes a second, 32 to 1048576; 0: no limit. */
+  /** Kilobytes per second, from 32 to 1048576, or 0 for no limit. */
   readonly maxRateKb?: number | undefined;
   readonly warn: (message: string) => void;
 }
@@ -247,7 +247,7 @@ export interface Rewind extends ToolOptions {
 }
 
 /**
- * pg_rewind on a cleanly shut down directory. It reads no configuration file: recovery was done before.
+ * Runs pg_rewind on a cleanly shut down directory. It needs no configuration file, because recovery has already run.
  * @returns whether anything had to be rewound; false means that pg_rewind found no divergence and changed nothing
  */
 export async function runRewind(options: Rewind): Promise<boolean> {
@@ -274,7 +274,7 @@ export interface SingleUser extends ToolOptions {
 }
 
 /**
- * Crash recovery by a server in single-user mode, in place, that removes no WAL (pg_rewind needs it from the fork on).
+ * Runs crash recovery in single-user mode without removing WAL, which pg_rewind needs from the switch point onward.
  * @throws ToolError
  */
 export async function runSingleUserRecovery(options: SingleUser): Promise<void> {

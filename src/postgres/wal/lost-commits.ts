@@ -1,4 +1,4 @@
-/** Counts the committed transactions in a piece of this server's own WAL. */
+/** Counts the committed transactions in a range of this server's WAL. */
 import { join } from "node:path";
 import type { Lsn } from "../../control/types.js";
 import { runTool } from "../server/tools.js";
@@ -10,9 +10,9 @@ export interface WalPiece {
 }
 
 /**
- * Without this extension's own, its probes of the server: those leave a logical message each, which PostgreSQL 13's
- * pg_waldump does not show by name. Statistics and messages are a few lines, however long the piece is.
- * @throws ToolError when the WAL is not there any more or is not read within `deadlineMs`
+ * Excludes pg_replica's own probes, which each write a logical message. PostgreSQL 13's pg_waldump does not identify
+ * those. The output parsed is only a few lines, however long the range is.
+ * @throws ToolError if the WAL is gone or cannot be read within `deadlineMs`
  */
 export async function countCommits(
   { bindir, pgdata }: { readonly bindir: string; readonly pgdata: string },

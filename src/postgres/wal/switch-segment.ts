@@ -1,10 +1,10 @@
 /**
- * The WAL segment in which a timeline begins, on a standby that is just receiving it.
+ * Repairs the first WAL segment of a new timeline on a standby that is still receiving it.
  *
- * A receiver goes over to a new timeline at the beginning of the segment: it writes the file of the new one from its first
- * byte on, beside the parent's, which is complete. Recovery only reads the file of the newest timeline. So until the fork is
- * reached again, a server that ends has lost what it had acknowledged, can not go on streaming, and panics when it is promoted.
- * All of it is still in the parent's file.
+ * A WAL receiver starts a new timeline at the beginning of the segment, and writes a new file next to the parent
+ * timeline's complete one. Recovery reads only the newest timeline's file. If the server stops before the receiver
+ * reaches the switch point again, it has lost WAL that it confirmed, cannot resume streaming, and panics if promoted.
+ * The missing WAL is still in the parent's file.
  */
 import { closeSync, existsSync, fsyncSync, openSync, readdirSync, readFileSync, readSync, writeSync } from "node:fs";
 import { join } from "node:path";
@@ -16,10 +16,11 @@ export const pageBytes = 8192;
 const chunkBytes = 1 << 20;
 
 /**
- * Completes the files that lack something before their fork with what their parents have. To be called before the server starts, or
- * is promoted. @returns their names
- * @param isRunning the server: nothing is missing then before what is there. After a failure of the machine any page may be that was
- * not synced yet, and none is before the receiver has come past what it had.
+ * Fills gaps before the switch point from the parent timeline's file. Call this before the server starts or is
+ * promoted.
+ * @param isRunning true if the server is running, so that a file has no gaps before its last written page. After a
+ * machine failure, any unsynced page can be missing.
+ * @returns the names of the repaired files
  * @throws ControlFileError or an I/O error
  */
 export function completeForkSegments(pgdata: string, isRunning: boolean): string[] {
@@ -35,7 +36,7 @@ export function completeForkSegments(pgdata: string, isRunning: boolean): string
     .map(({ target }) => target);
 }
 
-/** The files with a fork in them, and which one has the first `length` bytes of each. */
+/** Lists the files that contain a switch point, each with the file that has its first `length` bytes. */
 export function forkSegments(
   history: string,
   timeline: number,
@@ -45,7 +46,7 @@ export function forkSegments(
   const forks = historyForks(history);
   return forks.flatMap(({ lsn }, index) => {
     const target = segmentName(forks[index + 1]?.timeline ?? timeline, lsn / size, size);
-    // A promotion that wrote nothing has left no file between the two.
+    // An intermediate timeline on which nothing was written has no file.
     const parents = forks.slice(0, index + 1).filter((fork) => fork.lsn === lsn);
     const source = parents
       .reverse()
@@ -55,7 +56,7 @@ export function forkSegments(
   });
 }
 
-/** Up to `length`, with what `target` lacks. @returns whether anything was missing */
+/** Copies whatever `target` lacks within its first `length` bytes. @returns true if anything was missing */
 export function complete(source: string, target: string, length: number, isInOrder: boolean): boolean {
   const from = openSync(source, "r");
   const to = openSync(target, "r+");
@@ -79,8 +80,8 @@ export function complete(source: string, target: string, length: number, isInOrd
 }
 
 /**
- * Takes the pages of `theirs` of which `ours` has a part or nothing: zeros are in their place. A page that has anything else stays, as
- * one that only the new timeline's file has, where the parent's may end with what it held before it was used again.
+ * Copies the pages of `theirs` that are wholly or partly zero in `ours`. Pages with any other difference are kept,
+ * because the parent's file can end with stale content from before it was recycled.
  */
 function fill(ours: Buffer, theirs: Buffer): boolean {
   if (ours.equals(theirs)) return false;
@@ -98,7 +99,7 @@ function write(to: number, bytes: Buffer, start: number): void {
   for (let done = 0; done < bytes.length; ) done += writeSync(to, bytes, done, bytes.length - done, start + done);
 }
 
-/** A file that ends early has nothing but zeros there. */
+/** A short file is treated as if it were padded with zeros. */
 export function read(fd: number, start: number, end: number): Buffer {
   const bytes = Buffer.alloc(end - start);
   for (let done = 0; done < bytes.length; ) {

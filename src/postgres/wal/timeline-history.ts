@@ -66,7 +66,7 @@ export function reserveTimelines(pgdata: string, newest: number): void {
   const directory = join(pgdata, "pg_wal");
   const heard = newestTimeline(readdirSync(directory));
   if (newest <= heard) return;
-  // A copy that was made on this timeline may have come without its history.
+  // A copy taken on this timeline may lack its history file.
   const { timeline: started, minRecoveryPointTimeline } = readControlFile(pgdata);
   const own = Math.max(heard, started, minRecoveryPointTimeline);
   const history = readHistory(pgdata, own);
@@ -89,7 +89,7 @@ export function keepReservedFromArchive(pgdata: string): void {
   }
 }
 
-/** Each line is a timeline and where it was left; the last one is where this history's own timeline begins. */
+/** Each line gives a timeline and its switch point. The last line gives the start of this file's own timeline. */
 export function withoutUnreached(history: string): string {
   const forks = historyForks(history);
   const end = forks.at(-1)?.lsn ?? 0n;
@@ -105,7 +105,7 @@ export function withoutUnreached(history: string): string {
  * @throws ServerError if the history is missing or invalid
  */
 export function readForkLsn(pgdata: string, timeline: number, parentTimeline: number | null): Lsn {
-  // The first timeline forks off nothing and has no history file.
+  // The first timeline has no parent and no history file.
   if (timeline === 1) return "0/0";
   return parseForkLsn(readHistory(pgdata, timeline), timeline, parentTimeline);
 }

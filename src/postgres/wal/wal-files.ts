@@ -1,4 +1,4 @@
-/** What is in pg_wal, by file name: 8 hex digits of timeline, 8 of the high half of the LSN, 8 of the segment in it. */
+/** Lists pg_wal by file name: 8 hex digits each for the timeline, the high half of the LSN, and the segment. */
 import { readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { Lsn } from "../../control/types.js";
@@ -6,8 +6,8 @@ import type { Lsn } from "../../control/types.js";
 const segmentName = /^[0-9A-F]{24}$/;
 
 /**
- * Where the oldest WAL segment that this server still has begins, on whatever timeline; null when it has none. A standby
- * that needs something older can not stream from here any more.
+ * Returns the start of the oldest WAL segment on any timeline, or null if there is none. A standby that needs older WAL
+ * cannot stream from this server.
  */
 export async function oldestWalLsn(pgdata: string): Promise<Lsn | null> {
   const directory = join(pgdata, "pg_wal");
@@ -17,7 +17,7 @@ export async function oldestWalLsn(pgdata: string): Promise<Lsn | null> {
     null,
   );
   if (oldest === null) return null;
-  // Every segment file has the full size from the moment it carries its name.
+  // A segment file has its full size from the moment it gets its name.
   const { size } = await stat(join(directory, oldest)).catch((error: NodeJS.ErrnoException) => {
     if (error.code === "ENOENT") return { size: 0 };
     throw error;

@@ -1,4 +1,4 @@
-/** Room on the volume that really holds pg_wal, which may be a symbolic link to another one. */
+/** Measures free space on the volume that holds pg_wal, which can be a symbolic link. */
 import type { StatsFs } from "node:fs";
 import { statfs } from "node:fs/promises";
 import { join } from "node:path";
@@ -7,12 +7,12 @@ export async function walVolumeFreeBytes(pgdata: string): Promise<number> {
   return usableBytes(await statfs(join(pgdata, "pg_wal")));
 }
 
-/** With fewer free inodes a table more, or a restart, may be what uses them up. */
+/** With fewer free inodes than this, one more table or a restart could exhaust them. */
 const leastFreeInodes = 100;
 
 /**
- * What the server's user may still use: a file system keeps a part of it for root, and without inodes nothing can be made in what is
- * free. One that has no fixed number of them says 0.
+ * Returns the space available to the server's user, excluding root's reserve. Free space is useless without inodes. A
+ * file system that allocates inodes dynamically reports a total of 0.
  */
 export function usableBytes({ bavail, bsize, files, ffree }: Omit<StatsFs, "type" | "blocks" | "bfree">): number {
   return files > 0 && ffree < leastFreeInodes ? 0 : bavail * bsize;
