@@ -140,8 +140,8 @@ static const char *
 state_detail(FenceState state)
 {
 	return state == FENCE_NO_LEASE
-		? "This node holds no valid lease as primary."
-		: "This node has been promoted but is not open for writing yet.";
+		? "This node does not hold a valid primary lease."
+		: "This node has been promoted, but does not accept writes yet.";
 }
 
 static void

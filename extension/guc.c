@@ -465,7 +465,7 @@ define_identity(void)
 				  "1 to 63 of the characters a-z, 0-9, \"_\", \".\" and \"-\"; must differ on every node.",
 				  &pg_replica_node_id, "", PGC_POSTMASTER, 0, check_node_id);
 	define_string("pg_replica.peers",
-				  "Addresses of the cluster's nodes, as name=host:port separated by commas.",
+				  "Addresses of the cluster's nodes, as a comma-separated list of name=host:port.",
 				  "The port is the node's pg_replica.raft_port. Enclose IPv6 addresses in brackets. The list may include "
 				  "this node. It is used only to find the cluster; membership is stored in the replicated log.",
 				  &pg_replica_peers, "", PGC_SIGHUP, 0, check_peers);
@@ -475,12 +475,12 @@ define_identity(void)
 							 "state or a peer reports an existing cluster.",
 							 &pg_replica_bootstrap, false, PGC_SIGHUP, 0, NULL, NULL, NULL);
 	define_string("pg_replica.advertise_dsn",
-				  "Connection string by which the other nodes reach this server.",
+				  "Connection string that the other nodes use to reach this server.",
 				  "For example \"host=10.0.0.1 port=5432 user=replicator\". If empty, it is built from this node's host in "
 				  "pg_replica.peers and the server's port. Keep the password in a password file, not here.",
 				  &pg_replica_advertise_dsn, "", PGC_SIGHUP, GUC_SUPERUSER_ONLY, NULL);
 	define_string("pg_replica.replication_user",
-				  "Role by which the other nodes stream from this server, copy it and rewind against it.",
+				  "Role that the other nodes use for streaming, cloning and rewinding.",
 				  "The role needs REPLICATION and a few grants, but not SUPERUSER; see docs/setup/security.md. If set, the "
 				  "user in pg_replica.advertise_dsn only logs in locally. If empty, that user also replicates. Use the same "
 				  "value on all nodes.",
@@ -491,7 +491,7 @@ define_identity(void)
 				  "directory.",
 				  &pg_replica_state_dir, "", PGC_POSTMASTER, FILE_NAME_FLAGS, NULL);
 	define_string("pg_replica.tags",
-				  "What this node may be used for.",
+				  "Tags that control how this node is used.",
 				  "A list of nofailover (never promoted), failover_priority=N (higher wins an exact tie; default 100; "
 				  "0 means never promoted), nosync (never waited for), noloadbalance, novote (a read replica without a vote), "
 				  "replicatefrom=NODE (streams from that standby) and custom tags written as tag_NAME=VALUE.",
@@ -506,7 +506,7 @@ static void
 define_network(void)
 {
 	DefineCustomIntVariable("pg_replica.raft_port",
-							"TCP port on which the nodes' agents talk to each other.",
+							"TCP port for connections between agents.",
 							NULL,
 							&pg_replica_raft_port, 7400, 1, 65535, PGC_POSTMASTER, 0, NULL, NULL, NULL);
 	define_string("pg_replica.listen_addresses",
@@ -639,7 +639,7 @@ define_agent(void)
 				  "agent.",
 				  &pg_replica_node_path, "node", PGC_SIGHUP, FILE_NAME_FLAGS, NULL);
 	DefineCustomEnumVariable("pg_replica.log_level",
-							 "The least severe messages that the agent writes to the server log.",
+							 "Minimum severity of the messages that the agent writes to the server log.",
 							 NULL, &pg_replica_log_level, 1, log_level_options, PGC_SIGHUP, 0, NULL, NULL, NULL);
 
 	/* Internal: the agent sets these itself. */

@@ -392,7 +392,7 @@ pg_replica_new_marker_key(void)
 		ereport(FATAL,
 				(errcode(ERRCODE_INTERNAL_ERROR),
 				 errmsg("pg_replica: could not generate the key of the marker session"),
-				 errdetail("The system's source of random numbers failed.")));
+				 errdetail("The system's random number source failed.")));
 	hex_encode((const char *) bytes, sizeof(bytes), shared->marker_key);
 	shared->marker_key[MARKER_KEY_LENGTH] = '\0';
 	pg_memory_barrier();

@@ -104,7 +104,7 @@ refuse_if_there(const char *directory, const char *name)
 		ereport(FATAL,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("pg_replica: this server must rejoin its cluster before it can start"),
-				 errdetail("\"%s\" says that a rejoin is pending or was interrupted.", path),
+				 errdetail("File \"%s\" records a pending or interrupted rejoin.", path),
 				 errhint("Run \"pg_replica prepare -D %s\" before each start, as a systemd ExecStartPre or in the "
 						 "container's entry point.", DataDir)));
 	if (errno != ENOENT && errno != ENOTDIR)
@@ -132,7 +132,7 @@ check_configuration(void)
 	if (pg_replica_node_id[0] == '\0')
 		ereport(FATAL,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
-				 errmsg("pg_replica: this node has no name"),
+				 errmsg("pg_replica: pg_replica.node_id is not set"),
 				 errhint("Set pg_replica.node_id in postgresql.conf, for example pg_replica.node_id = 'db1'; or set "
 						 "pg_replica.enabled = off.")));
 	socket_path = pg_replica_socket_path(&problem);

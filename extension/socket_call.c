@@ -191,7 +191,7 @@ receive_reply(pgsocket sock, const char *path, TimestampTz deadline)
 		else if (got == 0)
 		{
 			errno = ECONNRESET;
-			agent_unreachable(path, "The agent closed the connection before it answered on");
+			agent_unreachable(path, "Connection closed without a reply on");
 		}
 		else if (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR)
 			wait_for_socket(sock, WL_SOCKET_READABLE, deadline, 0);

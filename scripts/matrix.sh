@@ -38,13 +38,13 @@ parse_options() {
 }
 
 check_machine() {
-  [ "$(id -u)" = 0 ] || fail "making a Debian root needs root: run this as root"
+  [ "$(id -u)" = 0 ] || fail "this script must be run as root"
   command -v debootstrap >/dev/null || fail "debootstrap is missing: apt-get install debootstrap"
   command -v unshare >/dev/null || fail "unshare is missing: apt-get install util-linux"
-  unshare --mount --pid --fork --ipc --net true || fail "this machine lets root make no namespaces (a container without CAP_SYS_ADMIN?)"
+  unshare --mount --pid --fork --ipc --net true || fail "could not create namespaces; a container needs CAP_SYS_ADMIN"
   if [ -z "$mirror" ]; then
     mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Label: Debian' | head -n 1)
-    [ -n "$mirror" ] || fail "apt uses no Debian mirror here: name one with --mirror"
+    [ -n "$mirror" ] || fail "apt has no Debian mirror; specify one with --mirror"
   fi
   local proxy=""
   eval "$(apt-config shell proxy Acquire::http::Proxy)"
@@ -147,7 +147,7 @@ attempt() {
 run_version() {
   local root="$directory/$major"
   version=unknown built=skipped tested=skipped tests=0 smoked=skipped
-  attempt "making a Debian root (${suites[$major]})" make_root "$major" "$root"
+  attempt "creating a Debian root (${suites[$major]})" make_root "$major" "$root"
   if [ "$outcome" = FAILED ]; then built=FAILED; return; fi
   version=$(inside_with_network "$root" "/usr/lib/postgresql/$major/bin/postgres" --version | awk '{ print $3 }')
   attempt "building on PostgreSQL $version" build "$major" "$root"

@@ -71,7 +71,7 @@ build_instrumented() {
 }
 
 clean_up() {
-  if "$keep"; then printf 'The PostgreSQL is in %s\n' "$root"; else rm -rf --one-file-system "$root"; fi
+  if "$keep"; then printf 'The copy of PostgreSQL is in %s\n' "$root"; else rm -rf --one-file-system "$root"; fi
 }
 
 prepare_build
@@ -80,7 +80,7 @@ root=$(realpath "$(mktemp -d "${TMPDIR:-/tmp}/pg_replica-sanitize-XXXXXX")")
 trap clean_up EXIT
 chmod 755 "$root"
 mkdir -m 1777 "$root/found"
-say "a PostgreSQL with an instrumented extension"
+say "building the extension with sanitizers"
 copy_postgresql
 build_instrumented
 without_translations
@@ -97,9 +97,9 @@ fi
 PG_CONFIG=$bindir/pg_config node --test --enable-source-maps --test-concurrency=1 "${files[@]}" || failed=true
 
 if compgen -G "$root/found/*" >/dev/null; then
-  say "the sanitizers found something"
+  say "the sanitizers reported errors"
   cat "$root"/found/*
   exit 1
 fi
 if "$failed"; then exit 1; fi
-say "nothing was found"
+say "the sanitizers reported no errors"

@@ -26,7 +26,7 @@ run_tests() {
   local run=(--test --enable-source-maps "$@") log=build/tests.tap
   if [ -t 1 ]; then node "${run[@]}"; return; fi
   node --test-reporter=tap "${run[@]}" | tee "$log" && return
-  say "what failed (all of it is in $log)"
+  say "failed tests (the full output is in $log)"
   grep -A 14 '^ *not ok' "$log" | grep -Ev '^ *(---|duration_ms|failureType)' | sed 's/^ */# /' || true
   tail -n 8 "$log"
   return 1

@@ -42,6 +42,6 @@ export async function timed(work: () => Promise<void> | void): Promise<number> {
 /** @throws Error if the option is not a number of at least `least` */
 export function numberFrom(least: number, option: string, text: string): number {
   const value = Number(text);
-  if (!(value >= least)) throw new Error(`${option} takes a number from ${least}, not "${text}"`);
+  if (!(value >= least)) throw new Error(`${option} must be a number of at least ${least}, not "${text}"`);
   return value;
 }

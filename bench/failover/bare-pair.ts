@@ -294,7 +294,7 @@ class Promoter {
 async function waitUntil(what: string, predicate: () => boolean | Promise<boolean>): Promise<void> {
   const untilMs = performance.now() + deadlineMs;
   while (!(await predicate())) {
-    if (performance.now() > untilMs) throw new Error(`waited ${deadlineMs} ms in vain for ${what}`);
+    if (performance.now() > untilMs) throw new Error(`timed out after ${deadlineMs} ms waiting for ${what}`);
     await delay(1);
   }
 }

@@ -25,7 +25,7 @@ export function findCpuController(mounts = readFileSync("/proc/self/mounts", "ut
     if (handedOn.includes("cpu")) return { version: 2, directory };
   }
   throw new Error(
-    "no control groups limit processor time here; as root: echo +cpu > /sys/fs/cgroup/cgroup.subtree_control",
+    "the cgroup CPU controller is not enabled; as root: echo +cpu > /sys/fs/cgroup/cgroup.subtree_control",
   );
 }
 
@@ -41,7 +41,7 @@ export class ProcessorShares {
     try {
       accessSync(controller.directory, constants.W_OK);
     } catch (error) {
-      throw new Error(`a control group can not be made (${describeError(error)}): run this as root`);
+      throw new Error(`could not create a control group (${describeError(error)}): run this as root`);
     }
   }
 

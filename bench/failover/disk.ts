@@ -33,7 +33,7 @@ async function runProgram(directory: string, options: FailoverOptions): Promise<
   const ended = Promise.all([text(child.stdout), once(child, "close")]);
   try {
     const [said, [status]] = await unlessStopped(ended);
-    if (status !== 0) throw new Error(`the rounds with a full disk ended with ${status}`);
+    if (status !== 0) throw new Error(`the rounds with a full disk exited with status ${status}`);
     return JSON.parse(said) as number[];
   } finally {
     child.kill();

@@ -55,10 +55,10 @@ export function readOptions(args: readonly string[]): FailoverOptions {
   const withPatroni = values["with-patroni"];
   if (withPatroni && nodes !== undefined) throw new Error("--with-patroni compares clusters of three nodes");
   const [run, other] = (["sizes", "with-patroni"] as const).filter((name) => values[name]);
-  if (other !== undefined) throw new Error(`--${run} and --${other} are two runs`);
+  if (other !== undefined) throw new Error(`--${run} and --${other} cannot be combined`);
   if (sizes && (nodes ?? timeout) !== undefined) throw new Error(`--${run} has its own sizes and timeouts`);
   if (run !== undefined && values.cause?.split(",").includes("disk"))
-    throw new Error(`--cause disk is measured without --${run}`);
+    throw new Error(`--cause disk cannot be combined with --${run}`);
   return {
     ...{ json, keep, quorum, sizes, resume, withPatroni },
     rounds: numberIn("--rounds", values.rounds, 1, 1000),

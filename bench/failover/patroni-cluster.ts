@@ -162,7 +162,7 @@ export class PatroniCluster implements Subject {
 
   #asSubject(node: Node): SubjectNode {
     const frozen = () => {
-      throw new Error("a node of Patroni is not frozen here");
+      throw new Error("freezing a Patroni node is not supported");
     };
     return {
       name: node.name,
@@ -296,5 +296,5 @@ export class PatroniCluster implements Subject {
 
 async function waitUntil(what: string, predicate: Predicate): Promise<void> {
   const missing = await missingAfter(deadlineMs, 50, predicate);
-  if (missing !== null) throw new Error(`waited ${deadlineMs} ms in vain for ${what}; last seen: ${missing}`);
+  if (missing !== null) throw new Error(`timed out after ${deadlineMs} ms waiting for ${what}; last seen: ${missing}`);
 }

@@ -50,7 +50,7 @@ function runPatroni(
       settings: serverSettings,
     });
     const run = async () => {
-      note(`making a cluster of three nodes: ${name}`);
+      note(`creating a cluster of three nodes: ${name}`);
       await cluster.start();
       await prepareTable(cluster.config((await cluster.steady()).name), table);
       return runRounds(cluster, causes, rounds);

@@ -121,7 +121,7 @@ export async function switchedOver(scene: Scene): Promise<number> {
 async function beginSegment(subject: Subject): Promise<void> {
   const { name } = await subject.steady();
   const primary = subject.servers.find((server) => server.name === name);
-  if (primary === undefined) throw new Error(`the primary ${name} is none of the cluster's servers`);
+  if (primary === undefined) throw new Error(`the primary ${name} is not one of the cluster's servers`);
   await withClient(primary.config, (client) => client.query("SELECT pg_switch_wal()"));
 }
 
@@ -168,7 +168,7 @@ async function withWriter<T>(
     free = confine?.();
     // A write that was waiting during the preparation must not count as part of the gap.
     const written = writer.acknowledged.length;
-    await waitFor(writer, "the client to go on", () => writer.acknowledged.length > written);
+    await waitFor(writer, "the client to continue", () => writer.acknowledged.length > written);
     return await measure(writer, writer.last?.returned ?? "");
   } finally {
     free?.();
@@ -201,7 +201,7 @@ async function waitFor(writer: ClusterWriter, what: string, done: () => boolean)
   const untilMs = performance.now() + deadlineMs;
   while (!done()) {
     if (performance.now() > untilMs)
-      throw new Error(`waited ${deadlineMs} ms in vain for ${what}; ${writer.describe()}`);
+      throw new Error(`timed out after ${deadlineMs} ms waiting for ${what}; ${writer.describe()}`);
     await delay(10);
   }
 }

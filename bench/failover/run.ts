@@ -100,7 +100,7 @@ export class Stage {
   async start(): Promise<void> {
     const pair = this.#pair;
     const scene = await startScene(this.conditions, this.#cluster);
-    note("making a primary and a standby without pg_replica");
+    note("creating a primary and a standby without pg_replica");
     await pair.start();
     await prepareTable(pair.config(pair.primary), table);
     const confined = { ...scene, confine: () => this.#confine(this.#cluster.nodes) };
@@ -127,7 +127,7 @@ export class Stage {
 }
 
 export async function startScene({ nodes, failoverTimeoutMs }: Conditions, cluster: DemoCluster): Promise<Scene> {
-  note(`making a cluster of ${nodes} nodes, failover_timeout_ms = ${failoverTimeoutMs}`);
+  note(`creating a cluster of ${nodes} nodes, failover_timeout_ms = ${failoverTimeoutMs}`);
   await cluster.start();
   const primary = await cluster.waitForPrimary(cluster.nodes.map((node) => node.name));
   await prepareTable(serverConfig(cluster, primary), table);

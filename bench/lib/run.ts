@@ -10,7 +10,7 @@ export async function inDirectory<T>(keep: boolean, use: (directory: string) => 
   try {
     return await use(directory);
   } finally {
-    if (keep) note(`the servers' folder is ${directory}`);
+    if (keep) note(`the servers' directory is ${directory}`);
     else await rm(directory, { recursive: true, force: true });
   }
 }
@@ -39,6 +39,6 @@ export function note(text: string): void {
 /** @throws Error if the option is not a positive integer */
 export function wholeNumber(option: string, text: string): number {
   const value = Number(text);
-  if (!Number.isInteger(value) || value < 1) throw new Error(`${option} takes a number from 1, not "${text}"`);
+  if (!Number.isInteger(value) || value < 1) throw new Error(`${option} must be a positive integer, not "${text}"`);
   return value;
 }

@@ -18,7 +18,7 @@ export function stealPercent(before: string, after: string): number {
 
 function ticksOf(stat: string): number[] {
   const ticks = /^cpu +(.*)/.exec(stat)?.[1]?.split(" ") ?? [];
-  if (ticks.length < columns) throw new Error("/proc/stat does not begin with the times of all processors");
+  if (ticks.length < columns) throw new Error("/proc/stat does not begin with the total CPU times");
   return ticks.slice(0, columns).map(Number);
 }
 

@@ -175,7 +175,7 @@ export class RaftCluster {
 
   node(id: number): RaftProcess {
     const node = this.#nodes.get(id);
-    if (node === undefined) throw new Error(`node ${id} does not run`);
+    if (node === undefined) throw new Error(`node ${id} is not running`);
     return node;
   }
 
@@ -209,7 +209,7 @@ export class RaftCluster {
       this.#listeners.add(listener);
     });
     try {
-      return await this.#within(found, `a node to say "${kind}"`);
+      return await this.#within(found, `a node to send "${kind}"`);
     } finally {
       this.#listeners.delete(listener);
     }
@@ -244,7 +244,7 @@ export class RaftCluster {
   async #within<T>(work: Promise<T>, what: string): Promise<T> {
     const stop = new AbortController();
     const late = delay(deadlineMs, undefined, { signal: stop.signal }).then(() => {
-      throw new Error(`waited ${deadlineMs} ms in vain for ${what}`);
+      throw new Error(`timed out after ${deadlineMs} ms waiting for ${what}`);
     });
     late.catch(() => undefined);
     try {

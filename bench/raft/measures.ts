@@ -179,7 +179,7 @@ async function load(cluster: RaftCluster, count: number, outstanding: number): P
     done += result.done;
     elapsedMs += result.elapsedMs;
     if (result.interrupted === null) return { perSecond: (1000 * done) / elapsedMs, latenciesMs, disturbances };
-    if (result.done === 0) throw new Error(`the leader takes no proposals: ${result.interrupted}`);
+    if (result.done === 0) throw new Error(`the leader rejects proposals: ${result.interrupted}`);
   }
 }
 

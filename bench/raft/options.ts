@@ -46,7 +46,7 @@ export function readRaftOptions(args: readonly string[]): RaftBenchOptions | nul
   });
   if (values.help) return null;
   const { quick, docs } = values;
-  if (quick && docs) throw new Error("--quick measures nothing that --docs could write down: leave one of them out");
+  if (quick && docs) throw new Error("--quick cannot be combined with --docs");
   const proposals = integer("proposals", values.proposals ?? (quick ? "5000" : "1000000"), 1);
   return {
     json: values.json,

@@ -108,7 +108,7 @@ function sumOfMemory(a: Memory, b: Memory): Memory {
 
 function costBetween(before: Reading, after: Reading): NodeCost {
   const seconds = (after.atMs - before.atMs) / 1000;
-  if (before.agent !== after.agent) throw new Error("an agent was started anew while it was watched");
+  if (before.agent !== after.agent) throw new Error("an agent restarted during the measurement");
   const perSecond = (a: number, b: number) => round((b - a) / seconds, 2);
   const cost = (part: Part): PartCost => ({
     cpuPercent: round((after.cpuMs[part] - before.cpuMs[part]) / seconds / 10, 2),

@@ -110,7 +110,7 @@ function sumOfThreads(pid: number, read: (directory: string) => number): number 
 
 function numberOf(text: string, name: string): number {
   const found = new RegExp(`^${name}:\\s+([0-9]+)`, "m").exec(text)?.[1];
-  if (found === undefined) throw new Error(`/proc tells nothing of ${name}`);
+  if (found === undefined) throw new Error(`/proc has no ${name} field`);
   return Number(found);
 }
 

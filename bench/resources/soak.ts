@@ -77,7 +77,7 @@ interface Look {
 
 async function lookAt(cluster: DemoCluster, node: DemoNode): Promise<Look> {
   const agentPid = node.agentPid();
-  if (agentPid === null) throw new Error(`the agent of ${node.name} has ended: see ${node.logFile}`);
+  if (agentPid === null) throw new Error(`the agent of ${node.name} has exited: see ${node.logFile}`);
   const rows = await withClient(serverConfig(cluster, node), async (client) => {
     return (await client.query<{ count: number }>("SELECT count(*)::int AS count FROM pg_replica.history()")).rows;
   });
@@ -179,7 +179,7 @@ async function keepLoad(cluster: DemoCluster, options: Options, seconds: number)
     const primary = await cluster.waitForPrimary(cluster.nodes.map(({ name }) => name));
     const load = pgbench(cluster, primary, loadArguments(options, leftSeconds));
     interrupted.addEventListener("abort", () => load.kill(), { once: true });
-    await ended(load).catch((error: unknown) => console.error(`${describeError(error)}; it is started again`));
+    await ended(load).catch((error: unknown) => console.error(`${describeError(error)}; restarting it`));
   }
 }
 

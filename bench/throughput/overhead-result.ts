@@ -149,7 +149,7 @@ function rounded([from, to]: readonly [number, number]): readonly [number, numbe
 export function readTransactions(output: string): number {
   const count = /^number of transactions actually processed: ([1-9][0-9]*)/m.exec(output);
   const failed = /^number of failed transactions: ([0-9]+)/m.exec(output);
-  if (count === null) throw new Error(`pgbench has counted no transaction:\n${output}`);
-  if (failed !== null && failed[1] !== "0") throw new Error(`transactions of pgbench have failed:\n${output}`);
+  if (count === null) throw new Error(`pgbench reported no transactions:\n${output}`);
+  if (failed !== null && failed[1] !== "0") throw new Error(`some pgbench transactions failed:\n${output}`);
   return Number(count[1]);
 }

@@ -72,7 +72,7 @@ export class OverheadServer {
 
   get #postmaster(): number {
     const pid = this.#node.postmasterPid();
-    if (pid === null) throw new Error(`the server has ended: see ${this.#node.logFile}`);
+    if (pid === null) throw new Error(`the server has exited: see ${this.#node.logFile}`);
     return pid;
   }
 

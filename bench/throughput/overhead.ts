@@ -37,7 +37,7 @@ async function measure(options: ThroughputOptions, directory: string): Promise<P
     await OverheadServer.create({ ...options, directory: join(directory, "2") }),
   ] as const;
   try {
-    note(`making two servers with pgbench's tables (scale ${options.scale})`);
+    note(`creating two servers with pgbench's tables (scale ${options.scale})`);
     for (const server of servers) await server.prepare();
     return await unlessStopped(collectPairs(options.pairs, (managedFirst) => runPairs(options, servers, managedFirst)));
   } finally {

@@ -100,7 +100,7 @@ export class StockTrio {
 
   #running(server: StockServer): RunningServer {
     const postmaster = this.#processes.get(server)?.pid;
-    if (postmaster === undefined) throw new Error(`${server.name} has ended: see its log`);
+    if (postmaster === undefined) throw new Error(`${server.name} has exited: see its log`);
     return { pgdata: server.pgdata, postmaster };
   }
 

@@ -53,7 +53,7 @@ async function runPairs(
   const copies = await StockTrio.create(cluster, "stock");
   const standIn = await StockTrio.create(cluster, "control");
   const run = async () => {
-    note("making a cluster of three nodes in quorum mode, and three copies of its primary without pg_replica");
+    note("creating a cluster of three nodes in quorum mode, and three copies of its primary without pg_replica");
     await cluster.start();
     const source = await managedTrio(cluster);
     const settled = delay(control ? 0 : settleMs);

@@ -8,10 +8,10 @@
 #   PG_REPLICA_PASSFILE     password file of the superuser, for the other nodes' servers
 #   PG_REPLICA_PWFILE       file with the superuser's password, for the first node
 set -eu
-: "${PGDATA:?names the data directory}"
-: "${PG_REPLICA_PEERS:?names all nodes: name=host:7400,...}"
-: "${PG_REPLICA_SECRET_FILE:?names the file with the secret of the cluster}"
-: "${PG_REPLICA_PASSFILE:?names the password file}"
+: "${PGDATA:?must name the data directory}"
+: "${PG_REPLICA_PEERS:?must name all nodes: name=host:7400,...}"
+: "${PG_REPLICA_SECRET_FILE:?must name the file with the cluster secret}"
+: "${PG_REPLICA_PASSFILE:?must name the password file}"
 host=${PG_REPLICA_HOST:-$(hostname)}
 port=${PGPORT:-5432}
 
@@ -25,7 +25,7 @@ if [ ! -e "$PGDATA/PG_VERSION" ] && [ ! -e "$PGDATA/pg_replica/meta" ]; then
     # The other node may not be up yet.
     until pg_replica join "$@" --from "$PG_REPLICA_JOIN"; do sleep 2; done
   else
-    pg_replica init "$@" --pwfile "${PG_REPLICA_PWFILE:?names the file with the password of the superuser}"
+    pg_replica init "$@" --pwfile "${PG_REPLICA_PWFILE:?must name the file with the superuser's password}"
   fi
 fi
 # Run supervise instead of postgres, so that the container survives a server crash and the agent can release its lease.

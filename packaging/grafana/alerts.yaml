@@ -42,7 +42,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "No node of cluster {{ $labels.cluster }} answers Prometheus: all are down, or none is scraped"
+          summary: "No node of cluster {{ $labels.cluster }} responds to Prometheus: all are down, or none is scraped"
           description: "If the cluster was decommissioned, this alert ends a day after the last scrape."
       - alert: PgReplicaNotStreaming
         expr: pg_replica_standby == 1 and pg_replica_streaming == 0 and pg_replica_maintenance == 0
@@ -61,7 +61,7 @@ groups:
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: "The certificate of {{ $labels.node }} for the other nodes expires in {{ $value | humanizeDuration }}"
+          summary: "The peer certificate of {{ $labels.node }} expires in {{ $value | humanizeDuration }}"
       - alert: PgReplicaLeaseShort
         expr: pg_replica_lease_remaining_seconds < 0.3 * pg_replica_lease_duration_seconds
         for: 15s
@@ -79,7 +79,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "Cluster {{ $labels.cluster }} waits for nodes: commits may hang"
+          summary: "Cluster {{ $labels.cluster }} is waiting for nodes, so commits may hang"
           description: "Run pg_replica list to see which nodes, and why."
       - alert: PgReplicaFailoverNotReady
         expr: >-

@@ -12,6 +12,18 @@ export class ControlError extends Error {
 /** The message of anything that was thrown. A failed connection to several addresses has only its inner errors. */
 export function describeError(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
+  if (error.name === "ValiError" && "issues" in error) return describeIssues(error.issues as readonly SchemaIssue[]);
   if (error.message === "" && error instanceof AggregateError) return error.errors.map(describeError).join("; ");
   return error.message || error.name;
+}
+
+/** The part of a valibot issue that locates it. Declared here because this folder imports no packages. */
+interface SchemaIssue {
+  readonly path?: ReadonlyArray<{ readonly key: unknown }> | undefined;
+}
+
+/** Names the first invalid field. The validator's own message would quote the value, which can be a secret. */
+export function describeIssues([issue]: readonly SchemaIssue[]): string {
+  const path = issue?.path?.map(({ key }) => String(key)).join(".");
+  return path ? `field "${path.slice(0, 100)}" is missing or invalid` : "it has an unexpected structure";
 }

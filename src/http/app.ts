@@ -40,8 +40,7 @@ export function createApp(options: AppOptions): Hono<{ Bindings: Bindings }> {
   app.all("*", async (context) => {
     const { method } = context.req;
     // An invalid Host header, such as "008", is a client error and is not logged.
-    if (!URL.canParse(context.req.url))
-      return json(400, { error: "bad-request", message: "the Host header names no host" });
+    if (!URL.canParse(context.req.url)) return json(400, { error: "bad-request", message: "invalid Host header" });
     const url = new URL(context.req.url);
     const path = url.pathname.length > 1 ? url.pathname.replace(/\/$/, "") : url.pathname;
     const certified = hasCertificate(context.env?.incoming?.socket);
@@ -77,7 +76,7 @@ export function createApp(options: AppOptions): Hono<{ Bindings: Bindings }> {
   });
   app.onError((error, context) => {
     options.onRequestError(`HTTP ${context.req.method} ${context.req.path.slice(0, 100)}: ${error.message}`);
-    return json(500, { error: "internal", message: "the request failed; the server's log has the reason" });
+    return json(500, { error: "internal", message: "the request failed; see the server log" });
   });
   return app;
 }
@@ -155,7 +154,7 @@ export const knownPaths: readonly string[] = [...pages.keys()];
 function notFound(path: string): Response {
   return json(404, {
     error: "not-found",
-    message: `there is nothing at ${path.slice(0, 100)}`,
+    message: `path ${path.slice(0, 100)} does not exist`,
     paths: knownPaths,
   });
 }

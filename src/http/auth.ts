@@ -30,7 +30,7 @@ export async function authorize({ header, hasCertificate }: Caller, source: Toke
       status: 503,
       error: "token-unusable",
       message: "the token file of this node (pg_replica.http_token_file) cannot be used",
-      hint: "The server's log has the reason.",
+      hint: "See the server log.",
     };
   }
   if (token === null) {

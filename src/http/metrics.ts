@@ -61,7 +61,7 @@ const ownMetrics: readonly Metric[] = [
   { name: "up", help: "1 if the local PostgreSQL server answers; absent on a witness.", value: up },
   {
     name: "writable",
-    help: "1 if ordinary clients may write here: the lease is live and open.",
+    help: "1 if this node accepts writes from ordinary clients.",
     value: (view) => flag(isWritablePrimary(view)),
   },
   { name: "primary", help: "1 if this node is the primary.", value: (view) => flag(isWritablePrimary(view)) },
@@ -77,7 +77,7 @@ const ownMetrics: readonly Metric[] = [
   },
   {
     name: "lease_remaining_seconds",
-    help: "Time until this node's lease runs out; no sample without a lease.",
+    help: "Time until this node's lease expires; absent without a lease.",
     value: (view) => seconds(view.self.leaseRemainingMs),
   },
   {
@@ -128,7 +128,7 @@ const ownMetrics: readonly Metric[] = [
   { name: "raft_term", help: "Current Raft term of this node.", value: (view) => view.self.term },
   {
     name: "raft_leader",
-    help: "1 if this node leads the control plane.",
+    help: "1 if this node is the Raft leader.",
     value: (view) => flag(view.self.raftRole === "leader"),
   },
   { name: "raft_commit_index", help: "Index of the last committed entry.", value: (view) => view.commit },
@@ -159,7 +159,7 @@ const ownMetrics: readonly Metric[] = [
   { name: "members", help: "Number of members of the cluster.", value: (view) => view.members.length },
   {
     name: "pending_restart",
-    help: "1 if a setting waits for a restart of the server.",
+    help: "1 if a setting requires a server restart.",
     value: (view) => flag(view.self.pendingRestart),
   },
   {

@@ -115,7 +115,7 @@ export function denied(denial: Denial | null): Response {
   const { status, ...body } = denial ?? {
     status: 403,
     error: "read-only",
-    message: "this endpoint only answers reads",
+    message: "this endpoint is read-only",
     hint: "",
   };
   // A Basic challenge would make browsers prompt for the token and then send it with every request.

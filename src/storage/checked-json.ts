@@ -1,6 +1,8 @@
 /** Small files that are readable but must not be edited: one line of JSON, and one line with its CRC. */
+
 import { closeSync, constants, openSync, statSync, write } from "node:fs";
 import { promisify } from "node:util";
+import { describeError } from "../control/errors.js";
 import { crc32c } from "./crc32c.js";
 import { type Disk, realDisk, writeFileAtomically } from "./disk.js";
 import { attempt, corrupt, errorCode, ioError } from "./errors.js";
@@ -26,7 +28,7 @@ export function decodeCheckedJson(path: string, bytes: Buffer): unknown {
   try {
     return JSON.parse(json.toString("utf8"));
   } catch (error) {
-    throw corrupt(path, `the contents are not JSON (${String(error)})`);
+    throw corrupt(path, `the contents are not JSON (${describeError(error)})`);
   }
 }
 

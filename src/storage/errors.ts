@@ -33,7 +33,7 @@ export class StorageError extends Error {
 }
 
 export const rejoinHint =
-  "Do not edit or delete individual files: remove the whole state directory and let the node join again under a new id.";
+  "Do not edit or delete individual files. Remove the whole state directory, and the node will join again as a new member.";
 
 export function corrupt(path: string, what: string): StorageError {
   return new StorageError("STORAGE_CORRUPT", path, what, rejoinHint);

@@ -10,6 +10,7 @@
  * Damage looks like a torn tail if it affects exactly the last batch and its seal, or occurs before the seal reaches
  * disk. Every open rewrites the file into one first batch.
  */
+import { describeError } from "../control/errors.js";
 import type { ScannedBatch } from "./batch-codec.js";
 import { baseFlag, batchFormatVersion, batchMagic, readBatch, readHeader, sealFlag } from "./batch-codec.js";
 import { corrupt, StorageError } from "./errors.js";
@@ -64,7 +65,7 @@ function read(path: string, file: Buffer, offset: number): ScannedBatch | null {
     return readBatch(file, offset);
   } catch (error) {
     // The checksum matches, so the batch was written this way and the disk is not at fault.
-    throw corrupt(path, `the batch at byte ${offset} cannot be decoded (${String(error)})`);
+    throw corrupt(path, `the batch at byte ${offset} cannot be decoded (${describeError(error)})`);
   }
 }
 

@@ -1,7 +1,9 @@
 /** The `meta` file identifies the node that owns a state directory (docs/internals/decisions.md D3, D4). */
+
 import { stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import * as v from "valibot";
+import { describeIssues } from "../control/errors.js";
 import { decodeCheckedJson, readCheckedJson, writeCheckedJson } from "./checked-json.js";
 import { realDisk } from "./disk.js";
 import { attempt, corrupt, StorageError } from "./errors.js";
@@ -40,7 +42,7 @@ function parseMeta(path: string, value: unknown): Meta {
   const parsed = v.safeParse(metaSchema, value);
   if (parsed.success) return parsed.output;
   checkFormat(path, value);
-  throw corrupt(path, `it does not describe a node (${v.summarize(parsed.issues).replaceAll("\n", " ")})`);
+  throw corrupt(path, `it does not describe a node: ${describeIssues(parsed.issues)}`);
 }
 
 /** A later version may add a format; say so instead of calling it damage. */

@@ -1,6 +1,8 @@
 /** The file `node-state`: this node's pledges, durable before they are acted on. */
+
 import { join } from "node:path";
 import * as v from "valibot";
+import { describeIssues } from "../control/errors.js";
 import { decodeCheckedJson, overwriteCheckedJson, readCheckedJson } from "./checked-json.js";
 import { corrupt } from "./errors.js";
 import { checkFormat } from "./meta.js";
@@ -37,7 +39,7 @@ function parse(path: string, value: unknown): NodeState {
   const parsed = v.safeParse(nodeStateSchema, value);
   if (parsed.success) return parsed.output;
   checkFormat(path, value);
-  throw corrupt(path, `it does not hold a node's pledges (${v.summarize(parsed.issues).replaceAll("\n", " ")})`);
+  throw corrupt(path, `it does not hold a node's pledges: ${describeIssues(parsed.issues)}`);
 }
 
 /** Returns the empty state if the file does not exist yet. @throws StorageError */

@@ -2,6 +2,7 @@
  * Computes a node's initial state from the bytes of its state directory. It is pure, so that tests and the simulator
  * can give it any input; `file-storage.ts` does the I/O.
  */
+import { describeError } from "../control/errors.js";
 import type { HardState, PersistentState, Snapshot } from "../raft/types.js";
 import type { BatchBody, Chain } from "./batch-codec.js";
 import { baseFlag, encodeBatch } from "./batch-codec.js";
@@ -92,7 +93,7 @@ function replay(path: string, state: LogState, body: BatchBody): void {
   try {
     state.check(body);
   } catch (error) {
-    throw corrupt(path, `an intact batch contradicts the log before it (${String(error)})`);
+    throw corrupt(path, `an intact batch contradicts the log before it (${describeError(error)})`);
   }
   state.apply(body);
 }

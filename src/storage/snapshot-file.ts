@@ -6,6 +6,7 @@
  *   4  format version (u32) 24  configuration length (u32)   40  configuration (JSON), then data
  *   8  index (u64)          28  data length (u64)
  */
+import { describeError } from "../control/errors.js";
 import { emptyConfiguration } from "../raft/configuration.js";
 import type { Snapshot } from "../raft/types.js";
 import { parseConfiguration, readInteger } from "./batch-codec.js";
@@ -55,7 +56,7 @@ export function decodeSnapshot(path: string, bytes: Buffer): Snapshot {
     return decodeBody(bytes);
   } catch (error) {
     // The checksum matches, so the invalid content was written that way and is not disk damage.
-    throw corrupt(path, `the snapshot cannot be decoded (${String(error)})`);
+    throw corrupt(path, `the snapshot cannot be decoded (${describeError(error)})`);
   }
 }
 

@@ -2,8 +2,10 @@
  * The file `superseded` records that force-quorum on another node replaced this node's cluster. A node with this file
  * never acts as a member of that cluster again.
  */
+
 import { join } from "node:path";
 import * as v from "valibot";
+import { describeIssues } from "../control/errors.js";
 import { readCheckedJson, writeCheckedJson } from "./checked-json.js";
 import { corrupt } from "./errors.js";
 
@@ -16,7 +18,7 @@ export async function readSuperseded(dir: string): Promise<string | null> {
   if (value === null) return null;
   const parsed = v.safeParse(schema, value);
   if (parsed.success) return parsed.output.why;
-  throw corrupt(path, `it does not identify the cluster that superseded this node (${v.summarize(parsed.issues)})`);
+  throw corrupt(path, `it does not identify the cluster that superseded this node: ${describeIssues(parsed.issues)}`);
 }
 
 /** Durable when it resolves. @throws StorageError */

@@ -32,7 +32,7 @@ const expiryNoticeMs = 30 * 86_400_000;
 export function describeExpiry(endMs: number, nowMs: number): string | null {
   if (endMs - nowMs >= expiryNoticeMs) return null;
   const day = new Date(endMs).toISOString().slice(0, 10);
-  return endMs <= nowMs ? `has expired on ${day}` : `expires on ${day}`;
+  return endMs <= nowMs ? `expired on ${day}` : `expires on ${day}`;
 }
 
 /** A leading dot would match any name below it. */

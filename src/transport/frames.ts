@@ -84,7 +84,7 @@ export class FrameReader {
     const stranger = nameStranger(head);
     if (stranger !== null) throw new FrameError(`speaks another protocol: ${stranger}`);
     if (length > this.limitBytes || (head.length > 4 && head[4] !== 0x7b)) {
-      throw new FrameError("speaks another protocol, not that of pg_replica");
+      throw new FrameError("does not speak the pg_replica protocol");
     }
   }
 

@@ -84,6 +84,6 @@ function endingError(place: string, ending: Ending, welcome: boolean): Transport
     ? new TransportError("TRANSPORT_UNREACHABLE", `${place} closed the connection before it answered`)
     : new TransportError(
         "TRANSPORT_DENIED",
-        `${place} closed the connection during the handshake: it is not pg_replica, or has another secret, version or TLS setting (its log says which)`,
+        `${place} closed the connection during the handshake: it is not pg_replica, or has a different secret, version or TLS setting (see its log)`,
       );
 }

@@ -142,7 +142,7 @@ function sameProof(given: string, wanted: string): boolean {
 function parse<T>(schema: v.GenericSchema<unknown, T>, frame: unknown, expected: string): T {
   const parsed = v.safeParse(schema, frame);
   if (parsed.success) return parsed.output;
-  throw new HandshakeError(`does not speak the protocol of pg_replica (expected ${expected})`);
+  throw new HandshakeError(`does not speak the pg_replica protocol (expected ${expected})`);
 }
 
 function readPreamble(frame: unknown, expected: string): { readonly range: ProtocolRange; readonly said: Said } {

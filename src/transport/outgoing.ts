@@ -32,7 +32,8 @@ const silentErrors = new Set([
   "EPIPE",
 ]);
 
-const hungUp = "closed the connection during the handshake: its log says why (another secret, version or TLS setting)";
+const hungUp =
+  "closed the connection during the handshake, probably because of a different secret, version or TLS setting (see its log)";
 
 /** Explains why there is no link. In the text, "it" is the peer. */
 function describeFailure(ending: Ending, opened: boolean, wasEstablished: boolean): string {

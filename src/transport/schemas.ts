@@ -3,6 +3,7 @@
 import * as v from "valibot";
 import { type Check, Mismatch } from "../control/check.js";
 import { checkCommand, checkNewMember } from "../control/command.js";
+import { describeIssues } from "../control/errors.js";
 import type { Finding } from "../control/findings.js";
 import type { Gossip, Member, Outcome, Report, Token } from "../control/types.js";
 import { scheduledRestartSchema } from "./restart-schemas.js";
@@ -170,5 +171,5 @@ export const parseGuestResponse = (value: unknown): GuestResponse => parse(guest
 function parse<T>(schema: Schema<T>, value: unknown): T {
   const result = v.safeParse(schema, value);
   if (result.success) return result.output;
-  throw new TypeError(v.summarize(result.issues).replaceAll("\n", " "));
+  throw new TypeError(describeIssues(result.issues));
 }

@@ -74,7 +74,7 @@ export function parseTokenFile(content: Buffer, file: string): string {
   if (/^[\x21-\x7e]+$/.test(token)) return token;
   throw new SecretTextError(
     "bad-token",
-    `the token in line ${line.number} of ${file} holds blanks or non-ASCII characters`,
+    `the token in line ${line.number} of ${file} contains spaces or non-ASCII characters`,
     generateHint,
   );
 }

@@ -205,7 +205,7 @@ async function remove(cluster: DemoCluster, node: DemoNode, others: readonly str
   const [asked = ""] = others;
   return ask(cluster, asked, `SELECT pg_replica.remove_node('${node.name}')`).then(
     () => true,
-    (error: unknown) => !/is the primary|would have no majority/.test(describeError(error)),
+    (error: unknown) => !/is the primary|would leave no majority/.test(describeError(error)),
   );
 }
 

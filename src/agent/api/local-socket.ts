@@ -46,12 +46,16 @@ export class LocalSocket {
     if (Buffer.byteLength(this.path) > maxPathBytes) {
       throw new AgentError(
         "socket-path",
-        `the path ${this.path} is too long for a Unix socket (${maxPathBytes} bytes)`,
+        `socket path "${this.path}" is longer than ${maxPathBytes} bytes`,
         "Use a shorter unix_socket_directories.",
       );
     }
     if (await answers(this.path)) {
-      throw new AgentError("socket-in-use", `another agent answers on ${this.path}`, "Stop it, or use another port.");
+      throw new AgentError(
+        "socket-in-use",
+        `another agent is listening on ${this.path}`,
+        "Stop it, or use another port.",
+      );
     }
     await refuseOther(this.path);
     await unlink(this.path).catch((error: NodeJS.ErrnoException) => {
@@ -137,7 +141,7 @@ function parseRequest(line: string): v.InferOutput<typeof requestSchema> {
   }
   const request = v.safeParse(requestSchema, value);
   if (request.success) return request.output;
-  throw new CommandError("bad-request", "a request is one JSON object with a command and args", "", "22023");
+  throw new CommandError("bad-request", "a request must be a JSON object with a command and args", "", "22023");
 }
 
 export function failure(error: unknown): {

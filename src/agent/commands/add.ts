@@ -162,8 +162,8 @@ function checkCandidate(candidate: Candidate, state: ControlState, place: string
   if (candidate.nodeId === "") {
     refuse(
       "no-node-id",
-      `the server at ${place} has no pg_replica.node_id`,
-      "Set it there to a name that no other node has, and restart that server.",
+      `pg_replica.node_id is not set on the server at ${place}`,
+      "Set it to a unique name, and restart that server.",
     );
   }
   if (!candidate.isSuperuser) {

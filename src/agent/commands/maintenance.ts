@@ -18,7 +18,7 @@ export async function setMaintenance(context: CommandContext, args: Args): Promi
     requireDispensable(context.state(), member);
   }
   accepted(context, await context.submit({ type: "maintenance", id, on }));
-  if (!on) return `${name} is in service again`;
+  if (!on) return `${name} is back in service`;
   const isFree = await waitUntil(context.clock, () => !isWaitedFor(context.state(), member), leaveSetTimeoutMs);
   const effect = isFree ? `${name} is in maintenance and may be stopped.` : stillNeeded(name);
   return [effect, ...maintenanceRisks(context.view(), name)].join(" ");

@@ -30,7 +30,7 @@ function memberToRemove(context: CommandContext, node: unknown): Member {
     throw new CommandError(
       "last-data-node",
       `${member.name} is the last node that holds data`,
-      "Join another one first.",
+      "Add another data node first.",
     );
   }
   requireMajority(context, state, member);
@@ -54,7 +54,7 @@ function requireMajority({ voters, isAlive }: CommandContext, state: ControlStat
   const who = dead.map((id) => nodeName(state, id)).join(", ");
   throw new CommandError(
     "no-majority",
-    `without ${member.name} the cluster would have no majority: ${rest.length - dead.length} of its ${rest.length} voters would be alive (not ${who})`,
+    `removing ${member.name} would leave no majority: only ${rest.length - dead.length} of the remaining ${rest.length} voters are running (down: ${who})`,
     `Bring ${who} back first, or remove ${dead.length === 1 ? "that one" : "those"} instead.`,
   );
 }

@@ -125,7 +125,7 @@ function checkRole(context: CommandContext, member: Member, { inPlace }: Restart
   if (inPlace !== true) {
     throw new CommandError(
       "is-primary",
-      `${member.name} is the primary: its restart would be a failover`,
+      `${member.name} is the primary, and restarting it would cause a failover`,
       "Use pg_replica restart --rolling, or add --in-place to keep it as the primary.",
     );
   }

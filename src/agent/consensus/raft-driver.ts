@@ -347,7 +347,7 @@ export class RaftDriver<State = ControlState, Input = Command> {
       }
       const waiter = this.#waiters.get(entry.index);
       if (waiter === undefined) continue;
-      this.#resolve(entry.index, waiter.term === entry.term ? outcome : lost("another leader's entry took its place"));
+      this.#resolve(entry.index, waiter.term === entry.term ? outcome : lost("another leader's entry replaced it"));
     }
   }
 
@@ -359,8 +359,8 @@ export class RaftDriver<State = ControlState, Input = Command> {
     if (this.#waiters.size === 0) return;
     const { applied, lastIndex } = this.#options.node.status();
     for (const index of [...this.#waiters.keys()]) {
-      if (index <= applied) this.#resolve(index, lost("a snapshot took its place"));
-      else if (index > lastIndex) this.#resolve(index, lost("another leader's log ends before it"));
+      if (index <= applied) this.#resolve(index, lost("a snapshot replaced it"));
+      else if (index > lastIndex) this.#resolve(index, lost("a new leader truncated it"));
     }
   }
 

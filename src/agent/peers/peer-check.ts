@@ -16,6 +16,6 @@ export function acceptPeer(
   if (member === undefined || member.incarnation === peer.incarnation) return { ok: true };
   return {
     ok: false,
-    why: `member ${peer.id} is known here as ${member.name} with another state directory (${member.incarnation}, not ${peer.incarnation}): its state directory was copied or replaced`,
+    why: `member ${peer.id} (${member.name}) has state directory ${peer.incarnation} instead of ${member.incarnation}, so the directory was copied or replaced`,
   };
 }

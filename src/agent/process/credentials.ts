@@ -57,7 +57,7 @@ async function loadTls(config: AgentConfig): Promise<Credentials["tls"]> {
     throw new AgentError(
       "incomplete-tls",
       "pg_replica.tls_cert_file, tls_key_file and tls_ca_file must be set together",
-      "Set all three, or none for a plain transport.",
+      "Set all three, or none to disable TLS.",
     );
   }
   const tls = {

@@ -10,6 +10,6 @@ export function garbageCollector(): () => void {
   setFlagsFromString("--expose-gc");
   // The current context was created before the flag was set, so it has no `gc`.
   const collect: unknown = runInNewContext("gc");
-  if (typeof collect !== "function") throw new Error("V8 gives no access to its garbage collector");
+  if (typeof collect !== "function") throw new Error("V8's garbage collector is not accessible");
   return () => collect();
 }

@@ -28,7 +28,7 @@ export async function runAgent(): Promise<void> {
     onReleased: (message) => agent?.backendsEnded(message.gone),
     onSupervisorGone: () => (agent === null ? process.exit(0) : agent.supervisorGone()),
     onPostmasterGone: () => (agent === null ? process.exit(0) : agent.postmasterGone()),
-    onProtocolError: (text) => end(link, 1, `error: ${text}; the extension and the agent are of different versions`),
+    onProtocolError: (text) => end(link, 1, `error: ${text}; the extension and the agent have different versions`),
   });
   process.on("uncaughtException", (error) => end(link, 1, `the agent failed: ${error.stack ?? error.message}`));
   process.on("unhandledRejection", (reason) =>

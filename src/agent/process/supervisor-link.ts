@@ -245,7 +245,7 @@ export class SupervisorLink {
     const id = this.#nextId++;
     return new Promise<T>((resolve, reject) => {
       if (this.#socket.destroyed) {
-        reject(new AgentError("supervisor-gone", "the supervisor of this server is gone"));
+        reject(new AgentError("supervisor-gone", "the supervisor has exited"));
         return;
       }
       const timer = setTimeout(() => {
@@ -320,7 +320,7 @@ export class SupervisorLink {
   #closed(): void {
     for (const waiter of this.#waiters.values()) {
       clearTimeout(waiter.timer);
-      waiter.reject(new AgentError("supervisor-gone", "the supervisor of this server is gone"));
+      waiter.reject(new AgentError("supervisor-gone", "the supervisor has exited"));
     }
     this.#waiters.clear();
     this.events.onSupervisorGone();

@@ -131,7 +131,7 @@ export class Shutdown {
     } catch (error) {
       // The lease is expired and the token forgotten, so this server can no longer acknowledge a commit.
       log.warning(
-        `the server did not shut down in time for the switchover: ${describeError(error)}; stopping it at once`,
+        `the server did not shut down in time for the switchover: ${describeError(error)}; forcing an immediate shutdown`,
       );
       this.#stop("immediate");
       return null;
@@ -161,7 +161,7 @@ export class Shutdown {
       this.#stop("fast");
       return;
     }
-    this.#options.log.warning(`the server has not stopped within ${stopPatienceMs} ms; stopping it at once`);
+    this.#options.log.warning(`the server has not stopped within ${stopPatienceMs} ms; forcing an immediate shutdown`);
     this.#stop("immediate");
   }
 

@@ -5,7 +5,7 @@ import { lstat, readdir, readFile, stat } from "node:fs/promises";
 import { createConnection } from "node:net";
 import { join } from "node:path";
 import * as v from "valibot";
-import { describeError } from "../../control/errors.js";
+import { describeError, describeIssues } from "../../control/errors.js";
 import type { NodeView } from "../../control/types.js";
 import { CliError, exitCodes, hintOf } from "../errors.js";
 import { splitHostPort } from "./address.js";
@@ -225,15 +225,10 @@ function unwrap(line: string, where: string): unknown {
     throw misunderstood(where, "it is not JSON");
   }
   const answer = v.safeParse(answerSchema, parsed);
-  if (!answer.success) throw misunderstood(where, describeMismatch(answer.issues));
+  if (!answer.success) throw misunderstood(where, describeIssues(answer.issues));
   if (answer.output.ok) return answer.output.result;
   const { code, message, hint } = answer.output.error;
   throw new CliError(code, message, hint, refusalExitCode(code));
-}
-
-export function describeMismatch([issue]: readonly v.BaseIssue<unknown>[]): string {
-  const path = issue === undefined ? null : v.getDotPath(issue);
-  return path === null ? "it has an unexpected structure" : `field "${path}" is missing or invalid`;
 }
 
 /** Returns 1 for temporary conditions and 2 for those that need an operator. */
@@ -292,6 +287,6 @@ export async function readView(agent: AgentClient): Promise<NodeView> {
 /** @throws CliError */
 export function parseView(agent: AgentClient, result: unknown): NodeView {
   const checked = v.safeParse(viewSchema, result);
-  if (!checked.success) throw misunderstood(agent.where, describeMismatch(checked.issues));
+  if (!checked.success) throw misunderstood(agent.where, describeIssues(checked.issues));
   return result as NodeView;
 }

@@ -156,7 +156,7 @@ export class DemoNode {
     supervisor.kill("SIGTERM");
     setTimeout(() => supervisor.kill("SIGQUIT"), fastStopMs).unref();
     await this.cluster.waitFor(
-      `the supervisor of node ${this.name} to stop its server and end`,
+      `the supervisor of node ${this.name} to stop its server and exit`,
       () => this.#supervisor === null,
       stopDeadlineMs,
     );
@@ -416,7 +416,7 @@ export class DemoCluster {
   async makeFiles(): Promise<void> {
     await mkdir(this.directory, { recursive: true, mode: 0o700 });
     if (readdirSync(this.directory).length > 0) {
-      throw new CliError("not-empty", `${this.directory} is not empty`, "Name an empty or a new directory.");
+      throw new CliError("not-empty", `${this.directory} is not empty`, "Specify an empty or new directory.");
     }
     await this.#own(this.directory);
     await mkdir(this.socketDirectory, { mode: 0o700 });

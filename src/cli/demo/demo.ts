@@ -78,5 +78,5 @@ async function describe(cluster: DemoCluster, terminal: Terminal): Promise<strin
       problems.push(`${node.name}: ${describeError(error)}`);
     }
   }
-  return `no agent answers:\n${problems.join("\n")}`;
+  return `no agent is responding:\n${problems.join("\n")}`;
 }

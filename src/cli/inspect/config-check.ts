@@ -268,7 +268,7 @@ function checkIdentity(settings: ConfigFacts["settings"]): Finding[] {
     complain(
       "error",
       "pg_replica.peers",
-      `it says that ${name} listens on port ${own.port}, pg_replica.raft_port is ${raftPort}`,
+      `it lists ${name} on port ${own.port}, but pg_replica.raft_port is ${raftPort}`,
       "Make them the same.",
     );
   }
@@ -286,7 +286,7 @@ function checkIdentity(settings: ConfigFacts["settings"]): Finding[] {
     complain(
       "warning",
       "pg_replica.peers",
-      `${count} nodes survive the loss of ${count / 2 - 1}, no more than ${count - 1} would`,
+      `${count} nodes tolerate only as many failures (${count / 2 - 1}) as ${count - 1} would`,
       "Use an odd number of nodes.",
     );
   }

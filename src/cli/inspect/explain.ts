@@ -157,10 +157,11 @@ function firstStep(earlier: readonly HistoryEntry[]): HistoryEntry | undefined {
 
 function ifItFails(view: NodeView): string {
   if (!view.quorum) return "Unknown, because this node cannot reach a majority.";
-  if (view.paused) return 'Nobody takes over until "pg_replica resume": automatic failover is paused.';
+  if (view.paused)
+    return 'No node takes over, because automatic failover is paused. Run "pg_replica resume" to enable it.';
   if (healthyPrimary(view) === undefined) return "The cluster has no primary.";
   const outlook = failoverOutlook(view);
-  if (!outlook.ready) return `Nobody takes over: ${outlook.problem}. ${outlook.fix}`;
+  if (!outlook.ready) return `No node takes over: ${outlook.problem}. ${outlook.fix}`;
   const successor =
     outlook.candidates.join(" or ") + (outlook.candidates.length > 1 ? ", whichever has the most WAL," : "");
   if (view.synchronous === "quorum") return `${successor} takes over, and no acknowledged commit is lost.`;

@@ -22,7 +22,7 @@ export function manPage(program: Command): string {
     ".SH ENVIRONMENT",
     ...item("PGDATA", "The default for --pgdata."),
     ...item("PG_REPLICA_NODE_PATH", "The Node.js program that runs this command."),
-    ...item("NO_COLOR", "If set, output is not coloured."),
+    ...item("NO_COLOR", "If set, output is not colored."),
     ".SH SEE ALSO",
     "\\fBpostgres\\fR(1), and the full manual in the package's directory under /usr/share/doc.",
   ].join("\n");

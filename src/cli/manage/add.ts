@@ -1,5 +1,7 @@
 /** `add`: makes a running standby that has pg_replica loaded a member of this cluster. */
+
 import * as v from "valibot";
+import { describeIssues } from "../../control/errors.js";
 import { type AgentClient, misunderstood, readView } from "../client/agent-client.js";
 import { missingAfter } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
@@ -33,7 +35,7 @@ async function call(
 ): Promise<v.InferOutput<typeof addedSchema>> {
   const answer = v.safeParse(addedSchema, await agent.call("add", args));
   if (answer.success) return answer.output;
-  throw misunderstood(agent.where, v.summarize(answer.issues).replaceAll("\n", " "));
+  throw misunderstood(agent.where, describeIssues(answer.issues));
 }
 
 async function waitUntilVoter(agent: AgentClient, node: string, id: number | null, deadlineMs: number): Promise<void> {

@@ -167,7 +167,7 @@ async function waitForPrimary(
     const seen = typeof view === "string" ? view : `phase ${view.phase}, primary ${view.primary ?? "none"}`;
     throw new CliError(
       "timeout",
-      `no new primary was open for writes within ${timeoutMs} ms; last seen: ${seen}`,
+      `no new primary accepted writes within ${timeoutMs} ms; last seen: ${seen}`,
       "It may still be in progress. See pg_replica list and pg_replica history.",
       exitCodes.failed,
     );

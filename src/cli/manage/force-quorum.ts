@@ -156,7 +156,7 @@ function refuseHalfRejoined(stateDir: string): void {
   if (!isHalf) return;
   throw new CliError(
     "half-rejoined",
-    "this node was about to be rewound or copied again: its data may differ from the cluster's",
+    "this node has a pending rejoin, so its data may differ from the cluster's",
     "Choose another survivor.",
   );
 }

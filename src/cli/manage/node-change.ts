@@ -64,7 +64,7 @@ function checkReinit(view: NodeView, node: string): void {
   if (serverNamed(view, node).name !== view.primary) return;
   throw new CliError(
     "is-primary",
-    `${node} is the primary: the others are copied from it`,
+    `${node} is the primary and cannot be reinitialized`,
     "Switch over to another node first: pg_replica switchover.",
   );
 }

@@ -28,7 +28,7 @@ export async function runRemove(
   const isPrimary = node === before.primary;
   const cluster = `cluster ${before.clusterId ?? "?"}`;
   const what = isPrimary
-    ? `hand over from the primary ${node} to the most advanced standby, then remove ${node} from ${cluster}`
+    ? `switch over from the primary ${node} to the most advanced standby, then remove ${node} from ${cluster}`
     : `remove ${node}, ${describe(member)}, from ${cluster}`;
   if (options.dryRun) {
     if (isPrimary) await dryRun(agent, "failover", { planned: healthyPrimary(before) !== undefined }, terminal);
@@ -50,7 +50,12 @@ export async function runRemove(
   if (missing !== null) {
     const hint =
       "The removal continues: commits may still need the node until other standbys stream. See pg_replica list.";
-    throw new CliError("timeout", `not done within ${deadlineMs} ms: ${missing}`, hint, exitCodes.failed);
+    throw new CliError(
+      "timeout",
+      `the removal did not finish within ${deadlineMs} ms: ${missing}`,
+      hint,
+      exitCodes.failed,
+    );
   }
   terminal.print(`${node} is no longer a member`);
 }
@@ -66,7 +71,7 @@ async function handOver(agent: AgentClient, before: NodeView, deadlineMs: number
 function checkRemoval(view: NodeView, node: string, force: boolean): MemberView {
   const member = memberNamed(view, node);
   if (!view.members.some(({ id, role }) => id !== member.id && role !== "witness") && member.role !== "witness") {
-    throw new CliError("last-data-node", `${node} is the last node that holds data`, "Join another one first.");
+    throw new CliError("last-data-node", `${node} is the last node that holds data`, "Add another data node first.");
   }
   if (node === view.primary && !force) {
     const hint = "Switch over to another node first (pg_replica switchover), or use --force to do both.";

@@ -80,7 +80,7 @@ function orderForLowering(
 
 function checkUsage({ node, rolling, candidate, inPlace, at }: RestartOptions): void {
   if ((node === null) === !rolling) {
-    throw new CliError("bad-usage", "name one node, or use --rolling for all of them", "See pg_replica list.");
+    throw new CliError("bad-usage", "specify a node, or --rolling for all nodes", "See pg_replica list.");
   }
   if (candidate !== null && !rolling) throw new CliError("bad-usage", "--candidate requires --rolling", "");
   if (candidate !== null && inPlace === true) {
@@ -100,7 +100,7 @@ function refuseFailover(view: NodeView, { name }: MemberView): void {
   if (!view.members.some((other) => other.name !== name && whyNotPromoted(other) === null)) return;
   throw new CliError(
     "is-primary",
-    `${name} is the primary: its restart would be a failover`,
+    `${name} is the primary, and restarting it would cause a failover`,
     "Use pg_replica restart --rolling, or add --in-place to keep it as the primary.",
   );
 }

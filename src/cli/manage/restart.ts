@@ -232,7 +232,7 @@ export async function waitForRestart(
   if (missing === null) return nodeView(agent, node);
   throw new CliError(
     "timeout",
-    `${node} was not back within ${deadlineMs} ms: ${missing}`,
+    `${node} did not return within ${deadlineMs} ms: ${missing}`,
     "No further node was restarted. Check that its service manager restarts it (Restart=always), and see its log.",
     exitCodes.failed,
   );

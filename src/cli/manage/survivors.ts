@@ -97,7 +97,7 @@ export function describeLosses(
   for (const { member, view } of survivors) {
     if (member.kind === "witness") continue;
     const has = view?.self.receiveLsn ?? view?.self.replayLsn ?? null;
-    const position = has === null ? "" : ` and has WAL up to ${has}, ${own.name} up to ${least} at least`;
+    const position = has === null ? "" : ` and has WAL up to ${has}, while ${own.name} has at least ${least}`;
     lines.push(`${member.name} is alive${position}: if it has more WAL, run force-quorum on that node instead.`);
   }
   return lines;

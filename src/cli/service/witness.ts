@@ -38,12 +38,12 @@ export function witnessConfig(flags: WitnessFlags): AgentConfig {
   if (own === undefined) {
     throw new CliError(
       "not-in-peers",
-      `--peers does not name ${flags.nodeId} itself, so the other nodes would not know where to reach it`,
+      `--peers does not list ${flags.nodeId} itself, so the other nodes would not know where to reach it`,
       `Add ${flags.nodeId}=HOST:${flags.raftPort} to it.`,
     );
   }
   if (peers.length < 2) {
-    throw new CliError("no-peers", "--peers names no data node", "Name the nodes of the cluster: a=HOST:7400,...");
+    throw new CliError("no-peers", "--peers lists no data node", "List the nodes of the cluster: a=HOST:7400,...");
   }
   const logLevel = logLevels.find((level) => level === flags.logLevel);
   if (logLevel === undefined) {

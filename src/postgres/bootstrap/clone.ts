@@ -101,7 +101,7 @@ function checkDirectory(pgdata: string): void {
   const foreign = readdirSync(pgdata).filter((name) => name !== "pg_replica" && name !== "lost+found");
   if (foreign.length === 0) return;
   const what = foreign.includes("PG_VERSION") ? "a PostgreSQL data directory" : `"${foreign.slice(0, 3).join('", "')}"`;
-  const message = `${pgdata} is not empty: it holds ${what}. Nothing was changed; specify an empty directory or empty this one`;
+  const message = `${pgdata} is not empty: it contains ${what}. Nothing was changed; specify an empty directory or empty this one`;
   throw new CloneError("CLONE_DIRECTORY_NOT_EMPTY", message);
 }
 

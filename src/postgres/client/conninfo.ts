@@ -86,7 +86,7 @@ function parseKeywordValue(text: string): Map<string, string> {
 /** Quotes `word` for a message, unless it could be the rest of a password that contains a space. */
 function nameWord(word: string, previous: string | null): string {
   if (previous !== null && secretKeywords.has(previous)) {
-    return `the word that follows "${previous}=..." (quote a value that contains blanks)`;
+    return `the word that follows "${previous}=..." (quote a value that contains spaces)`;
   }
   return `"${word}"`;
 }
@@ -116,7 +116,7 @@ function readValue(text: string, start: number, keyword: string): { text: string
 function store(result: Map<string, string>, keyword: string, value: string, at: number, previous: string | null) {
   if (!keywords.has(keyword)) {
     const shown = nameWord(keyword, previous);
-    throw new ConninfoError("CONNINFO_KEYWORD", `${shown} is not a connection option of libpq`, at + 1);
+    throw new ConninfoError("CONNINFO_KEYWORD", `${shown} is not a libpq connection option`, at + 1);
   }
   result.set(keyword, value);
 }
@@ -244,7 +244,7 @@ export function withParameters(dsn: string, changes: Readonly<Record<string, str
   const parameters = parseConninfo(dsn);
   for (const [keyword, value] of Object.entries(changes)) {
     if (!keywords.has(keyword)) {
-      throw new ConninfoError("CONNINFO_KEYWORD", `"${keyword}" is not a connection option of libpq`, null);
+      throw new ConninfoError("CONNINFO_KEYWORD", `"${keyword}" is not a libpq connection option`, null);
     }
     if (value === null) parameters.delete(keyword);
     else parameters.set(keyword, value);

@@ -48,7 +48,7 @@ function signalServer(pgdata: string, what: keyof typeof signals, expectedPid?: 
   const pid = readPostmasterPid(pgdata);
   if (pid === null) return false;
   if (expectedPid !== undefined && pid !== expectedPid) {
-    const message = `postmaster.pid in ${pgdata} names process ${pid}, not ${expectedPid}: nothing was signalled`;
+    const message = `postmaster.pid in ${pgdata} names process ${pid}, not ${expectedPid}: no signal was sent`;
     throw new ServerError("SERVER_PROCESS", message);
   }
   if (!runsIn(pid, pgdata)) return false;
@@ -59,7 +59,7 @@ function signalServer(pgdata: string, what: keyof typeof signals, expectedPid?: 
     if ((error as NodeJS.ErrnoException).code === "ESRCH") return false;
     throw new ServerError(
       "SERVER_PROCESS",
-      `the server ${pid} in ${pgdata} could not be signalled: ${describeError(error)}`,
+      `could not signal server process ${pid} in ${pgdata}: ${describeError(error)}`,
     );
   }
 }

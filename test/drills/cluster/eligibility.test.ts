@@ -109,7 +109,7 @@ scenario("what a paused, delayed or blocked standby has received is replayed bef
 const far = { rows: 1, bytes: 2 * 16384 };
 
 underLoad(
-  "nobody who is too far behind is promoted: it is said why, and an operator decides",
+  "a standby that is too far behind is not promoted: the cause is reported, and an operator decides",
   async (cluster, load) => {
     const before = await standing(cluster);
     const standbys = names(cluster).filter((name) => name !== before.primary);
@@ -168,7 +168,7 @@ underLoad(
 );
 
 underLoad(
-  "a standby that still streams from a primary that is cut off is ahead, wins, and delays nobody",
+  "a standby that still streams from an isolated primary is ahead, wins, and causes no delay",
   async (cluster, load) => {
     const before = await standing(cluster);
     const [primary, behind, ahead] = await roles(cluster);

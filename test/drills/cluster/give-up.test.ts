@@ -52,7 +52,7 @@ async function loseTwoPrimaries(cluster: DemoCluster): Promise<string> {
 }
 
 underLoad(
-  "a rejoin that can not begin is given up, so that the node votes and its position counts",
+  "a rejoin that cannot begin is postponed, so that the node votes and its position counts",
   async (cluster, load) => {
     assert.match(await loseTwoPrimaries(cluster), /postponing the rejoin/);
     await settle(load, "none");

@@ -42,7 +42,7 @@ async function memberNames(cluster: DemoCluster, asked: string): Promise<string[
 }
 
 scenario(
-  "a node under another name is refused, under its own it goes on, and anew it is another member",
+  "a node is refused under another name, continues under its own, and is a new member without its state",
   async (cluster) => {
     const { primary, moved } = await standbyOf(cluster);
     const node = cluster.node(moved);

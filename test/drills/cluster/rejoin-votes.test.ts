@@ -154,7 +154,7 @@ underLoad("one standby is copied anew while the other one's host is dead", async
 });
 
 underLoad(
-  "a prepare that is killed leaves nobody behind who votes, and the next one has its own",
+  "a killed prepare leaves no vote-only agent behind, and the next one starts its own",
   async (cluster, load) => {
     const before = await standing(cluster);
     const [name = ""] = standbysOf(cluster, before);

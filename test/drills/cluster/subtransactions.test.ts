@@ -53,31 +53,28 @@ scenario("a standby that starts while a transaction has many subtransactions fol
   await cluster.waitForHealthy(30_000);
 });
 
-scenario(
-  "a standby that lets nobody in leaves a primary that is replaced, and follows the next one",
-  async (cluster) => {
-    const before = await standing(cluster);
-    const old = cluster.node(before.primary);
-    const standby = cluster.node(names(cluster).find((name) => name !== old.name) ?? "");
-    const log = await watchLog(cluster, standby.name);
-    await withClient(serverConfig(cluster, old), async (client) => {
-      await checkpointWithSubtransactions(cluster, client, [old.name, standby.name]);
-      await standby.stopHost();
-      standby.startHost();
-      await cluster.waitFor(
-        `${standby.name} to follow ${old.name} again`,
-        async () => /started streaming WAL/.test(await log()) || "it does not",
-        30_000,
-      );
-      await old.killHost();
-    });
-    const others = names(cluster).filter((name) => name !== old.name);
-    expectOnePromotion(before, await standing(cluster, others));
-    await cluster.waitForHealthy(60_000, others);
-    old.startHost();
-    await cluster.waitForHealthy(60_000);
-  },
-);
+scenario("a standby that rejects connections leaves a replaced primary and follows the next one", async (cluster) => {
+  const before = await standing(cluster);
+  const old = cluster.node(before.primary);
+  const standby = cluster.node(names(cluster).find((name) => name !== old.name) ?? "");
+  const log = await watchLog(cluster, standby.name);
+  await withClient(serverConfig(cluster, old), async (client) => {
+    await checkpointWithSubtransactions(cluster, client, [old.name, standby.name]);
+    await standby.stopHost();
+    standby.startHost();
+    await cluster.waitFor(
+      `${standby.name} to follow ${old.name} again`,
+      async () => /started streaming WAL/.test(await log()) || "it does not",
+      30_000,
+    );
+    await old.killHost();
+  });
+  const others = names(cluster).filter((name) => name !== old.name);
+  expectOnePromotion(before, await standing(cluster, others));
+  await cluster.waitForHealthy(60_000, others);
+  old.startHost();
+  await cluster.waitForHealthy(60_000);
+});
 
 scenario("an old primary that is copied during such a transaction on the next one follows that", async (cluster) => {
   const before = await standing(cluster);

@@ -42,7 +42,7 @@ const joining = (...more: string[]): string[] => [
   ...more,
 ];
 
-test("init makes the secret, without which nobody joins, and join finds a copy", async () => {
+test("init creates the secret, join finds a copy of it, and no node joins without it", async () => {
   const secret = `${first.pgdata}.secret`;
   const dry = await first.pgReplica("init", ...withoutSecret(first), "--auth", "trust", "--dry-run");
   assert.equal(dry.code, 0, dry.text);

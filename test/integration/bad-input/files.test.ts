@@ -87,7 +87,7 @@ describe("bad input: files and ports of a node", () => {
     rmSync(node.socketPath, { force: true });
     await block(node.socketPath);
     const said = await startsInVain(/the agent cannot start: .*/);
-    assert.match(said, /another agent answers on \/\S+\.s\.pg_replica\.\d+\. Stop it, or use another port/);
+    assert.match(said, /another agent is listening on \/\S+\.s\.pg_replica\.\d+\. Stop it, or use another port/);
     await unblock();
     await comesUp();
   });
@@ -164,7 +164,7 @@ describe("bad input: files and ports of a node", () => {
     assert.match(said, /\/pg_replica\/meta: the checksum is wrong: the file was edited or damaged/);
     assert.match(
       said,
-      /Do not edit or delete individual files: remove the whole state directory and let the node join again/,
+      /Do not edit or delete individual files\. Remove the whole state directory, and the node will join again/,
     );
     mend();
     await comesUp();
@@ -177,7 +177,7 @@ describe("bad input: files and ports of a node", () => {
       said,
       /\/pg_replica\/raft-log: the first batch is damaged, although it was flushed when the file was created/,
     );
-    assert.match(said, /remove the whole state directory and let the node join again under a new id/);
+    assert.match(said, /Remove the whole state directory, and the node will join again as a new member/);
     mend();
     await comesUp();
   });

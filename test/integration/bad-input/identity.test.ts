@@ -11,7 +11,7 @@ import { createTransport } from "../../../src/transport/index.js";
 import type { Transport } from "../../../src/transport/types.js";
 import { BadNode, freePort, identityOf, listing, startCluster } from "./node.js";
 
-describe("bad input: who a node is", () => {
+describe("bad input: node identity", () => {
   let cluster: DemoCluster;
   /** Of another database; never started. */
   let stranger: BadNode;
@@ -34,7 +34,7 @@ describe("bad input: who a node is", () => {
   const raftPortOfA = () => cluster.node("a").raftPort;
   const members = async () => (await cluster.node("a").view()).members.map(({ name, id }) => `${name} ${id}`);
 
-  it("pg_replica.peers that is no list of peers stops init, join and the server, with what is wrong in it", async () => {
+  it("an invalid pg_replica.peers stops init, join and the server, with the cause", async () => {
     const node = await BadNode.create(cluster, "peers");
     const made = await node.pgReplica("init", ...node.options(), "--peers", "b@10.0.0.1:7400", "--auth", "trust");
     assert.equal(made.code, 2, made.text);
@@ -212,7 +212,7 @@ describe("bad input: who a node is", () => {
     const before = identityOf(node);
     node.start();
     await node.says(
-      /127\.0\.0\.1:\d+ closed the connection during the handshake: it is not pg_replica, or has another secret/,
+      /127\.0\.0\.1:\d+ closed the connection during the handshake: it is not pg_replica, or has a different secret/,
     );
     await node.stop();
     assert.deepEqual(identityOf(node), before);

@@ -129,7 +129,7 @@ underLoad(
     const force = await pgReplica(cluster, "b", "remove", "a", "--force", "--dry-run");
     assert.match(
       force.out,
-      /^would do: hand over from the primary a to the most advanced standby, then remove a from/,
+      /^would do: switch over from the primary a to the most advanced standby, then remove a from/,
       force.err,
     );
     const plain = await pgReplica(cluster, "b", "remove", "a", "--yes");

@@ -225,7 +225,7 @@ scenario("a candidate that rejects replication logins or lacks its hook is refus
   await eventually(problems, /^$/);
 });
 
-scenario("a restarted old primary is no replica until it has been rewound", async (cluster) => {
+scenario("a restarted old primary is not a replica until it has been rewound", async (cluster) => {
   const [a, b, c] = [cluster.node("a"), cluster.node("b"), cluster.node("c")];
   // Without replication connections the next commit exists only on a.
   await withLines("a", "pg_hba.conf", "host replication all all reject", async () => {

@@ -89,7 +89,7 @@ async function expectTold(cluster: DemoCluster, name: string): Promise<void> {
 }
 
 underLoad(
-  "a majority that is gone for good is given up, guarded, and the cluster grows again",
+  "force-quorum abandons a permanently lost majority, with its checks, and the cluster grows again",
   async (cluster, load) => {
     const before = await standing(cluster);
     const [survivor, other] = names(cluster).filter((name) => name !== before.primary) as [string, string];

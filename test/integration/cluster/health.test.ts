@@ -34,7 +34,7 @@ async function expectReplaced(
 }
 
 underLoad(
-  "a frozen postmaster whose sessions still work loses the lease: nobody could connect any more",
+  "a frozen postmaster whose sessions still work loses the lease, because new connections hang",
   (cluster, load) =>
     expectReplaced(
       cluster,

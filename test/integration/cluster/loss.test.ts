@@ -88,7 +88,7 @@ underLoad("after a switchover nothing is lost, and history says so", async (clus
 });
 
 scenario(
-  "a primary that is put back to a snapshot while failover is paused yields to who has more",
+  "a primary that is rolled back to a snapshot while failover is paused yields to a node with more WAL",
   async (cluster) => {
     const before = await standing(cluster);
     const old = cluster.node(before.primary);

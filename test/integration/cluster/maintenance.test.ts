@@ -58,7 +58,7 @@ underLoad("a node in maintenance is restarted, passed over in a failover, and pu
   assert.match(asked.err, new RegExp(`${out} may not become primary: it is in maintenance`));
 
   assert.deepEqual(await ask(cluster, out, `SELECT pg_replica.maintenance('${out}', false) AS said`), [
-    { said: `${out} is in service again` },
+    { said: `${out} is back in service` },
   ]);
   const back = await pgReplica(cluster, other, "switchover", "--candidate", out, "--yes");
   assert.equal(back.code, 0, back.err);

@@ -82,7 +82,7 @@ underLoad(
     const alone = await pgReplica(cluster, "a", "remove", "a", "--yes");
     assert.deepEqual(
       [alone.code, alone.err],
-      [2, "error: a is the last node that holds data\nhint: Join another one first."],
+      [2, "error: a is the last node that holds data\nhint: Add another data node first."],
     );
     for (const name of ["b", "c"]) await cluster.join(name, "a");
     await cluster.waitForHealthy(deadlineMs, ["a", "b", "c"]);
@@ -134,7 +134,7 @@ underLoad(
     assert.deepEqual(await members(cluster, "b"), ["b"]);
     await expectSet(cluster, "b", 0, 0);
     const last = await pgReplica(cluster, "b", "remove", "b", "--yes");
-    assert.match(last.err, /^error: b is the last node that holds data\nhint: Join another one first/);
+    assert.match(last.err, /^error: b is the last node that holds data\nhint: Add another data node first/);
 
     await load.waitForClient(performance.now());
     await load.stop();

@@ -100,7 +100,10 @@ underLoad(
     const asked = before.primary;
     const refused = await pgReplica(cluster, asked, "restart", before.primary, "--yes");
     assert.equal(refused.code, 2, refused.err);
-    assert.match(refused.err, new RegExp(`error: ${before.primary} is the primary: its restart would be a failover`));
+    assert.match(
+      refused.err,
+      new RegExp(`error: ${before.primary} is the primary, and restarting it would cause a failover`),
+    );
     const [first, second] = names(cluster).filter((name) => name !== before.primary);
     const order = `restart ${first}; restart ${second}; switch over from ${asked} to ${first}, which restarts ${asked}`;
     const dry = await pgReplica(cluster, asked, "restart", "--rolling", "--pending", "--dry-run");

@@ -114,7 +114,7 @@ scenario("after a power cut of all three hosts the cluster comes up with every r
   );
 });
 
-scenario("a primary that is started again without pg_replica is no second one", async (cluster) => {
+scenario("a primary that is restarted without pg_replica does not become a second primary", async (cluster) => {
   const { primary } = await standing(cluster);
   const node = cluster.node(primary);
   const isPlainStandby = () =>

@@ -24,7 +24,7 @@ scenario("every surface of every node tells the same, before and after a failove
   await expectSurfaces(cluster, after);
 });
 
-scenario("HTTP changes the cluster for whoever has the token, and for nobody else", async (cluster) => {
+scenario("HTTP changes the cluster only for callers with the token", async (cluster) => {
   const before = await standing(cluster);
   const [standby] = names(cluster).filter((name) => name !== before.primary);
   assert(standby !== undefined);
@@ -70,7 +70,7 @@ scenario("HTTP changes the cluster for whoever has the token, and for nobody els
   );
 });
 
-scenario("a node is reloaded and copied anew, and a switchover comes at its time", async (cluster) => {
+scenario("a node is reloaded and re-cloned, and a scheduled switchover starts on time", async (cluster) => {
   const before = await standing(cluster);
   const [standby = "", asked = ""] = names(cluster).filter((name) => name !== before.primary);
   const { pgdata, httpPort } = cluster.node(asked);

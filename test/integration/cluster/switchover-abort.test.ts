@@ -131,7 +131,7 @@ underLoad("a candidate whose hook refuses is passed over, and writes go on", asy
 });
 
 underLoad(
-  "a candidate that dies while the primary can not shut down: another node opens, nothing is lost",
+  "if the candidate dies while the primary cannot shut down, another node opens and nothing is lost",
   async (cluster, load) => {
     const { primary, candidate } = await candidateOf(cluster);
     const stuck = new pg.Client(serverConfig(cluster, cluster.node(primary)));
@@ -156,6 +156,6 @@ underLoad(
     }
     cluster.node(candidate).startHost();
     await settle(load, "none");
-    assert.match(await log(), /did not shut down in time for the switchover.*stopping it at once/);
+    assert.match(await log(), /did not shut down in time for the switchover.*forcing an immediate shutdown/);
   },
 );

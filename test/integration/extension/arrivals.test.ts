@@ -56,7 +56,7 @@ describe("connections during a hold", () => {
     return arrival;
   }
 
-  it("lets in who waits when the agent says so, to a session that can only read", async () => {
+  it("admits waiting clients to read-only sessions when the agent ends the hold", async () => {
     await say("hold");
     const { client, attempt } = await arriveAndWait();
     assert.equal(attempt.outcome, "waiting");
@@ -74,7 +74,7 @@ describe("connections during a hold", () => {
     }
   });
 
-  it("lets nobody wait on a reserved connection", async () => {
+  it("holds no client on a reserved connection", async () => {
     await until(
       "earlier sessions have ended",
       () => !serversIn(server.data).some((pid) => /postgres postgres/.test(titleOf(pid))),
@@ -96,14 +96,14 @@ describe("connections during a hold", () => {
     await untilIn(arrive().attempt);
   });
 
-  it("lets nobody wait until authentication_timeout ends the connection", async () => {
+  it("holds no client until authentication_timeout closes the connection", async () => {
     await reconfigure(server, { authentication_timeout: "2s" });
     await say("hold");
     await untilIn(arrive().attempt);
     await reconfigure(server, { authentication_timeout: "10min" });
   });
 
-  it("gives who came in recovery a session that writes, with the opening and not before", async () => {
+  it("gives a client that connected during recovery a writable session, once the server opens", async () => {
     await say("hold");
     const { client, attempt } = await arriveAndWait();
     await server.promote();
@@ -118,7 +118,7 @@ describe("connections during a hold", () => {
     await untilIn(arrive().attempt);
   });
 
-  it("keeps no old rows for who waits: on a standby that would hold up replay, and the promotion", async () => {
+  it("retains no old rows for a waiting client, which would delay replay and the promotion", async () => {
     await say("hold");
     await arriveAndWait();
     const later = Number(await server.value("SELECT txid_current()"));

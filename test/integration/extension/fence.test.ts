@@ -83,7 +83,7 @@ describe("fence: a promoted server without a lease", () => {
     "ALTER SYSTEM SET work_mem = '5MB'",
     "LISTEN channel",
   ]) {
-    it(`lets through what nobody else ever sees, or what changes nothing: ${statement}`, async () => {
+    it(`allows what is invisible to other sessions or changes nothing: ${statement}`, async () => {
       await client.query(statement);
     });
   }
@@ -103,14 +103,14 @@ describe("fence: a promoted server without a lease", () => {
       ["unlogged", "mine"],
     ]) {
       const statement = `WITH x AS (INSERT INTO ${first} VALUES (1)) INSERT INTO ${second} VALUES (1)`;
-      await assert.rejects(client.query(statement), { ...readOnly, detail: /no valid lease/ });
+      await assert.rejects(client.query(statement), { ...readOnly, detail: /does not hold a valid primary lease/ });
     }
   });
 
   it("says why in DETAIL and where to go in HINT", async () => {
     await assert.rejects(client.query("INSERT INTO t VALUES (2)"), {
       code: "25006",
-      detail: /no valid lease/,
+      detail: /does not hold a valid primary lease/,
       hint: /primary/,
     });
   });
@@ -136,7 +136,7 @@ describe("fence: a promoted server without a lease", () => {
     await assert.rejects(client.query("INSERT INTO t VALUES (2)"), { code: "25006", detail: /not open/ });
   });
 
-  it("lets the marker session write before the lease is open, and nobody with another key", async () => {
+  it("lets the marker session write before the lease is open, but no session with another key", async () => {
     const marker = await server.connect();
     await marker.query(`SET pg_replica.marker_key = '${await server.markerKey()}'`);
     await marker.query("INSERT INTO t VALUES (100)");

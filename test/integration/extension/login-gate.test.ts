@@ -47,7 +47,7 @@ describe("the gate before the first write", () => {
     await early.query("INSERT INTO t VALUES (1)");
   });
 
-  it("can not be opened in recovery, so that the promotion itself would let clients in", async () => {
+  it("cannot be opened in recovery, where the promotion itself would admit clients", async () => {
     await grant("1.1");
     await server.renew("1.1", minute);
     assert.equal((await open("1.1")).open, false);
@@ -56,7 +56,7 @@ describe("the gate before the first write", () => {
     await assert.rejects(write(), fenced);
   });
 
-  it("can not be opened without a lease, so that a renewal alone would let clients in", async () => {
+  it("cannot be opened without a lease, where a renewal alone would admit clients", async () => {
     await server.promote();
     await grant("1.1");
     assert.equal((await open("1.1")).open, false);
@@ -70,7 +70,7 @@ describe("the gate before the first write", () => {
     );
   });
 
-  it("stays shut when somebody promotes by hand", async () => {
+  it("stays closed after a manual promotion", async () => {
     await server.promote();
     await assert.rejects(write(), fenced);
     await assert.rejects(writeAsMarker(), fenced);

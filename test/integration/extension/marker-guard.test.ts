@@ -108,7 +108,7 @@ describe("the marker of a managed server", () => {
     await asAgent(alter);
   });
 
-  it("is no part of what logical replication sends", async () => {
+  it("is not sent by logical replication", async () => {
     await server.value("CREATE PUBLICATION everything FOR ALL TABLES");
     const sent = "SELECT count(*)::int FROM pg_publication_tables WHERE schemaname = 'pg_replica'";
     assert.equal(await server.value(sent), 0);

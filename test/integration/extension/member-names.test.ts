@@ -31,7 +31,7 @@ describe("the names of members in replication", () => {
     });
   }
 
-  it("can not be taken later, by a session that began under another one", async () => {
+  it("cannot be taken later by a session that began under another name", async () => {
     for (const change of [
       "SET application_name = 'pg_replica_2'",
       "SELECT set_config('application_name', 'pg_replica_2', false)",

@@ -275,7 +275,7 @@ describe("sessions that have written when the lease ends", () => {
     await clients.temporary.query("INSERT INTO mine VALUES (1)");
   });
 
-  it("leave no lock behind: a reader of what they changed, and the next primary's life here, do not wait", async () => {
+  it("leave no lock behind to block readers or replay from the next primary", async () => {
     await server.renew("1.1", 60_000);
     await server.ask({ type: "open", token: "1.1" });
     await clients.reading.query("COMMIT");

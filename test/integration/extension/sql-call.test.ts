@@ -120,7 +120,7 @@ describe("SQL functions through the agent", () => {
     assert.equal(await server.value("SELECT 1"), 1);
   });
 
-  it("changes are not for everybody, nor is the raw call for pg_monitor", async () => {
+  it("changes need a grant, and pg_monitor cannot make the raw call", async () => {
     const nobody = await server.connect("nobody");
     await assert.rejects(nobody.query("SELECT * FROM pg_replica.status()"), { code: "42501" });
     const watcher = await server.connect("watcher");

@@ -188,7 +188,7 @@ describe("synchronous_commit in quorum mode", () => {
     assert.equal(await standby.value(row("applied")), true);
   });
 
-  it("does not make those wait who change nothing that a standby has", async () => {
+  it("does not delay transactions that change nothing on a standby", async () => {
     const client = await server.connect();
     await client.query("CREATE TEMP TABLE mine (a int); CREATE UNLOGGED TABLE unlogged (a int)");
     await standby.freeze();
@@ -314,7 +314,7 @@ describe("the list of standbys in quorum mode", () => {
     },
   };
   for (const [name, { prepare, commit, seen }] of Object.entries(statements)) {
-    it(`does not acknowledge who waits when it is emptied by hand: ${name}`, async () => {
+    it(`does not acknowledge a waiting commit when it is emptied by hand: ${name}`, async () => {
       const client = await server.connect();
       const notices: string[] = [];
       client.on("notice", (notice) => notices.push(notice.message ?? ""));
@@ -353,7 +353,7 @@ describe("the list of standbys in quorum mode", () => {
     });
   }
 
-  it("acknowledges who waits when the agent ends the promise together with the list", async () => {
+  it("acknowledges a waiting commit when the agent ends quorum mode together with the list", async () => {
     const client = await server.connect();
     const pid = await backendPid(client);
     await standby.freeze();
@@ -502,7 +502,7 @@ describe("asynchronous mode with a list of standbys of the administrator's own",
     await client.query(insert("local"));
   });
 
-  it("is as PostgreSQL has it: a superuser empties the list, and who waits is acknowledged", async () => {
+  it("behaves as in PostgreSQL: a superuser empties the list, and a waiting commit is acknowledged", async () => {
     const client = await server.connect();
     const pid = await backendPid(client);
     await standby.freeze();

@@ -125,7 +125,7 @@ const fresh = (version: string) => objectsAfter(`CREATE EXTENSION pg_replica VER
 const updated = (from: string, to: string) =>
   objectsAfter(`CREATE EXTENSION pg_replica VERSION '${from}'`, `ALTER EXTENSION pg_replica UPDATE TO '${to}'`);
 
-test("every version is updated to the current one, and that to the next, as if it were made anew", async () => {
+test("every version updates to the current one, and that to the next, with the result of a fresh installation", async () => {
   assert(versions.includes(current), `there is a script of version ${current}`);
   const targets = [current, "next"];
   for (const to of targets) {

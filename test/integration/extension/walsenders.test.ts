@@ -63,7 +63,7 @@ describe("the walsender of a member in a new primary", () => {
     await untilIn(second);
   });
 
-  it("does not wait without an older slot of its own, and nobody else does", async () => {
+  it("does not wait without an older slot of its own, and other roles never wait", async () => {
     await makeSlot(memberSlotName(40, parent));
     await makeSlot("backup_1_1");
     for (const name of [memberName(4), "backup"]) await untilIn(arrive(name));

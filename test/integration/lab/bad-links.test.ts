@@ -60,7 +60,7 @@ inLab("bad links", () => {
     await heal();
   });
 
-  test("a link that loses everything passes nothing until it is mended; of two faults the worst counts", async () => {
+  test("a link that drops everything passes nothing until it is repaired, and the worse of two faults applies", async () => {
     const healSlow = await network.worsen(ways, { loss: 0, delayMs: 1 });
     const heal = await network.worsen(ways, { loss: 1, delayMs: 0 });
     const socket = connect({ host: network.host("a").address, port, timeout: 300 });

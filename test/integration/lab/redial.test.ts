@@ -7,7 +7,7 @@ import { Network, outside } from "../../lab/network.js";
 import { startNode, until } from "../../unit/transport/helpers.js";
 
 inLab("dialing into a partition", () => {
-  test("an attempt that nobody answers is given up for a new one, long before the handshake's deadline", async (t) => {
+  test("an unanswered attempt is replaced by a new one long before the handshake's deadline", async (t) => {
     const network = await Network.create(["a"]);
     t.after(() => network.close());
     await network.cut(isolation("a", [outside]));

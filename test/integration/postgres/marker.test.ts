@@ -22,7 +22,7 @@ describe("marker of a promotion", () => {
   });
   after(() => cluster.close());
 
-  it("is written while the server is closed to everybody else, whatever event triggers say", async () => {
+  it("is written while the server is closed to all other sessions, regardless of event triggers", async () => {
     assert.equal((await local.observe()).inRecovery, true, "every start is a standby start");
     assert.equal((await local.pledge({ waitLsn: null, waitMs: 0, deadlineMs: 10_000 })).markerToken, null);
     await local.promote(10_000);

@@ -70,7 +70,7 @@ for (const kind of ["plain server", "server with workers", "server with the libr
       await caughtUp(primary, standby);
     }
 
-    it("ends a running receiver for good and reports where replay stands", async () => {
+    it("stops a running receiver permanently and reports the replay position", async () => {
       await follow();
       const result = await local.pledge(request);
       assert.equal(result.timeline, 1);

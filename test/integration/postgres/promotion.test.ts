@@ -111,7 +111,7 @@ describe("promotion after the death of the primary", () => {
     await until("the server means to go there", () => third.logLines.some((line) => /target timeline is 5/.test(line)));
   });
 
-  it("gives up at its deadline when the server can not leave recovery, and sleeps until then", async () => {
+  it("gives up at its deadline if the server cannot leave recovery, and sleeps until then", async () => {
     const startup = Number(await third.value("SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'"));
     process.kill(startup, "SIGSTOP");
     try {

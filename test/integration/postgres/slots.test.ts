@@ -123,7 +123,7 @@ describe("member slots", () => {
     assert.equal(await standby.value(held), "0", "one that can not be made keeps no other from moving on");
   });
 
-  it("that lost their WAL are made anew", async () => {
+  it("that lost their WAL are re-created", async () => {
     await onPrimary.maintainSlots(wish({ 9: null }));
     for (let round = 0; round < 8; round += 1) {
       await primary.sql("INSERT INTO t SELECT generate_series(1, 1000)");

@@ -67,7 +67,7 @@ describe("the list of synchronous standbys", () => {
   const waiting = () =>
     primary.value("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'").then(Number);
 
-  it("is in force when that is said: no commit is acknowledged that nobody has", async () => {
+  it("is in force once reported, so no unreplicated commit is acknowledged", async () => {
     await local.setSyncList(both, deadlineMs);
     assert.equal((await local.observe()).synchronousStandbyNames, "ANY 1 (pg_replica_2, pg_replica_3)");
     const lsn = await local.writeRecord();
@@ -135,7 +135,7 @@ describe("the list of synchronous standbys", () => {
     assert.ok((await generation()) > 0);
   });
 
-  it("of nobody leaves what an operator has configured", async () => {
+  it("without members leaves the operator's configuration in place", async () => {
     appendFileSync(join(primary.pgdata, "postgresql.conf"), "synchronous_standby_names = 'FIRST 1 (archive)'\n");
     await local.setSyncList({ members: [], acks: 0 }, deadlineMs);
     await until(

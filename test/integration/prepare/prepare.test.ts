@@ -100,7 +100,7 @@ describe("prepare", () => {
     rmSync(join(b.stateDir, "rejoin.json"));
   });
 
-  it("ends what a dead postmaster was just forking, which would keep the server from starting for ever", async () => {
+  it("kills a child that a dead postmaster was forking, which would block every later start", async () => {
     const postmaster = b.postmasterPid();
     const children = () => readFileSync(`/proc/${postmaster}/task/${postmaster}/children`, "utf8").trim().split(" ");
     const before = children();
@@ -248,7 +248,7 @@ describe("a standby that is behind the fork", () => {
     await startsAndStreams(standby, primary);
   });
 
-  it("is left as it is when it was to be promoted and was not, however it ended and whoever answers", async () => {
+  it("is left unchanged if it was chosen but never promoted, however it stopped and whichever node answers", async () => {
     const [primary, standby] = await roles();
     const unpromotedOn = Number(await standby.value("SELECT received_tli FROM pg_stat_wal_receiver"));
     await standby.killPostmaster();

@@ -25,13 +25,13 @@ test("every transfer goes from one account to another one", () => {
   }
 });
 
-test("half a transfer that somebody saw is found", () => {
+test("detects a partial transfer that a client observed", () => {
   const { balances, made } = after([1]);
   const problems = checkBank([{ server: "b", total: total - 3 }], balances, made);
   assert.deepEqual(problems, [`b showed accounts that hold ${total - 3} together, not ${total}`]);
 });
 
-test("half a transfer that is left is found, although nobody saw it", () => {
+test("detects a partial transfer in the final state, although no client observed it", () => {
   const { balances, made } = after([1]);
   const { target, amount } = transferOf(1);
   balances.set(target, (balances.get(target) ?? 0) - amount);
@@ -46,7 +46,7 @@ test("a transfer in the accounts and not in the record is found, and the other w
   assert.equal(checkBank([], after([]).balances, new Map([[1, transferOf(1)]])).length, 2);
 });
 
-test("a transfer that nobody asked for is found", () => {
+test("detects a transfer that no client requested", () => {
   const { balances, made } = after([1]);
   made.set(1, { ...transferOf(1), amount: 99 });
   assert.match(checkBank([], balances, made)[0] ?? "", /nobody asked for/);

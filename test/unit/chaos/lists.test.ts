@@ -37,7 +37,7 @@ test("appends at the same time may come in any order", () => {
   );
 });
 
-test("an append that nobody was told of may be there or not", () => {
+test("an unacknowledged append may be present or absent", () => {
   assert.deepEqual(
     checkLists(lists, inTurn(ids.slice(0, 4)), [], () => false),
     [],

@@ -18,6 +18,6 @@ test("a bad option is refused with what it may be", () => {
   assert.throws(() => readOptions(["--network", "wifi"]), /--network knows namespaces, loopback, not "wifi"/);
 });
 
-test("help is no run", () => {
+test("--help starts no run", () => {
   assert.equal(readOptions(["--help"]), null);
 });

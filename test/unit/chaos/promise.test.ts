@@ -28,7 +28,7 @@ test("in quorum mode nothing may be gone, in asynchronous mode only what a repla
   assert.deepEqual(atRisk({ fromMs: 0, toMs: Number.POSITIVE_INFINITY }), ["1.5", "2.9"]);
 });
 
-test("a lapse in which nobody took over allows no loss, whatever was acknowledged in it", () => {
+test("a lease lapse without a failover allows no loss of acknowledged commits", () => {
   assert.deepEqual(atRisk({ fromMs: 101, toMs: 109 }, { fromMs: 202, toMs: 208 }), []);
   assert.deepEqual(atRisk({ fromMs: 301, toMs: Number.POSITIVE_INFINITY }), []);
 });

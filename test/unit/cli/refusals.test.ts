@@ -61,13 +61,13 @@ test("a timeout exits with status 1 and reports the last state", async () => {
   await refuses(
     runRemove(client, "b", remove, fakeTerminal()),
     1,
-    /not done within 1 ms: b is still a member\nhint: The removal continues/,
+    /the removal did not finish within 1 ms: b is still a member\nhint: The removal continues/,
   );
   const start = primaryView().self.postmasterStartTime;
   await refuses(
     waitForRestart(client, "b", start, 1),
     1,
-    /b was not back within 1 ms: it is running, not restarted yet/,
+    /b did not return within 1 ms: it is running, not restarted yet/,
   );
 });
 
@@ -105,7 +105,7 @@ test("an unwritable report location is refused before anything is collected", as
   );
 });
 
-test("a report is not written through a link that somebody has put in its place", async () => {
+test("a report is not written through a symbolic link at its path", async () => {
   agent = await startFakeAgent(() => primaryView());
   const output = join(agent.directory, "report.tar.gz");
   const elsewhere = join(agent.directory, "elsewhere");

@@ -41,7 +41,7 @@ const about = (view: Parameters<typeof explain>[0], what: RegExp) =>
     .map(({ text }) => text)
     .join("\n");
 
-test("explain: a healthy cluster, and who would take over", () => {
+test("explain: a healthy cluster, and which node would take over", () => {
   assert.match(about(primaryView(), /^Now/), /a is the primary under token 4\.17/);
   assert.match(about(primaryView(), /^Failover/), /the primary is renewing its lease/);
   assert.match(about(primaryView(), /fails now/), /b or c, whichever has the most WAL, takes over.*asynchronous/);
@@ -97,7 +97,7 @@ test("explain: what keeps the cluster from failing over", () => {
   assert.match(about(alone, /fails now/), /^Unknown, because this node cannot reach a majority/);
   assert.equal(about(primaryView({ waitingFor: "commits wait for b" }), /^Waiting/), "commits wait for b");
   const tagged = fakeMember(2, "b", { tags: { ...fakeMember(2, "b").tags, nofailover: true } });
-  assert.match(about(primaryView({ members: [fakeMember(1, "a"), tagged] }), /fails now/), /Nobody takes over/);
+  assert.match(about(primaryView({ members: [fakeMember(1, "a"), tagged] }), /fails now/), /No node takes over/);
   const behind = [
     fakeMember(1, "a"),
     fakeMember(2, "b", { lagBytes: 5_000_000, receiveLagBytes: 5_000_000 }),

@@ -132,7 +132,7 @@ test("during a switchover the holder is suspected only if it is silent", () => {
 });
 
 for (const without of ["rejoining", "stopped"] as const) {
-  test(`a node whose server is ${without} can not take over, although it votes`, () => {
+  test(`a node whose server is ${without} cannot take over, although it votes`, () => {
     const voting = new Map([2, 3].map((id) => [id, { receivedAtMs: 99_900, gossip: gossip(id, { state: without }) }]));
     const { state } = steadyCluster();
     waits(decideLeader(leaderInput(state, { ...suspect, gossip: voting })), /no other data node/);
@@ -322,7 +322,7 @@ test("a node tagged nofailover reports but is not chosen", () => {
   waits(elect({ 1: { kind: "rejoining" }, 3: position({ token: first }) }), /nofailover/);
 });
 
-test("without a majority of data voters the leader waits and names who is missing", () => {
+test("without a majority of data voters, the leader waits and names the missing nodes", () => {
   const { first, elect } = recruiting();
   waits(elect({ 2: position({ token: first }) }), /1 of 2 needed.*waiting for a, c/);
   waits(elect({ 2: position({ token: first }), 3: { kind: "unable", why: "disk full" } }), /c \(disk full\)/);
@@ -353,7 +353,7 @@ test("the intact holder alone is always sufficient", () => {
   assert.equal(promotes(elect({ 1: report }, { raft: { progress } })), 1);
 });
 
-test("stragglers that are alive get a short grace, which ends early when everybody has answered", () => {
+test("live stragglers get a short grace period, which ends early when all have answered", () => {
   const { first, elect } = recruiting();
   const two = { 2: position({ token: first }), 3: position({ token: first }) };
   waits(elect(two, { firstReportMs: 99_901 }), /a moment for a/);
@@ -436,7 +436,7 @@ test("a switchover waits for a target that is alive but has not reported", () =>
   assert.equal(promotes(elect(three, { raft, gossip: heard(60_000) })), 2);
 });
 
-test("a switchover in which nobody replayed the shutdown checkpoint waits for the old primary first", () => {
+test("if no standby replayed the shutdown checkpoint, a switchover waits for the old primary first", () => {
   const { first, elect } = recruiting({ reason: "switchover", waitLsn: "0/300" });
   const short = position({ token: first, lsn: "0/250" });
   waits(elect({ 2: short, 3: short }), /no node has replayed 0\/300/);
@@ -560,7 +560,7 @@ test("the grant directly follows the promotion only if every earlier lease has e
   assert.deepEqual("next" in free && free.next, { type: "grant", token: cluster.state.current });
 });
 
-test("a primary that is restarted while paused becomes primary again, and nobody else does", () => {
+test("a primary that is restarted while paused becomes primary again, and no other node does", () => {
   const cluster = steadyCluster();
   cluster.apply({ type: "pause", paused: true });
   release(cluster, cluster.first, "0/100");
@@ -578,7 +578,7 @@ test("a primary that is restarted while paused becomes primary again, and nobody
   assert.equal(promotes(decideLeader(leaderInput(cluster.state, all))), 1);
 });
 
-test("a node that is restarted while paused, before it has opened, is promoted again: nobody else will be", () => {
+test("a node that is restarted while paused, before it has opened, is promoted again because no other will be", () => {
   const cluster = steadyCluster();
   cluster.apply({ type: "pause", paused: true });
   cluster.begin({ reason: "switchover", target: 2 });

@@ -485,7 +485,7 @@ test("divergence: an ancestor's marker follows up to the fork and is rewound pas
   assert.equal(rejoins(judge({ markerToken: first, replayLsn: "0/201" })), "rewind");
 });
 
-test("divergence: the old primary with WAL that nobody else has is rewound", () => {
+test("divergence: an old primary with WAL that no other node has is rewound", () => {
   const { first, judge } = twoPrimaries();
   const old = { selfId: 1, promotedUnder: first };
   assert.equal(rejoins(judge({ markerToken: first, replayLsn: "0/300" }, old)), "rewind");
@@ -583,7 +583,7 @@ test("data without a marker is rebuilt if a promotion ended without one and may 
   assert.equal(rejoins(decideNode(left)), "rebuild");
 });
 
-test("divergence: a server that somebody has promoted by hand is rewound, also from the primary that it followed", () => {
+test("divergence: a manually promoted server is rewound, even from the primary that it followed", () => {
   const { state, first } = steadyCluster();
   const followed = { pointedAt: first, server: { markerToken: first, replayLsn: "0/100", timeline: 1 } };
   is(decideNode(nodeInput(state, followed)), "follow");

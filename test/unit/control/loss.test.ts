@@ -105,7 +105,7 @@ test("a fully replicated old primary reports no loss and follows", () => {
   assert.match(cluster.state.history.at(-1)?.text ?? "", /nothing that it had written was lost/);
 });
 
-test("a tenure whose marker nobody else has is lost from its own fork on", () => {
+test("a promotion whose marker no other node has is lost from its switch point onward", () => {
   const cluster = steadyCluster();
   // b opens on timeline 3 at 0/200 and dies before anybody has its marker; c goes on from a's history at 0/1F0.
   const lost = failedOver(cluster);

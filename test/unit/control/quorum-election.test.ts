@@ -34,7 +34,7 @@ const older = (token: Token): Token => ({ ...token, index: token.index - 1 });
 
 const five = ["a", "b", "c", "d", "e"] as const;
 
-test("N - k positions of the set decide; with one fewer the leader waits for ever and names who is missing", () => {
+test("N - k positions of the set decide; with one fewer, the leader keeps waiting and names the missing nodes", () => {
   const cluster = quorumCluster(five, 2);
   const token = cluster.first;
   cluster.begin();
@@ -176,7 +176,7 @@ test("while a set changes, both sets count with the smaller k", () => {
   assert.equal(elects(cluster, { 2: position({ token }), 1: position({ token, lsn: "0/300" }) }), 1);
 });
 
-test("a set of one is its primary: nobody else is promoted, and no failover is begun for its silence", () => {
+test("in a set of one, no other node is promoted and the primary's silence starts no failover", () => {
   const cluster = quorumCluster(["a", "b", "w"], 0, [1]);
   const suspect = leaderInput(cluster.state, { selfId: 3, suspectAtMs: 100_000 });
   const action = decideLeader(suspect);
@@ -284,7 +284,7 @@ test("an operator who replaces a primary that no standby has streamed from since
   assert.equal(elects(cluster, { 2: restarted, 3: restarted }, { phaseSinceMs: 99_000 }), 2);
 });
 
-test("a switchover: whoever has replayed the shutdown checkpoint has everything, in the old primary's history only", () => {
+test("in a switchover, a node that replayed the shutdown checkpoint has everything, but only on the old primary's history", () => {
   const cluster = quorumCluster(five, 2);
   const { first } = cluster;
   cluster.apply({ type: "handover", from: first, target: 2 });

@@ -43,7 +43,7 @@ function wants(cluster: Cluster, change: Change = {}): unknown {
 
 const late = (...ids: number[]) => new Map(ids.map((id) => [id, now - 1001]));
 
-test("asynchronous mode has no set; quorum mode begins with the primary and whoever streams", () => {
+test("asynchronous mode has no set; quorum mode begins with the primary and the streaming standbys", () => {
   const cluster = steadyCluster();
   assert.equal(wants(cluster, { gossip: heard(cluster, [2, 3]) }), null);
   cluster.apply({ type: "durabilityMode", mode: "quorum" });

@@ -147,7 +147,7 @@ test("a member keeps its id for one disk, and a new disk gets a new id that is n
   assert.equal(cluster.add(newMember("c")), 4);
 });
 
-test("a server of another database or another major version can not join", () => {
+test("a server with another database or major version cannot join", () => {
   const cluster = newCluster(["a"]);
   const add = { type: "addMember", member: newMember("b") } as const;
   cluster.refused({ ...add, systemIdentifier: "8", serverMajor: 15 }, "wrong-system-identifier");
@@ -155,7 +155,7 @@ test("a server of another database or another major version can not join", () =>
   cluster.refused({ ...add, systemIdentifier: "7", serverMajor: 16 }, "wrong-major");
 });
 
-test("the primary, the last data node and an unknown id can not be removed", () => {
+test("the primary, the last data node and an unknown ID cannot be removed", () => {
   const cluster = steadyCluster(["a", "w"]);
   cluster.refused({ type: "removeMember", id: 1 }, "is-primary");
   cluster.refused({ type: "removeMember", id: 9 }, "unknown-member");

@@ -16,7 +16,7 @@ const app = () => createApp({ view: standbyView, onRequestError: assert.fail });
 const get = (path: string, accept = "*/*", method = "GET") =>
   app().request(path, { method, headers: { Accept: accept } });
 
-test("/ is a page for browsers and a health check for everybody else", async () => {
+test("/ is a page for browsers and a health check for other clients", async () => {
   holder.PG_REPLICA_PAGE = files;
   const browser = "text/html,application/xhtml+xml,*/*;q=0.8";
   const page = await get("/", browser);

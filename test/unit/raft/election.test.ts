@@ -96,7 +96,7 @@ test("R18 (paper 5.4.1): logs compare by last term first, then by length", () =>
   assert.deepEqual(granted, [false, true]);
 });
 
-test("R19: who hears a live leader does not look at a higher term's request, unless the leader named the candidate", () => {
+test("R19: a node that hears a live leader ignores a higher term's request, unless the leader named the candidate", () => {
   const node = single();
   node.step({ type: "Heartbeat", from: 2, to: 1, term: 5, commit: 0, round: 0 }, 0);
   node.step(voteRequest(3, 9), electionTimeoutMs - 1);
@@ -161,7 +161,7 @@ test("R6, R19, R20: a node that was cut off comes back without disturbing the le
   assert.equal(net.status(3).term, net.status(1).term, "pre-votes raised no term");
 });
 
-test("R24: a node that hears nobody but is heard cannot depose the leader", () => {
+test("R24: a node that can send but not receive cannot depose the leader", () => {
   const net = new Network([1, 2, 3]);
   net.elect(1);
   net.cut.add("1>3");
@@ -170,7 +170,7 @@ test("R24: a node that hears nobody but is heard cannot depose the leader", () =
   assert.equal(net.status(1).term, 1);
 });
 
-test("R26: who is no voter, or knows no configuration, never campaigns by any path; it votes when asked (R36)", () => {
+test("R26: a non-voter, or a node without a configuration, never campaigns, but votes when asked (R36)", () => {
   const node = createRaftNode(optionsFor(1, emptyState(), () => 0));
   for (let now = 0; now < 10 * electionTimeoutMs; now += 100) node.tick(now);
   node.campaign(10 * electionTimeoutMs);
@@ -217,7 +217,7 @@ test("the end of the leader's connection waives stickiness and shortens the time
   assert.equal(node.status().role, "preCandidate");
 });
 
-test("a leader whose connections were made anew is heard before the short timers are over", () => {
+test("a leader whose connections were re-established is heard before the short timers expire", () => {
   const net = new Network([1, 2, 3]);
   net.elect(1);
   const { term } = net.status(1);

@@ -135,7 +135,7 @@ test("R26, R27: the leader of two removes itself and dies: the other one leads o
   assert.deepEqual(net.data(2), ["x"]);
 });
 
-test("R26: who is missing only from an uncommitted configuration may still campaign, without counting itself", () => {
+test("R26: a node that is missing only from an uncommitted configuration may campaign, without counting itself", () => {
   const net = new Network([1, 2]);
   net.elect(1);
   net.partition([1], [2]);

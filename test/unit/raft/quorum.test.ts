@@ -49,7 +49,7 @@ test("R32: a joint configuration commits what both halves hold", () => {
   );
 });
 
-test("without voters nothing is committed and nobody is elected", () => {
+test("without voters, nothing is committed and no leader is elected", () => {
   assert.equal(committedIndex(emptyConfiguration, new Map([[1, 5]])), 0);
   assert.equal(tallyVotes(emptyConfiguration, new Map([[1, true]])), "lost");
 });

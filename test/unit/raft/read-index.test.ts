@@ -67,7 +67,7 @@ test("a read on a follower is forwarded and comes back under the follower's own 
   assert.ok(tokens.every((token) => token.sequence < 0) && tokens[0]?.sequence !== tokens[1]?.sequence);
 });
 
-test("R54, R60: an answer that was not asked for in this life is dropped", () => {
+test("R54, R60: a response to a request from before a restart is dropped", () => {
   const net = new Network([1, 2, 3]);
   net.elect(1);
   net.node(2).step({ type: "ReadIndexResponse", from: 1, to: 2, term: 1, requestId: 1, index: 1 }, net.now);

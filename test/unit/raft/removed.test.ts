@@ -23,7 +23,7 @@ function removedWhileAway(): Network {
   return net;
 }
 
-test("R38: a removed node that campaigns is told since when it is no member, and stops campaigning", () => {
+test("R38: a removed node that campaigns is told the index of its removal, and stops campaigning", () => {
   const net = removedWhileAway();
   assert.equal(net.status(3).removedAt, 0);
   net.heal();
@@ -62,7 +62,7 @@ function member(commit: number, entries: readonly Entry[]): PersistentState {
   return { ...emptyState(), hardState: { term: 1, vote: 0, commit }, entries };
 }
 
-test("R38: who was never a member by what it knows committed is not removed, but not a member yet", () => {
+test("R38: a node that was never in a committed configuration treats itself as joining, not as removed", () => {
   const newcomer = createRaftNode(optionsFor(1, member(1, [configAt(1, 2, 3), configAt(2, 1, 2, 3)]), () => 0));
   newcomer.campaign(0);
   newcomer.step({ ...told, term: 1 }, 1);

@@ -39,7 +39,7 @@ test("R51: the leader of the own term, or of a later one in which it acknowledge
   assert.equal(node.status().term, 2, "what a leader of an older term counted may have been cut off since");
 });
 
-test("R51: whoever asks for a vote, or answers, proves a term or a committed log that was forgotten", () => {
+test("R51: vote requests and responses reveal a forgotten term or committed log", () => {
   for (const memory of [{ reachedTerm: 3 }, { heldIndex: 4 }]) {
     stops({ ...base, ...logEnd, ...memory, type: "PreVote", term: 3 });
     stops({ ...base, ...logEnd, ...memory, type: "RequestVote", term: 3, transfer: false });
@@ -98,7 +98,7 @@ test("R51: what a leader knew of its followers it still knows when it leads no m
   assert.throws(() => net.run(4 * electionTimeoutMs), RolledBackError);
 });
 
-test("R51: a young life gives no vote, but to the candidate that its leader names", () => {
+test("R51: a restarted node votes only for the candidate that its leader names", () => {
   const request = { ...base, ...logEnd, type: "RequestVote", transfer: false } as const;
   const node = restarted(electionTimeoutMs);
   node.tick(5000);
@@ -115,7 +115,7 @@ test("R51: a young life gives no vote, but to the candidate that its leader name
   assert.equal(asked.status().vote, 2);
 });
 
-test("R51: who asked during the grace is answered at its end, unless a leader was heard meanwhile", () => {
+test("R51: a request from the grace period is answered at its end, unless a leader was heard in between", () => {
   const answersAtEnd = (isLed: boolean) => {
     const node = restarted(electionTimeoutMs);
     node.tick(5000);

@@ -181,7 +181,7 @@ test("R22: a node in a higher term that the others do not listen to gets the lea
   assert.equal(net.status(3).leader, net.leaders()[0]);
 });
 
-test("R25: the election timeout is drawn anew at each change of role or term, within [E, 2E)", () => {
+test("R25: the election timeout is redrawn within [E, 2E) at each change of role or term", () => {
   const draws = [0, 0.5, 0.999, 0.25, 0.75];
   let drawn = 0;
   const voter = node(emptyState(votersOf(1, 2, 3)), () => draws[drawn++ % draws.length] as number);
@@ -353,7 +353,7 @@ test("R53: a term beyond reach is dropped in every message, and the last usable 
   assert.equal(reachable.status().term, 2 ** 32 + 1);
 });
 
-test("R56: the vote that a transfer asks for is forced for nobody but the target that the leader named", () => {
+test("R56: a transfer forces a vote only for the target that the leader named", () => {
   const net = new Network([1, 2, 3]);
   net.elect(1);
   net.run(300);
@@ -432,7 +432,7 @@ test("R21: a pre-candidate knows no leader, and grants another one's pre-vote", 
   assert.ok(answer?.type === "PreVoteResponse" && answer.granted);
 });
 
-test("R12: the log itself refuses to cut what is committed, whoever asks for it", () => {
+test("R12: the log refuses to truncate committed entries for any caller", () => {
   const log = new RaftLog(withLog([noop(1, 1), noop(2, 1), noop(3, 1)], 2, 2));
   assert.throws(() => log.appendMatching([noop(2, 2)]), RaftInvariantError);
   assert.deepEqual([log.lastIndex, log.lastTerm], [3, 1]);

@@ -102,7 +102,7 @@ test("R34: after an install the configuration is the snapshot's, and nothing of 
   );
 });
 
-test("R26, R43: while a snapshot is being installed nobody campaigns, and applying starts after it", () => {
+test("R26, R43: a node does not campaign while installing a snapshot, and applies entries only afterwards", () => {
   const node = createRaftNode(optionsFor(1, emptyState(votersOf(1)), () => 0));
   node.step(install(snapshotAt(5, 1, 1, 2), 1), 0);
   node.campaign(1);

@@ -28,7 +28,7 @@ export function storageConformance(name: string, make: (t: TestContext) => Promi
       await storage.close();
     });
 
-    it("gives back every kind of entry and the hard state after a restart", async (t) => {
+    it("returns every kind of entry and the hard state after a restart", async (t) => {
       const first = await make(t);
       await first.storage.persist({ hardState: { term: 2, vote: 3, commit: 0 }, entries: some, mustSync: true });
       const { storage } = await first.restart();

@@ -183,7 +183,7 @@ it("a state directory is locked once, and free again after release", async (t) =
   await (await lockStateDir(dir, 0)).release();
 });
 
-it("a holder knows when somebody waits for its lock", async (t) => {
+it("a holder knows when another process waits for its lock", async (t) => {
   const dir = await temporaryDir(t);
   const lock = await lockStateDir(dir, 0);
   assert.equal(lock.wanted, false);

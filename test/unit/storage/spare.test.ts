@@ -37,7 +37,7 @@ it("a node starts again, and again, and compacts its log, on a volume that is fu
   await storage.close();
 });
 
-it("who gets the lock has the room, and who does not takes it from nobody", async (t) => {
+it("the process that gets the lock frees the spare file, and one that does not leaves it alone", async (t) => {
   const place = await temporaryDir(t);
   await keepSpare(place);
   const lock = await lockStateDir(place, 0);

@@ -43,7 +43,7 @@ it("when it is full, the address that has most seats makes room, and a member fr
   assert.equal(lobby.count, 4);
 });
 
-it("who left does not count, and its end changes nothing", () => {
+it("a connection that left is not counted, and its close changes nothing", () => {
   const { lobby, admit } = setup({});
   const { socket, seat } = admit("10.0.0.1");
   seat?.leave(true);

@@ -15,7 +15,7 @@ it("a node joins under a name that means nothing in logs, terminals, pages and S
   }
 });
 
-test("what a stranger calls itself can not begin a line of the log, nor reach a terminal", () => {
+test("an unknown peer's name cannot start a log line or reach a terminal", () => {
   for (const name of ["x\nERROR:  all is lost", "x\r", "\u001b[2J", "\u009b2J", "x\u2028y", "\u202eabc"]) {
     const self = { clusterId: "", id: 0, name, incarnation: "" };
     const stranger = new Dialer({ self, to: 0, secret: Buffer.from("a guess"), check: () => undefined });
@@ -25,7 +25,7 @@ test("what a stranger calls itself can not begin a line of the log, nor reach a 
       assert.throws(
         () => acceptor.receive(stranger.hello),
         (error: Error) => {
-          assert.equal(error.message, "does not speak the protocol of pg_replica (expected a hello)");
+          assert.equal(error.message, "does not speak the pg_replica protocol (expected a hello)");
           return true;
         },
       );

@@ -139,7 +139,7 @@ it("HTTP, PostgreSQL and TLS clients and oversize frames are identified and disc
     [Buffer.from([0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f]), /looks like a PostgreSQL client/],
     [Buffer.from([0x16, 0x03, 0x01, 0x02, 0x00, 0x01]), /looks like TLS/],
     [oversize, /another protocol/],
-    [encodeFrame({ t: "hello", magic: "other" }), /does not speak the protocol of pg_replica/],
+    [encodeFrame({ t: "hello", magic: "other" }), /does not speak the pg_replica protocol/],
     [encodeFrame({ t: "hello", magic: "pg_replica", protocol: 99 }), /version 99 .* this node speaks versions? 1/],
   ];
   for (const [bytes, pattern] of cases) {
@@ -459,7 +459,7 @@ it("a command to join arrives with every field", async (t) => {
   assert.deepEqual(b.app[0]?.message, { kind: "propose", requestId: 1, command });
 });
 
-it("R38: a node that is no member here gets its answers on the connection that it opened", async (t) => {
+it("R38: a non-member gets its responses on the connection that it opened", async (t) => {
   const a = await startNode(t, 1);
   const b = await startNode(t, 2);
   b.transport.setPeers([{ id: 1, address: `127.0.0.1:${a.port}` }]);

@@ -46,7 +46,7 @@ it("begins one handshake at a time, and the addresses take turns", async () => {
   assert.deepEqual(started.slice(0, 3).sort(), ["flood", "flood", "member"]);
 });
 
-it("costs nothing for who says nothing, and forgets who has gone", async () => {
+it("costs nothing for a silent connection, and forgets a closed one", async () => {
   const { started, add, next } = setup();
   const silent = add("silent", false);
   add("first");
@@ -59,7 +59,7 @@ it("costs nothing for who says nothing, and forgets who has gone", async () => {
   silent.destroy();
 });
 
-it("closes who has closed without a word", () => {
+it("closes a connection whose peer closed without sending data", () => {
   const { started, add } = setup();
   const scan = add("scan", false);
   scan.readableLength = 0;
@@ -67,7 +67,7 @@ it("closes who has closed without a word", () => {
   assert.deepEqual([scan.destroyed, started], [true, []]);
 });
 
-it("closes who does not speak in time", async () => {
+it("closes a connection that sends nothing in time", async () => {
   const { started, add } = setup(1);
   const silent = add("silent", false);
   await once(silent, "close");

@@ -60,7 +60,7 @@ it("a certificate of the CA speaks for the node that it names and for no other, 
   assert.deepEqual(a.transport.connected(), []);
 });
 
-it("a name that begins with a dot is nobody's, whatever the certificate", async (t) => {
+it("a name that begins with a dot matches no certificate", async (t) => {
   const ours = authority(t);
   const a = await startNode(t, 1, { tls: ours.issue("DNS:n1") });
   const self = { ...identity(2), name: ".evil" };

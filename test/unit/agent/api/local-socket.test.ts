@@ -111,7 +111,7 @@ test("a socket that is in use is not taken over", async (context) => {
       async () => null,
       () => {},
     ).start(),
-    /another agent answers on/,
+    /another agent is listening on/,
   );
 });
 
@@ -123,6 +123,6 @@ test("a path that is too long for a Unix socket is refused by name", async () =>
       async () => null,
       () => {},
     ).start(),
-    /too long for a Unix socket/,
+    /is longer than \d+ bytes/,
   );
 });

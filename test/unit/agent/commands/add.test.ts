@@ -152,7 +152,7 @@ const servers: ReadonlyArray<readonly [string, World, RegExp]> = [
     { candidate: { isLoaded: false } },
     /runs without pg_replica \| Stop it and run pg_replica join there, which adopts/,
   ],
-  ["without a name", { candidate: { nodeId: "" } }, /has no pg_replica\.node_id \| Set it there/],
+  ["without a name", { candidate: { nodeId: "" } }, /pg_replica\.node_id is not set on .* \| Set it to a unique name/],
   [
     "out of recovery",
     { candidate: { inRecovery: false } },

@@ -285,7 +285,7 @@ test("remove() refuses the primary, the last data node, a stranger, and what wou
   assert.equal(await refusal(""), "no-node: no node was named. The nodes are: a, b, c.");
   assert.equal(
     await refusal("b", { dead: [3] }),
-    "no-majority: without b the cluster would have no majority: 1 of its 2 voters would be alive (not c). " +
+    "no-majority: removing b would leave no majority: only 1 of the remaining 2 voters are running (down: c). " +
       "Bring c back first, or remove that one instead.",
   );
   const witnesses = state({
@@ -295,7 +295,7 @@ test("remove() refuses the primary, the last data node, a stranger, and what wou
   });
   assert.equal(
     await refusal("b", { state: witnesses }),
-    "last-data-node: b is the last node that holds data. Join another one first.",
+    "last-data-node: b is the last node that holds data. Add another data node first.",
   );
 });
 
@@ -313,7 +313,7 @@ test("restart() stops the local server or forwards the request, and causes no fa
   assert.equal(await handleCommand(primary, "restart", { node: "b" }), "b was asked for restart");
   await assert.rejects(
     handleCommand(primary, "restart", { node: "a" }),
-    /a is the primary: its restart would be a failover/,
+    /a is the primary, and restarting it would cause a failover/,
   );
   assert.deepEqual(restarts, []);
   const { context: paused } = context({ restarts, state: state({ paused: true }) });
@@ -410,7 +410,7 @@ test("maintenance is asked for by name, and refused for the primary", async () =
     await handleCommand(viewing, "maintenance", { node: "b", on: true }),
     "b is in maintenance and may be stopped. While b is down, the loss of one more node stops writes. b gives up its vote when it stops, and regains it only while the other voters have a majority.",
   );
-  assert.equal(await handleCommand(ctx, "maintenance", { node: "b", on: false }), "b is in service again");
+  assert.equal(await handleCommand(ctx, "maintenance", { node: "b", on: false }), "b is back in service");
   assert.deepEqual(submitted, [
     { type: "maintenance", id: 2, on: true },
     { type: "maintenance", id: 2, on: false },

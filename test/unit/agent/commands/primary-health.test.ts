@@ -40,7 +40,7 @@ test("a primary is unhealthy if it is dead or has had no lease for a lease perio
   assert.equal(await isPrimaryHealthy(cluster(true, 50).options), false);
 });
 
-test("a failover that begins meanwhile is not waited for", async () => {
+test("a failover that begins during the command is not awaited", async () => {
   const { options, state } = cluster(true, 60_000);
   const answer = isPrimaryHealthy(options);
   state.phase = { kind: "promoted", holder: 3 };

@@ -101,6 +101,6 @@ test("a peer must match the member's name and state directory", () => {
   assert.match(refusal({ name: "c" }), /^member 2 is b, not c$/);
   assert.match(
     refusal({ incarnation: "other" }),
-    /another state directory .*: its state directory was copied or replaced$/,
+    /has state directory .* instead of .*, so the directory was copied or replaced$/,
   );
 });

@@ -102,5 +102,5 @@ test("an expiring certificate causes a warning at startup and then once a day", 
   const day = new Date(files.certificateEndMs ?? 0).toISOString().slice(0, 10);
   assert.match(said[0] ?? "", new RegExp(`tls_cert_file\\) expires on ${day}`));
   files.warnOfExpiry(startMs + 3 * 86_400_000);
-  assert.match(said[1] ?? "", new RegExp(`has expired on ${day}`));
+  assert.match(said[1] ?? "", new RegExp(`expired on ${day}`));
 });

@@ -103,7 +103,7 @@ class Holder {
 const later = (code: string, sqlState: string | null) =>
   new ServerError(code as "SERVER_DEADLINE", "it did not work", { sqlState });
 
-test("a primary whose data directory can not be read gives up its lease", async () => {
+test("a primary whose data directory cannot be read gives up its lease", async () => {
   const node = new Holder();
   const problem = new Error("cannot read global/pg_control: EACCES");
   node.lastCheckpoint = () => {

@@ -27,12 +27,12 @@ const hosts = new Map([
   ["b", [22]],
 ]);
 
-describe("bench: shares of a processor", () => {
+describe("bench: CPU shares", () => {
   it("leaves as much for each of nine nodes as for the client, and no more than a whole one", () => {
     assert.deepEqual([2, 8, 64].map(shareOfHost), [0.2, 0.8, 1]);
   });
 
-  it("finds the hierarchy that limits processor time, or says what to do", () => {
+  it("finds the hierarchy with the CPU controller, or says what to do", () => {
     const others = `cgroup ${hierarchy("memory")} cgroup rw 0 0
 cgroup2 ${hierarchy("hybrid", { "cgroup.subtree_control": "cpuset\n" })} cgroup2 rw 0 0\n`;
     const first = hierarchy("cpu", { "cpu.cfs_quota_us": "-1\n" });

@@ -13,12 +13,12 @@ describe("bench/failover: options", () => {
 
   it("compares sizes by a killed postmaster, and with nothing else in the same run", () => {
     assert.deepEqual(read("--sizes").causes, ["postmaster"]);
-    assert.throws(() => read("--sizes", "--with-patroni"), /--sizes and --with-patroni are two runs/);
+    assert.throws(() => read("--sizes", "--with-patroni"), /--sizes and --with-patroni cannot be combined/);
     assert.throws(() => read("--sizes", "--nodes", "5"), /--sizes has its own sizes/);
     assert.throws(() => read("--sizes", "--cause", "disk"), /without --sizes/);
   });
 
-  it("refuses clusters and timeouts that can not be", () => {
+  it("rejects invalid cluster sizes and timeouts", () => {
     assert.throws(() => read("--nodes", "2"), /--nodes takes a number from 3 to 9/);
     assert.throws(() => read("--failover-timeout-ms", "499"), /--failover-timeout-ms takes a number from 500/);
   });

@@ -35,7 +35,7 @@ test("a wrong argument is named", () => {
     [["--rounds=-1"], /--rounds/],
     [["--proposals", "1e6"], /--proposals/],
     [["--lease", "499"], /--lease takes a whole number from 500/],
-    [["--quick", "--docs"], /--quick measures nothing/],
+    [["--quick", "--docs"], /--quick cannot be combined/],
     [["--round", "3"], /--round/],
     [["3"], /3/],
   ];

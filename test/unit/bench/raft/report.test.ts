@@ -30,7 +30,7 @@ test("percentiles lie between the values", () => {
   assert.deepEqual(summarize([3, 1, 2]), { median: 2, min: 1, max: 3, values: [3, 1, 2] });
 });
 
-test("the timers alone: more followers notice sooner, and nobody notices a silent leader before its timeout", () => {
+test("the timers alone: more followers notice sooner, and none notices a silent leader before its timeout", () => {
   const silent = [2, 3, 5, 9].map((size) => idealTimeouts("silent", size, 1000, 0));
   assert.equal(silent[0], 1.5, "one follower: the median of [E, 2E)");
   assert.deepEqual(

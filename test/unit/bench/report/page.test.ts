@@ -103,7 +103,7 @@ describe("bench/report", () => {
     assert.match(plots.get("failover.svg") ?? "", />5 ms</);
   });
 
-  it("tells how much of the processors the host withheld, where a result has that", () => {
+  it("shows the steal time if a result has it", () => {
     const failover = { failoverTimeoutMs: 2000, values: { postmaster: [200] }, load: [0.5] };
     assert.doesNotMatch(report({ failover: kept(failover), overhead: kept(overhead) }).page, /steal time/);
     const { page } = report({
@@ -114,7 +114,7 @@ describe("bench/report", () => {
     assert.match(page, /steal time 0\.5 %/);
   });
 
-  it("shows sizes on shares of a processor without the floors that are meant for whole ones", () => {
+  it("shows sizes on CPU shares without the targets for whole CPUs", () => {
     const points = [1000, 1100].map((postmaster, at) =>
       evaluateFailover(
         { rounds: 1, causes: ["postmaster"], nodes: 3 + 6 * at, failoverTimeoutMs: 3000, quorum: false },

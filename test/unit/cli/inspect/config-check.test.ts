@@ -52,14 +52,14 @@ test("each mistake is reported with its setting and a fix", () => {
     [{ "pg_replica.node_id": "" }, "error", "pg_replica.node_id", /not set/],
     [{ "pg_replica.node_id": "Node" }, "error", "pg_replica.node_id", /lower case/],
     [{ "pg_replica.peers": "a" }, "error", "pg_replica.peers", /name=host:port/],
-    [{ "pg_replica.raft_port": "7500" }, "error", "pg_replica.peers", /listens on port 7400.*7500/],
+    [{ "pg_replica.raft_port": "7500" }, "error", "pg_replica.peers", /on port 7400.*7500/],
     [{ "pg_replica.peers": "" }, "error", "pg_replica.peers", /names no other node/],
     [{ "pg_replica.peers": "", "pg_replica.bootstrap": "on" }, "warning", "pg_replica.peers", /cannot fail over/],
     [
       { "pg_replica.peers": "a=10.0.0.1:7400,b=10.0.0.2:7400" },
       "warning",
       "pg_replica.peers",
-      /2 nodes survive the loss of 0/,
+      /2 nodes tolerate only as many failures \(0\)/,
     ],
     [{ "pg_replica.advertise_dsn": "" }, "warning", "pg_replica.advertise_dsn", /not set/],
     [{ "pg_replica.advertise_dsn": "host=localhost" }, "error", "pg_replica.advertise_dsn", /cannot reach/],
@@ -131,5 +131,5 @@ test("a certificate is reported from 30 days before it expires", () => {
   };
   assert.deepEqual(ending("2026-01-31"), []);
   assert.deepEqual(ending("2026-01-30"), ["warning: /tls/a.crt expires on 2026-01-30"]);
-  assert.deepEqual(ending("2025-12-31"), ["error: /tls/a.crt has expired on 2025-12-31"]);
+  assert.deepEqual(ending("2025-12-31"), ["error: /tls/a.crt expired on 2025-12-31"]);
 });

@@ -90,9 +90,9 @@ test("an impossible plan is refused before anything is restarted", () => {
   assert.equal(refusal({}, { phase: "recruit" }), "1: there is no healthy primary");
   assert.equal(refusal({ candidate: "a" }), '2: cannot promote node "a": it is the primary');
   assert.equal(refusal({ candidate: "w" }), "2: w is a witness: it has no server");
-  assert.equal(refusal({ rolling: false }), "2: name one node, or use --rolling for all of them");
-  assert.equal(refusal({ node: "b" }), "2: name one node, or use --rolling for all of them");
-  assert.equal(refusal({ rolling: false, node: "a" }), "2: a is the primary: its restart would be a failover");
+  assert.equal(refusal({ rolling: false }), "2: specify a node, or --rolling for all nodes");
+  assert.equal(refusal({ node: "b" }), "2: specify a node, or --rolling for all nodes");
+  assert.equal(refusal({ rolling: false, node: "a" }), "2: a is the primary, and restarting it would cause a failover");
   assert.equal(refusal({ rolling: false, node: "x" }), '2: there is no node "x"');
   assert.equal(refusal({ rolling: false, node: "b", candidate: "c" }), "2: --candidate requires --rolling");
 });

@@ -27,7 +27,7 @@ test("force-quorum is refused if another survivor has already formed a cluster",
   refuseOthers(state, voters, [survivor(null)]);
 });
 
-test("an operator is told what may be lost, and who may have more", () => {
+test("an operator is told what may be lost, and which nodes may have more WAL", () => {
   const control = { minRecoveryPoint: "0/8000", checkpointLsn: "0/7000" };
   assert.deepEqual(describeLosses(state, own, control, [survivor(state.clusterId), { member: other, view: null }]), [
     "Quorum mode was on: commits were acknowledged once 2 of 3 nodes had them. Some may be on a, c only.",

@@ -36,7 +36,7 @@ test("invalid witness options are refused with a hint", () => {
   );
   assert.equal(
     refusal({ peers: "w=10.0.0.1:7400" }),
-    "2: --peers names no data node. Name the nodes of the cluster: a=HOST:7400,...",
+    "2: --peers lists no data node. List the nodes of the cluster: a=HOST:7400,...",
   );
   assert.equal(refusal({ logLevel: "loud" }), '2: invalid log level "loud". Use one of: debug, info, warning, error.');
 });

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { serversIn } from "../../../../src/postgres/prepare/processes.js";
 
-test("a server is found by its program, also when that was renamed, replaced or removed meanwhile", async (t) => {
+test("a server is found by its executable, even after that was renamed, replaced or removed", async (t) => {
   const directory = mkdtempSync(join(tmpdir(), "pgr-"));
   t.after(() => rmSync(directory, { recursive: true, force: true }));
   const program = join(directory, "postgres");

@@ -8,7 +8,7 @@ test("a list is written as any k of the members' names, and read back", () => {
   assert.deepEqual(parseSyncList(formatSyncList(list)), list);
 });
 
-test("nobody to wait for is no list", () => {
+test("a set without standbys gives an empty list", () => {
   assert.equal(formatSyncList({ members: [2], acks: 0 }), "");
   assert.equal(parseSyncList(""), null);
 });
