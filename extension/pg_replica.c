@@ -104,7 +104,7 @@ refuse_if_there(const char *directory, const char *name)
 		ereport(FATAL,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("pg_replica: this server must rejoin its cluster before it can start"),
-				 errdetail("\"%s\" says that a rejoin is pending or was interrupted.", path),
+				 errdetail("File \"%s\" records a pending or interrupted rejoin.", path),
 				 errhint("Run \"pg_replica prepare -D %s\" before each start, as a systemd ExecStartPre or in the "
 						 "container's entry point.", DataDir)));
 	if (errno != ENOENT && errno != ENOTDIR)
@@ -132,7 +132,7 @@ check_configuration(void)
 	if (pg_replica_node_id[0] == '\0')
 		ereport(FATAL,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
-				 errmsg("pg_replica: this node has no name"),
+				 errmsg("pg_replica: pg_replica.node_id is not set"),
 				 errhint("Set pg_replica.node_id in postgresql.conf, for example pg_replica.node_id = 'db1'; or set "
 						 "pg_replica.enabled = off.")));
 	socket_path = pg_replica_socket_path(&problem);
@@ -204,8 +204,9 @@ skip_recovery(void)
 }
 
 /*
- * Start without an upstream: only the agent knows, once it has heard from a majority, whom this node may follow. The
- * file is rewritten and the value in memory cleared as if read from it, so that the agent's ALTER SYSTEM applies.
+ * Start without an upstream, because only the agent knows which primary this node may follow, once it has heard from a
+ * majority. The value is cleared in the file, and in memory as if it had been read from the file, so that the agent's
+ * ALTER SYSTEM applies.
  */
 static void
 clear_upstream(void)
@@ -271,10 +272,10 @@ force_setting(const char *name, const char *value)
 static void
 force_settings(void)
 {
-	/* A crash must end the server, so that the next start comes through here. */
+	/* A crash must stop the server, so that the next start runs these checks. */
 	force_setting("restart_after_crash", "off");
 	force_setting("hot_standby", "on");
-	/* pg_rewind needs hint bits in the WAL, by this or by checksums. */
+	/* pg_rewind needs either this setting or data checksums. */
 	if (!DataChecksumsEnabled())
 		force_setting("wal_log_hints", "on");
 	/* No standby can replay WAL written at level minimal. */
@@ -284,7 +285,7 @@ force_settings(void)
 	/* A pledge needs the startup process's wait event. */
 	force_setting("track_activities", "on");
 #endif
-	/* A standby that lost its receiver would sleep 5 s before it looks at a promotion request. */
+	/* Otherwise a standby without a WAL receiver sleeps for 5 s before it notices a promotion request. */
 	force_setting("wal_retrieve_retry_interval", "500ms");
 }
 
@@ -428,7 +429,7 @@ _PG_init(void)
 	pg_replica_define_settings(real);
 	if (disabled_by_environment())
 		SetConfigOption("pg_replica.enabled", "off", PGC_POSTMASTER, PGC_S_OVERRIDE);
-	/* Also in `postgres -C shared_memory_size`, which must count it. */
+	/* This also runs for `postgres -C shared_memory_size`, which must include our shared memory. */
 	pg_replica_install_shared_memory();
 	if (real && !pg_replica_enabled && !disabled_by_environment())
 		refuse_second_primary();

@@ -6,11 +6,11 @@ import type { Programs } from "./run.js";
 
 export interface FailoverOptions extends Conditions, Programs {
   readonly json: boolean;
-  /** Several sizes in turns, each server with the same share of a processor. */
+  /** Alternate between several cluster sizes, giving each server the same CPU share. */
   readonly sizes: boolean;
-  /** The same on a cluster that Patroni manages. */
+  /** Also measure a cluster that Patroni manages. */
   readonly withPatroni: boolean;
-  /** What an earlier run has measured is not measured again. */
+  /** Reuse the results of an interrupted run. */
   readonly resume: boolean;
 }
 
@@ -55,10 +55,10 @@ export function readOptions(args: readonly string[]): FailoverOptions {
   const withPatroni = values["with-patroni"];
   if (withPatroni && nodes !== undefined) throw new Error("--with-patroni compares clusters of three nodes");
   const [run, other] = (["sizes", "with-patroni"] as const).filter((name) => values[name]);
-  if (other !== undefined) throw new Error(`--${run} and --${other} are two runs`);
+  if (other !== undefined) throw new Error(`--${run} and --${other} cannot be combined`);
   if (sizes && (nodes ?? timeout) !== undefined) throw new Error(`--${run} has its own sizes and timeouts`);
   if (run !== undefined && values.cause?.split(",").includes("disk"))
-    throw new Error(`--cause disk is measured without --${run}`);
+    throw new Error(`--cause disk cannot be combined with --${run}`);
   return {
     ...{ json, keep, quorum, sizes, resume, withPatroni },
     rounds: numberIn("--rounds", values.rounds, 1, 1000),

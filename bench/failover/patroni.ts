@@ -1,4 +1,4 @@
-/** The same client and the same faults on a cluster that Patroni manages, at two speeds. */
+/** Runs the same client and faults against a Patroni cluster, with two sets of timeouts. */
 import { loadavg } from "node:os";
 import { join } from "node:path";
 import Table from "cli-table3";
@@ -50,7 +50,7 @@ function runPatroni(
       settings: serverSettings,
     });
     const run = async () => {
-      note(`making a cluster of three nodes: ${name}`);
+      note(`creating a cluster of three nodes: ${name}`);
       await cluster.start();
       await prepareTable(cluster.config((await cluster.steady()).name), table);
       return runRounds(cluster, causes, rounds);

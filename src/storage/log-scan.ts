@@ -10,13 +10,14 @@
  * Damage looks like a torn tail if it affects exactly the last batch and its seal, or occurs before the seal reaches
  * disk. Every open rewrites the file into one first batch.
  */
+import { describeError } from "../control/errors.js";
 import type { ScannedBatch } from "./batch-codec.js";
 import { baseFlag, batchFormatVersion, batchMagic, readBatch, readHeader, sealFlag } from "./batch-codec.js";
 import { corrupt, StorageError } from "./errors.js";
 
 export interface LogScan {
   readonly batches: readonly ScannedBatch[];
-  /** Bytes of an unacknowledged last batch that are to be dropped; the zeros of the allocation do not count. */
+  /** The size of an unacknowledged last batch that must be dropped, excluding preallocated zeros. */
   readonly tornBytes: number;
   /** The last batch is known to be synced by a seal. */
   readonly sealed: boolean;
@@ -64,7 +65,7 @@ function read(path: string, file: Buffer, offset: number): ScannedBatch | null {
     return readBatch(file, offset);
   } catch (error) {
     // The checksum matches, so the batch was written this way and the disk is not at fault.
-    throw corrupt(path, `the batch at byte ${offset} cannot be decoded (${String(error)})`);
+    throw corrupt(path, `the batch at byte ${offset} cannot be decoded (${describeError(error)})`);
   }
 }
 
@@ -76,7 +77,7 @@ function fits(batch: ScannedBatch, previous: ScannedBatch | undefined): boolean 
   return !isBase && batch.sequence === previous.sequence + 1 && batch.previousCrc === previous.crc;
 }
 
-/** The size is synced before a batch is written into it: no crash makes a file shorter again. */
+/** The size is synced before a batch is written, so a crash cannot shorten the file. */
 function checkLength(path: string, file: Buffer, batch: ScannedBatch): void {
   if (file.length >= batch.allocatedBytes) return;
   throw corrupt(
@@ -94,13 +95,13 @@ function damagedStart(path: string, file: Buffer): StorageError {
   return corrupt(path, "the first batch is damaged, although it was flushed when the file was created");
 }
 
-/** Whatever is found after the damage tells whether the damaged batch was known to be synced. */
+/** Data after the damage shows whether the damaged batch was known to be synced. */
 function checkTorn(path: string, file: Buffer, damaged: number, last: ScannedBatch): void {
   const sequence = last.sequence + 1;
   for (let at = file.indexOf(batchMagic, damaged); at !== -1; at = file.indexOf(batchMagic, at + 1)) {
     const header = safeHeader(file, at);
     if (header === null) continue;
-    // The batch's own, half-written header, or a mark in its place.
+    // This is the batch's own partly written header, or a seal at its position.
     if (header.sequence <= sequence && header.knownSynced < sequence) continue;
     throw corrupt(
       path,

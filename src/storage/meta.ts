@@ -1,7 +1,9 @@
 /** The `meta` file identifies the node that owns a state directory (docs/internals/decisions.md D3, D4). */
+
 import { stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import * as v from "valibot";
+import { describeIssues } from "../control/errors.js";
 import { decodeCheckedJson, readCheckedJson, writeCheckedJson } from "./checked-json.js";
 import { realDisk } from "./disk.js";
 import { attempt, corrupt, StorageError } from "./errors.js";
@@ -40,7 +42,7 @@ function parseMeta(path: string, value: unknown): Meta {
   const parsed = v.safeParse(metaSchema, value);
   if (parsed.success) return parsed.output;
   checkFormat(path, value);
-  throw corrupt(path, `it does not describe a node (${v.summarize(parsed.issues).replaceAll("\n", " ")})`);
+  throw corrupt(path, `it does not describe a node: ${describeIssues(parsed.issues)}`);
 }
 
 /** A later version may add a format; say so instead of calling it damage. */
@@ -57,7 +59,7 @@ export function checkFormat(path: string, value: unknown): void {
 
 /**
  * Makes an unused directory (0700) the state directory of one node. `meta` is written last: a directory that has it
- * has a Raft log too, so that a log that is missing later is known to be lost.
+ * has a Raft log too, so a missing log can later be recognized as lost.
  *
  * @param home where the files will be used, when not here.
  * @throws StorageError STORAGE_IN_USE when the directory is formatted or holds Raft state.
@@ -103,10 +105,9 @@ async function refuseNodeState(dir: string): Promise<void> {
 }
 
 /**
- * Completes the identity: name and incarnation stay, and what was left open (cluster id, system identifier, Raft id)
- * is set once.
- *
- * @throws StorageError STORAGE_FOREIGN when it would become another identity, STORAGE_MISSING when not formatted.
+ * Completes the identity. The name and incarnation never change, and the cluster ID, system identifier and Raft ID can
+ * each be set once.
+ * @throws StorageError STORAGE_FOREIGN if a value would change, or STORAGE_MISSING if the directory is not formatted
  */
 export async function writeMeta(dir: string, meta: Meta): Promise<void> {
   const path = metaPath(dir);
@@ -194,7 +195,8 @@ const expectedNames = [
 ] as const;
 
 /**
- * Refuses a state directory of another node, server or cluster, naming both. Facts that `meta` leaves open match.
+ * Refuses a state directory of another node, server or cluster, naming both. Fields that are not set in `meta` match
+ * anything.
  *
  * @throws StorageError STORAGE_FOREIGN
  */

@@ -6,6 +6,7 @@
  *   4  format version (u32) 24  configuration length (u32)   40  configuration (JSON), then data
  *   8  index (u64)          28  data length (u64)
  */
+import { describeError } from "../control/errors.js";
 import { emptyConfiguration } from "../raft/configuration.js";
 import type { Snapshot } from "../raft/types.js";
 import { parseConfiguration, readInteger } from "./batch-codec.js";
@@ -36,7 +37,7 @@ function snapshotCrc(bytes: Buffer): number {
   return crc32c(bytes.subarray(headerBytes), crc32c(bytes.subarray(0, 36)));
 }
 
-/** Pure. @throws StorageError when a single bit is wrong. */
+/** Pure. @throws StorageError if any bit is wrong */
 export function decodeSnapshot(path: string, bytes: Buffer): Snapshot {
   if (bytes.length < headerBytes || !bytes.subarray(0, 4).equals(magic)) {
     throw corrupt(path, "this is not a snapshot, or its first bytes are damaged");
@@ -54,8 +55,8 @@ export function decodeSnapshot(path: string, bytes: Buffer): Snapshot {
   try {
     return decodeBody(bytes);
   } catch (error) {
-    // The checksum is right and the contents are not: this was written so, and no disk did it.
-    throw corrupt(path, `the snapshot cannot be decoded (${String(error)})`);
+    // The checksum matches, so the invalid content was written that way and is not disk damage.
+    throw corrupt(path, `the snapshot cannot be decoded (${describeError(error)})`);
   }
 }
 

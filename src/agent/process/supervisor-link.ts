@@ -162,7 +162,7 @@ type Waiter = { readonly resolve: (value: never) => void; readonly reject: (erro
 
 /** The supervisor's output buffer. A status grows with the number of walsenders. */
 const maxLineBytes = 1024 * 1024;
-/** A worker that does not answer for this long is frozen or gone; the lease then runs out by itself. */
+/** A worker that does not answer within this time is frozen or gone. The lease then expires by itself. */
 const requestTimeoutMs = 2000;
 
 export class SupervisorLink {
@@ -245,7 +245,7 @@ export class SupervisorLink {
     const id = this.#nextId++;
     return new Promise<T>((resolve, reject) => {
       if (this.#socket.destroyed) {
-        reject(new AgentError("supervisor-gone", "the supervisor of this server is gone"));
+        reject(new AgentError("supervisor-gone", "the supervisor has exited"));
         return;
       }
       const timer = setTimeout(() => {
@@ -320,7 +320,7 @@ export class SupervisorLink {
   #closed(): void {
     for (const waiter of this.#waiters.values()) {
       clearTimeout(waiter.timer);
-      waiter.reject(new AgentError("supervisor-gone", "the supervisor of this server is gone"));
+      waiter.reject(new AgentError("supervisor-gone", "the supervisor has exited"));
     }
     this.#waiters.clear();
     this.events.onSupervisorGone();

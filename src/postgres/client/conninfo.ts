@@ -20,7 +20,7 @@ export class ConninfoError extends Error {
   }
 }
 
-/** Every keyword that libpq 13 to 18 knows; another one would be refused by PostgreSQL's own tools. */
+/** Every keyword that libpq 13 to 18 recognizes. PostgreSQL's own tools would reject any other. */
 const keywords: ReadonlySet<string> = new Set(
   (
     "service user password passfile channel_binding connect_timeout dbname host hostaddr port client_encoding " +
@@ -47,7 +47,7 @@ const isBlank = (character: string | undefined): boolean =>
 
 /**
  * Reads a libpq connection string: `keyword=value ...` or a `postgresql://` URI (several hosts allowed).
- * A repeated keyword: the last one counts, as in libpq.
+ * If a keyword is repeated, the last value applies, as in libpq.
  * @throws ConninfoError
  */
 export function parseConninfo(text: string): Map<string, string> {
@@ -86,7 +86,7 @@ function parseKeywordValue(text: string): Map<string, string> {
 /** Quotes `word` for a message, unless it could be the rest of a password that contains a space. */
 function nameWord(word: string, previous: string | null): string {
   if (previous !== null && secretKeywords.has(previous)) {
-    return `the word that follows "${previous}=..." (quote a value that contains blanks)`;
+    return `the word that follows "${previous}=..." (quote a value that contains spaces)`;
   }
   return `"${word}"`;
 }
@@ -116,7 +116,7 @@ function readValue(text: string, start: number, keyword: string): { text: string
 function store(result: Map<string, string>, keyword: string, value: string, at: number, previous: string | null) {
   if (!keywords.has(keyword)) {
     const shown = nameWord(keyword, previous);
-    throw new ConninfoError("CONNINFO_KEYWORD", `${shown} is not a connection option of libpq`, at + 1);
+    throw new ConninfoError("CONNINFO_KEYWORD", `${shown} is not a libpq connection option`, at + 1);
   }
   result.set(keyword, value);
 }
@@ -239,12 +239,12 @@ function quoteValue(keyword: string, value: string): string {
   return `'${value.replace(/[\\']/g, "\\$&")}'`;
 }
 
-/** `dsn` with parameters set (or, for null, taken out), in keyword/value form. */
+/** Returns `dsn` in keyword/value form with the given parameters set, or removed if they are null. */
 export function withParameters(dsn: string, changes: Readonly<Record<string, string | null>>): string {
   const parameters = parseConninfo(dsn);
   for (const [keyword, value] of Object.entries(changes)) {
     if (!keywords.has(keyword)) {
-      throw new ConninfoError("CONNINFO_KEYWORD", `"${keyword}" is not a connection option of libpq`, null);
+      throw new ConninfoError("CONNINFO_KEYWORD", `"${keyword}" is not a libpq connection option`, null);
     }
     if (value === null) parameters.delete(keyword);
     else parameters.set(keyword, value);
