@@ -365,7 +365,7 @@ const attacks: ReadonlyArray<readonly [string, (attempt: Attempt) => Promise<voi
         });
         assert.deepEqual([tried.status, tried.stdout.trim()], [3, "EACCES"]);
       }
-      for (const line of ["{}\n", "x".repeat(100_000), `{"command":"pause","args":[]}\n`, "\0\n"]) {
+      for (const line of ["{}\n", "x".repeat(300_000), `{"command":"pause","args":[]}\n`, "\0\n"]) {
         const answer = await until(connect(node.socketPath), (socket) => socket.write(line), "connect");
         // A line that is too long may be cut off before its answer has come.
         assert.match(

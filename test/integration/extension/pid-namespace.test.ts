@@ -5,7 +5,7 @@ import { NamespacedServer } from "./pid-namespace.js";
 import { serverMajor, until } from "./server.js";
 
 /** What PostgreSQL says of a process that it takes for a crashed backend. */
-const crash = /terminating any other active server processes|was terminated by signal/;
+const crash = /terminating any other active server processes|\(PID \d+\) was terminated by signal/;
 
 const zombies = (container: NamespacedServer) => container.processes().filter(({ state }) => state === "Z");
 

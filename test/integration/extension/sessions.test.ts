@@ -265,7 +265,7 @@ describe("sessions that have written when the lease ends", () => {
     const written = ["replicating", "written"];
     await until("the end of the sessions that have written", () => written.every((name) => ended.includes(name)));
     await until("the line in the log", () =>
-      server.log().includes("ending 2 sessions whose transactions have written"),
+      server.log().includes("terminating 2 sessions whose transactions have written"),
     );
     for (const [name, client] of Object.entries(clients)) {
       if (!written.includes(name)) assert.deepEqual((await client.query("SELECT 1 AS one")).rows, [{ one: 1 }], name);

@@ -326,7 +326,7 @@ describe("a standby that is behind the fork", () => {
     for (const name of [history, segment]) own(wal(standby, name));
     const result = await standby.prepare();
     assert.equal(readFileSync(wal(standby, history), "latin1").trim().split("\n").at(-1), fork);
-    assert.match(result.text, new RegExp(`completed ${segment}`));
+    assert.match(result.text, new RegExp(`repaired ${segment}`));
     standby.standAlone();
     standby.start();
     assert.equal(await standby.value("SELECT count(*)::int FROM kept"), 5000);
