@@ -33,7 +33,7 @@ export function onHeartbeatResponse(s: NodeState, m: MessageOf<"HeartbeatRespons
   const peer = answeringPeer(s, m.from);
   if (peer === undefined) return;
   peer.probePaused = false;
-  // An unanswered snapshot was lost. Send it again, or the follower would wait forever.
+  // A snapshot that got no response was lost. Send it again, or the follower would wait forever.
   if (peer.state === "snapshot" && s.now - peer.snapshotSentAtMs >= s.options.electionTimeoutMs) peer.snapshotFailed();
   if (peer.match < s.log.lastIndex || peer.state === "probe") replicateTo(s, peer, true);
   onRoundAcked(s, peer, m.round);

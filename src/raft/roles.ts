@@ -35,7 +35,7 @@ export function becomePreCandidate(s: NodeState): void {
   invariant(s.role !== "leader", "a leader does not campaign");
   if (s.role !== "preCandidate") s.preVoteSinceMs = s.now;
   s.role = "preCandidate";
-  // Without this, two followers of a dead leader would reject each other forever (R21).
+  // Without this, two followers of a dead leader refuse each other for ever (R21).
   s.leader = 0;
   leaveVolatileState(s);
   s.votes.set(s.id, true);
