@@ -8,10 +8,11 @@ import type { Browser, Page } from "playwright-core";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { expectAccessible, launchBrowser } from "./browser.js";
 import { expectOnePromotion, names, standing } from "./checks.js";
+import { pgReplica } from "./commands.js";
 import { configureHttpToken } from "./http-token.js";
 import { useCluster } from "./scenario.js";
 
-/** docs/images when the pictures there are to be made anew; otherwise nothing is kept. */
+/** Where to save the screenshots, or null to discard them. */
 const images =
   process.env.UPDATE_SCREENSHOTS === "1" ? fileURLToPath(new URL("../../../../docs/images", import.meta.url)) : null;
 const deadlineMs = 30_000;
@@ -105,12 +106,16 @@ scenario("it shows the cluster, in light and dark, without a fault of access or 
   const policy = headers.get("content-security-policy") ?? "";
   assert.match(policy, /default-src 'none'; script-src 'self'; style-src 'self'/);
   assert.doesNotMatch(policy, /unsafe|\*/);
+  const named = await pgReplica(cluster, primary, "config", "set", "name=orders", "--yes");
+  assert.equal(named.code, 0, named.err);
   for (const scheme of ["light", "dark"] as const) {
     await onPage(
       cluster,
       standby,
       async (page) => {
         await sees(page, "#pill", "healthy");
+        await sees(page, "h1", "orders");
+        await sees(page, "#outlook", "Failover would work now");
         await sees(page, "#headline", `${primary} is the primary and accepts writes; 2 of 2 standbys are streaming.`);
         await sees(page, `.node[data-member=${primary}]`, "Primary");
         for (const name of [standby, other]) {
