@@ -17,6 +17,7 @@ import { CliError, exitCodes, hintOf } from "../errors.js";
 import { formatted, parseFormat, prettyTable, type Rows } from "../output/formats.js";
 import type { Terminal } from "../output/terminal.js";
 import { findBindir } from "../setup/bindir.js";
+import { isNeverPromoted } from "../setup/first-node.js";
 import { isLoopback, nodeId, type Peer, parsePeers } from "../setup/peers.js";
 import { freshFindings } from "./doctor.js";
 
@@ -396,13 +397,6 @@ function checkExpiry(setting: string, path: string, endMs: number, nowMs: number
   if (text === null) return [];
   const level = endMs <= nowMs ? "error" : "warning";
   return [{ level, setting, problem: `${path} ${text}`, fix: "Replace it and its key, and reload." }];
-}
-
-function isNeverPromoted(tags: string): boolean {
-  return parseList(tags).some((tag) => {
-    const [name, value = "on"] = tag.split("=").map((part) => part.trim());
-    return name === "nofailover" ? parseBoolean(value) === true : name === "failover_priority" && Number(value) === 0;
-  });
 }
 
 function checkRest({ pgdata, settings }: ConfigFacts): Finding[] {

@@ -12,6 +12,7 @@ import { majorVersionOf } from "../../postgres/prepare/index.js";
 import { readControlFile } from "../../postgres/server/control-file.js";
 import { isServerRunning } from "../../postgres/server/postmaster.js";
 import { CliError } from "../errors.js";
+import { requirePromotable, restoreHint } from "../setup/first-node.js";
 import { holdsServer, serverMajor } from "../setup/preconditions.js";
 import { debianClusters, debianFile } from "./debian.js";
 import type { SetupFlags } from "./flags.js";
@@ -22,6 +23,7 @@ import { type Plan, serverUser } from "./layout.js";
 export async function planAdoption(draft: Plan, flags: SetupFlags): Promise<Plan> {
   const plan = { ...draft, ...findServer(flags) };
   await requireAdoptable(plan);
+  if (plan.role === "first") await requirePromotable(plan, plan.set);
   const setting = (name: string) => readOwnSetting({ ...plan, name });
   const port = Number(await setting("port"));
   if (flags.port !== undefined && flags.port !== port) {
@@ -69,7 +71,7 @@ async function requireAdoptable({ pgdata, bindir, role, debianCluster }: Plan): 
     throw refuse(`it needs PostgreSQL ${major}`, "Install pg_replica for that version, and select it with --bindir.");
   }
   if (role === "first" && existsSync(join(pgdata, "pg_replica", "meta"))) {
-    throw refuse("it is already a pg_replica node", "It needs no setup.");
+    throw refuse("it has the state directory of a pg_replica node", restoreHint);
   }
   if (role === "standby" && !existsSync(join(pgdata, "standby.signal"))) {
     throw refuse("it is not a standby", "Omit --adopt to clone the primary into a new directory.");

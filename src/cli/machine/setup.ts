@@ -135,11 +135,12 @@ async function startNode({ flags, plan, service, terminal }: Run): Promise<void>
   await service.start();
   terminal.note(`waiting for node "${plan.nodeId}" (to see its log, run "${service.logCommand}")`);
   const problem = await missingAfter(flags.timeout * 1000, 250, async () => {
-    const { self, members, quorum } = await readView(await findAgent(targetOf(plan)));
+    const { self, members, quorum, waitingFor } = await readView(await findAgent(targetOf(plan)));
     const member = members.find(({ id }) => id === self.id);
     if (!quorum || member === undefined) return "it is not connected to a majority of the cluster";
     if (member.raftRole !== "voter" && member.raftRole !== "leader") return "it is not a voter yet";
-    return member.role === "witness" || self.writable || member.state === "streaming" || `it is ${member.state}`;
+    if (member.role === "witness" || self.writable || member.state === "streaming") return true;
+    return waitingFor ?? `it is ${member.state}`;
   });
   if (problem === null) return;
   throw new CliError(

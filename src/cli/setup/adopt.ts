@@ -32,6 +32,7 @@ import { CliError } from "../errors.js";
 import { confirm, type Terminal } from "../output/terminal.js";
 import { checkAdvertisedRole, socketDsn } from "./adopt-role.js";
 import { describeSecret, makeSecret } from "./cluster-secret.js";
+import { isStandby, requirePromotable } from "./first-node.js";
 import { hbaLines, type NodeFlags, nodeSettings, requireSocketDirectory, stateDirectory } from "./node-options.js";
 import { requireValidSettings, requireWritableFile, serverMajor } from "./preconditions.js";
 import { addReplicationRole, makeReplicationRole, planReplicationRole } from "./replication-role.js";
@@ -54,13 +55,7 @@ export interface Adoption {
 /** Makes an existing primary the first node of a cluster. A running server must be restarted afterwards. */
 export async function adoptDatabase(flags: NodeFlags, bindir: string, terminal: Terminal): Promise<boolean> {
   await refuseNode(flags);
-  if (isStandby(flags.pgdata)) {
-    throw new CliError(
-      "is-standby",
-      `${flags.pgdata} is a standby`,
-      "Run init on its primary, and join on this one; or promote it first (pg_ctl promote).",
-    );
-  }
+  await requirePromotable({ pgdata: flags.pgdata, bindir, configFile: flags.configFile }, flags.set);
   const adoption = await planAdoption(flags, bindir, true, terminal);
   const isAdopted = await carryOut(flags, adoption, [], terminal);
   if (isAdopted) noteAdoption(stateDirectory(flags));
@@ -287,12 +282,6 @@ async function carryOut(
   if (isRunning)
     terminal.print("The server is still running with its old settings. Stop it, then start it as shown below.");
   return true;
-}
-
-/** standby.signal is not enough, because a former member has it even as a primary. An unstarted backup has its source's state. */
-function isStandby(pgdata: string): boolean {
-  if (!existsSync(join(pgdata, "standby.signal"))) return false;
-  return existsSync(join(pgdata, "backup_label")) || readControlFile(pgdata).state.endsWith("recovery");
 }
 
 async function refuseNode(flags: NodeFlags): Promise<void> {

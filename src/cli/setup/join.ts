@@ -5,7 +5,7 @@ import { chmodSync, existsSync, statSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import * as v from "valibot";
 import { describeError } from "../../control/errors.js";
-import { splitAddress } from "../../control/view.js";
+import { bracketed, splitAddress } from "../../control/view.js";
 import type { CloneCommand } from "../../postgres/bootstrap/restored-copy.js";
 import { withConnection } from "../../postgres/client/connection.js";
 import { describeConninfo, parseConninfo, withParameters } from "../../postgres/client/conninfo.js";
@@ -71,6 +71,9 @@ export type ClusterInfo = v.InferOutput<typeof clusterInfoSchema>;
 const askTimeoutMs = 10_000;
 const retryMs = 500;
 
+/** The cluster counts a member as alive for one lease after it stops, so its replacement may only have to wait. */
+class OwnAddressInUse extends CliError {}
+
 /** Retries temporary failures for `--wait` seconds, so that several nodes can be set up at the same time. */
 export async function runJoin(flags: JoinFlags, terminal: Terminal): Promise<void> {
   const untilMs = performance.now() + (flags.wait ?? 0) * 1000;
@@ -80,7 +83,8 @@ export async function runJoin(flags: JoinFlags, terminal: Terminal): Promise<voi
       return;
     } catch (error) {
       // The first node may be about to create the secret.
-      const isFinal = exitCodeOf(error) === exitCodes.refused && !isMissingFile(error);
+      const isFinal =
+        exitCodeOf(error) === exitCodes.refused && !isMissingFile(error) && !(error instanceof OwnAddressInUse);
       if (isFinal || performance.now() >= untilMs) throw error;
       const why = describeError(error);
       if (why !== message) terminal.note(`${why}; trying again`);
@@ -364,11 +368,13 @@ export function checkJoin(
   }
   const duplicate = info.members.find((member) => member.name === flags.nodeId && member.alive);
   if (duplicate !== undefined) {
-    throw new CliError(
-      "duplicate-node",
-      `node "${flags.nodeId}" is already running at ${duplicate.address}`,
-      "Choose another --node-id.",
-    );
+    const message = `node "${flags.nodeId}" is already running at ${duplicate.address}`;
+    const own = parsePeers(flags.peers ?? "").find(({ name }) => name === flags.nodeId);
+    if (own === undefined || `${bracketed(own.host)}:${own.port}` !== duplicate.address) {
+      throw new CliError("duplicate-node", message, "Choose another --node-id.");
+    }
+    const hint = "Stop it first. If you just did, try again in a few seconds.";
+    throw new OwnAddressInUse("duplicate-node", `${message}, or has only just stopped`, hint);
   }
   checkPeers(flags, info);
   checkPlace(flags, info);
