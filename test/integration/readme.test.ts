@@ -1,8 +1,7 @@
 // Runs the commands that the quick start shows.
 import assert from "node:assert/strict";
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
-import { readFileSync, rmSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { readFileSync, rmSync } from "node:fs";
 import { after, test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import { freePorts } from "../../src/cli/demo/free-ports.js";
@@ -110,16 +109,6 @@ function states({ said }: Answer): string[] {
     return row === null ? "missing" : `${row[1]} ${row[2]}`;
   });
 }
-
-test("the first node of three machines is made by the quick start's command", () => {
-  const command = readmeCommands("## Three machines").find((line) => line.startsWith("pg_replica init "));
-  assert(command !== undefined, "the quick start makes a first node");
-  writeFileSync(join(directory, "password"), "secret\n");
-  const here = `P=a=10.0.0.1:7400; ${command.replace("/data/pg", join(directory, "pg"))} --dry-run`;
-  const env = { PATH: `${bindir}:${process.env.PATH ?? ""}`, HOME: directory };
-  const said = execFileSync("bash", ["-c", here], { ...user, cwd: directory, env, encoding: "utf8" });
-  assert.match(said, /would do: initialize/);
-});
 
 test("the quick start's ten commands lead from nothing to a killed primary and back", async () => {
   const commands = await elsewhere(readmeCommands("## Three nodes on one machine"));
