@@ -48,7 +48,7 @@ export class ReplicaSubject implements Subject {
       `${primary.name} to lead the Raft group too, and the others to have replayed everything`,
       async () => {
         const view = await primary.view();
-        if (view.leader !== primary.name) return `the leader is ${view.leader ?? "nobody"}`;
+        if (view.leader !== primary.name) return `the leader is ${view.leader ?? "unknown"}`;
         // Do not use the view: in an idle cluster, a standby's report can always be older than the primary's last
         // probe.
         return (await standbysBehind(cluster)) || true;

@@ -1,4 +1,4 @@
-/** What `bench/resources/soak.ts` and `bench/resources/saturated.ts` print, for whoever shows it. */
+/** The results of `bench/resources/soak.ts` and `bench/resources/saturated.ts`. */
 import type { Machine } from "../lib/machine.js";
 import type { Bound, Trend } from "./soak-verdict.js";
 

@@ -17,7 +17,7 @@ export function showRatios<Kind extends string>(
     "quartiles",
     "stock's own",
     "agents' part",
-    "processor time",
+    "CPU time",
     "",
   ];
   const lines = new Table({ head, style: { head: [], border: [] } });

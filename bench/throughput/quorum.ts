@@ -19,7 +19,7 @@ import { onBoth, takeTurns } from "./turns.js";
 const usage = `quorum.sh [--json] [--control] [--pairs N] [--seconds N] [--clients N] [--scale N] [--fsync on|off]
   --json     one JSON object as the last line
   --control  without pg_replica on both sides: shows what this machine can tell apart
-  --pairs    times that all servers are made anew, with one run of each kind on both sides (default 12)
+  --pairs    number of pairs, each with new servers and one run of each kind on both sides (default 12)
   --seconds  length of a run, all its turns together (default 20: with 3 a pair is uncertain by more than all that is lost)
   --clients  connections of pgbench (default 8)
   --scale    of pgbench's tables (default 20: 300 MB)

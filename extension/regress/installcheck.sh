@@ -15,7 +15,7 @@ pg_regress=$(dirname "$("$pg_config" --pgxs)")/../../src/test/regress/pg_regress
 
 work=$(mktemp -d "${TMPDIR:-/tmp}/pg_replica_regress_XXXXXX")
 trap 'rm -rf "$work"' EXIT
-# The tests may stand where that user can not read.
+# That user may be unable to read the source directory.
 cp -R "$here/sql" "$here/expected" "$work/"
 # The extension without its management: a managed server does not let itself be written to without a cluster.
 cat >"$work/temp.conf" <<CONF

@@ -13,6 +13,7 @@ import { addRoutingCommands } from "./program/routing.js";
 import { addInternalCommands, addServiceCommands } from "./program/service.js";
 import { addSetupCommands } from "./program/setup.js";
 import { addToolCommands } from "./program/tools.js";
+import { addUsageHints } from "./program/usage-hints.js";
 import { version } from "./run.js";
 
 export function buildProgram(terminal: Terminal): Command {
@@ -20,7 +21,6 @@ export function buildProgram(terminal: Terminal): Command {
     .description("Consensus-driven failover for PostgreSQL")
     .version(version)
     .exitOverride()
-    .showHelpAfterError('Try "pg_replica COMMAND --help" for more information.')
     .showSuggestionAfterError(true)
     .configureHelp({ subcommandTerm })
     .hook("preAction", (_, command) => normalizePaths(command))
@@ -48,12 +48,16 @@ export function buildProgram(terminal: Terminal): Command {
   addInstallCommands(program, terminal);
 
   addInternalCommands(program);
+  addUsageHints(program);
   return program;
 }
 
 /** Formats a command as "restart [node]", without the "[options]" that Commander would repeat on every line. */
 function subcommandTerm(command: Command): string {
   const names = [command.name(), ...command.aliases()].join("|");
-  const args = command.registeredArguments.map((one) => (one.required ? `<${one.name()}>` : `[${one.name()}]`));
+  const args = command.registeredArguments.map((one) => {
+    const name = one.name() + (one.variadic ? "..." : "");
+    return one.required ? `<${name}>` : `[${name}]`;
+  });
   return [names, ...args].join(" ");
 }

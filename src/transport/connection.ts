@@ -1,6 +1,7 @@
 /** A socket that carries frames. It decodes input, bounds the send queue, and ends exactly once. */
 
 import type { Socket } from "node:net";
+import { getSystemErrorMap } from "node:util";
 import { describeError } from "../control/errors.js";
 import { encodeFrame, FrameError, FrameReader } from "./frames.js";
 import { HandshakeError } from "./handshake.js";
@@ -171,6 +172,13 @@ export class Connection {
 
 export function describeEnding(ending: Ending): string {
   if (ending.kind === "problem") return ending.text;
-  if (ending.kind === "lost" && ending.error !== null) return describeError(ending.error);
+  if (ending.kind === "lost" && ending.error !== null) return describeSocketError(ending.error);
   return "the connection was closed";
+}
+
+/** Turns "connect ECONNREFUSED 10.0.0.1:7400" into "connection refused at 10.0.0.1:7400". */
+function describeSocketError(error: Error & { errno?: number; address?: string; port?: number }): string {
+  const [, text] = getSystemErrorMap().get(error.errno ?? 0) ?? [];
+  if (text === undefined || error.address === undefined) return describeError(error);
+  return `${text} at ${error.address}:${error.port}`;
 }

@@ -82,7 +82,9 @@ export class Entrance {
       },
     );
     server.on("tlsClientError", (error, socket) => {
-      onTlsProblem(socket.remoteAddress ?? "an unknown address", describeError(error));
+      const isClosed = "code" in error && error.code === "ECONNRESET";
+      const cause = isClosed ? "it closed the connection, possibly because it has another CA" : describeError(error);
+      onTlsProblem(socket.remoteAddress ?? "an unknown address", cause);
       socket.destroy();
     });
     return server;

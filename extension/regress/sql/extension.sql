@@ -3,7 +3,7 @@ SELECT extname, extversion FROM pg_extension WHERE extname = 'pg_replica';
 SELECT pg_describe_object(classid, objid, 0) COLLATE "C" AS object FROM pg_depend
 WHERE refobjid = (SELECT oid FROM pg_extension WHERE extname = 'pg_replica') AND deptype = 'e'
 AND classid <> 'pg_type'::regclass ORDER BY 1;
--- nothing is for everybody
+-- nothing is granted to PUBLIC
 SELECT proname FROM pg_proc WHERE pronamespace = 'pg_replica'::regnamespace AND has_function_privilege('public', oid, 'EXECUTE');
 SELECT proname FROM pg_proc WHERE pronamespace = 'pg_replica'::regnamespace AND has_function_privilege('pg_monitor', oid, 'EXECUTE') ORDER BY 1;
 SELECT relname, has_table_privilege('public', oid, 'SELECT') AS everybody, has_table_privilege('pg_monitor', oid, 'SELECT') AS monitor

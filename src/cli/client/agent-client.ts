@@ -159,7 +159,7 @@ export async function onlySocket(directory: string): Promise<string> {
   throw new CliError(
     "no-agent",
     `${found} in ${directory}`,
-    "Specify the node with -D PGDATA, --socket PATH or --host HOST:RAFTPORT.",
+    'Specify the node with -D PGDATA, --socket PATH or --host HOST:RAFTPORT. To create one, run "pg_replica setup".',
   );
 }
 

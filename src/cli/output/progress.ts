@@ -8,6 +8,10 @@ export interface CopyProgress {
   readonly totalBytes: number;
 }
 
+/** The library passes "NULL" or "INF" when it has no estimate, and would print the last two letters of that. */
+export const formatEta: cliProgress.TimeFormatter = (seconds, options, rounding) =>
+  Number.isFinite(Number(seconds)) ? cliProgress.Format.TimeFormat(seconds, options, rounding) : "--";
+
 export class ProgressBar {
   readonly #terminal: Terminal;
   #bar: cliProgress.SingleBar | null = null;
@@ -35,7 +39,10 @@ export class ProgressBar {
     const payload = { done: formatBytes(doneBytes), all: formatBytes(totalBytes) };
     if (this.#bar === null) {
       const format = `${step} {bar} {percentage}% {done} of {all}, {eta_formatted} left`;
-      this.#bar = new cliProgress.SingleBar({ format, hideCursor: true }, cliProgress.Presets.shades_classic);
+      this.#bar = new cliProgress.SingleBar(
+        { format, formatTime: formatEta, hideCursor: true },
+        cliProgress.Presets.shades_classic,
+      );
       this.#bar.start(Math.max(1, totalBytes), doneBytes, payload);
       return;
     }

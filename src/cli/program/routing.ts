@@ -49,5 +49,9 @@ function addPgbouncerCommands(pgbouncer: Command, terminal: Terminal): void {
     async (id: string, flags: TargetOptions) =>
       terminal.print(String(await (await agentOf(flags)).call("revokePooler", { id }))),
   );
-  pgbouncer.addHelpText("after", "\nExample: pg_replica pgbouncer --directory /var/lib/postgresql/pooler --user app");
+  pgbouncer.addHelpText(
+    "after",
+    '\nFor the options, run "pg_replica pgbouncer generate --help".' +
+      "\nExample: pg_replica pgbouncer --directory /var/lib/postgresql/pooler --user app",
+  );
 }

@@ -65,7 +65,7 @@ scenario("join and explain name the nodes that keep this one out, and the missin
 
 scenario("explain says how the last attempt to reach a node's agent ended", async (cluster) => {
   await cluster.node("c").killHost();
-  const wanted = /^c: It is unreachable .* its agent failed: connect ECONNREFUSED 127\.0\.0\.1:\d+$/m;
+  const wanted = /^c: It is unreachable .* its agent failed: connection refused at 127\.0\.0\.1:\d+$/m;
   const isTold = async () => {
     const { out } = await pgReplica(cluster, "a", "explain");
     return wanted.test(out) || out;

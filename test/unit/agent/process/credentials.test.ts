@@ -33,7 +33,7 @@ test("the token is read from a private file without its line ending", async () =
 test("a token file that is public, missing, too short or malformed is rejected by name", async () => {
   await assert.rejects(load(await file("0123456789abcdef", 0o644)), /pg_replica\.http_token_file.*mode 644/);
   await assert.rejects(load(await file("short", 0o600)), /pg_replica\.http_token_file\) is shorter than 16 bytes/);
-  await assert.rejects(load(await file("two words, long enough", 0o600)), /holds blanks/);
+  await assert.rejects(load(await file("two words, long enough", 0o600)), /contains spaces/);
   await assert.rejects(load("missing"), /could not read file .*missing \(pg_replica\.http_token_file\)/);
 });
 

@@ -68,6 +68,6 @@ describe("bench/overhead: result", () => {
     assert.equal(readTransactions(count), 183);
     assert.equal(readTransactions(`${count}number of failed transactions: 0 (0.000%)\n`), 183);
     assert.throws(() => readTransactions(count.replace("183", "0")), /no transaction/);
-    assert.throws(() => readTransactions(`${count}number of failed transactions: 3 (0.1%)\n`), /have failed/);
+    assert.throws(() => readTransactions(`${count}number of failed transactions: 3 (0.1%)\n`), /transactions failed/);
   });
 });

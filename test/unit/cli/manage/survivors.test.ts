@@ -31,7 +31,7 @@ test("an operator is told what may be lost, and which nodes may have more WAL", 
   const control = { minRecoveryPoint: "0/8000", checkpointLsn: "0/7000" };
   assert.deepEqual(describeLosses(state, own, control, [survivor(state.clusterId), { member: other, view: null }]), [
     "Quorum mode was on: commits were acknowledged once 2 of 3 nodes had them. Some may be on a, c only.",
-    "c is alive and has WAL up to 0/9000, b up to 0/8000 at least: if it has more WAL, run force-quorum on that node instead.",
+    "c is alive and has WAL up to 0/9000, while b has at least 0/8000: if it has more WAL, run force-quorum on that node instead.",
     "c is alive: if it has more WAL, run force-quorum on that node instead.",
   ]);
 });

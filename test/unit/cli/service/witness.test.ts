@@ -32,7 +32,7 @@ test("invalid witness options are refused with a hint", () => {
   };
   assert.equal(
     refusal({ peers: "a=10.0.0.1:7400" }),
-    "2: --peers does not name w itself, so the other nodes would not know where to reach it. Add w=HOST:7400 to it.",
+    "2: --peers does not list w itself, so the other nodes would not know where to reach it. Add w=HOST:7400 to it.",
   );
   assert.equal(
     refusal({ peers: "w=10.0.0.1:7400" }),
