@@ -110,3 +110,11 @@ REVOKE ALL ON FUNCTION
     pg_replica.config_rollback, pg_replica.config_history
 FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION pg_replica.config_history() TO pg_monitor;
+
+CREATE FUNCTION pg_replica.cluster_role() RETURNS jsonb
+LANGUAGE sql VOLATILE PARALLEL RESTRICTED SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$ SELECT pg_replica._call('clusterRole', '{}')::jsonb $$;
+COMMENT ON FUNCTION pg_replica.cluster_role() IS 'whether this is a standby cluster, and to which cluster it has handed over';
+REVOKE ALL ON FUNCTION pg_replica.cluster_role() FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION pg_replica.cluster_role() TO pg_monitor;

@@ -168,6 +168,12 @@ AS $$
 $$;
 COMMENT ON FUNCTION pg_replica.readiness() IS 'findings of the latest readiness checks; no rows if all of them passed';
 
+CREATE FUNCTION pg_replica.cluster_role() RETURNS jsonb
+LANGUAGE sql VOLATILE PARALLEL RESTRICTED SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$ SELECT pg_replica._call('clusterRole', '{}')::jsonb $$;
+COMMENT ON FUNCTION pg_replica.cluster_role() IS 'whether this is a standby cluster, and to which cluster it has handed over';
+
 CREATE FUNCTION pg_replica.history()
 RETURNS TABLE (index bigint, at timestamptz, kind text, token text, node text, lost_bytes bigint, lost_transactions bigint,
     description text)
@@ -326,6 +332,7 @@ GRANT EXECUTE ON FUNCTION
     pg_replica.status(),
     pg_replica.members(),
     pg_replica.readiness(),
+    pg_replica.cluster_role(),
     pg_replica.config_history(),
     pg_replica.history()
 TO pg_monitor;

@@ -6,7 +6,7 @@ groups:
   - name: pg_replica
     rules:
       - alert: PgReplicaNoPrimary
-        expr: sum by (cluster) (pg_replica_writable) == 0
+        expr: sum by (cluster) (pg_replica_writable) == 0 unless max by (cluster) (pg_replica_standby_cluster) == 1
         for: 30s
         labels: { severity: critical }
         annotations:

@@ -25,6 +25,7 @@ import { askMember } from "./peers/rpc.js";
 import { sleep, waitUntil } from "./runtime/clock.js";
 import { Logger } from "./runtime/logger.js";
 import { HistoryNotes } from "./server/history-notes.js";
+import { moveStandbyLeader, standbyCommands } from "./standby/commands.js";
 
 /** How long to wait for the previous agent, which may still be handing over. */
 const lockWaitMs = 10_000;
@@ -341,6 +342,8 @@ export class Agent implements Owner {
       askMember: (member, name, memberArgs) => askMember(components.network, member, name, memberArgs),
     };
     if (command === "configurePooler") return configurePooler(context, components.server, args);
+    if (command === "failover" && context.state().standby) return moveStandbyLeader(components, context, args);
+    if (standbyCommands.has(command)) return standbyCommands.get(command)?.(components, context, args);
     if (isConfigCommand(command)) return handleConfigCommand(components, context, command, args);
     return this.#env.hostCommands?.get(command)?.(context, args) ?? handleCommand(context, command, args);
   }

@@ -505,6 +505,7 @@ export class Components implements NodeContext {
       gossip: this.peerStatus.gossip,
       observation: this.reconciler.observation,
       upstream: this.reconciler.upstreamName,
+      tracking: this.reconciler.tracker.status,
       lineage: this.reconciler.record,
       readiness: this.readiness.current,
       configStatus: this.configuration === null ? undefined : { ...this.applier.status, digest: this.drift.digest },

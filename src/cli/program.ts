@@ -1,4 +1,5 @@
 /** Assembles the command line. Each command loads its implementation only when it runs, which keeps the agent small. */
+
 import { Command } from "commander";
 import { exitCodesHelp } from "./errors.js";
 import type { Terminal } from "./output/terminal.js";
@@ -12,6 +13,7 @@ import { normalizePaths } from "./program/paths.js";
 import { addRoutingCommands } from "./program/routing.js";
 import { addInternalCommands, addServiceCommands } from "./program/service.js";
 import { addSetupCommands } from "./program/setup.js";
+import { addStandbyCommands } from "./program/standby.js";
 import { addToolCommands } from "./program/tools.js";
 import { version } from "./run.js";
 
@@ -35,6 +37,7 @@ export function buildProgram(terminal: Terminal): Command {
   program.commandsGroup("Manage the cluster:");
   addFailoverCommands(program, terminal);
   addManageCommands(program, terminal);
+  addStandbyCommands(program, terminal);
   addConfigCommands(program, terminal);
 
   program.commandsGroup("Set up and run a node on this host:");

@@ -27,7 +27,7 @@ const memberVersions = {
 };
 
 export const commandVersions: CommandVersions = {
-  bootstrap: { command: 1, ...memberVersions },
+  bootstrap: { command: 1, upstream: 2, ...memberVersions },
   addMember: { command: 1, serverMajor: 1, ...memberVersions },
   updateMember: { command: 1, ...memberVersions },
   removeMember: 1,
@@ -44,6 +44,11 @@ export const commandVersions: CommandVersions = {
   claimRestart: 2,
   loss: 1,
   handover: { command: 1, why: 1, drain: 2 },
+  demoteCluster: { command: 2, drain: 2 },
+  setUpstream: 2,
+  upstreamTimeline: 2,
+  standbyLeader: 2,
+  promoteCluster: 2,
   poolerKey: 2,
   cancelHandover: 1,
   schedule: { command: 1, drain: 2 },

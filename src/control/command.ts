@@ -16,18 +16,22 @@ import type {
   DrainOptions,
   Durability,
   FailoverReason,
+  HandedOver,
   HistoryEntry,
   JoinToken,
   Loss,
   Maintenance,
   Member,
+  Origin,
   Phase,
   Promotion,
   RestartPermit,
   Scheduled,
+  StandbyCluster,
   SyncSet,
   Tags,
   Token,
+  Upstream,
 } from "./types.js";
 
 /** @throws ControlError `bad-command` if the command does not match its type */
@@ -77,6 +81,12 @@ export const checkTags = c.object<Tags>({
   replicatefrom: c.optional(c.name),
   custom: c.optional(c.record(c.text)),
 });
+export const checkUpstream = c.object<Upstream>({
+  dsn: c.nullable(c.text),
+  slot: c.name,
+  restoreCommand: c.nullable(c.text),
+});
+export const checkHandedOver = c.object<HandedOver>({ to: c.name, token, timeline: c.integer(1), lsn });
 const syncSet = c.object<SyncSet>({ members: c.list(nodeId), acks: counter });
 const maintenance = c.object<Maintenance>({ sinceMs: c.millis });
 const memberFields = {
@@ -118,6 +128,7 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
     serverMajor: c.integer(1),
     leaseMs: c.integer(1),
     member: checkNewMember,
+    upstream: c.optional(checkUpstream),
   }),
   addMember: kind("addMember", {
     systemIdentifier: c.nullable(c.text),
@@ -161,6 +172,19 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
     transactions: c.nullable(counter),
   }),
   handover: kind("handover", { from: token, target: c.nullable(nodeId), why: c.optional(c.text), drain }),
+  demoteCluster: kind("demoteCluster", { from: token, upstream: checkUpstream, successor: c.name, drain }),
+  setUpstream: kind("setUpstream", { from: token, upstream: checkUpstream, discardsHistory: c.boolean, text: c.text }),
+  upstreamTimeline: kind("upstreamTimeline", { since: token, timeline: c.integer(1) }),
+  standbyLeader: kind("standbyLeader", { from: token, node: nodeId, text: c.text }),
+  promoteCluster: kind("promoteCluster", {
+    from: token,
+    node: nodeId,
+    marker: c.nullable(token),
+    timeline: c.integer(1),
+    lsn,
+    planned: c.boolean,
+    text: c.text,
+  }),
   poolerKey: kind("poolerKey", { digest: c.name, valid: c.boolean }),
   cancelHandover: kind("cancelHandover", { from: token, text: c.text }),
   schedule: kind("schedule", { from: token, target: c.nullable(nodeId), dueMs: c.millis, due: c.text, drain }),
@@ -258,8 +282,22 @@ const checkState = c.object<ControlState>({
       target: c.nullable(nodeId),
       atIndex: counter,
       drain,
+      demotion: c.optional(
+        c.object<{ upstream: Upstream; successor: string }>({ upstream: checkUpstream, successor: c.name }),
+      ),
     }),
   ),
+  standby: c.optional(
+    c.object<StandbyCluster>({
+      upstream: checkUpstream,
+      since: token,
+      leader: c.nullable(nodeId),
+      timeline: c.optional(c.integer(1)),
+      handedOver: c.optional(checkHandedOver),
+    }),
+  ),
+  origin: c.optional(c.object<Origin>({ token, timeline: c.integer(1), lsn, planned: c.boolean })),
+  termOffset: c.optional(counter),
   poolerKeys: c.optional(c.list(c.name)),
   paused: c.boolean,
   scheduled: c.optional(

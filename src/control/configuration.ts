@@ -9,6 +9,7 @@ import { isReplaced } from "./durability.js";
 import { currentHolder, majorityOf, memberById, nodeName, successorOf } from "./membership.js";
 import { isActive } from "./positions.js";
 import { hasCaughtUp } from "./set-change.js";
+import { keepsUpWithLeader } from "./standby/leader.js";
 import { isAway } from "./surrendered-vote.js";
 import type { Member } from "./types.js";
 
@@ -103,6 +104,7 @@ function hasLog(input: LeaderInput, id: number): boolean {
 }
 
 function hasWal(input: LeaderInput, member: Member): boolean {
+  if (input.state.standby !== undefined) return keepsUpWithLeader(input, member.id);
   return member.id === currentHolder(input.state) ? input.state.phase.kind === "steady" : hasCaughtUp(input, member.id);
 }
 

@@ -203,7 +203,10 @@ export type NodeAction =
   | {
       readonly type: "rejoin";
       readonly token: Token;
-      readonly primary: Member;
+      /** In a standby cluster, this is the standby leader or a server of the upstream. */
+      readonly primary: Pick<Member, "name" | "dsn"> & Partial<Member>;
+      /** Present in a standby cluster: the servers to try if `primary` fails. */
+      readonly otherSources?: ReadonlyArray<Pick<Member, "name" | "dsn">>;
       readonly method: "rewind" | "rebuild";
       readonly timeline: number;
       /**
@@ -214,6 +217,17 @@ export type NodeAction =
       /** The newest timeline that is known to be in the history of both this node and the primary. */
       readonly sharedTimeline?: number;
       readonly loss?: LossClaim | null;
+      readonly text: string;
+    }
+  /**
+   * Compare timeline histories, because the log does not describe this node's WAL, and then follow `source` or rejoin. A null
+   * `source` stands for the upstream of a standby cluster.
+   */
+  | {
+      readonly type: "track";
+      readonly token: Token;
+      readonly source: Member | null;
+      readonly keepsDelay: boolean;
       readonly text: string;
     }
   /** Propose this node, an adopted database that started outside recovery, as the first primary. */

@@ -2,7 +2,7 @@
 
 import { bySeverity, type Finding, skipped, warning } from "./findings.js";
 import { failoverOutlook, isAgentAlive } from "./outlook.js";
-import { healthyPrimary } from "./progress.js";
+import { leadingMember } from "./progress.js";
 import { policyProblems } from "./sites/refusal.js";
 import type { MemberView, NodeView } from "./types.js";
 
@@ -96,9 +96,16 @@ function memberFindings(member: MemberView, view: NodeView): readonly Finding[] 
       ...findings,
     ];
   }
-  if (member.role === "standby" && state !== "streaming" && healthyPrimary(view) !== undefined) {
+  // A standby leader reports its own problems with the upstream.
+  const leader = leadingMember(view);
+  if (member.role === "standby" && state !== "streaming" && leader !== undefined && leader !== member) {
     return [
-      warning("node", name, "the standby is not streaming from the primary", "See the server log on this node."),
+      warning(
+        "node",
+        name,
+        `the standby is not streaming from the ${view.standbyCluster ? "standby leader" : "primary"}`,
+        "See the server log on this node.",
+      ),
       ...findings,
     ];
   }

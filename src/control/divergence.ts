@@ -2,7 +2,7 @@
 import { type Branch, judgeLineage, overshot } from "./lineage.js";
 import { lastFollowable } from "./membership.js";
 import { compareTokens, newerToken, tokensEqual } from "./token.js";
-import type { ControlState } from "./types.js";
+import type { ControlState, Token } from "./types.js";
 
 export function mayHaveDiverged(state: ControlState, branch: Branch): boolean {
   const own = newerToken(newerToken(branch.marker, branch.pointedAt), branch.promotedUnder);
@@ -13,4 +13,10 @@ export function mayHaveDiverged(state: ControlState, branch: Branch): boolean {
   if (target === null || (own !== null && compareTokens(own, target) > 0)) return false;
   if (judgeLineage(state, target, branch).kind !== "follow") return true;
   return !tokensEqual(branch.marker, target) && overshot(state, target, branch) !== null;
+}
+
+/** True in a standby cluster until the node has followed the present upstream, unless nothing was discarded for it. */
+export function mayHoldOwnCommits({ standby }: ControlState, pointedAt: Token | null): boolean {
+  if (standby === undefined || standby.handedOver !== undefined || pointedAt === null) return false;
+  return compareTokens(pointedAt, standby.since) < 0;
 }

@@ -34,6 +34,7 @@ import {
   type Recruit,
 } from "./positions.js";
 import { isReserve } from "./sites/sync-set.js";
+import { withOrigin } from "./standby/origin.js";
 import { absent, holderAfterRestart, holderWaitMs, isBeyondCompare, stragglers, tooFew } from "./sufficiency.js";
 import { tokensEqual } from "./token.js";
 import type { FailoverReason, Loss, Lsn, Member } from "./types.js";
@@ -63,7 +64,9 @@ function decide(input: LeaderInput, recruit: Recruit): Choice {
   const late = isBeyondCompare(input, contenders, found) ? null : stragglers(input, contenders);
   const why = holderAfterRestart(input, recruit, found) ?? late ?? plannedTarget(input, recruit);
   if (why !== null) return notYet(why);
-  return hasSet(input.state.durability) ? electOfSet(input, recruit, found) : choose(input, recruit, found);
+  const complete = withOrigin(input.state, recruit, found);
+  if (complete.length === 0) return notYet("no node that reported has the last WAL of the cluster that handed over");
+  return hasSet(input.state.durability) ? electOfSet(input, recruit, found) : choose(input, recruit, complete);
 }
 
 function reserves(input: LeaderInput): readonly Member[] {

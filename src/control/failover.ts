@@ -26,6 +26,7 @@ import { unclaimedPermit } from "./restart-permit.js";
 import { setChange, whyCommitsWait } from "./set-change.js";
 import { isInterim, returnToPreferredSite } from "./sites/preference.js";
 import { setForPromotion } from "./sites/sync-set.js";
+import { electStandbyLeader, whyNoStandbyLeader } from "./standby/leader.js";
 import { postponesQuorumMode, surrenderVote } from "./surrendered-vote.js";
 import { tokensEqual } from "./token.js";
 import type { FailoverReason, Member, Phase } from "./types.js";
@@ -245,6 +246,9 @@ export const failoverTable: readonly FailoverRow[] = [
 export function decideLeader(input: LeaderInput): LeaderAction {
   if (!input.raft.termCommitted) return wait("waiting until this leader's first entry is committed and applied");
   if (input.state.clusterId === "") return wait("waiting for the cluster to be bootstrapped");
+  if (input.state.standby !== undefined) {
+    return electStandbyLeader(input) ?? membershipChange(input) ?? wait(whyNoStandbyLeader(input));
+  }
   for (const row of failoverTable) {
     if (!row.phases.includes(input.state.phase.kind)) continue;
     const action = row.act(input);

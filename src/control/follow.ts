@@ -2,11 +2,11 @@
  * Decides how a node brings its server in line with the committed state. Actions are idempotent, so a restarted agent
  * resumes where it stopped. `lineage.ts` decides whether local WAL belongs to the new primary's history.
  */
-import type { Millis } from "../raft/types.js";
+import type { Millis, NodeId } from "../raft/types.js";
 import type { NodeAction, NodeInput } from "./decisions.js";
 import { hasSet, sameSet, wantedList } from "./durability.js";
 import { leaseTimings, longestLeaseMs } from "./lease.js";
-import { type Branch, judgeLineage, overshot, sharedTimeline } from "./lineage.js";
+import { type Branch, judgeLineage, overshot, sharedTimeline, sharesPromotion } from "./lineage.js";
 import { claimLoss } from "./loss.js";
 import {
   currentHolder,
@@ -31,6 +31,7 @@ export function decideNode(input: NodeInput): NodeAction {
   const member = memberById(state, input.selfId);
   if (member === undefined) return notMemberYet(input);
   if (member.kind === "witness") return none("");
+  if (state.standby !== undefined) return inStandbyCluster(input, state.current, state.standby.leader);
   switch (state.phase.kind) {
     case "empty":
       return none("waiting for the cluster's first primary");
@@ -69,7 +70,7 @@ function isBehind({ state, pledge, pointedAt, promotedUnder, server }: NodeInput
   const { kind } = state.phase;
   // A node promotes only once `grant` is applied, and is pointed at a primary only once that has written its marker.
   if (tokensEqual(promotedUnder, current) && kind !== "granted" && kind !== "steady") return true;
-  return tokensEqual(pointedAt, current) && !isMarked(state);
+  return tokensEqual(pointedAt, current) && !isMarked(state) && state.standby === undefined;
 }
 
 /**
@@ -124,6 +125,19 @@ function isAdopting({ state, selfId, server, promotedUnder }: NodeInput): boolea
   if (server.inRecovery !== false || server.markerToken !== null || promotedUnder !== null) return false;
   if (state.phase.kind === "recruit") return state.promotions.length === 0 && state.members[0]?.id === selfId;
   return state.promotions.length === 1 && currentHolder(state) === selfId;
+}
+
+function inStandbyCluster(input: NodeInput, token: Token, leaderId: NodeId | null): NodeAction {
+  if (input.server.inRecovery === false) return demote("this is a standby cluster; this server must stop");
+  // A new node's markers cannot show that the log is stale, because they are ignored here.
+  if (!input.caughtUp) return none("");
+  const leader = memberById(input.state, leaderId ?? 0);
+  if (leader === undefined) return none("");
+  return tracking(input, token, leader.id === input.selfId ? null : leader);
+}
+
+function tracking(input: NodeInput, token: Token, source: Member | null): NodeAction {
+  return { type: "track", token, source, keepsDelay: isSpare(input), text: "" };
 }
 
 function whileRecruiting(input: NodeInput, token: Token): NodeAction {
@@ -230,11 +244,17 @@ function asHolder(input: NodeInput, token: Token): NodeAction {
   }
   // Installing a stale synchronous list could acknowledge commits that no standby has.
   if (!input.caughtUp) return none("waiting to catch up with the replicated log since the start of this agent");
+  // The first primary of a standby cluster was chosen without a recruit, so it may still read the upstream or its archive.
+  const isFirst = tokensEqual(state.origin?.token ?? null, token);
+  if (server.inRecovery && isFirst && !tokensEqual(input.pledgedFor, token)) {
+    return pledging(input, token, "disconnecting from the upstream");
+  }
   if (server.inRecovery) return promotion(input, token, `promoting this server under token ${formatToken(token)}`);
   // A restarted agent resumes the lease first, because preparing a switchover can take minutes.
   if (state.handover !== null && tokensEqual(state.handover.from, token) && tokensEqual(lease.token, token)) {
-    const to = state.handover.target === null ? "the most advanced node" : nodeName(state, state.handover.target);
-    return { type: "handover", token, text: `handing over to ${to}` };
+    const { target, demotion } = state.handover;
+    const to = target === null ? "the most advanced node" : nodeName(state, target);
+    return { type: "handover", token, text: `handing over to ${demotion ? `cluster ${demotion.successor}` : to}` };
   }
   const list = listOf(input);
   // A newly started agent resumes renewals first, because enabling writes may take a long time.
@@ -323,6 +343,10 @@ function asStandby(input: NodeInput, token: Token): NodeAction {
   if (input.rebuildAsked === true && state.phase.kind === "steady") {
     const text = `an operator asked for a new copy of ${primary.name}`;
     return { type: "rejoin", token, primary, method: "rebuild", timeline, text };
+  }
+  const { pointedAt, promotedUnder } = input;
+  if (state.origin && !sharesPromotion(state, token, { marker: server.markerToken, pointedAt, promotedUnder })) {
+    return tracking(input, token, primary);
   }
   if (!server.reachable || server.inRecovery === null) {
     return latePledge(input) ?? unasked(input, token, primary, timeline);

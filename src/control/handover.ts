@@ -52,6 +52,8 @@ export function candidateLimitMs(leaseMs: Millis): Millis {
 
 /** Returns null if a candidate has replayed `lsn`, and otherwise why none has. */
 export function notReadyFor(input: HandoverInput): string | null {
+  // The successor is in another cluster, which is promoted only after it has replayed the shutdown checkpoint.
+  if (input.state.handover?.demotion !== undefined) return null;
   const target = input.state.handover?.target ?? null;
   const holder = currentHolder(input.state);
   const candidates =
@@ -69,7 +71,7 @@ export function notReadyFor(input: HandoverInput): string | null {
  */
 export function expectedSuccessor(input: Omit<HandoverInput, "lsn">): NodeId | null {
   const { members, handover, paused } = input.state;
-  if (paused && handover === null) return null;
+  if ((paused && handover === null) || handover?.demotion !== undefined) return null;
   const able = members.filter((member) => missingOf({ ...input, lsn: "0/0" }, member, null) === null);
   return (
     (able.find(({ id }) => id === handover?.target) ?? able.sort((a, b) => byPreference(input.state, a, b))[0])?.id ??

@@ -13,6 +13,8 @@ export interface Heard {
   readonly reached?: Reached | undefined;
   /** When the member stopped receiving WAL although its primary had written more, by the receiver's clock. */
   readonly getsNothingSinceMs?: Millis | undefined;
+  /** When the member last reported a replay position, by the receiver's clock. */
+  readonly positionAtMs?: Millis | undefined;
   /** When the member last reported a rewind or copy in progress, by the receiver's clock. */
   readonly rejoiningAtMs?: Millis | undefined;
   /** When the member last reported a `promotionWait`, on the receiver's clock, and for which token. */
@@ -36,7 +38,8 @@ export function hear(gossip: Gossip, id: NodeId, all: HeardGossip, receivedAtMs:
   const rejoiningAtMs = gossip.state === "rejoining" ? receivedAtMs : before?.rejoiningAtMs;
   const wait = gossip.promotionWait;
   const lastPromotionWait = wait === undefined ? before?.lastPromotionWait : { token: wait.token, atMs: receivedAtMs };
-  return { receivedAtMs, gossip, written, reached, getsNothingSinceMs, rejoiningAtMs, lastPromotionWait };
+  const positionAtMs = gossip.replayLsn === null ? before?.positionAtMs : receivedAtMs;
+  return { receivedAtMs, gossip, written, reached, positionAtMs, getsNothingSinceMs, rejoiningAtMs, lastPromotionWait };
 }
 
 function lacksWal({ role, token, receiveLsn }: Gossip, all: HeardGossip): boolean {

@@ -67,6 +67,17 @@ function newestOf({ marker, pointedAt, promotedUnder }: Omit<Branch, "replayLsn"
   return newerToken(newerToken(marker, pointedAt), promotedUnder);
 }
 
+/** True if the log records a promotion that is in the history of both this node and `target`. */
+export function sharesPromotion(
+  state: ControlState,
+  target: Token,
+  branch: Omit<Branch, "replayLsn" | "timeline">,
+): boolean {
+  const own = newestOf(branch);
+  const theirs = chainOf(state, target).promotions;
+  return own !== null && chainOf(state, own).promotions.some((promotion) => theirs.includes(promotion));
+}
+
 export function judgeLineage(state: ControlState, target: Token, branch: Branch): Verdict {
   const stray = strayed(state, branch);
   const unlessStrayed: Verdict = stray === null ? { kind: "follow" } : rewind(stray);

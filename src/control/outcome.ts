@@ -81,6 +81,7 @@ export function wrongPhase(state: ControlState, what: Command["type"]): Refusal 
     beginSetChange: "granted or steady",
     settleSetChange: "granted or steady",
     handover: "steady",
+    demoteCluster: "steady",
   };
   return refusal("wrong-phase", `${what} needs phase ${needs[what]}, but the phase is ${state.phase.kind}`);
 }

@@ -1,7 +1,7 @@
 /** Predicts from one node's view whether an automatic failover would succeed if the primary's host failed now. */
 import { blockerOf, describeFinding } from "./findings.js";
 import { majorityOf } from "./membership.js";
-import { healthyPrimary, whyNotPromoted } from "./progress.js";
+import { leadingMember, whyNotPromoted } from "./progress.js";
 import type { MemberView, NodeView } from "./types.js";
 
 export type Outlook =
@@ -15,19 +15,23 @@ export function failoverOutlook(view: NodeView): Outlook {
       "Start the missing nodes, or ask another node.",
     );
   if (view.paused) return notReady("automatic failover is paused", 'Run "pg_replica resume".');
-  if (healthyPrimary(view) === undefined) {
+  const leader = leadingMember(view);
+  const title = view.standbyCluster === undefined ? "primary" : "standby leader";
+  if (leader === undefined) {
     return notReady(
-      `the cluster has no primary${view.waitingFor ? ` (${view.waitingFor})` : ""}`,
+      `the cluster has no ${title}${view.waitingFor ? ` (${view.waitingFor})` : ""}`,
       'Run "pg_replica explain".',
     );
   }
   const voters = view.members.filter(({ raftRole }) => raftRole === "voter" || raftRole === "leader");
-  const left = voters.filter((member) => member.role !== "primary" && isAgentAlive(member, view)).length;
+  const left = voters.filter(
+    (member) => member.role !== "primary" && member !== leader && isAgentAlive(member, view),
+  ).length;
   if (left < majorityOf(voters.length)) {
-    const problem = `without the primary ${left} of ${voters.length} voters would be left, and ${majorityOf(voters.length)} are needed`;
+    const problem = `without the ${title} ${left} of ${voters.length} voters would be left, and ${majorityOf(voters.length)} are needed`;
     return notReady(problem, "Start the missing nodes, or add a node or a witness.");
   }
-  const standbys = view.members.filter(({ role }) => role === "standby");
+  const standbys = view.members.filter((member) => member.role === "standby" && member !== leader);
   const obstacles = standbys.map((member) => obstacleOf(member, view));
   const candidates = standbys.filter((_, index) => obstacles[index] === null).map(({ name }) => name);
   if (candidates.length > 0) return { ready: true, candidates };
@@ -57,6 +61,7 @@ function obstacleOf(member: MemberView, view: NodeView): string | null {
   if (ineligible !== null) return `${name} cannot be promoted: ${ineligible}`;
   const blocker = blockerOf(member.findings, "promotion");
   if (blocker !== undefined) return `${name} ${describeFinding(blocker)}`;
+  if (view.standbyCluster !== undefined) return null;
   if (view.synchronous === "quorum") return quorumObstacleOf(member, view);
   return exceedsLagLimit(member, view) ? `${name} is further behind than pg_replica.maximum_lag_on_failover` : null;
 }

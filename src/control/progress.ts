@@ -10,6 +10,22 @@ export function healthyPrimary(view: NodeView): MemberView | undefined {
   return view.members.find((member) => member.role === "primary" && member.name === view.primary);
 }
 
+/** Returns the leader of a standby cluster if its server is running. */
+export function standbyLeaderOf(view: NodeView): MemberView | undefined {
+  return view.members.findLast((member) => member.role === "standby" && member.name === view.standbyCluster?.leader);
+}
+
+/** Names what a standby cluster follows. */
+export function describeUpstream({ standbyCluster }: NodeView): string {
+  const { hosts = [], readsArchive = false } = standbyCluster ?? {};
+  return [hosts.join(", "), readsArchive ? "a WAL archive" : ""].filter((text) => text !== "").join(" and ");
+}
+
+/** The node that the others follow: the primary, or the leader of a standby cluster. */
+export function leadingMember(view: NodeView): MemberView | undefined {
+  return healthyPrimary(view) ?? standbyLeaderOf(view);
+}
+
 /** Whether a different promotion has become writable since `before`. */
 export function hasNewPrimary(before: NodeView, view: NodeView): boolean {
   const changed = view.token !== null && (before.token === null || !tokensEqual(view.token, before.token));

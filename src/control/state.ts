@@ -41,8 +41,18 @@ import { setPoolerKey } from "./pooler-keys.js";
 import { claimRestart, permitRestart, releasedAtBegin } from "./restart-permit.js";
 import { recordArchive, recordSlots, rewindArchive } from "./retention/apply.js";
 import { cancelSchedule, followSchedule, scheduleSwitchover, startScheduled } from "./schedule.js";
-import { formatToken, tokensEqual } from "./token.js";
-import type { Command, ControlState, Member, Promotion, Token } from "./types.js";
+import {
+  afterRelease,
+  asStandbyCluster,
+  demoteCluster,
+  promoteCluster,
+  refuseInStandbyCluster,
+  setUpstream,
+  standbyLeader,
+  upstreamTimeline,
+} from "./standby/apply.js";
+import { formatToken, tokenAt, tokensEqual } from "./token.js";
+import type { Command, ControlState, Member, Promotion } from "./types.js";
 
 export type { Applied } from "./outcome.js";
 
@@ -83,10 +93,14 @@ export function applyCommand(state: ControlState, command: Command, place: Place
   return { ...applied, state: { ...applied.state, protocol } };
 }
 
+/** A standby cluster is in the steady phase, so the phase does not rule these out. */
+const needsPrimary: ReadonlySet<Command["type"]> = new Set(["begin", "handover", "schedule", "demoteCluster"]);
+
 function dispatch(state: ControlState, command: Command, place: Place): Applied {
   if (command.type !== "bootstrap" && state.clusterId === "") {
     return refuse(state, "not-bootstrapped", `${command.type}: this cluster has not been bootstrapped`);
   }
+  if (state.standby !== undefined && needsPrimary.has(command.type)) return refuseInStandbyCluster(state);
   switch (command.type) {
     case "bootstrap":
       return bootstrap(state, command, place);
@@ -122,6 +136,16 @@ function dispatch(state: ControlState, command: Command, place: Place): Applied 
       return loss(state, command, place);
     case "handover":
       return handover(state, command, place);
+    case "demoteCluster":
+      return demoteCluster(state, command, place);
+    case "setUpstream":
+      return setUpstream(state, command, place);
+    case "upstreamTimeline":
+      return upstreamTimeline(state, command, place);
+    case "standbyLeader":
+      return standbyLeader(state, command, place);
+    case "promoteCluster":
+      return promoteCluster(state, command, place);
     case "poolerKey":
       return setPoolerKey(state, command, place);
     case "cancelHandover":
@@ -178,8 +202,10 @@ function bootstrap(state: ControlState, command: CommandOf<"bootstrap">, place: 
     nextNodeId: id + 1,
     members: [{ id, ...command.member }],
   };
-  const text = `Node ${command.member.name} founded the cluster ${command.clusterId}.`;
-  return accept(note(next, command, place, null, command.member.name, text), { ok: true, nodeId: id });
+  const { upstream } = command;
+  const founded = upstream === undefined ? next : asStandbyCluster(next, place, upstream);
+  const text = `Node ${command.member.name} founded the ${upstream ? "standby " : ""}cluster ${command.clusterId}.`;
+  return accept(note(founded, command, place, null, command.member.name, text), { ok: true, nodeId: id });
 }
 
 function addMember(state: ControlState, command: CommandOf<"addMember">, place: Place): Applied {
@@ -288,7 +314,7 @@ function begin(state: ControlState, command: CommandOf<"begin">, place: Place): 
   if (!state.members.some(({ kind }) => kind === "data")) {
     return refuse(state, "no-data-node", "there is no data node to promote");
   }
-  const token: Token = { term: place.term, index: place.index };
+  const token = tokenAt(state, place);
   const { from, reason, target, waitLsn, allowDataLoss } = command;
   const next: ControlState = {
     ...state,
@@ -400,10 +426,8 @@ function release(state: ControlState, command: CommandOf<"release">, place: Plac
   }
   if (tokensEqual(state.released?.token ?? null, token)) return accept(state, { ok: true, token });
   const next: ControlState = { ...state, released: { token, shutdownLsn } };
-  return accept(note(next, command, place, token, nodeName(state, state.lastGranted.holder), command.text), {
-    ok: true,
-    token,
-  });
+  const noted = note(next, command, place, token, nodeName(state, state.lastGranted.holder), command.text);
+  return accept(afterRelease(noted, command, place, shutdownLsn), { ok: true, token });
 }
 
 function handover(state: ControlState, command: CommandOf<"handover">, place: Place): Applied {
@@ -411,7 +435,7 @@ function handover(state: ControlState, command: CommandOf<"handover">, place: Pl
   if (!tokensEqual(from, state.current)) return refuseToken(state, "handover", from);
   if (state.phase.kind !== "steady") return refusePhase(state, "handover");
   if (state.handover !== null) {
-    if (state.handover.target === target) return accept(state, { ok: true, token: from });
+    if (state.handover.target === target && !state.handover.demotion) return accept(state, { ok: true, token: from });
     return refuse(state, "handover-in-progress", "another switchover is in progress");
   }
   const holder = currentHolder(state);

@@ -234,6 +234,44 @@ export interface ScheduledRestart extends RestartRequest {
   readonly dueMs: Millis;
 }
 
+/** What a standby cluster follows. It has a connection string, a restore command, or both. */
+export interface Upstream {
+  /** May list several hosts. Never contains a password. */
+  readonly dsn: string | null;
+  /** The physical slot that retains WAL for this cluster on the upstream. */
+  readonly slot: string;
+  /** May contain secrets, so it is never shown. */
+  readonly restoreCommand: string | null;
+}
+
+/** Where the last primary of a demoted cluster shut down, and the one cluster that may continue from there. */
+export interface HandedOver {
+  readonly to: string;
+  readonly token: Token;
+  readonly timeline: number;
+  readonly lsn: Lsn;
+}
+
+export interface StandbyCluster {
+  readonly upstream: Upstream;
+  /** The token of the entry that set `upstream`. */
+  readonly since: Token;
+  /** The node that follows the upstream. The others follow it. */
+  readonly leader: NodeId | null;
+  /** The highest timeline on which this upstream has been followed. */
+  readonly timeline?: number;
+  readonly handedOver?: HandedOver;
+}
+
+/** The promotion that ended the cluster's time as a standby cluster, and the chosen node's position. */
+export interface Origin {
+  readonly token: Token;
+  readonly timeline: number;
+  readonly lsn: Lsn;
+  /** True if that position is the end of the upstream's WAL, none of which may be lost. */
+  readonly planned: boolean;
+}
+
 export interface ControlState {
   readonly format: 1;
   /** The newest peer protocol that an applied command has needed, and so every member speaks. Absent while it is 1. */
@@ -266,7 +304,15 @@ export interface ControlState {
     readonly target: NodeId | null;
     readonly atIndex: LogIndex;
     readonly drain?: DrainOptions;
+    /** Present if the role goes to the cluster with the ID `successor`, and this one then follows `upstream`. */
+    readonly demotion?: { readonly upstream: Upstream; readonly successor: string };
   } | null;
+  /** Present in a standby cluster. The phase is then steady, and `current` names no promotion. */
+  readonly standby?: StandbyCluster;
+  /** Present in a former standby cluster. */
+  readonly origin?: Origin;
+  /** Added to the Raft term in new tokens, so that they are newer than the markers of a former upstream. */
+  readonly termOffset?: number;
   /** SHA-256 digests of the poolers' keys; absent if there are none. */
   readonly poolerKeys?: readonly string[];
   readonly paused: boolean;
@@ -323,6 +369,8 @@ export type CommandBody =
       readonly serverMajor: number;
       readonly leaseMs: Millis;
       readonly member: Omit<Member, "id">;
+      /** Founds a standby cluster. */
+      readonly upstream?: Upstream;
     }
   | {
       readonly type: "addMember";
@@ -394,6 +442,33 @@ export type CommandBody =
       /** The reason for an automatic switchover; absent if an operator requested it. */
       readonly why?: string;
       readonly drain?: DrainOptions;
+    }
+  | {
+      readonly type: "demoteCluster";
+      readonly from: Token;
+      readonly upstream: Upstream;
+      readonly successor: string;
+      readonly drain?: DrainOptions;
+    }
+  | {
+      readonly type: "setUpstream";
+      readonly from: Token;
+      readonly upstream: Upstream;
+      readonly discardsHistory: boolean;
+      readonly text: string;
+    }
+  | { readonly type: "upstreamTimeline"; readonly since: Token; readonly timeline: number }
+  | { readonly type: "standbyLeader"; readonly from: Token; readonly node: NodeId; readonly text: string }
+  | {
+      readonly type: "promoteCluster";
+      readonly from: Token;
+      readonly node: NodeId;
+      /** The upstream's last marker in the node's data. */
+      readonly marker: Token | null;
+      readonly timeline: number;
+      readonly lsn: Lsn;
+      readonly planned: boolean;
+      readonly text: string;
     }
   | { readonly type: "poolerKey"; readonly digest: string; readonly valid: boolean }
   | { readonly type: "cancelHandover"; readonly from: Token; readonly text: string }
@@ -511,6 +586,8 @@ export interface Gossip {
   /** Token of the last marker replayed or written. */
   readonly token: Token | null;
   readonly upstream: string | null;
+  /** From a standby leader: the last known position of the upstream. */
+  readonly upstreamLsn?: Lsn;
   readonly pendingRestart: boolean;
   /** The names of the settings that need a restart. */
   readonly pendingSettings?: readonly string[];
@@ -622,6 +699,15 @@ export interface NodeView {
   };
   readonly leader: string | null;
   readonly primary: string | null;
+  /** Present in a standby cluster. */
+  readonly standbyCluster?: {
+    readonly leader: string | null;
+    /** The upstream's servers as host:port. Empty if the cluster only reads an archive. */
+    readonly hosts: readonly string[];
+    readonly slot: string | null;
+    readonly readsArchive: boolean;
+    readonly handedOver: HandedOver | null;
+  };
   readonly token: Token | null;
   readonly phase: Phase["kind"];
   /** `quorum` only while the guarantee is in force, regardless of the requested mode. */

@@ -1,10 +1,12 @@
 /** Builds the member views from the committed members, the Raft status and the latest gossip. */
+
 import type { Millis, NodeId, Status } from "../raft/types.js";
 import { describeFinding, type Finding, isProblem, warning } from "./findings.js";
 import { type Heard, type HeardGossip, writtenUnder } from "./heard.js";
 import { lsnDifference } from "./lsn.js";
 import { currentHolder } from "./membership.js";
 import { getsNothing } from "./set-change.js";
+import { upstreamPosition } from "./standby/leader.js";
 import type { CollationVersions, ConfigStatus, ControlState, Gossip, Lsn, Member, MemberView } from "./types.js";
 
 /** `gossip` includes this node's own. A node that has not been seen for a lease is shown as unreachable. */
@@ -19,7 +21,9 @@ export function memberViews(state: ControlState, raft: Status | null, gossip: He
  * Returns the newest primary's write position, from which lag is measured, or null if it has not been seen for a lease.
  * Against a stale position, a stalled standby would appear caught up forever.
  */
-export function primaryPosition({ lastGranted, leaseMs }: ControlState, gossip: HeardGossip, now: Millis): Lsn | null {
+export function primaryPosition(state: ControlState, gossip: HeardGossip, now: Millis): Lsn | null {
+  if (state.standby !== undefined) return upstreamPosition({ state, gossip, now });
+  const { lastGranted, leaseMs } = state;
   const heard = lastGranted === null ? undefined : gossip.get(lastGranted.holder);
   if (lastGranted === null || heard === undefined || now - heard.receivedAtMs > leaseMs) return null;
   return writtenUnder(lastGranted.token, heard);

@@ -1,7 +1,9 @@
 /** The JSON bodies, in Patroni's shape: /patroni (also the body of every health check), /cluster, /history. */
+
 import { formatToken, lsnDifference, tokensEqual } from "../control/index.js";
+import { standbyLeaderOf } from "../control/progress.js";
 import type { Lsn, MemberView, NodeView, ServerState, Token } from "../control/types.js";
-import { isWritablePrimary, ownMember, patroniTags, replicationState } from "./health.js";
+import { isStandbyLeader, isWritablePrimary, ownMember, patroniTags, replicationState } from "./health.js";
 
 /** Hides software versions from unauthenticated callers. */
 export function withoutVersions(view: NodeView): NodeView {
@@ -15,7 +17,7 @@ export function nodeBody(view: NodeView): Record<string, unknown> {
   return {
     // Patroni reports a standby as "running", and its WAL source in `replication_state`.
     state: state === null ? patroniState(self.state) : "running",
-    role: patroniRole(self.role),
+    role: isStandbyLeader(view) ? "standby_leader" : patroniRole(self.role),
     ...(view.version === "" ? {} : { server_version: self.serverVersionNum }),
     postmaster_start_time: self.postmasterStartTime,
     timeline: self.timeline,
@@ -55,7 +57,7 @@ function xlog(view: NodeView): Record<string, unknown> {
 
 /** True if no node is known to hold the lease. */
 export function isUnlocked(view: NodeView): boolean {
-  return view.primary === null || view.phase === "recruit" || !view.quorum;
+  return (view.standbyCluster?.leader ?? view.primary) === null || view.phase === "recruit" || !view.quorum;
 }
 
 /** @param nowMs the wall-clock time, used to convert ages to timestamps */
@@ -84,7 +86,7 @@ function clusterMember(member: MemberView, view: NodeView, nowMs: number): Recor
   const seen = member.lsn !== null;
   return {
     name: member.name,
-    role: leader ? "leader" : memberRole(member),
+    role: leader ? "leader" : member === standbyLeaderOf(view) ? "standby_leader" : memberRole(member),
     state: patroniState(member.state),
     ...(member.apiUrl === null ? {} : { api_url: member.apiUrl }),
     host: member.host,

@@ -38,6 +38,20 @@ export function isWritablePrimary(view: NodeView): boolean {
   return self.role === "primary" && self.writable && (self.leaseRemainingMs ?? 0) > 0;
 }
 
+/** True on the node that follows the upstream. Without a majority, it may have been replaced. */
+export function isStandbyLeader({ self, standbyCluster, quorum }: NodeView): boolean {
+  return standbyCluster?.leader === self.name && quorum && self.role === "standby" && replicaStates.has(self.state);
+}
+
+function isLeader(view: NodeView): boolean {
+  return isWritablePrimary(view) || isStandbyLeader(view);
+}
+
+/** A leader whose rows the cluster has not lost. */
+function isReadableLeader(view: NodeView): boolean {
+  return isLeader(view) && view.self.diverged !== true;
+}
+
 /** Describes a standby's WAL source in Patroni's terms. */
 export function replicationState(view: NodeView): HealthQuery["replicationState"] {
   if (view.self.role !== "standby") return null;
@@ -48,6 +62,7 @@ export function replicationState(view: NodeView): HealthQuery["replicationState"
 function isReplica(view: NodeView, query: HealthQuery): boolean {
   const { self } = view;
   if (self.role !== "standby" || !replicaStates.has(self.state) || self.diverged === true) return false;
+  if (isStandbyLeader(view)) return false;
   if (query.replicationState !== null && replicationState(view) !== query.replicationState) return false;
   return withinLag(view, query);
 }
@@ -83,7 +98,6 @@ const asynchronous: HealthCheck = (view, query) => isBalancedReplica(view, query
 
 /** Matches a standby whose acknowledgement counts toward a commit. */
 const isSynchronousReplica: HealthCheck = (view, query) => isBalancedReplica(view, query) && isSynchronous(view);
-const nobody: HealthCheck = () => false;
 
 export const healthChecks: Readonly<Record<string, HealthCheck>> = {
   "/": primary,
@@ -91,23 +105,22 @@ export const healthChecks: Readonly<Record<string, HealthCheck>> = {
   // Patroni's former name, which older configurations still use.
   "/master": primary,
   "/read-write": primary,
-  "/leader": primary,
+  "/leader": isLeader,
   "/replica": isBalancedReplica,
-  "/read-only": (view, query) => isWritablePrimary(view) || isBalancedReplica(view, query),
-  // Standby clusters are not supported, so no node matches.
-  "/standby-leader": nobody,
-  "/standby_leader": nobody,
+  "/read-only": (view, query) => isReadableLeader(view) || isBalancedReplica(view, query),
+  "/standby-leader": isStandbyLeader,
+  "/standby_leader": isStandbyLeader,
   "/sync": isSynchronousReplica,
   "/synchronous": isSynchronousReplica,
-  "/read-only-sync": (view, query) => isWritablePrimary(view) || isSynchronousReplica(view, query),
-  "/read-only-synchronous": (view, query) => isWritablePrimary(view) || isSynchronousReplica(view, query),
+  "/read-only-sync": (view, query) => isReadableLeader(view) || isSynchronousReplica(view, query),
+  "/read-only-synchronous": (view, query) => isReadableLeader(view) || isSynchronousReplica(view, query),
   "/quorum": isSynchronousReplica,
-  "/read-only-quorum": (view, query) => isWritablePrimary(view) || isSynchronousReplica(view, query),
+  "/read-only-quorum": (view, query) => isReadableLeader(view) || isSynchronousReplica(view, query),
   "/async": asynchronous,
   "/asynchronous": asynchronous,
   "/health": isUp,
   "/liveness": isAlive,
-  "/readiness": (view, query) => isWritablePrimary(view) || isReady(view, query),
+  "/readiness": (view, query) => isReadableLeader(view) || isReady(view, query),
 };
 
 function isReady(view: NodeView, query: HealthQuery): boolean {

@@ -8,7 +8,7 @@ import type { Finding } from "../control/findings.js";
 import { failoverOutlook } from "../control/outlook.js";
 import type { MemberView, NodeView, ServerState } from "../control/types.js";
 import { isUnlocked, toBytes } from "./bodies.js";
-import { isUp, isWritablePrimary, ownMember, replicationState } from "./health.js";
+import { isStandbyLeader, isUp, isWritablePrimary, ownMember, replicationState } from "./health.js";
 
 interface Metric {
   readonly name: string;
@@ -125,6 +125,11 @@ const ownMetrics: readonly Metric[] = [
     help: "Age of the last replayed transaction; 0 when it streams and has replayed all.",
     value: (view) => view.self.lagSeconds,
   },
+  {
+    name: "standby_cluster",
+    help: "1 if this cluster follows an upstream and has no primary.",
+    value: (view) => flag(view.standbyCluster !== undefined),
+  },
   { name: "raft_term", help: "Current Raft term of this node.", value: (view) => view.self.term },
   {
     name: "raft_leader",
@@ -239,8 +244,16 @@ const patroniMetrics: readonly Metric[] = [
   { name: "postgres_running", help: "1 if PostgreSQL is running.", value: up },
   { name: "postmaster_start_time", help: "Unix time of the server's start.", value: startTime },
   { name: "primary", help: "1 if this node is the leader.", value: (view) => flag(isWritablePrimary(view)) },
-  { name: "standby_leader", help: "Always 0: there are no standby clusters.", value: () => 0 },
-  { name: "replica", help: "1 if this node is a replica.", value: (view) => flag(view.self.role === "standby") },
+  {
+    name: "standby_leader",
+    help: "1 if this node is the leader of a standby cluster.",
+    value: (view) => flag(isStandbyLeader(view)),
+  },
+  {
+    name: "replica",
+    help: "1 if this node is a replica.",
+    value: (view) => flag(view.self.role === "standby" && !isStandbyLeader(view)),
+  },
   { name: "sync_standby", help: "1 if this node is a sync standby.", value: (view) => flag(ownSync(view) === "sync") },
   {
     name: "quorum_standby",

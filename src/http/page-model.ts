@@ -1,7 +1,7 @@
 /** The compact, stable form of the view that the status page receives several times a second. */
 import { type Diagnosis, diagnose } from "../control/diagnosis.js";
 import { describeOutlook, failoverOutlook } from "../control/outlook.js";
-import { whyNotPromoted } from "../control/progress.js";
+import { describeUpstream, standbyLeaderOf, whyNotPromoted } from "../control/progress.js";
 import { formatToken } from "../control/token.js";
 import type { HistoryEntry, MemberView, NodeView } from "../control/types.js";
 import { isWritablePrimary, patroniTags } from "./health.js";
@@ -12,6 +12,7 @@ export interface PageMember {
   readonly host: string;
   readonly port: number;
   readonly role: MemberView["role"];
+  readonly isStandbyLeader?: boolean;
   readonly raftRole: MemberView["raftRole"];
   readonly state: MemberView["state"];
   readonly timeline: number | null;
@@ -37,6 +38,8 @@ export interface PageState {
   readonly cluster: string | null;
   readonly name: string | null;
   readonly primary: string | null;
+  /** In a standby cluster, a description of what it follows. */
+  readonly upstream?: string;
   readonly leader: string | null;
   readonly token: string | null;
   readonly term: number;
@@ -77,6 +80,7 @@ export function pageState(view: NodeView, takesChanges: boolean, nowMs: number =
     cluster: view.clusterId,
     name: view.clusterName ?? null,
     primary: view.primary,
+    ...(view.standbyCluster && { upstream: describeUpstream(view) }),
     leader: view.leader,
     token: view.token === null ? null : formatToken(view.token),
     term: view.self.term,
@@ -88,7 +92,10 @@ export function pageState(view: NodeView, takesChanges: boolean, nowMs: number =
     leaseRemainingMs: own ? view.self.leaseRemainingMs : (primary?.leaseRemainingMs ?? null),
     // A node reports itself as primary only while its lease is open.
     writable: own ? isWritablePrimary(view) : primary !== undefined && (primary.leaseRemainingMs ?? 0) > 0,
-    members: view.members.map(pageMember),
+    members: view.members.map((member) => ({
+      ...pageMember(member),
+      ...(member === standbyLeaderOf(view) && { isStandbyLeader: true }),
+    })),
     readiness: { ready: outlook.ready, summary: describeOutlook(outlook), findings: diagnose(view) },
     takesChanges,
   };

@@ -195,6 +195,7 @@ async function handOver(kind: "switchover" | "failover", change: RoleChange, opt
     allow_data_loss: change.allow_data_loss === true,
     ...drainArguments(change),
   });
+  if (before.standbyCluster !== undefined) return text(200, String(started));
   // This agent exits with its server, so it cannot wait for the result.
   if (before.self.name === before.primary) return text(202, `${String(started)}; ask another node for the result`);
   return result(kind, change.candidate ?? null, before, options);

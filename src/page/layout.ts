@@ -30,7 +30,7 @@ export function layOut(state: PageState): Layout {
   const members = [...state.members].sort((a, b) => (`${a.site} ${a.name}` < `${b.site} ${b.name}` ? -1 : 1));
   const isChosen = state.phase === "promoted" || state.phase === "granted";
   const top =
-    members.find((member) => member.role === "primary" || member.role === "promoting") ??
+    members.find((member) => member.role === "primary" || member.role === "promoting" || member.isStandbyLeader) ??
     (isChosen ? members.find((member) => member.name === state.primary) : undefined);
   let columns = 0;
   let previousDepth = 1;
@@ -76,12 +76,13 @@ export function roleText(member: PageMember): string {
     case "stopped":
       return member.state === "unreachable" ? "Unreachable" : "Stopped";
     case "standby":
+      if (member.isStandbyLeader) return "Standby leader";
       return member.syncState === "quorum" || member.syncState === "sync" ? "Quorum standby" : "Replica";
   }
 }
 
 export function memberTone(member: PageMember): Tone {
-  if (member.role === "primary") return "good";
+  if (member.role === "primary" || member.isStandbyLeader) return "good";
   // Any state is expected during maintenance.
   if (member.maintenance) return "idle";
   if (member.role === "witness") return member.state === "unreachable" ? "bad" : "idle";
@@ -92,7 +93,12 @@ export function memberTone(member: PageMember): Tone {
 export function pill(state: PageState): { readonly text: string; readonly tone: Tone } {
   if (!state.quorum) return { text: "no majority", tone: "bad" };
   if (state.phase !== "steady" && state.phase !== "empty") return { text: "failover in progress", tone: "warn" };
-  if (!state.writable) return { text: "no primary accepts writes", tone: "bad" };
+  if (state.upstream === undefined) {
+    if (!state.writable) return { text: "no primary accepts writes", tone: "bad" };
+  } else if (!state.members.some(({ isStandbyLeader }) => isStandbyLeader))
+    return { text: "no standby leader", tone: "bad" };
+  else if (state.readiness?.findings.some(({ check }) => check === "upstream"))
+    return { text: "not following the upstream", tone: "warn" };
   if (state.paused) return { text: "failover paused", tone: "warn" };
   const troubled = state.members.some((member) => memberTone(member) !== "idle" && memberTone(member) !== "good");
   return troubled ? { text: "degraded", tone: "warn" } : { text: "healthy", tone: "good" };
@@ -115,6 +121,12 @@ export function headline(state: PageState): string {
     );
   if (!state.quorum)
     return `${state.node} cannot reach a majority of the members; this page may be out of date.${gone}`;
+  if (state.upstream !== undefined) {
+    const leader = state.members.find(({ isStandbyLeader }) => isStandbyLeader);
+    const source = leader?.upstream ? ` and streams from ${leader.upstream}` : "";
+    const leads = leader === undefined ? "It has no standby leader." : `${leader.name} is the standby leader${source}.`;
+    return `This is a standby cluster of ${state.upstream}. ${leads}${gone}`;
+  }
   switch (state.phase) {
     case "empty":
       return "The cluster has not had a primary yet.";

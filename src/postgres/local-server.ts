@@ -1,4 +1,5 @@
 /** The operations that the agent performs on its own running PostgreSQL server. */
+
 import { countClients } from "./access/end-clients.js";
 import { createLoginAccess } from "./access/login-access.js";
 import { openTransactions } from "./access/open-transactions.js";
@@ -20,6 +21,7 @@ import { maintainSlots } from "./replication/slots.js";
 import { isFlushedBy, setSyncList } from "./replication/sync-standbys.js";
 import { Observer } from "./server/observe.js";
 import { type ReplayEnd, StartupProcess } from "./server/startup-process.js";
+import { createUpstreamAccess } from "./standby/access.js";
 import type { LocalServer } from "./types.js";
 import { countCommits } from "./wal/lost-commits.js";
 import { completeForkSegments } from "./wal/switch-segment.js";
@@ -103,6 +105,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
       if (await maintainSlots(access.sql, wanted, log)) await access.checkpoint();
     },
     slotAccess: createSlotAccess(access, common),
+    upstreamAccess: createUpstreamAccess(context, options, () => startupProcess.disturbed()),
     keepLogicalSlots: (wish) => keepLogicalSlots(context, wish),
     probeCommit: async () => {
       await access.flushRecord();

@@ -7,6 +7,7 @@ import type { Marker } from "./replication/marker.js";
 import type { ExpectedMarker } from "./replication/marker-reader.js";
 import type { SlotAccess } from "./replication/slot-access-types.js";
 import type { MemberSlots } from "./replication/slots.js";
+import type { UpstreamAccess } from "./standby/types.js";
 import type { WalPiece } from "./wal/lost-commits.js";
 
 /**
@@ -185,6 +186,8 @@ export interface LocalServer {
   maintainSlots(wanted: MemberSlots): Promise<void>;
   /** Absent if the node cannot have slots other than those of its members. */
   readonly slotAccess?: SlotAccess;
+  /** Absent on a node without a server. */
+  readonly upstreamAccess?: UpstreamAccess;
   /** Configures PostgreSQL 17's synchronization of logical slots. */
   keepLogicalSlots(wish: LogicalSlotWish): Promise<SlotsFound>;
   /** Writes and flushes a WAL record, as a commit does. */
@@ -220,6 +223,8 @@ export interface RejoinIntent {
   /** Other members to try if the cluster has failed over and `source` is no longer the primary. */
   readonly candidates?: ReadonlyArray<{ readonly node: string; readonly dsn: string }>;
   readonly method: "rewind" | "rebuild";
+  /** True if the source's markers are another cluster's. A standby can then be the source of a full copy. */
+  readonly inStandbyCluster?: boolean;
   /** The argument of `reinit --source`. */
   readonly cloneSource?: string;
   /** The other data nodes in this node's site, which a full copy prefers. */

@@ -105,6 +105,7 @@ const gossip: Schema<Gossip> = v.object({
   oldestLsn: v.exactOptional(v.nullable(lsn)),
   token: v.nullable(token),
   upstream: v.nullable(text),
+  upstreamLsn: v.exactOptional(lsn),
   pendingRestart: v.boolean(),
   pendingSettings: v.exactOptional(v.array(text)),
   mustRestart: v.exactOptional(v.boolean()),

@@ -1,6 +1,6 @@
 /** Builds the status for users (`NodeView`) and for peers (`Gossip`) from the agent's components. Pure. */
 
-import { mayHaveDiverged } from "../../control/divergence.js";
+import { mayHaveDiverged, mayHoldOwnCommits } from "../../control/divergence.js";
 import type { Readiness } from "../../control/findings.js";
 import { reportedProgress } from "../../control/handover.js";
 import { type HeardGossip, hear } from "../../control/heard.js";
@@ -31,6 +31,7 @@ import type {
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import type { ServerObservation, SlotsFound } from "../../postgres/types.js";
 import type { NodeId, Status } from "../../raft/types.js";
+import { standbyClusterView } from "../standby/view.js";
 
 /** Set by the bundle from package.json. */
 export const agentVersion: string = (globalThis as { PG_REPLICA_VERSION?: string }).PG_REPLICA_VERSION ?? "development";
@@ -44,6 +45,12 @@ export interface ViewSources {
   readonly observation: ServerObservation | null;
   /** Undefined until this agent has pointed the server at a node. */
   readonly upstream?: string | undefined;
+  /** Present in a standby cluster. */
+  readonly tracking?: {
+    readonly source: string | null;
+    readonly upstreamLsn: Lsn | undefined;
+    readonly diverged: boolean;
+  } | null;
   readonly lineage: Pick<Branch, "pointedAt" | "promotedUnder">;
   readonly readiness: Readiness | undefined;
   readonly configStatus?: Gossip["config"];
@@ -82,7 +89,7 @@ export interface ViewSources {
 }
 
 export function buildGossip(sources: ViewSources): Gossip {
-  const { observation, lease, state } = sources;
+  const { observation, lease } = sources;
   return {
     id: sources.selfId,
     name: sources.config.nodeId,
@@ -96,7 +103,8 @@ export function buildGossip(sources: ViewSources): Gossip {
     writeLsn: sources.exitNotice.lsn ?? observation?.writeLsn ?? null,
     oldestLsn: sources.oldestLsn,
     token: observation?.markerToken ?? null,
-    upstream: observation?.receiver?.status === "streaming" ? (sources.upstream ?? holderName(state)) : null,
+    upstream: observation?.receiver?.status === "streaming" ? upstreamName(sources) : null,
+    ...(sources.tracking?.upstreamLsn && { upstreamLsn: sources.tracking.upstreamLsn }),
     pendingRestart: (observation?.pendingSettings ?? []).length > 0,
     pendingSettings: (observation?.pendingSettings ?? []).slice(0, pendingSettingsTold),
     mustRestart: (observation?.lowerThanPrimary ?? []).length > 0,
@@ -168,6 +176,7 @@ export function buildView(sources: ViewSources): NodeView {
     },
     leader: raft.leader === 0 ? null : nameOf(raft.leader),
     primary: holderName(state),
+    ...standbyClusterView(state),
     token: state.current,
     phase: state.phase.kind,
     ...durabilityView(state),
@@ -193,7 +202,12 @@ export function buildView(sources: ViewSources): NodeView {
   };
 }
 
-function isDiverged({ state, lineage }: ViewSources, { token, replayLsn, timeline }: Gossip): boolean {
+function upstreamName({ tracking, upstream, state }: ViewSources): string | null {
+  return tracking ? tracking.source : (upstream ?? holderName(state));
+}
+
+function isDiverged({ state, lineage, tracking }: ViewSources, { token, replayLsn, timeline }: Gossip): boolean {
+  if (tracking) return tracking.diverged || mayHoldOwnCommits(state, lineage.pointedAt);
   const { pointedAt, promotedUnder } = lineage;
   return mayHaveDiverged(state, { marker: token, pointedAt, promotedUnder, replayLsn, timeline });
 }

@@ -6,6 +6,7 @@ import { CommandError } from "../errors.js";
 /** SQL allows these only to superusers (extension/socket_call.c), and the peer port only to authenticated callers. */
 export const privilegedCommands: ReadonlySet<string> = new Set([
   ...privilegedConfigCommands,
+  ...["demoteCluster", "promoteCluster", "setUpstream"],
   ...["configurePooler", "revokePooler"],
   ...["createToken", "revokeToken", "signCertificate", "renewCertificate", "inheritedConfig"],
 ]);

@@ -93,7 +93,7 @@ export function namedMember(context: CommandContext, node: unknown): Member {
 
 /** Returns the current or most recent primary. */
 export function primaryId(state: ControlState): NodeId | null {
-  return currentHolder(state) ?? state.lastGranted?.holder ?? null;
+  return state.standby === undefined ? (currentHolder(state) ?? state.lastGranted?.holder ?? null) : null;
 }
 
 /** Describes which nodes must return to form a majority. Returns null if a majority is reachable. */

@@ -1,4 +1,5 @@
 /** Dispatches commands from SQL, the CLI and remote clients. They are answered locally or forwarded to the leader. */
+
 import { diagnose } from "../../control/diagnosis.js";
 import { formatToken } from "../../control/index.js";
 import { healthyPrimary } from "../../control/progress.js";
@@ -6,6 +7,7 @@ import type { NodeView, Token } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
 import { historyRow } from "../api/history-row.js";
 import { CommandError } from "../errors.js";
+import { clusterRole } from "../standby/view.js";
 import { privilegedCommands } from "./authority.js";
 import { type Args, accepted, type CommandContext, requireCandidate, resolveTarget, targetName } from "./context.js";
 import { dryRun } from "./dry-run.js";
@@ -38,6 +40,8 @@ export async function handleCommand(context: CommandContext, command: string, ar
       return memberRows(context.view(), context.clock.wallMs());
     case "view":
       return context.view();
+    case "clusterRole":
+      return clusterRole(context.view());
     case "history":
       return context.view().history.map(historyRow);
     case "readiness":

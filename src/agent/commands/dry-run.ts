@@ -46,7 +46,7 @@ export async function dryRun(context: CommandContext, { command, ...args }: Args
 }
 
 /** Applies a command to the current state and discards the resulting state. */
-function predictOutcome(context: CommandContext, body: CommandBody): Outcome {
+export function predictOutcome(context: CommandContext, body: CommandBody): Outcome {
   const { quorum, self } = context.view();
   if (!quorum) return { ok: false, code: "no-leader", message: "no Raft leader is known to this node" };
   const command = { ...body, atMs: context.clock.wallMs(), by: self.name };

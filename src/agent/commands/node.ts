@@ -19,6 +19,7 @@ export async function reinitNode(context: CommandContext, args: Args): Promise<u
   if (member.id !== context.selfId) return context.askMember(member, "reinit", { ...args, node: member.name });
   const state = context.state();
   if (member.kind === "witness") throw witness(member);
+  if (state.standby !== undefined) return reinitInStandbyCluster(context, member, args);
   if (primaryId(state) === member.id) {
     throw new CommandError(
       "is-primary",
@@ -37,6 +38,27 @@ export async function reinitNode(context: CommandContext, args: Args): Promise<u
   if (source === undefined || source === "primary") await requireCopyable(context);
   context.rebuildServer(source);
   return `node "${member.name}" is stopping and will be cloned from ${describeCloneSource(source)}`;
+}
+
+/** The standby leader copies the upstream's primary, and any other node copies the leader. */
+async function reinitInStandbyCluster(context: CommandContext, member: Member, args: Args): Promise<string> {
+  const { leader, upstream } = context.state().standby ?? {};
+  if (args.source !== undefined) {
+    throw new CommandError(
+      "standby-cluster",
+      "a standby cluster chooses the source of a copy itself",
+      "Omit --source.",
+      "22023",
+    );
+  }
+  if (leader === member.id && upstream?.dsn === null) {
+    const message = `${member.name} is the standby leader, and the upstream has no server to copy`;
+    throw new CommandError("is-primary", message, "Switch over to another node first: pg_replica switchover.");
+  }
+  requireServer(context, member);
+  await requireRestartable(context, member);
+  context.rebuildServer();
+  return `node "${member.name}" will be cloned from ${leader === member.id ? "the upstream" : "the standby leader"}`;
 }
 
 async function requireCopyable(context: CommandContext): Promise<void> {

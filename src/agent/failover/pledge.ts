@@ -184,7 +184,7 @@ export class Pledger {
     recorded.catch(() => undefined);
     const waitMs = waitLsn === null ? 0 : 5000;
     try {
-      return await this.#options.server.pledge({
+      const result = await this.#options.server.pledge({
         recorded,
         waitLsn,
         waitMs,
@@ -192,6 +192,7 @@ export class Pledger {
         keepsDelay,
         expectedMarker: watch.expectedMarker,
       });
+      return { ...result, markerToken: watch.ownMarker(result.markerToken) };
     } finally {
       await recorded;
     }

@@ -27,6 +27,7 @@ import type { HealthMonitor } from "../server/health.js";
 import { ServerMonitor } from "../server/monitor.js";
 import { Shutdown, type ShutdownOptions } from "../server/shutdown.js";
 import { SyncStandbys } from "../server/sync-standbys.js";
+import { Tracker, type TrackerOptions } from "../standby/tracker.js";
 import type { ExitNotice } from "./exit-notice.js";
 import { Upstream, type UpstreamOptions } from "./follow.js";
 import { NodeRecord, type NodeRecordOptions } from "./node-record.js";
@@ -41,6 +42,7 @@ export type ReconcilerOptions = ShutdownOptions &
   PromoterOptions &
   SwitchoverOptions &
   RejoinerOptions &
+  TrackerOptions &
   UpstreamOptions & {
     readonly server: LocalServer;
     readonly driver: { status(): { readonly removedAt: LogIndex } };
@@ -68,6 +70,7 @@ export class Reconciler {
   readonly #upstream: Upstream;
   readonly pledger: Pledger;
   readonly switchover: Switchover;
+  readonly tracker: Tracker;
   readonly #promoter: Promoter;
   readonly #shutdown: Shutdown;
   readonly #syncList: SyncStandbys;
@@ -99,6 +102,13 @@ export class Reconciler {
     this.#upstream = new Upstream(options, { record, watch });
     this.pledger = new Pledger(options, { record, watch, reconciler: this });
     this.#rejoiner = new Rejoiner(options, { record, watch, shutdown: this.#shutdown, reconciler: this });
+    this.tracker = new Tracker(options, {
+      record,
+      watch,
+      follower: this.#upstream,
+      rejoiner: this.#rejoiner,
+      reconciler: this,
+    });
     this.switchover = new Switchover(options, { watch, shutdown: this.#shutdown, reconciler: this });
     this.#promoter = new Promoter(options, { record, watch, syncList, reconciler: this });
   }
@@ -261,7 +271,9 @@ export class Reconciler {
     const action = this.#decide();
     this.#action = action.type;
     this.#noteRest(action);
-    if (this.#rejoiner.rebuildAsked && action.type !== "rejoin") this.#rejoiner.cancelRebuild();
+    if (action.type !== "track") this.tracker.reset();
+    if (this.#rejoiner.rebuildAsked && action.type !== "rejoin" && action.type !== "track")
+      this.#rejoiner.cancelRebuild();
     await this.#perform(action);
     this.#steppedAtMs = this.#options.clock.now();
   }
@@ -293,6 +305,7 @@ export class Reconciler {
   async #rebuildAtNextStart(): Promise<void> {
     const action = this.#decide();
     if (action.type === "rejoin") await this.#perform(action);
+    else if (action.type === "track") await this.tracker.rebuildStopped(action);
     else this.#rejoiner.cancelRebuild();
   }
 
@@ -395,6 +408,8 @@ export class Reconciler {
         return this.#follow(action);
       case "rejoin":
         return this.#rejoiner.rejoin(action);
+      case "track":
+        return this.tracker.step(action);
       case "leave":
         return this.#leave();
       case "demote":

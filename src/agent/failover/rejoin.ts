@@ -62,7 +62,8 @@ export class Rejoiner {
       log.debug("the last rejoin found no source; waiting before the next attempt");
       return;
     }
-    if (!(await this.#canRejoinFrom(action.primary, network.whyNoPrimary))) return;
+    // In a standby cluster, the source has just been inspected and need not be a primary.
+    if (!action.otherSources && !(await this.#canRejoinFrom(action.primary, network.whyNoPrimary))) return;
     // After a failed copy, keep serving readers until its cause is gone.
     const hasCopyFailed = action.method === "rebuild" && isRetry;
     if (hasCopyFailed && !(await this.#canRejoinFrom(action.primary, network.whyNotCopyable))) return;
@@ -103,7 +104,10 @@ export class Rejoiner {
   }
 
   /** Without a source, stopping the server would only disconnect its readers. */
-  async #canRejoinFrom({ name, dsn }: Member, whyNot: (dsn: string) => Promise<string | null>): Promise<boolean> {
+  async #canRejoinFrom(
+    { name, dsn }: Pick<Member, "name" | "dsn">,
+    whyNot: (dsn: string) => Promise<string | null>,
+  ): Promise<boolean> {
     const { reconciler } = this.#components;
     const why = await reconciler.unlessUrgent(whyNot(dsn));
     if (typeof why === "string") {

@@ -4,15 +4,18 @@
  *
  * - Formatted, with a member ID: continue.
  * - Formatted by `join`: register with the cluster to get an ID.
+ * - Only an upstream, left by `init`: create a one-node standby cluster, unless a peer already has a cluster.
  * - Empty, bootstrap on, no marker in the data: create a one-node cluster, unless a peer already has a cluster.
  * - Otherwise: poll the peers for a cluster with this system identifier, then format and register.
  */
 
 import * as v from "valibot";
+import { checkUpstream } from "../../control/command.js";
 import { describeError } from "../../control/errors.js";
 import { bracketed, formatToken } from "../../control/index.js";
-import type { AgentConfig, Member, Token } from "../../control/types.js";
+import type { AgentConfig, Member, Token, Upstream } from "../../control/types.js";
 import { parseConninfo, secretsIn, withoutSecrets, withParameters } from "../../postgres/client/conninfo.js";
+import { upstreamFile } from "../../postgres/standby/input.js";
 import { checkMeta } from "../../storage/index.js";
 import type { Meta, RaftStorage } from "../../storage/types.js";
 import type { GuestRequest } from "../../transport/types.js";
@@ -32,6 +35,8 @@ export interface Identity {
   readonly storage: RaftStorage;
   /** The members reported at registration. They are used until the Raft log supplies the membership. */
   readonly knownPeers: readonly KnownPeer[];
+  /** Present on the node that founds a standby cluster. */
+  readonly upstream?: Upstream;
 }
 
 const clusterInfoSchema = v.object({
@@ -60,6 +65,23 @@ export interface IdentityOptions {
 
 /** @throws StorageError, AgentError when the directory belongs to another node, cluster or server. */
 export async function establishIdentity(options: IdentityOptions): Promise<Identity> {
+  const upstream = await readUpstream(options);
+  const identity = await findIdentity(options, upstream !== null);
+  return upstream === null ? identity : { ...identity, upstream };
+}
+
+async function readUpstream({ env, config }: IdentityOptions): Promise<Upstream | null> {
+  const text = await env.store.readFile(upstreamFile);
+  try {
+    return text === null ? null : checkUpstream(JSON.parse(text), "");
+  } catch {
+    // The parser's message could quote the restore command.
+    const hint = "Empty the data directory and run pg_replica init again.";
+    throw new AgentError("bad-upstream", `invalid file "${config.stateDir}/${upstreamFile}"`, hint);
+  }
+}
+
+async function findIdentity(options: IdentityOptions, hasUpstream: boolean): Promise<Identity> {
   const { config } = options;
   const meta = await options.env.store.readMeta();
   if (meta !== null) {
@@ -72,9 +94,10 @@ export async function establishIdentity(options: IdentityOptions): Promise<Ident
     checkCluster(config, meta, info);
     return register(options, meta, info);
   }
-  if (config.bootstrap) {
+  if (config.bootstrap || hasUpstream) {
     const [found] = await askAll(options);
-    const marker = await options.ownMarker();
+    // A standby cluster never writes, so its data may belong to another cluster.
+    const marker = hasUpstream ? null : await options.ownMarker();
     if (marker === null) {
       if (found === undefined) return bootstrap(options);
       return stayOut(options, found);

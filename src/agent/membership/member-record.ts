@@ -48,6 +48,7 @@ export class MemberKeeper {
         serverMajor: serverMajor(config.server.versionNum),
         leaseMs: config.failoverTimeoutMs,
         member: wanted,
+        ...(identity.upstream && { upstream: identity.upstream }),
       });
       return;
     }

@@ -99,7 +99,9 @@ function livingNamesake(
 }
 
 function clusterInfo({ state, selfId, isAlive, hasCaughtUp }: GuestContext): unknown {
-  const holder = state.members.find((member) => member.id === state.lastGranted?.holder);
+  const holder = state.members.find(
+    (member) => member.id === (state.standby ? state.standby.leader : state.lastGranted?.holder),
+  );
   return {
     clusterId: state.clusterId,
     systemIdentifier: state.systemIdentifier,
@@ -107,6 +109,7 @@ function clusterInfo({ state, selfId, isAlive, hasCaughtUp }: GuestContext): unk
     leaseMs: state.leaseMs,
     primary: holder === undefined ? null : { name: holder.name, dsn: holder.dsn },
     token: state.phase.kind === "steady" && state.current !== null ? formatToken(state.current) : null,
+    ...(state.standby && { isStandbyCluster: true }),
     members: state.members.map(({ id, name, address, dsn, tags: { site } }) => {
       return {
         id,

@@ -138,6 +138,8 @@ export class Retention {
     const { state, reconciler, readBarrier, peerStatus } = this.#options;
     const { phase, current } = state();
     if (phase.kind !== "steady" || reconciler.leaving || !reconciler.observation?.reachable) return null;
+    // A standby cluster records no slots, so a round drops those that were carried before the demotion.
+    if (state().standby !== undefined) return readBarrier.caughtUp ? current : null;
     const isRecent = readBarrier.caughtUp && peerStatus.isAlive(currentHolder(state()) ?? 0);
     return isRecent && tokensEqual(reconciler.observation.markerToken, current) ? current : null;
   }

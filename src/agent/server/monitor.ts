@@ -2,6 +2,7 @@
 
 import { compareLsn, lsnDifference, tokensEqual } from "../../control/index.js";
 import { markerOf } from "../../control/lineage.js";
+import { ownMarker } from "../../control/standby/origin.js";
 import { newerToken } from "../../control/token.js";
 import type { Lsn, Token } from "../../control/types.js";
 import type { LocalServer, ServerObservation } from "../../postgres/types.js";
@@ -181,12 +182,21 @@ export class ServerMonitor {
 
   /** The marker that this server's data must carry on `timeline`; undefined if the Raft log does not tell. */
   readonly expectedMarker = (timeline: number | null, lastRead: Token | null): Token | null | undefined => {
-    const own = newerToken(newerToken(this.#record.pointedAt, this.#record.promotedUnder), lastRead);
-    return markerOf(this.#options.state(), own, timeline);
+    const state = this.#options.state();
+    const own = newerToken(newerToken(this.#record.pointedAt, this.#record.promotedUnder), this.ownMarker(lastRead));
+    const marker = markerOf(state, own, timeline);
+    const isUpstreamData = state.standby !== undefined || (state.origin !== undefined && this.ownMarker(own) === null);
+    return marker === undefined && isUpstreamData ? null : marker;
   };
+
+  /** Hides a marker that another cluster wrote. */
+  ownMarker(marker: Token | null): Token | null {
+    return ownMarker(this.#options.state(), this.#record, marker);
+  }
 
   /** Infers the marker from the timeline if the server rejects connections. Without a marker, the position is discarded. */
   #withMarker(seen: ServerObservation): ServerObservation {
+    if (seen.markerToken !== this.ownMarker(seen.markerToken)) return { ...seen, markerToken: null };
     if (seen.reachable || seen.inRecovery !== true) return seen;
     const markerToken = this.expectedMarker(seen.timeline, null);
     return markerToken === undefined ? { ...seen, inRecovery: null, replayLsn: null } : { ...seen, markerToken };

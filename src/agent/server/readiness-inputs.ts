@@ -52,6 +52,7 @@ export function readinessInputs(
       ...applier.findings,
       ...drift.findings,
       ...retention.findings,
+      ...reconciler.tracker.findings,
       ...checkLatency(driver.state, roundTripMs),
       ...(hasPriorityTag ? [] : checkDefaultPriority(driver.state, selfId)),
       ...(reconciler.observation?.usesLogin ? [loginFallback] : []),

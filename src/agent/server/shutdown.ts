@@ -82,14 +82,15 @@ export class Shutdown {
     const state = this.#options.state();
     const { primary } = action;
     const others = state.members.filter(({ kind, id }) => kind === "data" && id !== selfId && id !== primary.id);
-    const nearby = [primary, ...others]
+    const nearby = [...state.members.filter(({ id }) => id === primary.id), ...others]
       .filter((one) => inSameSite(one, this.#options.config()))
       .map(({ name }) => name);
     const intent: RejoinIntent = {
       format: 1,
       token: formatToken(action.token),
       source: { node: primary.name, dsn: primary.dsn },
-      candidates: others.map(({ name, dsn }) => ({ node: name, dsn })),
+      candidates: (action.otherSources ?? others).map(({ name, dsn }) => ({ node: name, dsn })),
+      ...(action.otherSources && { inStandbyCluster: true }),
       method: action.method,
       ...(nearby.length === 0 ? {} : { nearby }),
       ...(cloneSource === undefined ? {} : { cloneSource }),

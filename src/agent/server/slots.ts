@@ -7,6 +7,7 @@ import type { LocalServer, ServerObservation, SlotsFound } from "../../postgres/
 import type { Millis, NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
 import type { Postmaster } from "../environment.js";
+import type { NodeRecord } from "../failover/node-record.js";
 import type { GossipTable } from "../peers/gossip.js";
 import { Problems } from "../runtime/logger.js";
 import { singleFlight } from "../runtime/single-flight.js";
@@ -17,7 +18,12 @@ export interface SlotKeeperOptions extends NodeContext {
   readonly postmaster: Pick<Postmaster, "oldestWalLsn" | "redoLsn">;
   readonly peerStatus: Pick<GossipTable, "isAlive">;
   readonly health: Pick<HealthMonitor, "walSpace">;
-  readonly reconciler: { readonly observation: ServerObservation | null; readonly leaving: boolean };
+  readonly readBarrier: { readonly caughtUp: boolean };
+  readonly reconciler: {
+    readonly observation: ServerObservation | null;
+    readonly leaving: boolean;
+    readonly record?: Pick<NodeRecord, "rejoinUnder">;
+  };
 }
 
 /** An idle standby advances its slots only in every Nth round, which retains a few more seconds of WAL. */
@@ -167,6 +173,11 @@ export class SlotKeeper {
     const marker = this.#options.reconciler.observation?.markerToken ?? null;
     // A partly applied log lacks some members, whose slots would be dropped.
     if (memberById(state, this.#options.selfId) === undefined) return null;
+    if (state.standby !== undefined) {
+      // A standby leader that has rejoined must not offer the slots of its old token again.
+      const { readBarrier, reconciler } = this.#options;
+      return readBarrier.caughtUp && !reconciler.record?.rejoinUnder(null) ? state.current : null;
+    }
     if (newerToken(state.current, marker) !== state.current) return null;
     const promoted = currentHolder(state) === this.#options.selfId ? state.current : null;
     return newerToken(marker, promoted);
@@ -217,6 +228,10 @@ export class SlotKeeper {
   #confirmedLsn(id: NodeId, token: Token): Lsn | null {
     const { gossip, postmaster, log } = this.#options;
     const said = gossip.get(id)?.gossip;
+    // A standby cluster has no markers of its own.
+    if (this.#options.state().standby !== undefined) {
+      return said?.timeline === this.#options.reconciler.observation?.timeline ? (said?.replayLsn ?? null) : null;
+    }
     if (said === undefined || !tokensEqual(said.token, token)) return null;
     if (said.role !== "primary") return said.replayLsn;
     try {

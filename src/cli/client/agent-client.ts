@@ -233,7 +233,11 @@ function unwrap(line: string, where: string): unknown {
 
 /** Returns 1 for temporary conditions and 2 for those that need an operator. */
 export function refusalExitCode(code: string): 1 | 2 {
-  return ["starting", "in-progress", "no-leader", "lost", "timeout", "no-primary", "internal"].includes(code) ? 1 : 2;
+  return ["starting", "in-progress", "no-leader", "lost", "timeout", "no-primary", "replaying", "internal"].includes(
+    code,
+  )
+    ? 1
+    : 2;
 }
 
 export function misunderstood(where: string, why: string): CliError {

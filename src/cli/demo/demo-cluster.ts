@@ -46,6 +46,8 @@ export interface DemoOptions {
   readonly failoverTimeoutMs?: number;
   /** Additional settings for every server. */
   readonly settings?: Readonly<Record<string, string>>;
+  /** The superuser's password; default: random. */
+  readonly password?: string;
   /** A dedicated replication role. It is passed only to `init`. */
   readonly replicationUser?: string;
   /** Additional arguments for `init` and `join`, by node name. */
@@ -199,7 +201,7 @@ export class DemoCluster {
   readonly passfile: string;
   readonly secretFile: string;
   readonly bindir: string;
-  readonly password: string = randomBytes(18).toString("base64url");
+  readonly password: string;
   readonly user = "postgres";
   readonly #options: DemoOptions;
   readonly #account: Account | null;
@@ -220,6 +222,7 @@ export class DemoCluster {
     this.#account = account;
     this.#program = program;
     this.bindir = bindir;
+    this.password = options.password ?? randomBytes(18).toString("base64url");
     this.directory = options.directory;
     this.socketDirectory = join(options.directory, "sockets");
     this.passfile = join(options.directory, "passfile");

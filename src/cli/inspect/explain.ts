@@ -1,7 +1,7 @@
 /** `pg_replica explain`: describes the cluster's state and why it did or did not fail over. */
 import { describeFinding, isProblem } from "../../control/findings.js";
 import { exceedsLagLimit, failoverOutlook } from "../../control/outlook.js";
-import { healthyPrimary } from "../../control/progress.js";
+import { describeUpstream, healthyPrimary, standbyLeaderOf } from "../../control/progress.js";
 import type { HistoryEntry, MemberView, NodeView } from "../../control/types.js";
 import { type AgentClient, findAgent, readView, type TargetOptions } from "../client/agent-client.js";
 import { slotsLeftBehind } from "../manage/failover.js";
@@ -93,6 +93,9 @@ function now(view: NodeView): string {
   if (primary !== undefined) {
     return `${primary.name} is the primary under token ${tokenText(view.token) ?? "?"}; it renews a lease of ${view.leaseMs} ms through the Raft leader ${view.leader ?? "?"}.`;
   }
+  if (view.standbyCluster !== undefined) {
+    return `This is a standby cluster of ${describeUpstream(view)}, so no node accepts writes. Its standby leader is ${standbyLeaderOf(view)?.name ?? "not running"}.`;
+  }
   return `No node is known to accept writes (phase ${view.phase}).`;
 }
 
@@ -111,6 +114,8 @@ function why(view: NodeView): string {
       if (!view.quorum) {
         return "This node cannot start one without a majority. The other members may already have a new primary: ask one of them.";
       }
+      if (view.standbyCluster !== undefined)
+        return 'None will start in a standby cluster. "pg_replica promote-cluster" gives it a primary.';
       if (primary !== undefined) return "None is under way: the primary is renewing its lease.";
       if (view.paused) {
         return `None will start because automatic failover is paused; the cluster is waiting for ${view.primary ?? "the last primary"}. Run "pg_replica resume", or fail over now with "pg_replica failover --candidate NODE".`;
@@ -159,6 +164,8 @@ function ifItFails(view: NodeView): string {
   if (!view.quorum) return "Unknown, because this node cannot reach a majority.";
   if (view.paused)
     return 'No node takes over, because automatic failover is paused. Run "pg_replica resume" to enable it.';
+  if (view.standbyCluster !== undefined)
+    return "The standby leader follows the upstream's next primary. This cluster is never promoted automatically.";
   if (healthyPrimary(view) === undefined) return "The cluster has no primary.";
   const outlook = failoverOutlook(view);
   if (!outlook.ready) return `No node takes over: ${outlook.problem}. ${outlook.fix}`;

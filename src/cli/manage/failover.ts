@@ -15,6 +15,7 @@ import { type AgentClient, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import { tokenText } from "../output/cluster-output.js";
 import { type ChangeOptions, isAgreed, type Terminal } from "../output/terminal.js";
+import { moveStandbyLeader } from "../standby/role.js";
 import { dryRun } from "./preflight.js";
 import { warnOfUnloggedData } from "./unlogged.js";
 
@@ -32,6 +33,7 @@ const pauseDeadlineMs = 10_000;
 
 export async function runFailover(agent: AgentClient, options: FailoverOptions, terminal: Terminal): Promise<void> {
   const before = await readView(agent);
+  if (before.standbyCluster !== undefined) return moveStandbyLeader(agent, before, options, terminal);
   checkRequest(before, options);
   const planned = options.kind === "switchover";
   const what = `${options.kind} from ${before.primary ?? "no primary"} to ${options.candidate ?? "the most advanced standby"}${options.allowDataLoss ? ", accepting the loss of data" : ""}`;

@@ -1,5 +1,5 @@
 /** Chooses the nodes to restart and their order. */
-import { whyNotPromoted } from "../../control/progress.js";
+import { leadingMember, whyNotPromoted } from "../../control/progress.js";
 import type { MemberView, NodeView } from "../../control/types.js";
 import type { PendingRestart } from "../../postgres/types.js";
 import { CliError, exitCodes } from "../errors.js";
@@ -41,6 +41,11 @@ export function planRestart(view: NodeView, options: RestartOptions, pending: Pe
     return { restarts: isDue(member) ? [member.name] : [], switchover: null };
   }
   const { primary, standbys } = healthyServers(view);
+  if (view.standbyCluster !== undefined) {
+    if (options.candidate !== null)
+      throw new CliError("bad-usage", "--candidate cannot be used in a standby cluster", "");
+    return { restarts: [...namesOf(standbys.filter(isDue)), ...namesOf([primary].filter(isDue))], switchover: null };
+  }
   const switchover = () => {
     const to = chooseSuccessor(view, standbys, options.candidate);
     return to === undefined ? null : { from: primary.name, to };
@@ -112,7 +117,7 @@ export function serversInService(view: NodeView): MemberView[] {
 
 function healthyServers(view: NodeView): { primary: MemberView; standbys: MemberView[] } {
   const servers = serversInService(view);
-  const primary = servers.find(({ name, role }) => name === view.primary && role === "primary");
+  const primary = servers.find((member) => member === leadingMember(view));
   if (primary === undefined || view.phase !== "steady") {
     throw new CliError("no-primary", "there is no healthy primary", "See pg_replica list.", exitCodes.failed);
   }

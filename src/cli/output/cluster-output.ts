@@ -3,7 +3,7 @@
 import type { Colors } from "picocolors/types.js";
 import { historyRow } from "../../agent/api/history-row.js";
 import { describeOutlook, failoverOutlook } from "../../control/outlook.js";
-import { healthyPrimary } from "../../control/progress.js";
+import { describeUpstream, healthyPrimary, leadingMember, standbyLeaderOf } from "../../control/progress.js";
 import { replicationTree } from "../../control/sites/tree.js";
 import type { MemberView, NodeView } from "../../control/types.js";
 import { bracketed } from "../../control/view.js";
@@ -18,7 +18,7 @@ export interface ShowOptions {
 
 /** Sorts the primary first, then by name. */
 function sorted(view: NodeView): MemberView[] {
-  const rank = (member: MemberView) => (member.role === "primary" ? 0 : 1);
+  const rank = (member: MemberView) => (member.role === "primary" || member === standbyLeaderOf(view) ? 0 : 1);
   return [...view.members].sort((a, b) => rank(a) - rank(b) || (a.name < b.name ? -1 : 1));
 }
 
@@ -46,9 +46,25 @@ function clusterData(view: NodeView, members: readonly MemberView[]): Record<str
     waiting_for: view.waitingFor,
     ...(view.switchover && { switchover: view.switchover }),
     ...(view.poolers && { poolers: view.poolers }),
+    ...standbyClusterData(view),
     name: view.clusterName ?? null,
     config_version: view.configVersion ?? 0,
     members: members.map(memberData),
+  };
+}
+
+function standbyClusterData(view: NodeView): Record<string, unknown> {
+  if (view.standbyCluster === undefined) return {};
+  const { hosts, slot, readsArchive, handedOver } = view.standbyCluster;
+  const leader = standbyLeaderOf(view)?.name ?? null;
+  return {
+    standby_cluster: {
+      leader,
+      upstream: hosts,
+      slot,
+      reads_archive: readsArchive,
+      handed_over_to: handedOver?.to ?? null,
+    },
   };
 }
 
@@ -81,16 +97,21 @@ function memberData(member: MemberView): Record<string, Cell> {
 
 function prettyCluster(view: NodeView, byName: readonly MemberView[], options: ShowOptions): string {
   const { colors } = options;
-  const depths = options.topology ? replicationTree(byName, healthyPrimary(view)) : null;
+  const depths = options.topology ? replicationTree(byName, leadingMember(view)) : null;
   const members = depths === null ? byName : [...depths.keys()];
-  const rows = members.map((member) => prettyMember(member, depths?.get(member) ?? 0));
+  const rows = members.map((member) => ({
+    ...prettyMember(member, depths?.get(member) ?? 0),
+    ...(member === standbyLeaderOf(view) && { role: "Standby Leader" }),
+  }));
   const columns = [
     { key: "member", title: "Member" },
     ...optionalColumn(rows, "site", "Site"),
     { key: "host", title: "Host" },
     { key: "role", title: "Role" },
     { key: "state", title: "State" },
-    ...(members.some(({ tags }) => tags.replicatefrom) ? [{ key: "upstream", title: "Upstream" }] : []),
+    ...(view.standbyCluster || members.some(({ tags }) => tags.replicatefrom)
+      ? [{ key: "upstream", title: "Upstream" }]
+      : []),
     { key: "timeline", title: "TL", right: true },
     { key: "receiveLsn", title: "Receive LSN", right: true },
     { key: "receiveLag", title: "Lag", right: true },
@@ -207,6 +228,7 @@ function footer(view: NodeView, colors: Colors): string[] {
   if (view.phase !== "steady" && view.phase !== "empty") {
     lines.push(colors.yellow(` A failover is in progress (${view.phase})`));
   }
+  if (view.standbyCluster) lines.push(` Standby cluster of ${printable(describeUpstream(view))}`);
   if (view.poolers) lines.push(` Poolers: ${printable(view.poolers.join(", "))}`);
   if (view.switchover) lines.push(colors.yellow(` Switchover in progress: ${printable(view.switchover)}`));
   if (view.waitingFor !== null) lines.push(colors.yellow(` ${printable(view.waitingFor)}`));

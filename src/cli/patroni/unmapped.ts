@@ -12,7 +12,11 @@ const reasons: ReadonlyArray<readonly [path: RegExp, reason: string]> = [
   [/^synchronous_(node_count|mode_strict)$/, "set quorum.acks or quorum.strict once all nodes have joined"],
   [/^tags\.replicatefrom$/, "add it to pg_replica.tags once the upstream has joined"],
   [/^pause$/, 'use "pg_replica pause"'],
-  [/^(standby_cluster|citus)$/, "not supported; do not migrate this cluster"],
+  [
+    /^standby_cluster$/,
+    'create a new standby cluster with "pg_replica init": host and port go in --upstream, primary_slot_name in --upstream-slot, and restore_command in --restore-command',
+  ],
+  [/^citus$/, "not supported; do not migrate this cluster"],
   [/^ignore_slots$/, "not needed; pg_replica does not drop undeclared slots"],
   [/^bootstrap\.(?!dcs$)\w+$/, "used only to create a database"],
   [/^postgresql\.(pgpass|authentication\.(superuser|replication)\.password)$/, "put passwords in ~/.pgpass"],

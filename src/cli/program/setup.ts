@@ -1,4 +1,5 @@
 /** Commands that create a node. */
+
 import { resolve } from "node:path";
 import type { Command } from "commander";
 import type { Terminal } from "../output/terminal.js";
@@ -6,14 +7,17 @@ import type { JoinFlags } from "../setup/join.js";
 import { addNodeOptions, authMethod, type NodeFlags } from "../setup/node-options.js";
 import { withDataDirectory } from "./options.js";
 import { superviseNode } from "./service.js";
+import { withUpstream } from "./standby.js";
 import { copyRate, seconds } from "./values.js";
 
 export function addSetupCommands(program: Command, terminal: Terminal): void {
-  addNodeOptions(
-    withDataDirectory(
-      program.command("init").description("create a cluster from an empty directory or an existing primary"),
-    ),
-  )
+  const init = program.command("init").description("create a cluster from an empty directory or an existing primary");
+  withUpstream(addNodeOptions(withDataDirectory(init)))
+    .option(
+      "--clone-command <command>",
+      "for a standby cluster: shell command that restores a backup into $PG_REPLICA_TARGET",
+    )
+    .option("--max-rate <rate>", "for a standby cluster: maximum transfer rate per second, such as 50MB", copyRate)
     .option("--superuser <name>", "name of the database superuser", "postgres")
     .option("--auth <method>", "authentication method for pg_hba.conf", authMethod, "scram-sha-256")
     .option("--pwfile <file>", "file containing the superuser's password")

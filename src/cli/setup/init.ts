@@ -1,4 +1,5 @@
 /** `init`: creates the first node of a new cluster. */
+
 import { join } from "node:path";
 import { initCluster } from "../../postgres/bootstrap/init.js";
 import { editRawFile } from "../../postgres/config/parser.js";
@@ -9,6 +10,7 @@ import { checkPasswordFile, readCredentials } from "../client/credentials.js";
 import { CliError } from "../errors.js";
 import { shellCommand } from "../output/shell.js";
 import type { Terminal } from "../output/terminal.js";
+import { asksForStandbyCluster, initStandbyCluster, type StandbyInitFlags } from "../standby/init.js";
 import { findBindir } from "./bindir.js";
 import { describeSecret, makeSecret, withOwnSecret } from "./cluster-secret.js";
 import {
@@ -23,7 +25,7 @@ import {
 import { holdsServer, refuseRoot, requireEmpty, requireValidSettings, requireWritableFile } from "./preconditions.js";
 import { makeReplicationRole, planReplicationRole } from "./replication-role.js";
 
-export async function runInit(given: NodeFlags, terminal: Terminal): Promise<void> {
+export async function runInit(given: StandbyInitFlags, terminal: Terminal): Promise<void> {
   const flags = withOwnSecret(normalizeFlags(given));
   const bindir = findBindir(flags.bindir);
   refuseRoot();
@@ -32,6 +34,10 @@ export async function runInit(given: NodeFlags, terminal: Terminal): Promise<voi
   // A node with unreadable credentials never becomes primary, so report that before the operator stops a database.
   await readCredentials(describeSecret(flags) === null ? flags : { ...flags, secretFile: undefined });
   if (flags.secretFile && describeSecret(flags) !== null) await requireWritableFile(flags.secretFile);
+  if (asksForStandbyCluster(flags)) {
+    if (await initStandbyCluster({ ...flags, auth }, bindir, terminal)) terminal.print(nextSteps(flags, bindir));
+    return;
+  }
   if (holdsServer(flags.pgdata)) {
     const { adoptDatabase, withExistingPaths } = await import("./adopt.js");
     const existing = await withExistingPaths({ ...flags, auth }, bindir);

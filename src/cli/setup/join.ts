@@ -10,7 +10,6 @@ import type { CloneCommand } from "../../postgres/bootstrap/restored-copy.js";
 import { withConnection } from "../../postgres/client/connection.js";
 import { describeConninfo, parseConninfo, withParameters } from "../../postgres/client/conninfo.js";
 import { ensureHbaLines, writeNodeConfiguration } from "../../postgres/config/settings.js";
-import { lowLimits } from "../../postgres/config/standby-limits.js";
 import { readControlFile } from "../../postgres/server/control-file.js";
 import { splitHostPort } from "../client/address.js";
 import { isMissingFile, readCredentials } from "../client/credentials.js";
@@ -24,6 +23,7 @@ import { secretBeside, withCopiedSecret } from "./cluster-secret.js";
 import { useOwnPaths } from "./copied-paths.js";
 import { inheritedSettings } from "./inherited-settings.js";
 import { nextSteps } from "./init.js";
+import { raiseLimits, requireUnusedState } from "./new-copy.js";
 import {
   hbaLines,
   type NodeFlags,
@@ -54,6 +54,7 @@ const clusterInfoSchema = v.object({
   primary: v.nullable(v.object({ name: v.string(), dsn: v.string() })),
   /** The token of the writable primary. Older releases do not send it. */
   token: v.optional(v.nullable(v.string()), null),
+  isStandbyCluster: v.optional(v.boolean()),
   members: v.array(
     v.object({
       id: v.number(),
@@ -195,18 +196,6 @@ async function nearbyStandby(flags: JoinFlags, info: ClusterInfo, terminal: Term
   }
 }
 
-async function requireUnusedState(flags: NodeFlags): Promise<void> {
-  const { readMeta } = await import("../../storage/index.js");
-  const meta = await readMeta(stateDirectory(flags));
-  if (meta === null) return;
-  const message = `state directory "${stateDirectory(flags)}" belongs to node "${meta.nodeName}"`;
-  throw new CliError(
-    "is-node",
-    message,
-    "Use another pg_replica.state_dir, or remove the directory if that node is gone.",
-  );
-}
-
 /** Makes the connection that pg_basebackup would make. */
 async function requireReplicationLogin({ name, dsn }: NonNullable<ClusterInfo["primary"]>): Promise<void> {
   try {
@@ -256,6 +245,7 @@ function cloneCommand(
     clusterId,
     systemIdentifier,
     major,
+    ...(info.isStandbyCluster && { skipsWalCheck: true }),
   };
 }
 
@@ -301,27 +291,14 @@ async function formatState(flags: JoinFlags, info: ClusterInfo, copiedUnder: str
     systemIdentifier: info.systemIdentifier,
     raftId: 0,
   });
-  if (copiedUnder !== null) await writeNodeState(stateDir, { ...emptyNodeState, pointedAt: copiedUnder });
+  // In a standby cluster, the token shows that any marker in the data is the upstream's.
+  const pointedAt = info.isStandbyCluster ? info.token : copiedUnder;
+  if (pointedAt !== null) await writeNodeState(stateDir, { ...emptyNodeState, pointedAt });
 }
 
 /** Whether every node is likely to need the setting, unlike a node's name, files and ports. */
 function isForEachNode(setting: string): boolean {
   return !/^(?:pg_replica\.|primary_|synchronous_standby_names$)/.test(setting) || setting === "pg_replica.synchronous";
-}
-
-/** Raises the limits that a standby may not set lower than its primary does. */
-async function raiseLimits(
-  pgdata: string,
-  bindir: string,
-  among: readonly string[],
-  terminal: Terminal,
-): Promise<void> {
-  const low = await lowLimits({ pgdata, bindir }, among);
-  for (const { name, configured, recorded } of low) {
-    terminal.note(`${name} = ${recorded}, as on the primary: ${configured} would have no effect`);
-  }
-  const raised = low.map(({ name, recorded }) => [name, String(recorded)] as const);
-  if (raised.length > 0) writeNodeConfiguration(pgdata, Object.fromEntries(raised));
 }
 
 async function askCluster(flags: JoinFlags): Promise<ClusterInfo> {

@@ -31,7 +31,7 @@ export interface CloneOptions {
   /** Must be empty or missing, or hold an interrupted clone. An existing `pg_replica/` is kept. */
   readonly pgdata: string;
   readonly bindir: string;
-  /** The primary (or a standby); the user needs the REPLICATION attribute. */
+  /** The primary (or a standby); the user needs the REPLICATION attribute. Empty if only `command` is available. */
   readonly sourceDsn: string;
   readonly onProgress?: (progress: Bytes) => void;
   readonly log?: (message: string) => void;
@@ -128,7 +128,7 @@ async function copy(options: CloneOptions, pgdata: string, lock: ToolLock, step:
   }
   readControlFile(staging);
   leaveCopiedWalToItsSource(staging);
-  await copyWalGuard(options.sourceDsn, staging, (message) => options.log?.(message));
+  if (options.sourceDsn !== "") await copyWalGuard(options.sourceDsn, staging, (message) => options.log?.(message));
 }
 
 /** @returns true if the command produced a usable copy, false if another copy is needed */

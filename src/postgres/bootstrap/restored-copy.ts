@@ -35,8 +35,11 @@ export interface CloneCommand {
   readonly source: { readonly node: string; readonly dsn: string };
   readonly node: string;
   readonly clusterId: string;
+  /** Empty if there is no server to compare the copy with. */
   readonly systemIdentifier: string;
   readonly major: number;
+  /** True if no primary can vouch for the copy. The agent of a standby cluster compares the histories instead. */
+  readonly skipsWalCheck?: boolean;
 }
 
 interface Restore {
@@ -89,7 +92,7 @@ async function checkCopy(restore: Restore): Promise<void> {
   if (major !== command.major)
     throw refusal(`restored PostgreSQL ${major}, but the cluster runs ${command.major}`, again);
   const control = readControl(target, again);
-  if (control.systemIdentifier !== command.systemIdentifier) {
+  if (command.systemIdentifier !== "" && control.systemIdentifier !== command.systemIdentifier) {
     throw refusal(
       `restored another database: its system identifier is ${control.systemIdentifier}, but the cluster's is ${command.systemIdentifier}`,
       "Make the command restore a backup of this cluster.",
@@ -104,9 +107,11 @@ async function checkCopy(restore: Restore): Promise<void> {
   }
   const labelled = label === null ? null : startOfBackupLabel(label);
   if (label !== null && labelled === null) throw refusal("left a backup_label without a start location", again);
-  await withConnection(command.source.dsn, { application_name: "pg_replica clone" }, async (client) => {
-    await checkHistory(restore, client, control, labelled ?? parseLsn(control.redoLsn));
-  });
+  if (command.skipsWalCheck !== true) {
+    await withConnection(command.source.dsn, { application_name: "pg_replica clone" }, async (client) => {
+      await checkHistory(restore, client, control, labelled ?? parseLsn(control.redoLsn));
+    });
+  }
   withoutRecoverySettings(target);
 }
 

@@ -13,6 +13,9 @@ import { writeIncludedSettings } from "./settings.js";
 /** PostgreSQL 13 reads restore_command only at server start, where the extension clears it. */
 export const firstWithReloadableArchive = 140_000;
 
+/** A shell no-op that marks the command of a standby cluster's upstream, which must not become the node's own. */
+export const upstreamArchivePrefix = ": pg_replica upstream; ";
+
 export function isArchiveConfigured(files: readonly FileSetting[]): boolean {
   return Boolean(valueInFiles(files, "restore_command"));
 }
@@ -28,7 +31,8 @@ export function leaveArchive(
 ): SettingChanges {
   const command = valueInAutoConf(files, "restore_command") ?? "";
   try {
-    if (command !== "") writeIncludedSettings({ restore_command: command }, configFile);
+    if (command !== "" && !command.startsWith(upstreamArchivePrefix))
+      writeIncludedSettings({ restore_command: command }, configFile);
   } catch (error) {
     const setting = `restore_command = ${quoteSetting(command)}`;
     log("warning", `could not write pg_replica.conf (${describeError(error)}); add this line to it: ${setting}`);

@@ -27,7 +27,7 @@ WHERE system_identifier::text = $1 AND term || '.' || index = $2 AND status = 's
 
 /** Returns the standbys that stream from this primary and have replayed its marker. */
 export async function findStandbys(rejoin: Rejoin, intent: RejoinIntent, primary: Source): Promise<Standby[]> {
-  if (primary.superseded !== null) return [];
+  if (primary.superseded !== null || intent.inStandbyCluster) return [];
   const options = { application_name: "pg_replica prepare", query_timeout: 5000, connectionTimeoutMillis: 5000 };
   const answers = (intent.candidates ?? []).map(({ node, dsn }) =>
     withConnection(dsn, options, async (client) => {

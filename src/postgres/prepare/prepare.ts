@@ -165,7 +165,8 @@ async function runPhases(rejoin: Rejoin): Promise<PrepareOutcome> {
   }
   try {
     const outcome = await converge(rejoin, intent, found?.phase ?? null);
-    if (rejoin.primary !== null) await copyWalGuard(rejoin.primary.dsn, rejoin.pgdata, (text) => rejoin.info(text));
+    if (rejoin.primary !== null && !intent.inStandbyCluster)
+      await copyWalGuard(rejoin.primary.dsn, rejoin.pgdata, (text) => rejoin.info(text));
     return outcome;
   } catch (error) {
     const noSource = error instanceof PrepareError && error.code === "PREPARE_SOURCE_NOT_READY";

@@ -129,8 +129,11 @@ async function examineConnected(
   }
   const major = Math.floor(Number(facts.version) / 10_000);
   if (major !== wish.major) return `it runs PostgreSQL ${major}, but this data directory is for version ${wish.major}`;
-  if (facts.recovery) return inRecovery;
-  const unfit = unfitSource(parseToken(intent.token), await readMarker(client));
+  if (facts.recovery) {
+    if (!intent.inStandbyCluster || intent.method !== "rebuild" || node !== intent.source.node) return inRecovery;
+    return { node, dsn, timeline: intent.timeline, tablespaces: await readTablespaces(client), superseded: null };
+  }
+  const unfit = intent.inStandbyCluster ? null : unfitSource(parseToken(intent.token), await readMarker(client));
   if (unfit !== null) return unfit;
   if (!(await hasCheckpointed(client))) await checkpoint(client, major);
   const { timeline } = await oneRow<{ timeline: number }>(

@@ -53,6 +53,7 @@ const intentSchema = v.object({
   source: nodeSchema,
   candidates: v.exactOptional(v.array(nodeSchema)),
   method: v.picklist(["rewind", "rebuild"]),
+  inStandbyCluster: v.exactOptional(v.boolean()),
   why: v.string(),
   nearby: v.exactOptional(v.array(v.string())),
   cloneSource: v.exactOptional(v.string()),

@@ -15,7 +15,7 @@ const receiverDefaults: Readonly<Record<string, string>> = {
   tcp_user_timeout: "8000",
 };
 
-export function receiverConninfo(target: FollowTarget): string {
+export function receiverConninfo(target: Pick<FollowTarget, "dsn" | "applicationName" | "addresses">): string {
   const given = parseConninfo(target.dsn);
   const changes: Record<string, string | null> = {
     application_name: target.applicationName,

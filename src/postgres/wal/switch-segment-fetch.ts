@@ -93,8 +93,8 @@ interface Segment {
  * replication privileges (`replicationRoleSql`).
  */
 export async function readWritten(client: pg.Client, { name, next, size, end }: Segment): Promise<Buffer | null> {
-  const isWritten = async () =>
-    (await oneRow<{ written: boolean }>(client, "SELECT pg_current_wal_flush_lsn() >= $1 AS written", [end])).written;
+  const sql = `SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END >= $1 AS written`;
+  const isWritten = async () => (await oneRow<{ written: boolean }>(client, sql, [end])).written;
   if (!(await isWritten())) {
     // A primary that is not yet writable refuses this, but switches segments itself (`SyncStandbys`).
     const refusal = await client.query("SELECT pg_switch_wal()").then(() => "", describeError);

@@ -82,7 +82,7 @@ export function useCluster(
 const noise =
   /read-only transaction|is starting up|not yet accepting connections|recovery state has not been yet|does not let this node write|does not currently allow writes|holds no valid lease|does not hold a valid primary lease|HINT: +Connect to the current primary/;
 
-async function withLogs(cluster: DemoCluster, body: () => Promise<void>): Promise<void> {
+export async function withLogs(cluster: DemoCluster, body: () => Promise<void>): Promise<void> {
   try {
     await body();
   } catch (error) {

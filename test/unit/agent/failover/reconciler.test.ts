@@ -189,6 +189,7 @@ class Node {
       quorumStatus: { ledForMs: 0 },
       gossip: this.gossip,
       network: {
+        isAuthenticated: () => true,
         whyNotCopyable: async () => null,
         whyNoPrimary: async () => {
           this.timesAskedForPrimary += 1;

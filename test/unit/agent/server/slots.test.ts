@@ -26,6 +26,7 @@ class Keeper {
     this.seen = { reachable: true, inRecovery: true, markerToken, receiver: null, ...more };
     const self = this;
     this.keeper = new SlotKeeper({
+      readBarrier: { caughtUp: true },
       ...nodeContext,
       selfId: 2,
       postmaster: { oldestWalLsn: async () => null, redoLsn: () => assert.fail("pg_control is unreadable") },

@@ -1,0 +1,297 @@
+/**
+ * The commands that change a cluster's role or upstream. They make every node connect to a server or run a program of the
+ * caller's choice, so they need the same authority as a change of the configuration.
+ */
+import { lsnDifference } from "../../control/lsn.js";
+import { currentHolder, memberById, nodeName } from "../../control/membership.js";
+import { mostAdvanced, walEndOf } from "../../control/standby/leader.js";
+import { chooseSource, judgePromotion, type RemoteServer, whyUnfit } from "../../control/standby/upstream.js";
+import type { CommandBody, ControlState, Lsn, Member, Token, Upstream } from "../../control/types.js";
+import { upstreamProblem } from "../../postgres/standby/input.js";
+import type { UpstreamAccess } from "../../postgres/standby/types.js";
+import type { LocalServer } from "../../postgres/types.js";
+import { type Args, accepted, type CommandContext, requireCandidate, resolveTarget } from "../commands/context.js";
+import { predictOutcome } from "../commands/dry-run.js";
+import { requireSteady } from "../commands/node.js";
+import { preflight } from "../commands/preflight.js";
+import { drainOptions } from "../commands/switchover.js";
+import type { NodeContext } from "../context.js";
+import type { Network } from "../environment.js";
+import { CommandError } from "../errors.js";
+import { survey } from "./compare.js";
+
+interface StandbyNode extends Pick<NodeContext, "gossip"> {
+  readonly server: Pick<LocalServer, "observe" | "upstreamAccess">;
+  readonly network: Pick<Network, "isAuthenticated">;
+}
+
+/** What a command has done, or in a dry run would do. */
+export interface RoleChange {
+  /** The token that the command replaces. */
+  readonly from: Token;
+  /** False if the operator has accepted a loss. */
+  readonly lossless: boolean;
+  /** A lower bound, or null if it is unknown. */
+  readonly lostBytes: number | null;
+  readonly node: string | null;
+  /** The position at which a promotion continues. */
+  readonly lsn: Lsn | null;
+  readonly warnings: readonly string[];
+}
+
+type Handler = (node: StandbyNode, context: CommandContext, args: Args) => Promise<RoleChange>;
+
+export const standbyCommands: ReadonlyMap<string, Handler> = new Map([
+  ["demoteCluster", demoteCluster],
+  ["promoteCluster", promoteCluster],
+  ["setUpstream", setUpstream],
+]);
+
+const nothingLost = { lossless: true, lostBytes: 0, node: null, lsn: null };
+
+async function demoteCluster(node: StandbyNode, context: CommandContext, args: Args): Promise<RoleChange> {
+  const state = context.state();
+  const from = requireToken(state, args);
+  if (state.standby !== undefined) {
+    throw new CommandError(
+      "standby-cluster",
+      "this is already a standby cluster",
+      'Use "pg_replica set-upstream" to change what it follows.',
+    );
+  }
+  const upstream = readUpstream(node, state, args);
+  if (upstream.dsn === null)
+    throw badUpstream("a demotion requires --upstream", "Name the servers of the cluster that takes over.");
+  const servers = await inspectUpstream(node, state, upstream);
+  const primary = chooseSource(state, servers);
+  const slots = (state.slots?.slots ?? []).filter(({ logical }) => logical).map(({ name }) => name);
+  const warnings = slots.length === 0 ? [] : [`these logical replication slots will be dropped: ${slots.join(", ")}`];
+  if (primary?.isWritable) {
+    if (args.allow_data_loss !== true) {
+      const message = `the upstream already has a primary at ${primary.name}, so this cluster's own later commits would be discarded`;
+      throw new CommandError("data-loss", message, "Save any data that you need, then add --allow-data-loss.");
+    }
+    const text = `An operator demoted this cluster to follow ${primary.name}, discarding any commits that it lacks.`;
+    await submit(context, args, { type: "setUpstream", from, upstream, discardsHistory: true, text });
+    return { ...nothingLost, from, lossless: false, lostBytes: null, warnings };
+  }
+  const successor = successorAmong(servers);
+  requireSteady(state);
+  if (!(await context.primaryHealthy())) {
+    const hint =
+      'Wait for a primary, or run "pg_replica promote-cluster --allow-data-loss" on the other cluster first.';
+    throw new CommandError("no-primary", "there is no healthy primary to hand over from", hint);
+  }
+  const holder = nodeName(state, currentHolder(state) ?? 0);
+  await preflight(context, { restart: holder });
+  await submit(context, args, { type: "demoteCluster", from, upstream, successor, ...drainOptions(args) });
+  return { ...nothingLost, from, node: holder, warnings };
+}
+
+/** Returns the ID of the standby cluster that these servers belong to, provided that it is streaming. */
+function successorAmong(servers: readonly RemoteServer[]): string {
+  const roles = servers.flatMap(({ cluster }) => cluster ?? []);
+  const [role] = roles;
+  if (role === undefined || roles.some((other) => other.role !== "standby" || other.clusterId !== role.clusterId)) {
+    const hint =
+      'Name the nodes of one standby cluster. After an upgrade, run "ALTER EXTENSION pg_replica UPDATE" first.';
+    throw badUpstream("the upstream is neither a writable primary nor a pg_replica standby cluster", hint);
+  }
+  if (roles.some(({ standbyLeader }) => standbyLeader?.streaming)) return role.clusterId;
+  throw new CommandError(
+    "not-ready",
+    `cluster ${role.clusterId} is not streaming`,
+    'Run "pg_replica doctor" on that cluster.',
+  );
+}
+
+async function setUpstream(node: StandbyNode, context: CommandContext, args: Args): Promise<RoleChange> {
+  const state = context.state();
+  const from = requireToken(state, args);
+  const before = requireStandby(state).upstream;
+  const upstream = readUpstream(node, state, args);
+  const names = (await inspectUpstream(node, state, upstream)).map(({ name }) => name);
+  const text = `An operator changed the upstream to ${names.join(", ") || "an archive"}.`;
+  await submit(context, args, { type: "setUpstream", from, upstream, discardsHistory: false, text });
+  const isSlotLeft = before.dsn !== null && (before.dsn !== upstream.dsn || before.slot !== upstream.slot);
+  return { ...nothingLost, from, warnings: isSlotLeft ? [leftSlot(before)] : [] };
+}
+
+/** Runs on the node that becomes the primary, because the proof concerns that node's data. */
+async function promoteCluster(node: StandbyNode, context: CommandContext, args: Args): Promise<RoleChange> {
+  const state = context.state();
+  const from = requireToken(state, args);
+  const { upstream, leader, handedOver } = requireStandby(state);
+  const candidate = chooseCandidate(node, context, args);
+  if (candidate.id !== context.selfId) {
+    return (await context.askMember(candidate, "promoteCluster", { ...args, target: candidate.name })) as RoleChange;
+  }
+  const { servers, failures } = await survey(upstream.dsn, requireAccess(node).askRole);
+  const seen = await node.server.observe();
+  const { timeline, replayLsn: lsn, markerToken: marker } = seen;
+  if (!seen.reachable || timeline === null || lsn === null) {
+    throw new CommandError(
+      "no-server",
+      `the server of node "${candidate.name}" does not accept connections`,
+      "Name another node with --candidate.",
+    );
+  }
+  const proof = judgePromotion(state.clusterId, { timeline, lsn, marker }, servers);
+  if (proof.kind === "writable") {
+    throw new CommandError(
+      "upstream-writable",
+      proof.why,
+      'Run "pg_replica demote-cluster" on the upstream first, or stop it.',
+    );
+  }
+  const planned = proof.kind === "proven";
+  if (!planned && args.allow_data_loss !== true) {
+    if (proof.kind === "replaying")
+      throw new CommandError("replaying", proof.why, 'Try again, or see "pg_replica doctor".');
+    const hint =
+      'Run "pg_replica demote-cluster" on the upstream. If it is lost, make sure that it stays down and add --allow-data-loss.';
+    throw new CommandError("not-fenced", [proof.why, ...failures].join("; "), hint);
+  }
+  const end = walEndOf({ state, gossip: node.gossip, now: context.clock.now() }, candidate.id)?.lsn ?? lsn;
+  const offered = servers.find(({ cluster }) => cluster?.handedOver?.to === state.clusterId)?.cluster?.handedOver?.lsn;
+  const known = offered ?? node.gossip.get(leader ?? 0)?.gossip.upstreamLsn ?? handedOver?.lsn;
+  const lostBytes = planned ? 0 : known === undefined ? null : Math.max(0, lsnDifference(known, end));
+  const loss = `commits that the upstream made after ${end} are lost${lostBytes ? ` (at least ${lostBytes} bytes of WAL)` : ""}`;
+  const text = planned
+    ? `Node ${candidate.name} is promoted because cluster ${proof.from} has handed over at ${lsn}.`
+    : `Node ${candidate.name} is promoted at an operator's request, although ${proof.why}: any ${loss}.`;
+  await submit(context, args, {
+    type: "promoteCluster",
+    from,
+    node: candidate.id,
+    marker,
+    timeline,
+    lsn,
+    planned,
+    text,
+  });
+  const warnings = planned
+    ? []
+    : [
+        `any ${loss}`,
+        "nothing prevents the upstream from accepting writes again; keep clients away from it until it is demoted",
+      ];
+  return { from, lossless: planned, lostBytes, node: candidate.name, lsn: planned ? lsn : end, warnings };
+}
+
+function chooseCandidate({ gossip }: StandbyNode, context: CommandContext, args: Args): Member {
+  const state = context.state();
+  const target = resolveTarget(state, args.target);
+  requireCandidate(state, null, target);
+  const input = { state, gossip, now: context.clock.now() };
+  const best = target === null ? mostAdvanced(input) : memberById(state, target);
+  if (best === undefined)
+    throw new CommandError("no-candidate", "no node that may be promoted is running", "See pg_replica list.");
+  // A node that streams from the leader can only appear to be ahead of it.
+  const leader = memberById(state, state.standby?.leader ?? 0);
+  const isFollower = target === null && gossip.get(best.id)?.gossip.state === "streaming";
+  return isFollower && leader !== undefined && walEndOf(input, leader.id) !== null ? leader : best;
+}
+
+/** Handles `failover` and `switchover` in a standby cluster. */
+export async function moveStandbyLeader({ gossip }: StandbyNode, context: CommandContext, args: Args): Promise<string> {
+  const state = context.state();
+  const { leader } = requireStandby(state);
+  const target = resolveTarget(state, args.target);
+  if (target !== null && target === leader) {
+    throw new CommandError(
+      "is-primary",
+      `${nodeName(state, target)} is already the standby leader`,
+      "Name another node.",
+      "22023",
+    );
+  }
+  requireCandidate(state, leader, target);
+  const input = { state, gossip, now: context.clock.now() };
+  const best = target === null ? mostAdvanced(input, leader) : memberById(state, target);
+  if (best === undefined || walEndOf(input, best.id) === null) {
+    const message =
+      target === null ? "no other node is running" : `the server of node "${nodeName(state, target)}" is not running`;
+    throw new CommandError("no-candidate", message, "See pg_replica list.");
+  }
+  const text = `Node ${best.name} is the standby leader at an operator's request.`;
+  await submit(context, args, { type: "standbyLeader", from: requireToken(state, {}), node: best.id, text });
+  return `${best.name} is the standby leader`;
+}
+
+/** @param args `from` is the token that the caller's dry run returned, if any */
+function requireToken({ current }: ControlState, { from }: Args): Token {
+  if (current === null)
+    throw new CommandError("no-primary", "the cluster has not started yet", "Wait until the first node is up.");
+  if (from === undefined || JSON.stringify(from) === JSON.stringify(current)) return current;
+  throw new CommandError(
+    "stale-token",
+    "the cluster has changed since the request was checked",
+    "See pg_replica list, and try again.",
+  );
+}
+
+function requireStandby({ standby }: ControlState): NonNullable<ControlState["standby"]> {
+  if (standby !== undefined) return standby;
+  throw new CommandError(
+    "not-standby-cluster",
+    "this is not a standby cluster",
+    'Use "pg_replica demote-cluster" to make it one.',
+  );
+}
+
+function requireAccess({ server }: StandbyNode): UpstreamAccess {
+  if (server.upstreamAccess !== undefined) return server.upstreamAccess;
+  throw new CommandError("no-server", "this node has no running server", "Run the command on a data node.");
+}
+
+function readUpstream({ network }: StandbyNode, state: ControlState, args: Args): Upstream {
+  if (!network.isAuthenticated()) {
+    const message = "an upstream cannot be set in a cluster without a secret";
+    throw new CommandError("not-authenticated", message, "Set pg_replica.secret_file on every node first.");
+  }
+  const text = (name: string): string | null => {
+    const value = args[name] ?? null;
+    if (value === null || typeof value === "string") return value;
+    throw badUpstream(`"${name}" must be a string`, "");
+  };
+  const slot =
+    text("slot") ?? state.standby?.upstream.slot ?? `standby_${state.clusterId.replace(/[^a-z0-9]/g, "").slice(0, 8)}`;
+  const upstream = { dsn: text("upstream"), slot, restoreCommand: text("restore_command") };
+  const problem = upstreamProblem(upstream, state.serverMajor);
+  if (problem !== null) throw badUpstream(problem.message, problem.hint);
+  return upstream;
+}
+
+/** Returns the servers that answer. @throws CommandError if none does, or one must not be followed */
+async function inspectUpstream(
+  node: StandbyNode,
+  state: ControlState,
+  { dsn }: Upstream,
+): Promise<readonly RemoteServer[]> {
+  const { servers, failures } = await survey(dsn, requireAccess(node).inspect);
+  for (const server of servers) {
+    const why = whyUnfit(state, server);
+    if (why !== null) throw badUpstream(`cannot follow ${server.name}: ${why}`, "Correct --upstream or that server.");
+  }
+  if (dsn === null || servers.length > 0) return servers;
+  const hint = "Check --upstream, the password file on this node and the upstream's pg_hba.conf.";
+  throw new CommandError(
+    "unreachable",
+    `could not use any server of the upstream: ${failures.join("; ")}`,
+    hint,
+    "08001",
+  );
+}
+
+async function submit(context: CommandContext, args: Args, command: CommandBody): Promise<void> {
+  accepted(context, args.dry_run === true ? predictOutcome(context, command) : await context.submit(command));
+}
+
+function leftSlot({ slot }: Upstream): string {
+  return `drop replication slot "${slot}" on any server that this cluster no longer follows`;
+}
+
+function badUpstream(message: string, hint: string): CommandError {
+  return new CommandError("bad-upstream", message, hint, "22023");
+}

@@ -1,0 +1,55 @@
+/** Asks other servers about their WAL, and finds how much of it the local server shares. */
+import { describeError } from "../../control/errors.js";
+import type { Fork } from "../../control/lineage.js";
+import { commonPoints, type TimelineHistory, type WalPoint } from "../../control/standby/history.js";
+import type { RemoteServer } from "../../control/standby/upstream.js";
+import type { Comparison } from "../../control/standby/verdict.js";
+import { expandHosts } from "../../postgres/client/conninfo.js";
+import { serverName } from "../../postgres/standby/remote.js";
+import type { UpstreamAccess } from "../../postgres/standby/types.js";
+
+export interface Survey<T> {
+  readonly servers: readonly T[];
+  /** One for each host that did not answer, beginning with its name. */
+  readonly failures: readonly string[];
+}
+
+/** Asks every host of `dsn` at once. */
+export async function survey<T>(dsn: string | null, ask: (dsn: string) => Promise<T>): Promise<Survey<T>> {
+  const failures: string[] = [];
+  const answers = (dsn === null ? [] : expandHosts(dsn)).map((one) =>
+    ask(one).then(
+      (server) => [server],
+      (error: unknown) => {
+        failures.push(`${serverName(one)}: ${describeError(error)}`);
+        return [];
+      },
+    ),
+  );
+  return { servers: (await Promise.all(answers)).flat(), failures: failures.sort() };
+}
+
+/** @param end the end of the local WAL, which must not move meanwhile */
+export async function compareWith(access: UpstreamAccess, end: WalPoint, source: RemoteServer): Promise<Comparison> {
+  const { ancestors } = await access.localHistory(end.timeline);
+  // A restored backup can lack its history file. The comparison of the WAL shows whether the source's applies.
+  const assumed = source.history.ancestors.filter(({ timeline }) => timeline < end.timeline);
+  const own = { ...end, ancestors: ancestors.length > 0 ? ancestors : assumed };
+  const target = await access.localHistory();
+  for (const point of commonPoints(own, source.history)) {
+    // Without that WAL on both sides, neither streaming nor a rewind can begin there.
+    if ((await access.hasSameWal(own, source, point)) !== false) return { own, target, source, shared: point };
+  }
+  return { own, target, source, shared: null };
+}
+
+/** The switch points that lead from `timeline` to the end of `history`. */
+export function forksAfter(timeline: number, history: TimelineHistory): Fork[] {
+  return history.ancestors
+    .map(({ timeline: from, lsn }, index) => ({
+      lsn,
+      from,
+      to: history.ancestors[index + 1]?.timeline ?? history.timeline,
+    }))
+    .filter(({ from }) => from >= timeline);
+}

@@ -1,0 +1,139 @@
+/** Works out the next step for a standby that receives no WAL, by comparing it with the server that it should follow. */
+import type { NodeAction } from "../../control/decisions.js";
+import { promotionOf } from "../../control/membership.js";
+import type { WalPoint } from "../../control/standby/history.js";
+import { chooseSource, type RemoteServer, whyNoSource } from "../../control/standby/upstream.js";
+import { judgeHistory, type Verdict } from "../../control/standby/verdict.js";
+import { compareTokens } from "../../control/token.js";
+import type { ControlState, Member, Token, Upstream } from "../../control/types.js";
+import { expandHosts } from "../../postgres/client/conninfo.js";
+import { serverName } from "../../postgres/standby/remote.js";
+import type { UpstreamAccess } from "../../postgres/standby/types.js";
+import { compareWith, survey } from "./compare.js";
+
+type RejoinAction = Extract<NodeAction, { type: "rejoin" }>;
+
+export type Plan =
+  | { readonly kind: "follow"; readonly source: RemoteServer }
+  | { readonly kind: "wait"; readonly why: string; readonly hasDiverged: boolean }
+  | { readonly kind: "rejoin"; readonly action: RejoinAction };
+
+export interface Situation {
+  readonly access: UpstreamAccess;
+  readonly state: ControlState;
+  readonly token: Token;
+  readonly pointedAt: Token | null;
+  /** Null for a copy that needs more WAL to become consistent. */
+  readonly end: WalPoint | null;
+  /** True if an operator has asked for a new copy. */
+  readonly wantsCopy: boolean;
+}
+
+/** Returns the server of the upstream to follow, or why there is none. */
+export async function findSource(
+  access: UpstreamAccess,
+  state: ControlState,
+  dsn: string | null,
+): Promise<RemoteServer | string> {
+  const { servers, failures } = await survey(dsn, access.inspect);
+  const others = servers.map((server) => `${server.name}: ${whyNoSource(state, server)}`);
+  return (
+    chooseSource(state, servers) ?? `no server of the upstream can be followed (${[...others, ...failures].join("; ")})`
+  );
+}
+
+/** For the standby leader. */
+export async function planFromUpstream(situation: Situation, upstream: Upstream): Promise<Plan> {
+  const { access, state } = situation;
+  const source = await findSource(access, state, upstream.dsn);
+  if (typeof source === "string") return waiting(source);
+  const judged = await judge(situation, source, upstream.restoreCommand !== null);
+  // Only a writable primary shows which history counts.
+  if (judged.verdict.kind !== "follow" && !source.isWritable) return waiting(judged.verdict.why);
+  return planOf(situation, judged, source, hostsOf(upstream));
+}
+
+/** For the other nodes of a standby cluster. A rewind needs a primary, so its source is the upstream. */
+export async function planFromLeader(situation: Situation, leader: Member, upstream: Upstream): Promise<Plan> {
+  const source = { ...(await situation.access.inspect(leader.dsn)), name: leader.name };
+  const judged = await judge(situation, source);
+  const { verdict } = judged;
+  if (verdict.kind !== "rewind") return planOf(situation, judged, source, hostsOf(upstream));
+  if (upstream.dsn === null) {
+    if (source.history.timeline < (situation.end?.timeline ?? 0)) return waiting(verdict.why);
+    return planOf(situation, { verdict: { ...verdict, kind: "rebuild" } }, source, []);
+  }
+  // Either of the two may have diverged. If both have, this node keeps its data until the leader is rewound.
+  const plan = await planFromUpstream(situation, upstream);
+  if (plan.kind === "rejoin") return plan;
+  return plan.kind === "follow"
+    ? waiting(`${leader.name} has diverged from the upstream`)
+    : waiting(`${verdict.why}; ${plan.why}`, true);
+}
+
+/** For a node whose data is from before the cluster's promotion. */
+export async function planFromPrimary(situation: Situation, primary: Member): Promise<Plan> {
+  const { access, state, token } = situation;
+  const source = { ...(await access.inspect(primary.dsn)), name: primary.name };
+  if (source.inRecovery || source.history.timeline !== promotionOf(state, token)?.timeline) {
+    return waiting(`${primary.name} is no longer the primary`);
+  }
+  const plan = planOf(situation, await judge(situation, source), source, []);
+  if (plan.kind !== "rejoin") return plan;
+  const { otherSources: _, ...action } = plan.action;
+  return { kind: "rejoin", action: { ...action, primary } };
+}
+
+interface Judged {
+  readonly verdict: Verdict;
+  readonly sharedTimeline?: number | undefined;
+}
+
+async function judge(situation: Situation, source: RemoteServer, hasArchive = false): Promise<Judged> {
+  const { access, end, wantsCopy, pointedAt, token } = situation;
+  if (wantsCopy) return { verdict: { kind: "rebuild", why: "an operator asked for a new copy" } };
+  if (end === null) {
+    const isCopyOfSource = pointedAt === null || compareTokens(pointedAt, token) === 0;
+    return {
+      verdict: isCopyOfSource ? { kind: "follow" } : { kind: "rebuild", why: "this node's copy is incomplete" },
+    };
+  }
+  const comparison = await compareWith(access, end, source);
+  return { verdict: judgeHistory(comparison, hasArchive), sharedTimeline: comparison.shared?.timeline };
+}
+
+function planOf(
+  { token, end }: Situation,
+  { verdict, sharedTimeline }: Judged,
+  source: RemoteServer,
+  otherSources: NonNullable<RejoinAction["otherSources"]>,
+): Plan {
+  if (verdict.kind === "follow") return { kind: "follow", source };
+  if (verdict.kind === "wait") return waiting(verdict.why);
+  const { name, dsn, history } = source;
+  const remedies = {
+    restart: "restarting this server",
+    rewind: `rewinding from ${name}`,
+    rebuild: `rebuilding from ${name}`,
+  };
+  const action: RejoinAction = {
+    type: "rejoin",
+    token,
+    primary: { name, dsn },
+    otherSources: otherSources.filter((other) => other.dsn !== dsn),
+    method: verdict.kind === "rebuild" ? "rebuild" : "rewind",
+    timeline: history.timeline,
+    ...(sharedTimeline !== undefined && { sharedTimeline }),
+    ...(verdict.kind === "restart" && end !== null && { unpromotedOn: end.timeline }),
+    text: `${verdict.why}; ${remedies[verdict.kind]}`,
+  };
+  return { kind: "rejoin", action };
+}
+
+function hostsOf({ dsn }: Upstream): Array<Pick<Member, "name" | "dsn">> {
+  return dsn === null ? [] : expandHosts(dsn).map((one) => ({ name: serverName(one), dsn: one }));
+}
+
+export function waiting(why: string, hasDiverged = false): Plan {
+  return { kind: "wait", why, hasDiverged };
+}

@@ -1,0 +1,311 @@
+/**
+ * Keeps a standby on the history of a server whose promotions the Raft log does not record (the action `track`). Whenever WAL
+ * stops arriving, the node disconnects, compares its WAL with that server's, and then follows it, waits or rejoins. Other
+ * servers are asked in the background, so that a slow link never blocks the reconciler.
+ */
+import type { NodeAction } from "../../control/decisions.js";
+import { describeError } from "../../control/errors.js";
+import { type Finding, warning } from "../../control/findings.js";
+import type { WalPoint } from "../../control/standby/history.js";
+import { type RemoteServer, slotPosition, whyNoSource } from "../../control/standby/upstream.js";
+import { tokensEqual, ZERO_TOKEN } from "../../control/token.js";
+import type { Lsn, StandbyCluster, Token } from "../../control/types.js";
+import { memberName, memberSlotName } from "../../postgres/replication/slots.js";
+import type { UpstreamAccess } from "../../postgres/standby/types.js";
+import type { LocalServer, ServerObservation } from "../../postgres/types.js";
+import type { NodeContext } from "../context.js";
+import type { Network } from "../environment.js";
+import type { Upstream as Follower } from "../failover/follow.js";
+import type { NodeRecord } from "../failover/node-record.js";
+import type { Rejoiner } from "../failover/rejoin.js";
+import { Problems } from "../runtime/logger.js";
+import type { ServerMonitor } from "../server/monitor.js";
+import { forksAfter } from "./compare.js";
+import { findSource, type Plan, planFromLeader, planFromPrimary, planFromUpstream, waiting } from "./plan.js";
+
+export interface TrackerOptions extends NodeContext {
+  readonly server: Pick<LocalServer, "pledge" | "followUnasked" | "upstreamAccess">;
+  readonly network: Pick<Network, "isAuthenticated">;
+}
+
+interface TrackerParts {
+  readonly record: NodeRecord;
+  readonly watch: ServerMonitor;
+  readonly follower: Pick<Follower, "follow">;
+  readonly rejoiner: Rejoiner;
+  readonly reconciler: { kick(): void };
+}
+
+type Track = Extract<NodeAction, { type: "track" }>;
+
+/** The stages repeat in this order. Each belongs to one token. */
+type Stage =
+  | { readonly kind: "detached"; readonly end: WalPoint | null; plan: Plan | null; askAtMs: number }
+  /** `source` is null if the server only reads the archive. */
+  | {
+      readonly kind: "attached";
+      source: RemoteServer | null;
+      isOutdated: boolean;
+      askAtMs: number;
+      activeAtMs: number;
+    };
+type Current<K extends Stage["kind"] = Stage["kind"]> = Extract<Stage, { kind: K }> & { readonly token: Token };
+
+const retryMs = 1000;
+/** How often a streaming leader checks the upstream and advances its slot. */
+const surveyEveryMs = 5000;
+/** Without a receiver or any replay for this long, the source is checked again. */
+const stalledMs = 2000;
+/** After this long, a pause, a delay or a reader no longer holds up the replay that a comparison needs. */
+const blockedMs = 3000;
+
+export class Tracker {
+  readonly #options: TrackerOptions;
+  readonly #parts: TrackerParts;
+  readonly #problems: Problems;
+  readonly #startedAtMs: number;
+  #stage: Current | null = null;
+  #isAsking = false;
+  #problem: string | null = null;
+  #hasDiverged = false;
+  #announced = "";
+  #upstreamLsn: Lsn | undefined;
+
+  constructor(options: TrackerOptions, parts: TrackerParts) {
+    this.#options = options;
+    this.#parts = parts;
+    this.#problems = new Problems(options.log, options.clock.now);
+    this.#startedAtMs = options.clock.now();
+  }
+
+  /** For gossip and health checks. Null outside a standby cluster. */
+  get status(): {
+    readonly source: string | null;
+    readonly upstreamLsn: Lsn | undefined;
+    readonly diverged: boolean;
+  } | null {
+    const { standby } = this.#options.state();
+    if (standby === undefined) return null;
+    const source = this.#stage?.kind === "attached" ? (this.#stage.source?.name ?? null) : null;
+    const upstreamLsn = standby.leader === this.#options.selfId ? this.#upstreamLsn : undefined;
+    return { source, upstreamLsn, diverged: this.#hasDiverged };
+  }
+
+  get findings(): readonly Finding[] {
+    if (this.#problem === null || !tokensEqual(this.#stage?.token ?? null, this.#options.state().current)) return [];
+    return [
+      warning(
+        "upstream",
+        "upstream",
+        this.#problem,
+        'Check the upstream, or change it with "pg_replica set-upstream".',
+      ),
+    ];
+  }
+
+  /** Call this when another action takes over the server. */
+  reset(): void {
+    this.#stage = null;
+  }
+
+  async step(action: Track): Promise<void> {
+    const { watch, rejoiner } = this.#parts;
+    const access = this.#options.server.upstreamAccess;
+    const seen = watch.last;
+    if (access === undefined || seen === null || !(seen.reachable || seen.rejecting)) return;
+    const stage = this.#stage;
+    if (stage === null || !tokensEqual(stage.token, action.token)) return this.#detach(action, seen);
+    if (stage.kind === "detached") return this.#advance(access, action, stage);
+    if (watch.isStreaming || seen.waitsForArchive) stage.activeAtMs = this.#options.clock.now();
+    if (stage.isOutdated || rejoiner.rebuildAsked || this.#isStalled(stage, seen)) return this.#detach(action, seen);
+    const { standby } = this.#options.state();
+    if (action.source === null && standby?.upstream.dsn) this.#ask(stage, () => this.#survey(access, stage, standby));
+  }
+
+  /** Handles `reinit` while the server is down. */
+  async rebuildStopped(action: Track): Promise<void> {
+    const { rejoiner } = this.#parts;
+    const access = this.#options.server.upstreamAccess;
+    const plan = access && (await this.#plan(access, action, null).catch(() => null));
+    if (plan?.kind === "rejoin") await rejoiner.rejoin(plan.action);
+    else rejoiner.cancelRebuild();
+  }
+
+  #isStalled({ source, activeAtMs }: Current<"attached">, seen: ServerObservation): boolean {
+    if (source === null || this.#options.clock.now() - activeAtMs < stalledMs) return false;
+    if (!seen.reachable) return seen.replayDone;
+    // Replay that is paused or delayed starts no receiver, and is no sign of a bad source.
+    return this.#parts.watch.standsStillForMs >= stalledMs && (seen.replayDone || seen.receiver !== null);
+  }
+
+  /** Stops all sources of WAL, so that the position that is compared cannot change. */
+  async #detach({ token, keepsDelay }: Track, seen: ServerObservation): Promise<void> {
+    const { server } = this.#options;
+    const { watch, reconciler } = this.#parts;
+    const isAttached = Boolean(seen.primaryConninfo) || seen.readsArchive;
+    this.#stage = null;
+    let end: WalPoint | null = null;
+    if (seen.reachable) {
+      if (!isAttached && !seen.replayDone && watch.standsStillForMs < blockedMs) return;
+      const { timeline, lsn } = await server.pledge({
+        waitLsn: null,
+        waitMs: 0,
+        deadlineMs: 5000,
+        keepsDelay,
+        expectedMarker: watch.expectedMarker,
+      });
+      end = { timeline, lsn };
+      if (!(await this.#finishRejoin(token))) return;
+    } else if (isAttached) return server.followUnasked(null);
+    else if (!seen.replayDone) return;
+    else if (seen.timeline !== null && seen.replayLsn !== null) end = { timeline: seen.timeline, lsn: seen.replayLsn };
+    this.#stage = { kind: "detached", token, end, plan: null, askAtMs: 0 };
+    reconciler.kick();
+  }
+
+  /**
+   * In a standby cluster, a rejoin is complete once the data is consistent. The leader first takes a new token, which renames
+   * its slots, so that no node can reconnect to its new history without comparing it. Returns false until then.
+   */
+  async #finishRejoin(token: Token): Promise<boolean> {
+    const { state, selfId: node, selfName, submit } = this.#options;
+    const { record } = this.#parts;
+    const { standby } = state();
+    const rejoin = record.rejoinUnder(null);
+    if (standby === undefined || rejoin === null) return true;
+    if (standby.leader === node && tokensEqual(rejoin, token)) {
+      await submit({
+        type: "standbyLeader",
+        from: token,
+        node,
+        text: `Node ${selfName} has rejoined and remains the standby leader.`,
+      });
+      return false;
+    }
+    await record.saveRejoin(ZERO_TOKEN);
+    return true;
+  }
+
+  async #advance(access: UpstreamAccess, action: Track, stage: Current<"detached">): Promise<void> {
+    const { plan } = stage;
+    stage.plan = null;
+    if (plan === null) {
+      return this.#ask(stage, async () => {
+        stage.plan = await this.#plan(access, action, stage.end).catch((error: unknown) =>
+          waiting(`could not compare WAL with ${action.source?.name ?? "the upstream"}: ${describeError(error)}`),
+        );
+        stage.askAtMs = this.#options.clock.now() + retryMs;
+      });
+    }
+    if (plan.kind === "follow") return this.#attach(access, action, plan.source, stage.end);
+    this.#hasDiverged = plan.kind === "rejoin" ? plan.action.unpromotedOn === undefined : plan.hasDiverged;
+    if (plan.kind === "rejoin") {
+      this.#announce(plan.action.text);
+      return this.#parts.rejoiner.rejoin(plan.action);
+    }
+    this.#report(action.source === null && !this.#options.state().standby?.upstream.dsn ? null : plan.why);
+    if (this.#restoreCommand(action) !== null) await this.#attach(access, action, null, stage.end);
+  }
+
+  #plan(access: UpstreamAccess, { token, source }: Track, end: WalPoint | null): Promise<Plan> {
+    const state = this.#options.state();
+    const { record, rejoiner } = this.#parts;
+    const situation = { access, state, token, end, pointedAt: record.pointedAt, wantsCopy: rejoiner.rebuildAsked };
+    const upstream = state.standby?.upstream;
+    if (source === null) return upstream ? planFromUpstream(situation, upstream) : Promise.resolve(waiting(""));
+    return upstream ? planFromLeader(situation, source, upstream) : planFromPrimary(situation, source);
+  }
+
+  /** Only the standby leader reads the archive. Like the cluster configuration, a command needs authenticated peers. */
+  #restoreCommand({ source }: Track): string | null {
+    const { state, network } = this.#options;
+    return source === null && network.isAuthenticated() ? (state().standby?.upstream.restoreCommand ?? null) : null;
+  }
+
+  async #attach(
+    access: UpstreamAccess,
+    action: Track,
+    source: RemoteServer | null,
+    end: WalPoint | null,
+  ): Promise<void> {
+    const { selfId, state, clock } = this.#options;
+    const { record, follower } = this.#parts;
+    const { token } = action;
+    const { standby } = state();
+    if (source !== null) {
+      this.#report(null);
+      this.#hasDiverged = false;
+    }
+    this.#announce(source === null ? "following the upstream's archive" : `following ${source.name}`);
+    this.#stage = null;
+    if (standby === undefined) return source === null ? undefined : follower.follow(token, source.dsn);
+    // Recorded before any WAL arrives, so that the upstream's markers are never taken for this cluster's.
+    await record.savePointedAt(token);
+    const isLeader = action.source === null;
+    await access.attach({
+      dsn: source?.dsn ?? null,
+      // No list of synchronous standbys that pg_replica writes can match this name.
+      applicationName: isLeader ? standby.upstream.slot : memberName(selfId),
+      slotName: isLeader ? "" : memberSlotName(selfId, token),
+      // The receiver reconnects by itself, and must not accept a former primary that has been rewound meanwhile.
+      needsPrimary: source?.isWritable === true && isLeader,
+      restoreCommand: this.#restoreCommand(action),
+      forks: source === null || end === null ? [] : forksAfter(end.timeline, source.history),
+    });
+    const askAtMs = source === null ? clock.now() + surveyEveryMs : 0;
+    this.#stage = { kind: "attached", token, source, isOutdated: false, askAtMs, activeAtMs: clock.now() };
+  }
+
+  /** Checks that the leader's source is still the right one, and advances the slot on it. */
+  async #survey(
+    access: UpstreamAccess,
+    stage: Current<"attached">,
+    { upstream, since }: StandbyCluster,
+  ): Promise<void> {
+    const { dsn, slot } = upstream;
+    const { state, gossip, clock, submit } = this.#options;
+    const present = stage.source && (await access.inspect(stage.source.dsn).catch(() => null));
+    const isStillRight = present?.isWritable === true && whyNoSource(state(), present) === null;
+    const best = isStillRight ? present : await findSource(access, state(), dsn);
+    stage.askAtMs = clock.now() + (isStillRight || stage.source === null ? surveyEveryMs : retryMs);
+    if (typeof best === "string") {
+      stage.isOutdated = Boolean(present?.waitsForAnyStandby);
+      return this.#report(best);
+    }
+    this.#upstreamLsn = best.history.lsn;
+    stage.isOutdated = best.dsn !== stage.source?.dsn;
+    if (!best.isWritable) return;
+    const { timeline } = best.history;
+    if (timeline > (state().standby?.timeline ?? 0)) void submit({ type: "upstreamTimeline", since, timeline });
+    const position = slotPosition(
+      { state: state(), gossip, now: clock.now() },
+      best.history,
+      clock.now() - this.#startedAtMs,
+    );
+    await access.keepSlot(best.dsn, slot, position).then(
+      () => this.#report(null),
+      (error: unknown) =>
+        this.#report(`could not maintain replication slot "${slot}" on ${best.name}: ${describeError(error)}`),
+    );
+  }
+
+  /** Runs one remote task at a time, and then another pass of the reconciler. `task` must not reject. */
+  #ask(stage: Current, task: () => Promise<void>): void {
+    if (this.#isAsking || this.#options.clock.now() < stage.askAtMs) return;
+    this.#isAsking = true;
+    void task().finally(() => {
+      this.#isAsking = false;
+      this.#parts.reconciler.kick();
+    });
+  }
+
+  #report(problem: string | null): void {
+    this.#problem = problem;
+    if (problem !== null) this.#problems.tell(problem);
+  }
+
+  #announce(text: string): void {
+    if (text !== this.#announced) this.#options.log.info(text);
+    this.#announced = text;
+  }
+}

@@ -1,0 +1,33 @@
+/** Describes a standby cluster to users and to other clusters. Neither form includes a connection string or a command. */
+import { nodeName } from "../../control/membership.js";
+import { standbyLeaderOf } from "../../control/progress.js";
+import type { ClusterRole } from "../../control/standby/upstream.js";
+import type { ControlState, NodeView } from "../../control/types.js";
+import { expandHosts } from "../../postgres/client/conninfo.js";
+import { serverName } from "../../postgres/standby/remote.js";
+
+export function standbyClusterView(state: ControlState): Partial<Pick<NodeView, "standbyCluster" | "primary">> {
+  if (state.standby === undefined) return {};
+  const { leader, upstream, handedOver = null } = state.standby;
+  return {
+    primary: null,
+    standbyCluster: {
+      leader: leader === null ? null : nodeName(state, leader),
+      hosts: upstream.dsn === null ? [] : expandHosts(upstream.dsn).map(serverName),
+      slot: upstream.dsn === null ? null : upstream.slot,
+      readsArchive: upstream.restoreCommand !== null,
+      handedOver,
+    },
+  };
+}
+
+export function clusterRole(view: NodeView): ClusterRole {
+  const { name, state, timeline = null, lsn = null } = standbyLeaderOf(view) ?? {};
+  const isRunning = name !== undefined && timeline !== null && lsn !== null;
+  return {
+    clusterId: view.clusterId ?? "",
+    role: view.standbyCluster === undefined ? "primary" : "standby",
+    standbyLeader: isRunning ? { name, timeline, lsn, streaming: state === "streaming" } : null,
+    handedOver: view.standbyCluster?.handedOver ?? null,
+  };
+}

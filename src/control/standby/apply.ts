@@ -1,0 +1,139 @@
+/**
+ * The log entries that make a cluster a standby cluster, change its leader or upstream, and end that role
+ * (docs/internals/protocol.md section 5f). Each creates a token, so a late or repeated entry is refused.
+ */
+import { noDurability } from "../durability.js";
+import { currentHolder, isElectable, isReleased, memberById, nodeName, promotionOf } from "../membership.js";
+import {
+  type Applied,
+  accept,
+  type CommandOf,
+  note,
+  type Place,
+  refuse,
+  refusePhase,
+  refuseTarget,
+  refuseToken,
+} from "../outcome.js";
+import { tokenAt, tokensEqual } from "../token.js";
+import type { Command, ControlState, Lsn, StandbyCluster, Upstream } from "../types.js";
+
+/**
+ * How far a promoted cluster's token terms start above those of its upstream. The upstream may have promoted nodes whose
+ * markers this cluster has not seen, and their tokens must still be older.
+ */
+const termMargin = 1000;
+
+/** Ends the cluster's own history. Its promotions, synchronous set and slots describe WAL that may now be rewound. */
+export function asStandbyCluster(
+  state: ControlState,
+  place: Place,
+  upstream: Upstream,
+  handedOver?: StandbyCluster["handedOver"],
+): ControlState {
+  const { origin: _o, scheduled: _s, restartPermit: _r, slots: _l, archive: _a, ...kept } = state;
+  const token = tokenAt(state, place);
+  const { mode, version } = state.durability;
+  return {
+    ...kept,
+    // A lease that was not released may still be running, and the next grant must wait for it.
+    ...(isReleased(state) && { lastGranted: null, released: null }),
+    phase: { kind: "steady" },
+    current: token,
+    promotions: [],
+    handover: null,
+    durability: { ...noDurability, mode, version: version + 1 },
+    standby: { upstream, since: token, leader: null, ...(handedOver && { handedOver }) },
+  };
+}
+
+/** Starts a planned demotion. The primary stops as for a switchover. */
+export function demoteCluster(state: ControlState, command: CommandOf<"demoteCluster">, place: Place): Applied {
+  const { from, upstream, successor, drain } = command;
+  if (!tokensEqual(from, state.current)) return refuseToken(state, command.type, from);
+  if (state.phase.kind !== "steady") return refusePhase(state, command.type);
+  if (state.handover !== null) return refuse(state, "handover-in-progress", "a switchover is in progress");
+  const handover = {
+    from,
+    target: null,
+    atIndex: place.index,
+    demotion: { upstream, successor },
+    ...(drain && { drain }),
+  };
+  const name = nodeName(state, currentHolder(state) ?? 0);
+  const text = `An operator asked node ${name} to hand over to cluster ${successor}.`;
+  return accept(note({ ...state, handover }, command, place, from, name, text), { ok: true, token: from });
+}
+
+/**
+ * Completes a planned demotion when the primary's release is applied. Without a shutdown checkpoint the end of the WAL is
+ * unknown, so the cluster fails over instead and keeps its role.
+ */
+export function afterRelease(state: ControlState, command: Command, place: Place, lsn: Lsn | null): ControlState {
+  const demotion = state.handover?.demotion;
+  const { token, timeline = null } = promotionOf(state, state.current) ?? {};
+  if (demotion === undefined || lsn === null || token === undefined || timeline === null) return state;
+  const { upstream, successor } = demotion;
+  const next = asStandbyCluster(state, place, upstream, { to: successor, token, timeline, lsn });
+  const text = `This is now a standby cluster. Cluster ${successor} may be promoted once it has replayed ${lsn}.`;
+  return note(next, { ...command, type: "demoteCluster" } as Command, place, next.current, null, text);
+}
+
+/** Changes a standby cluster's upstream. With `discardsHistory`, demotes any other cluster at once. */
+export function setUpstream(state: ControlState, command: CommandOf<"setUpstream">, place: Place): Applied {
+  const { from, upstream, discardsHistory, text } = command;
+  if (!tokensEqual(from, state.current)) return refuseToken(state, command.type, from);
+  if (state.standby === undefined && !discardsHistory) return refuseOutsideStandbyCluster(state);
+  const changed = state.standby === undefined ? asStandbyCluster(state, place, upstream) : state;
+  const token = tokenAt(state, place);
+  const { timeline: _, ...kept } = changed.standby ?? { leader: null };
+  const next = { ...changed, current: token, standby: { ...kept, upstream, since: token } };
+  return accept(note(next, command, place, token, null, text), { ok: true, token });
+}
+
+export function upstreamTimeline(state: ControlState, command: CommandOf<"upstreamTimeline">, place: Place): Applied {
+  const { standby } = state;
+  const { since, timeline } = command;
+  if (!tokensEqual(since, standby?.since ?? null) || standby === undefined)
+    return refuseToken(state, command.type, since);
+  if (timeline <= (standby.timeline ?? 0)) return accept(state);
+  const text = `The upstream is on timeline ${timeline}.`;
+  return accept(note({ ...state, standby: { ...standby, timeline } }, command, place, null, null, text));
+}
+
+export function standbyLeader(state: ControlState, command: CommandOf<"standbyLeader">, place: Place): Applied {
+  const { from, node, text } = command;
+  if (!tokensEqual(from, state.current)) return refuseToken(state, command.type, from);
+  if (state.standby === undefined) return refuseOutsideStandbyCluster(state);
+  if (node !== state.standby.leader && !isElectable(memberById(state, node))) return refuseTarget(state, node);
+  const token = tokenAt(state, place);
+  const next = { ...state, current: token, standby: { ...state.standby, leader: node } };
+  return accept(note(next, command, place, token, nodeName(state, node), text), { ok: true, token });
+}
+
+/** Chooses the first primary. From here on, the ordinary failover rules grant its lease or replace it. */
+export function promoteCluster(state: ControlState, command: CommandOf<"promoteCluster">, place: Place): Applied {
+  const { from, node, marker, timeline, lsn, planned, text } = command;
+  if (!tokensEqual(from, state.current)) return refuseToken(state, command.type, from);
+  if (state.standby === undefined) return refuseOutsideStandbyCluster(state);
+  if (!isElectable(memberById(state, node))) return refuseTarget(state, node);
+  const termOffset = Math.max(state.termOffset ?? 0, marker === null ? 0 : marker.term + termMargin - place.term);
+  const { standby: _, ...kept } = { ...state, termOffset };
+  const token = tokenAt(kept, place);
+  const next: ControlState = {
+    ...kept,
+    current: token,
+    phase: { kind: "promoted", holder: node },
+    promotions: [{ token, parent: null, holder: node, timeline: null, forkLsn: null }],
+    origin: { token, timeline, lsn, planned },
+  };
+  return accept(note(next, command, place, token, nodeName(state, node), text), { ok: true, token });
+}
+
+export function refuseInStandbyCluster(state: ControlState): Applied {
+  return refuse(state, "standby-cluster", "this is a standby cluster, which has no primary");
+}
+
+function refuseOutsideStandbyCluster(state: ControlState): Applied {
+  return refuse(state, "not-standby-cluster", "this is not a standby cluster");
+}

@@ -1,0 +1,93 @@
+/**
+ * Chooses the standby leader, the node that follows the upstream. It acknowledges nothing to anyone, so two leaders at once
+ * are harmless and the role needs no lease.
+ */
+import type { Millis, NodeId } from "../../raft/types.js";
+import type { LeaderAction, LeaderInput } from "../decisions.js";
+import { compareLsn, lsnDifference } from "../lsn.js";
+import { byPreference, isElectable, memberById, whyNotElectable } from "../membership.js";
+import type { Gossip, Lsn, Member } from "../types.js";
+import { comparePoints, type WalPoint } from "./history.js";
+
+type Input = Pick<LeaderInput, "state" | "gossip" | "now">;
+
+/** Covers the start of a server after a rewind or copy. */
+const afterRejoinMs = 30_000;
+const walSlackBytes = 16 * 1024 * 1024;
+
+function recentGossip({ state, gossip, now }: Input, id: NodeId | null | undefined): Gossip | undefined {
+  const heard = gossip.get(id ?? 0);
+  return heard !== undefined && now - heard.receivedAtMs <= state.leaseMs ? heard.gossip : undefined;
+}
+
+/** The end of the WAL that a running standby has, or null for any other node. */
+export function walEndOf(input: Input, id: NodeId): WalPoint | null {
+  const { role, state, timeline = null, replayLsn = null, receiveLsn = null } = recentGossip(input, id) ?? {};
+  if (role !== "standby" || state === "stopping" || state === "rejoining") return null;
+  if (timeline === null || replayLsn === null) return null;
+  return { timeline, lsn: receiveLsn !== null && compareLsn(receiveLsn, replayLsn) > 0 ? receiveLsn : replayLsn };
+}
+
+/** The electable node with the most WAL. Among equals the present leader wins, unless it is `except`. */
+export function mostAdvanced(input: Input, except: NodeId | null = null): Member | undefined {
+  const { state } = input;
+  const leads = ({ id }: Member) => Number(id === state.standby?.leader);
+  const found = state.members.flatMap((member) => {
+    const end = isElectable(member) && member.id !== except ? walEndOf(input, member.id) : null;
+    return end === null ? [] : [{ member, end }];
+  });
+  found.sort(
+    (a, b) =>
+      comparePoints(b.end, a.end) || leads(b.member) - leads(a.member) || byPreference(state, a.member, b.member),
+  );
+  return found[0]?.member;
+}
+
+/** Returns why the standby leader must be replaced, or null. */
+function whyReplaced(input: LeaderInput): string | null {
+  const { state, now, phaseSinceMs, gossip } = input;
+  const leader = memberById(state, state.standby?.leader ?? 0);
+  if (leader === undefined) return "the cluster has none";
+  if (state.paused) return null;
+  const { id, name } = leader;
+  const unelectable = whyNotElectable(leader);
+  if (unelectable !== null) return `${name} ${unelectable}`;
+  const said = recentGossip(input, id);
+  // The other nodes wait for a leader that is being rewound, so that they are never all rewound at once.
+  const rejoinedAgoMs: Millis = now - (gossip.get(id)?.rejoiningAtMs ?? Number.NEGATIVE_INFINITY);
+  if (said === undefined) return now - phaseSinceMs > state.leaseMs ? `${name} is unreachable` : null;
+  if (rejoinedAgoMs <= afterRejoinMs || said.state === "starting") return null;
+  return walEndOf(input, id) === null ? `the server of ${name} is not running` : null;
+}
+
+export function electStandbyLeader(input: LeaderInput): LeaderAction | null {
+  const { standby, current } = input.state;
+  const why = standby === undefined ? null : whyReplaced(input);
+  const best = why === null ? undefined : mostAdvanced(input, standby?.leader);
+  if (best === undefined || current === null) return null;
+  const text = `Node ${best.name} is the standby leader because ${why}.`;
+  return { type: "propose", command: { type: "standbyLeader", from: current, node: best.id, text } };
+}
+
+/** Describes why the cluster has no working standby leader, or returns an empty string. */
+export function whyNoStandbyLeader(input: LeaderInput): string {
+  const why = whyReplaced(input);
+  return why === null ? "" : `no node can become the standby leader, although ${why}`;
+}
+
+/** True for the standby leader, and for a node that streams from it and is within a segment of it. */
+export function keepsUpWithLeader(input: Input, id: NodeId): boolean {
+  const leader = input.state.standby?.leader ?? 0;
+  const [own, lead] = [walEndOf(input, id), walEndOf(input, leader)];
+  if (own === null || lead === null) return false;
+  const isStreaming = recentGossip(input, id)?.state === "streaming";
+  return id === leader || (isStreaming && lsnDifference(lead.lsn, own.lsn) <= walSlackBytes);
+}
+
+/** The position from which lag is measured: the upstream's if the leader knows it, and otherwise the leader's own. */
+export function upstreamPosition(input: Input): Lsn | null {
+  const leader = input.state.standby?.leader ?? 0;
+  const own = walEndOf(input, leader)?.lsn ?? null;
+  const upstream = recentGossip(input, leader)?.upstreamLsn ?? null;
+  return upstream !== null && (own === null || compareLsn(upstream, own) > 0) ? upstream : own;
+}

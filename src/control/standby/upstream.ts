@@ -1,0 +1,135 @@
+/** The rules that depend on what the upstream's servers report: which one to follow, its slot, and when to promote. */
+import type { Millis } from "../../raft/types.js";
+import type { HeardGossip } from "../heard.js";
+import { compareLsn } from "../lsn.js";
+import { isElectable } from "../membership.js";
+import { tokensEqual } from "../token.js";
+import type { ControlState, HandedOver, Lsn, Token } from "../types.js";
+import { comparePoints, isOnHistory, type WalHistory, type WalPoint } from "./history.js";
+
+/** The result of `pg_replica.cluster_role()`. Any role with pg_monitor can read it, so it holds no secret. */
+export interface ClusterRole {
+  readonly clusterId: string;
+  readonly role: "primary" | "standby";
+  /** Null unless a standby leader is running. */
+  readonly standbyLeader: (WalPoint & { readonly name: string; readonly streaming: boolean }) | null;
+  readonly handedOver: HandedOver | null;
+}
+
+/** The short form of `RemoteServer`, which costs fewer round trips. */
+export interface RemoteRole {
+  /** host:port */
+  readonly name: string;
+  readonly inRecovery: boolean;
+  /** Null unless the server runs pg_replica 0.3.0 or later and its agent has answered. */
+  readonly cluster: ClusterRole | null;
+}
+
+export interface RemoteServer extends RemoteRole {
+  /** Names only this server. */
+  readonly dsn: string;
+  readonly systemIdentifier: string;
+  readonly major: number;
+  /** False in recovery, and for a pg_replica primary without an open lease. */
+  readonly isWritable: boolean;
+  /** True if synchronous_standby_names contains `*`, which matches every receiver. */
+  readonly waitsForAnyStandby: boolean;
+  readonly history: WalHistory;
+  /** The start of the oldest WAL segment. */
+  readonly oldestLsn: Lsn;
+}
+
+/** Returns why a server of the upstream must not be followed whatever its role, or null. */
+export function whyUnfit(
+  { systemIdentifier, clusterId }: Pick<ControlState, "systemIdentifier" | "clusterId">,
+  server: RemoteServer,
+): string | null {
+  if (server.systemIdentifier !== systemIdentifier) {
+    return `it holds another database: its system identifier is ${server.systemIdentifier}, not ${systemIdentifier}`;
+  }
+  if (server.cluster?.clusterId === clusterId) return "it belongs to this cluster";
+  if (!server.waitsForAnyStandby) return null;
+  return "its synchronous_standby_names contains *, so this cluster would count as a synchronous standby";
+}
+
+/** Returns why the standby leader must not follow this server now, or null. */
+export function whyNoSource(state: ControlState, server: RemoteServer): string | null {
+  const { isWritable, cluster, history } = server;
+  const unfit = whyUnfit(state, server);
+  if (unfit !== null) return unfit;
+  // A cluster that has handed over to this one has no primary, but its nodes can supply the last WAL.
+  const hasLastWal = cluster?.handedOver?.to === state.clusterId && history.timeline === cluster.handedOver.timeline;
+  // A fenced server may have WAL that its cluster has abandoned.
+  if (!isWritable && !hasLastWal) return "it is not a writable primary";
+  // A replaced primary that nothing fences must not cost this cluster the WAL of its successor.
+  const followed = state.standby?.timeline ?? 0;
+  return history.timeline < followed ? `it is on timeline ${history.timeline}, which ${followed} has replaced` : null;
+}
+
+/** Chooses the server that the standby leader follows. */
+export function chooseSource(state: ControlState, servers: readonly RemoteServer[]): RemoteServer | undefined {
+  return servers
+    .filter((server) => whyNoSource(state, server) === null)
+    .sort((a, b) => Number(b.isWritable) - Number(a.isWritable) || comparePoints(b.history, a.history))[0];
+}
+
+/** After this long, a silent node no longer holds back the upstream's WAL. */
+const silentLimitMs = 300_000;
+
+/**
+ * The position to which the slot on the upstream may advance: that of the last node that could become the standby leader.
+ * Streaming through the slot would move it to the leader's own position, past WAL that a successor needs. Returns null while
+ * such a node has not reported or needs a rewind.
+ *
+ * @param listeningForMs how long this agent has been receiving gossip
+ */
+export function slotPosition(
+  input: { readonly state: ControlState; readonly gossip: HeardGossip; readonly now: Millis },
+  source: WalHistory,
+  listeningForMs: Millis,
+): Lsn | null {
+  let position = source.lsn;
+  for (const { id } of input.state.members.filter(isElectable)) {
+    const heard = input.gossip.get(id);
+    const { timeline = null, replayLsn: lsn = null } = heard?.gossip ?? {};
+    const silentMs = heard?.positionAtMs === undefined ? listeningForMs : input.now - heard.positionAtMs;
+    if (silentMs > silentLimitMs && heard?.gossip.state !== "rejoining") continue;
+    if (timeline === null || lsn === null || !isOnHistory({ timeline, lsn }, source)) return null;
+    if (compareLsn(lsn, position) < 0) position = lsn;
+  }
+  return position;
+}
+
+/** A node's replayed position, with the marker that is in its data. */
+export interface Replayed extends WalPoint {
+  readonly marker: Token | null;
+}
+
+/**
+ * `proven`: the upstream's log has handed over to this cluster, so it grants no more leases, and the node has all its WAL.
+ * `writable`: a second primary would split the database. `unproven`: only an operator can decide.
+ */
+export type PromotionProof =
+  | { readonly kind: "proven"; readonly from: string }
+  | { readonly kind: "writable" | "replaying" | "unproven"; readonly why: string };
+
+export function judgePromotion(clusterId: string, own: Replayed, servers: readonly RemoteRole[]): PromotionProof {
+  const primary = servers.find(({ inRecovery }) => !inRecovery);
+  if (primary !== undefined) return { kind: "writable", why: `the upstream still has a primary at ${primary.name}` };
+  const offers = servers.flatMap(({ cluster }) =>
+    cluster?.handedOver?.to === clusterId ? [{ from: cluster.clusterId, ...cluster.handedOver }] : [],
+  );
+  // A node that was down may still show an earlier handover. Its marker is then no longer the newest in this node's data.
+  const met = offers.find(
+    ({ token, timeline, lsn }) =>
+      tokensEqual(own.marker, token) && own.timeline === timeline && compareLsn(own.lsn, lsn) >= 0,
+  );
+  if (met !== undefined) return { kind: "proven", from: met.from };
+  const [open] = offers.filter((offer) => comparePoints(own, offer) < 0);
+  if (open !== undefined) {
+    return { kind: "replaying", why: `WAL is replayed up to ${own.lsn}, but the upstream stopped at ${open.lsn}` };
+  }
+  const why =
+    servers.length === 0 ? "the upstream cannot be asked" : "the upstream has not handed over to this cluster";
+  return { kind: "unproven", why };
+}

@@ -1,0 +1,32 @@
+/** What a node needs in order to follow a server whose promotions its Raft log does not record. */
+import type { Fork } from "../../control/lineage.js";
+import type { TimelineHistory, WalHistory, WalPoint } from "../../control/standby/history.js";
+import type { RemoteRole, RemoteServer } from "../../control/standby/upstream.js";
+import type { Lsn } from "../../control/types.js";
+
+export interface WalSource {
+  /** Null to read only the archive. */
+  readonly dsn: string | null;
+  readonly applicationName: string;
+  /** Empty to stream without a slot. */
+  readonly slotName: string;
+  /** True if the receiver must refuse a server that is in recovery. */
+  readonly needsPrimary: boolean;
+  readonly restoreCommand: string | null;
+  /** As in `FollowTarget`. */
+  readonly forks: readonly Fork[];
+}
+
+/** A `dsn` names one host. Remote calls reject if the server does not answer within seconds. */
+export interface UpstreamAccess {
+  inspect(dsn: string): Promise<RemoteServer>;
+  askRole(dsn: string): Promise<RemoteRole>;
+  /** Creates the slot if it is missing or invalid, and advances it to `lsn` unless that is null. */
+  keepSlot(dsn: string, name: string, lsn: Lsn | null): Promise<void>;
+  /** Reads the history of a timeline from the local pg_wal; by default, that of the newest. */
+  localHistory(timeline?: number): Promise<TimelineHistory>;
+  /** Compares the local WAL just before `point` with the source's. Null if either has removed it. */
+  hasSameWal(own: WalHistory, source: RemoteServer, point: WalPoint): Promise<boolean | null>;
+  /** Sets the local standby's sources of WAL. Works while it rejects connections. */
+  attach(source: WalSource): Promise<void>;
+}
