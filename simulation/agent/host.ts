@@ -112,7 +112,7 @@ export class AgentHost extends Server {
     const { cluster, rejoin } = this;
     if (rejoin === null) return;
     const isIntact = rejoin.phase === "due";
-    const source = cluster.servers.find(
+    const source = this.#intent?.inStandbyCluster ? this.#namedSource(this.#intent) : cluster.servers.find(
       (one) =>
         one?.phase === "primary" &&
         this.reaches(one) &&
@@ -133,13 +133,20 @@ export class AgentHost extends Server {
     }
   }
 
+  /** In a standby cluster, `prepare` uses only the servers that the agent has named, and copies a standby if it must. */
+  #namedSource({ source, candidates = [], method }: RejoinIntent): Server | undefined {
+    const servers = [source, ...candidates].map(({ dsn }) => this.cluster.serverAt(hostOf(dsn)));
+    const isUsable = (one: Server, index: number) => one.phase === "primary" || (one.reachable && method === "rebuild" && index === 0);
+    return servers.find((one, index) => one !== undefined && isUsable(one, index) && this.reaches(one));
+  }
+
   #copy(source: Server): void {
     const { cluster } = this;
-    const { life } = source;
+    const { life, phase } = source;
     this.later(1 + cluster.delay(cluster.knobs.copyMeanMs), "copy", () => {
       // A copy starts with a checkpoint, so it includes the marker that made the source acceptable.
-      const hasMarker = source.flushed >= (source.branch.markers[0]?.at ?? 0);
-      if (source.life !== life || source.phase !== "primary" || !this.reaches(source) || !hasMarker)
+      const hasMarker = phase !== "primary" || source.flushed >= (source.branch.markers[0]?.at ?? 0);
+      if (source.life !== life || source.phase !== phase || !this.reaches(source) || !hasMarker)
         return this.prepare();
       const isJoin = this.rejoin?.token === null;
       this.restore({ ...source.data(), listOnDisk: null });

@@ -67,6 +67,7 @@ export class AgentLayer implements Layer, AgentRunner {
     startFaults(this.cluster);
     startRestarts(this.cluster);
     startSiteFaults(this.cluster);
+    this.cluster.swaps.start();
     this.#configChanges.start();
     this.cluster.retention.start();
     return this.cluster.truth.clusterId === "" ? null : encodeState(this.cluster.truth);
@@ -229,6 +230,8 @@ export class AgentLayer implements Layer, AgentRunner {
     const world = this.#world;
     const { writable, checker } = this.cluster;
     if (writable !== undefined) checker.read(writable);
+    // A standby cluster renews no lease, so its nodes confirm reads only when they start.
+    if (this.cluster.truth.standby !== undefined && process?.agent.components?.readBarrier.caughtUp) world.marks.readServed++;
     if (process === undefined || world.nowMs < this.#servedAtMs + 2 * world.knobs.leaseMs) return;
     this.#servedAtMs = world.nowMs;
     repair(this.cluster, process);

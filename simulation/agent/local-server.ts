@@ -1,4 +1,5 @@
 /** `LocalServer` on the server model. Markers are read by the real `MarkerReader`. */
+import { modelUpstreamAccess } from "../standby/access.js";
 import { compareTokens, formatToken } from "../../src/control/token.js";
 import type { Lsn } from "../../src/control/types.js";
 import type { DisabledLine } from "../../src/postgres/config/rejected-lines.js";
@@ -73,6 +74,7 @@ export function modelServer(process: Process, onLineDisabled: (line: DisabledLin
       cluster.checker.pointed(host, target.token, hostOf(target.dsn));
       host.primaryConninfo = conninfo;
       host.primarySlotName = target.slotName;
+      host.needsPrimary = false;
       host.point(hostOf(target.dsn));
     });
 
@@ -171,6 +173,13 @@ export function modelServer(process: Process, onLineDisabled: (line: DisabledLin
         }
       }),
     ...(cluster.knobs.retention && { slotAccess: modelSlotAccess(process) }),
+    upstreamAccess: modelUpstreamAccess(process, (name, effect) =>
+      step(name, () => {
+        requireRecovery(true);
+        reload();
+        effect();
+      }),
+    ),
     keepLogicalSlots: async () => ({ hasFailoverSlots: false, foreign: [] }),
     probeConnection: () => process.askSupervisor("connect", () => undefined),
     countCommits: (piece) => step("count commits", () => fromLsn(piece.endLsn) - fromLsn(piece.fromLsn)),

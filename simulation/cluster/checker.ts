@@ -78,6 +78,7 @@ export class Checker {
     }
     this.#newestAckToken = token;
     checkCopies(this.#cluster, server, at);
+    this.#cluster.swaps.acknowledged(server, at);
     const told: Observed = { branch: server.branch, at, what: "write" };
     if (this.#cluster.world.healed) this.acknowledgedSinceHeal++;
     if (this.#cluster.truth.durability.inForce !== null) this.#promise(told, server);
@@ -163,6 +164,7 @@ export class Checker {
   /** Called when a server begins to accept writes. */
   opening(server: Server): void {
     const { token } = server.lease;
+    this.#cluster.swaps.opening(server);
     this.#firstPrimary ||= server.id;
     if (server.id !== this.#firstPrimary) this.#cluster.marks.scheduleWithFailover = 1;
     const promoted = this.#cluster.truth.promotions.find((promotion) => tokensEqual(promotion.token, token));

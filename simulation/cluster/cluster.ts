@@ -1,5 +1,8 @@
 /** The servers, agents and committed state of one simulated cluster, shared by its models, faults and checks. */
 
+import { Swaps } from "../standby/swaps.js";
+import { remoteIds } from "../standby/remote-site.js";
+import type { Server } from "../postgres/server.js";
 import { decodeCommand } from "../../src/control/command.js";
 import { currentHolder } from "../../src/control/membership.js";
 import { applyCommand } from "../../src/control/state.js";
@@ -26,6 +29,7 @@ export class Cluster {
   readonly marks: ClusterMarks;
   readonly random: Random;
   readonly retention: RetentionModel;
+  readonly swaps: Swaps;
   readonly checker = new Checker(this);
   readonly disks = new Disks(this);
   readonly promotionWaits = new PromotionWaits(this);
@@ -49,6 +53,7 @@ export class Cluster {
   ) {
     this.random = new Random(world.seed, 21);
     this.retention = new RetentionModel(this);
+    this.swaps = new Swaps(this);
     this.marks = Object.assign(world.marks, clusterMarks());
     this.truth = initialState(world.knobs.initialVoters, world.knobs.leaseMs, knobs);
     this.voters = Array.from({ length: world.knobs.initialVoters }, (_, index) => index + 1);
@@ -67,6 +72,11 @@ export class Cluster {
 
   get writable(): AgentHost | undefined {
     return this.servers.find((server) => server?.mayWrite());
+  }
+
+  /** A server of this cluster or of the other site. */
+  serverAt(id: NodeId): Server | undefined {
+    return this.servers[id] ?? this.swaps.remote.servers.find((server) => server.id === id);
   }
 
   /** Any server that is out of recovery, with or without a lease. */
@@ -106,6 +116,7 @@ export class Cluster {
 
   dataLinked(from: NodeId, to: NodeId): boolean {
     if (this.dataPartition.has(from) !== this.dataPartition.has(to)) return false;
+    if (remoteIds.includes(from) || remoteIds.includes(to)) return !this.swaps.remote.isCutOff;
     return !this.knobs.sharedNetwork || this.world.linked(from, to);
   }
 

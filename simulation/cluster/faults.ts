@@ -54,7 +54,7 @@ function paceFaults(cluster: Cluster, writableAtMs: number): void {
   const { nowMs, knobs } = world;
   if (world.healed) return;
   const isUp = writableAtMs < 0 && nowMs < 3 * knobs.leaseMs ? cluster.canFailOver : cluster.writable !== undefined;
-  const lastMs = isUp ? nowMs : writableAtMs;
+  const lastMs = isUp || cluster.truth.standby !== undefined ? nowMs : writableAtMs;
   if (nowMs - lastMs > cluster.knobs.pauseFaultsAfterMs) {
     world.faultsPausedUntilMs = Math.max(world.faultsPausedUntilMs, nowMs + 0.3 * knobs.leaseMs);
     world.network.unite();

@@ -1,4 +1,6 @@
 /** The replicated state that a simulated cluster starts with. */
+import { asStandbyCluster } from "../../src/control/standby/apply.js";
+import { remoteDsn } from "../standby/remote-site.js";
 import { effectiveTags } from "../../src/control/membership.js";
 import { applyCommand, emptyControlState } from "../../src/control/state.js";
 import type { CommandBody, ControlState, Member, Tags } from "../../src/control/types.js";
@@ -28,6 +30,9 @@ export function initialState(voters: number, leaseMs: number, knobs: ClusterKnob
   if (knobs.sites !== null) {
     for (const member of state.members) apply({ type: "updateMember", member: withSite(member, member.id) });
     apply({ type: "configure", base: 0, document: knobs.sites.document, summary: "" });
+  }
+  if (knobs.swaps?.startsAsStandby) {
+    state = asStandbyCluster(state, { term: 1, index: 1 }, { dsn: remoteDsn, slot: "standby", restoreCommand: null });
   }
   if (knobs.quorum) apply({ type: "durabilityMode", mode: "quorum" });
   return knobs.wasForced ? { ...state, superseded: ["old"] } : state;

@@ -1,5 +1,6 @@
 /** The parameters of a schedule with the real agent. Most times are multiples of the lease duration. */
 
+import { drawSwaps, type SwapKnobs } from "../standby/swaps.js";
 import { type AgentKnobs, drawAgentKnobs } from "../agent/knobs.js";
 import type { Knobs } from "../engine/knobs.js";
 import { Random } from "../engine/random.js";
@@ -36,7 +37,7 @@ const steps = [
   "shutdown checkpoint",
 ] as const;
 
-export type ClusterKnobs = Readonly<ReturnType<typeof drawClusterKnobs> & AgentKnobs & { sites: SiteKnobs | null }>;
+export type ClusterKnobs = Readonly<ReturnType<typeof drawClusterKnobs> & AgentKnobs & { sites: SiteKnobs | null; swaps: SwapKnobs | null }>;
 
 /** Draws the cluster's knobs and adapts the world's to them. Values in `options` take precedence. */
 export function drawAgentSchedule({ seed, set, clusterKnobs: given }: ScheduleOptions, drawn: Knobs) {
@@ -55,6 +56,7 @@ export function drawAgentSchedule({ seed, set, clusterKnobs: given }: ScheduleOp
   };
   const sites =
     given?.sites ?? (Object.keys(given ?? {}).length === 0 && knobs.initialVoters >= 3 ? drawSites(seed) : null);
+  const swaps = given?.swaps ?? (given === undefined && sites === null && !drawRetention(seed) ? drawSwaps(seed) : null);
   const clusterKnobs: ClusterKnobs = {
     ...drawClusterKnobs(random, knobs.initialVoters, knobs.leaseMs),
     ...drawAgentKnobs(seed, knobs.leaseMs),
@@ -71,6 +73,9 @@ export function drawAgentSchedule({ seed, set, clusterKnobs: given }: ScheduleOp
         permitRollbackChance: 0,
         faultsMs: Math.max(10_000, 8 * knobs.leaseMs),
       }),
+    swaps,
+    // The model of a new or replaced node copies only a primary of its own cluster.
+    ...(swaps && { diskFaults: false, membershipEveryMs: never, permitRollbackChance: 0, adoptsFirstNode: false, drains: false, faultsMs: 15 * knobs.leaseMs }),
     ...given,
     ...(set?.faultsMs === undefined ? {} : { faultsMs: set.faultsMs }),
   };

@@ -15,6 +15,7 @@ const slack = 20;
 /** Returns the first unmet condition, or null. */
 export function whyNotRecovered(cluster: Cluster): string | null {
   const { truth } = cluster;
+  if (truth.standby !== undefined) return cluster.swaps.whyNotFollowing() ?? agentProblem(cluster);
   const notReplaced = cluster.disks.missing();
   if (truth.phase.kind !== "steady") return `the phase is ${truth.phase.kind}: ${waiting(cluster)}`;
   if (truth.handover !== null) return "a switchover is still in progress";
@@ -32,7 +33,7 @@ export function whyNotRecovered(cluster: Cluster): string | null {
     if (problem !== null) return problem;
   }
   if (cluster.checker.acknowledgedSinceHeal === 0) return "no write was acknowledged";
-  return promiseProblem(cluster) ?? agentProblem(cluster);
+  return cluster.swaps.whyNotSettled() ?? promiseProblem(cluster) ?? agentProblem(cluster);
 }
 
 function standbyProblem(cluster: Cluster, primary: Server, id: NodeId): string | null {

@@ -25,9 +25,11 @@ export interface Session {
 
 /** Returns false if the standby cannot stream yet. */
 export function connect(cluster: Cluster, standby: Server): boolean {
-  const upstream = cluster.servers[standby.conninfo];
+  const upstream = cluster.serverAt(standby.conninfo);
   if (upstream === undefined || upstream === standby || !upstream.reachable) return false;
-  if (!upstream.slots.has(standby.primarySlotName)) return false;
+  if (standby.needsPrimary && upstream.phase !== "primary") return false;
+  // Only a standby leader streams without a slot.
+  if (upstream === cluster.servers[upstream.id] && !upstream.slots.has(standby.primarySlotName)) return false;
   if (!cluster.dataLinked(upstream.id, standby.id) || !cluster.dataLinked(standby.id, upstream.id)) return false;
   // A removed member has no slot.
   if (memberById(cluster.truth, standby.streamsAs) === undefined) return false;

@@ -77,6 +77,8 @@ export abstract class Server {
   lease: SharedLease = { token: null, deadlineMs: 0, open: false };
   replayed: number;
   conninfo: NodeId = 0;
+  /** The connection string has target_session_attrs=primary. */
+  needsPrimary = false;
   /** The member named in the connection string. Differs from `id` if the state directory was replaced under a running server. */
   streamsAs: NodeId;
   upstream: Session | null = null;

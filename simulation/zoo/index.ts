@@ -1,5 +1,6 @@
 /** The bug zoo: a checker that never saw a bug proves nothing. */
 
+import { standby } from "./standby.js";
 import { agent } from "./agent.js";
 import { configuration } from "./configuration.js";
 import { elections } from "./elections.js";
@@ -32,6 +33,7 @@ export const mutants: readonly Mutant[] = [
   ...failover,
   ...switchover,
   ...sites,
+  ...standby,
   ...agent,
   ...restarts,
   ...configuration,

@@ -1,0 +1,42 @@
+/** Bugs in standby clusters and in the swap of roles. */
+import type { SwapKnobs } from "../standby/swaps.js";
+import { bug, leaseMs, type Mutant } from "./mutant.js";
+import { livePrimary, never } from "./scenarios.js";
+
+const quiet: SwapKnobs = { startsAsStandby: true, swapEvery: never, disasterEvery: never, remoteFailoverEvery: never };
+const under = (swaps: Partial<SwapKnobs>) => ({
+  ...livePrimary,
+  faultsMs: 15 * leaseMs,
+  shipMeanMs: 30,
+  nodeMaintenanceEveryMs: never,
+  restartInPlaceEveryMs: never,
+  adoptsFirstNode: false,
+  drains: false,
+  swaps: { ...quiet, ...swaps },
+});
+const swapping = under({ swapEvery: 2 });
+const lagging = { dataPartitionEveryMs: leaseMs / 2, dataPartitionForMs: 3 * leaseMs };
+const upstream = "src/control/standby/upstream.js";
+const apply = "src/control/standby/apply.js";
+
+export const standby: readonly Mutant[] = [
+  bug("standby-promoted-before-replay", "5f", "A cluster is promoted before it has the upstream's last WAL.", upstream,
+    { " && compareLsn(own.lsn, lsn) >= 0": "" }, { ...swapping, shipMeanMs: 600 }),
+  bug("standby-takes-any-handover", "5f", "A cluster takes a handover that names another.", upstream,
+    { "cluster?.handedOver?.to === clusterId ?": "cluster?.handedOver ?" }, under({ swapEvery: 1 })),
+  bug("standby-demoted-before-release", "5f", "A cluster hands over before its primary has stopped.", apply,
+    { "return accept(note({ ...state, handover }, command, place, from, name, text), { ok: true, token: from });":
+      'return accept(afterRelease({ ...state, handover }, command, place, "0/1"));' }, under({ startsAsStandby: false, swapEvery: 1 })),
+  bug("standby-tokens-not-raised", "5f", "A promoted cluster's tokens are older than the upstream's markers.", apply,
+    { "marker === null ? 0 : marker.term + termMargin - place.term": "0" }, swapping),
+  bug("standby-trusts-foreign-marker", "5f", "The upstream's marker is compared with this cluster's tokens.", "src/control/standby/origin.js",
+    { "if (standby !== undefined) return null;": "" }, under({ remoteFailoverEvery: 2 })),
+  bug("standby-successor-lacks-handover", "5f", "The successor of the first primary lacks the upstream's last WAL.", "src/control/election.js",
+    { "withOrigin(input.state, recruit, found)": "found" },
+    { ...swapping, ...lagging, fatalStep: "promotion", fatalStepChance: 0.8, serverRestartMeanMs: 4 * leaseMs }),
+  bug("standby-trusts-timeline-numbers", "5f", "Timelines with the same number and switch point count as the same.", "src/agent/standby/compare.js",
+    { "(await access.hasSameWal(own, source, point)) !== false": "true" },
+    { ...under({ remoteFailoverEvery: 0.7 }), writeEveryMs: 100 }),
+  bug("standby-slot-at-leader", "5f", "The upstream's slot advances past WAL that the next standby leader needs.", upstream,
+    { "if (compareLsn(lsn, position) < 0) position = lsn;": "" }, { ...under({}), ...lagging }),
+];

@@ -1,0 +1,250 @@
+// The pure rules of standby clusters.
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { decodeState, encodeState } from "../../../../src/control/command.js";
+import { versionNeeded } from "../../../../src/control/command-versions.js";
+import { decideLeader } from "../../../../src/control/failover.js";
+import { decideNode } from "../../../../src/control/follow.js";
+import type { Heard } from "../../../../src/control/heard.js";
+import type { Candidate, Position, Recruit } from "../../../../src/control/positions.js";
+import { commonPoints, type WalHistory } from "../../../../src/control/standby/history.js";
+import { ownMarker, withOrigin } from "../../../../src/control/standby/origin.js";
+import { chooseSource, judgePromotion, type RemoteServer, slotPosition } from "../../../../src/control/standby/upstream.js";
+import { judgeHistory } from "../../../../src/control/standby/verdict.js";
+import { compareTokens } from "../../../../src/control/token.js";
+import type { Gossip, HandedOver, Token } from "../../../../src/control/types.js";
+import { sampleBefore } from "../../../../src/postgres/standby/compare-wal.js";
+import { upstreamProblem } from "../../../../src/postgres/standby/input.js";
+import { type Cluster, gossip, leaderInput, nodeInput, position, steadyCluster } from "../fixtures.js";
+
+const upstream = { dsn: "host=up", slot: "standby", restoreCommand: null };
+const foreign: Token = { term: 50, index: 9 };
+const current = ({ state }: Cluster) => state.current as Token;
+
+function standbyCluster(): Cluster {
+  const cluster = steadyCluster();
+  cluster.apply({ type: "setUpstream", from: cluster.first, upstream, discardsHistory: true, text: "" });
+  cluster.apply({ type: "standbyLeader", from: current(cluster), node: 1, text: "" });
+  return cluster;
+}
+
+function promoted(planned: boolean): Cluster {
+  const cluster = standbyCluster();
+  cluster.apply({ type: "promoteCluster", from: current(cluster), node: 1, marker: foreign, timeline: 4, lsn: "0/400", planned, text: "" });
+  return cluster;
+}
+
+/** `history(3, "0/500", [1, "0/100"], [2, "0/200"])` is at 0/500 on timeline 3. */
+function history(timeline: number, lsn: string, ...forks: Array<[number, string]>): WalHistory {
+  return { timeline, lsn, ancestors: forks.map(([ancestor, at]) => ({ timeline: ancestor, lsn: at })) };
+}
+
+function server(change: Partial<RemoteServer> = {}): RemoteServer {
+  const facts = { name: "up:5432", dsn: "host=up", major: 15, systemIdentifier: steadyCluster().state.systemIdentifier };
+  const role = { inRecovery: false, isWritable: true, waitsForAnyStandby: false, cluster: null };
+  return { ...facts, ...role, history: history(1, "0/900"), oldestLsn: "0/0", ...change };
+}
+
+function heard(...said: Array<Partial<Gossip> | null>): Map<number, Heard> {
+  const standby = { role: "standby", state: "streaming", timeline: 1, receiveLsn: null } as const;
+  return new Map(
+    said.flatMap((change, index) =>
+      change === null ? [] : [[index + 1, { receivedAtMs: 10_000, positionAtMs: 10_000, gossip: gossip(index + 1, { ...standby, ...change }) }]],
+    ),
+  );
+}
+
+describe("the log", () => {
+  const demoting = () => {
+    const cluster = steadyCluster();
+    cluster.apply({ type: "demoteCluster", from: cluster.first, upstream, successor: "west" });
+    return cluster;
+  };
+
+  test("a demotion takes effect at the release, and names the shutdown position and the successor", () => {
+    const cluster = demoting();
+    assert.equal(cluster.state.standby?.leader, undefined);
+    cluster.apply({ type: "release", token: cluster.first, shutdownLsn: "0/300", text: "" });
+    const { standby, promotions, lastGranted } = cluster.state;
+    assert.deepEqual([standby?.handedOver?.to, standby?.handedOver?.lsn, promotions, lastGranted], ["west", "0/300", [], null]);
+    assert.deepEqual(decodeState(encodeState(cluster.state)), cluster.state);
+  });
+
+  test("a primary that crashes during a demotion is replaced, and the cluster keeps its role", () => {
+    const cluster = demoting();
+    cluster.apply({ type: "release", token: cluster.first, shutdownLsn: null, text: "" });
+    const action = decideLeader(leaderInput(cluster.state));
+    assert(action.type === "propose" && action.command.type === "begin");
+    cluster.apply(action.command);
+    assert.deepEqual([cluster.state.standby, cluster.state.handover], [undefined, null]);
+  });
+
+  test("a forced demotion stops the primary, whose lease the next grant still waits for", () => {
+    const { state } = standbyCluster();
+    assert.equal(state.lastGranted?.holder, 1);
+    assert.equal(decideNode(nodeInput(state, { selfId: 1, server: { inRecovery: false } })).type, "demote");
+  });
+
+  test("a standby cluster begins no failover, and an ordinary one takes no upstream by accident", () => {
+    const cluster = standbyCluster();
+    const begin = { type: "begin", reason: "operator", target: null, waitLsn: null, allowDataLoss: true, text: "" } as const;
+    assert.equal(cluster.try({ ...begin, from: current(cluster) }).ok, false);
+    const ordinary = steadyCluster();
+    assert.equal(ordinary.try({ type: "setUpstream", from: ordinary.first, upstream, discardsHistory: false, text: "" }).ok, false);
+    assert.equal(versionNeeded({ type: "standbyLeader", from: ordinary.first, node: 1, text: "" }), 2);
+  });
+
+  test("the tokens of a promoted cluster are newer than the upstream's, and keep increasing", () => {
+    const cluster = promoted(true);
+    const first = current(cluster);
+    assert(compareTokens(first, foreign) > 0);
+    cluster.apply({ type: "begin", from: first, reason: "operator", target: null, waitLsn: null, allowDataLoss: false, text: "" });
+    assert(compareTokens(current(cluster), first) > 0);
+    assert.deepEqual(decodeState(encodeState(cluster.state)), cluster.state);
+  });
+});
+
+describe("the upstream's data", () => {
+  test("a marker counts only after the promotion, on a node that has joined it", () => {
+    const nowhere = { pointedAt: null, promotedUnder: null };
+    assert.equal(ownMarker(steadyCluster().state, nowhere, foreign), foreign);
+    assert.equal(ownMarker(standbyCluster().state, nowhere, foreign), null);
+    const cluster = promoted(false);
+    const own = current(cluster);
+    const joined = { ...nowhere, pointedAt: own };
+    assert.equal(ownMarker(cluster.state, joined, own), own);
+    assert.equal(ownMarker(cluster.state, joined, foreign), null);
+    assert.equal(ownMarker(cluster.state, { ...nowhere, pointedAt: { term: 1, index: 5 } }, own), null);
+  });
+
+  test("an election skips nodes on abandoned timelines, and after a handover waits for the last WAL", () => {
+    const at = (timeline: number, lsn: string) => ({ report: position({ token: null, timeline, lsn }) as Position }) as Candidate;
+    const [diverged, behind, level] = [at(3, "0/900"), at(4, "0/300"), at(4, "0/400")];
+    const recruit = { allowDataLoss: false } as Recruit;
+    assert.deepEqual(withOrigin(promoted(true).state, recruit, [diverged, behind, level]), [level]);
+    assert.deepEqual(withOrigin(promoted(true).state, recruit, [diverged, behind]), []);
+    assert.deepEqual(withOrigin(promoted(true).state, { ...recruit, allowDataLoss: true }, [behind]), [behind]);
+    assert.deepEqual(withOrigin(promoted(false).state, recruit, [diverged, behind]), [behind]);
+  });
+});
+
+describe("comparing histories", () => {
+  const source = history(3, "0/500", [1, "0/100"], [2, "0/200"]);
+  const judge = (own: WalHistory, change: { target?: WalHistory; oldestLsn?: string; skip?: number } = {}, hasArchive = false) => {
+    const { target = own, oldestLsn = "0/0", skip = 0 } = change;
+    const shared = commonPoints(own, source)[skip] ?? null;
+    return judgeHistory({ own, target, source: server({ history: source, oldestLsn }), shared }, hasArchive).kind;
+  };
+
+  test("a node follows up to the switch point, and rewinds past it", () => {
+    assert.equal(judge(history(2, "0/200", [1, "0/100"])), "follow");
+    assert.equal(judge(history(2, "0/201", [1, "0/100"])), "rewind");
+    assert.equal(judge(history(3, "0/150", [1, "0/100"], [2, "0/120"])), "rewind");
+  });
+
+  test("equal numbers and switch points do not outweigh different WAL", () => {
+    const own = history(3, "0/300", [1, "0/100"], [2, "0/200"]);
+    assert.deepEqual([judge(own), judge(own, { skip: 1 }), judge(own, { skip: 3 })], ["follow", "rewind", "rebuild"]);
+  });
+
+  test("a node that is ahead keeps its WAL", () => {
+    assert.equal(judge({ ...source, lsn: "0/600" }), "wait");
+  });
+
+  test("removed WAL requires a copy unless there is an archive", () => {
+    const own = history(1, "0/50");
+    assert.deepEqual([judge(own, { oldestLsn: "0/60" }), judge(own, { oldestLsn: "0/60" }, true)], ["rebuild", "follow"]);
+  });
+
+  test("the history file of an abandoned timeline requires a restart", () => {
+    const own = history(1, "0/50");
+    assert.equal(judge(own, { target: history(2, "0/0", [1, "0/100"]) }), "follow");
+    assert.equal(judge(own, { target: history(2, "0/0", [1, "0/90"]) }), "restart");
+    assert.equal(judge(own, { target: history(4, "0/0", [1, "0/100"]) }), "restart");
+  });
+
+  test("the compared WAL stays within its segment, and avoids the padding after a switch", () => {
+    assert.deepEqual(sampleBefore(0x100_0040n, 1 << 24), { offset: 0, length: 0x40 });
+    assert.deepEqual(sampleBefore(0x110_0000n, 1 << 24), { offset: 0x10_0000 - 32_768, length: 32_768 });
+    assert.deepEqual(sampleBefore(0x200_0000n, 1 << 24), { offset: 0, length: 8192 });
+  });
+});
+
+describe("the standby leader", () => {
+  const decide = (said: Map<number, Heard>, cluster = standbyCluster()) => {
+    const action = decideLeader({ ...leaderInput(cluster.state), now: 10_000, phaseSinceMs: 0, gossip: said });
+    return action.type === "propose" && action.command.type === "standbyLeader" ? action.command.node : null;
+  };
+
+  test("is replaced by the node on the newest timeline with the most WAL", () => {
+    assert.equal(decide(heard({ replayLsn: "0/1" }, { replayLsn: "0/2" }, { replayLsn: "0/3" })), null);
+    assert.equal(decide(heard(null, { replayLsn: "0/2" }, { replayLsn: "0/3" })), 3);
+    assert.equal(decide(heard(null, { replayLsn: "0/2", timeline: 2 }, { replayLsn: "0/3" })), 2);
+  });
+
+  test("stays while it is being rewound, and during a pause", () => {
+    const said = heard({ role: "stopped", state: "rejoining" }, { replayLsn: "0/2" });
+    said.set(1, { ...(said.get(1) as Heard), rejoiningAtMs: 10_000 });
+    assert.equal(decide(said), null);
+    const paused = standbyCluster();
+    paused.apply({ type: "pause", paused: true });
+    assert.equal(decide(heard(null, { replayLsn: "0/2" }), paused), null);
+  });
+
+  test("follows only a writable server of this database that will not wait for it, and no replaced one", () => {
+    const cluster = standbyCluster();
+    const newer = server({ history: history(2, "0/500", [1, "0/100"]) });
+    assert.equal(chooseSource(cluster.state, [server(), newer]), newer);
+    for (const change of [{ isWritable: false }, { systemIdentifier: "other" }, { waitsForAnyStandby: true }]) {
+      assert.equal(chooseSource(cluster.state, [server(change)]), undefined);
+    }
+    cluster.apply({ type: "upstreamTimeline", since: cluster.state.standby?.since as Token, timeline: 2 });
+    assert.equal(chooseSource(cluster.state, [server()]), undefined);
+    cluster.apply({ type: "setUpstream", from: current(cluster), upstream, discardsHistory: false, text: "" });
+    assert.notEqual(chooseSource(cluster.state, [server()]), undefined);
+  });
+
+  test("keeps the upstream's slot at the last candidate, and gives up on one that stays silent", () => {
+    const { state } = standbyCluster();
+    const source = history(2, "0/900", [1, "0/500"]);
+    const at = (said: Map<number, Heard>, listeningForMs = 0) => slotPosition({ state, gossip: said, now: 10_000 }, source, listeningForMs);
+    const leader = { timeline: 2, replayLsn: "0/800" };
+    assert.equal(at(heard(leader, { replayLsn: "0/300" }, leader)), "0/300");
+    assert.equal(at(heard(leader, { replayLsn: "0/600" }, leader)), null);
+    assert.deepEqual([at(heard(leader, null, leader)), at(heard(leader, null, leader), 400_000)], [null, "0/800"]);
+  });
+});
+
+describe("a planned promotion", () => {
+  const handedOver: HandedOver = { to: "west", token: foreign, timeline: 2, lsn: "0/300" };
+  const demoted = (change: Partial<HandedOver> = {}) => ({
+    name: "up",
+    inRecovery: true,
+    cluster: { clusterId: "east", role: "standby", standbyLeader: null, handedOver: { ...handedOver, ...change } } as const,
+  });
+  const level = { timeline: 2, lsn: "0/300", marker: foreign };
+
+  test("needs a handover to this cluster, all of its WAL, and no primary", () => {
+    assert.equal(judgePromotion("west", level, [demoted()]).kind, "proven");
+    assert.equal(judgePromotion("west", { ...level, lsn: "0/2FF" }, [demoted()]).kind, "replaying");
+    assert.equal(judgePromotion("west", level, [demoted({ to: "north" })]).kind, "unproven");
+    assert.equal(judgePromotion("west", level, []).kind, "unproven");
+    assert.equal(judgePromotion("west", level, [demoted(), { name: "b", inRecovery: false, cluster: null }]).kind, "writable");
+  });
+
+  test("cannot use an earlier handover again", () => {
+    assert.equal(judgePromotion("west", { timeline: 4, lsn: "0/900", marker: { term: 2000, index: 1 } }, [demoted()]).kind, "unproven");
+  });
+});
+
+test("an invalid upstream is refused without being quoted", () => {
+  const problem = (change: object, major = 15) => upstreamProblem({ ...upstream, ...change }, major)?.message ?? "";
+  assert.equal(problem({ dsn: "host=a,b port=1,2", restoreCommand: "cp /a/%f %p" }), "");
+  assert.match(problem({ dsn: null }), /no upstream/);
+  assert.match(problem({ dsn: "user=u" }), /names no host/);
+  assert.match(problem({ slot: "pg_replica_1" }), /invalid slot name/);
+  assert.match(problem({ restoreCommand: "cp /a/%f %p" }, 13), /PostgreSQL 13/);
+  for (const change of [{ dsn: "postgresql://u:hunter2@up/db" }, { dsn: "host=up password='hunter2" }, { restoreCommand: "hunter2\n%f %p" }]) {
+    assert.match(problem(change), /^invalid(?!.*hunter2)/s);
+  }
+});
