@@ -1,5 +1,5 @@
 /** The entry point of `bench/sites.sh`. */
-import { measureSwap, swapHosts } from "./swap.js";
+
 import { loadavg } from "node:os";
 import { parseArgs } from "node:util";
 import { findBindir } from "../../src/cli/setup/bindir.js";
@@ -12,14 +12,17 @@ import { round } from "../lib/statistics.js";
 import { measureLatency } from "./latency.js";
 import { measureSiteLoss } from "./site-loss.js";
 import { hosts, leaseMs, roundTripMs, type Stage, withStretchedCluster } from "./stage.js";
+import { measureSwap, swapHosts } from "./swap.js";
 
 const parts = ["latency", "site-loss", "swap"];
 
 async function measure(stage: Stage, only: readonly string[]) {
-  const stretched = only.every((part) => part === "swap") ? { latency: null, siteLoss: null } : await withStretchedCluster(stage, async (cluster) => ({
-    latency: only.includes("latency") ? await measureLatency(stage, cluster) : null,
-    siteLoss: only.includes("site-loss") ? await measureSiteLoss(stage, cluster) : null,
-  }));
+  const stretched = only.every((part) => part === "swap")
+    ? { latency: null, siteLoss: null }
+    : await withStretchedCluster(stage, async (cluster) => ({
+        latency: only.includes("latency") ? await measureLatency(stage, cluster) : null,
+        siteLoss: only.includes("site-loss") ? await measureSiteLoss(stage, cluster) : null,
+      }));
   return { ...stretched, swap: only.includes("swap") ? await measureSwap(stage) : null };
 }
 
@@ -47,7 +50,8 @@ async function main(): Promise<number> {
   const results = await inDirectory(values.keep, (directory) => measure({ network, directory, bindir, rounds }, only));
   network.close();
   const checked = [results.siteLoss, results.swap].flatMap((part) => part ?? []);
-  const total = (key: "lost" | "overlaps") => (checked.length === 0 ? null : checked.reduce((sum, part) => sum + part[key], 0));
+  const total = (key: "lost" | "overlaps") =>
+    checked.length === 0 ? null : checked.reduce((sum, part) => sum + part[key], 0);
   const [lost, overlaps] = [total("lost"), total("overlaps")];
   const held = Object.values(results).every((result) => result?.held !== false);
   const result = { rounds, lost, overlaps, roundTripMs, leaseMs, ...results, held };

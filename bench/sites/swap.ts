@@ -5,7 +5,15 @@ import { ClusterWriter, prepareTable } from "../../src/cli/demo/cluster-writer.j
 import { createDemoCluster, type DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
 import { ask } from "../../test/integration/cluster/checks.js";
-import { changeRole, countRejoins, prepareSecondCluster, startStandbyCluster, upstreamDsn, waitForStandbyCluster, waitForValue } from "../../test/integration/cluster/cluster-pair.js";
+import {
+  changeRole,
+  countRejoins,
+  prepareSecondCluster,
+  startStandbyCluster,
+  upstreamDsn,
+  waitForStandbyCluster,
+  waitForValue,
+} from "../../test/integration/cluster/cluster-pair.js";
 import type { Way } from "../../test/lab/cuts.js";
 import { note, unlessStopped } from "../lib/run.js";
 import { countOverlaps, leaseMs, roundTripMs, type Stage } from "./stage.js";
@@ -52,11 +60,17 @@ export async function measureSwap(stage: Stage): Promise<SwapResult> {
 
 async function run({ network, rounds }: Stage, first: DemoCluster, second: DemoCluster): Promise<SwapResult> {
   await first.start();
-  for (const node of first.nodes) await appendFile(join(node.pgdata, "pg_hba.conf"), "host replication all samenet scram-sha-256\n");
+  for (const node of first.nodes)
+    await appendFile(join(node.pgdata, "pg_hba.conf"), "host replication all samenet scram-sha-256\n");
   await first.run(["reload", "--socket", first.node("p").socketPath]);
   await prepareTable(serverConfig(first, first.node("p")), table);
   await startStandbyCluster(second, ["--upstream", upstreamDsn(first, second)]);
-  const ways = east.flatMap((one) => west.flatMap((other): Way[] => [[one, other], [other, one]]));
+  const ways = east.flatMap((one) =>
+    west.flatMap((other): Way[] => [
+      [one, other],
+      [other, one],
+    ]),
+  );
   await network.worsen(ways, { loss: 0, delayMs: roundTripMs / 2 });
   const [one, other] = [startSide(first, 1), startSide(second, 1_000_000_000)];
   const gapsMs: number[] = [];
@@ -68,7 +82,9 @@ async function run({ network, rounds }: Stage, first: DemoCluster, second: DemoC
   } finally {
     await Promise.all([one.writer.stop(), other.writer.stop()]);
   }
-  const writes = [one, other].flatMap(({ writer }) => writer.acknowledged.map((write) => ({ ...write, token: write.returned ?? "" })));
+  const writes = [one, other].flatMap(({ writer }) =>
+    writer.acknowledged.map((write) => ({ ...write, token: write.returned ?? "" })),
+  );
   const rows = await ask<{ id: string }>(first, (await first.waitForPrimary(east)).name, `SELECT id FROM ${table}`);
   for (const cluster of [first, second]) await waitForValue(cluster, `SELECT count(*)::int FROM ${table}`, rows.length);
   const present = new Set(rows.map(({ id }) => Number(id)));
@@ -83,7 +99,14 @@ async function run({ network, rounds }: Stage, first: DemoCluster, second: DemoC
 /** Each cluster has a client that never stops trying to write to it. */
 function startSide(cluster: DemoCluster, firstId: number): Side {
   const servers = cluster.nodes.map((node) => ({ name: node.name, config: serverConfig(cluster, node) }));
-  const writer = new ClusterWriter({ table, servers, firstId, pauseMs: 5, retryMs: 100, returning: "(pg_replica.lease()).token" });
+  const writer = new ClusterWriter({
+    table,
+    servers,
+    firstId,
+    pauseMs: 5,
+    retryMs: 100,
+    returning: "(pg_replica.lease()).token",
+  });
   writer.start();
   return { cluster, writer };
 }
@@ -102,6 +125,7 @@ async function swap(from: Side, to: Side): Promise<number> {
 }
 
 function waitForWrites({ cluster, writer }: Side, sinceMs: number): Promise<void> {
-  const hasWritten = () => writer.acknowledged.filter(({ sentMs }) => sentMs > sinceMs).length >= 50 || writer.describe();
+  const hasWritten = () =>
+    writer.acknowledged.filter(({ sentMs }) => sentMs > sinceMs).length >= 50 || writer.describe();
   return cluster.waitFor("50 acknowledged writes", hasWritten, 60_000);
 }

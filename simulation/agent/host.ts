@@ -112,12 +112,14 @@ export class AgentHost extends Server {
     const { cluster, rejoin } = this;
     if (rejoin === null) return;
     const isIntact = rejoin.phase === "due";
-    const source = this.#intent?.inStandbyCluster ? this.#namedSource(this.#intent) : cluster.servers.find(
-      (one) =>
-        one?.phase === "primary" &&
-        this.reaches(one) &&
-        (rejoin.token === null ? one.mayWrite() : unfitSource(rejoin.token, one.markerToken) === null),
-    );
+    const source = this.#intent?.inStandbyCluster
+      ? this.#namedSource(this.#intent)
+      : cluster.servers.find(
+          (one) =>
+            one?.phase === "primary" &&
+            this.reaches(one) &&
+            (rejoin.token === null ? one.mayWrite() : unfitSource(rejoin.token, one.markerToken) === null),
+        );
     if (isIntact && branchAt(this.branch, this.written).timeline <= (this.#intent?.unpromotedOn ?? 0)) {
       this.files?.forgetAfter(branchAt(this.branch, this.written));
       this.#finishRejoin("unchanged");
@@ -136,7 +138,8 @@ export class AgentHost extends Server {
   /** In a standby cluster, `prepare` uses only the servers that the agent has named, and copies a standby if it must. */
   #namedSource({ source, candidates = [], method }: RejoinIntent): Server | undefined {
     const servers = [source, ...candidates].map(({ dsn }) => this.cluster.serverAt(hostOf(dsn)));
-    const isUsable = (one: Server, index: number) => one.phase === "primary" || (one.reachable && method === "rebuild" && index === 0);
+    const isUsable = (one: Server, index: number) =>
+      one.phase === "primary" || (one.reachable && method === "rebuild" && index === 0);
     return servers.find((one, index) => one !== undefined && isUsable(one, index) && this.reaches(one));
   }
 
@@ -146,8 +149,7 @@ export class AgentHost extends Server {
     this.later(1 + cluster.delay(cluster.knobs.copyMeanMs), "copy", () => {
       // A copy starts with a checkpoint, so it includes the marker that made the source acceptable.
       const hasMarker = phase !== "primary" || source.flushed >= (source.branch.markers[0]?.at ?? 0);
-      if (source.life !== life || source.phase !== phase || !this.reaches(source) || !hasMarker)
-        return this.prepare();
+      if (source.life !== life || source.phase !== phase || !this.reaches(source) || !hasMarker) return this.prepare();
       const isJoin = this.rejoin?.token === null;
       this.restore({ ...source.data(), listOnDisk: null });
       this.#truncate(source.flushed);

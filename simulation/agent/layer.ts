@@ -231,7 +231,8 @@ export class AgentLayer implements Layer, AgentRunner {
     const { writable, checker } = this.cluster;
     if (writable !== undefined) checker.read(writable);
     // A standby cluster renews no lease, so its nodes confirm reads only when they start.
-    if (this.cluster.truth.standby !== undefined && process?.agent.components?.readBarrier.caughtUp) world.marks.readServed++;
+    if (this.cluster.truth.standby !== undefined && process?.agent.components?.readBarrier.caughtUp)
+      world.marks.readServed++;
     if (process === undefined || world.nowMs < this.#servedAtMs + 2 * world.knobs.leaseMs) return;
     this.#servedAtMs = world.nowMs;
     repair(this.cluster, process);

@@ -1,5 +1,5 @@
 /** `LocalServer` on the server model. Markers are read by the real `MarkerReader`. */
-import { modelUpstreamAccess } from "../standby/access.js";
+
 import { compareTokens, formatToken } from "../../src/control/token.js";
 import type { Lsn } from "../../src/control/types.js";
 import type { DisabledLine } from "../../src/postgres/config/rejected-lines.js";
@@ -12,6 +12,7 @@ import { unreachable } from "../../src/postgres/server/observe.js";
 import type { FollowTarget, LocalServer, ServerObservation } from "../../src/postgres/types.js";
 import { confirmedBy, endSession, listInForce, setList } from "../postgres/replication.js";
 import { forkFrom, fromLsn, toLsn } from "../postgres/wal.js";
+import { modelUpstreamAccess } from "../standby/access.js";
 import { type AgentHost, hostOf } from "./host.js";
 import type { Process } from "./process.js";
 import { modelSlotAccess } from "./slot-access.js";

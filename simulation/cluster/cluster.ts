@@ -1,8 +1,5 @@
 /** The servers, agents and committed state of one simulated cluster, shared by its models, faults and checks. */
 
-import { Swaps } from "../standby/swaps.js";
-import { remoteIds } from "../standby/remote-site.js";
-import type { Server } from "../postgres/server.js";
 import { decodeCommand } from "../../src/control/command.js";
 import { currentHolder } from "../../src/control/membership.js";
 import { applyCommand } from "../../src/control/state.js";
@@ -14,7 +11,10 @@ import { crash } from "../engine/lifecycle.js";
 import { Random } from "../engine/random.js";
 import type { SimulatedNode } from "../engine/simulated-node.js";
 import type { World } from "../engine/world.js";
+import type { Server } from "../postgres/server.js";
 import { Branch } from "../postgres/wal.js";
+import { remoteIds } from "../standby/remote-site.js";
+import { Swaps } from "../standby/swaps.js";
 import { Checker } from "./checker.js";
 import { Disks } from "./disks.js";
 import { initialState } from "./initial-state.js";

@@ -1,9 +1,10 @@
 /** The replicated state that a simulated cluster starts with. */
-import { asStandbyCluster } from "../../src/control/standby/apply.js";
-import { remoteDsn } from "../standby/remote-site.js";
+
 import { effectiveTags } from "../../src/control/membership.js";
+import { asStandbyCluster } from "../../src/control/standby/apply.js";
 import { applyCommand, emptyControlState } from "../../src/control/state.js";
 import type { CommandBody, ControlState, Member, Tags } from "../../src/control/types.js";
+import { remoteDsn } from "../standby/remote-site.js";
 import type { ClusterKnobs } from "./knobs.js";
 import { withSite } from "./sites.js";
 

@@ -1,10 +1,10 @@
 /** The parameters of a schedule with the real agent. Most times are multiples of the lease duration. */
 
-import { drawSwaps, type SwapKnobs } from "../standby/swaps.js";
 import { type AgentKnobs, drawAgentKnobs } from "../agent/knobs.js";
 import type { Knobs } from "../engine/knobs.js";
 import { Random } from "../engine/random.js";
 import type { ScheduleOptions } from "../engine/world.js";
+import { drawSwaps, type SwapKnobs } from "../standby/swaps.js";
 import { drawProfile, profileNames, stableRaftKnobs } from "./profiles.js";
 import { drawRetention } from "./retention.js";
 import { drawSites, type SiteKnobs } from "./sites.js";
@@ -37,7 +37,9 @@ const steps = [
   "shutdown checkpoint",
 ] as const;
 
-export type ClusterKnobs = Readonly<ReturnType<typeof drawClusterKnobs> & AgentKnobs & { sites: SiteKnobs | null; swaps: SwapKnobs | null }>;
+export type ClusterKnobs = Readonly<
+  ReturnType<typeof drawClusterKnobs> & AgentKnobs & { sites: SiteKnobs | null; swaps: SwapKnobs | null }
+>;
 
 /** Draws the cluster's knobs and adapts the world's to them. Values in `options` take precedence. */
 export function drawAgentSchedule({ seed, set, clusterKnobs: given }: ScheduleOptions, drawn: Knobs) {
@@ -56,7 +58,8 @@ export function drawAgentSchedule({ seed, set, clusterKnobs: given }: ScheduleOp
   };
   const sites =
     given?.sites ?? (Object.keys(given ?? {}).length === 0 && knobs.initialVoters >= 3 ? drawSites(seed) : null);
-  const swaps = given?.swaps ?? (given === undefined && sites === null && !drawRetention(seed) ? drawSwaps(seed) : null);
+  const swaps =
+    given?.swaps ?? (given === undefined && sites === null && !drawRetention(seed) ? drawSwaps(seed) : null);
   const clusterKnobs: ClusterKnobs = {
     ...drawClusterKnobs(random, knobs.initialVoters, knobs.leaseMs),
     ...drawAgentKnobs(seed, knobs.leaseMs),
@@ -75,7 +78,14 @@ export function drawAgentSchedule({ seed, set, clusterKnobs: given }: ScheduleOp
       }),
     swaps,
     // The model of a new or replaced node copies only a primary of its own cluster.
-    ...(swaps && { diskFaults: false, membershipEveryMs: never, permitRollbackChance: 0, adoptsFirstNode: false, drains: false, faultsMs: 15 * knobs.leaseMs }),
+    ...(swaps && {
+      diskFaults: false,
+      membershipEveryMs: never,
+      permitRollbackChance: 0,
+      adoptsFirstNode: false,
+      drains: false,
+      faultsMs: 15 * knobs.leaseMs,
+    }),
     ...given,
     ...(set?.faultsMs === undefined ? {} : { faultsMs: set.faultsMs }),
   };

@@ -18,7 +18,10 @@ export function historyOf(branch: Branch): TimelineHistory {
 }
 
 /** @param step runs a change of the local server, before which it may crash */
-export function modelUpstreamAccess(process: Process, step: (name: string, effect: () => void) => Promise<void>): UpstreamAccess {
+export function modelUpstreamAccess(
+  process: Process,
+  step: (name: string, effect: () => void) => Promise<void>,
+): UpstreamAccess {
   const { host } = process;
   const { cluster } = host;
   const ask = <T>(dsn: string, name: string, read: (server: Server) => T) =>
@@ -73,11 +76,18 @@ export function modelUpstreamAccess(process: Process, step: (name: string, effec
 /** The upstream may recycle everything before the slot, so no running candidate may still need that WAL. */
 function checkSlot(cluster: Cluster, process: Process, upstream: Server, position: number): void {
   // Tags may have changed since the agent chose the position.
-  if (cluster.knobs.tagEveryMs + cluster.knobs.operatorEveryMs + cluster.knobs.nodeMaintenanceEveryMs < Number.POSITIVE_INFINITY) return;
+  if (
+    cluster.knobs.tagEveryMs + cluster.knobs.operatorEveryMs + cluster.knobs.nodeMaintenanceEveryMs <
+    Number.POSITIVE_INFINITY
+  )
+    return;
   for (const { id } of cluster.truth.members.filter(isElectable)) {
     const server = cluster.servers[id];
     if (!server?.reachable || !holds(upstream.branch, upstream.flushed, server.branch, server.flushed)) continue;
     if (server.flushed >= position || server.rejoin !== null) continue;
-    throw new Violation("wal-released", `node ${process.host.id} releases WAL up to ${position}, but node ${id} is at ${server.flushed}`);
+    throw new Violation(
+      "wal-released",
+      `node ${process.host.id} releases WAL up to ${position}, but node ${id} is at ${server.flushed}`,
+    );
   }
 }

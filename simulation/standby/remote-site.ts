@@ -77,7 +77,12 @@ export class RemoteSite {
   roleOf(server: Server): RemoteRole {
     const { role, handedOver } = this;
     const standbyLeader = { name: "r", timeline: server.timeline, lsn: toLsn(server.replayed), streaming: true };
-    const cluster = { clusterId: remoteClusterId, role, handedOver, standbyLeader: role === "standby" ? standbyLeader : null };
+    const cluster = {
+      clusterId: remoteClusterId,
+      role,
+      handedOver,
+      standbyLeader: role === "standby" ? standbyLeader : null,
+    };
     return { name: `n${server.id}:5432`, inRecovery: server.phase !== "primary", cluster };
   }
 
@@ -140,7 +145,8 @@ export class RemoteSite {
     this.lastWrite = { branch: primary.branch, at: primary.flushed };
     primary.commit();
     const { timeline, markerToken: token, flushed } = primary;
-    this.handedOver = successor === null || token === null ? null : { to: successor, token, timeline, lsn: toLsn(flushed) };
+    this.handedOver =
+      successor === null || token === null ? null : { to: successor, token, timeline, lsn: toLsn(flushed) };
     this.role = "standby";
     this.isSplit = false;
     this.slotAt = null;

@@ -17,7 +17,7 @@ export interface SwapKnobs {
   readonly remoteFailoverEvery: number;
 }
 
-const stream = 70;
+const stream = 90;
 const never = Number.POSITIVE_INFINITY;
 /** The lag, in records, that is tolerated while clients keep writing. */
 const slack = 20;
@@ -86,7 +86,8 @@ export class Swaps {
     world.after(2 * world.knobs.leaseMs, "reconnect the sites", () => {
       remote.isCutOff = false;
     });
-    if (truth.standby !== undefined && remote.role === "primary") this.#command("promoteCluster", { allow_data_loss: true });
+    if (truth.standby !== undefined && remote.role === "primary")
+      this.#command("promoteCluster", { allow_data_loss: true });
     else if (truth.standby === undefined && remote.role === "standby") {
       remote.promote(1000);
       remote.isSplit = remote.primary !== undefined;
@@ -102,12 +103,19 @@ export class Swaps {
     if (remote.isCutOff) return;
     const roles = processes.flatMap((process): RemoteRole[] => {
       if (!process?.agent.components || !process.host.reachable) return [];
-      return [{ name: `n${process.id}`, inRecovery: process.host.phase !== "primary", cluster: clusterRole(process.agent.view()) }];
+      return [
+        {
+          name: `n${process.id}`,
+          inRecovery: process.host.phase !== "primary",
+          cluster: clusterRole(process.agent.view()),
+        },
+      ];
     });
     if (remote.promoteWithProof(roles)) this.#remotePromoted();
     // Neither cluster may continue, because the role went to a third one or was given up.
     const isOrphaned = remote.role === "standby" && remote.handedOver?.to !== truth.clusterId;
-    if (isOrphaned && truth.standby !== undefined && truth.standby.handedOver === undefined && random.chance(0.3)) remote.promote(1000);
+    if (isOrphaned && truth.standby !== undefined && truth.standby.handedOver === undefined && random.chance(0.3))
+      remote.promote(1000);
     if (truth.standby !== undefined || remote.role !== "primary" || !(world.healed || random.chance(0.3))) return;
     if (truth.origin?.planned === false && !remote.isSplit) remote.demote(null, 1);
     else this.#command("demoteCluster", { upstream: remoteDsn, allow_data_loss: true });
@@ -137,7 +145,8 @@ export class Swaps {
   opening(server: Server): void {
     const { truth, world } = this.#cluster;
     const { lastWrite } = this.remote;
-    if (truth.origin?.planned !== true || lastWrite === null || truth.history.some(({ text }) => /loss of/.test(text))) return;
+    if (truth.origin?.planned !== true || lastWrite === null || truth.history.some(({ text }) => /loss of/.test(text)))
+      return;
     world.marks.count("openedAfterSwap");
     if (holds(server.branch, server.written, lastWrite.branch, lastWrite.at)) return;
     throw new Violation("swap-lost", `node ${server.id} opens without the other cluster's write at ${lastWrite.at}`);
@@ -152,14 +161,18 @@ export class Swaps {
     for (const { id, kind } of truth.members) {
       const server = servers[id];
       if (kind === "witness" || server === undefined) continue;
-      if (server.upstream?.upstream !== (server === leader ? primary : leader)) return `node ${id} does not stream from its source`;
-      if (server.flushed < primary.flushed - slack) return `node ${id} is at ${server.flushed}, the upstream at ${primary.flushed}`;
+      if (server.upstream?.upstream !== (server === leader ? primary : leader))
+        return `node ${id} does not stream from its source`;
+      if (server.flushed < primary.flushed - slack)
+        return `node ${id} is at ${server.flushed}, the upstream at ${primary.flushed}`;
     }
     return slotAt !== null && slotAt > primary.branch.forkAt ? null : "the slot on the upstream does not advance";
   }
 
   whyNotSettled(): string | null {
     const { knobs, truth } = this.#cluster;
-    return knobs.swaps !== null && truth.standby === undefined && this.remote.role === "primary" ? "both clusters have a primary" : null;
+    return knobs.swaps !== null && truth.standby === undefined && this.remote.role === "primary"
+      ? "both clusters have a primary"
+      : null;
   }
 }

@@ -1,6 +1,5 @@
 /** The bug zoo: a checker that never saw a bug proves nothing. */
 
-import { standby } from "./standby.js";
 import { agent } from "./agent.js";
 import { configuration } from "./configuration.js";
 import { elections } from "./elections.js";
@@ -14,6 +13,7 @@ import { replication } from "./replication.js";
 import { restarts } from "./restarts.js";
 import { sites } from "./sites.js";
 import { snapshots } from "./snapshots.js";
+import { standby } from "./standby.js";
 import { storage } from "./storage.js";
 import { switchover } from "./switchover.js";
 

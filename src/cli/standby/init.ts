@@ -69,9 +69,12 @@ export async function initStandbyCluster(
     ...(await inheritedSettings(flags, bindir, inherited, terminal)),
     max_wal_senders: flags.set.max_wal_senders ?? String(readControlFile(pgdata).limits.max_wal_senders),
   });
-  // A restored backup may need the archive before it accepts connections.
-  const restoreCommand = upstream.restoreCommand === null ? "" : upstreamArchivePrefix + upstream.restoreCommand;
-  changeSettingsFile(join(pgdata, "postgresql.auto.conf"), { restore_command: restoreCommand });
+  if (upstream.restoreCommand !== null) {
+    // A restored backup may need the archive before it accepts connections.
+    changeSettingsFile(join(pgdata, "postgresql.auto.conf"), {
+      restore_command: upstreamArchivePrefix + upstream.restoreCommand,
+    });
+  }
   const hbaFile = await useOwnPaths(pgdata, bindir, terminal);
   ensureHbaLines(hbaFile, existsSync(hbaFile) ? rules : ["local all all scram-sha-256", ...rules]);
   await raiseLimits(pgdata, bindir, [...inherited.keys(), ...Object.keys(flags.set)], terminal);

@@ -3,7 +3,15 @@ import assert from "node:assert/strict";
 import { after } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { ask, standing } from "../../integration/cluster/checks.js";
-import { changeRole, countRejoins, prepareSecondCluster, startStandbyCluster, upstreamDsn, waitForStandbyCluster, waitForValue } from "../../integration/cluster/cluster-pair.js";
+import {
+  changeRole,
+  countRejoins,
+  prepareSecondCluster,
+  startStandbyCluster,
+  upstreamDsn,
+  waitForStandbyCluster,
+  waitForValue,
+} from "../../integration/cluster/cluster-pair.js";
 import { pgReplica } from "../../integration/cluster/commands.js";
 import { failoverTimeoutMs, useCluster, withLogs } from "../../integration/cluster/scenario.js";
 
@@ -34,7 +42,8 @@ drill("one stream feeds the standby cluster, and never confirms a commit", async
   await ask(east, primary, "CREATE TABLE t AS SELECT '1' AS v");
   await startStandbyCluster(west, ["--upstream", upstreamDsn(east, west), "--upstream-slot", "west"]);
   await waitForValue(west, rows, "1");
-  const streams = "SELECT string_agg(application_name || ' ' || sync_state, ', ') FROM pg_stat_replication WHERE state = 'streaming' AND application_name NOT LIKE 'pg%'";
+  const streams =
+    "SELECT string_agg(application_name || ' ' || sync_state, ', ') FROM pg_stat_replication WHERE state = 'streaming' AND application_name NOT LIKE 'pg%'";
   await waitForValue(east, streams, "west async", [east.node(primary)]);
   await waitForValue(east, "SELECT count(*)::int FROM pg_replication_slots WHERE slot_name = 'west'", 1);
   const doctor = await pgReplica(west, "y", "doctor");
@@ -59,7 +68,8 @@ drill("nodes that received WAL which the upstream's failover loses are rewound",
 drill("the upstream keeps the WAL that only the lost standby leader had received", async (east, primary) => {
   const leader = await waitForStandbyCluster(west);
   await freezeMemberStreams(west, leader.name);
-  for (let segment = 0; segment < 4; segment++) await ask(east, primary, "CREATE TABLE pad (); DROP TABLE pad; SELECT pg_switch_wal()");
+  for (let segment = 0; segment < 4; segment++)
+    await ask(east, primary, "CREATE TABLE pad (); DROP TABLE pad; SELECT pg_switch_wal()");
   await ask(east, primary, "INSERT INTO t VALUES ('3')");
   await waitForValue(west, rows, "1 2 3", [leader]);
   const [{ lsn = "" } = {}] = await ask<{ lsn: string }>(east, primary, "SELECT pg_current_wal_lsn()::text AS lsn");
@@ -76,7 +86,10 @@ drill("the upstream keeps the WAL that only the lost standby leader had received
 drill("switchover, rolling restart and reinit work in a standby cluster", async (east, primary) => {
   const leader = await waitForStandbyCluster(west);
   const other = west.nodes.find((node) => node !== leader)?.name ?? "";
-  for (const args of [["switchover", "--candidate", other], ["restart", "--rolling"]]) {
+  for (const args of [
+    ["switchover", "--candidate", other],
+    ["restart", "--rolling"],
+  ]) {
     const { code, err } = await pgReplica(west, "x", ...args, "--yes");
     assert.equal(code, 0, err);
     await waitForStandbyCluster(west);
@@ -89,27 +102,30 @@ drill("switchover, rolling restart and reinit work in a standby cluster", async 
   await waitForValue(west, rows, "1 2 3 4");
 });
 
-drill("a node that misses a swap follows without a copy, and both clusters fail over afterwards", async (east, primary) => {
-  const leader = await waitForStandbyCluster(west);
-  const absent = west.nodes.find((node) => node !== leader);
-  assert(absent !== undefined);
-  await absent.killHost();
-  await changeRole(east, primary, "demote-cluster", "--upstream", upstreamDsn(west, east));
-  await changeRole(west, leader.name, "promote-cluster");
-  absent.startHost();
-  await west.waitForHealthy();
-  await waitForValue(west, "SELECT synchronous FROM pg_replica.status()", "quorum", [leader]);
-  await waitForValue(east, "SELECT count(*)::int FROM pg_replication_slots WHERE slot_name !~ '^pg_replica_\\d'", 0);
-  const switched = await pgReplica(west, absent.name, "switchover", "--candidate", absent.name, "--yes");
-  assert.equal(switched.code, 0, switched.err);
-  await ask(west, absent.name, "INSERT INTO t VALUES ('5')");
-  await waitForValue(east, rows, "1 2 3 4 5");
-  await west.waitForHealthy();
-  const back = await waitForStandbyCluster(east);
-  await changeRole(west, absent.name, "demote-cluster", "--upstream", upstreamDsn(east, west));
-  await changeRole(east, back.name, "promote-cluster");
-  await east.waitForHealthy();
-  await ask(east, back.name, "INSERT INTO t VALUES ('6')");
-  await waitForValue(west, rows, "1 2 3 4 5 6");
-  assert.deepEqual([(await countRejoins(east)).copies, (await countRejoins(west)).copies], [0, 1]);
-});
+drill(
+  "a node that misses a swap follows without a copy, and both clusters fail over afterwards",
+  async (east, primary) => {
+    const leader = await waitForStandbyCluster(west);
+    const absent = west.nodes.find((node) => node !== leader);
+    assert(absent !== undefined);
+    await absent.killHost();
+    await changeRole(east, primary, "demote-cluster", "--upstream", upstreamDsn(west, east));
+    await changeRole(west, leader.name, "promote-cluster");
+    absent.startHost();
+    await west.waitForHealthy();
+    await waitForValue(west, "SELECT synchronous FROM pg_replica.status()", "quorum", [leader]);
+    await waitForValue(east, "SELECT count(*)::int FROM pg_replication_slots WHERE slot_name !~ '^pg_replica_\\d'", 0);
+    const switched = await pgReplica(west, absent.name, "switchover", "--candidate", absent.name, "--yes");
+    assert.equal(switched.code, 0, switched.err);
+    await ask(west, absent.name, "INSERT INTO t VALUES ('5')");
+    await waitForValue(east, rows, "1 2 3 4 5");
+    await west.waitForHealthy();
+    const back = await waitForStandbyCluster(east);
+    await changeRole(west, absent.name, "demote-cluster", "--upstream", upstreamDsn(east, west));
+    await changeRole(east, back.name, "promote-cluster");
+    await east.waitForHealthy();
+    await ask(east, back.name, "INSERT INTO t VALUES ('6')");
+    await waitForValue(west, rows, "1 2 3 4 5 6");
+    assert.deepEqual([(await countRejoins(east)).copies, (await countRejoins(west)).copies], [0, 1]);
+  },
+);

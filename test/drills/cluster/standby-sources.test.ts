@@ -8,11 +8,20 @@ import { after, test } from "node:test";
 import { createDemoCluster, serverAccount } from "../../../src/cli/demo/demo-cluster.js";
 import { freePort } from "../../../src/cli/demo/free-ports.js";
 import { ask } from "../../integration/cluster/checks.js";
-import { changeRole, startStandbyCluster, waitForStandbyCluster, waitForValue } from "../../integration/cluster/cluster-pair.js";
+import {
+  changeRole,
+  startStandbyCluster,
+  waitForStandbyCluster,
+  waitForValue,
+} from "../../integration/cluster/cluster-pair.js";
 import { pgReplica } from "../../integration/cluster/commands.js";
 import { failoverTimeoutMs, withLogs } from "../../integration/cluster/scenario.js";
 
-const cluster = await createDemoCluster({ directory: mkdtempSync(join(tmpdir(), "pgr-")), names: ["x", "y", "z"], failoverTimeoutMs });
+const cluster = await createDemoCluster({
+  directory: mkdtempSync(join(tmpdir(), "pgr-")),
+  names: ["x", "y", "z"],
+  failoverTimeoutMs,
+});
 const port = await freePort();
 const path = (name: string) => join(cluster.directory, name);
 const run = (program: string, ...args: string[]) =>
@@ -37,7 +46,12 @@ test("a standby cluster follows an archive, then a plain primary, and is promote
     await cluster.makeFiles();
     run("mkdir", path("archive"));
     run("initdb", "-D", path("plain"), "-U", "postgres", "-A", "scram-sha-256", "--pwfile", path("password"));
-    const settings = [`port = ${port}`, `unix_socket_directories = '${cluster.socketDirectory}'`, "archive_mode = on", `archive_command = 'cp %p ${path("archive")}/%f'`];
+    const settings = [
+      `port = ${port}`,
+      `unix_socket_directories = '${cluster.socketDirectory}'`,
+      "archive_mode = on",
+      `archive_command = 'cp %p ${path("archive")}/%f'`,
+    ];
     appendFileSync(path("plain/postgresql.conf"), `${settings.join("\n")}\n`);
     run("pg_ctl", "-D", path("plain"), "-l", path("plain.log"), "-w", "start");
     isRunning = true;
@@ -52,7 +66,12 @@ test("a standby cluster follows an archive, then a plain primary, and is promote
     const first = await waitForStandbyCluster(cluster);
     await first.killHost();
     sql("INSERT INTO t VALUES ('3')", "SELECT pg_switch_wal()");
-    await waitForValue(cluster, rows, "1 2 3", cluster.nodes.filter((node) => node !== first));
+    await waitForValue(
+      cluster,
+      rows,
+      "1 2 3",
+      cluster.nodes.filter((node) => node !== first),
+    );
     first.startHost();
     await waitForStandbyCluster(cluster);
     for (const page of ["patroni", "cluster", "history", "config", "metrics"]) {
@@ -61,7 +80,10 @@ test("a standby cluster follows an archive, then a plain primary, and is promote
     assert.doesNotMatch(JSON.stringify(await first.view()), /hunter2/);
 
     sql("ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()");
-    assert.match((await pgReplica(cluster, "y", "set-upstream", "--upstream", dsn, "--yes")).err, /would count as a synchronous standby/);
+    assert.match(
+      (await pgReplica(cluster, "y", "set-upstream", "--upstream", dsn, "--yes")).err,
+      /would count as a synchronous standby/,
+    );
     sql("ALTER SYSTEM RESET synchronous_standby_names", "SELECT pg_reload_conf()");
     await changeRole(cluster, "y", "set-upstream", "--upstream", dsn);
     sql("INSERT INTO t VALUES ('4')");
@@ -74,6 +96,7 @@ test("a standby cluster follows an archive, then a plain primary, and is promote
     await waitForValue(cluster, rows, "1 2 3 4 5");
     await cluster.waitForHealthy();
     for (const { pgdata } of cluster.nodes) {
-      for (const file of ["pg_replica.conf", "postgresql.auto.conf"]) assert.doesNotMatch(readFileSync(join(pgdata, file), "utf8"), /hunter2/);
+      for (const file of ["pg_replica.conf", "postgresql.auto.conf"])
+        assert.doesNotMatch(readFileSync(join(pgdata, file), "utf8"), /hunter2/);
     }
   }));

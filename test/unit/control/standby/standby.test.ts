@@ -9,7 +9,12 @@ import type { Heard } from "../../../../src/control/heard.js";
 import type { Candidate, Position, Recruit } from "../../../../src/control/positions.js";
 import { commonPoints, type WalHistory } from "../../../../src/control/standby/history.js";
 import { ownMarker, withOrigin } from "../../../../src/control/standby/origin.js";
-import { chooseSource, judgePromotion, type RemoteServer, slotPosition } from "../../../../src/control/standby/upstream.js";
+import {
+  chooseSource,
+  judgePromotion,
+  type RemoteServer,
+  slotPosition,
+} from "../../../../src/control/standby/upstream.js";
 import { judgeHistory } from "../../../../src/control/standby/verdict.js";
 import { compareTokens } from "../../../../src/control/token.js";
 import type { Gossip, HandedOver, Token } from "../../../../src/control/types.js";
@@ -30,7 +35,16 @@ function standbyCluster(): Cluster {
 
 function promoted(planned: boolean): Cluster {
   const cluster = standbyCluster();
-  cluster.apply({ type: "promoteCluster", from: current(cluster), node: 1, marker: foreign, timeline: 4, lsn: "0/400", planned, text: "" });
+  cluster.apply({
+    type: "promoteCluster",
+    from: current(cluster),
+    node: 1,
+    marker: foreign,
+    timeline: 4,
+    lsn: "0/400",
+    planned,
+    text: "",
+  });
   return cluster;
 }
 
@@ -40,7 +54,12 @@ function history(timeline: number, lsn: string, ...forks: Array<[number, string]
 }
 
 function server(change: Partial<RemoteServer> = {}): RemoteServer {
-  const facts = { name: "up:5432", dsn: "host=up", major: 15, systemIdentifier: steadyCluster().state.systemIdentifier };
+  const facts = {
+    name: "up:5432",
+    dsn: "host=up",
+    major: 15,
+    systemIdentifier: steadyCluster().state.systemIdentifier,
+  };
   const role = { inRecovery: false, isWritable: true, waitsForAnyStandby: false, cluster: null };
   return { ...facts, ...role, history: history(1, "0/900"), oldestLsn: "0/0", ...change };
 }
@@ -49,7 +68,14 @@ function heard(...said: Array<Partial<Gossip> | null>): Map<number, Heard> {
   const standby = { role: "standby", state: "streaming", timeline: 1, receiveLsn: null } as const;
   return new Map(
     said.flatMap((change, index) =>
-      change === null ? [] : [[index + 1, { receivedAtMs: 10_000, positionAtMs: 10_000, gossip: gossip(index + 1, { ...standby, ...change }) }]],
+      change === null
+        ? []
+        : [
+            [
+              index + 1,
+              { receivedAtMs: 10_000, positionAtMs: 10_000, gossip: gossip(index + 1, { ...standby, ...change }) },
+            ],
+          ],
     ),
   );
 }
@@ -66,7 +92,10 @@ describe("the log", () => {
     assert.equal(cluster.state.standby?.leader, undefined);
     cluster.apply({ type: "release", token: cluster.first, shutdownLsn: "0/300", text: "" });
     const { standby, promotions, lastGranted } = cluster.state;
-    assert.deepEqual([standby?.handedOver?.to, standby?.handedOver?.lsn, promotions, lastGranted], ["west", "0/300", [], null]);
+    assert.deepEqual(
+      [standby?.handedOver?.to, standby?.handedOver?.lsn, promotions, lastGranted],
+      ["west", "0/300", [], null],
+    );
     assert.deepEqual(decodeState(encodeState(cluster.state)), cluster.state);
   });
 
@@ -87,10 +116,20 @@ describe("the log", () => {
 
   test("a standby cluster begins no failover, and an ordinary one takes no upstream by accident", () => {
     const cluster = standbyCluster();
-    const begin = { type: "begin", reason: "operator", target: null, waitLsn: null, allowDataLoss: true, text: "" } as const;
+    const begin = {
+      type: "begin",
+      reason: "operator",
+      target: null,
+      waitLsn: null,
+      allowDataLoss: true,
+      text: "",
+    } as const;
     assert.equal(cluster.try({ ...begin, from: current(cluster) }).ok, false);
     const ordinary = steadyCluster();
-    assert.equal(ordinary.try({ type: "setUpstream", from: ordinary.first, upstream, discardsHistory: false, text: "" }).ok, false);
+    assert.equal(
+      ordinary.try({ type: "setUpstream", from: ordinary.first, upstream, discardsHistory: false, text: "" }).ok,
+      false,
+    );
     assert.equal(versionNeeded({ type: "standbyLeader", from: ordinary.first, node: 1, text: "" }), 2);
   });
 
@@ -98,7 +137,15 @@ describe("the log", () => {
     const cluster = promoted(true);
     const first = current(cluster);
     assert(compareTokens(first, foreign) > 0);
-    cluster.apply({ type: "begin", from: first, reason: "operator", target: null, waitLsn: null, allowDataLoss: false, text: "" });
+    cluster.apply({
+      type: "begin",
+      from: first,
+      reason: "operator",
+      target: null,
+      waitLsn: null,
+      allowDataLoss: false,
+      text: "",
+    });
     assert(compareTokens(current(cluster), first) > 0);
     assert.deepEqual(decodeState(encodeState(cluster.state)), cluster.state);
   });
@@ -118,7 +165,8 @@ describe("the upstream's data", () => {
   });
 
   test("an election skips nodes on abandoned timelines, and after a handover waits for the last WAL", () => {
-    const at = (timeline: number, lsn: string) => ({ report: position({ token: null, timeline, lsn }) as Position }) as Candidate;
+    const at = (timeline: number, lsn: string) =>
+      ({ report: position({ token: null, timeline, lsn }) as Position }) as Candidate;
     const [diverged, behind, level] = [at(3, "0/900"), at(4, "0/300"), at(4, "0/400")];
     const recruit = { allowDataLoss: false } as Recruit;
     assert.deepEqual(withOrigin(promoted(true).state, recruit, [diverged, behind, level]), [level]);
@@ -130,7 +178,11 @@ describe("the upstream's data", () => {
 
 describe("comparing histories", () => {
   const source = history(3, "0/500", [1, "0/100"], [2, "0/200"]);
-  const judge = (own: WalHistory, change: { target?: WalHistory; oldestLsn?: string; skip?: number } = {}, hasArchive = false) => {
+  const judge = (
+    own: WalHistory,
+    change: { target?: WalHistory; oldestLsn?: string; skip?: number } = {},
+    hasArchive = false,
+  ) => {
     const { target = own, oldestLsn = "0/0", skip = 0 } = change;
     const shared = commonPoints(own, source)[skip] ?? null;
     return judgeHistory({ own, target, source: server({ history: source, oldestLsn }), shared }, hasArchive).kind;
@@ -153,7 +205,10 @@ describe("comparing histories", () => {
 
   test("removed WAL requires a copy unless there is an archive", () => {
     const own = history(1, "0/50");
-    assert.deepEqual([judge(own, { oldestLsn: "0/60" }), judge(own, { oldestLsn: "0/60" }, true)], ["rebuild", "follow"]);
+    assert.deepEqual(
+      [judge(own, { oldestLsn: "0/60" }), judge(own, { oldestLsn: "0/60" }, true)],
+      ["rebuild", "follow"],
+    );
   });
 
   test("the history file of an abandoned timeline requires a restart", () => {
@@ -207,7 +262,8 @@ describe("the standby leader", () => {
   test("keeps the upstream's slot at the last candidate, and gives up on one that stays silent", () => {
     const { state } = standbyCluster();
     const source = history(2, "0/900", [1, "0/500"]);
-    const at = (said: Map<number, Heard>, listeningForMs = 0) => slotPosition({ state, gossip: said, now: 10_000 }, source, listeningForMs);
+    const at = (said: Map<number, Heard>, listeningForMs = 0) =>
+      slotPosition({ state, gossip: said, now: 10_000 }, source, listeningForMs);
     const leader = { timeline: 2, replayLsn: "0/800" };
     assert.equal(at(heard(leader, { replayLsn: "0/300" }, leader)), "0/300");
     assert.equal(at(heard(leader, { replayLsn: "0/600" }, leader)), null);
@@ -220,7 +276,12 @@ describe("a planned promotion", () => {
   const demoted = (change: Partial<HandedOver> = {}) => ({
     name: "up",
     inRecovery: true,
-    cluster: { clusterId: "east", role: "standby", standbyLeader: null, handedOver: { ...handedOver, ...change } } as const,
+    cluster: {
+      clusterId: "east",
+      role: "standby",
+      standbyLeader: null,
+      handedOver: { ...handedOver, ...change },
+    } as const,
   });
   const level = { timeline: 2, lsn: "0/300", marker: foreign };
 
@@ -229,11 +290,17 @@ describe("a planned promotion", () => {
     assert.equal(judgePromotion("west", { ...level, lsn: "0/2FF" }, [demoted()]).kind, "replaying");
     assert.equal(judgePromotion("west", level, [demoted({ to: "north" })]).kind, "unproven");
     assert.equal(judgePromotion("west", level, []).kind, "unproven");
-    assert.equal(judgePromotion("west", level, [demoted(), { name: "b", inRecovery: false, cluster: null }]).kind, "writable");
+    assert.equal(
+      judgePromotion("west", level, [demoted(), { name: "b", inRecovery: false, cluster: null }]).kind,
+      "writable",
+    );
   });
 
   test("cannot use an earlier handover again", () => {
-    assert.equal(judgePromotion("west", { timeline: 4, lsn: "0/900", marker: { term: 2000, index: 1 } }, [demoted()]).kind, "unproven");
+    assert.equal(
+      judgePromotion("west", { timeline: 4, lsn: "0/900", marker: { term: 2000, index: 1 } }, [demoted()]).kind,
+      "unproven",
+    );
   });
 });
 
@@ -244,7 +311,11 @@ test("an invalid upstream is refused without being quoted", () => {
   assert.match(problem({ dsn: "user=u" }), /names no host/);
   assert.match(problem({ slot: "pg_replica_1" }), /invalid slot name/);
   assert.match(problem({ restoreCommand: "cp /a/%f %p" }, 13), /PostgreSQL 13/);
-  for (const change of [{ dsn: "postgresql://u:hunter2@up/db" }, { dsn: "host=up password='hunter2" }, { restoreCommand: "hunter2\n%f %p" }]) {
+  for (const change of [
+    { dsn: "postgresql://u:hunter2@up/db" },
+    { dsn: "host=up password='hunter2" },
+    { restoreCommand: "hunter2\n%f %p" },
+  ]) {
     assert.match(problem(change), /^invalid(?!.*hunter2)/s);
   }
 });

@@ -1,0 +1,42 @@
+/** The section of docs/reference/performance.md about sites and standby clusters. */
+import type { Machine } from "../lib/machine.js";
+import type { LatencyResult } from "../sites/latency.js";
+import type { SiteLossResult } from "../sites/site-loss.js";
+import type { SwapResult } from "../sites/swap.js";
+import { describeMachine, type Kept, table } from "./parts.js";
+
+export interface SitesResult {
+  readonly rounds: number;
+  readonly roundTripMs: number;
+  readonly leaseMs: number;
+  readonly latency: LatencyResult;
+  readonly siteLoss: SiteLossResult;
+  readonly swap: SwapResult;
+  readonly machine: Machine;
+  readonly loadBefore: readonly number[];
+}
+
+export function sitesSection({ command, measuredOn, result, remark }: Kept<SitesResult>): string {
+  const { rounds, roundTripMs, leaseMs, latency, siteLoss, swap } = result;
+  const row = (event: string, { gapsMs, limitMs, lost, acknowledged, overlaps }: SiteLossResult) => [
+    event,
+    `${Math.min(...gapsMs)} to ${Math.max(...gapsMs)}`,
+    String(limitMs),
+    `${lost} of ${acknowledged}`,
+    String(overlaps),
+  ];
+  return `## Across sites
+
+The sites are ${roundTripMs} ms apart, the lease is ${leaseMs} ms, and each event is repeated ${rounds} times under load.${remark ? ` ${remark}` : ""}
+
+${table([
+  ["Event", "Write gap, ms", "Target, ms", "Commits lost", "Overlapping writes"],
+  row("The primary's site is lost; 2 + 2 nodes and a witness", siteLoss),
+  row("Two clusters of three nodes swap roles, and swap back", swap),
+])}
+
+The swaps needed ${swap.rewinds} rewinds and ${swap.fullCopies} full copies. A commit that waits for the second site takes ${latency.ratio} times as long as with
+stock synchronous replication.
+
+\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+}
