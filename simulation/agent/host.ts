@@ -1,8 +1,8 @@
 /** A modelled server, together with the files and faults of its machine that outlive an agent process. */
 
 import { unfitSource } from "../../src/control/lineage.js";
-import { formatToken, parseToken } from "../../src/control/token.js";
-import type { AgentConfig, Member } from "../../src/control/types.js";
+import { formatToken, newerToken, parseToken } from "../../src/control/token.js";
+import type { AgentConfig, ControlState, Member, Token } from "../../src/control/types.js";
 import type { RejoinNote } from "../../src/postgres/prepare/index.js";
 import type { RejoinIntent } from "../../src/postgres/types.js";
 import { emptyNodeState } from "../../src/storage/node-state.js";
@@ -15,6 +15,8 @@ import { PrimaryStart } from "./primary-start.js";
 
 /** How long `prepare` looks for a source before it starts the server with its old data. */
 const findSourceMs = 5000;
+/** How long a node without data waits for a primary before it copies a node of a standby cluster. */
+const anyCopyAfterMs = 30_000;
 
 /** The node that an address or a connection string names. */
 export function hostOf(text: string): number {
@@ -112,7 +114,7 @@ export class AgentHost extends Server {
     const { cluster, rejoin } = this;
     if (rejoin === null) return;
     const isIntact = rejoin.phase === "due";
-    const source = this.#intent?.inStandbyCluster
+    const primary = this.#intent?.inStandbyCluster
       ? this.#namedSource(this.#intent)
       : cluster.servers.find(
           (one) =>
@@ -120,6 +122,8 @@ export class AgentHost extends Server {
             this.reaches(one) &&
             (rejoin.token === null ? one.mayWrite() : unfitSource(rejoin.token, one.markerToken) === null),
         );
+    const needsAnyCopy = !isIntact && cluster.world.nowMs - sinceMs > anyCopyAfterMs;
+    const source = primary ?? (needsAnyCopy ? this.#standbySource(rejoin.token) : undefined);
     if (isIntact && branchAt(this.branch, this.written).timeline <= (this.#intent?.unpromotedOn ?? 0)) {
       this.files?.forgetAfter(branchAt(this.branch, this.written));
       this.#finishRejoin("unchanged");
@@ -141,6 +145,11 @@ export class AgentHost extends Server {
     const isUsable = (one: Server, index: number) =>
       one.phase === "primary" || (one.reachable && method === "rebuild" && index === 0);
     return servers.find((one, index) => one !== undefined && isUsable(one, index) && this.reaches(one));
+  }
+
+  #standbySource(token: Token | null): Server | undefined {
+    const isFit = ({ standby, current }: ControlState) => standby !== undefined && newerToken(current, token) === current;
+    return this.cluster.processes.find((one) => one?.host.reachable && this.reaches(one.host) && isFit(one.state))?.host;
   }
 
   #copy(source: Server): void {

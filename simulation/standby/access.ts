@@ -50,9 +50,11 @@ export function modelUpstreamAccess(
     keepSlot: (dsn, _name, lsn) =>
       ask(dsn, "keep the slot", (server) => {
         const { remote } = cluster.swaps;
+        if (server === host) return;
         if (lsn !== null) checkSlot(cluster, process, server, fromLsn(lsn));
         remote.slotAt = Math.max(remote.slotAt ?? 0, lsn === null ? 0 : fromLsn(lsn));
       }),
+    dropSlot: (dsn) => ask(dsn, "drop the slot", () => undefined),
     localHistory: async (timeline) => {
       const { files, branch, replayed } = host;
       if (timeline === undefined && files !== null) return parseHistory(files.newest, files.historyOf(files.newest));

@@ -146,7 +146,7 @@ export class RemoteSite {
     primary.commit();
     const { timeline, markerToken: token, flushed } = primary;
     this.handedOver =
-      successor === null || token === null ? null : { to: successor, token, timeline, lsn: toLsn(flushed) };
+      successor === null || token === null ? null : { to: successor, slot: "remote", token, timeline, lsn: toLsn(flushed) };
     this.role = "standby";
     this.isSplit = false;
     this.slotAt = null;

@@ -71,10 +71,12 @@ export class Swaps {
   }
 
   #beginSwap(): void {
-    const { truth, random, world } = this.#cluster;
+    const { truth, random, world, servers } = this.#cluster;
+    const { primary } = this.remote;
+    const isStreaming = servers.some((one) => one?.upstream?.upstream === primary && one?.timeline === primary?.timeline);
     const downMs = random.between(0.1, 2) * world.knobs.leaseMs;
     if (truth.standby === undefined) this.#command("demoteCluster", { upstream: remoteDsn });
-    else if (this.remote.role === "primary") this.remote.demote(random.chance(0.2) ? "third" : truth.clusterId, downMs);
+    else if (isStreaming) this.remote.demote(random.chance(0.2) ? "third" : truth.clusterId, downMs);
   }
 
   /** The link fails, and the standby cluster is promoted while the other keeps accepting writes. */
@@ -113,9 +115,8 @@ export class Swaps {
     });
     if (remote.promoteWithProof(roles)) this.#remotePromoted();
     // Neither cluster may continue, because the role went to a third one or was given up.
-    const isOrphaned = remote.role === "standby" && remote.handedOver?.to !== truth.clusterId;
-    if (isOrphaned && truth.standby !== undefined && truth.standby.handedOver === undefined && random.chance(0.3))
-      remote.promote(1000);
+    const isOrphaned = remote.handedOver === null ? truth.standby?.handedOver === undefined : remote.handedOver.to === "third";
+    if (remote.role === "standby" && truth.standby !== undefined && isOrphaned && random.chance(0.3)) remote.promote(1000);
     if (truth.standby !== undefined || remote.role !== "primary" || !(world.healed || random.chance(0.3))) return;
     if (truth.origin?.planned === false && !remote.isSplit) remote.demote(null, 1);
     else this.#command("demoteCluster", { upstream: remoteDsn, allow_data_loss: true });

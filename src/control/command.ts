@@ -86,7 +86,7 @@ export const checkUpstream = c.object<Upstream>({
   slot: c.name,
   restoreCommand: c.nullable(c.text),
 });
-export const checkHandedOver = c.object<HandedOver>({ to: c.name, token, timeline: c.integer(1), lsn });
+export const checkHandedOver = c.object<HandedOver>({ to: c.name, slot: c.name, token, timeline: c.integer(1), lsn });
 const syncSet = c.object<SyncSet>({ members: c.list(nodeId), acks: counter });
 const maintenance = c.object<Maintenance>({ sinceMs: c.millis });
 const memberFields = {

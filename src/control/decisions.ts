@@ -205,7 +205,7 @@ export type NodeAction =
       readonly token: Token;
       /** In a standby cluster, this is the standby leader or a server of the upstream. */
       readonly primary: Pick<Member, "name" | "dsn"> & Partial<Member>;
-      /** Present in a standby cluster: the servers to try if `primary` fails. */
+      /** Present in a standby cluster: the servers to try, besides the members, if `primary` fails. */
       readonly otherSources?: ReadonlyArray<Pick<Member, "name" | "dsn">>;
       readonly method: "rewind" | "rebuild";
       readonly timeline: number;

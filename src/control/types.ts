@@ -247,6 +247,8 @@ export interface Upstream {
 /** Where the last primary of a demoted cluster shut down, and the one cluster that may continue from there. */
 export interface HandedOver {
   readonly to: string;
+  /** The slot that the successor creates before its promotion, to retain WAL for this cluster. */
+  readonly slot: string;
   readonly token: Token;
   readonly timeline: number;
   readonly lsn: Lsn;

@@ -89,7 +89,7 @@ export class Shutdown {
       format: 1,
       token: formatToken(action.token),
       source: { node: primary.name, dsn: primary.dsn },
-      candidates: (action.otherSources ?? others).map(({ name, dsn }) => ({ node: name, dsn })),
+      candidates: [...(action.otherSources ?? []), ...others].map(({ name, dsn }) => ({ node: name, dsn })),
       ...(action.otherSources && { inStandbyCluster: true }),
       method: action.method,
       ...(nearby.length === 0 ? {} : { nearby }),

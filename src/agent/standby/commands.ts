@@ -2,8 +2,9 @@
  * The commands that change a cluster's role or upstream. They make every node connect to a server or run a program of the
  * caller's choice, so they need the same authority as a change of the configuration.
  */
+import { describeError } from "../../control/errors.js";
 import { lsnDifference } from "../../control/lsn.js";
-import { currentHolder, memberById, nodeName } from "../../control/membership.js";
+import { currentHolder, memberById, nodeName, promotionOf } from "../../control/membership.js";
 import { mostAdvanced, walEndOf } from "../../control/standby/leader.js";
 import { chooseSource, judgePromotion, type RemoteServer, whyUnfit } from "../../control/standby/upstream.js";
 import type { CommandBody, ControlState, Lsn, Member, Token, Upstream } from "../../control/types.js";
@@ -75,21 +76,21 @@ async function demoteCluster(node: StandbyNode, context: CommandContext, args: A
     await submit(context, args, { type: "setUpstream", from, upstream, discardsHistory: true, text });
     return { ...nothingLost, from, lossless: false, lostBytes: null, warnings };
   }
-  const successor = successorAmong(servers);
   requireSteady(state);
   if (!(await context.primaryHealthy())) {
     const hint =
       'Wait for a primary, or run "pg_replica promote-cluster --allow-data-loss" on the other cluster first.';
     throw new CommandError("no-primary", "there is no healthy primary to hand over from", hint);
   }
+  const successor = successorAmong(servers, promotionOf(state, from)?.timeline ?? null);
   const holder = nodeName(state, currentHolder(state) ?? 0);
   await preflight(context, { restart: holder });
   await submit(context, args, { type: "demoteCluster", from, upstream, successor, ...drainOptions(args) });
   return { ...nothingLost, from, node: holder, warnings };
 }
 
-/** Returns the ID of the standby cluster that these servers belong to, provided that it is streaming. */
-function successorAmong(servers: readonly RemoteServer[]): string {
+/** Returns the ID of the standby cluster that these servers belong to, provided that it streams on `timeline`. */
+function successorAmong(servers: readonly RemoteServer[], timeline: number | null): string {
   const roles = servers.flatMap(({ cluster }) => cluster ?? []);
   const [role] = roles;
   if (role === undefined || roles.some((other) => other.role !== "standby" || other.clusterId !== role.clusterId)) {
@@ -97,10 +98,10 @@ function successorAmong(servers: readonly RemoteServer[]): string {
       'Name the nodes of one standby cluster. After an upgrade, run "ALTER EXTENSION pg_replica UPDATE" first.';
     throw badUpstream("the upstream is neither a writable primary nor a pg_replica standby cluster", hint);
   }
-  if (roles.some(({ standbyLeader }) => standbyLeader?.streaming)) return role.clusterId;
+  if (roles.some(({ standbyLeader }) => standbyLeader?.streaming && standbyLeader.timeline === timeline)) return role.clusterId;
   throw new CommandError(
     "not-ready",
-    `cluster ${role.clusterId} is not streaming`,
+    `cluster ${role.clusterId} is not streaming from this primary`,
     'Run "pg_replica doctor" on that cluster.',
   );
 }
@@ -160,7 +161,7 @@ async function promoteCluster(node: StandbyNode, context: CommandContext, args: 
   const text = planned
     ? `Node ${candidate.name} is promoted because cluster ${proof.from} has handed over at ${lsn}.`
     : `Node ${candidate.name} is promoted at an operator's request, although ${proof.why}: any ${loss}.`;
-  await submit(context, args, {
+  const promote = () => submit(context, args, {
     type: "promoteCluster",
     from,
     node: candidate.id,
@@ -170,6 +171,7 @@ async function promoteCluster(node: StandbyNode, context: CommandContext, args: 
     planned,
     text,
   });
+  await (planned && args.dry_run !== true ? withSlot(requireAccess(node), candidate, proof.slot, promote) : promote());
   const warnings = planned
     ? []
     : [
@@ -177,6 +179,22 @@ async function promoteCluster(node: StandbyNode, context: CommandContext, args: 
         "nothing prevents the upstream from accepting writes again; keep clients away from it until it is demoted",
       ];
   return { from, lossless: planned, lostBytes, node: candidate.name, lsn: planned ? lsn : end, warnings };
+}
+
+/** A promotion's checkpoint could remove the WAL that the demoted cluster needs before that cluster has connected. */
+async function withSlot(access: UpstreamAccess, { name, dsn }: Member, slot: string, promote: () => Promise<void>): Promise<void> {
+  await access.keepSlot(dsn, slot, null).catch((error: unknown) => {
+    const message = `could not create replication slot "${slot}" on node "${name}": ${describeError(error)}`;
+    throw new CommandError("not-ready", message, "Correct this, or name another node with --candidate.");
+  });
+  try {
+    await promote();
+  } catch (error) {
+    // After a timeout, the promotion may still take place.
+    const isRefused = error instanceof CommandError && error.code !== "timeout" && error.code !== "lost";
+    if (isRefused) await access.dropSlot(dsn, slot).catch(() => undefined);
+    throw error;
+  }
 }
 
 function chooseCandidate({ gossip }: StandbyNode, context: CommandContext, args: Args): Member {

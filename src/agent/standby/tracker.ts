@@ -191,9 +191,12 @@ export class Tracker {
     stage.plan = null;
     if (plan === null) {
       return this.#ask(stage, async () => {
+        const { rejoiner } = this.#parts;
+        const wantsCopy = rejoiner.rebuildAsked;
         stage.plan = await this.#plan(access, action, stage.end).catch((error: unknown) =>
           waiting(`could not compare WAL with ${action.source?.name ?? "the upstream"}: ${describeError(error)}`),
         );
+        if (wantsCopy && stage.plan.kind === "wait") rejoiner.cancelRebuild();
         stage.askAtMs = this.#options.clock.now() + retryMs;
       });
     }

@@ -74,7 +74,7 @@ export function afterRelease(state: ControlState, command: Command, place: Place
   const { token, timeline = null } = promotionOf(state, state.current) ?? {};
   if (demotion === undefined || lsn === null || token === undefined || timeline === null) return state;
   const { upstream, successor } = demotion;
-  const next = asStandbyCluster(state, place, upstream, { to: successor, token, timeline, lsn });
+  const next = asStandbyCluster(state, place, upstream, { to: successor, slot: upstream.slot, token, timeline, lsn });
   const text = `This is now a standby cluster. Cluster ${successor} may be promoted once it has replayed ${lsn}.`;
   return note(next, { ...command, type: "demoteCluster" } as Command, place, next.current, null, text);
 }

@@ -57,7 +57,11 @@ function whyReplaced(input: LeaderInput): string | null {
   const rejoinedAgoMs: Millis = now - (gossip.get(id)?.rejoiningAtMs ?? Number.NEGATIVE_INFINITY);
   if (said === undefined) return now - phaseSinceMs > state.leaseMs ? `${name} is unreachable` : null;
   if (rejoinedAgoMs <= afterRejoinMs || said.state === "starting") return null;
-  return walEndOf(input, id) === null ? `the server of ${name} is not running` : null;
+  const end = walEndOf(input, id);
+  if (end === null) return `the server of ${name} is not running`;
+  // A leader on an abandoned timeline cannot be rewound while the upstream has no primary.
+  const newest = walEndOf(input, mostAdvanced(input)?.id ?? id)?.timeline ?? 0;
+  return said.state !== "streaming" && newest > end.timeline ? `${name} is on an older timeline` : null;
 }
 
 export function electStandbyLeader(input: LeaderInput): LeaderAction | null {

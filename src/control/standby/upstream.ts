@@ -110,7 +110,7 @@ export interface Replayed extends WalPoint {
  * `writable`: a second primary would split the database. `unproven`: only an operator can decide.
  */
 export type PromotionProof =
-  | { readonly kind: "proven"; readonly from: string }
+  | { readonly kind: "proven"; readonly from: string; readonly slot: string }
   | { readonly kind: "writable" | "replaying" | "unproven"; readonly why: string };
 
 export function judgePromotion(clusterId: string, own: Replayed, servers: readonly RemoteRole[]): PromotionProof {
@@ -124,7 +124,7 @@ export function judgePromotion(clusterId: string, own: Replayed, servers: readon
     ({ token, timeline, lsn }) =>
       tokensEqual(own.marker, token) && own.timeline === timeline && compareLsn(own.lsn, lsn) >= 0,
   );
-  if (met !== undefined) return { kind: "proven", from: met.from };
+  if (met !== undefined) return { kind: "proven", from: met.from, slot: met.slot };
   const [open] = offers.filter((offer) => comparePoints(own, offer) < 0);
   if (open !== undefined) {
     return { kind: "replaying", why: `WAL is replayed up to ${own.lsn}, but the upstream stopped at ${open.lsn}` };

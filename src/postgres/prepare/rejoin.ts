@@ -123,6 +123,7 @@ export class Rejoin {
       intent,
       check,
       major: this.major(),
+      needsAnyCopy: !this.isIntact(),
       deadlineMs: this.isIntact() ? (this.options.giveUpAfterMs ?? 5000) : (this.options.sourceDeadlineMs ?? 60_000),
       log: (message) => this.info(message),
     });

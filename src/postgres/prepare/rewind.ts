@@ -43,6 +43,7 @@ export async function rewind(rejoin: Rejoin, intent: RejoinIntent): Promise<Prep
   for (let attempt = 1; ; attempt += 1) {
     if (!rejoin.isRecoverable()) return "a rewind was interrupted and cannot be repeated";
     const source = await rejoin.findSource(intent);
+    if (source.isStandby) return "no primary is available to complete the rewind";
     let result: boolean | string;
     try {
       const plan = await planRewind(rejoin, intent, source);

@@ -5,7 +5,7 @@ import type pg from "pg";
 import { describeError } from "../../control/errors.js";
 import { unfitSource } from "../../control/lineage.js";
 import { parseLsn } from "../../control/lsn.js";
-import { parseToken } from "../../control/token.js";
+import { compareTokens, parseToken } from "../../control/token.js";
 import type { Token } from "../../control/types.js";
 import { oneRow, withConnection } from "../client/connection.js";
 import { ConninfoError, describeConninfo, expandHosts } from "../client/conninfo.js";
@@ -23,6 +23,8 @@ export interface Source {
   readonly tablespaces: ReadonlyMap<string, string>;
   /** Null if this is the promotion that the intent names; otherwise what has changed since. */
   readonly superseded: string | null;
+  /** True for a node of a standby cluster, which can be copied but not rewound to. */
+  readonly isStandby?: boolean;
 }
 
 export interface SourceWish {
@@ -30,6 +32,8 @@ export interface SourceWish {
   /** PostgreSQL's major version in PGDATA. */
   readonly major: number;
   readonly deadlineMs: number;
+  /** True if the node has no usable data. A standby cluster may never have a primary for it to wait for. */
+  readonly needsAnyCopy?: boolean;
   /** A further condition. Returns why the server does not meet it, or null. */
   readonly check?: ((source: Source) => Promise<string | null>) | undefined;
   readonly log: (message: string) => void;
@@ -54,9 +58,11 @@ export async function findSource(wish: SourceWish): Promise<Source> {
   for (;;) {
     const reasons: string[] = [];
     const found: Source[] = [];
+    // A primary gets half of the time to appear, because it may allow a rewind.
+    const needsAnyCopy = wish.needsAnyCopy === true && performance.now() > deadline - wish.deadlineMs / 2;
     for (const candidate of [wish.intent.source, ...(wish.intent.candidates ?? [])]) {
       for (const dsn of expandHosts(candidate.dsn)) {
-        const answer = await examine(candidate.node, dsn, wish);
+        const answer = await examine(candidate.node, dsn, { ...wish, needsAnyCopy });
         if (typeof answer === "string") reasons.push(`${candidate.node} (${describeConninfo(dsn)}): ${answer}`);
         else found.push(answer);
       }
@@ -130,8 +136,10 @@ async function examineConnected(
   const major = Math.floor(Number(facts.version) / 10_000);
   if (major !== wish.major) return `it runs PostgreSQL ${major}, but this data directory is for version ${wish.major}`;
   if (facts.recovery) {
-    if (!intent.inStandbyCluster || intent.method !== "rebuild" || node !== intent.source.node) return inRecovery;
-    return { node, dsn, timeline: intent.timeline, tablespaces: await readTablespaces(client), superseded: null };
+    const isNamed = intent.inStandbyCluster === true && intent.method === "rebuild" && node === intent.source.node;
+    if (!isNamed && !(wish.needsAnyCopy && (await isInStandbyCluster(client, intent)))) return inRecovery;
+    const superseded = isNamed ? null : "this standby cluster has no primary to rejoin from";
+    return { node, dsn, timeline: 0, tablespaces: await readTablespaces(client), superseded, isStandby: true };
   }
   const unfit = intent.inStandbyCluster ? null : unfitSource(parseToken(intent.token), await readMarker(client));
   if (unfit !== null) return unfit;
@@ -148,6 +156,16 @@ async function examineConnected(
     tablespaces: await readTablespaces(client),
     superseded: distrust(node, timeline, intent),
   };
+}
+
+/** True if the server's agent knows that this node's cluster is a standby cluster, and is not behind the intent. */
+async function isInStandbyCluster(client: pg.Client, intent: RejoinIntent): Promise<boolean> {
+  const exists = "SELECT FROM pg_proc WHERE oid = to_regprocedure('pg_replica.cluster_role()')";
+  if ((await client.query(exists)).rows.length === 0) return false;
+  const sql = `SELECT s.token FROM pg_replica.cluster_role() r, pg_replica.status() s
+    WHERE r ->> 'role' = 'standby' AND r ->> 'clusterId' = $1`;
+  const [row] = (await client.query<{ token: string }>(sql, [intent.clusterId])).rows;
+  return row !== undefined && compareTokens(parseToken(row.token), parseToken(intent.token)) >= 0;
 }
 
 /** Leaves out the built-in and in-place tablespaces, whose locations are empty or relative. */

@@ -11,7 +11,7 @@ import { receiverConninfo } from "../replication/follow.js";
 import { bringForkSegment } from "../wal/switch-segment-fetch.js";
 import { readHistory } from "../wal/timeline-history.js";
 import { hasSameWal } from "./compare-wal.js";
-import { askRole, inspectServer, keepSlot, parseHistory } from "./remote.js";
+import { askRole, dropSlot, inspectServer, keepSlot, parseHistory } from "./remote.js";
 import type { UpstreamAccess, WalSource } from "./types.js";
 
 /** @param onAttached called after the server's sources of WAL have changed */
@@ -24,6 +24,7 @@ export function createUpstreamAccess(
   return {
     inspect: inspectServer,
     askRole,
+    dropSlot,
     keepSlot: async (dsn, name, lsn) => void (await keepSlot(dsn, name, lsn)),
     localHistory: async (wanted) => {
       const timeline = wanted ?? newestTimeline(await readdir(join(pgdata, "pg_wal")));

@@ -23,6 +23,7 @@ export interface UpstreamAccess {
   askRole(dsn: string): Promise<RemoteRole>;
   /** Creates the slot if it is missing or invalid, and advances it to `lsn` unless that is null. */
   keepSlot(dsn: string, name: string, lsn: Lsn | null): Promise<void>;
+  dropSlot(dsn: string, name: string): Promise<void>;
   /** Reads the history of a timeline from the local pg_wal; by default, that of the newest. */
   localHistory(timeline?: number): Promise<TimelineHistory>;
   /** Compares the local WAL just before `point` with the source's. Null if either has removed it. */

@@ -108,6 +108,7 @@ drill(
     const leader = await waitForStandbyCluster(west);
     const absent = west.nodes.find((node) => node !== leader);
     assert(absent !== undefined);
+    const before = [await countRejoins(east), await countRejoins(west)];
     await absent.killHost();
     await changeRole(east, primary, "demote-cluster", "--upstream", upstreamDsn(west, east));
     await changeRole(west, leader.name, "promote-cluster");
@@ -126,6 +127,6 @@ drill(
     await east.waitForHealthy();
     await ask(east, back.name, "INSERT INTO t VALUES ('6')");
     await waitForValue(west, rows, "1 2 3 4 5 6");
-    assert.deepEqual([(await countRejoins(east)).copies, (await countRejoins(west)).copies], [0, 1]);
+    assert.deepEqual([await countRejoins(east), await countRejoins(west)], before);
   },
 );

@@ -96,6 +96,7 @@ export async function changeRole(
 /** Counts the rewinds and full copies in the logs of a cluster's nodes. */
 export async function countRejoins(cluster: DemoCluster): Promise<{ rewinds: number; copies: number }> {
   const logs = (await Promise.all(cluster.nodes.map((node) => node.logTail(Number.MAX_SAFE_INTEGER)))).join("\n");
+  for (const cause of logs.match(/full copy: .*/g) ?? []) console.error(cause);
   return {
     rewinds: logs.match(/rewinding to the history of/g)?.length ?? 0,
     copies: logs.match(/full copy: /g)?.length ?? 0,

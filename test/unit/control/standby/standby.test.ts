@@ -237,6 +237,12 @@ describe("the standby leader", () => {
     assert.equal(decide(heard(null, { replayLsn: "0/2", timeline: 2 }, { replayLsn: "0/3" })), 2);
   });
 
+  test("yields to a newer timeline while it is not streaming", () => {
+    const newer = { replayLsn: "0/2", timeline: 2 };
+    assert.equal(decide(heard({ replayLsn: "0/3", state: "in recovery" }, newer)), 2);
+    assert.equal(decide(heard({ replayLsn: "0/3" }, newer)), null);
+  });
+
   test("stays while it is being rewound, and during a pause", () => {
     const said = heard({ role: "stopped", state: "rejoining" }, { replayLsn: "0/2" });
     said.set(1, { ...(said.get(1) as Heard), rejoiningAtMs: 10_000 });
@@ -272,7 +278,7 @@ describe("the standby leader", () => {
 });
 
 describe("a planned promotion", () => {
-  const handedOver: HandedOver = { to: "west", token: foreign, timeline: 2, lsn: "0/300" };
+  const handedOver: HandedOver = { to: "west", slot: "east", token: foreign, timeline: 2, lsn: "0/300" };
   const demoted = (change: Partial<HandedOver> = {}) => ({
     name: "up",
     inRecovery: true,
