@@ -148,8 +148,10 @@ export class AgentHost extends Server {
   }
 
   #standbySource(token: Token | null): Server | undefined {
-    const isFit = ({ standby, current }: ControlState) => standby !== undefined && newerToken(current, token) === current;
-    return this.cluster.processes.find((one) => one?.host.reachable && this.reaches(one.host) && isFit(one.state))?.host;
+    const isFit = ({ standby, current }: ControlState) =>
+      standby !== undefined && newerToken(current, token) === current;
+    return this.cluster.processes.find((one) => one?.host.reachable && this.reaches(one.host) && isFit(one.state))
+      ?.host;
   }
 
   #copy(source: Server): void {

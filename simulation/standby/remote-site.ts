@@ -106,7 +106,10 @@ export class RemoteSite {
     if (server === undefined) return;
     const { branch, flushed } = server;
     const parent = branchAt(branch, flushed);
-    const known = this.role === "standby" ? parent.timeline : this.#newestTimeline - Number(mayReuseTimeline);
+    const known =
+      this.role === "standby" && this.handedOver === null
+        ? parent.timeline
+        : this.#newestTimeline - Number(mayReuseTimeline);
     this.#newestTimeline = Math.max(known, parent.timeline) + 1;
     this.#term = Math.max(this.#term, markerAt(branch, flushed)?.term ?? 0) + termStep;
     const next = new Branch(parent, flushed, this.#newestTimeline, server.id);
@@ -146,7 +149,9 @@ export class RemoteSite {
     primary.commit();
     const { timeline, markerToken: token, flushed } = primary;
     this.handedOver =
-      successor === null || token === null ? null : { to: successor, slot: "remote", token, timeline, lsn: toLsn(flushed) };
+      successor === null || token === null
+        ? null
+        : { to: successor, slot: "remote", token, timeline, lsn: toLsn(flushed) };
     this.role = "standby";
     this.isSplit = false;
     this.slotAt = null;

@@ -73,7 +73,9 @@ export class Swaps {
   #beginSwap(): void {
     const { truth, random, world, servers } = this.#cluster;
     const { primary } = this.remote;
-    const isStreaming = servers.some((one) => one?.upstream?.upstream === primary && one?.timeline === primary?.timeline);
+    const isStreaming = servers.some(
+      (one) => one?.upstream?.upstream === primary && one?.timeline === primary?.timeline,
+    );
     const downMs = random.between(0.1, 2) * world.knobs.leaseMs;
     if (truth.standby === undefined) this.#command("demoteCluster", { upstream: remoteDsn });
     else if (isStreaming) this.remote.demote(random.chance(0.2) ? "third" : truth.clusterId, downMs);
@@ -115,8 +117,10 @@ export class Swaps {
     });
     if (remote.promoteWithProof(roles)) this.#remotePromoted();
     // Neither cluster may continue, because the role went to a third one or was given up.
-    const isOrphaned = remote.handedOver === null ? truth.standby?.handedOver === undefined : remote.handedOver.to === "third";
-    if (remote.role === "standby" && truth.standby !== undefined && isOrphaned && random.chance(0.3)) remote.promote(1000);
+    const isOrphaned =
+      remote.handedOver === null ? truth.standby?.handedOver === undefined : remote.handedOver.to === "third";
+    if (remote.role === "standby" && truth.standby !== undefined && isOrphaned && random.chance(0.3))
+      remote.promote(1000);
     if (truth.standby !== undefined || remote.role !== "primary" || !(world.healed || random.chance(0.3))) return;
     if (truth.origin?.planned === false && !remote.isSplit) remote.demote(null, 1);
     else this.#command("demoteCluster", { upstream: remoteDsn, allow_data_loss: true });
@@ -136,10 +140,12 @@ export class Swaps {
     const { truth, knobs } = this.#cluster;
     if (knobs.swaps === null) return;
     this.#lastWrite = { branch: server.branch, at };
+    const { role, handedOver } = this.remote;
     const isForced = this.remote.isSplit || truth.origin?.planned === false;
     if (truth.standby === undefined) this.#mayStillWrite = isForced;
-    if (this.#mayStillWrite || (truth.standby === undefined && this.remote.role === "standby")) return;
-    throw new Violation("two-clusters", `node ${server.id} acknowledges ${at} although the other cluster has the role`);
+    if (this.#mayStillWrite || (truth.standby === undefined && role === "standby" && handedOver?.to !== "third"))
+      return;
+    throw new Violation("two-clusters", `node ${server.id} acknowledges ${at} although another cluster has the role`);
   }
 
   /** The first primary after a planned promotion must have everything that the other cluster acknowledged. */

@@ -98,7 +98,8 @@ function successorAmong(servers: readonly RemoteServer[], timeline: number | nul
       'Name the nodes of one standby cluster. After an upgrade, run "ALTER EXTENSION pg_replica UPDATE" first.';
     throw badUpstream("the upstream is neither a writable primary nor a pg_replica standby cluster", hint);
   }
-  if (roles.some(({ standbyLeader }) => standbyLeader?.streaming && standbyLeader.timeline === timeline)) return role.clusterId;
+  if (roles.some(({ standbyLeader }) => standbyLeader?.streaming && standbyLeader.timeline === timeline))
+    return role.clusterId;
   throw new CommandError(
     "not-ready",
     `cluster ${role.clusterId} is not streaming from this primary`,
@@ -161,16 +162,17 @@ async function promoteCluster(node: StandbyNode, context: CommandContext, args: 
   const text = planned
     ? `Node ${candidate.name} is promoted because cluster ${proof.from} has handed over at ${lsn}.`
     : `Node ${candidate.name} is promoted at an operator's request, although ${proof.why}: any ${loss}.`;
-  const promote = () => submit(context, args, {
-    type: "promoteCluster",
-    from,
-    node: candidate.id,
-    marker,
-    timeline,
-    lsn,
-    planned,
-    text,
-  });
+  const promote = () =>
+    submit(context, args, {
+      type: "promoteCluster",
+      from,
+      node: candidate.id,
+      marker,
+      timeline,
+      lsn,
+      planned,
+      text,
+    });
   await (planned && args.dry_run !== true ? withSlot(requireAccess(node), candidate, proof.slot, promote) : promote());
   const warnings = planned
     ? []
@@ -182,7 +184,12 @@ async function promoteCluster(node: StandbyNode, context: CommandContext, args: 
 }
 
 /** A promotion's checkpoint could remove the WAL that the demoted cluster needs before that cluster has connected. */
-async function withSlot(access: UpstreamAccess, { name, dsn }: Member, slot: string, promote: () => Promise<void>): Promise<void> {
+async function withSlot(
+  access: UpstreamAccess,
+  { name, dsn }: Member,
+  slot: string,
+  promote: () => Promise<void>,
+): Promise<void> {
   await access.keepSlot(dsn, slot, null).catch((error: unknown) => {
     const message = `could not create replication slot "${slot}" on node "${name}": ${describeError(error)}`;
     throw new CommandError("not-ready", message, "Correct this, or name another node with --candidate.");
