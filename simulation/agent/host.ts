@@ -1,8 +1,8 @@
 /** A modelled server, together with the files and faults of its machine that outlive an agent process. */
 
 import { unfitSource } from "../../src/control/lineage.js";
-import { formatToken, parseToken } from "../../src/control/token.js";
-import type { AgentConfig, Member } from "../../src/control/types.js";
+import { formatToken, newerToken, parseToken } from "../../src/control/token.js";
+import type { AgentConfig, ControlState, Member, Token } from "../../src/control/types.js";
 import type { RejoinNote } from "../../src/postgres/prepare/index.js";
 import type { RejoinIntent } from "../../src/postgres/types.js";
 import { emptyNodeState } from "../../src/storage/node-state.js";
@@ -15,6 +15,8 @@ import { PrimaryStart } from "./primary-start.js";
 
 /** How long `prepare` looks for a source before it starts the server with its old data. */
 const findSourceMs = 5000;
+/** How long a node without data waits for a primary before it copies a node of a standby cluster. */
+const anyCopyAfterMs = 30_000;
 
 /** The node that an address or a connection string names. */
 export function hostOf(text: string): number {
@@ -112,12 +114,16 @@ export class AgentHost extends Server {
     const { cluster, rejoin } = this;
     if (rejoin === null) return;
     const isIntact = rejoin.phase === "due";
-    const source = cluster.servers.find(
-      (one) =>
-        one?.phase === "primary" &&
-        this.reaches(one) &&
-        (rejoin.token === null ? one.mayWrite() : unfitSource(rejoin.token, one.markerToken) === null),
-    );
+    const primary = this.#intent?.inStandbyCluster
+      ? this.#namedSource(this.#intent)
+      : cluster.servers.find(
+          (one) =>
+            one?.phase === "primary" &&
+            this.reaches(one) &&
+            (rejoin.token === null ? one.mayWrite() : unfitSource(rejoin.token, one.markerToken) === null),
+        );
+    const needsAnyCopy = !isIntact && cluster.world.nowMs - sinceMs > anyCopyAfterMs;
+    const source = primary ?? (needsAnyCopy ? this.#standbySource(rejoin.token) : undefined);
     if (isIntact && branchAt(this.branch, this.written).timeline <= (this.#intent?.unpromotedOn ?? 0)) {
       this.files?.forgetAfter(branchAt(this.branch, this.written));
       this.#finishRejoin("unchanged");
@@ -133,14 +139,28 @@ export class AgentHost extends Server {
     }
   }
 
+  /** In a standby cluster, `prepare` uses only the servers that the agent has named, and copies a standby if it must. */
+  #namedSource({ source, candidates = [], method }: RejoinIntent): Server | undefined {
+    const servers = [source, ...candidates].map(({ dsn }) => this.cluster.serverAt(hostOf(dsn)));
+    const isUsable = (one: Server, index: number) =>
+      one.phase === "primary" || (one.reachable && method === "rebuild" && index === 0);
+    return servers.find((one, index) => one !== undefined && isUsable(one, index) && this.reaches(one));
+  }
+
+  #standbySource(token: Token | null): Server | undefined {
+    const isFit = ({ standby, current }: ControlState) =>
+      standby !== undefined && newerToken(current, token) === current;
+    return this.cluster.processes.find((one) => one?.host.reachable && this.reaches(one.host) && isFit(one.state))
+      ?.host;
+  }
+
   #copy(source: Server): void {
     const { cluster } = this;
-    const { life } = source;
+    const { life, phase } = source;
     this.later(1 + cluster.delay(cluster.knobs.copyMeanMs), "copy", () => {
       // A copy starts with a checkpoint, so it includes the marker that made the source acceptable.
-      const hasMarker = source.flushed >= (source.branch.markers[0]?.at ?? 0);
-      if (source.life !== life || source.phase !== "primary" || !this.reaches(source) || !hasMarker)
-        return this.prepare();
+      const hasMarker = phase !== "primary" || source.flushed >= (source.branch.markers[0]?.at ?? 0);
+      if (source.life !== life || source.phase !== phase || !this.reaches(source) || !hasMarker) return this.prepare();
       const isJoin = this.rejoin?.token === null;
       this.restore({ ...source.data(), listOnDisk: null });
       this.#truncate(source.flushed);

@@ -1,4 +1,5 @@
 /** `LocalServer` on the server model. Markers are read by the real `MarkerReader`. */
+
 import { compareTokens, formatToken } from "../../src/control/token.js";
 import type { Lsn } from "../../src/control/types.js";
 import type { DisabledLine } from "../../src/postgres/config/rejected-lines.js";
@@ -11,6 +12,7 @@ import { unreachable } from "../../src/postgres/server/observe.js";
 import type { FollowTarget, LocalServer, ServerObservation } from "../../src/postgres/types.js";
 import { confirmedBy, endSession, listInForce, setList } from "../postgres/replication.js";
 import { forkFrom, fromLsn, toLsn } from "../postgres/wal.js";
+import { modelUpstreamAccess } from "../standby/access.js";
 import { type AgentHost, hostOf } from "./host.js";
 import type { Process } from "./process.js";
 import { modelSlotAccess } from "./slot-access.js";
@@ -73,6 +75,7 @@ export function modelServer(process: Process, onLineDisabled: (line: DisabledLin
       cluster.checker.pointed(host, target.token, hostOf(target.dsn));
       host.primaryConninfo = conninfo;
       host.primarySlotName = target.slotName;
+      host.needsPrimary = false;
       host.point(hostOf(target.dsn));
     });
 
@@ -171,6 +174,13 @@ export function modelServer(process: Process, onLineDisabled: (line: DisabledLin
         }
       }),
     ...(cluster.knobs.retention && { slotAccess: modelSlotAccess(process) }),
+    upstreamAccess: modelUpstreamAccess(process, (name, effect) =>
+      step(name, () => {
+        requireRecovery(true);
+        reload();
+        effect();
+      }),
+    ),
     keepLogicalSlots: async () => ({ hasFailoverSlots: false, foreign: [] }),
     probeConnection: () => process.askSupervisor("connect", () => undefined),
     countCommits: (piece) => step("count commits", () => fromLsn(piece.endLsn) - fromLsn(piece.fromLsn)),

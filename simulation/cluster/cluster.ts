@@ -11,7 +11,10 @@ import { crash } from "../engine/lifecycle.js";
 import { Random } from "../engine/random.js";
 import type { SimulatedNode } from "../engine/simulated-node.js";
 import type { World } from "../engine/world.js";
+import type { Server } from "../postgres/server.js";
 import { Branch } from "../postgres/wal.js";
+import { remoteIds } from "../standby/remote-site.js";
+import { Swaps } from "../standby/swaps.js";
 import { Checker } from "./checker.js";
 import { Disks } from "./disks.js";
 import { initialState } from "./initial-state.js";
@@ -26,6 +29,7 @@ export class Cluster {
   readonly marks: ClusterMarks;
   readonly random: Random;
   readonly retention: RetentionModel;
+  readonly swaps: Swaps;
   readonly checker = new Checker(this);
   readonly disks = new Disks(this);
   readonly promotionWaits = new PromotionWaits(this);
@@ -49,6 +53,7 @@ export class Cluster {
   ) {
     this.random = new Random(world.seed, 21);
     this.retention = new RetentionModel(this);
+    this.swaps = new Swaps(this);
     this.marks = Object.assign(world.marks, clusterMarks());
     this.truth = initialState(world.knobs.initialVoters, world.knobs.leaseMs, knobs);
     this.voters = Array.from({ length: world.knobs.initialVoters }, (_, index) => index + 1);
@@ -67,6 +72,11 @@ export class Cluster {
 
   get writable(): AgentHost | undefined {
     return this.servers.find((server) => server?.mayWrite());
+  }
+
+  /** A server of this cluster or of the other site. */
+  serverAt(id: NodeId): Server | undefined {
+    return this.servers[id] ?? this.swaps.remote.servers.find((server) => server.id === id);
   }
 
   /** Any server that is out of recovery, with or without a lease. */
@@ -106,6 +116,7 @@ export class Cluster {
 
   dataLinked(from: NodeId, to: NodeId): boolean {
     if (this.dataPartition.has(from) !== this.dataPartition.has(to)) return false;
+    if (remoteIds.includes(from) || remoteIds.includes(to)) return !this.swaps.remote.isCutOff;
     return !this.knobs.sharedNetwork || this.world.linked(from, to);
   }
 

@@ -13,6 +13,7 @@ import { replication } from "./replication.js";
 import { restarts } from "./restarts.js";
 import { sites } from "./sites.js";
 import { snapshots } from "./snapshots.js";
+import { standby } from "./standby.js";
 import { storage } from "./storage.js";
 import { switchover } from "./switchover.js";
 
@@ -32,6 +33,7 @@ export const mutants: readonly Mutant[] = [
   ...failover,
   ...switchover,
   ...sites,
+  ...standby,
   ...agent,
   ...restarts,
   ...configuration,
