@@ -112,7 +112,10 @@ test("a running database and its standby are adopted in place, and only after co
   assert.match(other.text, new RegExp(`the server's port is ${a.port}, not ${b.port}`));
   const standby = await pgReplica(cluster, "init", ...cluster.nodeArguments(b), "--yes");
   assert.equal(standby.code, 2, standby.text);
-  assert.match(standby.text, /is a standby\nhint: (Create the cluster on its primary|To create a new cluster from a backup)/);
+  assert.match(
+    standby.text,
+    /is a standby\nhint: (Create the cluster on its primary|To create a new cluster from a backup)/,
+  );
   for (const [change, wanted] of roles) {
     const dsn = `${cluster.nodeConnectionString("a")} ${change}`;
     const bad = await pgReplica(cluster, "init", ...cluster.nodeArguments(a), "--advertise-dsn", dsn, "--yes");
