@@ -30,6 +30,7 @@ const isAdapter = (path) => adapters.some((adapter) => `src/${path}`.startsWith(
 const pureImports = new Set([
   ...["Queue", "ServerError", "isFullDisk", "checkMeta", "spokenProtocol", "parseFindings", "replayedAll"],
   ...["parseConninfo", "secretsIn", "withoutSecrets", "withParameters", "receiverConninfo"],
+  ...["expandHosts", "serverName", "upstreamFile", "upstreamProblem"],
   ...["isSlotOf", "memberName", "memberSlotName", "formatSyncList", "parseSyncList"],
   ...["adoptionFile", "restartNoteFile", "restartRequestSchema", "scheduledRestartSchema"],
 ]);

@@ -105,6 +105,7 @@ export class ConfigChanges {
 
   #change(): void {
     const { random, world, truth } = this.cluster;
+    if (truth.members.length === 0) return;
     const process = this.cluster.someAgent();
     const name = `sim.change_${++this.#count}`;
     const node = random.pick(truth.members).name;

@@ -18,6 +18,7 @@ export function startRestarts(cluster: Cluster): void {
 
 function maintain(cluster: Cluster): void {
   const { random, world, truth } = cluster;
+  if (truth.members.length === 0) return;
   const { id, name, maintenance } = random.pick(truth.members);
   const host = cluster.servers[id];
   if (cluster.processes[cluster.writable?.id ?? 0]?.machine.core?.status().config.voters.length === 1) {

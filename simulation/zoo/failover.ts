@@ -127,8 +127,8 @@ export const failover: readonly Mutant[] = [
     "A standby reports its position while it still streams from a live primary.",
     "src/agent/failover/pledge.js",
     {
-      "return await this.#options.server.pledge({":
-        "return ((_) => ({ ...watch.last, lsn: watch.last.replayLsn, lastPrimaryLsn: null }))({",
+      "const result = await this.#options.server.pledge({":
+        "const result = ((_) => ({ ...watch.last, lsn: watch.last.replayLsn, lastPrimaryLsn: null }))({",
     },
     { ...contested, quorum: true, shipMeanMs: 5 },
   ),
@@ -285,7 +285,7 @@ export const failover: readonly Mutant[] = [
     "5",
     "A restarted agent acts on its stored state before it has caught up.",
     "src/control/follow.js",
-    { "if (!input.caughtUp)": "if (false)" },
+    { 'if (!input.caughtUp) return none("waiting': 'if (false) return none("waiting' },
     {
       ...failovers,
       profile: "agentRestarts",

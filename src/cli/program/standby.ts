@@ -1,20 +1,10 @@
 /** Commands for standby clusters. */
 import { type Command, Option } from "commander";
 import type { Terminal } from "../output/terminal.js";
-import { type DrainFlags, withDrain } from "./drain.js";
-import { agentOf, type TimedFlags, withChange, withFormat, withTarget } from "./options.js";
+import type { RoleFlags } from "../standby/flags.js";
+import { withDrain } from "./drain.js";
+import { agentOf, withChange, withFormat, withTarget } from "./options.js";
 import { seconds } from "./values.js";
-
-export interface UpstreamFlags {
-  readonly upstream?: string;
-  readonly upstreamSlot?: string;
-  readonly restoreCommand?: string;
-}
-
-export interface RoleFlags extends TimedFlags, UpstreamFlags, DrainFlags {
-  readonly candidate?: string;
-  readonly allowDataLoss?: boolean;
-}
 
 export function withUpstream(command: Command): Command {
   return command

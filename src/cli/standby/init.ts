@@ -16,13 +16,13 @@ import { replaceFileDurably } from "../../storage/durable-file.js";
 import { CliError, exitCodes } from "../errors.js";
 import { ProgressBar } from "../output/progress.js";
 import type { Terminal } from "../output/terminal.js";
-import type { UpstreamFlags } from "../program/standby.js";
 import { describeSecret, makeSecret } from "../setup/cluster-secret.js";
 import { useOwnPaths } from "../setup/copied-paths.js";
 import { inheritedSettings } from "../setup/inherited-settings.js";
 import { raiseLimits, requireUnusedState } from "../setup/new-copy.js";
 import { hbaLines, type NodeFlags, nodeSettings, stateDirectory } from "../setup/node-options.js";
 import { requireEmpty, requireValidSettings, serverMajor } from "../setup/preconditions.js";
+import type { UpstreamFlags } from "./flags.js";
 
 export type StandbyInitFlags = NodeFlags &
   UpstreamFlags & { readonly cloneCommand?: string; readonly maxRate?: number };

@@ -9,7 +9,7 @@ import { CliError, exitCodes } from "../errors.js";
 import { tokenText } from "../output/cluster-output.js";
 import { type Cell, formatted, parseFormat } from "../output/formats.js";
 import { type ChangeOptions, confirm, isAgreed, type Terminal } from "../output/terminal.js";
-import type { RoleFlags } from "../program/standby.js";
+import type { RoleFlags } from "./flags.js";
 
 /** Clients are waiting during a planned swap, so this is short. */
 const pollMs = 20;
