@@ -133,6 +133,11 @@ export function modelStore(process: Process): StateStore {
     forgetRejoinNote() {
       if (process.isAlive) host.rejoinNote = null;
     },
+    withdrawRejoin() {
+      const isDue = process.isAlive && host.rejoin?.phase === "due";
+      if (isDue) host.rejoin = null;
+      return isDue;
+    },
     readFile: async (name) => host.stateFiles.get(name) ?? null,
     writeFile(name, text) {
       if (name !== "rejoin.json") return write(name, () => host.stateFiles.set(name, text));

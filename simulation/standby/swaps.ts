@@ -1,6 +1,6 @@
 /** An operator who swaps the roles of the two clusters, the faults of the other site, and the checks that span both. */
 import { clusterRole } from "../../src/agent/standby/view.js";
-import { memberById } from "../../src/control/membership.js";
+import { isElectable, memberById } from "../../src/control/membership.js";
 import type { RemoteRole } from "../../src/control/standby/upstream.js";
 import type { Cluster } from "../cluster/cluster.js";
 import { Random } from "../engine/random.js";
@@ -21,6 +21,8 @@ const stream = 90;
 const never = Number.POSITIVE_INFINITY;
 /** The lag, in records, that is tolerated while clients keep writing. */
 const slack = 20;
+/** How long the operator waits for a server that rejects connections. */
+const patienceMs = 20_000;
 
 export function drawSwaps(seed: number): SwapKnobs | null {
   const random = new Random(seed, stream);
@@ -116,14 +118,27 @@ export class Swaps {
       ];
     });
     if (remote.promoteWithProof(roles)) this.#remotePromoted();
-    // Neither cluster may continue, because the role went to a third one or was given up.
+    // Neither cluster may continue, because the role was given up, or went to a third one or to one that cannot take it.
     const isOrphaned =
-      remote.handedOver === null ? truth.standby?.handedOver === undefined : remote.handedOver.to === "third";
+      remote.handedOver === null
+        ? truth.standby?.handedOver === undefined
+        : remote.handedOver.to === "third" || this.#hasNoCandidate();
     if (remote.role === "standby" && truth.standby !== undefined && isOrphaned && random.chance(0.3))
       remote.promote(1000);
     if (truth.standby !== undefined || remote.role !== "primary" || !(world.healed || random.chance(0.3))) return;
     if (truth.origin?.planned === false && !remote.isSplit) remote.demote(null, 1);
     else this.#command("demoteCluster", { upstream: remoteDsn, allow_data_loss: true });
+  }
+
+  /** True if every node needs a primary first: to be rewound, or for the WAL that lets it accept connections. */
+  #hasNoCandidate(): boolean {
+    const { truth, servers, world } = this.#cluster;
+    const { lastWrite } = this.remote;
+    return truth.members.filter(isElectable).every(({ id }) => {
+      const server = servers[id];
+      if (world.nowMs - (server?.rejectingSinceMs ?? never) > patienceMs) return true;
+      return server && lastWrite && !holds(lastWrite.branch, lastWrite.at + 1, server.branch, server.flushed);
+    });
   }
 
   #remotePromoted(): void {

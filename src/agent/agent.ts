@@ -127,6 +127,10 @@ export class Agent implements Owner {
       await store.writeNodeState(nodeState);
       store.forgetRejoinNote();
     }
+    // The previous agent ended before it could stop the server. Otherwise the next start would act on an outdated order.
+    if (this.#config.standsInFor === undefined && store.withdrawRejoin()) {
+      this.log.warning("canceled a rejoin that had not begun. If it was a reinit, run that command again");
+    }
     const rejoinGivenUp = note?.ending === "given-up" ? note.token : "";
     return { identity, nodeState, bootId: await store.bootId(), rejoinGivenUp };
   }

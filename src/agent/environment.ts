@@ -84,6 +84,8 @@ export interface StateStore {
   writeNodeState(state: NodeState): Promise<void>;
   readRejoinNote(): RejoinNote | null;
   forgetRejoinNote(): void;
+  /** Cancels a rejoin that was ordered but has not begun. Returns true if there was one. */
+  withdrawRejoin(): boolean;
   /** Resolves with null if the file does not exist. */
   readFile(name: string): Promise<string | null>;
   writeFile(name: string, text: string): Promise<void>;

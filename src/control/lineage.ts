@@ -79,7 +79,8 @@ export function sharesPromotion(
 }
 
 export function judgeLineage(state: ControlState, target: Token, branch: Branch): Verdict {
-  const stray = strayed(state, branch);
+  // `pointedAt` is recorded before the server is redirected, so the former primary may have sent more WAL in between.
+  const stray = strayed(state, branch) ?? overshot(state, target, branch);
   const unlessStrayed: Verdict = stray === null ? { kind: "follow" } : rewind(stray);
   if (tokensEqual(branch.marker, target) || tokensEqual(branch.pointedAt, target)) return unlessStrayed;
   const own = newestOf(branch);
@@ -116,8 +117,8 @@ export function sharedTimeline(state: ControlState, target: Token, branch: Branc
 }
 
 /**
- * Describes a standby that has replayed its old timeline past the switch point of `target`, or returns null. No primary
- * sends such WAL, but a shared archive may supply it.
+ * Describes a standby that has replayed its old timeline past the switch point of `target`, or returns null. Such WAL
+ * comes from the former primary or a shared archive.
  */
 export function overshot(
   state: ControlState,

@@ -92,7 +92,8 @@ export class MemberKeeper {
     const { leaseMs } = declaredSettings(state.config?.document);
     if (leaseMs !== undefined) {
       changed.takenOver("failoverTimeoutMs");
-      const isProposer = currentHolder(state) === this.#options.selfId || driver.status().role === "leader";
+      const isProposer =
+        (state.standby?.leader ?? currentHolder(state)) === this.#options.selfId || driver.status().role === "leader";
       if (isProposer && leaseMs !== state.leaseMs) this.#submit({ type: "settings", leaseMs });
     } else if (state.clusterId === "" || state.leaseMs === wantedMs) {
       changed.takenOver("failoverTimeoutMs");

@@ -2,7 +2,7 @@
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { AgentConfig } from "../../control/types.js";
-import { forgetRejoinNote, readRejoinNote } from "../../postgres/prepare/index.js";
+import { forgetRejoinNote, readRejoinNote, withdrawIntent } from "../../postgres/prepare/index.js";
 import * as storage from "../../storage/index.js";
 import { compactEvery } from "../consensus/raft-settings.js";
 import type { StateStore } from "../environment.js";
@@ -33,6 +33,7 @@ export function systemStore({ stateDir, server }: AgentConfig): StateStore {
     writeNodeState: (state) => storage.writeNodeState(stateDir, state),
     readRejoinNote: () => readRejoinNote(stateDir),
     forgetRejoinNote: () => forgetRejoinNote(stateDir),
+    withdrawRejoin: () => withdrawIntent(stateDir),
     readFile: (name) =>
       readFile(join(stateDir, name), "utf8").catch((error: NodeJS.ErrnoException) =>
         error.code === "ENOENT" ? null : Promise.reject(error),

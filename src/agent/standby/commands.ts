@@ -5,7 +5,7 @@
 import { describeError } from "../../control/errors.js";
 import { lsnDifference } from "../../control/lsn.js";
 import { currentHolder, memberById, nodeName, promotionOf } from "../../control/membership.js";
-import { mostAdvanced, walEndOf } from "../../control/standby/leader.js";
+import { defaultCandidate, mostAdvanced, walEndOf } from "../../control/standby/leader.js";
 import { chooseSource, judgePromotion, type RemoteServer, whyUnfit } from "../../control/standby/upstream.js";
 import type { CommandBody, ControlState, Lsn, Member, Token, Upstream } from "../../control/types.js";
 import { upstreamProblem } from "../../postgres/standby/input.js";
@@ -124,7 +124,7 @@ async function promoteCluster(node: StandbyNode, context: CommandContext, args: 
   const state = context.state();
   const from = requireToken(state, args);
   const { upstream, leader, handedOver } = requireStandby(state);
-  const candidate = chooseCandidate(node, context, args);
+  const candidate = await chooseCandidate(node, context, args, upstream);
   if (candidate.id !== context.selfId) {
     return (await context.askMember(candidate, "promoteCluster", { ...args, target: candidate.name })) as RoleChange;
   }
@@ -204,18 +204,26 @@ async function withSlot(
   }
 }
 
-function chooseCandidate({ gossip }: StandbyNode, context: CommandContext, args: Args): Member {
+async function chooseCandidate(
+  node: StandbyNode,
+  context: CommandContext,
+  args: Args,
+  { dsn }: Upstream,
+): Promise<Member> {
   const state = context.state();
   const target = resolveTarget(state, args.target);
   requireCandidate(state, null, target);
-  const input = { state, gossip, now: context.clock.now() };
-  const best = target === null ? mostAdvanced(input) : memberById(state, target);
+  const named = memberById(state, target ?? 0);
+  if (named !== undefined) return named;
+  const { servers } = await survey(dsn, requireAccess(node).askRole);
+  const offer = servers.find(({ cluster }) => cluster?.handedOver?.to === state.clusterId)?.cluster?.handedOver;
+  const input = { state: context.state(), gossip: node.gossip, now: context.clock.now() };
+  const { best, conflict } = defaultCandidate(input, offer?.timeline ?? null);
   if (best === undefined)
     throw new CommandError("no-candidate", "no node that may be promoted is running", "See pg_replica list.");
-  // A node that streams from the leader can only appear to be ahead of it.
-  const leader = memberById(state, state.standby?.leader ?? 0);
-  const isFollower = target === null && gossip.get(best.id)?.gossip.state === "streaming";
-  return isFollower && leader !== undefined && walEndOf(input, leader.id) !== null ? leader : best;
+  if (conflict === null || args.allow_data_loss !== true) return best;
+  const hint = "Name the node whose data should be kept with --candidate.";
+  throw new CommandError("no-candidate", `the nodes may have different histories: ${conflict}`, hint);
 }
 
 /** Handles `failover` and `switchover` in a standby cluster. */

@@ -27,6 +27,8 @@ export interface Situation {
   readonly end: WalPoint | null;
   /** True if an operator has asked for a new copy. */
   readonly wantsCopy: boolean;
+  /** True if the receiver kept waiting at the end of a timeline, as it does when the server aims for an abandoned one. */
+  readonly isStranded: boolean;
 }
 
 /** Returns the server of the upstream to follow, or why there is none. */
@@ -99,7 +101,11 @@ async function judge(situation: Situation, source: RemoteServer, hasArchive = fa
     };
   }
   const comparison = await compareWith(access, end, source);
-  return { verdict: judgeHistory(comparison, hasArchive), sharedTimeline: comparison.shared?.timeline };
+  const verdict = judgeHistory(comparison, hasArchive);
+  if (verdict.kind === "follow" && situation.isStranded && source.history.timeline > end.timeline) {
+    return { verdict: { kind: "restart", why: `this server has not switched to the timeline of ${source.name}` } };
+  }
+  return { verdict, sharedTimeline: comparison.shared?.timeline };
 }
 
 function planOf(

@@ -68,6 +68,8 @@ export class Tracker {
   #isAsking = false;
   #problem: string | null = null;
   #hasDiverged = false;
+  /** `Situation.isStranded`. */
+  #isStranded = false;
   #announced = "";
   #upstreamLsn: Lsn | undefined;
 
@@ -109,7 +111,7 @@ export class Tracker {
   }
 
   async step(action: Track): Promise<void> {
-    const { watch, rejoiner } = this.#parts;
+    const { record, watch, rejoiner } = this.#parts;
     const access = this.#options.server.upstreamAccess;
     const seen = watch.last;
     if (access === undefined || seen === null || !(seen.reachable || seen.rejecting)) return;
@@ -117,8 +119,12 @@ export class Tracker {
     if (stage === null || !tokensEqual(stage.token, action.token)) return this.#detach(action, seen);
     if (stage.kind === "detached") return this.#advance(access, action, stage);
     if (watch.isStreaming || seen.waitsForArchive) stage.activeAtMs = this.#options.clock.now();
-    if (stage.isOutdated || rejoiner.rebuildAsked || this.#isStalled(stage, seen)) return this.#detach(action, seen);
     const { standby } = this.#options.state();
+    // A copy that needed WAL from its source to become consistent can finish its rejoin only now.
+    const hasRejoined = standby !== undefined && seen.reachable && record.rejoinUnder(null) !== null;
+    const isStalled = this.#isStalled(stage, seen);
+    this.#isStranded = isStalled && watch.receiverWaitsForMs >= stalledMs / 2;
+    if (stage.isOutdated || rejoiner.rebuildAsked || hasRejoined || isStalled) return this.#detach(action, seen);
     if (action.source === null && standby?.upstream.dsn) this.#ask(stage, () => this.#survey(access, stage, standby));
   }
 
@@ -213,7 +219,8 @@ export class Tracker {
   #plan(access: UpstreamAccess, { token, source }: Track, end: WalPoint | null): Promise<Plan> {
     const state = this.#options.state();
     const { record, rejoiner } = this.#parts;
-    const situation = { access, state, token, end, pointedAt: record.pointedAt, wantsCopy: rejoiner.rebuildAsked };
+    const own = { end, pointedAt: record.pointedAt, wantsCopy: rejoiner.rebuildAsked, isStranded: this.#isStranded };
+    const situation = { access, state, token, ...own };
     const upstream = state.standby?.upstream;
     if (source === null) return upstream ? planFromUpstream(situation, upstream) : Promise.resolve(waiting(""));
     return upstream ? planFromLeader(situation, source, upstream) : planFromPrimary(situation, source);

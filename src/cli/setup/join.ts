@@ -350,7 +350,7 @@ export function checkJoin(
     if (own === undefined || `${bracketed(own.host)}:${own.port}` !== duplicate.address) {
       throw new CliError("duplicate-node", message, "Choose another --node-id.");
     }
-    const hint = "Stop it first. If you just did, try again in a few seconds.";
+    const hint = "Choose another --node-id, or stop that node. If you just did, try again in a few seconds.";
     throw new OwnAddressInUse("duplicate-node", `${message}, or has only just stopped`, hint);
   }
   checkPeers(flags, info);

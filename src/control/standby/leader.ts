@@ -28,19 +28,46 @@ export function walEndOf(input: Input, id: NodeId): WalPoint | null {
   return { timeline, lsn: receiveLsn !== null && compareLsn(receiveLsn, replayLsn) > 0 ? receiveLsn : replayLsn };
 }
 
-/** The electable node with the most WAL. Among equals the present leader wins, unless it is `except`. */
-export function mostAdvanced(input: Input, except: NodeId | null = null): Member | undefined {
+/** The running electable nodes, most WAL first. Among equals the present leader comes first. */
+export function rankCandidates(input: Input): Array<{ readonly member: Member; readonly end: WalPoint }> {
   const { state } = input;
   const leads = ({ id }: Member) => Number(id === state.standby?.leader);
   const found = state.members.flatMap((member) => {
-    const end = isElectable(member) && member.id !== except ? walEndOf(input, member.id) : null;
+    const end = isElectable(member) ? walEndOf(input, member.id) : null;
     return end === null ? [] : [{ member, end }];
   });
-  found.sort(
+  return found.sort(
     (a, b) =>
       comparePoints(b.end, a.end) || leads(b.member) - leads(a.member) || byPreference(state, a.member, b.member),
   );
-  return found[0]?.member;
+}
+
+export function mostAdvanced(input: Input, except: NodeId | null = null): Member | undefined {
+  return rankCandidates(input).find(({ member }) => member.id !== except)?.member;
+}
+
+/**
+ * The node to promote if the operator names none. A higher timeline need not be newer: it may be this cluster's own,
+ * which a forced demotion discarded. So `conflict` lists the positions if they are on different timelines.
+ *
+ * @param handedOverOn the timeline on which the upstream has handed over, if it has
+ */
+export function defaultCandidate(
+  input: Input,
+  handedOverOn: number | null,
+): { readonly best: Member | undefined; readonly conflict: string | null } {
+  const all = rankCandidates(input);
+  const matching = all.filter(({ end }) => end.timeline === handedOverOn);
+  const ranked = matching.length > 0 ? matching : all;
+  const [first] = ranked;
+  const leader = ranked.find(({ member }) => member.id === input.state.standby?.leader);
+  // A node that streams from the leader can only appear to be ahead of it.
+  const isFollower = recentGossip(input, first?.member.id)?.state === "streaming";
+  const positions = ranked.map(({ member, end }) => `${member.name} is at ${end.lsn} on timeline ${end.timeline}`);
+  return {
+    best: ((isFollower && leader) || first)?.member,
+    conflict: ranked.every(({ end }) => end.timeline === first?.end.timeline) ? null : positions.join(", "),
+  };
 }
 
 /** Returns why the standby leader must be replaced, or null. */

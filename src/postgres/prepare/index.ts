@@ -3,5 +3,5 @@ export { failedStartAgoMs, noteStart } from "./last-start.js";
 export { prepare } from "./prepare.js";
 export { majorVersionOf } from "./rejoin.js";
 export { whyNoPrimary } from "./source.js";
-export { forgetRejoinNote, type RejoinNote, readRejoinNote, voteOnlyFile } from "./state.js";
+export { forgetRejoinNote, type RejoinNote, readRejoinNote, voteOnlyFile, withdrawIntent } from "./state.js";
 export type { Assistant, PrepareOutcome } from "./types.js";

@@ -192,6 +192,14 @@ export function leaveNote(stateDir: string, ending: Ending): void {
   fsyncDirectory(stateDir);
 }
 
+/** Removes an intent on which `prepare` has not begun to act. Returns true if there was one. */
+export function withdrawIntent(stateDir: string): boolean {
+  const intent = join(stateDir, intentFile);
+  if (!existsSync(intent) || existsSync(join(stateDir, phaseFile))) return false;
+  removeFileDurably(intent);
+  return true;
+}
+
 /** Finishes a rejoin. The phase is removed last; until then every step can safely be repeated. */
 export function clearState(stateDir: string, kept: Kept | undefined, step: (name: string) => void): void {
   removeFileDurably(join(stateDir, layoutFile));

@@ -222,11 +222,11 @@ describe("bad input: node identity", () => {
     );
     const ran = await node.pgReplica("list", "--host", `127.0.0.1:${raftPortOfA()}`, "--secret-file", secret);
     assert.equal(ran.code, 1, ran.text);
-    assert.match(ran.text, /another secret/);
+    assert.match(ran.text, /a different secret/);
     assert.match(ran.text, /hint: Specify the cluster secret with --secret-file/);
     const without = await node.pgReplica("list", "--host", `127.0.0.1:${raftPortOfA()}`);
     // Strangers are told nothing: what to do is said on this side.
-    assert.match(without.text, /closed the connection during the handshake.*another secret/);
+    assert.match(without.text, /closed the connection during the handshake.*a different secret/);
     assert.match(without.text, /hint: Specify the cluster secret with --secret-file/);
   });
 

@@ -226,6 +226,18 @@ test("in asynchronous mode a standby that receives no WAL leaves the old primary
   is(look(false), "pledge");
 });
 
+test("a standby that received more WAL from the old primary after recording the new one is rewound", () => {
+  const cluster = steadyCluster();
+  cluster.failover(3, cluster.first, 3, "0/200");
+  const timeline = cluster.state.promotions[0]?.timeline as number;
+  const look = (replayLsn: string) => {
+    const server = { markerToken: cluster.first, timeline, replayLsn };
+    return decideNode(nodeInput(cluster.state, { pointedAt: cluster.state.current, server }));
+  };
+  is(look("0/200"), "follow");
+  is(look("0/208"), "rejoin");
+});
+
 test("after a release a standby switches to the new primary in one step", () => {
   const cluster = steadyCluster();
   cluster.apply({ type: "release", token: cluster.first, shutdownLsn: null, text: "" });

@@ -8,6 +8,7 @@ import { decideNode } from "../../../../src/control/follow.js";
 import type { Heard } from "../../../../src/control/heard.js";
 import type { Candidate, Position, Recruit } from "../../../../src/control/positions.js";
 import { commonPoints, type WalHistory } from "../../../../src/control/standby/history.js";
+import { defaultCandidate } from "../../../../src/control/standby/leader.js";
 import { ownMarker, withOrigin } from "../../../../src/control/standby/origin.js";
 import {
   chooseSource,
@@ -241,6 +242,21 @@ describe("the standby leader", () => {
     const newer = { replayLsn: "0/2", timeline: 2 };
     assert.equal(decide(heard({ replayLsn: "0/3", state: "in recovery" }, newer)), 2);
     assert.equal(decide(heard({ replayLsn: "0/3" }, newer)), null);
+  });
+
+  test("is promoted rather than a node on a discarded timeline, or else the operator must choose", () => {
+    const choose = (said: Map<number, Heard>, handedOverOn: number | null) => {
+      const { best, conflict } = defaultCandidate(
+        { state: standbyCluster().state, gossip: said, now: 10_000 },
+        handedOverOn,
+      );
+      return [best?.id, conflict];
+    };
+    const said = heard({ replayLsn: "0/300", timeline: 3 }, { replayLsn: "0/50", timeline: 4, state: "in recovery" });
+    assert.deepEqual(choose(said, 3), [1, null]);
+    assert.match(String(choose(said, null)[1]), /0\/50 on timeline 4, .* 0\/300 on timeline 3/);
+    assert.deepEqual(choose(heard({ replayLsn: "0/300" }, { replayLsn: "0/308" }), null), [1, null]);
+    assert.deepEqual(choose(heard(null, { replayLsn: "0/300" }, { replayLsn: "0/308" }), null), [3, null]);
   });
 
   test("stays while it is being rewound, and during a pause", () => {
