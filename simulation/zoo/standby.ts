@@ -52,7 +52,7 @@ export const standby: readonly Mutant[] = [
     "5f",
     "A promoted cluster's tokens are older than the upstream's markers.",
     apply,
-    { "marker === null ? 0 : marker.term + termMargin - place.term": "0" },
+    { "firstTerm - place.term": "0" },
     swapping,
   ),
   bug(

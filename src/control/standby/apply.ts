@@ -20,9 +20,10 @@ import type { Command, ControlState, Lsn, StandbyCluster, Upstream } from "../ty
 
 /**
  * How far a promoted cluster's token terms start above those of its upstream. The upstream may have promoted nodes whose
- * markers this cluster has not seen, and their tokens must still be older.
+ * markers this cluster has not seen, and their tokens must still be older. Without a handover, the node may yet replay
+ * such a marker, even one that the upstream's own planned promotion has raised.
  */
-const termMargin = 1000;
+const termMargin = { planned: 1000, forced: 100_000 };
 
 /** Ends the cluster's own history. Its promotions, synchronous set and slots describe WAL that may now be rewound. */
 export function asStandbyCluster(
@@ -117,7 +118,8 @@ export function promoteCluster(state: ControlState, command: CommandOf<"promoteC
   if (!tokensEqual(from, state.current)) return refuseToken(state, command.type, from);
   if (state.standby === undefined) return refuseOutsideStandbyCluster(state);
   if (!isElectable(memberById(state, node))) return refuseTarget(state, node);
-  const termOffset = Math.max(state.termOffset ?? 0, marker === null ? 0 : marker.term + termMargin - place.term);
+  const firstTerm = (marker?.term ?? 0) + termMargin[planned ? "planned" : "forced"];
+  const termOffset = Math.max(state.termOffset ?? 0, firstTerm - place.term);
   const { standby: _, ...kept } = { ...state, termOffset };
   const token = tokenAt(kept, place);
   const next: ControlState = {

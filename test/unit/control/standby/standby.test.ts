@@ -153,6 +153,13 @@ describe("the log", () => {
 });
 
 describe("the upstream's data", () => {
+  test("cannot overtake a forced promotion with a marker that is replayed late", () => {
+    const cluster = standbyCluster();
+    const at = { node: 1, marker: null, timeline: 1, lsn: "0/10", text: "" };
+    cluster.apply({ type: "promoteCluster", from: current(cluster), ...at, planned: false });
+    assert.ok(compareTokens(current(cluster), current(promoted(true))) > 0);
+  });
+
   test("a marker counts only after the promotion, on a node that has joined it", () => {
     const nowhere = { pointedAt: null, promotedUnder: null };
     assert.equal(ownMarker(steadyCluster().state, nowhere, foreign), foreign);
