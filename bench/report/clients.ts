@@ -12,7 +12,7 @@ export interface ClientsResult extends Measured {
   readonly loadBefore: readonly number[];
 }
 
-export function clientsSection({ command, measuredOn, result }: Kept<ClientsResult>): string {
+export function clientsSection({ command, measuredOn, result, remark }: Kept<ClientsResult>): string {
   const runs = result.pgbench.map((run) =>
     [run.mode, run.switchovers, run.transactions, run.clientErrors, `${run.pauseMs.median.toFixed(0)} ms`].map(String),
   );
@@ -34,7 +34,7 @@ One additional client measures it; the pgbench clients do not reconnect. The bar
 
 ${medians(result.profiles)}
 
-${streams}\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
+${streams}${remark ? `${remark}\n\n` : ""}\`${command}\`, ${measuredOn}; ${describeMachine(result)}`;
 }
 
 function medians(gaps: Gaps): string {

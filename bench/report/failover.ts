@@ -37,7 +37,7 @@ export function failoverSection(kept: Kept<FailoverResult>, plots: Map<string, s
 
 The write outage seen by a multi-host client, with \`failover_timeout_ms = ${result.failoverTimeoutMs}\`; "bare" is PostgreSQL without a
 failover manager, measured in the same run. When a host is lost, the cluster must wait for its lease to expire.
-The time for a hung server does not reflect the default \`unresponsive_timeout\` of 15 s.
+For the hung server, \`unresponsive_timeout\` is set to one lease instead of its default of 15 s.
 
 ![${title}](../images/failover.svg)
 

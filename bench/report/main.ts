@@ -21,6 +21,7 @@ const commands: Readonly<Record<keyof Results, string>> = {
   sizes: "bench/failover.sh --sizes --rounds 61 --json",
   patroni: "bench/failover.sh --with-patroni --json",
   clients: "bench/clients.sh --json",
+  sites: "bench/sites.sh --json",
   saturated: "bench/saturated.sh --json",
   soak: "bench/soak.sh --minutes 120 --json",
 };
@@ -39,6 +40,7 @@ function measure(name: keyof Results, resume: boolean): void {
   const kept: Kept<unknown> = {
     command,
     measuredOn: new Date().toISOString().slice(0, 10),
+    release: (JSON.parse(readFileSync("package.json", "utf8")) as { version: string }).version,
     result: JSON.parse(last) as unknown,
   };
   mkdirSync(directory, { recursive: true });

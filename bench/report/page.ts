@@ -16,6 +16,7 @@ import {
 import { saturatedSection, soakSection } from "./long.js";
 import { describeMachine, type Kept, megabytes, table } from "./parts.js";
 import { barPlot } from "./plot.js";
+import { type SitesResult, sitesSection } from "./sites.js";
 import {
   type OverheadResult,
   overheadControlParagraph,
@@ -35,6 +36,7 @@ export interface Results {
   readonly quorum?: Kept<QuorumResult>;
   readonly patroni?: Kept<Comparison>;
   readonly clients?: Kept<ClientsResult>;
+  readonly sites?: Kept<SitesResult>;
   readonly saturated?: Kept<SaturatedResult>;
   readonly soak?: Kept<SoakResult>;
 }
@@ -50,6 +52,7 @@ export const resultNames = [
   "sizes",
   "patroni",
   "clients",
+  "sites",
   "saturated",
   "soak",
 ] as const satisfies ReadonlyArray<keyof Results>;
@@ -67,6 +70,7 @@ export function report(results: Results): Report {
   const plots = new Map<string, string>();
   const sections = [
     intro,
+    ...releases(results),
     ...(results.overhead === undefined ? [] : [overheadSection(results.overhead, plots)]),
     ...(results.control === undefined ? [] : [overheadControlParagraph(results.control)]),
     ...(results.quorum === undefined ? [] : [quorumSection(results.quorum, plots)]),
@@ -76,6 +80,7 @@ export function report(results: Results): Report {
     ...(results.sizes === undefined ? [] : [sizesSection(results.sizes, plots)]),
     ...(results.patroni === undefined ? [] : [patroniSection(results.patroni, plots)]),
     ...(results.clients === undefined ? [] : [clientsSection(results.clients)]),
+    ...(results.sites === undefined ? [] : [sitesSection(results.sites)]),
     ...(results.saturated === undefined ? [] : [saturatedSection(results.saturated)]),
     ...(results.soak === undefined ? [] : [soakSection(results.soak)]),
     again,
@@ -88,6 +93,15 @@ const intro = `# Performance
 This page reports overhead and failover times, with the command for each measurement. The methods are described in [Benchmarking](../contributing/benchmarking.md).
 
 This page is written by \`bench/report.sh\` from the results in \`bench/results/\`.`;
+
+/** One sentence for each release, naming the results that were measured with it. */
+function releases(results: Results): string[] {
+  const releaseOf = (name: keyof Results) => results[name]?.release;
+  return [...new Set(resultNames.flatMap((name) => releaseOf(name) ?? []))].map((release) => {
+    const names = resultNames.filter((name) => releaseOf(name) === release).map((name) => `\`${name}\``);
+    return `Measured with release ${release}: ${names.join(", ")}.`;
+  });
+}
 
 const again = `## Repeating the measurements
 

@@ -4,6 +4,7 @@ import type { Machine } from "../lib/machine.js";
 export interface Kept<T> {
   readonly command: string;
   readonly measuredOn: string;
+  readonly release?: string;
   readonly result: T;
   /** Written by hand: what else was going on. */
   readonly remark?: string;

@@ -52,7 +52,7 @@ test("with the formula's k a majority of the voters is enough for an election, w
 });
 
 const kinds = ["write", "flush", "act", "change", "fail", "mode"] as const;
-/** How often each kind comes: calm runs get through whole changes, hasty ones leave much unfinished. */
+/** How often each kind comes: slow runs complete whole changes, and fast ones leave many unfinished. */
 const moods = [
   [30, 80, 120, 20, 10, 2],
   [40, 40, 80, 20, 20, 2],
