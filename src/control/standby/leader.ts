@@ -91,10 +91,23 @@ function whyReplaced(input: LeaderInput): string | null {
   return said.state !== "streaming" && newest > end.timeline ? `${name} is on an older timeline` : null;
 }
 
+/**
+ * The most advanced node whose server rejects connections until it gets more WAL, which only a leader can fetch. Returns
+ * undefined if the present leader is such a node.
+ */
+function awaitingWal(input: Input): Member | undefined {
+  const found = input.state.members.filter(isElectable).flatMap((member) => {
+    const { state, timeline = null, replayLsn: lsn = null } = recentGossip(input, member.id) ?? {};
+    return state !== "unreachable" || timeline === null || lsn === null ? [] : [{ member, end: { timeline, lsn } }];
+  });
+  if (found.some(({ member }) => member.id === input.state.standby?.leader)) return undefined;
+  return found.sort((a, b) => comparePoints(b.end, a.end))[0]?.member;
+}
+
 export function electStandbyLeader(input: LeaderInput): LeaderAction | null {
   const { standby, current } = input.state;
   const why = standby === undefined ? null : whyReplaced(input);
-  const best = why === null ? undefined : mostAdvanced(input, standby?.leader);
+  const best = why === null ? undefined : (mostAdvanced(input, standby?.leader) ?? awaitingWal(input));
   if (best === undefined || current === null) return null;
   const text = `Node ${best.name} is the standby leader because ${why}.`;
   return { type: "propose", command: { type: "standbyLeader", from: current, node: best.id, text } };

@@ -104,8 +104,8 @@ describe("bench/report", () => {
   });
 
   it("names the release with which each result was measured", () => {
-    const [old, current] = ["0.1.0", "0.3.0"].map((release) => ({ ...kept(overhead), release }));
-    const { page } = report({ overhead: current, control: old });
+    const from = (release: string) => ({ ...kept(overhead), release });
+    const { page } = report({ overhead: from("0.3.0"), control: from("0.1.0") });
     assert.match(page, /release 0\.3\.0: `overhead`\.\n\n.*release 0\.1\.0: `control`\./);
   });
 

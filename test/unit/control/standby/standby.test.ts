@@ -266,6 +266,13 @@ describe("the standby leader", () => {
     assert.deepEqual(choose(heard(null, { replayLsn: "0/300" }, { replayLsn: "0/308" }), null), [3, null]);
   });
 
+  test("may be a server that rejects connections if no other is left, and then stays", () => {
+    const rejecting = { role: "stopped", state: "unreachable", replayLsn: "0/2" } as const;
+    assert.equal(decide(heard(null, rejecting, { replayLsn: "0/1" })), 3);
+    assert.equal(decide(heard(null, rejecting, rejecting)), 2);
+    assert.equal(decide(heard(rejecting, rejecting, rejecting)), null);
+  });
+
   test("stays while it is being rewound, and during a pause", () => {
     const said = heard({ role: "stopped", state: "rejoining" }, { replayLsn: "0/2" });
     said.set(1, { ...(said.get(1) as Heard), rejoiningAtMs: 10_000 });
