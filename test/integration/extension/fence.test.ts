@@ -133,7 +133,10 @@ describe("fence: a promoted server without a lease", () => {
 
   it("still refuses after a renewal until the lease is opened, and names that state", async () => {
     await server.renew("1.1", 60_000);
-    await assert.rejects(client.query("INSERT INTO t VALUES (2)"), { code: "25006", detail: /not open/ });
+    await assert.rejects(client.query("INSERT INTO t VALUES (2)"), {
+      code: "25006",
+      detail: /does not accept writes yet/,
+    });
   });
 
   it("lets the marker session write before the lease is open, but no session with another key", async () => {

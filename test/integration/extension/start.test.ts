@@ -220,7 +220,7 @@ describe("start: refused", () => {
   it("without a node name", () =>
     withServer({ "pg_replica.node_id": null }, async (server) => {
       assert.notEqual(await server.tryStart(), 0);
-      assert.match(server.log(), /FATAL: .*no name/);
+      assert.match(server.log(), /FATAL: .*pg_replica\.node_id is not set/);
       assert.match(server.log(), /HINT: .*pg_replica\.node_id/);
     }));
 

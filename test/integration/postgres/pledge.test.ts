@@ -240,6 +240,13 @@ for (const kind of ["plain server", "server with workers", "server with the libr
         } finally {
           process.kill(worker, "SIGCONT");
         }
+        // The worker first runs the queued requests, which can take longer than this client's short deadline.
+        await until("the worker answers again", () =>
+          local.observe().then(
+            ({ reachable }) => reachable,
+            () => false,
+          ),
+        );
         const { lsn } = await local.pledge(request);
         await standby.sql("SELECT pg_reload_conf()");
         await assertStaysStill(primary, standby, lsn);
