@@ -33,7 +33,10 @@ export const standby: readonly Mutant[] = [
     "5f",
     "A cluster takes a handover that names another.",
     upstream,
-    { "cluster?.handedOver?.to === clusterId ?": "cluster?.handedOver ?" },
+    {
+      "cluster?.handedOver?.to === clusterId ?": "cluster?.handedOver ?",
+      "cluster?.handedOver?.to === state.clusterId &&": "cluster?.handedOver &&",
+    },
     under({ swapEvery: 1 }),
   ),
   bug(
