@@ -7,7 +7,7 @@ import { bindir, eventually, Machine, tokenIn, withMachines } from "../lab/machi
 import { Network } from "../lab/network.js";
 
 /** The machines have no systemd, so this stops the background process that `setup` starts instead. */
-const systemctl = `systemctl() { pid=$(cat /run/pg_replica.pid); kill $pid; while [ -e /proc/$pid ]; do sleep 0.1; done; }`;
+const systemctl = `systemctl() { pid=$(cat /run/pg_replica.pid); kill $pid; timeout 60 sh -c "while [ -e /proc/$pid ]; do sleep 0.1; done"; }`;
 
 withMachines("the manual's procedures", () => {
   const shared = mkdtempSync("/tmp/pg_replica-manual-");

@@ -6,7 +6,13 @@ import { describeError } from "../../control/errors.js";
 import { lsnDifference } from "../../control/lsn.js";
 import { currentHolder, memberById, nodeName, promotionOf } from "../../control/membership.js";
 import { defaultCandidate, mostAdvanced, walEndOf } from "../../control/standby/leader.js";
-import { chooseSource, judgePromotion, type RemoteServer, whyUnfit } from "../../control/standby/upstream.js";
+import {
+  chooseSource,
+  handoversTo,
+  judgePromotion,
+  type RemoteServer,
+  whyUnfit,
+} from "../../control/standby/upstream.js";
 import type { CommandBody, ControlState, Lsn, Member, Token, Upstream } from "../../control/types.js";
 import { upstreamProblem } from "../../postgres/standby/input.js";
 import type { UpstreamAccess } from "../../postgres/standby/types.js";
@@ -155,7 +161,7 @@ async function promoteCluster(node: StandbyNode, context: CommandContext, args: 
     throw new CommandError("not-fenced", [proof.why, ...failures].join("; "), hint);
   }
   const end = walEndOf({ state, gossip: node.gossip, now: context.clock.now() }, candidate.id)?.lsn ?? lsn;
-  const offered = servers.find(({ cluster }) => cluster?.handedOver?.to === state.clusterId)?.cluster?.handedOver?.lsn;
+  const offered = handoversTo(state.clusterId, servers)[0]?.lsn;
   const known = offered ?? node.gossip.get(leader ?? 0)?.gossip.upstreamLsn ?? handedOver?.lsn;
   const lostBytes = planned ? 0 : known === undefined ? null : Math.max(0, lsnDifference(known, end));
   const loss = `commits that the upstream made after ${end} are lost${lostBytes ? ` (at least ${lostBytes} bytes of WAL)` : ""}`;
@@ -215,10 +221,14 @@ async function chooseCandidate(
   requireCandidate(state, null, target);
   const named = memberById(state, target ?? 0);
   if (named !== undefined) return named;
-  const { servers } = await survey(dsn, requireAccess(node).askRole);
-  const offer = servers.find(({ cluster }) => cluster?.handedOver?.to === state.clusterId)?.cluster?.handedOver;
-  const input = { state: context.state(), gossip: node.gossip, now: context.clock.now() };
-  const { best, conflict } = defaultCandidate(input, offer?.timeline ?? null);
+  const choose = (handedOverOn: number | null) =>
+    defaultCandidate({ state: context.state(), gossip: node.gossip, now: context.clock.now() }, handedOverOn);
+  let { best, conflict } = choose(null);
+  // Clients are waiting, so the other site is asked only if its answer can change the choice.
+  if (conflict !== null) {
+    const { servers } = await survey(dsn, requireAccess(node).askRole);
+    ({ best, conflict } = choose(handoversTo(state.clusterId, servers)[0]?.timeline ?? null));
+  }
   if (best === undefined)
     throw new CommandError("no-candidate", "no node that may be promoted is running", "See pg_replica list.");
   if (conflict === null || args.allow_data_loss !== true) return best;

@@ -29,7 +29,7 @@ export function walEndOf(input: Input, id: NodeId): WalPoint | null {
 }
 
 /** The running electable nodes, most WAL first. Among equals the present leader comes first. */
-export function rankCandidates(input: Input): Array<{ readonly member: Member; readonly end: WalPoint }> {
+function rankCandidates(input: Input): Array<{ readonly member: Member; readonly end: WalPoint }> {
   const { state } = input;
   const leads = ({ id }: Member) => Number(id === state.standby?.leader);
   const found = state.members.flatMap((member) => {

@@ -113,12 +113,17 @@ export type PromotionProof =
   | { readonly kind: "proven"; readonly from: string; readonly slot: string }
   | { readonly kind: "writable" | "replaying" | "unproven"; readonly why: string };
 
+/** The handovers to `clusterId` that these servers report, each with the cluster that made it. */
+export function handoversTo(clusterId: string, servers: readonly RemoteRole[]): Array<HandedOver & { from: string }> {
+  return servers.flatMap(({ cluster }) =>
+    cluster?.handedOver?.to === clusterId ? [{ from: cluster.clusterId, ...cluster.handedOver }] : [],
+  );
+}
+
 export function judgePromotion(clusterId: string, own: Replayed, servers: readonly RemoteRole[]): PromotionProof {
   const primary = servers.find(({ inRecovery }) => !inRecovery);
   if (primary !== undefined) return { kind: "writable", why: `the upstream still has a primary at ${primary.name}` };
-  const offers = servers.flatMap(({ cluster }) =>
-    cluster?.handedOver?.to === clusterId ? [{ from: cluster.clusterId, ...cluster.handedOver }] : [],
-  );
+  const offers = handoversTo(clusterId, servers);
   // A node that was down may still show an earlier handover. Its marker is then no longer the newest in this node's data.
   const met = offers.find(
     ({ token, timeline, lsn }) =>
