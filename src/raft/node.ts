@@ -198,7 +198,7 @@ class Node implements RaftNode {
 
 function tickLeader(s: NodeState): void {
   // Without responses from a majority, another leader may have been elected, so stop accepting proposals (R23).
-  if (s.now - Math.max(quorumContactMs(s), s.retimedAtMs) >= s.options.electionTimeoutMs) {
+  if (s.now - Math.max(quorumContactMs(s), s.retimedAtMs) >= quorumTimeoutMs(s)) {
     becomeFollower(s, s.term, 0);
     return;
   }
@@ -211,6 +211,12 @@ function tickLeader(s: NodeState): void {
   abortOverdueTransfer(s);
   forgetOverdueDepartures(s);
   if (s.now >= s.heartbeatDeadlineMs && !s.heartbeatQueued) broadcastHeartbeat(s);
+}
+
+/** A leader with a stalled write waits longer: if the storage is shared, no election could follow until it recovers (R28). */
+function quorumTimeoutMs({ inFlight, inFlightSinceMs, now, options }: NodeState): Millis {
+  const isStalled = inFlight !== null && now - inFlightSinceMs >= options.heartbeatIntervalMs;
+  return (isStalled ? 3 : 1) * options.electionTimeoutMs;
 }
 
 /** How long the outstanding write has kept this leader from applying a committed entry. */

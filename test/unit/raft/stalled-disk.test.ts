@@ -58,6 +58,21 @@ test("R28: when all disks stall, the leader stays and confirms reads", () => {
   assert.deepEqual([net.leaders(), net.status(1).term, net.data(1)], [[1], 1, ["x"]]);
 });
 
+for (const [timeouts, leaders] of [
+  [2, [1]],
+  [4, []],
+] as const) {
+  test(`R28: when all disks stall, ${timeouts} silent election timeouts leave ${leaders.length} leader`, () => {
+    const net = new Network([1, 2, 3]);
+    stallAll(net);
+    net.partition([1], [2, 3]);
+    net.run(timeouts * electionTimeoutMs);
+    net.heal();
+    net.run(2 * electionTimeoutMs);
+    assert.deepEqual(net.leaders(), leaders);
+  });
+}
+
 test("R28: a follower answers no heartbeat while the write of its term is stalled", () => {
   const node = new Network([1, 2, 3]).node(2);
   const heartbeat = { type: "Heartbeat", from: 1, to: 2, term: 1, commit: 0, round: 1 } as const;
