@@ -243,8 +243,11 @@ export const failoverTable: readonly FailoverRow[] = [
   },
 ];
 
+/** This wait follows every commit, and normally ends within a millisecond. */
+export const applyingLog = "waiting for the Raft leader to apply its log";
+
 export function decideLeader(input: LeaderInput): LeaderAction {
-  if (!input.raft.termCommitted) return wait("waiting until this leader's first entry is committed and applied");
+  if (!input.raft.termCommitted) return wait(applyingLog);
   if (input.state.clusterId === "") return wait("waiting for the cluster to be bootstrapped");
   if (input.state.standby !== undefined) {
     return electStandbyLeader(input) ?? membershipChange(input) ?? wait(whyNoStandbyLeader(input));

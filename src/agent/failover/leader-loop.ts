@@ -9,6 +9,7 @@ import type { LeaderAction, LeaderInput } from "../../control/decisions.js";
 import { reportedProgress } from "../../control/handover.js";
 import {
   applyCommand,
+  applyingLog,
   decideLeader,
   LeaseGrantor,
   noneUnsynced,
@@ -255,7 +256,7 @@ export class LeaderLoop {
     if (text === "") this.#loggedWaits.clear();
     // A countdown does not make a new cause.
     const cause = text.replace(/\d+ ms/g, "");
-    if (text === "" || this.#loggedWaits.has(cause)) return;
+    if (text === "" || text === applyingLog || this.#loggedWaits.has(cause)) return;
     this.#loggedWaits.add(cause);
     this.#options.log.info(text);
   }

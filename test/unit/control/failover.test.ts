@@ -48,7 +48,7 @@ const release = (cluster: Cluster, token: Token, shutdownLsn: string | null = nu
 
 test("a leader whose own entry is not committed and applied decides nothing", () => {
   const { state } = newCluster();
-  waits(decideLeader(leaderInput(state, { raft: { termCommitted: false } })), /first entry/);
+  waits(decideLeader(leaderInput(state, { raft: { termCommitted: false } })), /apply its log/);
 });
 
 test("bootstrap: the first data node begins, recruits itself alone and is promoted", () => {
