@@ -4,6 +4,7 @@ import { describeError } from "../control/errors.js";
 import type { HeardGossip } from "../control/heard.js";
 import {
   bracketed,
+  compareTokens,
   formatToken,
   isMissed,
   leaseTimings,
@@ -248,11 +249,12 @@ export class Components implements NodeContext {
     const { lease, reconciler, peerStatus } = this;
     const { pointedAt, promotedUnder } = this.nodeState;
     const seen = reconciler.observation;
+    const wasStandby = compareTokens(parseToken(pointedAt), parseToken(promotedUnder)) > 0;
     this.hooks.observe({
       lease:
         lease.token !== null && lease.live && !reconciler.serverGone ? { token: lease.token, open: lease.open } : null,
       inRecovery: seen?.inRecovery === true,
-      mayResumeLease: peerStatus.isNew && !reconciler.serverGone,
+      isRolePending: !reconciler.serverGone && (peerStatus.isNew || (wasStandby && seen?.inRecovery !== false)),
       lastToken: () =>
         newerToken(newerToken(parseToken(pointedAt), parseToken(promotedUnder)), seen?.markerToken ?? null),
     });

@@ -32,8 +32,8 @@ export interface ServerCondition {
   readonly lease: { readonly token: Token; readonly open: boolean } | null;
   /** False if unknown. */
   readonly inRecovery: boolean;
-  /** True while a lease that the previous agent process renewed could still be running. */
-  readonly mayResumeLease: boolean;
+  /** True while the previous agent's lease could still be running, or a standby's server has not answered yet. */
+  readonly isRolePending: boolean;
   /** The newest promotion that this node has followed or performed. */
   readonly lastToken: () => Token | null;
 }
@@ -91,14 +91,14 @@ export class Hooks {
   }
 
   /** Called on every tick. The role is derived from the server's condition, however the server got there. */
-  observe({ lease, inRecovery, mayResumeLease, lastToken }: ServerCondition): void {
+  observe({ lease, inRecovery, isRolePending, lastToken }: ServerCondition): void {
     // A fencing script that outlived the lease could hit the next primary.
     if (lease === null) this.#runningPrePromote?.abort();
     const last = this.#announced;
     if (lease?.open) this.roleChanged("primary", lease.token);
     else if (last?.role === "primary") this.roleChanged("fenced", last.token);
     else if (inRecovery && last?.role !== "standby") this.roleChanged("standby", lastToken() ?? noToken);
-    else if (last === null && !mayResumeLease) this.roleChanged("fenced", lastToken() ?? noToken);
+    else if (last === null && !isRolePending) this.roleChanged("fenced", lastToken() ?? noToken);
   }
 
   /** Queues a call of `on_role_change`, unless it would repeat the previous one. */

@@ -48,7 +48,7 @@ async function refusal(made: Hooks): Promise<string> {
   return result.why;
 }
 
-const unknown: ServerCondition = { lease: null, inRecovery: false, mayResumeLease: true, lastToken: () => token };
+const unknown: ServerCondition = { lease: null, inRecovery: false, isRolePending: true, lastToken: () => token };
 
 test("pre_promote approves with exit code 0, and a refusal includes its output", async () => {
   assert.deepEqual(await hooks({}).hooks.prePromote(token), { kind: "approved" });
@@ -157,10 +157,10 @@ test("on_role_change runs once when a primary stops accepting writes and once wh
 });
 
 const starts: ReadonlyArray<readonly [string, ReadonlyArray<Partial<ServerCondition>>, string]> = [
-  ["a standby", [{ inRecovery: true }, { inRecovery: true, mayResumeLease: false }], "standby"],
+  ["a standby", [{ inRecovery: true }, { inRecovery: true, isRolePending: false }], "standby"],
   ["a healthy primary", [{ lease: { token, open: true } }], "primary"],
-  ["a primary without a majority", [{ mayResumeLease: false }, { mayResumeLease: false }], "fenced"],
-  ["a server in a long crash recovery", [{ mayResumeLease: false }, { inRecovery: true }], "fenced standby"],
+  ["a primary without a majority", [{ isRolePending: false }, { isRolePending: false }], "fenced"],
+  ["a server in a long crash recovery", [{ isRolePending: false }, { inRecovery: true }], "fenced standby"],
 ];
 for (const [index, [server, conditions, roles]] of starts.entries()) {
   test(`an agent that starts beside ${server} announces: ${roles}`, async () => {
