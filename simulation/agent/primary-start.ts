@@ -11,6 +11,7 @@ import type { AgentHost } from "./host.js";
 export class PrimaryStart {
   /** The host's `life` in which `prepare` finished, so that a machine crash voids the ticket. */
   #preparedIn = -1;
+  #claimsIn = -1;
   #hasTicket = false;
   /** A copy of the stopped primary's disk, taken before its permit was claimed. */
   #snapshot: { readonly data: ServerData; readonly note: string; readonly token: Token | null } | null = null;
@@ -18,7 +19,7 @@ export class PrimaryStart {
   constructor(readonly host: AgentHost) {}
 
   get isClaiming(): boolean {
-    return this.host.phase === "preparing" && this.host.rejoin === null;
+    return this.host.phase === "preparing" && this.#claimsIn === this.host.life;
   }
 
   /** Decides how a start proceeds, and consumes the ticket. */
@@ -32,7 +33,9 @@ export class PrimaryStart {
     if (!host.machine.running) this.#maybeRollBack();
     const mayClaim = host.stoppedAsPrimary && host.shutdownAt !== null && host.stateFiles.get(restartNoteFile);
     // pg_ctl starts a server without running `prepare`.
-    return mayClaim && !host.cluster.chance(0.05) ? "claim" : "standby";
+    if (!mayClaim || host.cluster.chance(0.05)) return "standby";
+    this.#claimsIn = host.life;
+    return "claim";
   }
 
   /** Call between the exit of the server's agent and the start of the vote-only agent. */
@@ -57,7 +60,9 @@ export class PrimaryStart {
         cluster.crashHost(host.id);
         return;
       }
-      this.#preparedIn = life;
+      this.#claimsIn = -1;
+      // After a `reinit` during the claim, `prepare` starts over.
+      if (host.rejoin === null) this.#preparedIn = life;
       host.phase = "down";
       host.start();
     });

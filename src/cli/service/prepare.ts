@@ -36,7 +36,7 @@ const hints: Readonly<Record<string, string>> = {
 };
 
 export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promise<void> {
-  const { prepare } = await import("../../postgres/prepare/index.js");
+  const { isRejoinPending, prepare } = await import("../../postgres/prepare/index.js");
   const warn = (text: string) => terminal.note(`warning: ${text}`);
   const bar = new ProgressBar(terminal);
   // SIGHUP is meant for the server. Unhandled, it would abort a rewind.
@@ -79,6 +79,8 @@ export async function runPrepare(flags: PrepareFlags, terminal: Terminal): Promi
     if (outcome.action !== "none") terminal.note(describeOutcome(outcome));
     await voteAfterFailure(pgdata, { stateDir, warn });
     await preparePrimaryStart(pgdata, stateDir, terminal);
+    // The vote-only agents of the last two steps accept "reinit".
+    if (isRejoinPending(stateDir)) await runPrepare(flags, terminal);
   } catch (error) {
     bar.end();
     if (error instanceof CliError) throw error;

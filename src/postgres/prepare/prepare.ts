@@ -261,6 +261,6 @@ function removeMisleadingPidFile(rejoin: Rejoin): void {
 }
 
 /** True if a rejoin was requested or interrupted. */
-function isRejoinPending(stateDir: string): boolean {
+export function isRejoinPending(stateDir: string): boolean {
   return readPhase(stateDir) !== null || readIntent(stateDir) !== null;
 }
