@@ -9,7 +9,8 @@ import { ask, expectOnePromotion, names, settle, standing } from "./checks.js";
 import { useCluster, watchLog } from "./scenario.js";
 import { configureAll } from "./settings.js";
 
-const { underLoad } = useCluster({ settings: { archive_mode: "on" } });
+// Switching segments puts the primary up to 16 MB ahead of the frozen standbys.
+const { underLoad } = useCluster({ settings: { archive_mode: "on", "pg_replica.maximum_lag_on_failover": "-1" } });
 
 async function valueAt(cluster: DemoCluster, node: string, expression: string): Promise<string> {
   const [row] = await ask<{ value: string | null }>(cluster, node, `SELECT (${expression})::text AS value`);
