@@ -1,7 +1,7 @@
 /** The servers, agents and committed state of one simulated cluster, shared by its models, faults and checks. */
 
 import { decodeCommand } from "../../src/control/command.js";
-import { currentHolder } from "../../src/control/membership.js";
+import { currentHolder, memberById } from "../../src/control/membership.js";
 import { applyCommand } from "../../src/control/state.js";
 import type { ControlState } from "../../src/control/types.js";
 import type { Entry, NodeId } from "../../src/raft/types.js";
@@ -180,5 +180,10 @@ export class Cluster {
     if (command.type === "settleSetChange" && state.durability.acks > 0) this.#hadSyncStandbys = true;
     if (command.type === "addMember" && state.nextNodeId > before.nextNodeId)
       world.after(0, "new machine", () => world.addMachine());
+    // A machine is identified by its Raft ID, so one that is removed before it has joined must not register again.
+    for (const { id } of before.members.filter((member) => memberById(state, member.id) === undefined)) {
+      const host = this.servers[id];
+      if (host !== undefined && !host.meta?.raftId) world.after(0, "switch off", () => host.retire());
+    }
   }
 }

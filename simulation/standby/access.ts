@@ -1,7 +1,7 @@
 /** `UpstreamAccess` on the server model, for servers of either cluster. */
-import { isElectable } from "../../src/control/membership.js";
 import type { TimelineHistory } from "../../src/control/standby/history.js";
 import type { RemoteRole } from "../../src/control/standby/upstream.js";
+import type { ControlState } from "../../src/control/types.js";
 import { parseHistory } from "../../src/postgres/standby/remote.js";
 import type { UpstreamAccess } from "../../src/postgres/standby/types.js";
 import { hostOf } from "../agent/host.js";
@@ -47,13 +47,16 @@ export function modelUpstreamAccess(
         history: { ...historyOf(branchAt(server.branch, server.replayed)), lsn: toLsn(server.replayed) },
         oldestLsn: toLsn(0),
       })),
-    keepSlot: (dsn, _name, lsn) =>
-      ask(dsn, "keep the slot", (server) => {
+    keepSlot: (dsn, _name, lsn) => {
+      // The members may change before the statement runs.
+      const state = cluster.processes[host.id]?.state ?? cluster.truth;
+      return ask(dsn, "keep the slot", (server) => {
         const { remote } = cluster.swaps;
         if (server === host) return;
-        if (lsn !== null) checkSlot(cluster, process, server, fromLsn(lsn));
+        if (lsn !== null) checkSlot(cluster, state, server, fromLsn(lsn));
         remote.slotAt = Math.max(remote.slotAt ?? 0, lsn === null ? 0 : fromLsn(lsn));
-      }),
+      });
+    },
     dropSlot: (dsn) => ask(dsn, "drop the slot", () => undefined),
     localHistory: async (timeline) => {
       const { files, branch, replayed } = host;
@@ -76,20 +79,15 @@ export function modelUpstreamAccess(
 }
 
 /** The upstream may recycle everything before the slot, so no running candidate may still need that WAL. */
-function checkSlot(cluster: Cluster, process: Process, upstream: Server, position: number): void {
-  // Tags may have changed since the agent chose the position.
-  if (
-    cluster.knobs.tagEveryMs + cluster.knobs.operatorEveryMs + cluster.knobs.nodeMaintenanceEveryMs <
-    Number.POSITIVE_INFINITY
-  )
-    return;
-  for (const { id } of cluster.truth.members.filter(isElectable)) {
+function checkSlot(cluster: Cluster, state: ControlState, upstream: Server, position: number): void {
+  for (const { id, kind, tags } of state.members) {
+    if (id !== state.standby?.leader && (kind !== "data" || tags.nofailover || tags.novote)) continue;
     const server = cluster.servers[id];
     if (!server?.reachable || !holds(upstream.branch, upstream.flushed, server.branch, server.flushed)) continue;
     if (server.flushed >= position || server.rejoin !== null) continue;
     throw new Violation(
       "wal-released",
-      `node ${process.host.id} releases WAL up to ${position}, but node ${id} is at ${server.flushed}`,
+      `the slot releases WAL up to ${position}, but node ${id} is at ${server.flushed}`,
     );
   }
 }

@@ -4,7 +4,7 @@ import type { HandedOver } from "../../src/control/types.js";
 import type { Cluster } from "../cluster/cluster.js";
 import { endSession, ship } from "../postgres/replication.js";
 import { Server } from "../postgres/server.js";
-import { Branch, branchAt, markerAt, toLsn } from "../postgres/wal.js";
+import { Branch, branchAt, holds, markerAt, toLsn } from "../postgres/wal.js";
 import { WalFiles } from "../postgres/wal-files.js";
 
 export const remoteIds = [30, 31];
@@ -95,8 +95,11 @@ export class RemoteSite {
     const source = this.role === "primary" ? this.primary : this.isCutOff ? undefined : followed;
     if (source === undefined) return;
     for (const server of this.servers) {
-      const isAhead = source !== writable && server.branch === source.branch && server.flushed > source.flushed;
-      if (server.phase === "recovery" && !isAhead) server.copy(source.branch, source.flushed);
+      const isBehind = holds(source.branch, source.flushed, server.branch, server.flushed);
+      // The model may claim to stream before it has been rewound. It never gives up WAL that it has handed over.
+      const hasDiverged = this.handedOver === null && server.branch !== source.branch;
+      const mayFollow = source.phase === "primary" || isBehind || hasDiverged;
+      if (server.phase === "recovery" && mayFollow) server.copy(source.branch, source.flushed);
     }
   }
 

@@ -127,7 +127,11 @@ export class Swaps {
       remote.promote(1000);
     if (truth.standby !== undefined || remote.role !== "primary" || !(world.healed || random.chance(0.3))) return;
     if (truth.origin?.planned === false && !remote.isSplit) remote.demote(null, 1);
-    else this.#command("demoteCluster", { upstream: remoteDsn, allow_data_loss: true });
+    else {
+      // A lease that was granted before the demotion may be used for the first time after it.
+      this.#mayStillWrite ||= remote.isSplit;
+      this.#command("demoteCluster", { upstream: remoteDsn, allow_data_loss: true });
+    }
   }
 
   /** True if every node needs a primary first: to be rewound, or for the WAL that lets it accept connections. */
