@@ -590,6 +590,8 @@ export interface Gossip {
   readonly upstream: string | null;
   /** From a standby leader: the last known position of the upstream. */
   readonly upstreamLsn?: Lsn;
+  /** In a standby cluster: this node's WAL conflicts with the standby leader's. */
+  readonly diverged?: true;
   readonly pendingRestart: boolean;
   /** The names of the settings that need a restart. */
   readonly pendingSettings?: readonly string[];

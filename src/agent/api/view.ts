@@ -105,6 +105,7 @@ export function buildGossip(sources: ViewSources): Gossip {
     token: observation?.markerToken ?? null,
     upstream: observation?.receiver?.status === "streaming" ? upstreamName(sources) : null,
     ...(sources.tracking?.upstreamLsn && { upstreamLsn: sources.tracking.upstreamLsn }),
+    ...(sources.tracking?.diverged && { diverged: true }),
     pendingRestart: (observation?.pendingSettings ?? []).length > 0,
     pendingSettings: (observation?.pendingSettings ?? []).slice(0, pendingSettingsTold),
     mustRestart: (observation?.lowerThanPrimary ?? []).length > 0,

@@ -83,9 +83,9 @@ export class Rejoiner {
     this.rebuildAsked = false;
   }
 
-  cancelRebuild(): void {
+  cancelRebuild(why = "this node is not a standby of a writable primary"): void {
     this.rebuildAsked = false;
-    this.#options.log.warning("reinit canceled: this node is not a standby of a writable primary");
+    this.#options.log.warning(`reinit canceled: ${why}`);
   }
 
   /** Records in the history how many of the transactions that this node committed as primary are lost. */

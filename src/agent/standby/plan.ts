@@ -2,7 +2,7 @@
 import type { NodeAction } from "../../control/decisions.js";
 import { promotionOf } from "../../control/membership.js";
 import type { WalPoint } from "../../control/standby/history.js";
-import { chooseSource, type RemoteServer, whyNoSource } from "../../control/standby/upstream.js";
+import { chooseSource, lacksOwnLastWal, type RemoteServer, whyNoSource } from "../../control/standby/upstream.js";
 import { judgeHistory, type Verdict } from "../../control/standby/verdict.js";
 import { compareTokens } from "../../control/token.js";
 import type { ControlState, Member, Token, Upstream } from "../../control/types.js";
@@ -16,6 +16,7 @@ type RejoinAction = Extract<NodeAction, { type: "rejoin" }>;
 export type Plan =
   | { readonly kind: "follow"; readonly source: RemoteServer }
   | { readonly kind: "wait"; readonly why: string; readonly hasDiverged: boolean }
+  | { readonly kind: "lead"; readonly why: string }
   | { readonly kind: "rejoin"; readonly action: RejoinAction };
 
 export interface Situation {
@@ -58,6 +59,9 @@ export async function planFromUpstream(situation: Situation, upstream: Upstream)
 /** For the other nodes of a standby cluster. A rewind needs a primary, so its source is the upstream. */
 export async function planFromLeader(situation: Situation, leader: Member, upstream: Upstream): Promise<Plan> {
   const source = { ...(await situation.access.inspect(leader.dsn)), name: leader.name };
+  // This node may hold the only copy of acknowledged commits.
+  if (situation.wantsCopy && lacksOwnLastWal(situation.state, source.history))
+    return waiting(`${leader.name} lacks WAL that this cluster wrote before its demotion`);
   const judged = await judge(situation, source);
   const { verdict } = judged;
   if (verdict.kind !== "rewind") return planOf(situation, judged, source, hostsOf(upstream));
@@ -68,9 +72,10 @@ export async function planFromLeader(situation: Situation, leader: Member, upstr
   // Either of the two may have diverged. If both have, this node keeps its data until the leader is rewound.
   const plan = await planFromUpstream(situation, upstream);
   if (plan.kind === "rejoin") return plan;
-  return plan.kind === "follow"
-    ? waiting(`${leader.name} has diverged from the upstream`)
-    : waiting(`${verdict.why}; ${plan.why}`, true);
+  if (plan.kind !== "follow") return waiting(`${verdict.why}; ${plan.why}`, true);
+  const why = `${leader.name} has diverged from the upstream`;
+  // An upstream that has handed over has no primary to rewind from, and only the leader can fetch its last WAL.
+  return plan.source.isWritable ? waiting(why) : { kind: "lead", why };
 }
 
 /** For a node whose data is from before the cluster's promotion. */

@@ -6,6 +6,7 @@
 import type { NodeAction } from "../../control/decisions.js";
 import { describeError } from "../../control/errors.js";
 import { type Finding, warning } from "../../control/findings.js";
+import { isElectable, memberById } from "../../control/membership.js";
 import type { WalPoint } from "../../control/standby/history.js";
 import { type RemoteServer, slotPosition, whyNoSource } from "../../control/standby/upstream.js";
 import { tokensEqual, ZERO_TOKEN } from "../../control/token.js";
@@ -134,7 +135,7 @@ export class Tracker {
     const access = this.#options.server.upstreamAccess;
     const plan = access && (await this.#plan(access, action, null).catch(() => null));
     if (plan?.kind === "rejoin") await rejoiner.rejoin(plan.action);
-    else rejoiner.cancelRebuild();
+    else rejoiner.cancelRebuild(plan?.kind === "wait" ? plan.why : undefined);
   }
 
   #isStalled({ source, activeAtMs }: Current<"attached">, seen: ServerObservation): boolean {
@@ -202,11 +203,12 @@ export class Tracker {
         stage.plan = await this.#plan(access, action, stage.end).catch((error: unknown) =>
           waiting(`could not compare WAL with ${action.source?.name ?? "the upstream"}: ${describeError(error)}`),
         );
-        if (wantsCopy && stage.plan.kind === "wait") rejoiner.cancelRebuild();
+        if (wantsCopy && stage.plan.kind === "wait") rejoiner.cancelRebuild(stage.plan.why);
         stage.askAtMs = this.#options.clock.now() + retryMs;
       });
     }
     if (plan.kind === "follow") return this.#attach(access, action, plan.source, stage.end);
+    if (plan.kind === "lead") return this.#takeOver(action, plan.why);
     this.#hasDiverged = plan.kind === "rejoin" ? plan.action.unpromotedOn === undefined : plan.hasDiverged;
     if (plan.kind === "rejoin") {
       this.#announce(plan.action.text);
@@ -214,6 +216,14 @@ export class Tracker {
     }
     this.#report(action.source === null && !this.#options.state().standby?.upstream.dsn ? null : plan.why);
     if (this.#restoreCommand(action) !== null) await this.#attach(access, action, null, stage.end);
+  }
+
+  async #takeOver({ token: from }: Track, why: string): Promise<void> {
+    const { state, selfId: node, selfName, submit } = this.#options;
+    this.#hasDiverged = false;
+    this.#report(why);
+    if (state().paused || !isElectable(memberById(state(), node))) return;
+    await submit({ type: "standbyLeader", from, node, text: `Node ${selfName} is the standby leader because ${why}.` });
   }
 
   #plan(access: UpstreamAccess, { token, source }: Track, end: WalPoint | null): Promise<Plan> {

@@ -231,13 +231,21 @@ function unwrap(line: string, where: string): unknown {
   throw new CliError(code, message, hint, refusalExitCode(code));
 }
 
+const temporaryRefusals: ReadonlySet<string> = new Set([
+  "starting",
+  "in-progress",
+  "no-leader",
+  "lost",
+  "timeout",
+  "no-primary",
+  "replaying",
+  "upstream-silent",
+  "internal",
+]);
+
 /** Returns 1 for temporary conditions and 2 for those that need an operator. */
 export function refusalExitCode(code: string): 1 | 2 {
-  return ["starting", "in-progress", "no-leader", "lost", "timeout", "no-primary", "replaying", "internal"].includes(
-    code,
-  )
-    ? 1
-    : 2;
+  return temporaryRefusals.has(code) ? 1 : 2;
 }
 
 export function misunderstood(where: string, why: string): CliError {

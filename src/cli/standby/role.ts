@@ -86,7 +86,7 @@ async function changeRole(agent: AgentClient, flags: RoleFlags, terminal: Termin
   const format = parseFormat(flags.format ?? "pretty");
   const before = await readView(agent);
   const call = (more: object) =>
-    callWhenReplayed(agent, request.command, { ...request.args, ...more }, flags.timeout * 1000);
+    callWhenReady(agent, request.command, { ...request.args, ...more }, flags.timeout * 1000);
   const show = (change: RoleChange, view: NodeView, text: string) => {
     const data = resultData(change, view, flags.dryRun === true);
     terminal.print(formatted(format, { ...data, warnings: change.warnings }, [Object.keys(data), [data]], () => text));
@@ -124,8 +124,8 @@ function resultData(
   };
 }
 
-/** Repeats a promotion that was refused only because the upstream's last WAL is still being replayed. */
-async function callWhenReplayed(
+/** Repeats a promotion while the upstream's last WAL is being replayed, or its agent is restarting. */
+async function callWhenReady(
   agent: AgentClient,
   command: string,
   args: Request["args"],
@@ -135,7 +135,8 @@ async function callWhenReplayed(
     try {
       return (await agent.call(command, args)) as RoleChange;
     } catch (error) {
-      if (!(error instanceof CliError) || error.code !== "replaying" || performance.now() >= untilMs) throw error;
+      const isTemporary = error instanceof CliError && ["replaying", "upstream-silent"].includes(error.code);
+      if (!isTemporary || performance.now() >= untilMs) throw error;
     }
   }
 }

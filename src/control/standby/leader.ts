@@ -13,6 +13,8 @@ type Input = Pick<LeaderInput, "state" | "gossip" | "now">;
 
 /** Covers the start of a server after a rewind or copy. */
 const afterRejoinMs = 30_000;
+/** How long a new leader has to compare its WAL with the upstream's and connect. */
+const connectMs = 10_000;
 const walSlackBytes = 16 * 1024 * 1024;
 
 function recentGossip({ state, gossip, now }: Input, id: NodeId | null | undefined): Gossip | undefined {
@@ -48,7 +50,8 @@ export function mostAdvanced(input: Input, except: NodeId | null = null): Member
 
 /**
  * The node to promote if the operator names none. A higher timeline need not be newer: it may be this cluster's own,
- * which a forced demotion discarded. So `conflict` lists the positions if they are on different timelines.
+ * which a forced demotion discarded, and may even have the upstream's number. So `conflict` lists the positions if they are
+ * on different timelines or a node has diverged from the leader.
  *
  * @param handedOverOn the timeline on which the upstream has handed over, if it has
  */
@@ -59,14 +62,17 @@ export function defaultCandidate(
   const all = rankCandidates(input);
   const matching = all.filter(({ end }) => end.timeline === handedOverOn);
   const ranked = matching.length > 0 ? matching : all;
-  const [first] = ranked;
+  const agreeing = ranked.filter(({ member }) => recentGossip(input, member.id)?.diverged !== true);
+  const first = agreeing[0] ?? ranked[0];
+  const hasOneHistory =
+    agreeing.length === ranked.length && ranked.every(({ end }) => end.timeline === first?.end.timeline);
   const leader = ranked.find(({ member }) => member.id === input.state.standby?.leader);
   // A node that streams from the leader can only appear to be ahead of it.
   const isFollower = recentGossip(input, first?.member.id)?.state === "streaming";
   const positions = ranked.map(({ member, end }) => `${member.name} is at ${end.lsn} on timeline ${end.timeline}`);
   return {
     best: ((isFollower && leader) || first)?.member,
-    conflict: ranked.every(({ end }) => end.timeline === first?.end.timeline) ? null : positions.join(", "),
+    conflict: hasOneHistory ? null : positions.join(", "),
   };
 }
 
@@ -88,7 +94,8 @@ function whyReplaced(input: LeaderInput): string | null {
   if (end === null) return `the server of ${name} is not running`;
   // A leader on an abandoned timeline cannot be rewound while the upstream has no primary.
   const newest = walEndOf(input, mostAdvanced(input)?.id ?? id)?.timeline ?? 0;
-  return said.state !== "streaming" && newest > end.timeline ? `${name} is on an older timeline` : null;
+  const isStuck = said.state !== "streaming" && now - phaseSinceMs > connectMs;
+  return isStuck && newest > end.timeline ? `${name} is on an older timeline` : null;
 }
 
 /**

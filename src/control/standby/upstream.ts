@@ -4,7 +4,7 @@ import type { HeardGossip } from "../heard.js";
 import { compareLsn } from "../lsn.js";
 import { isElectable } from "../membership.js";
 import { tokensEqual } from "../token.js";
-import type { ControlState, HandedOver, Lsn, Token } from "../types.js";
+import type { ControlState, HandedOver, Lsn, Member, Token } from "../types.js";
 import { comparePoints, isOnHistory, type WalHistory, type WalPoint } from "./history.js";
 
 /** The result of `pg_replica.cluster_role()`. Any role with pg_monitor can read it, so it holds no secret. */
@@ -23,6 +23,8 @@ export interface RemoteRole {
   readonly inRecovery: boolean;
   /** Null unless the server runs pg_replica 0.3.0 or later and its agent has answered. */
   readonly cluster: ClusterRole | null;
+  /** True if the server runs pg_replica, but its agent did not answer. */
+  readonly isAgentSilent?: boolean;
 }
 
 export interface RemoteServer extends RemoteRole {
@@ -73,11 +75,21 @@ export function chooseSource(state: ControlState, servers: readonly RemoteServer
     .sort((a, b) => Number(b.isWritable) - Number(a.isWritable) || comparePoints(b.history, a.history))[0];
 }
 
+/** True if a node at `point` lacks WAL that this cluster wrote before it handed over, and that no successor has continued. */
+export function lacksOwnLastWal({ standby }: ControlState, point: WalPoint): boolean {
+  return standby?.handedOver !== undefined && comparePoints(point, standby.handedOver) < 0;
+}
+
 /** After this long, a silent node no longer holds back the upstream's WAL. */
 const silentLimitMs = 300_000;
 
+/** Maintenance is temporary, and a leader keeps its role whatever its tags if no other node can take it. */
+function mayLead({ standby }: ControlState, { maintenance: _, ...member }: Member): boolean {
+  return member.id === standby?.leader || isElectable(member);
+}
+
 /**
- * The position to which the slot on the upstream may advance: that of the last node that could become the standby leader.
+ * The position to which the slot on the upstream may advance: that of the last node that is or could become the standby leader.
  * Streaming through the slot would move it to the leader's own position, past WAL that a successor needs. Returns null while
  * such a node has not reported or needs a rewind.
  *
@@ -89,7 +101,7 @@ export function slotPosition(
   listeningForMs: Millis,
 ): Lsn | null {
   let position = source.lsn;
-  for (const { id } of input.state.members.filter(isElectable)) {
+  for (const { id } of input.state.members.filter((member) => mayLead(input.state, member))) {
     const heard = input.gossip.get(id);
     const { timeline = null, replayLsn: lsn = null } = heard?.gossip ?? {};
     const silentMs = heard?.positionAtMs === undefined ? listeningForMs : input.now - heard.positionAtMs;
@@ -107,11 +119,12 @@ export interface Replayed extends WalPoint {
 
 /**
  * `proven`: the upstream's log has handed over to this cluster, so it grants no more leases, and the node has all its WAL.
- * `writable`: a second primary would split the database. `unproven`: only an operator can decide.
+ * `writable`: a second primary would split the database. `replaying` and `upstream-silent` are temporary. `unproven`: only an
+ * operator can decide.
  */
 export type PromotionProof =
   | { readonly kind: "proven"; readonly from: string; readonly slot: string }
-  | { readonly kind: "writable" | "replaying" | "unproven"; readonly why: string };
+  | { readonly kind: "writable" | "replaying" | "upstream-silent" | "unproven"; readonly why: string };
 
 /** The handovers to `clusterId` that these servers report, each with the cluster that made it. */
 export function handoversTo(clusterId: string, servers: readonly RemoteRole[]): Array<HandedOver & { from: string }> {
@@ -133,6 +146,11 @@ export function judgePromotion(clusterId: string, own: Replayed, servers: readon
   const [open] = offers.filter((offer) => comparePoints(own, offer) < 0);
   if (open !== undefined) {
     return { kind: "replaying", why: `WAL is replayed up to ${own.lsn}, but the upstream stopped at ${open.lsn}` };
+  }
+  // The demoted primary's agent is replaced when its server restarts, which is just when the promotion is due.
+  const silent = servers.find(({ isAgentSilent }) => isAgentSilent);
+  if (silent !== undefined && servers.every(({ cluster }) => cluster?.role !== "standby")) {
+    return { kind: "upstream-silent", why: `the upstream's agent at ${silent.name} does not answer` };
   }
   const why =
     servers.length === 0 ? "the upstream cannot be asked" : "the upstream has not handed over to this cluster";

@@ -114,6 +114,9 @@ function readRole(client: pg.Client): Promise<ClusterRole | null> {
   );
 }
 
+/** The errors of a server that lacks the schema, the function, the privilege or the library. */
+const withoutRole: ReadonlySet<string> = new Set(["3F000", "42883", "42501", "55000", "58P01"]);
+
 /** Needs one statement if the server runs pg_replica, because clients are waiting during a planned promotion. */
 export function askRole(dsn: string): Promise<RemoteRole> {
   return withConnection(dsn, remoteOptions, async (client) => {
@@ -122,8 +125,13 @@ export function askRole(dsn: string): Promise<RemoteRole> {
         client,
         `SELECT pg_is_in_recovery() AS recovery, ${role} AS cluster`,
       );
-    const { recovery, cluster } = await ask(roleSql).catch(() => ask("NULL"));
-    return { name: serverName(dsn), inRecovery: recovery, cluster: cluster === null ? null : checkRole(cluster, "") };
+    let isAgentSilent = false;
+    const { recovery, cluster } = await ask(roleSql).catch((error: pg.DatabaseError) => {
+      isAgentSilent = !withoutRole.has(error.code ?? "");
+      return ask("NULL");
+    });
+    const role = cluster === null ? null : checkRole(cluster, "");
+    return { name: serverName(dsn), inRecovery: recovery, cluster: role, isAgentSilent };
   });
 }
 

@@ -13,6 +13,7 @@ import { ownMarker, withOrigin } from "../../../../src/control/standby/origin.js
 import {
   chooseSource,
   judgePromotion,
+  lacksOwnLastWal,
   type RemoteServer,
   slotPosition,
 } from "../../../../src/control/standby/upstream.js";
@@ -234,8 +235,8 @@ describe("comparing histories", () => {
 });
 
 describe("the standby leader", () => {
-  const decide = (said: Map<number, Heard>, cluster = standbyCluster()) => {
-    const action = decideLeader({ ...leaderInput(cluster.state), now: 10_000, phaseSinceMs: 0, gossip: said });
+  const decide = (said: Map<number, Heard>, cluster = standbyCluster(), phaseSinceMs = -10_000) => {
+    const action = decideLeader({ ...leaderInput(cluster.state), now: 10_000, phaseSinceMs, gossip: said });
     return action.type === "propose" && action.command.type === "standbyLeader" ? action.command.node : null;
   };
 
@@ -251,6 +252,11 @@ describe("the standby leader", () => {
     assert.equal(decide(heard({ replayLsn: "0/3" }, newer)), null);
   });
 
+  test("has time to connect before it yields to a newer timeline", () => {
+    const said = heard({ replayLsn: "0/3", state: "in recovery" }, { replayLsn: "0/2", timeline: 2 });
+    assert.equal(decide(said, standbyCluster(), 9000), null);
+  });
+
   test("is promoted rather than a node on a discarded timeline, or else the operator must choose", () => {
     const choose = (said: Map<number, Heard>, handedOverOn: number | null) => {
       const { best, conflict } = defaultCandidate(
@@ -262,6 +268,9 @@ describe("the standby leader", () => {
     const said = heard({ replayLsn: "0/300", timeline: 3 }, { replayLsn: "0/50", timeline: 4, state: "in recovery" });
     assert.deepEqual(choose(said, 3), [1, null]);
     assert.match(String(choose(said, null)[1]), /0\/50 on timeline 4, .* 0\/300 on timeline 3/);
+    const sameNumber = heard({ replayLsn: "0/300" }, { replayLsn: "0/400", state: "in recovery", diverged: true });
+    assert.equal(choose(sameNumber, 1)[0], 1);
+    assert.match(String(choose(sameNumber, null)[1]), /0\/400 on timeline 1, .* 0\/300 on timeline 1/);
     assert.deepEqual(choose(heard({ replayLsn: "0/300" }, { replayLsn: "0/308" }), null), [1, null]);
     assert.deepEqual(choose(heard(null, { replayLsn: "0/300" }, { replayLsn: "0/308" }), null), [3, null]);
   });
@@ -305,6 +314,17 @@ describe("the standby leader", () => {
     assert.equal(at(heard(leader, { replayLsn: "0/600" }, leader)), null);
     assert.deepEqual([at(heard(leader, null, leader)), at(heard(leader, null, leader), 400_000)], [null, "0/800"]);
   });
+
+  test("keeps the upstream's slot for itself whatever its tags, and for nodes in maintenance", () => {
+    const { state } = standbyCluster();
+    const at = (change: object) => {
+      const members = state.members.map((member) => ({ ...member, ...change }));
+      const said = heard({ replayLsn: "0/400" }, { replayLsn: "0/300" }, { replayLsn: "0/400" });
+      return slotPosition({ state: { ...state, members }, gossip: said, now: 10_000 }, history(1, "0/900"), 0);
+    };
+    assert.equal(at({ maintenance: {} }), "0/300");
+    assert.equal(at({ tags: { nofailover: true } }), "0/400");
+  });
 });
 
 describe("a planned promotion", () => {
@@ -330,6 +350,22 @@ describe("a planned promotion", () => {
       judgePromotion("west", level, [demoted(), { name: "b", inRecovery: false, cluster: null }]).kind,
       "writable",
     );
+  });
+
+  test("waits for an agent that is restarting, unless another one has answered", () => {
+    const silent = { name: "b", inRecovery: true, cluster: null, isAgentSilent: true };
+    const judge = (...servers: Parameters<typeof judgePromotion>[2]) => judgePromotion("west", level, servers).kind;
+    assert.equal(judge(silent), "upstream-silent");
+    assert.equal(judge({ ...silent, isAgentSilent: false }), "unproven");
+    assert.equal(judge(silent, demoted()), "proven");
+    assert.equal(judge(silent, demoted({ to: "north" })), "unproven");
+  });
+
+  test("keeps its WAL safe from a reinit until the standby leader has it", () => {
+    const { state } = standbyCluster();
+    const lacks = (timeline: number, lsn: string) =>
+      lacksOwnLastWal({ ...state, standby: { ...state.standby!, handedOver } }, { timeline, lsn });
+    assert.deepEqual([lacks(2, "0/2FF"), lacks(2, "0/300"), lacks(3, "0/400")], [true, false, false]);
   });
 
   test("cannot use an earlier handover again", () => {
