@@ -165,7 +165,9 @@ export class Network {
 
 function place(name: string, index: number, device: string, holder: ChildProcess | null): Place {
   const number = index + 1;
-  return { name, number, address: `10.77.0.${number}`, hardware: `02:00:00:00:00:0${number}`, device, holder };
+  if (number > 15) throw new Error("bad-link.c supports at most 14 hosts");
+  const hardware = `02:00:00:00:00:0${number.toString(16)}`;
+  return { name, number, address: `10.77.0.${number}`, hardware, device, holder };
 }
 
 function worst(qualities: readonly Quality[]): Quality | null {
