@@ -35,7 +35,7 @@ ${table([
   row("Two clusters of three nodes swap roles, and swap back", swap),
 ])}
 
-The swaps needed ${swap.rewinds} rewinds and ${swap.fullCopies} full copies. A commit that waits for the second site takes ${latency.ratio} times as long as with
+The swaps needed ${swap.rewinds} rewinds and ${swap.fullCopies} full copies. A commit that waits for the second site takes ${latency.ratio.toFixed(2)} times as long as with
 stock synchronous replication.
 
 \`${command}\`, ${measuredOn}; ${describeMachine(result)}`;

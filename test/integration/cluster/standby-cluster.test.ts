@@ -49,8 +49,10 @@ scenario(
       assert.equal((await changeRole(east, "a", ...demote, "--dry-run")).role, "primary");
       await ask(east, "a", "INSERT INTO t VALUES ('3')");
       assert.equal((await changeRole(east, "a", ...demote)).role, "standby");
-      // The only node that can prove the handover is restarting.
-      await waitForValue(east, "SELECT pg_replica.cluster_role() ->> 'role'", "standby");
+      // The only node that can prove the handover restarts, and its agent is then away for a moment.
+      await waitForValue(east, "SELECT pg_is_in_recovery() AND pg_replica.cluster_role() ->> 'role' = 'standby'", true);
+      const agentPid = east.node("a").agentPid();
+      if (agentPid) process.kill(agentPid, "SIGKILL");
       const promoted = await changeRole(west, "y", "promote-cluster");
       assert.deepEqual([promoted.role, promoted.lossless, promoted.node], ["primary", true, "x"]);
       await ask(west, "x", "INSERT INTO t VALUES ('4')");
