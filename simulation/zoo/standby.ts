@@ -90,4 +90,20 @@ export const standby: readonly Mutant[] = [
     { "if (compareLsn(lsn, position) < 0) position = lsn;": "" },
     { ...under({}), ...lagging },
   ),
+  bug(
+    "standby-slot-ignores-maintenance",
+    "5f",
+    "The upstream's slot advances past WAL that a node in maintenance needs.",
+    upstream,
+    { "{ maintenance: _, ...member }": "member" },
+    { ...under({}), ...lagging, nodeMaintenanceEveryMs: leaseMs },
+  ),
+  bug(
+    "standby-reinit-destroys-handover",
+    "5f",
+    "A reinit replaces the only copy of a demoted cluster's last WAL.",
+    upstream,
+    { "comparePoints(point, standby.handedOver) < 0": "false" },
+    { ...under({ startsAsStandby: false, swapEvery: 1 }), ...lagging, reinitEveryMs: leaseMs / 4 },
+  ),
 ];
