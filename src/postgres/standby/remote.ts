@@ -115,7 +115,7 @@ function readRole(client: pg.Client): Promise<ClusterRole | null> {
 }
 
 /** The errors of a server that lacks the schema, the function, the privilege or the library. */
-const withoutRole: ReadonlySet<string> = new Set(["3F000", "42883", "42501", "55000", "58P01"]);
+const withoutRole: ReadonlySet<string> = new Set(["3F000", "42883", "42501", "58P01"]);
 
 /** Needs one statement if the server runs pg_replica, because clients are waiting during a planned promotion. */
 export function askRole(dsn: string): Promise<RemoteRole> {
