@@ -158,8 +158,8 @@ async function promoteCluster(node: StandbyNode, context: CommandContext, args: 
       throw new CommandError("replaying", proof.why, 'Try again, or see "pg_replica doctor".');
     const hint =
       'Run "pg_replica demote-cluster" on the upstream. If it is lost, make sure that it stays down and add --allow-data-loss.';
-    const code = proof.kind === "upstream-silent" ? proof.kind : "not-fenced";
-    throw new CommandError(code, [proof.why, ...failures].join("; "), hint);
+    if (proof.kind === "upstream-silent") throw new CommandError("upstream-silent", proof.why, hint);
+    throw new CommandError("not-fenced", [proof.why, ...failures].join("; "), hint);
   }
   const end = walEndOf({ state, gossip: node.gossip, now: context.clock.now() }, candidate.id)?.lsn ?? lsn;
   const offered = handoversTo(state.clusterId, servers)[0]?.lsn;
