@@ -13,7 +13,7 @@ say "dependencies: licences, SBOM, known vulnerabilities"
 scripts/audit.sh
 say "extension: clean build with warnings as errors"
 make -s -C extension PG_CONFIG="$PG_CONFIG" clean
-make -s -C extension PG_CONFIG="$PG_CONFIG" COPT=-Werror
+make -s -j"$(nproc)" -C extension PG_CONFIG="$PG_CONFIG" COPT=-Werror
 
 # Nothing is downloaded after this point, and the variable would make each of thousands of Node.js processes load all
 # root certificates.

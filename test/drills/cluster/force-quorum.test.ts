@@ -8,9 +8,15 @@ import { type DemoCluster, serverAccount } from "../../../src/cli/demo/demo-clus
 import { decodeState } from "../../../src/control/index.js";
 import { openRaftStorage, readMeta } from "../../../src/storage/index.js";
 import type { Meta } from "../../../src/storage/types.js";
-import { expectIdentical, expectOneWriterAtATime, expectRows, names, standing } from "./checks.js";
-import { command } from "./commands.js";
-import { useCluster } from "./scenario.js";
+import {
+  expectIdentical,
+  expectOneWriterAtATime,
+  expectRows,
+  names,
+  standing,
+} from "../../integration/cluster/checks.js";
+import { command } from "../../integration/cluster/commands.js";
+import { useCluster } from "../../integration/cluster/scenario.js";
 
 const { underLoad } = useCluster();
 

@@ -8,12 +8,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { createDemoCluster, type DemoCluster, type DemoNode } from "../../../src/cli/demo/demo-cluster.js";
-import { listing } from "../bad-input/node.js";
-import { own, run } from "../prepare/servers.js";
-import { ask, expectIdentical } from "./checks.js";
-import { command } from "./commands.js";
-import { failoverTimeoutMs } from "./scenario.js";
-import { fillUnlogged, unloggedRows } from "./unlogged.js";
+import { listing } from "../../integration/bad-input/node.js";
+import { ask, expectIdentical } from "../../integration/cluster/checks.js";
+import { command } from "../../integration/cluster/commands.js";
+import { failoverTimeoutMs } from "../../integration/cluster/scenario.js";
+import { fillUnlogged, unloggedRows } from "../../integration/cluster/unlogged.js";
+import { own, run } from "../../integration/prepare/servers.js";
 
 const role = "replicator";
 let made: DemoCluster | null = null;

@@ -1,10 +1,10 @@
 // One node in an operator's hands: nobody promotes it, whatever happens to the others and to itself, until that is ended.
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { ask, expectOnePromotion, names, settle, standing } from "./checks.js";
-import { pgReplica } from "./commands.js";
-import { useCluster } from "./scenario.js";
-import { tag } from "./settings.js";
+import { ask, expectOnePromotion, names, settle, standing } from "../../integration/cluster/checks.js";
+import { pgReplica } from "../../integration/cluster/commands.js";
+import { useCluster } from "../../integration/cluster/scenario.js";
+import { tag } from "../../integration/cluster/settings.js";
 
 const { underLoad } = useCluster();
 const deadlineMs = 30_000;

@@ -1,10 +1,10 @@
 // Quorum mode, and more is lost than it promises to survive: nobody is promoted by itself, it is said who is needed, and an
 // operator's word is the only way out.
 import assert from "node:assert/strict";
-import { ask, names, settle, standing } from "./checks.js";
-import { pgReplica, psql } from "./commands.js";
-import { backendPid, freeze, freezeReceivers } from "./freeze.js";
-import { useCluster } from "./scenario.js";
+import { ask, names, settle, standing } from "../../integration/cluster/checks.js";
+import { pgReplica, psql } from "../../integration/cluster/commands.js";
+import { backendPid, freeze, freezeReceivers } from "../../integration/cluster/freeze.js";
+import { useCluster } from "../../integration/cluster/scenario.js";
 
 const { scenario, underLoad } = useCluster({ settings: { "pg_replica.synchronous": "quorum" } });
 

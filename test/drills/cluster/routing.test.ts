@@ -6,12 +6,12 @@ import { fileURLToPath } from "node:url";
 import pg from "pg";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { freePorts } from "../../../src/cli/demo/free-ports.js";
-import { ask, names, standing } from "./checks.js";
-import { command, pgReplica } from "./commands.js";
-import { startHaproxy } from "./haproxy.js";
-import { startPgbouncer } from "./pgbouncer.js";
-import { useCluster } from "./scenario.js";
-import { configure } from "./settings.js";
+import { ask, names, standing } from "../../integration/cluster/checks.js";
+import { command, pgReplica } from "../../integration/cluster/commands.js";
+import { startHaproxy } from "../../integration/cluster/haproxy.js";
+import { startPgbouncer } from "../../integration/cluster/pgbouncer.js";
+import { useCluster } from "../../integration/cluster/scenario.js";
+import { configure } from "../../integration/cluster/settings.js";
 
 const patroniFile = fileURLToPath(new URL("../../../../packaging/haproxy/haproxy-patroni.cfg", import.meta.url));
 const vipHook = fileURLToPath(new URL("../../../../packaging/hooks/vip", import.meta.url));

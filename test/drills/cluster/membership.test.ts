@@ -3,10 +3,10 @@ import assert from "node:assert/strict";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { ask, expectOneWriterAtATime, expectRows, standing } from "./checks.js";
-import { pgReplica } from "./commands.js";
-import type { Load } from "./load.js";
-import { useCluster } from "./scenario.js";
+import { ask, expectOneWriterAtATime, expectRows, standing } from "../../integration/cluster/checks.js";
+import { pgReplica } from "../../integration/cluster/commands.js";
+import type { Load } from "../../integration/cluster/load.js";
+import { useCluster } from "../../integration/cluster/scenario.js";
 
 const { underLoad } = useCluster({
   names: ["a", "b", "c", "d", "e"],

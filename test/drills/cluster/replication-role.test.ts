@@ -6,9 +6,9 @@ import { readFileSync, writeFileSync } from "node:fs";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { runFailoverRounds } from "../../../src/cli/demo/demo-failover.js";
 import { replicationRoleSql } from "../../../src/postgres/bootstrap/replication-role.js";
-import { ask, expectStreaming, names, settle, standing } from "./checks.js";
-import { pgReplica } from "./commands.js";
-import { useCluster } from "./scenario.js";
+import { ask, expectStreaming, names, settle, standing } from "../../integration/cluster/checks.js";
+import { pgReplica } from "../../integration/cluster/commands.js";
+import { useCluster } from "../../integration/cluster/scenario.js";
 
 const role = "replicator";
 const { underLoad } = useCluster({ replicationUser: role, settings: { log_connections: "on" } });

@@ -3,11 +3,11 @@ import assert from "node:assert/strict";
 import { appendFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { run } from "../prepare/servers.js";
-import { ask, names, type PrimaryStatus, settle, standing } from "./checks.js";
-import { Load } from "./load.js";
-import { useCluster } from "./scenario.js";
-import { configure } from "./settings.js";
+import { ask, names, type PrimaryStatus, settle, standing } from "../../integration/cluster/checks.js";
+import { Load } from "../../integration/cluster/load.js";
+import { useCluster } from "../../integration/cluster/scenario.js";
+import { configure } from "../../integration/cluster/settings.js";
+import { run } from "../../integration/prepare/servers.js";
 
 const { scenario } = useCluster();
 

@@ -16,7 +16,6 @@ import { after, before, it } from "node:test";
 import { withConnection } from "../../../src/postgres/client/connection.js";
 import { runTrialBackup, whyNotCopyable } from "../../../src/postgres/prepare/copy-check.js";
 import { readControlFile } from "../../../src/postgres/server/control-file.js";
-import { signal } from "../../signal.js";
 import {
   bindir,
   caughtUp,
@@ -29,7 +28,8 @@ import {
   startsAndStreams,
   temporaryDirectory,
   until,
-} from "./servers.js";
+} from "../../integration/prepare/servers.js";
+import { signal } from "../../signal.js";
 
 let directory: string;
 let primary: Server;

@@ -17,7 +17,7 @@ import {
   startsAndStreams,
   temporaryDirectory,
   until,
-} from "./servers.js";
+} from "../../integration/prepare/servers.js";
 
 let directory: string;
 let archive: string;

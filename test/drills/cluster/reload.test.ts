@@ -1,9 +1,9 @@
 // Settings that are changed on a cluster that works, by ALTER SYSTEM and a reload.
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { ask, expectOnePromotion, names, settle, standing } from "./checks.js";
-import { pgReplica } from "./commands.js";
-import { failoverTimeoutMs, useCluster } from "./scenario.js";
+import { ask, expectOnePromotion, names, settle, standing } from "../../integration/cluster/checks.js";
+import { pgReplica } from "../../integration/cluster/commands.js";
+import { failoverTimeoutMs, useCluster } from "../../integration/cluster/scenario.js";
 
 const { underLoad } = useCluster();
 

@@ -3,10 +3,10 @@ import assert from "node:assert/strict";
 import { statfsSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
-import { ask, expectOnePromotion, names, settle, standing } from "./checks.js";
-import { freeze, freezeBackends } from "./freeze.js";
-import type { Load } from "./load.js";
-import { useCluster, watchLog } from "./scenario.js";
+import { ask, expectOnePromotion, names, settle, standing } from "../../integration/cluster/checks.js";
+import { freeze, freezeBackends } from "../../integration/cluster/freeze.js";
+import type { Load } from "../../integration/cluster/load.js";
+import { useCluster, watchLog } from "../../integration/cluster/scenario.js";
 
 const { underLoad } = useCluster({ settings: { "pg_replica.unresponsive_timeout": "1500" } });
 

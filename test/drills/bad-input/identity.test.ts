@@ -9,7 +9,7 @@ import { after, before, describe, it } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { createTransport } from "../../../src/transport/index.js";
 import type { Transport } from "../../../src/transport/types.js";
-import { BadNode, freePort, identityOf, listing, startCluster } from "./node.js";
+import { BadNode, freePort, identityOf, listing, startCluster } from "../../integration/bad-input/node.js";
 
 describe("bad input: node identity", () => {
   let cluster: DemoCluster;

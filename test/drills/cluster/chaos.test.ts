@@ -1,4 +1,4 @@
-// A short chaos run as part of every test run.
+// A short chaos run with a fixed seed.
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { test } from "node:test";

@@ -4,9 +4,9 @@ import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { after, test } from "node:test";
 import { promisify } from "node:util";
-import { parseJoinToken } from "../../../src/transport/join-token.js";
-import { bindir, eventually, Machine, tokenIn, withMachines } from "../../lab/machines.js";
-import { Network } from "../../lab/network.js";
+import { parseJoinToken } from "../../src/transport/join-token.js";
+import { bindir, eventually, Machine, tokenIn, withMachines } from "../lab/machines.js";
+import { Network } from "../lab/network.js";
 
 const names = ["db1", "db2", "db3"];
 const password = "the application's password";

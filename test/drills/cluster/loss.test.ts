@@ -1,11 +1,18 @@
 // Asynchronous mode: what a failover loses is told when it happens, and exactly when the old primary is back.
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { leaveBehind } from "./behind.js";
-import { ask, expectOnePromotion, expectSameAnswer, names, settle, standing } from "./checks.js";
-import { pgReplica } from "./commands.js";
-import { useCluster } from "./scenario.js";
-import { takeSnapshot } from "./snapshot.js";
+import { leaveBehind } from "../../integration/cluster/behind.js";
+import {
+  ask,
+  expectOnePromotion,
+  expectSameAnswer,
+  names,
+  settle,
+  standing,
+} from "../../integration/cluster/checks.js";
+import { pgReplica } from "../../integration/cluster/commands.js";
+import { useCluster } from "../../integration/cluster/scenario.js";
+import { takeSnapshot } from "../../integration/cluster/snapshot.js";
 
 /** Its transactions would be counted among the lost ones. */
 const withoutAutovacuum = ["--set", "autovacuum=off"];
