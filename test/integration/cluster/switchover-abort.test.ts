@@ -111,17 +111,18 @@ underLoad("a candidate whose hook refuses is passed over, and writes go on", asy
   const { primary, candidate } = await candidateOf(cluster);
   const log = await watchLog(cluster, candidate);
   await configure(cluster, [candidate], { "pg_replica.pre_promote": "false" });
-  const sinceMs = performance.now();
+  const bystander = names(cluster).find((name) => name !== primary && name !== candidate) as string;
   await ask(cluster, primary, `SELECT pg_replica.failover('${candidate}')`);
-  await load.waitForClient(sinceMs + 1, candidate, 50);
-  const after = await standing(cluster);
-  assert.notEqual(after.primary, candidate);
-  const rows = await ask<{ description: string }>(
-    cluster,
-    after.primary,
-    "SELECT description FROM pg_replica.history() WHERE kind = 'release'",
+  // The old primary takes writes until the candidate has caught up, so they do not show that the switchover has begun.
+  const refusals =
+    "SELECT FROM pg_replica.history() WHERE kind = 'release' AND description ~ 'pre_promote hook refused'";
+  await cluster.waitFor(
+    "the candidate to release its lease",
+    async () => (await ask(cluster, bystander, refusals)).length > 0,
+    60_000,
   );
-  assert(rows.some(({ description }) => /pre_promote hook refused/.test(description)));
+  await load.waitForClient(performance.now(), candidate);
+  assert.notEqual((await standing(cluster)).primary, candidate);
   // It is restarted once: the stopped server shows that it was never promoted.
   await cluster.waitForHealthy();
   assert.match(await log(), /this server was never promoted/);
