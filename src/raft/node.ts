@@ -214,9 +214,8 @@ function tickLeader(s: NodeState): void {
 }
 
 /** A leader with a stalled write waits longer: if the storage is shared, no election could follow until it recovers (R28). */
-function quorumTimeoutMs({ inFlight, inFlightSinceMs, now, options }: NodeState): Millis {
-  const isStalled = inFlight !== null && now - inFlightSinceMs >= options.heartbeatIntervalMs;
-  return (isStalled ? 3 : 1) * options.electionTimeoutMs;
+function quorumTimeoutMs(s: NodeState): Millis {
+  return (s.isWriteStalled() ? 3 : 1) * s.options.electionTimeoutMs;
 }
 
 /** How long the outstanding write has kept this leader from applying a committed entry. */

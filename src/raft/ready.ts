@@ -67,8 +67,7 @@ export function takeReady(s: NodeState): Ready {
  * overtake a write that leaves the term alone. Fast writes are waited for, because that batches proposals.
  */
 export function takeUnblocked(s: NodeState): Unblocked | null {
-  if (s.inFlight === null || s.inFlight.changesVote) return null;
-  if (s.now - s.inFlightSinceMs < s.options.heartbeatIntervalMs) return null;
+  if (!s.isWriteStalled() || s.inFlight?.changesVote) return null;
   sendDueAppends(s);
   const messages = s.messages.filter((message) => !isVoteRequest(message));
   const readStates = s.readStates.filter(({ index }) => index <= s.log.applied);

@@ -166,6 +166,11 @@ export class NodeState {
     return this.role === "leader" && this.log.commit >= this.termStartIndex;
   }
 
+  /** True if the Ready in flight has been outstanding for a heartbeat interval. */
+  isWriteStalled(): boolean {
+    return this.inFlight !== null && this.now - this.inFlightSinceMs >= this.options.heartbeatIntervalMs;
+  }
+
   /**
    * Returns true if this node may campaign (R26). It must be a voter in its latest configuration or, if that is not
    * known to be committed, in the committed one, because the latest may never have reached any other node.
