@@ -56,8 +56,11 @@ export type LeaderAction =
   | { readonly type: "propose"; readonly command: CommandBody; readonly next?: CommandBody }
   | { readonly type: "confChange"; readonly change: ConfChange; readonly text: string }
   | { readonly type: "transfer"; readonly to: NodeId; readonly text: string }
-  /** Nothing to do now; `text` says what is being waited for (empty in the steady state). */
-  | { readonly type: "wait"; readonly text: string };
+  /**
+   * `text` says what is being waited for, and is empty in the steady state. A routine wait follows every commit and normally
+   * ends within a millisecond, so it is not logged.
+   */
+  | { readonly type: "wait"; readonly text: string; readonly isRoutine?: true };
 
 export interface NodeInput {
   readonly now: Millis;

@@ -243,11 +243,10 @@ export const failoverTable: readonly FailoverRow[] = [
   },
 ];
 
-/** This wait follows every commit, and normally ends within a millisecond. */
-export const applyingLog = "waiting for the Raft leader to apply its log";
-
 export function decideLeader(input: LeaderInput): LeaderAction {
-  if (!input.raft.termCommitted) return wait(applyingLog);
+  if (!input.raft.termCommitted) {
+    return { type: "wait", text: "waiting for the Raft leader to apply its log", isRoutine: true };
+  }
   if (input.state.clusterId === "") return wait("waiting for the cluster to be bootstrapped");
   if (input.state.standby !== undefined) {
     return electStandbyLeader(input) ?? membershipChange(input) ?? wait(whyNoStandbyLeader(input));

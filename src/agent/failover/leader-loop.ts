@@ -9,7 +9,6 @@ import type { LeaderAction, LeaderInput } from "../../control/decisions.js";
 import { reportedProgress } from "../../control/handover.js";
 import {
   applyCommand,
-  applyingLog,
   decideLeader,
   LeaseGrantor,
   noneUnsynced,
@@ -231,7 +230,8 @@ export class LeaderLoop {
     const action = decideLeader(input);
     switch (action.type) {
       case "wait":
-        this.#waitFor(action.text);
+        if (action.isRoutine) this.#waitingFor = action.text;
+        else this.#waitFor(action.text);
         return;
       case "transfer":
         // A transfer blocks no client, however long it takes, but commits may be waiting for standbys.
@@ -256,7 +256,7 @@ export class LeaderLoop {
     if (text === "") this.#loggedWaits.clear();
     // A countdown does not make a new cause.
     const cause = text.replace(/\d+ ms/g, "");
-    if (text === "" || text === applyingLog || this.#loggedWaits.has(cause)) return;
+    if (text === "" || this.#loggedWaits.has(cause)) return;
     this.#loggedWaits.add(cause);
     this.#options.log.info(text);
   }
