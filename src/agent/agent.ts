@@ -302,13 +302,11 @@ export class Agent implements Owner {
     }
     if (command === "pooler") return components.poolers.poll(args);
     if (changingCommands.has(command)) await waitForStartup(components);
-    // The stored log may end before this cluster's demotion.
-    if (command === "clusterRole" && components.peerStatus.isNew && !components.readBarrier.caughtUp)
-      throw new CommandError("starting", "this node has not caught up with its cluster yet", "Try again.");
     const context: CommandContext = {
       clock: components.clock,
       view: () => this.view(),
       state: () => components.driver.state,
+      isCatchingUp: () => components.peerStatus.isNew && !components.readBarrier.caughtUp,
       primaryHealthy: () => isPrimaryHealthy(components),
       primaryStranded: () =>
         isPrimaryStranded(

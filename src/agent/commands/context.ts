@@ -22,6 +22,8 @@ export interface CommandContext {
   readonly clock: Clock;
   readonly view: () => NodeView;
   readonly state: () => ControlState;
+  /** True after the agent's start until its log is known to be current, for at most one lease. */
+  readonly isCatchingUp: () => boolean;
   /**
    * True if the current holder is known to renew its lease. Waits up to one lease if it is alive but has not reported
    * that.
@@ -146,4 +148,9 @@ export function requireDispensable(state: ControlState, { id, name }: Member): v
   if (rule === null) return;
   const hint = `Add a standby that does, or run "pg_replica config unset ${rule}".`;
   throw new CommandError("not-ready", `commits need node "${name}": no other standby satisfies ${rule}`, hint);
+}
+
+export function requireCaughtUp(context: CommandContext): void {
+  if (!context.isCatchingUp()) return;
+  throw new CommandError("starting", "this node has not caught up with its cluster yet", "Try again.");
 }

@@ -9,7 +9,15 @@ import { historyRow } from "../api/history-row.js";
 import { CommandError } from "../errors.js";
 import { clusterRole } from "../standby/view.js";
 import { privilegedCommands } from "./authority.js";
-import { type Args, accepted, type CommandContext, requireCandidate, resolveTarget, targetName } from "./context.js";
+import {
+  type Args,
+  accepted,
+  type CommandContext,
+  requireCandidate,
+  requireCaughtUp,
+  resolveTarget,
+  targetName,
+} from "./context.js";
 import { dryRun } from "./dry-run.js";
 import { setMaintenance } from "./maintenance.js";
 import { nodeView, reinitNode } from "./node.js";
@@ -41,6 +49,8 @@ export async function handleCommand(context: CommandContext, command: string, ar
     case "view":
       return context.view();
     case "clusterRole":
+      // The stored log may end before this cluster's demotion.
+      requireCaughtUp(context);
       return clusterRole(context.view());
     case "history":
       return context.view().history.map(historyRow);

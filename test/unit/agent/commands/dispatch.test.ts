@@ -73,6 +73,7 @@ function context(options: {
       clock: systemClock,
       view: () => ({ members: [] }) as unknown as NodeView,
       state: () => options.state ?? state(),
+      isCatchingUp: () => false,
       primaryHealthy: async () => options.healthy ?? true,
       primaryStranded: async () => options.stranded ?? false,
       voters: () => [1, 2, 3],
@@ -95,6 +96,14 @@ function context(options: {
     },
   };
 }
+
+test("a node reports its cluster's role only once its log is current", async () => {
+  const current = { ...context({}).context, view: primaryView };
+  assert.equal(((await handleCommand(current, "clusterRole", {})) as { role: string }).role, "primary");
+  await assert.rejects(handleCommand({ ...current, isCatchingUp: () => true }, "clusterRole", {}), {
+    code: "starting",
+  });
+});
 
 test("a dry run gives the real command's refusal and has no effect", async () => {
   const attempt = async (args: Record<string, unknown>, changes: Partial<CommandContext> = {}) => {
