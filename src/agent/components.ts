@@ -249,12 +249,13 @@ export class Components implements NodeContext {
     const { lease, reconciler, peerStatus } = this;
     const { pointedAt, promotedUnder } = this.nodeState;
     const seen = reconciler.observation;
-    const wasStandby = compareTokens(parseToken(pointedAt), parseToken(promotedUnder)) > 0;
     this.hooks.observe({
       lease:
         lease.token !== null && lease.live && !reconciler.serverGone ? { token: lease.token, open: lease.open } : null,
-      inRecovery: seen?.inRecovery === true,
-      isRolePending: !reconciler.serverGone && (peerStatus.isNew || (wasStandby && seen?.inRecovery !== false)),
+      inRecovery: seen?.inRecovery ?? null,
+      isServerGone: reconciler.serverGone,
+      isAgentNew: peerStatus.isNew,
+      wasStandby: () => compareTokens(parseToken(pointedAt), parseToken(promotedUnder)) > 0,
       lastToken: () =>
         newerToken(newerToken(parseToken(pointedAt), parseToken(promotedUnder)), seen?.markerToken ?? null),
     });

@@ -30,10 +30,13 @@ export type PrePromoteResult =
 export interface ServerCondition {
   /** Null unless the server is running and this agent holds a live lease. */
   readonly lease: { readonly token: Token; readonly open: boolean } | null;
-  /** False if unknown. */
-  readonly inRecovery: boolean;
-  /** True while the previous agent's lease could still be running, or a standby's server has not answered yet. */
-  readonly isRolePending: boolean;
+  /** Null until the server has answered. */
+  readonly inRecovery: boolean | null;
+  readonly isServerGone: boolean;
+  /** True while the previous agent's lease could still be running. */
+  readonly isAgentNew: boolean;
+  /** True if this node has followed a primary since it was last promoted. */
+  readonly wasStandby: () => boolean;
   /** The newest promotion that this node has followed or performed. */
   readonly lastToken: () => Token | null;
 }
@@ -91,14 +94,15 @@ export class Hooks {
   }
 
   /** Called on every tick. The role is derived from the server's condition, however the server got there. */
-  observe({ lease, inRecovery, isRolePending, lastToken }: ServerCondition): void {
+  observe(condition: ServerCondition): void {
+    const { lease, inRecovery, lastToken } = condition;
     // A fencing script that outlived the lease could hit the next primary.
     if (lease === null) this.#runningPrePromote?.abort();
     const last = this.#announced;
     if (lease?.open) this.roleChanged("primary", lease.token);
     else if (last?.role === "primary") this.roleChanged("fenced", last.token);
     else if (inRecovery && last?.role !== "standby") this.roleChanged("standby", lastToken() ?? noToken);
-    else if (last === null && !isRolePending) this.roleChanged("fenced", lastToken() ?? noToken);
+    else if (last === null && !isRolePending(condition)) this.roleChanged("fenced", lastToken() ?? noToken);
   }
 
   /** Queues a call of `on_role_change`, unless it would repeat the previous one. */
@@ -119,4 +123,9 @@ export class Hooks {
       if (failure !== null) log.warning(`pg_replica.on_role_change ${failure}`);
     });
   }
+}
+
+/** A new agent may yet renew a primary's lease, and a standby is not fenced merely because its server is slow to answer. */
+function isRolePending({ inRecovery, isServerGone, isAgentNew, wasStandby }: ServerCondition): boolean {
+  return !isServerGone && (isAgentNew || (inRecovery === null && wasStandby()));
 }

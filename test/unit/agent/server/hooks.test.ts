@@ -48,7 +48,14 @@ async function refusal(made: Hooks): Promise<string> {
   return result.why;
 }
 
-const unknown: ServerCondition = { lease: null, inRecovery: false, isRolePending: true, lastToken: () => token };
+const unknown: ServerCondition = {
+  lease: null,
+  inRecovery: null,
+  isServerGone: false,
+  isAgentNew: true,
+  wasStandby: () => false,
+  lastToken: () => token,
+};
 
 test("pre_promote approves with exit code 0, and a refusal includes its output", async () => {
   assert.deepEqual(await hooks({}).hooks.prePromote(token), { kind: "approved" });
@@ -157,10 +164,17 @@ test("on_role_change runs once when a primary stops accepting writes and once wh
 });
 
 const starts: ReadonlyArray<readonly [string, ReadonlyArray<Partial<ServerCondition>>, string]> = [
-  ["a standby", [{ inRecovery: true }, { inRecovery: true, isRolePending: false }], "standby"],
+  ["a standby", [{ inRecovery: true }, { inRecovery: true, isAgentNew: false }], "standby"],
   ["a healthy primary", [{ lease: { token, open: true } }], "primary"],
-  ["a primary without a majority", [{ isRolePending: false }, { isRolePending: false }], "fenced"],
-  ["a server in a long crash recovery", [{ isRolePending: false }, { inRecovery: true }], "fenced standby"],
+  ["a primary without a majority", [{ isAgentNew: false }, { isAgentNew: false }], "fenced"],
+  ["a server in a long crash recovery", [{ isAgentNew: false }, { inRecovery: true }], "fenced standby"],
+  [
+    "a standby that is slow to answer",
+    [{ isAgentNew: false, wasStandby: () => true }, { inRecovery: true }],
+    "standby",
+  ],
+  ["a standby that was promoted by hand", [{ isAgentNew: false, wasStandby: () => true, inRecovery: false }], "fenced"],
+  ["a standby that has stopped", [{ isServerGone: true, wasStandby: () => true }], "fenced"],
 ];
 for (const [index, [server, conditions, roles]] of starts.entries()) {
   test(`an agent that starts beside ${server} announces: ${roles}`, async () => {
