@@ -13,6 +13,8 @@ import type { RoleFlags } from "./flags.js";
 
 /** Clients are waiting during a planned swap, so this is short. */
 const pollMs = 20;
+/** The pause before a refused promotion is repeated, by error code. Each request to a silent agent logs an error there. */
+const retryMs: Readonly<Record<string, number>> = { replaying: pollMs, "upstream-silent": 250 };
 
 interface Request {
   readonly command: string;
@@ -131,12 +133,14 @@ async function callWhenReady(
   args: Request["args"],
   timeoutMs: number,
 ): Promise<RoleChange> {
-  for (const untilMs = performance.now() + timeoutMs; ; await sleep(pollMs)) {
+  const untilMs = performance.now() + timeoutMs;
+  for (;;) {
     try {
       return (await agent.call(command, args)) as RoleChange;
     } catch (error) {
-      const isTemporary = error instanceof CliError && ["replaying", "upstream-silent"].includes(error.code);
-      if (!isTemporary || performance.now() >= untilMs) throw error;
+      const pauseMs = error instanceof CliError ? retryMs[error.code] : undefined;
+      if (pauseMs === undefined || performance.now() >= untilMs) throw error;
+      await sleep(pauseMs);
     }
   }
 }
