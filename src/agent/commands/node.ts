@@ -1,7 +1,7 @@
 /** Commands that concern one member's server. They are forwarded to that member's agent. */
 import { describeCloneSource } from "../../control/clone-source.js";
 import { standbyLeaderOf } from "../../control/progress.js";
-import { lacksOwnLastWal } from "../../control/standby/upstream.js";
+import { whyLeaderNotCopyable } from "../../control/standby/upstream.js";
 import type { ControlState, Member, NodeView } from "../../control/types.js";
 import { CommandError } from "../errors.js";
 import { requireCloneSource } from "./clone-source.js";
@@ -57,15 +57,10 @@ async function reinitInStandbyCluster(context: CommandContext, member: Member, a
     const message = `${member.name} is the standby leader, and the upstream has no server to copy`;
     throw new CommandError("is-primary", message, "Switch over to another node first: pg_replica switchover.");
   }
-  const { name, timeline = null, lsn = null } = standbyLeaderOf(context.view()) ?? {};
-  if (
-    leader !== member.id &&
-    timeline !== null &&
-    lsn !== null &&
-    lacksOwnLastWal(context.state(), { timeline, lsn })
-  ) {
-    const message = `the standby leader ${name} lacks WAL that this cluster wrote before its demotion`;
-    throw new CommandError("not-copyable", message, "Promote the other cluster first.");
+  const { name = "", timeline = null, lsn = null } = standbyLeaderOf(context.view()) ?? {};
+  if (leader !== member.id && timeline !== null && lsn !== null) {
+    const refusal = whyLeaderNotCopyable(context.state(), name, { timeline, lsn });
+    if (refusal !== null) throw new CommandError("not-copyable", refusal, "Promote the other cluster first.");
   }
   requireServer(context, member);
   await requireRestartable(context, member);

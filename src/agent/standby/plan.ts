@@ -2,7 +2,7 @@
 import type { NodeAction } from "../../control/decisions.js";
 import { promotionOf } from "../../control/membership.js";
 import type { WalPoint } from "../../control/standby/history.js";
-import { chooseSource, lacksOwnLastWal, type RemoteServer, whyNoSource } from "../../control/standby/upstream.js";
+import { chooseSource, type RemoteServer, whyLeaderNotCopyable, whyNoSource } from "../../control/standby/upstream.js";
 import { judgeHistory, type Verdict } from "../../control/standby/verdict.js";
 import { compareTokens } from "../../control/token.js";
 import type { ControlState, Member, Token, Upstream } from "../../control/types.js";
@@ -59,9 +59,9 @@ export async function planFromUpstream(situation: Situation, upstream: Upstream)
 /** For the other nodes of a standby cluster. A rewind needs a primary, so its source is the upstream. */
 export async function planFromLeader(situation: Situation, leader: Member, upstream: Upstream): Promise<Plan> {
   const source = { ...(await situation.access.inspect(leader.dsn)), name: leader.name };
-  // This node may hold the only copy of acknowledged commits.
-  if (situation.wantsCopy && lacksOwnLastWal(situation.state, source.history))
-    return waiting(`${leader.name} lacks WAL that this cluster wrote before its demotion`);
+  // The command has checked this too, but the leader may have changed since.
+  const refusal = situation.wantsCopy ? whyLeaderNotCopyable(situation.state, leader.name, source.history) : null;
+  if (refusal !== null) return waiting(refusal);
   const judged = await judge(situation, source);
   const { verdict } = judged;
   if (verdict.kind !== "rewind") return planOf(situation, judged, source, hostsOf(upstream));

@@ -75,9 +75,10 @@ export function chooseSource(state: ControlState, servers: readonly RemoteServer
     .sort((a, b) => Number(b.isWritable) - Number(a.isWritable) || comparePoints(b.history, a.history))[0];
 }
 
-/** True if a node at `point` lacks WAL that this cluster wrote before it handed over, and that no successor has continued. */
-export function lacksOwnLastWal({ standby }: ControlState, point: WalPoint): boolean {
-  return standby?.handedOver !== undefined && comparePoints(point, standby.handedOver) < 0;
+/** Returns why no node may be replaced by a copy of the standby leader, or null. It may hold the only copy of a commit. */
+export function whyLeaderNotCopyable({ standby }: ControlState, name: string, point: WalPoint): string | null {
+  const lacksWal = standby?.handedOver !== undefined && comparePoints(point, standby.handedOver) < 0;
+  return lacksWal ? `the standby leader ${name} lacks WAL that this cluster wrote before its demotion` : null;
 }
 
 /** After this long, a silent node no longer holds back the upstream's WAL. */

@@ -13,9 +13,9 @@ import { ownMarker, withOrigin } from "../../../../src/control/standby/origin.js
 import {
   chooseSource,
   judgePromotion,
-  lacksOwnLastWal,
   type RemoteServer,
   slotPosition,
+  whyLeaderNotCopyable,
 } from "../../../../src/control/standby/upstream.js";
 import { judgeHistory } from "../../../../src/control/standby/verdict.js";
 import { compareTokens } from "../../../../src/control/token.js";
@@ -364,7 +364,7 @@ describe("a planned promotion", () => {
   test("keeps its WAL safe from a reinit until the standby leader has it", () => {
     const { state } = standbyCluster();
     const lacks = (timeline: number, lsn: string) =>
-      lacksOwnLastWal({ ...state, standby: { ...state.standby!, handedOver } }, { timeline, lsn });
+      whyLeaderNotCopyable({ ...state, standby: { ...state.standby!, handedOver } }, "a", { timeline, lsn }) !== null;
     assert.deepEqual([lacks(2, "0/2FF"), lacks(2, "0/300"), lacks(3, "0/400")], [true, false, false]);
   });
 
