@@ -87,8 +87,10 @@ export function setUpstream(state: ControlState, command: CommandOf<"setUpstream
   if (state.standby === undefined && !discardsHistory) return refuseOutsideStandbyCluster(state);
   const changed = state.standby === undefined ? asStandbyCluster(state, place, upstream) : state;
   const token = tokenAt(state, place);
-  const { timeline: _, ...kept } = changed.standby ?? { leader: null };
-  const next = { ...changed, current: token, standby: { ...kept, upstream, since: token } };
+  const { leader = null, timeline, handedOver } = changed.standby ?? {};
+  // The successor needs the handover until it has a primary. After that, it would say nothing about the new upstream.
+  const pending = timeline === undefined && handedOver && { handedOver };
+  const next = { ...changed, current: token, standby: { upstream, since: token, leader, ...pending } };
   return accept(note(next, command, place, token, null, text), { ok: true, token });
 }
 
@@ -99,7 +101,10 @@ export function upstreamTimeline(state: ControlState, command: CommandOf<"upstre
     return refuseToken(state, command.type, since);
   if (timeline <= (standby.timeline ?? 0)) return accept(state);
   const text = `The upstream is on timeline ${timeline}.`;
-  return accept(note({ ...state, standby: { ...standby, timeline } }, command, place, null, null, text));
+  const { handedOver, ...kept } = standby;
+  // Only a primary on a later timeline can have continued this cluster's WAL.
+  const continued = handedOver !== undefined && timeline > handedOver.timeline && { handedOver };
+  return accept(note({ ...state, standby: { ...kept, timeline, ...continued } }, command, place, null, null, text));
 }
 
 export function standbyLeader(state: ControlState, command: CommandOf<"standbyLeader">, place: Place): Applied {

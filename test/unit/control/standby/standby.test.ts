@@ -101,6 +101,25 @@ describe("the log", () => {
     assert.deepEqual(decodeState(encodeState(cluster.state)), cluster.state);
   });
 
+  test("a handover is forgotten once the upstream cannot be its successor", () => {
+    const keepsHandover = (...steps: Array<number | "set-upstream">) => {
+      const cluster = demoting();
+      cluster.apply({ type: "release", token: cluster.first, shutdownLsn: "0/300", text: "" });
+      for (const step of steps) {
+        if (step === "set-upstream") {
+          cluster.apply({ type: "setUpstream", from: current(cluster), upstream, discardsHistory: false, text: "" });
+        } else
+          cluster.apply({ type: "upstreamTimeline", since: cluster.state.standby?.since as Token, timeline: step });
+      }
+      assert.deepEqual(decodeState(encodeState(cluster.state)), cluster.state);
+      return whyLeaderNotCopyable(cluster.state, "a", { timeline: 1, lsn: "0/100" }) !== null;
+    };
+    assert(keepsHandover("set-upstream"), "the successor's address was corrected");
+    assert(keepsHandover("set-upstream", 3), "the successor was promoted");
+    assert(!keepsHandover("set-upstream", 2), "a primary on the handover's own timeline is followed");
+    assert(!keepsHandover(3, "set-upstream"), "the upstream was changed after the swap");
+  });
+
   test("a primary that crashes during a demotion is replaced, and the cluster keeps its role", () => {
     const cluster = demoting();
     cluster.apply({ type: "release", token: cluster.first, shutdownLsn: null, text: "" });
