@@ -130,3 +130,19 @@ drill(
     assert.deepEqual([await countRejoins(east), await countRejoins(west)], before);
   },
 );
+
+drill("set-upstream after a swap forgets the handover, and rewinds nothing", async (east, primary) => {
+  const leader = await waitForStandbyCluster(west);
+  const standbyCluster = async () => (await leader.view()).standbyCluster;
+  assert.equal((await standbyCluster())?.handedOver?.to, (await east.node(primary).view()).clusterId);
+  // The leader advances the upstream's slot after it has reported the successor's timeline.
+  const [{ lsn = "" } = {}] = await ask<{ lsn: string }>(east, primary, "SELECT pg_current_wal_lsn()::text AS lsn");
+  const slots = "SELECT min(restart_lsn) FROM pg_replication_slots WHERE slot_name !~ '^pg_replica_\\d'";
+  await waitForValue(east, `SELECT (${slots}) >= '${lsn}'`, true, [east.node(primary)]);
+  const before = await countRejoins(west);
+  await changeRole(west, leader.name, "set-upstream", "--upstream", upstreamDsn(east, west));
+  assert.equal((await standbyCluster())?.handedOver, null);
+  await ask(east, primary, "INSERT INTO t VALUES ('7')");
+  await waitForValue(west, rows, "1 2 3 4 5 6 7");
+  assert.deepEqual(await countRejoins(west), before);
+});
