@@ -46,7 +46,6 @@ if [ "${1:-}" != --unit ]; then
   say "integration tests (real PostgreSQL servers)"
   # This test reinstalls the extension, so no other server may start while it runs.
   integration build/test/integration/readme.test.js
-  # Run the short files last, so that a long one does not delay the end.
-  mapfile -t files < <(for part in prepare bad-input cluster postgres packaging lab extension; do tests "integration/$part"; done)
+  mapfile -t files < <(tests integration | grep -v /readme.test.js)
   integration "${files[@]}"
 fi

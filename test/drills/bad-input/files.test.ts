@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { after, afterEach, before, beforeEach, describe, it } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { lockStateDir } from "../../../src/storage/index.js";
-import { BadNode, identityOf, listing, startCluster } from "./node.js";
+import { BadNode, identityOf, listing, startCluster } from "../../integration/bad-input/node.js";
 
 const asRoot = process.getuid?.() === 0;
 

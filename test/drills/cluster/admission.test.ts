@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { command, pgReplica, psql } from "./commands.js";
-import { useCluster } from "./scenario.js";
+import { command, pgReplica, psql } from "../../integration/cluster/commands.js";
+import { useCluster } from "../../integration/cluster/scenario.js";
 
 const { scenario } = useCluster({ names: ["a", "b", "c"], startWith: 2 });
 

@@ -4,10 +4,10 @@ import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { leaveBehind } from "./behind.js";
-import { ask, expectOnePromotion, names, settle, standing } from "./checks.js";
-import { useCluster, watchLog } from "./scenario.js";
-import { configureAll } from "./settings.js";
+import { leaveBehind } from "../../integration/cluster/behind.js";
+import { ask, expectOnePromotion, names, settle, standing } from "../../integration/cluster/checks.js";
+import { useCluster, watchLog } from "../../integration/cluster/scenario.js";
+import { configureAll } from "../../integration/cluster/settings.js";
 
 // Switching segments puts the primary up to 16 MB ahead of the frozen standbys.
 const { underLoad } = useCluster({ settings: { archive_mode: "on", "pg_replica.maximum_lag_on_failover": "-1" } });
