@@ -137,8 +137,13 @@ drill("set-upstream after a swap forgets the handover, and rewinds nothing", asy
   assert.equal((await standbyCluster())?.handedOver?.to, (await east.node(primary).view()).clusterId);
   // The leader advances the upstream's slot after it has reported the successor's timeline.
   const [{ lsn = "" } = {}] = await ask<{ lsn: string }>(east, primary, "SELECT pg_current_wal_lsn()::text AS lsn");
-  const slots = "SELECT min(restart_lsn) FROM pg_replication_slots WHERE slot_name !~ '^pg_replica_\\d'";
-  await waitForValue(east, `SELECT (${slots}) >= '${lsn}'`, true, [east.node(primary)]);
+  const advanced = `SELECT restart_lsn >= '${lsn}' FROM pg_replication_slots WHERE slot_name ~ '^standby_'`;
+  await waitForValue(east, advanced, true, [east.node(primary)]);
+  await east.waitFor(
+    "every candidate to be able to carry the slot",
+    async () => (await east.node(primary).view()).members.find(({ problem }) => problem)?.problem ?? true,
+    60_000,
+  );
   const before = await countRejoins(west);
   await changeRole(west, leader.name, "set-upstream", "--upstream", upstreamDsn(east, west));
   assert.equal((await standbyCluster())?.handedOver, null);
