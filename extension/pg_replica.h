@@ -45,7 +45,7 @@
 
 #include "fault_points.h"
 
-#define PG_REPLICA_VERSION "0.3.0"
+#define PG_REPLICA_VERSION "0.4.0"
 #define NANOS_PER_MILLI INT64CONST(1000000)
 
 /*
