@@ -1,4 +1,5 @@
-/** Runs the recorded seeds and then new schedules on all cores. Stops at the first violation and prints how to replay it. */
+/** Runs the recorded seeds and then new schedules on all cores. Prints how to replay each violation. */
+import { randomInt } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
@@ -8,22 +9,23 @@ import { Marks } from "./engine/marks.js";
 import { integer, runProgram, UsageError } from "./runner/arguments.js";
 import { failing, gitCommit, replay, replayOptions, replayUsage } from "./runner/report.js";
 import { type Stack, stacks } from "./runner/stacks.js";
-import type { Progress, Schedule, WorkOrder } from "./runner/worker.js";
+import type { Failure, Progress, Schedule, WorkOrder } from "./runner/worker.js";
 
 interface Totals {
   schedules: number;
   simulatedMs: number;
   events: number;
-  violations: number;
+  readonly failures: Failure[];
 }
 
 const usage = `usage: npm run sim -- [options]
   --schedules N   schedules to run (default 1000; with --minutes: as many as fit)
   --minutes N     run for N minutes instead
-  --seed S        first seed (default 1); schedule i has seed S + i
+  --seed S        first seed, or "random" (default 1); schedule i has seed S + i
   --nodes LIST    nodes of a cluster, 1 to 9 (default 3); of a list like 3,5,7 the seed takes one, 6 : 3 : 1
   --stack NAME    what runs on top of Raft: ${stacks.join(", ")} (default agent)
   --workers N     threads (default: all cores)
+  --keep-going    continue after a violation, and count violations by invariant
   --no-recorded   skip the seeds of simulation/seeds.txt
 ${replayUsage}
   --json          the last line is one JSON object`;
@@ -37,6 +39,7 @@ function fromCommandLine() {
       nodes: { type: "string", default: "3" },
       stack: { type: "string", default: "agent" },
       workers: { type: "string", default: String(availableParallelism()) },
+      "keep-going": { type: "boolean", default: false },
       "no-recorded": { type: "boolean", default: false },
       ...replayOptions,
       json: { type: "boolean", default: false },
@@ -48,12 +51,13 @@ function fromCommandLine() {
     ...values,
     minutes,
     schedules: integer("--schedules", schedules, 1),
-    seed: integer("--seed", values.seed, 0),
+    seed: values.seed === "random" ? randomInt(2 ** 32) : integer("--seed", values.seed, 0),
     nodes: values.nodes.split(",").map((size) => integer("--nodes", size, 1, 9)),
     stack: stackNamed(values.stack),
     workers: integer("--workers", values.workers, 1, 256),
+    keepGoing: values["keep-going"],
     recorded: !values["no-recorded"],
-    replay: values.replay || values.keep !== undefined || values.set !== undefined,
+    replay: values.replay || values.log || values.keep !== undefined || values.set !== undefined,
   };
 }
 
@@ -78,9 +82,8 @@ function recordedSeeds(): Schedule[] {
   return seeds;
 }
 
-function runWorker(order: WorkOrder, totals: Totals, marks: Marks): Promise<Schedule | null> {
+function runWorker(order: WorkOrder, totals: Totals, marks: Marks): Promise<void> {
   return new Promise((resolve, reject) => {
-    let failed: Schedule | null = null;
     // Schedules create much short-lived garbage. The default young generation costs a quarter of the speed.
     const resourceLimits = { maxYoungGenerationSizeMb: 128 };
     const worker = new Worker(new URL("./runner/worker.js", import.meta.url), { workerData: order, resourceLimits });
@@ -90,21 +93,29 @@ function runWorker(order: WorkOrder, totals: Totals, marks: Marks): Promise<Sche
       totals.events += progress.events;
       marks.add(progress.marks);
       if (progress.failed === null) return;
-      totals.violations++;
-      failed = progress.failed;
-      // The others may stop as well: one failure is enough to look at.
-      Atomics.store(new Int32Array(order.stop), 0, 1);
+      const { seed, nodes, stack, code, message } = progress.failed;
+      totals.failures.push(progress.failed);
+      console.error(`${code}: ${message.split("\n")[0]}\n  ${failing(seed, nodes, stack).command} --nodes ${nodes}`);
     });
     worker.on("error", reject);
-    worker.on("exit", () => resolve(failed));
+    worker.on("exit", () => resolve());
   });
+}
+
+function countByInvariant(failures: readonly Failure[]): Record<string, number> {
+  const counts: Record<string, number> = {};
+  for (const { code } of failures) counts[code] = (counts[code] ?? 0) + 1;
+  return counts;
 }
 
 async function main(): Promise<boolean> {
   const options = fromCommandLine();
   if (options.replay || options.shrink)
     return replay(failing(options.seed, options.nodes[0] ?? 3, options.stack), options);
-  const totals: Totals = { schedules: 0, simulatedMs: 0, events: 0, violations: 0 };
+  const totals: Totals = { schedules: 0, simulatedMs: 0, events: 0, failures: [] };
+  const { failures } = totals;
+  const commit = gitCommit();
+  console.error(`first seed ${options.seed}`);
   const marks = new Marks();
   const stop = new SharedArrayBuffer(4);
   const startedMs = performance.now();
@@ -120,20 +131,21 @@ async function main(): Promise<boolean> {
       worker: i,
       workers: options.workers,
       untilMs,
+      keepGoing: options.keepGoing,
       stop,
     };
   });
   const progress = setInterval(() => {
     const minutes = Math.round((performance.now() - startedMs) / 60_000);
     console.error(
-      `${minutes} min: ${totals.schedules} schedules, ${totals.events} events, ${totals.violations} violations`,
+      `${minutes} min: ${totals.schedules} schedules, ${totals.events} events, ${failures.length} violations`,
     );
   }, 60_000);
-  const failures = await Promise.all(orders.map((order) => runWorker(order, totals, marks)));
+  await Promise.all(orders.map((order) => runWorker(order, totals, marks)));
   clearInterval(progress);
   const seconds = (performance.now() - startedMs) / 1000;
-  const failed = failures.find((failure) => failure !== null) ?? null;
-  if (failed !== null) await replay(failing(failed.seed, failed.nodes, failed.stack), {});
+  const failed = failures[0] ?? null;
+  if (failed !== null && !options.keepGoing) await replay(failing(failed.seed, failed.nodes, failed.stack), {});
   const unseenMarks = marks.unseen();
   const { user, system } = process.cpuUsage();
   const perSchedule = (total: number) => Number((total / totals.schedules).toPrecision(3));
@@ -141,7 +153,8 @@ async function main(): Promise<boolean> {
     schedules: totals.schedules,
     nodes: options.nodes,
     stack: options.stack,
-    commit: gitCommit(),
+    firstSeed: options.seed,
+    commit,
     simulatedSeconds: Math.round(totals.simulatedMs / 1000),
     seconds: Math.round(seconds * 10) / 10,
     events: totals.events,
@@ -151,17 +164,21 @@ async function main(): Promise<boolean> {
     cpuSecondsPerSchedule: perSchedule((user + system) / 1e6),
     promotionsPerSchedule: perSchedule(marks.get("promoted")),
     shareWithFailover: perSchedule(marks.get("scheduleWithFailover")),
-    violations: totals.violations,
+    violations: failures.length,
+    violationsByInvariant: countByInvariant(failures),
     failedSeed: failed?.seed ?? null,
+    failures: failures.map(({ seed, nodes, code }) => ({ seed, nodes, invariant: code })),
     unseenMarks,
     marks,
   };
   if (options.json) console.log(JSON.stringify(summary));
   else {
     console.log(
-      `${summary.schedules} schedules of ${options.nodes.join(" or ")} nodes, ${summary.simulatedSeconds} simulated seconds in ` +
-        `${summary.seconds} s (${summary.eventsPerSecond} events/s): ${summary.violations} violations`,
+      `${summary.schedules} schedules of ${options.nodes.join(" or ")} nodes from seed ${options.seed}, ` +
+        `${summary.simulatedSeconds} simulated seconds in ${summary.seconds} s (${summary.eventsPerSecond} events/s): ` +
+        `${summary.violations} violations`,
     );
+    for (const [code, count] of Object.entries(summary.violationsByInvariant)) console.log(`  ${count} ${code}`);
     console.log(`per schedule: ${summary.promotionsPerSchedule} promotions, ${summary.cpuSecondsPerSchedule} s of CPU`);
     if (unseenMarks.length > 0) console.log(`never happened: ${unseenMarks.join(", ")}`);
   }

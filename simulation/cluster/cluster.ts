@@ -105,6 +105,7 @@ export class Cluster {
     world.repeat(name, everyMs, () => {
       if (!this.chance(1) || !world.injects(name)) return;
       world.marks.count(name);
+      world.note(`fault ${name}`);
       act();
     });
   };
@@ -168,6 +169,7 @@ export class Cluster {
     const { state, outcome } = applyCommand(before, command, entry);
     this.truth = state;
     if (!outcome.ok) return;
+    world.note(`entry ${entry.index} is committed: ${command.type} ${"text" in command ? command.text : ""}`);
     this.checker.committed(command, before, state);
     this.retention.committed(command, before, state);
     world.marks.count(`command:${command.type}`);

@@ -124,6 +124,7 @@ export function pause(world: World, node: SimulatedNode, forMs: number): void {
   const fromMs = Math.max(node.pausedUntilMs, world.nowMs);
   const untilMs = Math.max(fromMs, world.nowMs + forMs);
   node.pausedUntilMs = untilMs;
+  world.note(`pause of agent ${node.id} until ${untilMs.toFixed(3)}`);
   if (world.crashRandom.chance(world.knobs.suspendChance)) {
     world.marks.suspend++;
     node.suspend(untilMs - fromMs);

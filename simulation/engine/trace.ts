@@ -3,6 +3,8 @@ export class Trace {
   readonly #limit: number;
   readonly #lines: string[] = [];
   #next = 0;
+  /** Every log message, committed command and crash since the start. */
+  readonly notes: string[] = [];
 
   constructor(limit = 200) {
     this.#limit = limit;
@@ -11,6 +13,11 @@ export class Trace {
   add(line: string): void {
     this.#lines[this.#next % this.#limit] = line;
     this.#next++;
+  }
+
+  note(line: string): void {
+    this.notes.push(line);
+    this.add(line);
   }
 
   lines(): string[] {

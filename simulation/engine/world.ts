@@ -347,7 +347,7 @@ export class World {
   }
 
   note(line: string): void {
-    this.#trace?.add(`${this.nowMs.toFixed(3)} ${line}`);
+    this.#trace?.note(`${this.nowMs.toFixed(3)} ${line}`);
   }
 
   // ---- messages

@@ -25,12 +25,14 @@ export function failing(seed: number, nodes: number, stack: Stack = "raft"): Fai
 
 export const replayOptions = {
   replay: { type: "boolean" },
+  log: { type: "boolean" },
   shrink: { type: "boolean" },
   keep: { type: "string" },
   set: { type: "string" },
 } as const;
 
 export const replayUsage = `  --replay        run the schedule of --seed and --nodes, and report how it fails
+  --log           with --replay: print all log messages, faults and commits instead of the last events
   --shrink        reduce that schedule to the faults that the failure needs
   --keep LIST     with --replay: inject only these faults, for example crash:1,loss:3-7
   --set LIST      with --replay: override knobs, for example lossChance=0,ordered=true`;
@@ -38,15 +40,15 @@ export const replayUsage = `  --replay        run the schedule of --seed and --n
 /** Returns true if the schedule passes. */
 export async function replay(
   failed: Failing,
-  options: { shrink?: boolean; keep?: string; set?: string },
+  options: { log?: boolean; shrink?: boolean; keep?: string; set?: string },
 ): Promise<boolean> {
   const edit = parseEdit(options.keep, options.set);
-  const report = options.shrink ? (await shrinkReport(failed))?.text : await failureReport(failed, edit);
+  const report = options.shrink ? (await shrinkReport(failed))?.text : await failureReport(failed, edit, options.log);
   console.log(report ?? `seed ${failed.seed} with ${failed.nodes} nodes breaks no invariant`);
   return report === undefined;
 }
 
-export async function failureReport(failed: Failing, edit: Edit = unedited): Promise<string | undefined> {
+export async function failureReport(failed: Failing, edit: Edit = unedited, log = false): Promise<string | undefined> {
   const { seed, nodes } = failed;
   const trace = new Trace();
   const result = await failed.run(nodes, { trace, set: edit.set, injector: new Injector(edit.kept) });
@@ -56,8 +58,8 @@ export async function failureReport(failed: Failing, edit: Edit = unedited): Pro
     `seed ${seed}, ${nodes} nodes: invariant broken at ${result.simulatedMs.toFixed(3)} ms, event ${result.events}`,
     `commit ${gitCommit()}`,
     `knobs ${JSON.stringify({ ...knobsInUse(result.knobs), ...result.layerKnobs })}`,
-    "last events:",
-    ...trace.lines().map((line) => `  ${line}`),
+    log ? "log:" : "last events:",
+    ...(log ? trace.notes : trace.lines()).map((line) => `  ${line}`),
     "nodes:",
     ...result.dump.map((line) => `  ${line}`),
     `${violation.code}: ${violation.message}`,

@@ -11,6 +11,12 @@ export interface Schedule {
   readonly stack: Stack;
 }
 
+export interface Failure extends Schedule {
+  /** Names the broken invariant. */
+  readonly code: string;
+  readonly message: string;
+}
+
 export interface WorkOrder {
   readonly recorded: ReadonlyArray<Schedule>;
   readonly firstSeed: number;
@@ -22,6 +28,8 @@ export interface WorkOrder {
   readonly workers: number;
   /** Wall clock; null: until all schedules ran. */
   readonly untilMs: number | null;
+  /** False if the first violation stops all workers. */
+  readonly keepGoing: boolean;
   /** One shared integer; not 0: stop. */
   readonly stop: SharedArrayBuffer;
 }
@@ -31,7 +39,7 @@ export interface Progress {
   readonly simulatedMs: number;
   readonly events: number;
   readonly marks: Marks;
-  readonly failed: Schedule | null;
+  readonly failed: Failure | null;
 }
 
 const batchSize = 20;
@@ -49,22 +57,24 @@ async function work(order: WorkOrder): Promise<void> {
     parentPort?.postMessage({ ...progress, failed } satisfies Progress);
     progress = { schedules: 0, simulatedMs: 0, events: 0, marks: new Marks() };
   };
-  /** @returns false when it failed. */
-  const run = async ({ seed, nodes, stack }: Schedule): Promise<boolean> => {
+  const isStopped = () => Atomics.load(stop, 0) !== 0;
+  const run = async ({ seed, nodes, stack }: Schedule): Promise<void> => {
     const result = await simulate({ seed, nodes, stack });
     progress.schedules++;
     progress.simulatedMs += result.simulatedMs;
     progress.events += result.events;
     progress.marks.add(result.marks);
-    if (result.violation === null && progress.schedules < batchSize) return true;
-    report(result.violation === null ? null : { seed, nodes, stack });
-    return result.violation === null;
+    const { violation } = result;
+    if (violation !== null) {
+      if (!order.keepGoing) Atomics.store(stop, 0, 1);
+      report({ seed, nodes, stack, code: violation.code, message: violation.message });
+    } else if (progress.schedules >= batchSize) report(null);
   };
-  for (const schedule of order.recorded) if (!(await run(schedule))) return;
+  for (const schedule of order.recorded) if (!isStopped()) await run(schedule);
   for (let i = order.worker; i < order.schedules; i += order.workers) {
-    if (Atomics.load(stop, 0) !== 0 || (order.untilMs !== null && Date.now() >= order.untilMs)) break;
+    if (isStopped() || (order.untilMs !== null && Date.now() >= order.untilMs)) break;
     const seed = (order.firstSeed + i) >>> 0;
-    if (!(await run({ seed, nodes: clusterSize(seed, order.nodes), stack: order.stack }))) return;
+    await run({ seed, nodes: clusterSize(seed, order.nodes), stack: order.stack });
   }
   report(null);
 }

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { runSchedule } from "../../../simulation/engine/world.js";
@@ -29,8 +29,20 @@ describe("a schedule is decided by its seed alone", () => {
 });
 
 describe("the command line", () => {
+  const main = fileURLToPath(new URL("../../../simulation/main.js", import.meta.url));
+
+  test("--seed random reports a first seed that repeats the run", () => {
+    const run = (seed: string) => {
+      const args = ["--stack", "raft", "--schedules", "3", "--workers", "1", "--no-recorded", "--json", "--seed", seed];
+      const { stdout } = spawnSync(process.execPath, [main, "--keep-going", ...args], { encoding: "utf8" });
+      return JSON.parse(stdout) as { firstSeed: number; events: number };
+    };
+    const first = run("random");
+    assert.notEqual(run("random").firstSeed, first.firstSeed);
+    assert.equal(run(String(first.firstSeed)).events, first.events);
+  });
+
   test("refuses what it does not understand with exit status 2 and its usage", () => {
-    const main = fileURLToPath(new URL("../../../simulation/main.js", import.meta.url));
     assert.throws(
       () => execFileSync(process.execPath, [main, "--nodes", "three"], { encoding: "utf8", stdio: "pipe" }),
       (error: { status?: number; stderr?: string }) => error.status === 2 && /--nodes must be/.test(error.stderr ?? ""),
