@@ -2,18 +2,10 @@
 
 import { describeError } from "../../control/errors.js";
 import { type Finding, skipped, warning } from "../../control/findings.js";
-import {
-  compareLsn,
-  currentHolder,
-  memberById,
-  mustLetGo,
-  promotionOf,
-  tokensEqual,
-  type WalSpace,
-} from "../../control/index.js";
+import { compareLsn, currentHolder, memberById, mustLetGo, tokensEqual, type WalSpace } from "../../control/index.js";
 import { formatLsn, parseLsn } from "../../control/lsn.js";
 import { earlierLsn, isMemberSlot, slotNamed, walGuard } from "../../control/retention/slot-rules.js";
-import type { ControlState, Lsn, Token } from "../../control/types.js";
+import type { Lsn, Token } from "../../control/types.js";
 import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
 import type { LocalServer, ServerObservation, SlotsFound } from "../../postgres/types.js";
 import type { NodeId } from "../../raft/types.js";
@@ -21,8 +13,9 @@ import { Queue } from "../../storage/queue.js";
 import { sleep, withTimeout } from "../runtime/clock.js";
 import { Problems } from "../runtime/logger.js";
 import { singleFlight } from "../runtime/single-flight.js";
+import { ArchiveKeeper } from "./archive-keeper.js";
 import { DeclaredSlots } from "./declared-slots.js";
-import { LocalSlots, type RetentionContext, report } from "./local-slots.js";
+import { LocalSlots, type RetentionContext } from "./local-slots.js";
 import { SlotCopier } from "./slot-copier.js";
 import { recordSlots } from "./slot-recorder.js";
 
@@ -50,7 +43,11 @@ export class Retention {
   readonly #options: RetentionOptions;
   readonly #problems: Problems;
   /** Null on a node without a server. */
-  readonly #parts: { readonly local: LocalSlots; readonly declared: DeclaredSlots } | null;
+  readonly #parts: {
+    readonly local: LocalSlots;
+    readonly declared: DeclaredSlots;
+    readonly archive: ArchiveKeeper;
+  } | null;
   #findings: readonly Finding[] = [];
   #listing: SlotListing | null = null;
   readonly #queue = new Queue();
@@ -64,7 +61,7 @@ export class Retention {
     const local = slotAccess && new LocalSlots(options, slotAccess);
     this.#options = options;
     this.#problems = new Problems(options.log, options.clock.now);
-    this.#parts = local ? { local, declared: new DeclaredSlots(local) } : null;
+    this.#parts = local ? { local, declared: new DeclaredSlots(local), archive: new ArchiveKeeper(local) } : null;
   }
 
   get findings(): readonly Finding[] {
@@ -120,6 +117,7 @@ export class Retention {
       });
       if (!listing?.inRecovery || !tokensEqual(this.#options.state().current, token)) return;
       await new SlotCopier(local, listing).takeOver(token, marker);
+      await this.#parts?.archive.takeOver(listing);
       this.#findings = [];
     });
   }
@@ -174,7 +172,7 @@ export class Retention {
 
   async #synchronize(): Promise<void> {
     if (this.#parts === null || this.#currentToken() === null) return;
-    const { local, declared } = this.#parts;
+    const { local, declared, archive } = this.#parts;
     const listing = await local.access.list();
     const token = this.#currentToken();
     const isHolder = currentHolder(this.#options.state()) === this.#options.selfId;
@@ -186,22 +184,10 @@ export class Retention {
     const findings = isHolder
       ? [...(await recordSlots(local, listing, token)), ...declared.reconcile(listing)]
       : await new SlotCopier(local, listing).follow(floorLsn);
-    if (isHolder) await this.#recordArchive(local, listing, token);
-    this.#findings = [...findings, ...(await this.#retainWal(local, listing, floorLsn))];
+    const archiveFindings = await archive.round(listing, token, floorLsn);
+    this.#findings = [...findings, ...archiveFindings, ...(await this.#retainWal(local, listing, floorLsn))];
     this.#hasChecked = true;
     for (const { problem, fix } of this.#findings) this.#problems.tell(`this node needs attention: ${problem}. ${fix}`);
-  }
-
-  async #recordArchive({ access }: LocalSlots, listing: SlotListing, token: Token): Promise<void> {
-    const { state, submit } = this.#options;
-    const previous = state().archive;
-    const ownTimeline = firstOwnTimeline(state()) ?? listing.timeline;
-    const progress = listing.isArchiving ? await access.archive(listing, previous, ownTimeline) : null;
-    for (const what of progress?.warnings ?? []) report(this.#options, what);
-    const record = progress?.record ?? null;
-    if (record?.fromLsn === previous?.fromLsn && record?.fromTimeline === previous?.fromTimeline) return;
-    const outcome = await submit({ type: "recordArchive", token, record });
-    if (!outcome.ok) this.#problems.tell(`could not record archive progress: ${outcome.message}`);
   }
 
   /** The oldest position for which WAL is retained. An abandoned slot or a broken archive must not fill every node's disk. */
@@ -235,11 +221,8 @@ export class Retention {
         ),
       ];
     }
-    if (!listing.inRecovery) return [];
-    if (restartLsn !== null) void this.#fetchWal(local, listing, restartLsn);
-    if (archive === undefined || (await local.access.walStart(listing, archive.fromLsn)) === archive.fromLsn) return [];
-    const fix = "Repair archiving on the primary, or wait until this node has fetched the WAL.";
-    return [warning("archive", "pg_wal", "it lacks WAL that the primary has not archived yet", fix)];
+    if (listing.inRecovery && restartLsn !== null) void this.#fetchWal(local, listing, restartLsn);
+    return [];
   }
 
   async #fetchWal({ access }: LocalSlots, listing: SlotListing, fromLsn: Lsn): Promise<void> {
@@ -253,15 +236,4 @@ export class Retention {
     });
     this.#isFetching = false;
   }
-}
-
-/** The timeline since which the current primary has been the only one. Its archive status files are reliable from there. */
-function firstOwnTimeline(state: ControlState): number | null {
-  let promotion = promotionOf(state, state.current);
-  let timeline: number | null = null;
-  while (promotion?.holder === currentHolder(state)) {
-    timeline = promotion.timeline;
-    promotion = promotionOf(state, promotion.parent);
-  }
-  return timeline;
 }

@@ -1,0 +1,71 @@
+/** Has a new primary archive what its predecessors left, and reports WAL that the archive will not get. */
+import { type Finding, warning } from "../../control/findings.js";
+import { compareLsn, currentHolder } from "../../control/index.js";
+import type { ControlState, Lsn, Token } from "../../control/types.js";
+import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
+import { Problems } from "../runtime/logger.js";
+import { type LocalSlots, report } from "./local-slots.js";
+
+export class ArchiveKeeper {
+  readonly #local: LocalSlots;
+  readonly #problems: Problems;
+  #hasGivenUp = false;
+
+  constructor(local: LocalSlots) {
+    this.#local = local;
+    this.#problems = new Problems(local.context.log, local.context.clock.now);
+  }
+
+  /** Call this before the server leaves recovery. */
+  async takeOver(_listing: SlotListing): Promise<void> {}
+
+  /** @param floorLsn the oldest position for which this node retains WAL */
+  round(listing: SlotListing, token: Token, floorLsn: Lsn): Promise<Finding[]> {
+    return listing.inRecovery ? this.#asStandby(listing, floorLsn) : this.#asPrimary(listing, token);
+  }
+
+  async #asPrimary(listing: SlotListing, token: Token): Promise<Finding[]> {
+    const { access, context } = this.#local;
+    const previous = context.state().archive;
+    const ownTimeline = firstOwnTimeline(context.state()) ?? listing.timeline;
+    const progress = listing.isArchiving ? await access.archive(listing, previous, ownTimeline) : null;
+    for (const what of progress?.warnings ?? []) report(context, what);
+    const record = progress?.record ?? null;
+    if (record?.fromLsn !== previous?.fromLsn || record?.fromTimeline !== previous?.fromTimeline) {
+      const outcome = await context.submit({ type: "recordArchive", token, record });
+      if (!outcome.ok) this.#problems.tell(`could not record archive progress: ${outcome.message}`);
+    }
+    return [];
+  }
+
+  async #asStandby(listing: SlotListing, floorLsn: Lsn): Promise<Finding[]> {
+    const { access, context } = this.#local;
+    const { archive } = context.state();
+    if (archive === undefined) return [];
+    const lacksWal = (await access.walStart(listing, archive.fromLsn)) !== archive.fromLsn;
+    const hasGivenUp = lacksWal && compareLsn(archive.fromLsn, floorLsn) < 0;
+    if (hasGivenUp && !this.#hasGivenUp) {
+      const cause = "max_slot_wal_keep_size is exceeded or its volume is nearly full";
+      report(
+        context,
+        `gave up the WAL from ${archive.fromLsn} that the primary has not archived yet, because ${cause}`,
+      );
+    }
+    this.#hasGivenUp = hasGivenUp;
+    if (!lacksWal) return [];
+    const fix = `Repair archiving on the primary${hasGivenUp ? "" : ", or wait until this node has fetched the WAL"}.`;
+    return [warning("archive", "pg_wal", "it lacks WAL that the primary has not archived yet", fix)];
+  }
+}
+
+/**
+ * The timeline since which no other node has been chosen. The holder's archive status files are reliable from there.
+ *
+ * A promotion's `parent` cannot tell: it is the marker that the node reported, and a node may still receive a released
+ * primary's timeline after its report.
+ */
+function firstOwnTimeline(state: ControlState): number | null {
+  const { promotions } = state;
+  const own = promotions.slice(promotions.findLastIndex(({ holder }) => holder !== currentHolder(state)) + 1);
+  return own.find(({ timeline }) => timeline !== null)?.timeline ?? null;
+}
