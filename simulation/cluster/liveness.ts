@@ -3,6 +3,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { currentHolder } from "../../src/control/membership.js";
 import { tokensEqual } from "../../src/control/token.js";
+import type { ControlState } from "../../src/control/types.js";
 import type { NodeId } from "../../src/raft/types.js";
 import type { Server } from "../postgres/server.js";
 import type { Cluster } from "./cluster.js";
@@ -68,12 +69,22 @@ function waiting(cluster: Cluster): string {
   return leader?.agent.components?.leader.waitingFor ?? "no leader";
 }
 
+/** States are immutable, and this check is repeated until the cluster has recovered. */
+const foundEqual = new WeakMap<ControlState, ControlState>();
+
+function isSameState(state: ControlState, truth: ControlState): boolean {
+  if (foundEqual.get(state) === truth) return true;
+  const [text, trueText] = [JSON.stringify(state), JSON.stringify(truth)];
+  if (text !== trueText && !isDeepStrictEqual(JSON.parse(text), JSON.parse(trueText))) return false;
+  foundEqual.set(state, truth);
+  return true;
+}
+
 /** Every agent must hold the committed state. A data node must show its true role and have passed it to `on_role_change`. */
 function agentProblem({ truth, processes }: Cluster): string | null {
-  const plain = (state: object): unknown => JSON.parse(JSON.stringify(state));
   for (const { id, kind } of truth.members) {
     const process = processes[id];
-    if (!process || !isDeepStrictEqual(plain(process.state), plain(truth))) return `node ${id} has a different state`;
+    if (!process || !isSameState(process.state, truth)) return `node ${id} has a different state`;
     const { announcedRole } = process.host;
     const role = currentHolder(truth) === id ? "primary" : "standby";
     const shown = process.agent.view().self.role;
