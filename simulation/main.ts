@@ -7,9 +7,11 @@ import { parseArgs } from "node:util";
 import { Worker } from "node:worker_threads";
 import { Marks } from "./engine/marks.js";
 import { integer, runProgram, UsageError } from "./runner/arguments.js";
-import { failing, gitCommit, replay, replayOptions, replayUsage } from "./runner/report.js";
+import { failing, failingScenario, gitCommit, replay, replayOptions, replayUsage } from "./runner/report.js";
 import { type Stack, stacks } from "./runner/stacks.js";
 import type { Failure, Progress, Schedule, WorkOrder } from "./runner/worker.js";
+import { scenarios } from "./scenarios/index.js";
+import type { Scenario } from "./scenarios/script.js";
 
 interface Totals {
   schedules: number;
@@ -27,6 +29,7 @@ const usage = `usage: npm run sim -- [options]
   --workers N     threads (default: all cores)
   --keep-going    continue after a violation, and count violations by invariant
   --no-recorded   skip the seeds of simulation/seeds.txt
+  --scenario NAME run a script of simulation/scenarios instead
 ${replayUsage}
   --json          the last line is one JSON object`;
 
@@ -41,6 +44,7 @@ function fromCommandLine() {
       workers: { type: "string", default: String(availableParallelism()) },
       "keep-going": { type: "boolean", default: false },
       "no-recorded": { type: "boolean", default: false },
+      scenario: { type: "string" },
       ...replayOptions,
       json: { type: "boolean", default: false },
     },
@@ -65,6 +69,12 @@ function stackNamed(name: string): Stack {
   const stack = stacks.find((known) => known === name);
   if (stack !== undefined) return stack;
   throw new UsageError(`--stack must be one of ${stacks.join(", ")}, not "${name}"`);
+}
+
+function scenarioNamed(name: string): Scenario {
+  const scenario = scenarios.find((known) => known.name === name);
+  if (scenario !== undefined) return scenario;
+  throw new UsageError(`--scenario must be one of ${scenarios.map((known) => known.name).join(", ")}, not "${name}"`);
 }
 
 /** Lines of "seed nodes [stack] # why", "raft" when no stack is named; the file lies in the sources, beside this program's. */
@@ -110,6 +120,8 @@ function countByInvariant(failures: readonly Failure[]): Record<string, number> 
 
 async function main(): Promise<boolean> {
   const options = fromCommandLine();
+  if (options.scenario !== undefined)
+    return replay(failingScenario(scenarioNamed(options.scenario), options.seed), options);
   if (options.replay || options.shrink)
     return replay(failing(options.seed, options.nodes[0] ?? 3, options.stack), options);
   const totals: Totals = { schedules: 0, simulatedMs: 0, events: 0, failures: [] };

@@ -93,8 +93,9 @@ export class Cluster {
     return this.random.exponential(this.world.faultsPaused ? Math.min(meanMs, 5) : meanMs);
   }
 
-  /** Decides whether a fault happens now. */
+  /** Decides whether a fault happens now. In a scenario, only the script causes faults. */
   chance(probability: number): boolean {
+    if (this.world.scenario !== undefined) return false;
     return !this.world.faultsPaused && this.isWarm && this.random.chance(probability);
   }
 

@@ -23,6 +23,8 @@ import { checkLeaseHold, pump, readKey, synced, written } from "../raft/node-loo
 import { startOperations } from "../raft/operations.js";
 import { endIfUnproven, stopRolledBack } from "../raft/rollback.js";
 import { planSchedule, type Stack } from "../runner/stacks.js";
+import { calmIfScripted } from "../scenarios/calm.js";
+import { type Scenario, Script } from "../scenarios/script.js";
 import { copyMessage } from "./copy.js";
 import { dump, eventLine, threw } from "./dump.js";
 import { EventKind } from "./event-kind.js";
@@ -55,6 +57,8 @@ export interface ScheduleOptions {
   readonly set?: Partial<Knobs>;
   /** Omits selected faults and operations. */
   readonly injector?: Injector;
+  /** Replaces the random faults and operations. Implies the agent stack. */
+  readonly scenario?: Scenario;
 }
 
 export interface ScheduleResult {
@@ -82,7 +86,7 @@ export function runSchedule(options: ScheduleOptions): ScheduleResult {
 
 /** Runs a schedule of any stack. Only one may run at a time in a thread. */
 export async function simulate(options: ScheduleOptions): Promise<ScheduleResult> {
-  const world = new World(options);
+  const world = new World(calmIfScripted(options));
   return world.layer.runner === undefined ? world.run() : world.runAgents(world.layer.runner);
 }
 
@@ -104,6 +108,8 @@ export class World {
   readonly crashRandom: Random;
   readonly #trace: Trace | null;
   readonly #liveness: Liveness;
+  readonly scenario: Scenario | undefined;
+  #script: Script | undefined;
   nowMs = 0;
   healed = false;
   /** No new fault begins until then. */
@@ -124,6 +130,7 @@ export class World {
   constructor(options: ScheduleOptions) {
     const { seed, nodes, trace, injector } = options;
     this.seed = seed;
+    this.scenario = options.scenario;
     this.#trace = trace ?? null;
     this.injector = injector ?? new Injector();
     const { knobs, createLayer } = planSchedule(options);
@@ -164,6 +171,7 @@ export class World {
         const last = this.nodes[this.queue.node];
         if (last !== undefined) runner.inspect(last);
         runner.check();
+        if (this.#script?.resumes()) return;
         if (this.queue.next()) this.#handle();
         else this.isOver = true;
       } catch (error) {
@@ -214,7 +222,12 @@ export class World {
     if (knobs.warmStart) this.campaign(this.nodes[this.operationsRandom.pick(voters)] as SimulatedNode);
     startOperations(this);
     this.#settle();
-    this.after(layer.knobs.faultsMs, "heal", () => this.#liveness.heal());
+    const heal = () => this.#liveness.heal();
+    if (this.scenario === undefined) this.after(layer.knobs.faultsMs, "heal", heal);
+    else {
+      this.#script = new Script(this);
+      this.scenario.run(this.#script).then(() => this.after(0, "heal", heal), this.fail);
+    }
   }
 
   /** Processes the output of the cores that were called during this event. */

@@ -5,6 +5,7 @@ import { type Injected, Injector } from "../engine/injector.js";
 import { disabledKnobs, type Knobs } from "../engine/knobs.js";
 import { Trace } from "../engine/trace.js";
 import { type ScheduleOptions, type ScheduleResult, simulate } from "../engine/world.js";
+import type { Scenario } from "../scenarios/script.js";
 import { type Shrunk, shrink } from "./shrink.js";
 import { type Edit, formatEdit, parseEdit, unedited } from "./shrink-edit.js";
 import type { Stack } from "./stacks.js";
@@ -21,6 +22,12 @@ export interface Failing {
 export function failing(seed: number, nodes: number, stack: Stack = "raft"): Failing {
   const command = `npm run sim -- --stack ${stack} --seed ${seed} --replay`;
   return { seed, nodes, command, run: (size, edited) => simulate({ seed, nodes: size, stack, ...edited }) };
+}
+
+export function failingScenario(scenario: Scenario, seed: number): Failing {
+  const command = `npm run sim -- --scenario ${scenario.name} --seed ${seed}`;
+  const nodes = scenario.nodes ?? 3;
+  return { seed, nodes, command, run: (_size, edited) => simulate({ seed, nodes, scenario, ...edited }) };
 }
 
 export const replayOptions = {
@@ -53,6 +60,7 @@ export async function failureReport(failed: Failing, edit: Edit = unedited, log 
   const trace = new Trace();
   const result = await failed.run(nodes, { trace, set: edit.set, injector: new Injector(edit.kept) });
   const { violation } = result;
+  if (violation === null && log) console.log(trace.notes.join("\n"));
   if (violation === null) return undefined;
   return [
     `seed ${seed}, ${nodes} nodes: invariant broken at ${result.simulatedMs.toFixed(3)} ms, event ${result.events}`,

@@ -13,11 +13,13 @@ export interface Kill {
 }
 
 export function runMutant(mutant: Mutant, options: ScheduleOptions): Promise<ScheduleResult> {
-  const { patches, stack = "raft", knobs } = mutant;
+  const { patches, stack = "raft", knobs, scenario } = mutant;
   // Waiting out this limit is most of the cost of a liveness bug.
   const clusterKnobs = { recoveryLimitMs: 60_000, ...knobs };
   const set = { ...mutant.set, ...options.set };
-  return withPatches(patches, ({ simulate }) => simulate({ ...options, stack, clusterKnobs, set }));
+  return withPatches(patches, ({ simulate }) =>
+    simulate({ ...options, stack, clusterKnobs, set, ...(scenario && { scenario }) }),
+  );
 }
 
 export async function isKilledBy(mutant: Mutant, { seed, nodes, code }: Kill): Promise<boolean> {

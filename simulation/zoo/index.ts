@@ -3,6 +3,7 @@
 import { agent } from "./agent.js";
 import { configuration } from "./configuration.js";
 import { elections } from "./elections.js";
+import { exitNotice } from "./exit-notice.js";
 import { failover } from "./failover.js";
 import { lease } from "./lease.js";
 import { membership } from "./membership.js";
@@ -31,6 +32,7 @@ export const mutants: readonly Mutant[] = [
   ...reads,
   ...lease,
   ...failover,
+  ...exitNotice,
   ...switchover,
   ...sites,
   ...standby,

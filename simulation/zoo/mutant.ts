@@ -2,6 +2,7 @@
 import type { ClusterKnobs } from "../cluster/knobs.js";
 import type { Knobs } from "../engine/knobs.js";
 import type { Stack } from "../runner/stacks.js";
+import type { Scenario } from "../scenarios/script.js";
 import type { Patch } from "./patched-tree.js";
 
 /** One known way to get consensus, storage or the lease wrong. */
@@ -16,6 +17,8 @@ export interface Mutant {
   /** Makes the fault that exposes the bug frequent. The unmodified product must survive the same schedule. */
   readonly knobs?: Partial<ClusterKnobs>;
   readonly set?: Partial<Knobs>;
+  /** A script that exposes the bug, in place of random faults. */
+  readonly scenario?: Scenario;
   /** The bug, as a change of the product's built code. */
   readonly patches: readonly Patch[];
 }
@@ -61,6 +64,11 @@ export function bug(
     knobs,
     set: { leaseMs, ...set },
   };
+}
+
+/** Lets a script expose a mutant, so that it is killed with any seed. */
+export function exposedBy(scenario: Scenario, mutant: Mutant): Mutant {
+  return { ...mutant, scenario, set: { ...mutant.set, nodes: scenario.nodes ?? 3 } };
 }
 
 /** Overrides knobs of the Raft-only stack for a mutant that random schedules rarely expose. */

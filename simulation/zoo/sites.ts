@@ -1,6 +1,7 @@
 /** Bugs in quorum rules, the preferred site and cascading. */
 import type { ConfigDocument } from "../../src/control/cluster-config/document.js";
-import { bug, type Mutant } from "./mutant.js";
+import { taggedSecondSite } from "../scenarios/sites.js";
+import { bug, exposedBy, type Mutant } from "./mutant.js";
 import { failovers, lagging, never } from "./scenarios.js";
 
 const under = (document: ConfigDocument) => ({ ...lagging, sites: { document, cascades: false } });
@@ -23,6 +24,16 @@ export const sites: readonly Mutant[] = [
     syncSet,
     { 'if (policy.second_site === "required" || ': "if (" },
     required,
+  ),
+  exposedBy(
+    taggedSecondSite,
+    bug(
+      "site-required-yields-to-tags",
+      "3a",
+      "Local standbys replace a required second site whose standbys are tagged nosync.",
+      "src/control/set-change.js",
+      { "?? setDespiteTags(state, policy, primary)": "" },
+    ),
   ),
   bug(
     "site-set-not-changed-at-promotion",

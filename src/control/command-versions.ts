@@ -60,7 +60,7 @@ export const commandVersions: CommandVersions = {
   settleLease: 1,
   amendRecruit: 1,
   durabilityMode: 1,
-  beginSetChange: 1,
+  beginSetChange: { command: 1, despiteTags: 3 },
   settleSetChange: 1,
   recordSlots: 2,
   recordArchive: 2,

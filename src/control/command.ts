@@ -207,6 +207,7 @@ const commands: { readonly [K in Command["type"]]: c.Check<Command> } = {
     version: counter,
     members: c.list(nodeId),
     acks: counter,
+    despiteTags: c.optional(c.boolean),
     text: c.text,
   }),
   settleSetChange: kind("settleSetChange", { token, version: counter, lsn }),

@@ -47,6 +47,8 @@ export interface LeaderInput {
   readonly maximumLagOnFailover: number;
   /** The longest round trip to a connected peer; 0 if omitted. */
   readonly roundTripMs?: Millis;
+  /** Whether every member's release can apply the command; true if omitted. */
+  readonly isUnderstood?: (command: CommandBody) => boolean;
   /** `trackUnsynced`: when each data node stopped streaming from the current primary. */
   readonly unsyncedSinceMs: ReadonlyMap<NodeId, Millis>;
 }

@@ -167,7 +167,7 @@ function unfitMoment(
   return null;
 }
 
-function unfitSet(state: ControlState, { members, acks }: CommandOf<"beginSetChange">): Refusal | null {
+function unfitSet(state: ControlState, { members, acks, despiteTags }: CommandOf<"beginSetChange">): Refusal | null {
   const holder = currentHolder(state);
   if (holder === null || !members.includes(holder)) {
     return refusal("bad-set", "the primary must be in the durability set");
@@ -175,7 +175,8 @@ function unfitSet(state: ControlState, { members, acks }: CommandOf<"beginSetCha
   if (members.some((id, at) => at > 0 && id <= (members[at - 1] as number))) {
     return refusal("bad-set", `the ids of the durability set must be in ascending order: ${members.join(", ")}`);
   }
-  const unfit = members.find((id) => id !== holder && !canSync(memberById(state, id)));
+  const mayEnter = (member: Member | undefined) => (despiteTags ? member?.kind === "data" : canSync(member));
+  const unfit = members.find((id) => id !== holder && !mayEnter(memberById(state, id)));
   if (unfit !== undefined) {
     const cause = whyNotElectable(memberById(state, unfit)) ?? "is tagged nosync";
     return refusal("bad-set", `${nodeName(state, unfit)} cannot be in the durability set: it ${cause}`);

@@ -9,9 +9,9 @@ import { lsnDifference } from "./lsn.js";
 import { currentHolder, isElectable, isReleased, majorityOf, memberById, nodeName, promotionOf } from "./membership.js";
 import { isActive, onlyVotes } from "./positions.js";
 import type { QuorumPolicy } from "./sites/policy.js";
-import { keepsPolicy, quorumPolicy, strongestSet } from "./sites/sync-set.js";
+import { keepsPolicy, quorumPolicy, setDespiteTags, strongestSet } from "./sites/sync-set.js";
 import { formatToken, tokensEqual } from "./token.js";
-import type { ControlState, SyncSet } from "./types.js";
+import type { CommandBody, ControlState, SyncSet, Token } from "./types.js";
 
 /** A standby within one WAL segment of the primary's write position has caught up. */
 const walSlackBytes = 16 * 1024 * 1024;
@@ -27,14 +27,20 @@ export function setChange(input: LeaderInput): LeaderAction | null {
   // A failed primary cannot prove one either, and a smaller k would only block the election of complete standbys.
   if (!renews(input)) return null;
   const policy = quorumPolicy(state);
-  const wanted = policy === undefined ? wantedSet(input, holder) : wantedUnder(policy, input, holder);
+  const wanted = policy === undefined ? wantedSet(input, holder) : wantedUnder(policy, input, holder, current);
   if (wanted === null) return null;
   const aim = durability.target ?? (durability.inForce === null ? null : durability);
   if (aim !== null && sameSet(aim, wanted)) return null;
-  const { members, acks } = wanted;
-  const text = `Commits will wait for ${describeSet(state, wanted)}.`;
-  const { version } = durability;
-  return { type: "propose", command: { type: "beginSetChange", token: current, version, members, acks, text } };
+  return { type: "propose", command: changeTo(state, current, wanted) };
+}
+
+function changeTo(state: ControlState, token: Token, set: SyncSet): CommandBody {
+  const { members, acks } = set;
+  const despiteTags = members.some((id) => id !== currentHolder(state) && !canSync(memberById(state, id)));
+  const why = despiteTags ? " The quorum rules override the tags, because no other standby can satisfy them." : "";
+  const text = `Commits will wait for ${describeSet(state, set)}.${why}`;
+  const { version } = state.durability;
+  return { type: "beginSetChange", token, version, members, acks, ...(despiteTags && { despiteTags }), text };
 }
 
 function renews({ now, lastAcceptedMs, state }: LeaderInput): boolean {
@@ -70,7 +76,7 @@ function wantedSet(input: LeaderInput, holder: NodeId): SyncSet {
  * Standbys may enter as learners and before the primary opens, because a strict primary cannot open without them.
  * Returns null to keep the present set.
  */
-function wantedUnder(policy: QuorumPolicy, input: LeaderInput, holder: NodeId): SyncSet | null {
+function wantedUnder(policy: QuorumPolicy, input: LeaderInput, holder: NodeId, token: Token): SyncSet | null {
   const { state, raft, gossip, now } = input;
   const primary = memberById(state, holder);
   if (primary === undefined) return null;
@@ -86,11 +92,10 @@ function wantedUnder(policy: QuorumPolicy, input: LeaderInput, holder: NodeId): 
   const set = strongestSet(policy, primary, available, raft.voters);
   if (set !== null && (set.acks > 0 || hasWorkingMajority(input))) return set;
   if (keepsPolicy(state, primary, present)) return null;
+  const awaited = strongestSet(policy, primary, able, raft.voters) ?? setDespiteTags(state, policy, primary);
+  if (awaited !== null && input.isUnderstood?.(changeTo(state, token, awaited)) !== false) return awaited;
   // After force-quorum there may be no member in another site. A local standby is then better than none.
-  return (
-    strongestSet(policy, primary, able, raft.voters) ??
-    strongestSet({ ...policy, second_site: "preferred", strict: true }, primary, available, raft.voters)
-  );
+  return strongestSet({ ...policy, second_site: "preferred", strict: true }, primary, available, raft.voters);
 }
 
 /** Measured in leases. A rewind finishes within this time, whereas a copy may take hours. */

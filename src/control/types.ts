@@ -521,6 +521,8 @@ export type CommandBody =
       readonly version: number;
       readonly members: readonly NodeId[];
       readonly acks: number;
+      /** The set has standbys whose tags exclude them, because no others can satisfy a quorum rule. */
+      readonly despiteTags?: boolean;
       readonly text: string;
     }
   /**

@@ -4,7 +4,7 @@
  * selection.
  */
 
-import { currentHolder, tokensEqual } from "../../control/index.js";
+import { currentHolder, promotionOf, tokensEqual } from "../../control/index.js";
 import { answerPatienceMs, countUnanswered } from "../../control/tenure-end.js";
 import type { Gossip, Lsn, Token } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
@@ -29,8 +29,12 @@ export class ExitNotice {
     this.#options = options;
   }
 
-  /** Announces that the local server, the primary under `token`, has exited. */
+  /**
+   * Announces that the local server, the primary under `token`, has exited. The notice cannot be withdrawn, so none is
+   * sent for an unopened promotion: after a crash of the machine, the next agent may still carry that promotion out.
+   */
   ended(token: Token, lsn: Lsn | null): void {
+    if (promotionOf(this.#options.state(), token)?.hasOpened !== true) return;
     this.token = token;
     this.lsn = lsn;
     this.#options.announce();

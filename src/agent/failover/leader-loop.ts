@@ -313,6 +313,7 @@ export class LeaderLoop {
       openAttempts: this.#openAttempts,
       maximumLagOnFailover: this.#options.config().maximumLagOnFailover,
       roundTripMs: this.#options.latency.longestMs,
+      isUnderstood: (command) => this.#options.driver.refusalOf(this.#stamped(command)) === null,
       unsyncedSinceMs: this.#unsynced.sinceMs,
     };
   }

@@ -90,6 +90,8 @@ export class RestartInPlace {
     const { phase, handover, current } = this.#options.state();
     const { token } = lease;
     if (token === null || !tokensEqual(token, current)) return "it does not hold the primary lease";
+    // The exit may have been announced, and then the token must not be used again.
+    if (this.#options.reconciler.serverGone) return "it has already stopped";
     if (phase.kind !== "steady" || handover !== null) return "a failover or switchover is in progress";
     return (
       driver.refusalOf({ type: "permitRestart", token, shutdownLsn: "0/0", atMs: 0, by: selfName })?.message ?? null

@@ -35,6 +35,18 @@ export function strongestSet(
   return { members: ids([primary, ...available]), acks };
 }
 
+/**
+ * The last resort for a rule that makes commits wait: a set of the standbys that could satisfy it but for their tags.
+ * Returns null if there is no such standby.
+ */
+export function setDespiteTags(state: ControlState, policy: QuorumPolicy, primary: Member): SyncSet | null {
+  const satisfies = (member: Member) => policy.second_site !== "required" || inOtherSites(member, primary);
+  const standbys = state.members.filter(
+    (one) => one !== primary && one.kind === "data" && satisfies(one) && !state.leaving.includes(one.id),
+  );
+  return standbys.length === 0 ? null : { members: ids([primary, ...standbys]), acks: 1 };
+}
+
 /** True if no commit under `set` can break the policy. A removed member confirms nothing, so it does no harm. */
 export function keepsPolicy(state: ControlState, primary: Member, { members, acks }: SyncSet): boolean {
   const policy = quorumPolicy(state);

@@ -75,6 +75,17 @@ test("a primary announces its final WAL position", () => {
   assert.deepEqual([end.token, end.lsn, told()], [cluster.first, "0/300", 1]);
 });
 
+test("the exit of a server whose promotion has not opened is not announced", () => {
+  const { cluster, end, told } = standby();
+  cluster.begin();
+  const token = cluster.state.current;
+  assert(token !== null);
+  cluster.apply({ type: "promote", token, node: 2, parent: cluster.first, lsn: "0/300", text: "" });
+  cluster.grant();
+  end.ended(token, null);
+  assert.deepEqual([end.token, told()], [null, 0]);
+});
+
 /** Node 1, whose server has ended, waits for the answers of 2 and 3. */
 function endedPrimary({ target, dead }: { target?: number | null; dead?: number } = {}) {
   const { state, first } = steadyCluster();

@@ -242,3 +242,19 @@ test("after force-quorum, commits wait for a local standby until a second site h
   const action = setChange(leaderInput(joined, { gossip: heard(cluster, [1, 6]) }));
   assert.match(JSON.stringify(action), /"members":\[1,6\],"acks":1/);
 });
+
+test("a required second site overrides the tags of its standbys once every member understands that", () => {
+  const cluster = inSites(quorumCluster(names, 1, [1, 2, 3]), { quorum: { second_site: "required" } });
+  tagged(cluster, (at) => ({ site: sites[at] as string, nosync: sites[at] === "west" }));
+  const change = (protocol: number) => {
+    const action = setChange(leaderInput(cluster.state, { isUnderstood: (one) => versionNeeded(one) <= protocol }));
+    assert(action?.type === "propose" && action.command.type === "beginSetChange");
+    return action.command;
+  };
+  assert.deepEqual(change(2).members, [1, 2]);
+  const { despiteTags: _, ...unflagged } = change(3);
+  assert.throws(() => cluster.apply(unflagged), /c cannot be in the durability set: it is tagged nosync/);
+  cluster.apply(change(3));
+  assert.deepEqual(cluster.state.durability.target, { members: [1, 3, 4], acks: 1 });
+  assert.equal(setChange(leaderInput(cluster.state)), null);
+});

@@ -1,0 +1,6 @@
+/** Every scenario. The unit tests run each with several seeds. */
+import { exitBeforePromotion } from "./exit-notice.js";
+import type { Scenario } from "./script.js";
+import { taggedSecondSite, taggedStrictStandby } from "./sites.js";
+
+export const scenarios: readonly Scenario[] = [exitBeforePromotion, taggedSecondSite, taggedStrictStandby];

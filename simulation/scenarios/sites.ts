@@ -1,0 +1,41 @@
+import type { NodeId } from "../../src/raft/types.js";
+import type { Scenario, Script } from "./script.js";
+
+export const taggedSecondSite: Scenario = {
+  name: "tagged-second-site",
+  text: "Commits wait for a required second site even if its standbys were tagged nosync before quorum mode began.",
+  knobs: { sites: { document: { quorum: { second_site: "required", acks: 2 } }, cascades: false } },
+  async run(script) {
+    const { site } = (await script.steady()).config.tags;
+    const remote = script.hosts.filter(({ config }) => config.tags.site !== site).map(({ id }) => id);
+    await expectCommitsToWaitFor(script, remote);
+  },
+};
+
+export const taggedStrictStandby: Scenario = {
+  name: "tagged-strict-standby",
+  text: "A strict primary waits for its only standby even if that was tagged nosync before quorum mode began.",
+  knobs: { witnesses: 1, sites: { document: { quorum: { strict: true } }, cascades: false } },
+  async run(script) {
+    const primary = await script.steady();
+    const standbys = script.hosts.filter((host) => host !== primary).map(({ id }) => id);
+    await expectCommitsToWaitFor(script, standbys);
+  },
+};
+
+/** Tags the standbys, begins quorum mode, and cuts them off. */
+async function expectCommitsToWaitFor(script: Script, standbys: readonly NodeId[]): Promise<void> {
+  const { marks } = script.cluster;
+  for (const id of standbys) await script.tag(id, { nosync: true });
+  for (const { id } of script.state.members) script.agent(id).reload({ synchronous: "quorum" });
+  await script.until("quorum mode to be in force", () => script.state.durability.inForce);
+  await script.acknowledged();
+
+  script.cutReplication(...standbys);
+  await script.sleep(100);
+  const before = marks.writeAcked;
+  await script.sleep(3 * script.leaseMs);
+  script.expect(marks.writeAcked === before, "commits to wait");
+  script.reconnect();
+  await script.acknowledged();
+}
