@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { chmod, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { spokenProtocol } from "../../../src/transport/handshake.js";
 import type { ProtocolRange } from "../../../src/transport/types.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../integration/cluster/checks.js";
 import { pgReplica } from "../../integration/cluster/commands.js";
@@ -41,7 +42,8 @@ async function restartWith(cluster: DemoCluster, name: string, program: string):
 
 underLoad("a cluster is upgraded one node at a time, and goes back, under load", async (cluster, load) => {
   const before = await standing(cluster);
-  const next = await build(cluster, { oldest: 1, newest: 2 });
+  const newest = spokenProtocol.newest + 1;
+  const next = await build(cluster, { oldest: 1, newest });
   await configure(cluster, names(cluster), { "pg_replica.node_path": next });
   const up = await pgReplica(cluster, before.primary, "restart", "--rolling", "--yes");
   assert.equal(up.code, 0, up.err);
@@ -50,7 +52,7 @@ underLoad("a cluster is upgraded one node at a time, and goes back, under load",
   expectOnePromotion(before, after);
   // The one after next: it speaks the cluster's version, and no older one.
   const [standby] = names(cluster).filter((name) => name !== after.primary) as [string];
-  await restartWith(cluster, standby, await build(cluster, { oldest: 2, newest: 3 }));
+  await restartWith(cluster, standby, await build(cluster, { oldest: newest, newest: newest + 1 }));
   await cluster.waitForHealthy(deadlineMs);
   await restartWith(cluster, standby, process.execPath);
   await cluster.waitForHealthy(deadlineMs);
@@ -67,8 +69,8 @@ underLoad(
     const said = await Promise.all([far, primary, other].map((name) => watchLog(cluster, name)));
     await restartWith(cluster, far, await build(cluster, { oldest: 7, newest: 8 }));
     const wanted = [
-      /the peer at \S+ \(member \d\) speaks versions? 1(?: to 2)? of the peer protocol, but this node speaks versions 7 to 8: upgrade pg_replica on that node/,
-      /the peer at \S+ (?:\(member \d\) )?speaks versions 7 to 8 of the peer protocol, but this node speaks versions? 1(?: to 2)?: upgrade pg_replica on this node, one release at a time/,
+      /the peer at \S+ \(member \d\) speaks versions? 1 to \d of the peer protocol, but this node speaks versions 7 to 8: upgrade pg_replica on that node/,
+      /the peer at \S+ (?:\(member \d\) )?speaks versions 7 to 8 of the peer protocol, but this node speaks versions? 1 to \d: upgrade pg_replica on this node, one release at a time/,
     ];
     await cluster.waitFor(
       `${far} and ${primary} to say why they do not talk`,
