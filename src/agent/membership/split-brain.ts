@@ -2,12 +2,15 @@
  * Split-brain detection. Running force-quorum on two survivors that cannot reach each other creates two primaries of
  * one database, and neither lists the other as a member. The leader of such a cluster therefore polls the abandoned
  * nodes, and one of the two clusters steps down.
+ *
+ * A first node that lost its disk also creates a second cluster if its peers are down. So a cluster of one polls the
+ * peers that have not joined it, and steps down if they run a cluster that has this node as a member.
  */
 import { isCompeting } from "../../control/index.js";
-import type { AgentConfig, ControlState, NodeView } from "../../control/types.js";
+import type { AgentConfig, ControlState, MemberView, NodeView } from "../../control/types.js";
 
 export type Claim = Pick<NodeView, "clusterId" | "systemIdentifier"> & {
-  readonly members: readonly unknown[];
+  readonly members: readonly Pick<MemberView, "name" | "host" | "port" | "role">[];
   readonly self: Pick<NodeView["self"], "writable">;
 };
 
@@ -34,7 +37,7 @@ export class SplitBrainDetector {
   look(): void {
     const { state, isLeader, peers } = this.#options;
     const { superseded, members } = state();
-    if (superseded.length === 0 || !isLeader()) return;
+    if ((superseded.length === 0 && members.length !== 1) || !isLeader()) return;
     for (const peer of peers()) {
       if (members.some(({ name }) => name === peer.name) || this.#asked.has(peer.name)) continue;
       this.#asked.add(peer.name);
@@ -51,11 +54,22 @@ export class SplitBrainDetector {
   #compare({ name }: Peer, other: Claim): void {
     const { state, view, stepDown } = this.#options;
     const { clusterId, superseded } = state();
-    if (!goesOnInstead(other, view(), superseded)) return;
-    stepDown(
-      `force-quorum has split the cluster in two: this node's cluster ${clusterId} is superseded by cluster ${other.clusterId} of node ${name}`,
-    );
+    const isForced = superseded.length > 0;
+    if (!(isForced ? goesOnInstead(other, view(), superseded) : isOriginalOf(other, view()))) return;
+    const cause = isForced
+      ? "force-quorum has split the cluster in two"
+      : "this node created a second cluster while its peers were unreachable";
+    stepDown(`${cause}: this node's cluster ${clusterId} is superseded by cluster ${other.clusterId} of node ${name}`);
   }
+}
+
+/** Whether `other` has a primary elsewhere, and has the only server of `own` as a member. */
+export function isOriginalOf(other: Claim, own: Claim): boolean {
+  const [self, second] = own.members;
+  if (self === undefined || second !== undefined || other.clusterId === own.clusterId) return false;
+  const place = other.members.find(({ name }) => name === self.name);
+  const isSameServer = place?.host === self.host && place.port === self.port;
+  return isSameServer && other.members.some((member) => member !== place && member.role === "primary");
 }
 
 /** The larger cluster wins, then the writable one, then the lower ID, so that both sides reach the same result. */

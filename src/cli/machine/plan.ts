@@ -14,6 +14,7 @@ import { planAdoption } from "./adoption.js";
 import { hasDatabase } from "./data-directory.js";
 import { debianClusters, isActive, isUnused } from "./debian.js";
 import type { SetupFlags } from "./flags.js";
+import { refuseFormerMember } from "./former-cluster.js";
 import { defaultAddress, defaultNodeId, requireOwnAddress, serverAccount } from "./host.js";
 import { nodeEnvironmentFile, type Plan, witnessDirectory, witnessEnvironmentFile } from "./layout.js";
 
@@ -74,6 +75,7 @@ async function planNode(flags: SetupFlags, token: TokenContents | null, saved: P
   if (!draft.adopt && saved?.pgdata !== draft.pgdata) requireNewDirectory(draft);
   const plan = draft.adopt ? await planAdoption(draft, flags) : { ...draft, debianCluster: displacedCluster(draft) };
   await requireFreePorts(plan);
+  if (role === "first") await refuseFormerMember(plan.raftPort);
   return plan;
 }
 

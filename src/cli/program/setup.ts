@@ -3,12 +3,14 @@
 import { resolve } from "node:path";
 import type { Command } from "commander";
 import type { Terminal } from "../output/terminal.js";
+import type { DiscoverFlags } from "../setup/discover.js";
 import type { JoinFlags } from "../setup/join.js";
 import { addNodeOptions, authMethod, type NodeFlags } from "../setup/node-options.js";
+import { nodeId } from "../setup/peers.js";
 import { withDataDirectory } from "./options.js";
 import { superviseNode } from "./service.js";
 import { withUpstream } from "./standby.js";
-import { copyRate, seconds } from "./values.js";
+import { copyRate, seconds, wholeNumber } from "./values.js";
 
 export function addSetupCommands(program: Command, terminal: Terminal): void {
   const init = program.command("init").description("create a cluster from an empty directory or an existing primary");
@@ -45,6 +47,20 @@ export function addSetupCommands(program: Command, terminal: Terminal): void {
       await (await import("../setup/join.js")).runJoin(flags, terminal);
       if (startsAfterwards(flags)) await superviseNode({ ...flags, log: defaultLog(flags) });
     });
+  program
+    .command("discover")
+    .description("wait until a node without data can join or create a cluster, and print the address to join")
+    .requiredOption("--node-id <name>", "name of this node", nodeId)
+    .requiredOption("--peers <list>", "all nodes, including this one: name=host[:raftport],...")
+    .option("--first", "print nothing and exit once every other node has answered that it has no data")
+    .option("--from <host[:raftport]>", "another Raft address to ask")
+    .option("--raft-port <port>", "port on which to answer the first node", wholeNumber(1, 65535), 7400)
+    .option("--listen-addresses <list>", "addresses to listen on", "*")
+    .option("--secret-file <file>", "file containing the cluster secret")
+    .option("--tls-cert-file <file>", "certificate for connections between agents")
+    .option("--tls-key-file <file>", "private key for --tls-cert-file")
+    .option("--tls-ca-file <file>", "CA certificate that signed the node certificates")
+    .action(async (flags: DiscoverFlags) => (await import("../setup/discover.js")).runDiscover(flags, terminal));
 }
 
 const superviseFlag = "--supervise";

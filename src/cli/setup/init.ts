@@ -1,5 +1,6 @@
 /** `init`: creates the first node of a new cluster. */
 
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { initCluster } from "../../postgres/bootstrap/init.js";
 import { editRawFile } from "../../postgres/config/parser.js";
@@ -13,6 +14,7 @@ import type { Terminal } from "../output/terminal.js";
 import { asksForStandbyCluster, initStandbyCluster, type StandbyInitFlags } from "../standby/init.js";
 import { findBindir } from "./bindir.js";
 import { describeSecret, makeSecret, withOwnSecret } from "./cluster-secret.js";
+import { askPeers, refuseSecondCluster } from "./existing-cluster.js";
 import {
   configOption,
   hbaLines,
@@ -21,7 +23,9 @@ import {
   nodeSettings,
   normalizeFlags,
   requireReachable,
+  stateDirectory,
 } from "./node-options.js";
+import { parsePeers } from "./peers.js";
 import { holdsServer, refuseRoot, requireEmpty, requireValidSettings, requireWritableFile } from "./preconditions.js";
 import { makeReplicationRole, planReplicationRole } from "./replication-role.js";
 
@@ -32,8 +36,14 @@ export async function runInit(given: StandbyInitFlags, terminal: Terminal): Prom
   requireReachable(flags);
   const auth = flags.auth ?? "scram-sha-256";
   // A node with unreadable credentials never becomes primary, so report that before the operator stops a database.
-  await readCredentials(describeSecret(flags) === null ? flags : { ...flags, secretFile: undefined });
+  const credentials = await readCredentials(
+    describeSecret(flags) === null ? flags : { ...flags, secretFile: undefined },
+  );
   if (flags.secretFile && describeSecret(flags) !== null) await requireWritableFile(flags.secretFile);
+  // A member's directory is refused below, with a more precise message.
+  if (!existsSync(join(stateDirectory(flags), "meta"))) {
+    refuseSecondCluster(await askPeers(parsePeers(flags.peers ?? ""), credentials, flags.nodeId));
+  }
   if (asksForStandbyCluster(flags)) {
     if (await initStandbyCluster({ ...flags, auth }, bindir, terminal)) terminal.print(nextSteps(flags, bindir));
     return;

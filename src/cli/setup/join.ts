@@ -122,7 +122,8 @@ async function joinOnce(given: JoinFlags, terminal: Terminal): Promise<void> {
     }
     return;
   }
-  if (primary === null) {
+  // The cluster names a lost primary until it has chosen another.
+  if (primary === null || primary.name === flags.nodeId) {
     throw new CliError(
       "no-primary",
       "the cluster has no primary to clone",

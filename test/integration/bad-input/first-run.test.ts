@@ -1,10 +1,11 @@
 // The container's entry point, run as a container would run it: empty directories become a cluster.
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
-import { openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, openSync, readFileSync, readlinkSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, it } from "node:test";
 import { findAgent, readView } from "../../../src/cli/client/agent-client.js";
+import { endAtOnce, runningPids } from "../../../src/postgres/prepare/processes.js";
 import { bindir, own, temporaryDirectory, user } from "../prepare/servers.js";
 import { freePort, until } from "./node.js";
 
@@ -12,13 +13,26 @@ const directory = temporaryDirectory();
 // Read before it is run as another user, who may not be able to read the repository.
 const script = readFileSync("packaging/container/entrypoint.sh", "utf8");
 const running = new Set<ChildProcess>();
+const names = ["a", "b", "c"];
 
-after(async () => {
+after(() => stopAll().finally(() => rmSync(directory, { recursive: true, force: true })));
+
+/** A container's last processes end with it, whereas here an agent can outlive its supervisor. */
+async function stopAll(): Promise<void> {
   for (const child of running) child.kill("SIGTERM");
-  await until("the containers to stop", () => running.size === 0, 40_000).finally(() =>
-    rmSync(directory, { recursive: true, force: true }),
-  );
-});
+  await until("the containers to stop", () => running.size === 0, 40_000);
+  const left = () => runningPids().filter(worksInDirectory);
+  for (const pid of left()) endAtOnce(pid);
+  await until("their agents to stop", () => left().length === 0);
+}
+
+function worksInDirectory(pid: number): boolean {
+  try {
+    return readlinkSync(`/proc/${pid}/cwd`).startsWith(`${directory}/`);
+  } catch {
+    return false;
+  }
+}
 
 function file(name: string, text: string): string {
   const path = join(directory, name);
@@ -54,24 +68,24 @@ async function waitForMembers({ name, port }: Container, wanted: readonly string
   for (const untilMs = performance.now() + 60_000; ; ) {
     try {
       const view = await readView(await findAgent({ socket }));
-      last = JSON.stringify(view.members.map((member) => `${member.role} ${member.state}`).sort());
+      const voters = view.members.filter(({ raftRole }) => raftRole === "leader" || raftRole === "voter");
+      last = JSON.stringify(voters.map((member) => `${member.role} ${member.state}`).sort());
       if (last === JSON.stringify(wanted)) return;
     } catch (error) {
       last = String(error);
     }
     if (performance.now() > untilMs) {
-      const log = readFileSync(join(directory, `${name}.log`), "utf8").slice(-3000);
+      const log = names.map((one) => readFileSync(join(directory, `${one}.log`), "utf8").slice(-3000)).join("\n----\n");
       throw new Error(`${name} does not see members ${wanted.join(", ")} but ${last}\n${log}`);
     }
     await new Promise((resolve) => setTimeout(resolve, 100));
   }
 }
 
-it("the container's entry point makes a cluster of empty directories and finds it again after a restart", async () => {
+it("the container's entry point creates a cluster once, and rejoins it after a restart or a lost volume", async () => {
   const secret = file("secret", "0123456789abcdef0123456789abcdef\n");
   const passfile = file("passfile", "*:*:*:postgres:pw\n");
   const passwordFile = file("password", "pw\n");
-  const names = ["a", "b"];
   const ports = await Promise.all(names.map(async () => ({ port: await freePort(), raftPort: await freePort() })));
   const peers = names.map((name, index) => `${name}=127.0.0.1:${ports[index]?.raftPort ?? 0}`).join(",");
   const containers = names.map((name, index): Container => {
@@ -97,15 +111,27 @@ it("the container's entry point makes a cluster of empty directories and finds i
       },
     };
   });
-  // In any order: the second waits for the first.
-  const started = [...containers].reverse().map(run);
-  const [first, second] = containers;
-  assert.ok(first !== undefined && second !== undefined);
-  await waitForMembers(first, ["primary running", "standby streaming"]);
-  for (const child of started) child.kill("SIGTERM");
-  await until("the containers to stop", () => running.size === 0, 40_000);
+  const [first, ...others] = containers;
+  assert.ok(first !== undefined && others[0] !== undefined);
+  const healthy = ["primary running", "standby streaming", "standby streaming"];
+  const clusterId = async ({ port }: Container) =>
+    (await readView(await findAgent({ socket: join(directory, `.s.pg_replica.${port}`) }))).clusterId;
+
+  // In any order: the others wait for the first.
+  for (const container of [...others, first]) run(container);
+  await waitForMembers(first, healthy);
+  const created = await clusterId(first);
+  await stopAll();
   for (const container of containers) run(container);
-  for (const container of containers) {
-    await waitForMembers(container, ["primary running", "standby streaming"]);
-  }
+  for (const container of containers) await waitForMembers(container, healthy);
+
+  await stopAll();
+  const log = join(directory, "a.log");
+  for (const path of [join(directory, "a"), log]) rmSync(path, { recursive: true });
+  run(first);
+  await until("the first node to wait", () => readFileSync(log, "utf8").includes("waiting for the other nodes"));
+  assert.equal(existsSync(join(directory, "a")), false);
+  for (const container of others) run(container);
+  await waitForMembers(first, healthy);
+  assert.equal(await clusterId(first), created);
 });

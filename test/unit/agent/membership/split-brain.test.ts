@@ -1,6 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Claim, goesOnInstead, SplitBrainDetector } from "../../../../src/agent/membership/split-brain.js";
+import {
+  type Claim,
+  goesOnInstead,
+  isOriginalOf,
+  SplitBrainDetector,
+} from "../../../../src/agent/membership/split-brain.js";
 import { forceQuorum } from "../../../../src/control/force-quorum.js";
 import { quorumCluster } from "../../control/fixtures.js";
 import { settle } from "../fakes.js";
@@ -56,4 +61,17 @@ test("only the leader of a cluster created by force-quorum polls the abandoned n
   assert.deepEqual(said, [
     "force-quorum has split the cluster in two: this node's cluster new is superseded by cluster another of node c",
   ]);
+});
+
+test("a cluster of one yields only to a cluster that has a primary and lists the same server", () => {
+  const member = (name: string, role: "primary" | "stopped" = "stopped") => ({ name, host: name, port: 5432, role });
+  const own = { ...claim("new"), members: [member("a", "primary")] };
+  const other = (...members: Claim["members"]) => ({ ...claim("old"), members });
+  const original = other(member("a"), member("b", "primary"));
+  assert.equal(isOriginalOf(original, own), true);
+  assert.equal(isOriginalOf(other(member("a", "primary"), member("b")), own), false, "no primary elsewhere");
+  assert.equal(isOriginalOf(other(member("b", "primary")), own), false, "not a member");
+  assert.equal(isOriginalOf(other({ ...member("a"), host: "x" }, member("b", "primary")), own), false, "a namesake");
+  assert.equal(isOriginalOf({ ...original, clusterId: "new" }, own), false, "the same cluster");
+  assert.equal(isOriginalOf(original, { ...own, members: [...own.members, member("d")] }), false, "not alone");
 });
