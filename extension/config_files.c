@@ -5,8 +5,10 @@
 #include "pg_replica.h"
 
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/file_perm.h"
 #include "miscadmin.h"
 #include "storage/fd.h"
 #include "utils/guc.h"
@@ -88,6 +90,17 @@ with_changes(const char *text, List *changes)
 	return result->data;
 }
 
+/* Gives a private, empty file the group and mode of postgresql.auto.conf. Another group gets none of the old one's rights. */
+static int
+copy_permissions(int fd)
+{
+	struct stat old;
+
+	if (stat(PG_AUTOCONF_FILENAME, &old) != 0)
+		return errno == ENOENT ? fchmod(fd, pg_file_create_mode) : -1;
+	return fchmod(fd, old.st_mode & (fchown(fd, (uid_t) -1, old.st_gid) == 0 ? 0777 : S_IRWXU));
+}
+
 /*
  * `changes` alternates names and quoted values; an empty string removes the setting. Other lines are kept as they are, so unlike
  * ALTER SYSTEM this works with a syntax error in the file, and with allow_alter_system off.
@@ -108,9 +121,14 @@ pg_replica_edit_auto_conf(List *changes)
 	if (before != NULL && strcmp(before, after) == 0)
 		return;
 	length = strlen(after);
+	(void) unlink(AUTO_CONF_NEW);
+	fd = OpenTransientFilePerm(AUTO_CONF_NEW, O_WRONLY | O_CREAT | O_EXCL, S_IRUSR | S_IWUSR);
+	if (fd < 0 || copy_permissions(fd) != 0)
+		ereport(ERROR,
+				(errcode_for_file_access(),
+				 errmsg("pg_replica: could not create \"%s\": %m", AUTO_CONF_NEW)));
 	errno = 0;
-	fd = OpenTransientFile(AUTO_CONF_NEW, O_WRONLY | O_CREAT | O_TRUNC);
-	if (fd < 0 || write(fd, after, length) != (ssize_t) length || CloseTransientFile(fd) != 0)
+	if (write(fd, after, length) != (ssize_t) length || pg_fsync(fd) != 0 || CloseTransientFile(fd) != 0)
 	{
 		/* A short write without an error means that the disk is full. */
 		if (errno == 0)
@@ -120,7 +138,6 @@ pg_replica_edit_auto_conf(List *changes)
 				 errmsg("pg_replica: could not write \"%s\": %m", AUTO_CONF_NEW)));
 	}
 	/* durable_rename() opens the old file for writing, which fails if root has replaced it with a file of its own. */
-	(void) fsync_fname_ext(AUTO_CONF_NEW, false, false, ERROR);
 	if (rename(AUTO_CONF_NEW, PG_AUTOCONF_FILENAME) != 0)
 		ereport(ERROR,
 				(errcode_for_file_access(),
@@ -179,7 +196,14 @@ pg_replica_append_file_settings(StringInfo json)
 	appendStringInfoChar(json, ']');
 }
 
-/* The settings in force that came from a file. */
+/* The postmaster overrides these with absolute paths, which hides their source but leaves their file, if they had one. */
+static bool
+is_location(const char *name)
+{
+	return strcmp(name, "data_directory") == 0 || strcmp(name, "hba_file") == 0 || strcmp(name, "ident_file") == 0;
+}
+
+/* The settings in force that came from a file, and the locations in any case. */
 void
 pg_replica_append_loaded_settings(StringInfo json)
 {
@@ -193,7 +217,7 @@ pg_replica_append_loaded_settings(StringInfo json)
 
 	appendStringInfoChar(json, '[');
 	for (int i = 0; i < count; i++)
-		if (all[i]->source == PGC_S_FILE && all[i]->sourcefile != NULL)
+		if ((all[i]->source == PGC_S_FILE && all[i]->sourcefile != NULL) || is_location(all[i]->name))
 			append_setting(json, all[i]->name, GetConfigOption(all[i]->name, false, false), all[i]->sourcefile,
 						   all[i]->sourceline, NULL);
 	appendStringInfoChar(json, ']');

@@ -4,6 +4,7 @@ import {
   existsSync,
   fchmodSync,
   fchownSync,
+  fstatSync,
   fsync,
   fsyncSync,
   openSync,
@@ -37,6 +38,12 @@ export function replaceFileDurably(path: string, content: string | Uint8Array, n
   for (const fd of replacement(path, content, newMode, "tmp")) fsyncSync(fd);
 }
 
+/** Creates a copy with the mode and owner of the original. */
+export function copyFileDurably(source: string, path: string): void {
+  const original = statSync(source);
+  for (const fd of replacement(path, readFileSync(source), original, "tmp")) fsyncSync(fd);
+}
+
 /** Like `replaceFileDurably`, but the flushes do not block. @throws if the file exists and no longer contains `expected` */
 export async function replaceFileAsync(
   path: string,
@@ -48,11 +55,17 @@ export async function replaceFileAsync(
   for (const fd of replacement(path, content, newMode, "new", expected)) await promisify(fsync)(fd);
 }
 
-/** Yields each descriptor that must be flushed before the next step. */
+interface Permissions {
+  readonly mode: number;
+  readonly uid: number;
+  readonly gid: number;
+}
+
+/** Yields each descriptor that must be flushed before the next step. @param ifNew a mode, or the file to imitate */
 function* replacement(
   path: string,
   content: string | Uint8Array,
-  newMode: number,
+  ifNew: number | Permissions,
   suffix: string,
   expected?: Uint8Array,
 ): Generator<number> {
@@ -62,8 +75,10 @@ function* replacement(
   rmSync(temporary, { force: true });
   const file = openSync(temporary, "wx", 0o600);
   try {
-    fchmodSync(file, (previous?.mode ?? newMode) & 0o777);
-    giveTo(previous ?? statSync(dirname(target)), file);
+    const model = previous ?? ifNew;
+    // The mode comes last, so that it never applies to the wrong group.
+    if (typeof model === "number") giveTo(statSync(dirname(target)), file);
+    fchmodSync(file, typeof model === "number" ? model : adoptOwner(model, file));
     writeFileSync(file, content);
     yield file;
     if (previous !== undefined && expected !== undefined && !readFileSync(target).equals(expected)) {
@@ -79,6 +94,20 @@ function* replacement(
     yield directory;
   } finally {
     closeSync(directory);
+  }
+}
+
+/** Returns the mode to use. Only root can choose any group, and another group must not get the original one's rights. */
+function adoptOwner(model: Permissions, fd: number): number {
+  const { mode, gid } = model;
+  giveTo(model, fd);
+  try {
+    if (fstatSync(fd).gid !== gid) fchownSync(fd, -1, gid);
+    return mode & 0o777;
+  } catch (error) {
+    if (errorCode(error) !== "EPERM" && errorCode(error) !== "EINVAL") throw error;
+    const common = mode & (mode >> 3) & 0o007;
+    return (mode & 0o700) | (common << 3) | common;
   }
 }
 

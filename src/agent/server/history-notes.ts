@@ -16,7 +16,7 @@ export class HistoryNotes {
   }
 
   lineDisabled(node: string, { file, line, error, backup }: DisabledLine): void {
-    const what = `disabled line ${line} of "${file}" because it blocked a reload (${error}); the original file is "${backup}"`;
+    const what = `disabled ${line === 0 ? "" : `line ${line} of `}"${file}" because it blocked a reload (${error}); the original file is "${backup}"`;
     this.#log.warning(what);
     if (this.#pending.length < maxPending) this.#pending.push(`Node ${node} ${what}.`);
   }

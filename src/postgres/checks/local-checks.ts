@@ -1,6 +1,7 @@
 /** Runs the checks of one node's configuration and files, for both the agent and `config check`. */
 import { join } from "node:path";
 import { type Finding, skipped } from "../../control/findings.js";
+import { checkPastRepairs } from "../config/past-repairs.js";
 import { checkHooks, type HookCommands } from "./hooks.js";
 import { checkServerTls } from "./server-tls.js";
 import { type Installation, readStartSettings, type StartSettings } from "./settings.js";
@@ -70,6 +71,7 @@ export class LocalChecks {
       ["restart", () => startup.checkListenAddresses(values)],
       ["restart", () => startup.checkMemory(values)],
       ["restart", () => checkServerTls(installation, values)],
+      ["repair", () => checkPastRepairs(installation)],
       ["hooks", () => checkHooks(hooks, installation.pgdata)],
       [
         "configuration",

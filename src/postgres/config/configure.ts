@@ -3,7 +3,8 @@
 import type { Lsn } from "../../control/types.js";
 import { Queue } from "../../storage/queue.js";
 import type { FileSetting, ServerAccess, SettingChanges } from "../access/types.js";
-import { type DisabledLine, disableRejectedLines, isAutoConf } from "./rejected-lines.js";
+import { isAutoConf } from "./parser.js";
+import { type DisabledLine, disableRejectedLines } from "./rejected-lines.js";
 
 export class Configurator {
   readonly #access: ServerAccess;

@@ -38,6 +38,23 @@ export function settingOfLine(line: string): string | null {
   return name === undefined || includeDirective.test(name) ? null : name;
 }
 
+/** A parameter or an include directive. */
+export interface Directive {
+  /** In lower case. */
+  readonly name: string;
+  readonly value: string;
+}
+
+/** Parses a line of raw text, as far as it is valid. */
+export function directiveOfLine(raw: string): Directive | null {
+  const [, name, value = ""] = assignment.exec(Buffer.from(raw, "latin1").toString()) ?? [];
+  return name === undefined ? null : { name: name.toLowerCase(), value: unquoteSetting(value) };
+}
+
+export function isAutoConf(file: string): boolean {
+  return file.endsWith("/postgresql.auto.conf");
+}
+
 /** Returns the last value of each parameter in `text`, by lower-case name. Include directives are not followed. */
 export function parseSettings(text: string): Map<string, string> {
   return new Map(

@@ -1,0 +1,76 @@
+/** Follows the include directives of a configuration. Unlike PostgreSQL, it carries on past any error. */
+import { readdir, readFile } from "node:fs/promises";
+import { dirname, join, resolve } from "node:path";
+import { type Directive, directiveOfLine } from "./parser.js";
+
+/** A line of a file, as raw text (see `readRawFile`). */
+export interface ConfigLine {
+  readonly file: string;
+  readonly number: number;
+  readonly text: string;
+  /** Null for comments, blank lines and lines that do not begin with a name. */
+  readonly directive: Directive | null;
+}
+
+export interface ConfigTree {
+  /** The files that could be read, including empty ones. */
+  readonly files: ReadonlySet<string>;
+  /** In the order in which PostgreSQL applies them. */
+  readonly lines: readonly ConfigLine[];
+  /** The include directives that lead back to a file that is being read. */
+  readonly cycles: readonly ConfigLine[];
+}
+
+export interface Omissions {
+  readonly line?: Pick<ConfigLine, "file" | "number">;
+  /** Files and directories. */
+  readonly paths?: ReadonlySet<string>;
+}
+
+/** PostgreSQL's limit. */
+const maxIncludeDepth = 10;
+
+export async function readConfigTree(roots: readonly string[], omit: Omissions = {}): Promise<ConfigTree> {
+  const files = new Set<string>();
+  const lines: ConfigLine[] = [];
+  const cycles: ConfigLine[] = [];
+
+  async function targetsOf({ file, directive }: ConfigLine): Promise<string[]> {
+    if (directive === null || !isInclude(directive.name)) return [];
+    const path = resolve(dirname(file), directive.value);
+    if (omit.paths?.has(path)) return [];
+    return directive.name === "include_dir" ? filesInDirectory(path).catch(() => []) : [path];
+  }
+
+  async function read(file: string, parents: readonly string[]): Promise<void> {
+    if (parents.length > maxIncludeDepth || omit.paths?.has(file)) return;
+    const raw = await readFile(file, "latin1").catch(() => null);
+    if (raw === null) return;
+    files.add(file);
+    const open = [...parents, file];
+    for (const [index, text] of raw.split("\n").entries()) {
+      const line = { file, number: index + 1, text, directive: directiveOfLine(text) };
+      if (file === omit.line?.file && line.number === omit.line.number) continue;
+      lines.push(line);
+      for (const target of await targetsOf(line)) {
+        if (open.includes(target)) cycles.push(line);
+        else await read(target, open);
+      }
+    }
+  }
+
+  for (const root of roots) await read(root, []);
+  return { files, lines, cycles };
+}
+
+export function isInclude(name: string): boolean {
+  return /^include(?:_if_exists|_dir)?$/.test(name);
+}
+
+/** The files that include_dir reads, in its order. */
+export async function filesInDirectory(directory: string): Promise<string[]> {
+  return (await readdir(directory, { withFileTypes: true }))
+    .filter((entry) => /^[^.].*\.conf$/s.test(entry.name) && !entry.isDirectory())
+    .map(({ name }) => join(directory, name))
+    .sort((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
+}
