@@ -57,7 +57,9 @@ export function createApp(options: AppOptions): Hono<{ Bindings: Bindings }> {
         : deniedRead(access.denial, context.req.header("accept") ?? null);
     }
     if (method === "GET" && path === "/events") {
-      return events.open(eventHeaders(options.view(), context.req.header("origin") ?? null));
+      const isAllowed = async () =>
+        options.protectReads?.() !== true || (await readAccess(options, context.req.raw, certified)).denial === null;
+      return events.open(eventHeaders(options.view(), context.req.header("origin") ?? null), isAllowed);
     }
     if (wantsPage(method, path, context.req.header("accept") ?? null) || (method === "GET" && path.startsWith("/ui"))) {
       const file = pageFile(path, options.view());

@@ -1,24 +1,30 @@
 /**
  * /events streams the cluster's state as server-sent events. All clients share one timer and one payload, so many cost
- * no more than one. A slow client is disconnected and reconnects by itself.
+ * no more than one. A slow client is disconnected and reconnects by itself. So is one whose
+ * token has been revoked.
  */
 import type { NodeView } from "../control/types.js";
 import { pageEvents, pageState } from "./page-model.js";
 import { always, json } from "./responses.js";
 
 const tickMs = 250;
+/** Checking access reads the token file. */
+const ticksPerAccessCheck = 4;
 const maxReaders = 32;
 /** The maximum number of chunks queued for a slow reader. */
 const maxWaiting = 8;
 
 type Reader = ReadableStreamDefaultController<Uint8Array>;
+type AccessCheck = () => Promise<boolean>;
 
 export class EventStream {
   readonly #view: () => NodeView;
   readonly #takesChanges: () => boolean;
-  readonly #readers = new Set<Reader>();
+  readonly #readers = new Map<Reader, AccessCheck>();
   readonly #encoder = new TextEncoder();
   #timer: NodeJS.Timeout | null = null;
+  #ticks = 0;
+  #isChecking = false;
   #history: NodeView["history"] | null = null;
 
   constructor(view: () => NodeView, takesChanges: () => boolean) {
@@ -30,8 +36,8 @@ export class EventStream {
     return this.#readers.size;
   }
 
-  /** @param headers additional response headers */
-  open(headers: Readonly<Record<string, string>>): Response {
+  /** @param headers additional response headers @param isAllowed whether the request would still be accepted */
+  open(headers: Readonly<Record<string, string>>, isAllowed: AccessCheck): Response {
     if (this.#readers.size >= maxReaders) {
       return json(503, {
         error: "too-many",
@@ -46,7 +52,7 @@ export class EventStream {
           const view = this.#view();
           controller.enqueue(this.#encode("history", pageEvents(view.history)));
           controller.enqueue(this.#encode("state", pageState(view, this.#takesChanges())));
-          this.#add(controller);
+          this.#add(controller, isAllowed);
         },
         cancel: () => {
           if (reader !== null) this.#remove(reader);
@@ -63,8 +69,8 @@ export class EventStream {
     });
   }
 
-  #add(reader: Reader): void {
-    this.#readers.add(reader);
+  #add(reader: Reader, isAllowed: AccessCheck): void {
+    this.#readers.set(reader, isAllowed);
     this.#timer ??= setInterval(() => this.#tick(), tickMs);
   }
 
@@ -76,7 +82,19 @@ export class EventStream {
     this.#history = null;
   }
 
+  async #dropRevoked(): Promise<void> {
+    this.#isChecking = true;
+    for (const [reader, isAllowed] of [...this.#readers]) {
+      if ((await isAllowed().catch(() => false)) || !this.#readers.has(reader)) continue;
+      this.#remove(reader);
+      reader.close();
+    }
+    this.#isChecking = false;
+  }
+
   #tick(): void {
+    this.#ticks += 1;
+    if (this.#ticks % ticksPerAccessCheck === 0 && !this.#isChecking) void this.#dropRevoked();
     const view = this.#view();
     if (this.#history !== null && this.#history !== view.history) this.#send("history", pageEvents(view.history));
     this.#history = view.history;
@@ -85,7 +103,7 @@ export class EventStream {
 
   #send(event: string, data: unknown): void {
     const chunk = this.#encode(event, data);
-    for (const reader of [...this.#readers]) {
+    for (const reader of [...this.#readers.keys()]) {
       if ((reader.desiredSize ?? 0) > 0) reader.enqueue(chunk);
       else {
         this.#remove(reader);

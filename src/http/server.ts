@@ -34,7 +34,7 @@ export interface HttpTls {
 export interface HttpServer {
   /** @throws TransportError if any address cannot be bound, in which case none stays bound */
   start(): Promise<void>;
-  /** Replaces the certificates for new connections. TLS must already be enabled. */
+  /** Replaces the certificates and closes all connections. TLS must already be enabled. */
   renewTls(tls: HttpTls): void;
   /** Also closes open connections. */
   stop(): Promise<void>;
@@ -55,7 +55,7 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
     perAddress: newPerAddress,
     strangers: newPerSecond,
   });
-  const server = makeServer(options);
+  let server = makeServer(options);
   const start = (socket: Socket) => void server.emit("connection", socket);
   const isTls = options.tls !== undefined && options.tls !== null;
   const queue = isTls ? new TlsQueue({ start, timeoutMs: options.requestTimeoutMs ?? requestTimeoutMs }) : null;
@@ -75,8 +75,11 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
       });
     },
     renewTls: (tls) => {
-      if (!("setSecureContext" in server)) return;
-      server.setSecureContext(secureContext(tls));
+      if (!isTls) return;
+      // Whether a server asks for client certificates is fixed when it is created.
+      const previous = server;
+      server = makeServer({ ...options, tls });
+      previous.close();
       // Close existing connections, whose client certificates may no longer be accepted.
       lobby.clear();
     },
@@ -87,10 +90,6 @@ export function createHttpServer(options: HttpServerOptions): HttpServer {
       await closed;
     },
   };
-}
-
-function secureContext(tls: HttpTls) {
-  return { ...tls, minVersion: "TLSv1.2" } as const;
 }
 
 /** Creates a server that does not listen. It receives the connections that the limiter admits. */
@@ -112,7 +111,8 @@ export function makeServer(options: HttpServerOptions): Server | TlsServer {
   const server = createTlsServer(
     {
       ...limits,
-      ...secureContext(tls),
+      ...tls,
+      minVersion: "TLSv1.2",
       handshakeTimeout: timeoutMs,
       // A missing or untrusted certificate leaves the client unauthenticated, because health checks have none.
       requestCert: tls.ca !== undefined,

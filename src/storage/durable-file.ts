@@ -35,13 +35,22 @@ export function fsyncDirectory(path: string): void {
  * to the owner of its directory even if root creates it.
  */
 export function replaceFileDurably(path: string, content: string | Uint8Array, newMode = 0o600): void {
-  for (const fd of replacement(path, content, newMode, "tmp")) fsyncSync(fd);
+  for (const fd of replacement(path, content, (previous) => previous ?? newMode, "tmp")) fsyncSync(fd);
+}
+
+/** Takes away all permissions but `allowed`, before a secret is written to the file. The owner keeps its own. */
+export function restrictFile(path: string, allowed: number): void {
+  const file = statSync(path, { throwIfNoEntry: false });
+  if (file === undefined || (file.mode & 0o077 & ~allowed) === 0) return;
+  const restricted = { mode: file.mode & (allowed | 0o700), uid: file.uid, gid: file.gid };
+  // Only the owner could use chmod, and that would not affect a reader that has the file open.
+  for (const fd of replacement(path, readFileSync(path), () => restricted, "tmp")) fsyncSync(fd);
 }
 
 /** Creates a copy with the mode and owner of the original. */
 export function copyFileDurably(source: string, path: string): void {
   const original = statSync(source);
-  for (const fd of replacement(path, readFileSync(source), original, "tmp")) fsyncSync(fd);
+  for (const fd of replacement(path, readFileSync(source), () => original, "tmp")) fsyncSync(fd);
 }
 
 /** Like `replaceFileDurably`, but the flushes do not block. @throws if the file exists and no longer contains `expected` */
@@ -52,7 +61,8 @@ export async function replaceFileAsync(
   expected?: Uint8Array,
 ): Promise<void> {
   // The suffix differs because a blocking replacement of the same file can run during a flush.
-  for (const fd of replacement(path, content, newMode, "new", expected)) await promisify(fsync)(fd);
+  for (const fd of replacement(path, content, (previous) => previous ?? newMode, "new", expected))
+    await promisify(fsync)(fd);
 }
 
 interface Permissions {
@@ -61,11 +71,11 @@ interface Permissions {
   readonly gid: number;
 }
 
-/** Yields each descriptor that must be flushed before the next step. @param ifNew a mode, or the file to imitate */
+/** Yields each descriptor that must be flushed before the next step. @param choose returns a mode, or the file to imitate */
 function* replacement(
   path: string,
   content: string | Uint8Array,
-  ifNew: number | Permissions,
+  choose: (previous: Permissions | undefined) => number | Permissions,
   suffix: string,
   expected?: Uint8Array,
 ): Generator<number> {
@@ -75,7 +85,7 @@ function* replacement(
   rmSync(temporary, { force: true });
   const file = openSync(temporary, "wx", 0o600);
   try {
-    const model = previous ?? ifNew;
+    const model = choose(previous);
     // The mode comes last, so that it never applies to the wrong group.
     if (typeof model === "number") giveTo(statSync(dirname(target)), file);
     fchmodSync(file, typeof model === "number" ? model : adoptOwner(model, file));

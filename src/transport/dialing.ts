@@ -19,6 +19,8 @@ export function dial(
     {
       ...target,
       ...tls,
+      // Node.js would take an empty string to mean the public CAs.
+      ca: [tls.ca],
       minVersion: "TLSv1.3",
       rejectUnauthorized: true,
       // The chain must lead to the cluster's CA. A certificate names a node, not an address, so the name is checked

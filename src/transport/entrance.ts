@@ -27,11 +27,14 @@ export class Entrance {
   /** A separate server, so that a session without a client certificate cannot be resumed as a member's. */
   readonly #enrollment: TlsServer | null;
   readonly #queue: TlsQueue;
-  readonly #seats = new Map<string, Seat>();
+  /** With the CAs at the time of arrival, which a TLS handshake keeps using. */
+  readonly #seats = new Map<string, { readonly seat: Seat; readonly ca: string | undefined }>();
+  #ca: string | undefined;
 
   constructor(options: EntranceOptions) {
     const { tls, onSocket, onEnrollment, handshakeTimeoutMs } = options;
     this.#options = options;
+    this.#ca = tls?.ca;
     this.#tls = tls === null ? null : this.#createServer(tls, true, onSocket);
     this.#enrollment = tls === null || onEnrollment === undefined ? null : this.#createServer(tls, false, onEnrollment);
     this.#queue = new TlsQueue({
@@ -52,15 +55,16 @@ export class Entrance {
       return;
     }
     const key = connectionKey(socket);
-    this.#seats.set(key, seat);
+    this.#seats.set(key, { seat, ca: this.#ca });
     socket.once("close", () => {
-      if (this.#seats.get(key) === seat) this.#seats.delete(key);
+      if (this.#seats.get(key)?.seat === seat) this.#seats.delete(key);
     });
     this.#queue.add(socket);
   }
 
   /** Applies to new connections. @throws if the key does not match the certificate */
   renew(tls: TlsFiles): void {
+    this.#ca = tls.ca;
     for (const server of [this.#tls, this.#enrollment]) server?.setSecureContext({ ...tls, minVersion: "TLSv1.3" });
   }
 
@@ -76,9 +80,9 @@ export class Entrance {
     const server = createTls(
       { ...tls, requestCert, rejectUnauthorized: true, minVersion: "TLSv1.3", handshakeTimeout: handshakeTimeoutMs },
       (socket) => {
-        const seat = this.#seats.get(connectionKey(socket));
-        if (seat === undefined) socket.destroy();
-        else onSecure(socket, seat);
+        const admitted = this.#seats.get(connectionKey(socket));
+        if (admitted === undefined || admitted.ca !== this.#ca) socket.destroy();
+        else onSecure(socket, admitted.seat);
       },
     );
     server.on("tlsClientError", (error, socket) => {

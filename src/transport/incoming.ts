@@ -88,7 +88,9 @@ export class IncomingLink {
 
   /** Closes the connection if its secret is no longer accepted or the CAs have changed. */
   credentialsChanged(isOtherCa: boolean): void {
-    if (isOtherCa || !this.#hasAcceptedSecret(this.peer?.id ?? 0)) this.close();
+    // The end of a handshake checks its secret again.
+    const known = this.peer ?? this.#guest;
+    if (isOtherCa || (known !== null && !this.#hasAcceptedSecret(known.id))) this.close();
   }
 
   #hasAcceptedSecret(id: NodeId): boolean {

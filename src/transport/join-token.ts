@@ -1,5 +1,5 @@
 /** The text of a join token: "pgr1." and, in base64url, a secret, the CA's hash, the nodes' addresses and a checksum. */
-import { createHash, randomBytes } from "node:crypto";
+import { createHash, createHmac, randomBytes } from "node:crypto";
 
 export interface TokenContents {
   /** In hexadecimal. The cluster stores only `sha256(secret)`. */
@@ -19,8 +19,32 @@ export function sha256(data: string | Buffer): string {
   return createHash("sha256").update(data).digest("hex");
 }
 
-export function generateTokenSecret(): string {
-  return randomBytes(secretBytes).toString("hex");
+/** The credentials that a token is exchanged for. */
+export interface TokenIssuer {
+  /** The first is the one in use. */
+  readonly secrets: readonly Uint8Array[];
+  readonly caHash: string;
+}
+
+/** Begins a secret that ends with a seal. The secrets of release 0.3.0 are entirely random. */
+const sealedMark = "5ea1";
+const sealDigits = 6;
+
+function sealOf(text: string, secret: Uint8Array | undefined, caHash: string): string {
+  const digest = createHmac("sha256", secret ?? "").update(`join token ${text} ${caHash}`);
+  return digest.digest("hex").slice(0, sealDigits);
+}
+
+/** The holder cannot change the seal, because the cluster stores the hash of the whole secret. */
+export function generateTokenSecret({ secrets, caHash }: TokenIssuer): string {
+  const text = (sealedMark + randomBytes(secretBytes).toString("hex")).slice(0, 2 * secretBytes - sealDigits);
+  return text + sealOf(text, secrets[0], caHash);
+}
+
+/** True if the token is older than the credentials. It would otherwise give their replacements to whoever had the old ones. */
+export function predatesCredentials(tokenSecret: string, { secrets, caHash }: TokenIssuer): boolean {
+  const text = tokenSecret.slice(0, -sealDigits);
+  return text.startsWith(sealedMark) && !secrets.some((secret) => text + sealOf(text, secret, caHash) === tokenSecret);
 }
 
 export function formatJoinToken({ secret, caHash, addresses }: TokenContents): string {

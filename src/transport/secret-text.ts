@@ -89,6 +89,12 @@ export function significantLines(content: Buffer): Line[] {
   return plain.length > 0 ? plain : lines.filter(({ text }) => /^#\S+$/.test(text) && /[\p{L}\p{N}]/u.test(text));
 }
 
+/** Returns those of `secrets` that a file still has, even if it is not valid otherwise. */
+export function secretsStillIn(content: Buffer, secrets: readonly Uint8Array[]): Uint8Array[] {
+  const lines = significantLines(content).map((line) => Buffer.from(secretOf(line)));
+  return secrets.filter((secret) => lines.some((line) => line.equals(secret)));
+}
+
 /** Detects UTF-16 by its byte order mark, or by the zero bytes of leading ASCII characters. */
 export function utf16ByteOrder(content: Buffer): "little" | "big" | null {
   if (content.length % 2 !== 0) return null;

@@ -109,7 +109,9 @@ class TcpTransport implements Transport {
     if (tls !== null) this.#entrance.renew(tls);
     const isOtherCa = before.tls?.ca !== tls?.ca;
     this.#isRenewing = true;
-    for (const link of [...this.#outgoing.values(), ...this.#incoming.values()]) link.credentialsChanged(isOtherCa);
+    for (const link of [...this.#outgoing.values(), ...this.#incoming.values(), ...this.#strangers]) {
+      link.credentialsChanged(isOtherCa);
+    }
     this.#isRenewing = false;
   }
 

@@ -1,6 +1,7 @@
 /** Changes the cluster configuration: validates on every affected node, commits, and waits for the nodes to reload. */
 
 import { withAdmission } from "../../control/cluster-config/allow.js";
+import { rolledBack } from "../../control/cluster-config/credentials.js";
 import { type Difference, diffDocuments, summarize } from "../../control/cluster-config/diff.js";
 import { type ClusterConfig, type ConfigDocument, nodeConfig } from "../../control/cluster-config/document.js";
 import { ConfigError, type Path, parseDocument, patchDocument } from "../../control/cluster-config/input.js";
@@ -39,11 +40,15 @@ export async function changeConfig(context: ChangeContext, request: ChangeReques
       const message = `the configuration was changed concurrently and is now at version ${base}`;
       throw new CommandError("config-conflict", message, "Review it and try again.", "40001");
     }
-    const document = requestedDocument(config, request);
-    const differences = diffDocuments(config?.document ?? {}, document);
+    const requested = requestedDocument(config, request);
     const isRollback = request.rollback !== undefined;
+    const document = isRollback ? parseDocument(rolledBack(requested, config?.document ?? {})) : requested;
+    const differences = diffDocuments(config?.document ?? {}, document);
     refuseImpossiblePolicy(context, document, differences);
     const warnings = await validate(context, config?.document ?? {}, document, isRollback);
+    for (const { path } of diffDocuments(requested, document)) {
+      warnings.push(`${path} is not rolled back, because that could restore a revoked credential`);
+    }
     const result = { changed: differences.length > 0, version: base, differences, warnings, nodes: [] };
     if (request.dry_run) return result;
 

@@ -7,7 +7,7 @@ import { describeError } from "../../control/errors.js";
 import type { AgentConfig } from "../../control/types.js";
 import type { HttpTls } from "../../http/server.js";
 import type { PeerCredentials } from "../../transport/index.js";
-import { parseSecretFile, parseTokenFile, SecretTextError } from "../../transport/secret-text.js";
+import { parseSecretFile, parseTokenFile, SecretTextError, secretsStillIn } from "../../transport/secret-text.js";
 import { AgentError } from "../errors.js";
 
 export interface Credentials extends PeerCredentials {
@@ -17,9 +17,56 @@ export interface Credentials extends PeerCredentials {
 
 /** @throws AgentError naming the setting and the file. */
 export async function loadCredentials(config: AgentConfig): Promise<Credentials> {
-  if (config.secretFile === "") return { secrets: [], tls: await loadTls(config) };
-  const parsed = await parsePrivate(config, "pg_replica.secret_file", config.secretFile, parseSecretFile);
-  return { ...parsed, tls: await loadTls(config) };
+  return { ...(await loadSecrets(config)), tls: await loadTls(config) };
+}
+
+async function loadSecrets(config: AgentConfig): Promise<Omit<Credentials, "tls">> {
+  if (config.secretFile === "") return { secrets: [] };
+  return parsePrivate(config, "pg_replica.secret_file", config.secretFile, parseSecretFile);
+}
+
+/**
+ * Loads the files again. An unusable file adds nothing to `previous`, and does not delay a revocation: a secret or CA that has
+ * been removed is dropped, unless none would be left, which would cut the node off and stop a healthy primary.
+ */
+export async function reloadCredentials(
+  config: AgentConfig,
+  previous: Credentials,
+  onProblem: (error: unknown) => void,
+): Promise<Credentials> {
+  const secrets = await loadSecrets(config).catch(async (error: unknown) => {
+    onProblem(error);
+    const left = secretsStillIn(await readOrNothing(config, config.secretFile), previous.secrets);
+    return { ...previous, secrets: left.length > 0 ? left : previous.secrets };
+  });
+  const tls = await loadTls(config).catch(async (error: unknown) => {
+    onProblem(error);
+    const ca = (await readOrNothing(config, config.tlsCaFile)).toString();
+    return previous.tls !== null && hasCertificate(ca) ? { ...previous.tls, ca } : previous.tls;
+  });
+  return { ...secrets, tls };
+}
+
+/** Like `reloadCredentials`. The cluster does not depend on HTTP clients, so without a usable CA file none is trusted. */
+export function reloadHttpTls(
+  config: AgentConfig,
+  previous: HttpTls | null,
+  onProblem: (error: unknown) => void,
+): Promise<HttpTls | null> {
+  return loadHttpTls(config).catch(async (error: unknown) => {
+    onProblem(error);
+    const ca = (await readOrNothing(config, config.httpTlsCaFile)).toString();
+    return previous && { cert: previous.cert, key: previous.key, ...(hasCertificate(ca) && { ca }) };
+  });
+}
+
+/** Node.js would take an empty CA file to mean the public CAs. */
+function hasCertificate(pem: string): boolean {
+  return /-----END [A-Z0-9 ]*CERTIFICATE-----/.test(pem);
+}
+
+function readOrNothing(config: AgentConfig, file: string): Promise<Buffer> {
+  return readFile(inDataDirectory(config, file)).catch(() => Buffer.alloc(0));
 }
 
 /**
@@ -65,6 +112,10 @@ async function loadTls(config: AgentConfig): Promise<Credentials["tls"]> {
     key: (await readPrivate(config, "pg_replica.tls_key_file", config.tlsKeyFile)).toString(),
     ca: await readText(config, "pg_replica.tls_ca_file", config.tlsCaFile),
   };
+  if (!hasCertificate(tls.ca)) {
+    const message = `${inDataDirectory(config, config.tlsCaFile)} (pg_replica.tls_ca_file) holds no certificate`;
+    throw new AgentError("bad-tls", message, "It must contain the certificate of the cluster's CA, in PEM format.");
+  }
   requireUsable(tls, "pg_replica.tls_cert_file, tls_key_file and tls_ca_file");
   return tls;
 }
@@ -83,10 +134,11 @@ export async function loadHttpTls(config: AgentConfig): Promise<HttpTls | null> 
       "Set both, or none for plain HTTP.",
     );
   }
+  const ca = httpTlsCaFile === "" ? "" : await readText(config, "pg_replica.http_tls_ca_file", httpTlsCaFile);
   const tls = {
     cert: await readText(config, "pg_replica.http_tls_cert_file", httpTlsCertFile),
     key: (await readPrivate(config, "pg_replica.http_tls_key_file", httpTlsKeyFile)).toString(),
-    ...(httpTlsCaFile === "" ? {} : { ca: await readText(config, "pg_replica.http_tls_ca_file", httpTlsCaFile) }),
+    ...(hasCertificate(ca) && { ca }),
   };
   requireUsable(tls, "pg_replica.http_tls_cert_file and http_tls_key_file");
   return tls;
@@ -94,6 +146,7 @@ export async function loadHttpTls(config: AgentConfig): Promise<HttpTls | null> 
 
 function requireUsable(tls: HttpTls, settings: string): void {
   try {
+    if (tls.cert === "" || tls.key === "") throw new Error("a file is empty");
     createSecureContext(tls);
   } catch (error) {
     throw new AgentError(

@@ -4,7 +4,7 @@ import type { HttpTls } from "../../http/server.js";
 import { certificateEndMs, describeExpiry } from "../../transport/index.js";
 import { describeWithHint } from "../errors.js";
 import type { Logger } from "../runtime/logger.js";
-import { type Credentials, loadCredentials, loadHttpTls } from "./credentials.js";
+import { type Credentials, loadCredentials, loadHttpTls, reloadCredentials, reloadHttpTls } from "./credentials.js";
 
 const dayMs = 86_400_000;
 
@@ -66,12 +66,14 @@ export class SecretFiles {
     this.warnOfExpiry();
   }
 
-  /** Reloads the files. If one is unusable, the previous credentials stay in effect. */
+  /** Reloads the files. See `reloadCredentials` for what happens if one is unusable. */
   readAgain(): void {
-    this.#reading = this.#reading.then(() =>
-      this.#takeChanges().catch((error: unknown) =>
-        this.#options.log.error(`${describeWithHint(error)} (keeping the previous secret and certificates)`),
-      ),
+    this.#reading = this.#reading.then(() => this.#takeChanges().catch((error: unknown) => this.#report(error)));
+  }
+
+  #report(error: unknown): void {
+    this.#options.log.error(
+      `${describeWithHint(error)} (keeping the previous secret and certificates, except for revoked ones)`,
     );
   }
 
@@ -79,7 +81,9 @@ export class SecretFiles {
     // During startup, `load` reads the files.
     if (!this.#isLoaded) return;
     const { config, log, onCredentials, onHttpTls, onOtherKind } = this.#options;
-    const [credentials, httpTls] = [await loadCredentials(config()), await loadHttpTls(config())];
+    const report = (error: unknown) => this.#report(error);
+    const credentials = await reloadCredentials(config(), this.#credentials, report);
+    const httpTls = await reloadHttpTls(config(), this.#httpTls, report);
     if (
       (credentials.tls === null) !== (this.#credentials.tls === null) ||
       (httpTls === null) !== (this.#httpTls === null)

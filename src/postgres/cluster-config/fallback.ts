@@ -3,9 +3,11 @@
  *
  * `prepare` counts starts, and the agent resets the count once the server is up. Only the parameters that can prevent a start
  * are taken back: the last start may be months ago, and an archive_command from that time must not return with them.
+ * Neither must a credential that has been revoked since.
  */
 import { dirname, join } from "node:path";
 import * as v from "valibot";
+import { selectsCredentials, withCurrentCredentials } from "../../control/cluster-config/credentials.js";
 import { readBytes, writeBytes } from "./files.js";
 import { asBytes, type Parameters, parameterFile, renderParameters } from "./render.js";
 
@@ -35,7 +37,7 @@ function usesFallback(starts: number): boolean {
 }
 
 function differingNames(a: Parameters, b: Parameters): string[] {
-  return Object.keys({ ...a, ...b }).filter((name) => a[name] !== b[name]);
+  return Object.keys({ ...a, ...b }).filter((name) => a[name] !== b[name] && !selectsCredentials(name));
 }
 
 export class StartFallback {
@@ -69,7 +71,7 @@ export class StartFallback {
     if (record === null || untried.length === 0) return [];
     const starts = record.starts + 1;
     await this.#write({ ...record, starts });
-    const chosen = usesFallback(starts) ? record.working : record.wanted;
+    const chosen = usesFallback(starts) ? withCurrentCredentials(record.working, record.wanted) : record.wanted;
     await writeBytes(parameterFile(this.#configFile), renderParameters({ ...record.others, ...chosen }));
     return usesFallback(starts) ? untried : [];
   }

@@ -58,11 +58,13 @@ export function changesOf(files: FilePlan): FileChange[] {
 
 /**
  * Replaces a file atomically and durably. It keeps its mode, and a link stays a link. A new file may hold secrets, so it is
- * readable by the group only if its directory is, as a backup of a group-readable data directory requires.
+ * readable by the group only in a group-readable data directory, as a backup of that requires.
  * @param expected the content on which `bytes` is based
  */
 export async function writeBytes(path: string, bytes: string, expected?: string): Promise<void> {
   const { mode } = await stat(dirname(path));
+  // PostgreSQL refuses a data directory to which others have access.
+  const newMode = (mode & 0o007) === 0 ? mode & 0o640 : 0o600;
   const encode = (text: string) => Buffer.from(text, "latin1");
-  await replaceFileAsync(path, encode(bytes), mode & 0o640, expected === undefined ? undefined : encode(expected));
+  await replaceFileAsync(path, encode(bytes), newMode, expected === undefined ? undefined : encode(expected));
 }

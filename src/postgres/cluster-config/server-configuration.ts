@@ -1,6 +1,8 @@
 /** Implements `ServerConfiguration` for a real server. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { NodeConfig } from "../../control/cluster-config/document.js";
+import { hideRuleSecrets, isSensitive } from "../../control/cluster-config/secrets.js";
+import { restrictFile } from "../../storage/durable-file.js";
 import { Queue } from "../../storage/queue.js";
 import { roleOf } from "../access/session-settings.js";
 import { type Installation, readStartSettings } from "../checks/settings.js";
@@ -72,6 +74,9 @@ export async function installBeforeFirstStart(installation: Installation, config
 }
 
 async function writeFiles(installation: Installation, config: NodeConfig): Promise<void> {
-  for (const { path, before, after } of changesOf(await planFiles(installation, config)))
-    await writeBytes(path, after, before);
+  const files = await planFiles(installation, config);
+  if (config.pg_hba.some((rule) => hideRuleSecrets(rule) !== rule)) restrictFile(files.pg_hba.path, 0o070);
+  if (Object.entries(config.parameters).some(([name, value]) => isSensitive(name, value)))
+    restrictFile(files.parameters.path, 0o070);
+  for (const { path, before, after } of changesOf(files)) await writeBytes(path, after, before);
 }

@@ -4,10 +4,13 @@
  * therefore block promotion.
  */
 
+import { statSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { describeError } from "../../control/errors.js";
+import { replaceFileDurably, restrictFile } from "../../storage/durable-file.js";
 import type { FileSetting, SettingChanges } from "../access/types.js";
-import { type ServerContext, valueInAutoConf, valueInFiles } from "./configure.js";
-import { quoteSetting } from "./parser.js";
+import { type ServerContext, valueInFiles } from "./configure.js";
+import { isAutoConf, quoteSetting } from "./parser.js";
 import { writeIncludedSettings } from "./settings.js";
 
 /** PostgreSQL 13 reads restore_command only at server start, where the extension clears it. */
@@ -22,20 +25,25 @@ export function isArchiveConfigured(files: readonly FileSetting[]): boolean {
 
 /**
  * Returns the changes that turn the archive off. They would overwrite a command that was set with ALTER SYSTEM, so that one is
- * first moved to pg_replica.conf, or logged if the file is not writable.
+ * first moved to pg_replica.conf, or to the data directory if that file is not writable. It may contain a password.
  */
 export function leaveArchive(
   files: readonly FileSetting[],
   configFile: string,
   log: ServerContext["log"],
 ): SettingChanges {
-  const command = valueInAutoConf(files, "restore_command") ?? "";
-  try {
-    if (command !== "" && !command.startsWith(upstreamArchivePrefix))
-      writeIncludedSettings({ restore_command: command }, configFile);
-  } catch (error) {
-    const setting = `restore_command = ${quoteSetting(command)}`;
-    log("warning", `could not write pg_replica.conf (${describeError(error)}); add this line to it: ${setting}`);
-  }
+  const own = files.findLast(({ name, file }) => name.toLowerCase() === "restore_command" && isAutoConf(file));
+  if (own !== undefined && own.value !== "" && !own.value.startsWith(upstreamArchivePrefix)) save(own, configFile, log);
   return isArchiveConfigured(files) ? { restore_command: "" } : {};
+}
+
+function save({ value, file }: FileSetting, configFile: string, log: ServerContext["log"]): void {
+  try {
+    restrictFile(join(dirname(configFile), "pg_replica.conf"), statSync(file).mode);
+    writeIncludedSettings({ restore_command: value }, configFile);
+  } catch (error) {
+    const saved = join(dirname(file), "restore_command.saved");
+    replaceFileDurably(saved, `restore_command = ${quoteSetting(value)}\n`);
+    log("warning", `could not write pg_replica.conf (${describeError(error)}); add the line in "${saved}" to it`);
+  }
 }

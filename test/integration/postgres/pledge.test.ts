@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { mkdirSync, rmSync } from "node:fs";
+import { mkdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import { titleOf } from "../../../src/postgres/prepare/processes.js";
@@ -203,7 +203,8 @@ for (const kind of ["plain server", "server with workers", "server with the libr
         rmSync(obstacle, { recursive: true });
       }
       assert.equal(await standby.value("SHOW restore_command"), "");
-      assert.match(standby.logLines.join(""), /add this line to it: restore_command = 'false'/);
+      const [, saved = ""] = /add the line in "(.*)" to it/.exec(standby.logLines.join("")) ?? [];
+      assert.equal(readFileSync(saved, "utf8"), "restore_command = 'false'\n");
     });
 
     it("fails with what is missing when the startup process does not answer", async () => {

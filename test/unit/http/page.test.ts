@@ -72,8 +72,8 @@ test("/events begins with the history and the state, for members' pages too", as
 
 test("readers of /events are counted, limited, and cut off when they do not keep up", async () => {
   const stream = new EventStream(standbyView, () => false);
-  const open = Array.from({ length: 32 }, () => stream.open({}));
-  assert.equal(stream.open({}).status, 503);
+  const open = Array.from({ length: 32 }, () => stream.open({}, async () => true));
+  assert.equal(stream.open({}, async () => true).status, 503);
   assert.equal(stream.readers, 32);
   const [first, ...others] = open;
   for (const response of others) await response.body?.cancel();

@@ -10,8 +10,15 @@ import {
 } from "../../../control/join-tokens.js";
 import { isAgentAlive } from "../../../control/outlook.js";
 import type { AgentConfig } from "../../../control/types.js";
-import { formatJoinToken, generateTokenSecret, sha256 } from "../../../transport/join-token.js";
+import {
+  formatJoinToken,
+  generateTokenSecret,
+  predatesCredentials,
+  sha256,
+  type TokenIssuer,
+} from "../../../transport/join-token.js";
 import { isCertifiableHost, isCertifiableName, issueCertificate } from "../../../transport/pki.js";
+import { parseSecretFile } from "../../../transport/secret-text.js";
 import { type Args, accepted, type CommandContext } from "../../commands/context.js";
 import { CommandError } from "../../errors.js";
 import { clusterFactsSchema, credentialFiles, readClusterFacts } from "./files.js";
@@ -45,8 +52,8 @@ const newTokenSchema = v.object({ uses: v.pipe(upTo(maxTokenUses), v.integer()),
 
 export async function createToken(context: CommandContext, args: Args): Promise<string> {
   const { uses, ttl } = parseArguments(newTokenSchema, args);
-  const secret = generateTokenSecret();
-  const caHash = sha256(await readFile(credentialFiles.ca, "utf8"));
+  const issuer = await readIssuer();
+  const secret = generateTokenSecret(issuer);
   const expiresMs = context.clock.wallMs() + ttl * 1000;
   accepted(context, await context.submit({ type: "createJoinToken", hash: sha256(secret), expiresMs, uses }));
   const addresses = context
@@ -54,7 +61,12 @@ export async function createToken(context: CommandContext, args: Args): Promise<
     .members.filter(({ kind }) => kind === "data")
     .sort((a, b) => Number(context.isAlive(b.id)) - Number(context.isAlive(a.id)))
     .map(({ address }) => address);
-  return formatJoinToken({ secret, caHash, addresses });
+  return formatJoinToken({ secret, caHash: issuer.caHash, addresses });
+}
+
+async function readIssuer(): Promise<TokenIssuer> {
+  const { secrets } = parseSecretFile(await readFile(credentialFiles.secret), credentialFiles.secret);
+  return { secrets, caHash: sha256(await readFile(credentialFiles.ca, "utf8")) };
 }
 
 export async function listTokens({ state, clock }: CommandContext) {
@@ -82,6 +94,12 @@ export async function enroll(context: CommandContext, config: AgentConfig, args:
   const claim = { hash: sha256(applicant.secret), machine: sha256(applicant.machine), node: applicant.name };
   const refused = whyNotClaimable(context.state(), claim.hash, claim.machine, context.clock.wallMs());
   if (refused !== null) throw new CommandError(refused.code, refused.message);
+  if (predatesCredentials(applicant.secret, await readIssuer())) {
+    throw new CommandError(
+      "join-token-revoked",
+      "the join token was revoked by a change of the cluster's secret or CA",
+    );
+  }
   requireCompatible(context, applicant);
   await requireCertificateSource(applicant);
   if (applicant.dryRun) return null;

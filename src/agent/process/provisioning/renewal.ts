@@ -4,7 +4,7 @@ import { readFile } from "node:fs/promises";
 import { describeError } from "../../../control/errors.js";
 import type { AgentConfig, Member } from "../../../control/types.js";
 import { splitAddress } from "../../../control/view.js";
-import { writeFileAtomically } from "../../../storage/index.js";
+import { replaceFileAsync } from "../../../storage/durable-file.js";
 import { certificateEndMs } from "../../../transport/credentials.js";
 import { coversHost, createRequest, issueCertificate, verifyCertificate } from "../../../transport/pki.js";
 import { type Args, type CommandContext, namedMember } from "../../commands/context.js";
@@ -35,7 +35,7 @@ export async function renewCertificate(
       ? await askDataNodes(network, members, { node: config.nodeId, request })
       : await issueCertificate(credentialFiles, request, { name: config.nodeId, host: ownHost(config) });
   await verifyCertificate(certificate, await readFile(credentialFiles.ca, "utf8"));
-  await writeFileAtomically(credentialFiles.cert, certificate);
+  await replaceFileAsync(credentialFiles.cert, Buffer.from(certificate), 0o600);
   return new Date(certificateEndMs(certificate)).toISOString();
 }
 
