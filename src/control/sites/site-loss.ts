@@ -61,9 +61,10 @@ function whyCommitsStop(
   left: readonly MemberView[],
 ): ["stop", string] | null {
   const policy = syncSet === undefined ? undefined : policies?.quorum;
-  const standbys = left.filter(
-    (member) => member !== primary && member.role === "standby" && !member.tags.nosync && !whyNotPromoted(member),
-  );
+  // A rule keeps a tagged standby in the set if it has no other.
+  const mayConfirm = (member: MemberView) =>
+    syncSet?.members.includes(member.id) || (!member.tags.nosync && !whyNotPromoted(member));
+  const standbys = left.filter((member) => member !== primary && member.role === "standby" && mayConfirm(member));
   if (policy?.second_site === "required" && !standbys.some((member) => inOtherSites(member, primary))) {
     return ["stop", " because quorum.second_site requires a standby in another site"];
   }
