@@ -1,6 +1,5 @@
 // Finds the rejoins that copied the whole database instead of rewinding it.
-import { createReadStream, existsSync, statSync } from "node:fs";
-import { createInterface } from "node:readline";
+import { NewLines } from "./new-lines.js";
 
 export interface FullCopy {
   readonly round: number;
@@ -8,23 +7,19 @@ export interface FullCopy {
   readonly cause: string;
 }
 
-interface LoggedNode {
+export interface LoggedNode {
   readonly name: string;
   readonly logFile: string;
 }
 
 export class FullCopies {
   readonly found: FullCopy[] = [];
-  readonly #offsets = new Map<string, number>();
+  readonly #lines = new NewLines();
 
   /** Reads what the nodes have logged since the last call and attributes it to `round`. */
   async collect(nodes: readonly LoggedNode[], round: number): Promise<void> {
     for (const { name, logFile } of nodes) {
-      const start = this.#offsets.get(name) ?? 0;
-      const size = existsSync(logFile) ? statSync(logFile).size : 0;
-      if (size <= start) continue;
-      this.#offsets.set(name, size);
-      for await (const line of createInterface({ input: createReadStream(logFile, { start, end: size - 1 }) })) {
+      for (const line of await this.#lines.of(logFile)) {
         const cause = /warning: full copy[:,]?\s*(.*)/.exec(line)?.[1];
         if (cause !== undefined) this.found.push({ round, node: name, cause });
       }

@@ -23,9 +23,11 @@ import { inflictAccidents } from "./accident-round.js";
 import { ConfigChanges } from "./config-changes.js";
 import { inflict } from "./faults.js";
 import { type ChaosOptions, readOptions, usage } from "./options.js";
-import { describePlan, needsLab, planRound } from "./plan.js";
-import { expectKept, type Lapse, lossAllowed } from "./promise.js";
+import { describePlan, familyOf, needsLab, planRound } from "./plan.js";
+import { expectKept, lossAllowed } from "./promise.js";
 import { type Stage, setStage } from "./stage.js";
+import { inflictStreamFault } from "./streams/faults.js";
+import { planStreamFault } from "./streams/plan.js";
 import { longestGapMs, type Times, Totals } from "./totals.js";
 import { Workloads } from "./workloads.js";
 
@@ -45,7 +47,7 @@ async function runRound(stage: Stage, options: ChaosOptions, random: Random, tot
     if (modeChanged) await stage.mode.restore();
     await load.waitForClient(performance.now());
     await Promise.all([load.stop(), workloads.stop(), changes.stop()]);
-    await judge(load, workloads, stage.mode.lapses, totals);
+    await judge(stage, load, workloads, totals);
     await changes.expectConverged(options.healMs);
     totals.configChanges += changes.acknowledged.length;
     const times = timesOf(load, overMs, recoveryMs);
@@ -67,7 +69,7 @@ async function runRound(stage: Stage, options: ChaosOptions, random: Random, tot
   }
 }
 
-/** Plans and inflicts the faults of one round. Accidents and failures alternate if both are selected. */
+/** Plans and inflicts the faults of one round. */
 async function disturb(
   stage: Stage,
   options: ChaosOptions,
@@ -77,22 +79,42 @@ async function disturb(
 ): Promise<{ overMs: number; modeChanged: boolean }> {
   const faults = options.only.filter((name) => stage.lab !== null || !needsLab(name));
   const accidents = options.accidents.filter((name) => stage.lab !== null || !needsLab(name));
-  assert(faults.length + accidents.length > 0, "all selected faults need network namespaces");
-  if (accidents.length > 0 && (faults.length === 0 || totals.rounds % 2 === 0)) {
+  const { cluster, streams } = stage;
+  const round = totals.rounds + 1;
+  const family = familyOf(totals.rounds, {
+    failures: faults.length > 0,
+    accidents: accidents.length > 0,
+    streams: options.streamFaults.length > 0,
+  });
+  assert(family !== null, "all selected faults need network namespaces");
+  const streamFault = family === "streams" ? planStreamFault(random, options.streamFaults, totals.faults) : null;
+  await streams?.beginRound(round, streamFault);
+  if (streams !== null && streamFault !== null) {
+    totals.addFault(streamFault);
+    console.error(`round ${round}: ${streamFault}`);
+    await inflictStreamFault(cluster, streams.archive, streamFault, new Random(options.seed, 100 + round), options);
+    return { overMs: performance.now(), modeChanged: false };
+  }
+  if (family === "accidents") {
     const plan = planAccidents(random, accidents, options.faults, totals.faults);
     for (const name of [...plan.accidents, plan.crash]) totals.addFault(name);
-    console.error(`round ${totals.rounds + 1}: ${describeAccidents(plan)}`);
+    console.error(`round ${round}: ${describeAccidents(plan)}`);
+    if (plan.crash === "serverDies") totals.crashes.expect("kill", names(cluster));
     return { overMs: await inflictAccidents(stage, plan, load, options), modeChanged: false };
   }
   const plans = planRound(random, {
-    nodes: names(stage.cluster),
-    primary: (await standing(stage.cluster)).primary,
+    nodes: names(cluster),
+    primary: (await standing(cluster)).primary,
     count: options.faults,
     faults,
     smallDisks: new Set(stage.lab?.disks.keys()),
   });
-  for (const { fault } of plans) totals.addFault(fault);
-  console.error(`round ${totals.rounds + 1}: ${describePlan(plans)}`);
+  for (const { fault, node } of plans) {
+    totals.addFault(fault);
+    if (fault === "serverDies") totals.crashes.expect("kill", [node]);
+    if (fault === "fullDisk") totals.crashes.expect("fullDisk", [node]);
+  }
+  console.error(`round ${round}: ${describePlan(plans)}`);
   await inflict(stage, plans);
   return { overMs: performance.now(), modeChanged: plans.some(({ fault }) => fault === "modeChanges") };
 }
@@ -104,12 +126,12 @@ function timesOf({ client, acknowledged }: Load, overMs: number, recoveryMs: num
   return { outageMs, resumeMs: resumedMs - overMs, recoveryMs };
 }
 
-async function judge(load: Load, workloads: Workloads, lapses: readonly Lapse[], totals: Totals): Promise<void> {
+async function judge({ mode, streams }: Stage, load: Load, workloads: Workloads, totals: Totals): Promise<void> {
   await expectStreaming(load.cluster);
   const ids = await expectIdentical(load.cluster, load.table);
   const acknowledged = [...load.acknowledged, ...workloads.acknowledged];
   totals.acknowledged += acknowledged.length;
-  const mayLose = lossAllowed(acknowledged, lapses);
+  const mayLose = lossAllowed(acknowledged, mode.lapses);
   totals.indeterminate += load.indeterminate.length + workloads.indeterminate.length;
   await Promise.resolve()
     .then(() => expectOneWriterAtATime(acknowledged))
@@ -123,6 +145,7 @@ async function judge(load: Load, workloads: Workloads, lapses: readonly Lapse[],
     })
     .catch((error: unknown) => totals.count("lost", error));
   await workloads.expectConsistent(mayLose).catch((error: unknown) => totals.count("anomalies", error));
+  await streams?.endRound(totals.streams, (outcome) => expectKept(outcome, mayLose));
 }
 
 /** Re-executes this program inside namespaces if they are available. */
@@ -143,10 +166,13 @@ async function main(): Promise<number> {
   chooseNetwork(options);
   const stage = await setStage(options);
   const totals = new Totals();
-  const failure = await play(stage, options, totals).then(
-    () => null,
-    (error: unknown) => (error instanceof assert.AssertionError ? error.message : describeError(error)),
+  const thrown = await play(stage, options, totals).then(
+    () => [],
+    (error: unknown) => [error instanceof assert.AssertionError ? error.message : describeError(error)],
   );
+  await totals.crashes.collect(stage.cluster.nodes);
+  // A crash comes first, because it is the likely cause of the rest.
+  const failure = [...totals.crashes.found, ...totals.streams.errors, ...thrown].join("; ") || null;
   if (failure === null) await stage.destroy();
   else {
     console.error(`round ${totals.rounds + 1} of seed ${options.seed} failed: ${failure}`);
@@ -164,27 +190,41 @@ async function play(stage: Stage, options: ChaosOptions, totals: Totals): Promis
   // From here on every row counts that was acknowledged in quorum mode.
   await stage.mode.settle();
   if (options.sites && options.mode === "quorum") await preferSecondSite(stage.cluster);
+  await stage.streams?.start();
   while (totals.rounds < options.rounds && performance.now() < untilMs) {
     const held = await runRound(stage, options, random, totals);
+    await totals.crashes.collect(stage.cluster.nodes);
+    if (totals.crashes.found.length + totals.streams.errors.length > 0) break;
     totals.rounds++;
     console.error(`  held: ${held}, ${totals.acknowledged} transactions acknowledged so far`);
   }
+  await stage.streams?.finish(totals.streams);
 }
 
 function report(
-  { seed, names: nodes, mode, leaseMs, json }: ChaosOptions,
+  { seed, names: nodes, mode, leaseMs, streams, json }: ChaosOptions,
   totals: Totals,
   failure: string | null,
 ): void {
-  const result = { ...totals.result, seed, nodes: nodes.length, mode, leaseMs, namespaces: isInLab(), failure };
+  const result = {
+    ...totals.result,
+    ...(streams && totals.streams.result),
+    seed,
+    nodes: nodes.length,
+    mode,
+    leaseMs,
+    namespaces: isInLab(),
+    failure,
+  };
   if (json) console.log(JSON.stringify(result));
   else {
     console.log(
       `${result.rounds} rounds on ${result.nodes} nodes in ${mode} mode, ${result.promotions} promotions, ` +
         `${result.acknowledged} transactions acknowledged: ${result.lost} lost, ${result.overlaps} overlaps, ` +
-        `${result.anomalies} anomalies, ${result.fullCopies} full copies, ${result.configChanges} configuration changes; ` +
+        `${result.anomalies} anomalies, ${result.crashes} crashes, ${result.fullCopies} full copies, ${result.configChanges} configuration changes; ` +
         `longest time without an acknowledgement ${result.longestOutageMs} ms`,
     );
+    if (streams) console.log(`${result.streamErrors} stream errors, ${result.resynchronizations} resynchronizations`);
     for (const { round, node, cause } of result.fullCopyCauses) {
       console.log(`full copy on node ${node} in round ${round}: ${cause}`);
     }

@@ -2,6 +2,7 @@ import { parseArgs } from "node:util";
 import { type AccidentName, accidentNames } from "./accident-plan.js";
 import type { ModeName } from "./mode.js";
 import { type FaultName, faultNames, needsLab } from "./plan.js";
+import { notWithStreams, type StreamFaultName, streamFaultNames } from "./streams/plan.js";
 
 export const usage = `usage: npm run chaos -- [options]
   --rounds N      rounds of faults (default 20; with --minutes: as many as fit)
@@ -12,6 +13,9 @@ export const usage = `usage: npm run chaos -- [options]
   --only LIST     comma-separated faults or families (default: failures,accidents, which alternate by round)
                   failures: ${faultNames.join(", ")}
                   accidents, each overlapping with a crash of the primary: ${accidentNames.join(", ")}
+                  streams, with --streams, where they take every second round: ${streamFaultNames.join(", ")}
+  --streams       add schema changes, logical consumers, an inbound subscription, a flaky archive and a pooler, and
+                  compare each with the acknowledged rows; leaves out ${notWithStreams.join(", ")}
   --sites         put a and b, c and d, and the other nodes in three sites; adds siteDies and siteCut
   --mode MODE     quorum or async (default quorum)
   --network NET   namespaces: each node on a host of its own, needed for ${[...faultNames, ...accidentNames].filter(needsLab).join(", ")};
@@ -30,6 +34,8 @@ export interface ChaosOptions {
   readonly faults: number;
   readonly only: readonly FaultName[];
   readonly accidents: readonly AccidentName[];
+  readonly streams: boolean;
+  readonly streamFaults: readonly StreamFaultName[];
   readonly sites: boolean;
   readonly mode: ModeName;
   /** Null: whatever works here. */
@@ -51,7 +57,8 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
       seed: { type: "string", default: "1" },
       nodes: { type: "string", default: "3" },
       faults: { type: "string", default: "2" },
-      only: { type: "string", default: "failures,accidents" },
+      only: { type: "string" },
+      streams: { type: "boolean", default: false },
       sites: { type: "boolean", default: false },
       mode: { type: "string", default: "quorum" },
       network: { type: "string" },
@@ -65,20 +72,33 @@ export function readOptions(args: readonly string[]): ChaosOptions | null {
   });
   if (values.help) return null;
   const minutes = values.minutes === undefined ? null : whole("minutes", values.minutes, 1, 10_000);
-  const selected = values.only
+  const { streams } = values;
+  const known = [...faultNames, ...accidentNames, ...streamFaultNames, "failures", "accidents", "streams"] as const;
+  const selected = (values.only ?? `failures,accidents${streams ? ",streams" : ""}`)
     .split(",")
-    .map((name) => oneOf("only", name, [...faultNames, ...accidentNames, "failures", "accidents"]));
+    .map((name) => oneOf("only", name, known));
+  const fits = (name: string) => !(streams && notWithStreams.includes(name));
+  const unfit = selected.find((name) => !fits(name));
+  if (unfit !== undefined) throw new Error(`--only ${unfit} cannot be used with --streams`);
+  const streamFaults = streamFaultNames.filter((name) => selected.includes(name) || selected.includes("streams"));
+  if (streamFaults.length > 0 && !streams) throw new Error(`--only ${streamFaults.join(",")} needs --streams`);
   return {
     rounds: whole("rounds", values.rounds ?? (minutes === null ? "20" : "1000000"), 1, 1_000_000),
     minutes,
     seed: whole("seed", values.seed, 0, 4294967295),
     names: ["a", "b", "c", "d", "e", "f", "g"].slice(0, whole("nodes", values.nodes, 3, 7)),
     faults: whole("faults", values.faults, 1, 7),
-    only: selected.flatMap((item) =>
-      faultNames.filter((name) => item === name || (item === "failures" && (values.sites || !name.startsWith("site")))),
-    ),
+    only: selected
+      .flatMap((item) =>
+        faultNames.filter(
+          (name) => item === name || (item === "failures" && (values.sites || !name.startsWith("site"))),
+        ),
+      )
+      .filter(fits),
+    streams,
+    streamFaults,
     sites: values.sites || selected.some((name) => name.startsWith("site")),
-    accidents: accidentNames.filter((name) => selected.includes(name) || selected.includes("accidents")),
+    accidents: accidentNames.filter((name) => selected.includes(name) || selected.includes("accidents")).filter(fits),
     mode: oneOf("mode", values.mode, ["quorum", "async"] as const),
     network:
       values.network === undefined ? null : oneOf("network", values.network, ["namespaces", "loopback"] as const),

@@ -59,6 +59,15 @@ export interface Round {
   readonly smallDisks: ReadonlySet<string>;
 }
 
+export type Family = "failures" | "accidents" | "streams";
+
+/** Accidents and failures alternate. Stream faults take every second round. @param round counts from 0 */
+export function familyOf(round: number, selected: Readonly<Record<Family, boolean>>): Family | null {
+  const others = (["accidents", "failures"] as const).filter((family) => selected[family]);
+  if (selected.streams && (others.length === 0 || round % 2 === 0)) return "streams";
+  return others[(selected.streams ? (round - 1) / 2 : round) % others.length] ?? null;
+}
+
 export function needsLab(fault: FaultName | AccidentName): boolean {
   return fault === "storageStall" || labFaults.some((name) => name === fault);
 }

@@ -9,11 +9,13 @@ import { createDemoCluster, type DemoCluster, type DemoHost, serverAccount } fro
 import { ShiftedClocks, unshiftedNs } from "../integration/extension/clock-shim.js";
 import { SmallDisk } from "../lab/disk.js";
 import { isInLab } from "../lab/enter.js";
-import { Network } from "../lab/network.js";
+import { Network, outside } from "../lab/network.js";
 import { siteArguments } from "../lab/sites.js";
 import { SlowDisk } from "../lab/slow-disk.js";
 import { Mode } from "./mode.js";
 import type { ChaosOptions } from "./options.js";
+import { Archive } from "./streams/archive.js";
+import { Streams, streamSettings } from "./streams/streams.js";
 
 export interface Lab {
   readonly network: Network;
@@ -27,6 +29,8 @@ export interface Stage {
   readonly mode: Mode;
   /** Null: all on the loopback address of this machine. */
   readonly lab: Lab | null;
+  /** Null without --streams. */
+  readonly streams: Streams | null;
   readonly directory: string;
   /** Removes everything. */
   readonly destroy: () => Promise<void>;
@@ -41,6 +45,7 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
   const directory = await mkdtemp(join(tmpdir(), "pgr-chaos-"));
   chmodSync(directory, 0o711);
   const lab = isInLab() ? await makeLab(directory, options.names) : null;
+  const archive = options.streams ? new Archive(directory) : null;
   const cluster = await createDemoCluster({
     directory: join(directory, "c"),
     bindir: options.bindir,
@@ -55,20 +60,26 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
       "pg_replica.unresponsive_timeout": `${options.leaseMs}ms`,
       // Keeps it cheap to fill every slot of every server.
       ...(options.accidents.includes("fullConnections") ? { max_connections: "60" } : {}),
+      ...(archive !== null && { ...streamSettings, ...archive.settings }),
     },
   });
+  const outsideAddress = lab?.network.host(outside).address ?? "127.0.0.1";
+  const streams = archive === null ? null : new Streams(cluster, archive, outsideAddress, options);
   return {
     cluster,
     mode: new Mode(cluster, options.mode),
     lab,
+    streams,
     directory,
     destroy: async () => {
+      await streams?.stop();
       await cluster.destroy();
       lab?.network.close();
       for (const { path } of lab?.disks.values() ?? []) execFileSync("umount", [path]);
       await rm(directory, { recursive: true, force: true });
     },
     keep: async () => {
+      await streams?.stop();
       await cluster.stop();
       // A small disk ends with this process.
       for (const [name, { path }] of lab?.disks ?? []) cpSync(path, join(directory, "kept", name), { recursive: true });

@@ -1,7 +1,11 @@
 // What a run has seen, added up.
 import type { AccidentName } from "./accident-plan.js";
+import { Crashes } from "./crashes.js";
 import { FullCopies } from "./full-copies.js";
 import type { FaultName } from "./plan.js";
+import type { StreamFaultName } from "./streams/plan.js";
+
+type AnyFault = FaultName | AccidentName | StreamFaultName;
 
 /** Of a round. */
 export interface Times {
@@ -11,6 +15,29 @@ export interface Times {
   readonly resumeMs: number;
   /** From there to full health. */
   readonly recoveryMs: number;
+}
+
+/** What the comparisons of --streams have found. */
+export class StreamTotals {
+  readonly errors: string[] = [];
+  /** Why a receiver was given a new copy, or the archive a new base backup. */
+  readonly resynchronizations: string[] = [];
+  /** The number of rows in each stream's last comparison. */
+  readonly rows: Record<string, number> = {};
+  /** The timeline that the restore had to name, because the archive has no history file for an earlier one. */
+  namedTimeline: number | null = null;
+
+  get result() {
+    const { errors, resynchronizations } = this;
+    return {
+      streamErrors: errors.length,
+      streamErrorCauses: errors,
+      resynchronizations: resynchronizations.length,
+      resynchronizationCauses: resynchronizations,
+      streamRows: this.rows,
+      namedTimeline: this.namedTimeline,
+    };
+  }
 }
 
 export class Totals {
@@ -25,8 +52,10 @@ export class Totals {
   overlaps = 0;
   /** Rounds in which a client saw what can not be: half a transfer, a list in another order, something that is gone. */
   anomalies = 0;
-  readonly faults: Partial<Record<FaultName | AccidentName, number>> = {};
+  readonly faults: Partial<Record<AnyFault, number>> = {};
   readonly fullCopies = new FullCopies();
+  readonly crashes = new Crashes();
+  readonly streams = new StreamTotals();
   readonly #times: Times[] = [];
 
   count(what: "lost" | "overlaps" | "anomalies", error: unknown): never {
@@ -34,7 +63,7 @@ export class Totals {
     throw error;
   }
 
-  addFault(fault: FaultName | AccidentName): void {
+  addFault(fault: AnyFault): void {
     this.faults[fault] = (this.faults[fault] ?? 0) + 1;
   }
 
@@ -50,6 +79,8 @@ export class Totals {
     return {
       ...{ rounds, lost, overlaps, anomalies, acknowledged, indeterminate, promotions, faults },
       configChanges: this.configChanges,
+      crashes: this.crashes.found.length,
+      crashCauses: this.crashes.found,
       fullCopies: this.fullCopies.found.length,
       fullCopyCauses: this.fullCopies.found,
       medianOutageMs: median(outages),
