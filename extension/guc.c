@@ -693,6 +693,7 @@ pg_replica_define_settings(bool strict)
 	define_network();
 	define_failover();
 	define_agent();
+	pg_replica_define_pooler_lookup();
 #if PG_VERSION_NUM >= 150000
 	MarkGUCPrefixReserved("pg_replica");
 #else

@@ -117,6 +117,7 @@ extern int	pg_replica_required_standbys;
 
 /* Defines every setting. With `strict`, a bad value in a configuration file or on the command line is FATAL. */
 extern void pg_replica_define_settings(bool strict);
+extern void pg_replica_define_pooler_lookup(void);
 
 /* The state directory as an absolute path (palloc'd). */
 extern char *pg_replica_state_directory(void);

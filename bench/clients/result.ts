@@ -31,7 +31,8 @@ export function evaluate({ pgbench, routing, profiles, streams }: Measured) {
     for (const [client, { median, max }] of Object.entries(gaps)) {
       const isProxy = client === "haproxy" || client === "pgbouncer";
       if (isProxy && median > (gaps.libpq?.median ?? 0) + 500) missed.push(`${fault}: ${client} adds more than 0.5 s`);
-      if (fault === "silent" && max > leaseMs + 3000) missed.push(`silent: ${client} exceeds the lease plus 3 s`);
+      if (isProxy && fault === "silent" && max > leaseMs + 3000)
+        missed.push(`silent: ${client} exceeds the lease plus 3 s`);
     }
   }
   if (streams !== null && streams.subscriber.missed + streams.recvlogical.missed > 0)

@@ -9,7 +9,7 @@ import { agentVersion } from "./api/view.js";
 import { requireSuperuserCheck } from "./commands/authority.js";
 import type { CommandContext } from "./commands/context.js";
 import { changingCommands, handleCommand } from "./commands/dispatch.js";
-import { configurePooler } from "./commands/pooler.js";
+import { admitPooler, configurePooler } from "./commands/pooler.js";
 import { isPrimaryHealthy, isPrimaryStranded } from "./commands/primary-health.js";
 import { Components, type Owner, type PersistedState } from "./components.js";
 import { ChangedSettings } from "./config/changed-settings.js";
@@ -346,6 +346,7 @@ export class Agent implements Owner {
         ),
       askMember: (member, name, memberArgs) => askMember(components.network, member, name, memberArgs),
     };
+    if (command === "admitPooler") return admitPooler(context, components.server, args);
     if (command === "configurePooler") return configurePooler(context, components.server, args);
     if (command === "failover" && context.state().standby) return moveStandbyLeader(components, context, args);
     if (standbyCommands.has(command)) return standbyCommands.get(command)?.(components, context, args);

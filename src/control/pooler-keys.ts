@@ -7,6 +7,11 @@ export function poolerKeyId(digest: string): string {
   return digest.slice(0, 12);
 }
 
+/** The PostgreSQL role with which the key's poolers look up passwords. Names that begin with "pg_" are reserved. */
+export function poolerRoleName(digest: string): string {
+  return `pgreplica_pooler_${poolerKeyId(digest)}`;
+}
+
 export function setPoolerKey(state: ControlState, command: CommandOf<"poolerKey">, place: Place): Applied {
   const { digest, valid } = command;
   const { poolerKeys: before = [], ...rest } = state;

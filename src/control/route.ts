@@ -39,12 +39,16 @@ export interface PoolerReport {
   readonly revision: string;
   /** `drained`: paused, with no transaction running. `down`: PgBouncer does not answer. */
   readonly state: "serving" | "drained" | "down";
+  /** False if the pooler has copies of the passwords. A 0.3.0 follower does not say. */
+  readonly usesLookup?: boolean;
 }
 
 export interface PoolerGoal {
   readonly paused: boolean;
   /** Null keeps the current target. */
   readonly primary: ServerAddress | null;
+  /** Set if the primary's own agent asks for the hold. Its server may be healthy, as after a restart of that agent. */
+  readonly isHolderAlive?: true;
 }
 
 /** A pooler's knowledge of the cluster. */
@@ -75,7 +79,11 @@ export class RouteTable {
     if (route === undefined) return { paused: false, primary: null };
     if (route.status === "hold") {
       this.#holdSinceMs ??= now;
-      return { paused: now - this.#holdSinceMs < holdLimitMs, primary: null };
+      return {
+        paused: now - this.#holdSinceMs < holdLimitMs,
+        primary: null,
+        ...(route.fromHolder && { isHolderAlive: true }),
+      };
     }
     this.#holdSinceMs = null;
     return { paused: route.status === "drain", primary: route.primary };

@@ -8,6 +8,7 @@ const reportSchema = v.object({
   name: v.pipe(v.string(), v.regex(/^[!-~]{1,100}$/)),
   revision: v.string(),
   state: v.picklist(["serving", "drained", "down"]),
+  usesLookup: v.optional(v.boolean()),
 });
 
 export function poolerKeyDigest(key: string): string {

@@ -262,7 +262,7 @@ const ofNode: ReadonlySet<string> = new Set(["/restart", "/reload", "/reinitiali
 
 export function statusOf(code: string, path: string): number {
   if (code === "already-scheduled") return 409;
-  if (path === "/pooler" && code === "not-authenticated") return 401;
+  if (path === "/pooler" && (code === "not-authenticated" || code === "revoked-key")) return 401;
   if (code === "bad-timeout") return 400;
   if (code === "not-scheduled") return 404;
   if (code === "past" || code === "bad-time") return 422;

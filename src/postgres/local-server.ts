@@ -3,6 +3,7 @@
 import { countClients } from "./access/end-clients.js";
 import { createLoginAccess } from "./access/login-access.js";
 import { openTransactions } from "./access/open-transactions.js";
+import { PoolerRoles } from "./access/pooler-roles.js";
 import type { Deadlines, ServerAccess } from "./access/types.js";
 import { canUseWorkers, createWorkerAccess, type Workers } from "./access/worker-access.js";
 import { probeConnection } from "./client/connection-probe.js";
@@ -126,6 +127,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
     inspect: async <T>(text: string, values: readonly unknown[] = []) =>
       (await access.sql.query<{ row: T }>(`SELECT to_json(q) AS row FROM (${text}) q`, values)).map(({ row }) => row),
     parser: access.parser,
+    poolerRoles: new PoolerRoles(access.sql),
     countClients: () => countClients(access.sql),
     close: async () => access.close(),
   };

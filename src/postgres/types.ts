@@ -2,6 +2,7 @@
 
 import type { Fork } from "../control/lineage.js";
 import type { CollationVersions, ForeignSlot, Lsn, Member, SyncList, Token } from "../control/types.js";
+import type { PoolerRoles } from "./access/pooler-roles.js";
 import type { ConfigParser } from "./access/types.js";
 import type { Marker } from "./replication/marker.js";
 import type { ExpectedMarker } from "./replication/marker-reader.js";
@@ -210,6 +211,8 @@ export interface LocalServer {
   inspect<T extends Record<string, unknown>>(text: string, values?: readonly unknown[]): Promise<T[]>;
   /** Undefined if the server has no workers. */
   readonly parser?: ConfigParser | undefined;
+  /** Absent in the simulator. */
+  readonly poolerRoles?: PoolerRoles;
   /** Counts client sessions, excluding those of this node's agent. */
   countClients(): Promise<number>;
   close(): Promise<void>;

@@ -9,7 +9,6 @@ import { ClusterWriter } from "../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
 import { freePorts } from "../../src/cli/demo/free-ports.js";
-import { connectTimeoutSeconds } from "../../src/cli/routing/timeouts.js";
 import { ask, names, standing } from "../integration/cluster/checks.js";
 import { pgReplica } from "../integration/cluster/commands.js";
 import { startHaproxy } from "../integration/cluster/haproxy.js";
@@ -61,10 +60,12 @@ export class Fleet {
     const libpq = join(cluster.directory, "writer");
     const path = (flag: string) => execFileSync(join(cluster.bindir, "pg_config"), [flag], { encoding: "utf8" }).trim();
     execFileSync("cc", [source("writer.c"), "-o", libpq, "-I", path("--includedir"), "-L", path("--libdir"), "-lpq"]);
-    this.#spawn("libpq", libpq, await printed("uri", "-U", cluster.user));
+    // Without these options, a direct client that has sent a statement to a dead host waits for TCP to give up.
+    const uri = ["uri", "-U", cluster.user, "--socket-timeout", "3", "--connect-timeout", "2"];
+    this.#spawn("libpq", libpq, await printed(...uri));
     this.#spawn("haproxy", libpq, `postgresql://${cluster.user}@127.0.0.1:${write}/postgres`);
     this.#spawn("pgbouncer", libpq, `postgresql://${cluster.user}@127.0.0.1:${pooler.port}/postgres`);
-    const url = await printed("uri", "-U", cluster.user, "--driver", "jdbc");
+    const url = await printed(...uri, "--driver", "jdbc");
     this.#spawn("jdbc", "java", "-XX:TieredStopAtLevel=1", "-cp", jdbcJar, source("Writer.java"), url);
 
     // node-postgres takes one host, so the application tries them in turn.
@@ -74,7 +75,7 @@ export class Fleet {
       table: "fleet",
       pauseMs: 10,
       retryMs: 50,
-      attemptTimeoutMs: connectTimeoutSeconds * 1000,
+      attemptTimeoutMs: 2000,
     });
     writer.start();
     this.#stops.push(() => writer.stop());

@@ -1,17 +1,21 @@
 /** Answers the long polls of `pg_replica pgbouncer follow`, and knows which poolers have drained. */
 
+import { type Finding, warning } from "../../control/findings.js";
 import { currentHolder, isReleased, memberById, tokensEqual } from "../../control/index.js";
 import { type PoolerReport, type Route, routeExpiryMs, routePollMs, type ServerAddress } from "../../control/route.js";
 import type { Member, SwitchoverProgress } from "../../control/types.js";
 import { splitAddress } from "../../control/view.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import type { Args } from "../commands/context.js";
+import { revokedKey } from "../commands/pooler.js";
 import type { NodeContext } from "../context.js";
 import { CommandError } from "../errors.js";
 import type { LeaseKeeper } from "../failover/lease.js";
 import { sleep } from "../runtime/clock.js";
+import { PoolerSweep, type PoolerSweepOptions } from "./pooler-sweep.js";
 
-export interface PoolersOptions extends NodeContext {
+export interface PoolersOptions extends NodeContext, Pick<PoolerSweepOptions, "server"> {
+  readonly readBarrier: { readonly caughtUp: boolean };
   readonly lease: Pick<LeaseKeeper, "token" | "live" | "open">;
   readonly driver: { status(): { readonly applied: number } };
   readonly reconciler: {
@@ -24,17 +28,26 @@ export interface PoolersOptions extends NodeContext {
 /** How long poolers need to find an agent that has just started. */
 const reconnectMs = 1000;
 
+interface Seen {
+  readonly atMs: number;
+  readonly digest: unknown;
+  /** Identifies a drain by its progress object. */
+  readonly drainedFor: SwitchoverProgress | null;
+  readonly usesLookup: boolean;
+}
+
 export class Poolers {
   readonly #options: PoolersOptions;
   readonly #startedAtMs: number;
-  /** `drainedFor` identifies a drain by its progress object. */
-  readonly #seen = new Map<string, { readonly atMs: number; readonly drainedFor: SwitchoverProgress | null }>();
+  readonly #sweep: PoolerSweep;
+  readonly #seen = new Map<string, Seen>();
   /** The open polls, with the revision that each already has. */
   readonly #polls = new Map<AbortController, string>();
 
   constructor(options: PoolersOptions) {
     this.#options = options;
     this.#startedAtMs = options.clock.now();
+    this.#sweep = new PoolerSweep(options);
   }
 
   /** False while running poolers may not have reconnected to this agent yet. */
@@ -45,8 +58,23 @@ export class Poolers {
 
   connected(): string[] {
     const now = this.#options.clock.now();
-    for (const [name, { atMs }] of this.#seen) if (now - atMs >= routeExpiryMs) this.#seen.delete(name);
+    for (const [name, { atMs, digest }] of this.#seen)
+      if (now - atMs >= routeExpiryMs || !this.#isRegistered(digest)) this.#seen.delete(name);
     return [...this.#seen.keys()].sort();
+  }
+
+  /** Every node hears the same poolers, so only the primary reports them. */
+  get findings(): Finding[] {
+    if (currentHolder(this.#options.state()) !== this.#options.selfId) return [];
+    const outdated = this.connected().filter((name) => !this.#seen.get(name)?.usesLookup);
+    return outdated.map((name) =>
+      warning(
+        "pooler",
+        name,
+        `pooler ${name} uses copies of the passwords, as in 0.3.0, and ignores changes to the roles`,
+        "Upgrade pg_replica on its host, stop the pooler, run pg_replica pgbouncer again, and start it.",
+      ),
+    );
   }
 
   /** The connected poolers that may still send a transaction to this server. */
@@ -56,37 +84,50 @@ export class Poolers {
   }
 
   /** Takes a `PoolerReport` and the `digest` of the pooler's key. Resolves when there is something new for the pooler. */
-  async poll({ digest, name, revision, state: reported }: Args & Partial<PoolerReport>): Promise<Route> {
-    const { state, clock } = this.#options;
-    if (!state().poolerKeys?.some((known) => known === digest)) {
-      throw new CommandError(
-        "not-authenticated",
-        "the pooler key is not registered",
-        "Run pg_replica pgbouncer again.",
-      );
-    }
+  async poll({ digest, name, revision, state: reported, usesLookup }: Args & Partial<PoolerReport>): Promise<Route> {
+    const { clock } = this.#options;
+    this.#requireKey(digest);
     const isCurrent = revision === this.#revision();
     const isDraining = this.#status() === "drain";
     // A report that predates this drain says nothing about it: the pooler may be about to resume.
     const drainedFor =
       isCurrent && isDraining && reported === "drained" ? this.#options.reconciler.switchover.progress : null;
     if (reported === "down") this.#seen.delete(String(name));
-    else this.#seen.set(String(name), { atMs: clock.now(), drainedFor });
+    else this.#seen.set(String(name), { atMs: clock.now(), digest, drainedFor, usesLookup: usesLookup === true });
     // A pooler has one request open at a time, so one that is still draining must be free to report again.
     if (isCurrent && !(isDraining && reported === "serving")) {
       const poll = new AbortController();
       this.#polls.set(poll, revision);
       await sleep(clock, routePollMs, poll.signal);
       this.#polls.delete(poll);
+      this.#requireKey(digest);
     }
     return this.#route();
   }
 
   /** Call when the route may have changed. */
   notify(): void {
+    if (this.#isAuthoritative) void this.#sweep.poll();
     if (this.#polls.size === 0) return;
     const current = this.#revision();
     for (const [poll, revision] of this.#polls) if (revision !== current) poll.abort();
+  }
+
+  #isRegistered(digest: unknown): boolean {
+    return this.#options.state().poolerKeys?.some((known) => known === digest) === true;
+  }
+
+  /** True on the serving primary. Keys are registered through it, whereas another node may not know a new key yet. */
+  get #isAuthoritative(): boolean {
+    const { state, selfId, readBarrier } = this.#options;
+    return currentHolder(state()) === selfId && readBarrier.caughtUp && this.#status() !== "hold";
+  }
+
+  /** A follower closes its pooler when it is told "revoked-key". */
+  #requireKey(digest: unknown): void {
+    if (this.#isRegistered(digest)) return;
+    if (this.#isAuthoritative) throw revokedKey(String(digest));
+    throw new CommandError("not-authenticated", "the pooler key is not registered", "Run pg_replica pgbouncer again.");
   }
 
   #revision(): string {

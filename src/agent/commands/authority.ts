@@ -7,7 +7,7 @@ import { CommandError } from "../errors.js";
 export const privilegedCommands: ReadonlySet<string> = new Set([
   ...privilegedConfigCommands,
   ...["demoteCluster", "promoteCluster", "setUpstream"],
-  ...["configurePooler", "revokePooler"],
+  ...["admitPooler", "configurePooler", "revokePooler"],
   ...["createToken", "revokeToken", "signCertificate", "renewCertificate", "inheritedConfig"],
 ]);
 

@@ -21,7 +21,7 @@ import {
 import { dryRun } from "./dry-run.js";
 import { setMaintenance } from "./maintenance.js";
 import { nodeView, reinitNode } from "./node.js";
-import { revokePooler } from "./pooler.js";
+import { hasPoolerLookup, revokePooler } from "./pooler.js";
 import { checkNode, preflight, requireSafeSwitchover } from "./preflight.js";
 import { reloadNode } from "./reload.js";
 import { removeNode } from "./remove.js";
@@ -68,6 +68,8 @@ export async function handleCommand(context: CommandContext, command: string, ar
       return cancelSwitchover(context);
     case "awaitSwitchover":
       return awaitSwitchover(context, args);
+    case "hasPoolerLookup":
+      return hasPoolerLookup(context);
     case "revokePooler":
       return revokePooler(context, args);
     case "pause":

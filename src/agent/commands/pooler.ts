@@ -1,24 +1,94 @@
 /** Registers and revokes poolers. */
-import { poolerKeyId } from "../../control/pooler-keys.js";
+import { currentHolder, memberById } from "../../control/index.js";
+import { poolerKeyId, poolerRoleName } from "../../control/pooler-keys.js";
 import type { LocalServer } from "../../postgres/types.js";
 import { CommandError } from "../errors.js";
-import { type Args, accepted, type CommandContext } from "./context.js";
+import { type Args, accepted, type CommandContext, requireCaughtUp } from "./context.js";
 
 export type RoleSecret = { readonly name: string; readonly secret: string };
 
-/** Registers the key with that `digest`, and returns the SCRAM secrets of `users`. */
+export interface Admission {
+  /** The databases that the pooler's users may connect to. */
+  readonly databases: readonly string[];
+  /** The pooler's users that are superusers. */
+  readonly superusers: readonly string[];
+}
+
+/**
+ * Registers the key with that `digest`, and lets its lookup role, whose own secret is `verifier`, read the secrets of `users`.
+ * Unless the key `isNew`, it must still be registered: a revoked key stays revoked.
+ */
+export async function admitPooler(
+  context: CommandContext,
+  server: Pick<LocalServer, "inspect" | "poolerRoles">,
+  args: Args,
+): Promise<Admission> {
+  const { digest, users } = parsePooler(args);
+  const { verifier, isNew, isForwarded } = args;
+  if (typeof verifier !== "string" || !/^SCRAM-SHA-256\$[\w+/=:$]+$/.test(verifier)) {
+    throw badPooler("a pooler needs a SCRAM secret for its lookup role", "Use pg_replica pgbouncer.");
+  }
+  requireCaughtUp(context);
+  const state = context.state();
+  if (isNew !== true && !state.poolerKeys?.includes(digest)) throw revokedKey(digest);
+  if (isForwarded !== true) await requireLookupEverywhere(context);
+  const holder = memberById(state, currentHolder(state) ?? 0);
+  if (holder !== undefined && holder.id !== context.selfId && isForwarded !== true) {
+    return (await context.askMember(holder, "admitPooler", { ...args, isForwarded: true })) as Admission;
+  }
+  if (!context.view().self.writable || server.poolerRoles === undefined) {
+    throw new CommandError("no-primary", "there is no healthy primary", "See pg_replica list.");
+  }
+  const roles = await readRoles(server, users);
+  await register(context, digest);
+  const name = poolerRoleName(digest);
+  return {
+    databases: await server.poolerRoles.admit({ name, clusterId: state.clusterId, verifier, users }),
+    superusers: roles.flatMap((role) => (role.isSuperuser ? role.name : [])),
+  };
+}
+
+/** True if the running server's library answers a pooler's auth_query. */
+export async function hasPoolerLookup({ inspect }: CommandContext): Promise<boolean> {
+  return (await inspect("SELECT 1 WHERE current_setting('pg_replica.pooler_lookup', true) IS NOT NULL")).length > 0;
+}
+
+/** Any data node may become the primary. One that is down cannot be checked, and does not hold up the command. */
+async function requireLookupEverywhere(context: CommandContext): Promise<void> {
+  for (const member of context.state().members) {
+    if (member.kind !== "data" || !context.isAlive(member.id)) continue;
+    const answer =
+      member.id === context.selfId ? hasPoolerLookup(context) : context.askMember(member, "hasPoolerLookup", {});
+    if (await answer.catch((error) => !(error instanceof CommandError && error.code === "unknown-command"))) continue;
+    const message = `node "${member.name}" is still running a release before 0.4.0`;
+    throw new CommandError("old-member", message, 'Finish the upgrade with "pg_replica restart --rolling".');
+  }
+}
+
+/** For a pooler that cannot use a lookup role yet: registers the key, and returns the SCRAM secrets of `users`. */
 export async function configurePooler(
   context: CommandContext,
   server: Pick<LocalServer, "inspect">,
-  { digest, users }: Args,
+  args: Args,
 ): Promise<RoleSecret[]> {
+  const { digest, users } = parsePooler(args);
+  const roles = await readRoles(server, users);
+  await register(context, digest);
+  return roles.map(({ name, secret }) => ({ name, secret }));
+}
+
+function parsePooler({ digest, users }: Args): { readonly digest: string; readonly users: readonly string[] } {
   if (typeof digest !== "string" || !/^[0-9a-f]{64}$/.test(digest) || !Array.isArray(users)) {
     throw badPooler("a pooler needs a key digest and a list of roles", "Use pg_replica pgbouncer.");
   }
-  const roles = await server.inspect<RoleSecret>(
-    `SELECT a.rolname AS name, coalesce(a.rolpassword, '') AS secret FROM pg_catalog.pg_authid a
-      WHERE a.rolcanlogin AND a.rolname::text = ANY ($1::text[]) ORDER BY 1`,
-    [users.map(String)],
+  return { digest, users: users.map(String) };
+}
+
+async function readRoles(server: Pick<LocalServer, "inspect">, users: readonly string[]) {
+  const roles = await server.inspect<RoleSecret & { readonly isSuperuser: boolean }>(
+    `SELECT a.rolname AS name, coalesce(a.rolpassword, '') AS secret, a.rolsuper AS "isSuperuser"
+       FROM pg_catalog.pg_authid a WHERE a.rolcanlogin AND a.rolname::text = ANY ($1::text[]) ORDER BY 1`,
+    [users],
   );
   for (const user of users) {
     const role = roles.find(({ name }) => name === user);
@@ -28,10 +98,20 @@ export async function configurePooler(
       throw badPooler(`role "${user}" has no SCRAM password`, hint);
     }
   }
-  if (!context.state().poolerKeys?.includes(digest)) {
-    accepted(context, await context.submit({ type: "poolerKey", digest, valid: true }));
-  }
   return roles;
+}
+
+async function register(context: CommandContext, digest: string): Promise<void> {
+  if (context.state().poolerKeys?.includes(digest)) return;
+  accepted(context, await context.submit({ type: "poolerKey", digest, valid: true }));
+}
+
+export function revokedKey(digest: string): CommandError {
+  return new CommandError(
+    "revoked-key",
+    `pooler key ${poolerKeyId(digest)} is not registered`,
+    "Run pg_replica pgbouncer again.",
+  );
 }
 
 export async function revokePooler(context: CommandContext, { id }: Args): Promise<string> {

@@ -36,6 +36,7 @@ export function readinessInputs(
     applier,
     drift,
     retention,
+    poolers,
   }: {
     selfId: NodeId;
     driver: RaftDriver;
@@ -44,6 +45,7 @@ export function readinessInputs(
     applier: Reporter;
     drift: Reporter;
     retention: Reporter;
+    poolers: Reporter;
   },
   roundTripMs: RoundTrip,
 ): Pick<ReadinessOptions, "observed" | "peers" | "transition" | "serverStopped"> {
@@ -52,6 +54,7 @@ export function readinessInputs(
       ...applier.findings,
       ...drift.findings,
       ...retention.findings,
+      ...poolers.findings,
       ...reconciler.tracker.findings,
       ...checkLatency(driver.state, roundTripMs),
       ...(hasPriorityTag ? [] : checkDefaultPriority(driver.state, selfId)),

@@ -43,7 +43,12 @@ function addShowCommands(program: Command, terminal: Terminal): void {
     .addOption(keywordOption("--driver <driver>", "client library", ["libpq", "jdbc"]))
     .option(
       "--socket-timeout <seconds>",
-      "give up on a silent server after this time; 0 disables (default: one lease)",
+      "give up on a silent server after this time, even if it is only slow (default: never)",
+      seconds(0, 32_767),
+    )
+    .option(
+      "--connect-timeout <seconds>",
+      "try the next host after this time; 0 disables (default: 20, or JDBC's own)",
       seconds(0, 32_767),
     )
     .action(async (flags: TargetFlags & UriOptions) =>

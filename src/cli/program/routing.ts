@@ -5,7 +5,7 @@ import type { Terminal } from "../output/terminal.js";
 import type { HaproxyOptions } from "../routing/haproxy.js";
 import type { GenerateOptions } from "../routing/pgbouncer/generate.js";
 import { agentOf, withTarget } from "./options.js";
-import { collectList, keywordOption, wholeNumber } from "./values.js";
+import { collectList, keywordOption, seconds, wholeNumber } from "./values.js";
 
 export function addRoutingCommands(program: Command, terminal: Terminal): void {
   withTarget(program.command("haproxy").description("print an HAProxy configuration for this cluster"))
@@ -31,6 +31,11 @@ function addPgbouncerCommands(pgbouncer: Command, terminal: Terminal): void {
     .option("--bind <address>", "address on which PgBouncer listens", (text) => collectList(text).join(), "127.0.0.1")
     .option("--port <port>", "port on which PgBouncer listens", wholeNumber(1, 65535), 6432)
     .addOption(keywordOption("--pool-mode <mode>", "pooling mode", ["transaction", "session"]))
+    .option(
+      "--socket-timeout <seconds>",
+      "give up on a silent client or server after this time, even if it is only slow (default: never)",
+      seconds(0, 32_767),
+    )
     .option("--cert <file>", "certificate that PgBouncer shows to clients (default: self-signed)")
     .option("--key <file>", "private key for --cert")
     .option("--server-ca <file>", "require TLS to PostgreSQL, and verify the servers with this CA certificate")
@@ -45,9 +50,10 @@ function addPgbouncerCommands(pgbouncer: Command, terminal: Terminal): void {
     .action(async ({ directory }: { readonly directory: string }) =>
       (await import("../routing/pgbouncer/follow.js")).runFollow(directory, terminal),
     );
-  withTarget(pgbouncer.command("revoke <id>").description("revoke a pooler key")).action(
-    async (id: string, flags: TargetOptions) =>
-      terminal.print(String(await (await agentOf(flags)).call("revokePooler", { id }))),
+  withTarget(
+    pgbouncer.command("revoke <id>").description("revoke a pooler key, and end the access of its poolers"),
+  ).action(async (id: string, flags: TargetOptions) =>
+    terminal.print(String(await (await agentOf(flags)).call("revokePooler", { id }))),
   );
   pgbouncer.addHelpText(
     "after",

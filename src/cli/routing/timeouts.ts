@@ -1,15 +1,27 @@
-/** TCP settings with which a client gives up on a silent host at about the time that the cluster replaces it. */
+/** The timeouts in generated client settings. By default, none of them ends a connection whose peer is merely slow. */
 
-/** The minimum that libpq accepts before version 17, and longer than the default `pg_replica.connection_wait`. */
-export const connectTimeoutSeconds = 2;
+/**
+ * libpq has one limit for the TCP handshake and the login. Without it, a host that is down or frozen would hide the hosts
+ * that follow it in the URI.
+ */
+export const connectTimeoutSeconds = 20;
 
-/** How long a server may be silent: one lease, but long enough to survive a lost packet. */
-export function silenceSeconds(leaseMs: number): number {
-  return Math.max(2, Math.round(leaseMs / 1000));
+export interface TcpTimeouts {
+  readonly idleSeconds: number;
+  readonly intervalSeconds: number;
+  readonly count: number;
+  readonly userTimeoutMs?: number;
 }
 
-/** Keepalives detect the silence while a client waits for a result; the user timeout does while it is sending. */
-export function tcpTimeouts(seconds: number) {
+/**
+ * The peer's kernel answers keepalives however busy the peer is. They outlast any network outage that the lease outlasts.
+ *
+ * A `socketTimeout`, in seconds, adds TCP_USER_TIMEOUT, which also covers data that was sent to a dead host. It cannot be the
+ * default, because Linux applies it to a live peer that has stopped reading too.
+ */
+export function tcpTimeouts(leaseMs: number, socketTimeout = 0): TcpTimeouts {
+  const seconds = Math.ceil(socketTimeout);
+  if (seconds === 0) return { idleSeconds: 10, intervalSeconds: 5, count: Math.max(3, Math.ceil(leaseMs / 5000) + 1) };
   const count = Math.min(3, Math.max(1, seconds - 1));
   return { idleSeconds: Math.max(1, seconds - count), intervalSeconds: 1, count, userTimeoutMs: seconds * 1000 };
 }

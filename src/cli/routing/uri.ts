@@ -4,58 +4,61 @@ import { bracketed } from "../../control/view.js";
 import { type AgentClient, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import type { Terminal } from "../output/terminal.js";
-import { connectTimeoutSeconds, silenceSeconds, tcpTimeouts } from "./timeouts.js";
+import { connectTimeoutSeconds, tcpTimeouts } from "./timeouts.js";
 
 export interface UriOptions {
   readonly dbname: string;
   readonly user?: string | null;
   readonly driver?: "libpq" | "jdbc";
-  /** In seconds; 0 disables it. The default follows the lease. */
+  /** In seconds; 0, the default, disables it. */
   readonly socketTimeout?: number;
+  /** In seconds, for each host; 0 disables it. */
+  readonly connectTimeout?: number;
 }
 
 export async function runUri(agent: AgentClient, options: UriOptions, terminal: Terminal): Promise<void> {
   terminal.print(clientUri(await readView(agent), options));
-  if (options.driver === "jdbc" && options.socketTimeout === undefined) {
+  if (options.driver === "jdbc" && options.socketTimeout) {
     terminal.note("JDBC's socketTimeout also ends slow statements; set --socket-timeout above your slowest one");
   }
 }
 
 /** @throws CliError if the cluster has no data node */
-export function clientUri(view: NodeView, { dbname, user, driver, socketTimeout }: UriOptions): string {
+export function clientUri(view: NodeView, options: UriOptions): string {
+  const { dbname, user, driver, socketTimeout, connectTimeout } = options;
   const hosts = view.members
     .filter((member) => member.role !== "witness")
     .sort((a, b) => (a.name < b.name ? -1 : 1))
     .map(({ host, port }) => `${host.includes(":") ? bracketed(host) : encodeURIComponent(host)}:${port}`);
   if (hosts.length === 0) throw new CliError("no-members", "the cluster has no data node yet", "", exitCodes.failed);
   const location = `${hosts.join(",")}/${encodeURIComponent(dbname)}`;
-  const seconds = Math.ceil(socketTimeout ?? silenceSeconds(view.leaseMs));
   if (driver === "jdbc") {
     return `jdbc:postgresql://${location}?${query({
-      ...(user ? { user } : {}),
+      user: user || undefined,
       targetServerType: "primary",
       // The driver would otherwise keep taking the new primary for a standby for 10 s.
       hostRecheckSeconds: 0,
-      connectTimeout: connectTimeoutSeconds,
-      socketTimeout: seconds,
+      connectTimeout,
+      socketTimeout,
       tcpKeepAlive: "true",
     })}`;
   }
-  const tcp = tcpTimeouts(seconds);
+  const tcp = tcpTimeouts(view.leaseMs, socketTimeout);
   return `postgresql://${user ? `${encodeURIComponent(user)}@` : ""}${location}?${query({
     target_session_attrs: "read-write",
-    connect_timeout: connectTimeoutSeconds,
-    ...(seconds > 0 && {
-      keepalives_idle: tcp.idleSeconds,
-      keepalives_interval: tcp.intervalSeconds,
-      keepalives_count: tcp.count,
-      tcp_user_timeout: tcp.userTimeoutMs,
-    }),
+    connect_timeout: connectTimeout ?? connectTimeoutSeconds,
+    keepalives_idle: tcp.idleSeconds,
+    keepalives_interval: tcp.intervalSeconds,
+    keepalives_count: tcp.count,
+    tcp_user_timeout: tcp.userTimeoutMs,
   })}`;
 }
 
-function query(parameters: Readonly<Record<string, string | number>>): string {
+/** Drivers take only whole numbers. */
+function query(parameters: Readonly<Record<string, string | number | undefined>>): string {
   return Object.entries(parameters)
-    .map(([name, value]) => `${name}=${encodeURIComponent(value)}`)
+    .flatMap(([name, value]) =>
+      value === undefined ? [] : `${name}=${typeof value === "number" ? Math.ceil(value) : encodeURIComponent(value)}`,
+    )
     .join("&");
 }

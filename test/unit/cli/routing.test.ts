@@ -1,14 +1,40 @@
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { haproxyConfig } from "../../../src/cli/routing/haproxy.js";
 import { parseFollowerSettings, pgbouncerIni, primaryIni, userList } from "../../../src/cli/routing/pgbouncer/files.js";
+import { tcpTimeouts } from "../../../src/cli/routing/timeouts.js";
 import { clientUri } from "../../../src/cli/routing/uri.js";
-import { primaryView } from "../http/fake-view.js";
+import { fakeMember, primaryView } from "../http/fake-view.js";
 
-test("the timeouts in a URI follow the lease unless they are given", () => {
-  const view = primaryView({ leaseMs: 10_000 });
+test("no generated setting limits a slow peer by default", () => {
+  const view = primaryView({ leaseMs: 3000 });
+  for (const driver of ["libpq", "jdbc"] as const)
+    assert.doesNotMatch(clientUri(view, { dbname: "d", driver }), /tcp_user_timeout|socketTimeout|connectTimeout/);
+  const layout = { ...view, directory: "/p", bind: "*", port: 1, poolMode: "session", verifiesServers: false } as const;
+  assert.match(pgbouncerIni(layout, "r"), /^query_wait_timeout = 0$.*^tcp_user_timeout = 0$/ms);
+  assert.match(pgbouncerIni({ ...layout, socketTimeout: 4 }, "r"), /^tcp_user_timeout = 4000$/m);
+});
+
+test("keepalives outlast a network outage of one lease", () => {
+  for (const leaseMs of [500, 3000, 10_001, 600_000]) {
+    const { intervalSeconds, count } = tcpTimeouts(leaseMs);
+    assert((count - 1) * intervalSeconds * 1000 >= leaseMs);
+  }
+});
+
+test("the example HAProxy file is what the command prints", () => {
+  const members = ["a", "b", "c"].map((name, at) => fakeMember(at + 1, name, { host: `10.0.0.${at + 1}`, port: 5432 }));
+  const printed = haproxyConfig(primaryView({ members, leaseMs: 3000 }), { bind: "*", port: 5000, replicaPort: 5001 });
+  const body = (text: string) => text.slice(text.indexOf("global")).trim();
+  assert.equal(body(readFileSync("packaging/haproxy/haproxy.cfg", "utf8")), body(printed));
+});
+
+test("a URI has the timeouts that are asked for, in whole seconds", () => {
+  const view = primaryView();
   assert.match(
-    clientUri(view, { dbname: "d" }),
-    /keepalives_idle=7&keepalives_interval=1&keepalives_count=3&tcp_user_timeout=10000$/,
+    clientUri(view, { dbname: "d", socketTimeout: 10, connectTimeout: 1.5 }),
+    /connect_timeout=2&keepalives_idle=7&keepalives_interval=1&keepalives_count=3&tcp_user_timeout=10000$/,
   );
   assert.match(
     clientUri(view, { dbname: "d", user: "a&b", driver: "jdbc", socketTimeout: 60 }),
@@ -25,9 +51,9 @@ test("names and addresses cannot add settings to PgBouncer's files", () => {
     verifiesServers: true,
     leaseMs: 1,
   } as const;
-  assert.match(pgbouncerIni(layout), /^server_tls_sslmode = verify-full$/m);
-  assert.throws(() => pgbouncerIni({ ...layout, bind: "*\nauth_type = any" }), /cannot use listen address/);
-  assert.throws(() => pgbouncerIni({ ...layout, directory: "/a %i" }), /cannot use directory/);
+  assert.match(pgbouncerIni(layout, "r"), /^server_tls_sslmode = verify-full$/m);
+  assert.throws(() => pgbouncerIni({ ...layout, bind: "*\nauth_type = any" }, "r"), /cannot use listen address/);
+  assert.throws(() => pgbouncerIni({ ...layout, directory: "/a %i" }, "r"), /cannot use directory/);
   assert.throws(() => primaryIni({ host: "a user=postgres", port: 1 }), /cannot use host/);
   assert.throws(() => userList([{ name: "a\nb", secret: "s" }]), /cannot use role name/);
   assert.equal(userList([{ name: 'a" "b', secret: "s" }]), '"a"" ""b" "s"\n');

@@ -14,10 +14,12 @@ const options = { bind: "*", port: 5000, replicaPort: 5001 };
 test("the HAProxy file has every data node with its server's and its check's port", () => {
   const witness = fakeMember(4, "w", { role: "witness" });
   const text = haproxyConfig(primaryView({ members: [...primaryView().members, witness] }), options);
-  assert.match(text, /listen primary\n {4}bind \*:5000\n {4}option httpchk GET \/primary/);
-  assert.match(text, /listen replicas\n {4}bind \*:5001\n {4}balance leastconn\n {4}option httpchk GET \/replica/);
+  assert.match(text, /listen primary\n {4}bind \*:5000\n/);
+  assert.match(text, /listen replicas\n {4}bind \*:5001\n {4}balance leastconn\n/);
+  assert.match(text, /backend primary-check\n {4}option httpchk GET \/primary/);
+  assert.match(text, /backend replica-check\n {4}option httpchk GET \/replica/);
   assert.match(text, /server a 10\.0\.0\.1:5431 check port 8008\n/);
-  assert.equal(text.match(/^ {4}server b /gm)?.length, 2);
+  assert.equal(text.match(/^ {4}server b \S+ track /gm)?.length, 2);
   assert.doesNotMatch(text, /server w /);
 });
 

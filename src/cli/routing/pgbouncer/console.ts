@@ -4,8 +4,12 @@ import pg from "pg";
 
 const answerTimeoutMs = 2000;
 const loginWaitMs = 1000;
+/** PgBouncer applies its timeouts three times a second. */
+const maintenanceMs = 450;
+const pollMs = 20;
 
-type Pool = Readonly<Record<"pool_mode" | "sv_active" | "sv_tested" | "sv_login", string | number>>;
+type Count = "cl_active" | "cl_waiting" | "sv_active" | "sv_idle" | "sv_used" | "sv_tested" | "sv_login";
+export type Pool = Readonly<Record<"database" | "user" | "pool_mode", string> & Record<Count, string | number>>;
 
 export class AdminConsole {
   readonly #config: pg.ClientConfig;
@@ -39,7 +43,7 @@ export class AdminConsole {
   async finishLogins(): Promise<void> {
     await this.#query("SET default_pool_size = 1");
     const untilMs = performance.now() + loginWaitMs;
-    while ((await this.#pools()).some((pool) => Number(pool.sv_login) > 0) && performance.now() < untilMs)
+    while ((await this.pools()).some((pool) => Number(pool.sv_login) > 0) && performance.now() < untilMs)
       await sleep(2);
   }
 
@@ -61,7 +65,56 @@ export class AdminConsole {
   /** Session pools never release their connections, so the server alone drains their transactions. */
   async isDrained(): Promise<boolean> {
     const isIdle = (pool: Pool) => Number(pool.sv_active) + Number(pool.sv_tested) === 0;
-    return (await this.#pools()).every((pool) => pool.pool_mode === "session" || isIdle(pool));
+    return (await this.pools()).every((pool) => pool.pool_mode === "session" || isIdle(pool));
+  }
+
+  /**
+   * Closes the server connections that are still in use, and their clients. Call it during a pause that began at `pausedAtMs`;
+   * `resume` restores the settings. KILL would also disconnect the idle clients.
+   * @returns the number of connections that were in use
+   */
+  async closeBusyServers(pausedAtMs: number): Promise<number> {
+    const countBusy = async () => (await this.pools()).reduce((sum, pool) => sum + Number(pool.sv_active), 0);
+    const busy = await countBusy();
+    if (busy === 0) return 0;
+    // Between their transactions, the connections of a session pool are closed only if they are marked as obsolete.
+    await this.#query("RECONNECT");
+    await this.#query("SET server_fast_close = 1");
+    // query_timeout applies to waiting clients too. The first round spares those that arrived during the pause.
+    for (const timeoutMs of [() => performance.now() - pausedAtMs + 5 * pollMs, () => 1]) {
+      for (const untilMs = performance.now() + maintenanceMs; performance.now() < untilMs; await sleep(pollMs)) {
+        if ((await countBusy()) === 0) return busy;
+        await this.#query(`SET query_timeout = '${(timeoutMs() / 1000).toFixed(3)}'`);
+      }
+    }
+    return busy;
+  }
+
+  /** Disconnects all clients of a database. Returns false if an operator has paused PgBouncer. */
+  async disconnect(database: string): Promise<boolean> {
+    const name = pg.escapeIdentifier(database);
+    const killed = await this.#query(`KILL ${name}`).catch(ignoring(/already|bad arguments/));
+    if (killed !== undefined) await this.#query(`RESUME ${name}`);
+    return killed !== undefined;
+  }
+
+  /** Disconnects the clients that have waited this long for a server, unless local.ini sets a limit of its own. */
+  async expireWaiting(seconds: number): Promise<void> {
+    const { rows } = await this.#query("SHOW CONFIG");
+    if (Number(rows.find(({ key }) => key === "query_wait_timeout")?.value) !== 0) return;
+    await this.#query(`SET query_wait_timeout = ${seconds}`);
+    await sleep(maintenanceMs);
+    await this.#query("SET query_wait_timeout = 0");
+  }
+
+  async pausedDatabases(): Promise<string[]> {
+    return (await this.#query("SHOW DATABASES")).rows.flatMap(({ name, paused }) => (Number(paused) > 0 ? name : []));
+  }
+
+  /** PgBouncer exits without answering. */
+  async shutDown(): Promise<void> {
+    await this.#query("SHUTDOWN").catch(() => undefined);
+    this.close();
   }
 
   async resume(): Promise<void> {
@@ -72,8 +125,9 @@ export class AdminConsole {
     }
   }
 
-  async #pools(): Promise<Pool[]> {
-    return (await this.#query("SHOW POOLS")).rows;
+  /** Without the console's own pool. */
+  async pools(): Promise<Pool[]> {
+    return (await this.#query("SHOW POOLS")).rows.filter(({ database }) => database !== "pgbouncer");
   }
 
   async #query(command: string): Promise<pg.QueryResult> {
@@ -91,7 +145,7 @@ export class AdminConsole {
   }
 }
 
-function ignoring(message: RegExp): (error: unknown) => void {
+function ignoring(message: RegExp): (error: unknown) => undefined {
   return (error) => {
     if (!(error instanceof pg.DatabaseError && message.test(error.message))) throw error;
   };

@@ -8,9 +8,9 @@ import { readFileIfThere, replaceFileDurably } from "../../../storage/durable-fi
 import { Queue } from "../../../storage/queue.js";
 import { CliError, describeError } from "../../errors.js";
 import type { Terminal } from "../../output/terminal.js";
-import { type FollowerSettings, parseFollowerSettings, poolerPaths } from "./files.js";
+import { copiesSecrets, type FollowerSettings, parseFollowerSettings, poolerPaths } from "./files.js";
 import { Pooler } from "./pooler.js";
-import { pollRoute } from "./route-client.js";
+import { pollRoute, RevokedKeyError } from "./route-client.js";
 
 const retryMs = 250;
 const drainPollMs = 5;
@@ -31,6 +31,7 @@ export function runFollow(directory: string, terminal: Terminal): Promise<never>
 
 class Follower {
   readonly #file: string;
+  readonly #usesLookup: boolean;
   readonly #log: (text: string) => void;
   readonly #pooler: Pooler;
   readonly #routes = new RouteTable();
@@ -38,17 +39,24 @@ class Follower {
   /** The last problem logged for each subject. */
   readonly #problems = new Map<string, string>();
   #settings: FollowerSettings;
+  #isRevoked = false;
   readonly #passes = new Queue();
   #next: Promise<PoolerReport["state"]> | null = null;
 
   constructor(directory: string, settings: FollowerSettings, log: (text: string) => void) {
     this.#file = poolerPaths(directory).follower;
+    this.#usesLookup = !copiesSecrets(readFileIfThere(poolerPaths(directory).config) ?? "");
     this.#settings = settings;
     this.#log = log;
     this.#pooler = new Pooler(directory, settings.port, log);
   }
 
   async run(): Promise<never> {
+    if (!this.#usesLookup) {
+      this.#log(
+        "this pooler uses copies of the passwords, as in 0.3.0; stop it, run pg_replica pgbouncer again, and start it",
+      );
+    }
     this.#trackMembers();
     for (await sleep(startupMs); ; await sleep(retryMs)) {
       await this.#converge();
@@ -73,23 +81,33 @@ class Follower {
   async #poll(agent: string): Promise<void> {
     const subject = `could not poll ${agent}`;
     const name = `${hostname()}:${this.#settings.port}`;
-    let report: PoolerReport = { name, revision: "", state: "serving" };
+    let report: PoolerReport = { name, revision: "", state: "serving", usesLookup: this.#usesLookup };
     this.#polled.add(agent);
     while (this.#settings.agents.includes(agent)) {
       try {
         const route = await pollRoute(agent, this.#settings, report);
+        // A node that lags may still accept a revoked key.
+        if (route.fromHolder) this.#isRevoked = false;
         this.#problems.delete(subject);
         this.#routes.heard(agent, route, performance.now());
         const state = await (route.status === "drain" ? this.#drain() : this.#converge());
-        report = { name, revision: route.revision, state };
+        report = { ...report, revision: route.revision, state };
       } catch (error) {
         this.#logOnce(subject, error);
+        if (error instanceof RevokedKeyError) this.#noteRevoked();
         this.#routes.lost(agent);
         report = { ...report, revision: "" };
         await sleep(retryMs);
       }
     }
     this.#polled.delete(agent);
+  }
+
+  /** The directory may have been generated again, with a new key. The sessions of the old key end in any case. */
+  #noteRevoked(): void {
+    this.#isRevoked = true;
+    this.#settings = parseFollowerSettings(readFileIfThere(this.#file)) ?? this.#settings;
+    void this.#converge();
   }
 
   async #drain(): Promise<PoolerReport["state"]> {
@@ -105,6 +123,7 @@ class Follower {
     this.#next ??= this.#passes.run(async () => {
       this.#next = null;
       try {
+        if (this.#isRevoked) return await this.#pooler.close().then(() => "down" as const);
         const state = await this.#pooler.converge(this.#routes.goal(performance.now()));
         this.#problems.delete(subject);
         return state;

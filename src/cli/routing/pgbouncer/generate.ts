@@ -1,10 +1,9 @@
 /** `pg_replica pgbouncer`: writes a pooler's directory and registers its key. A second run keeps the key, certificate and local.ini. */
 import { execFileSync } from "node:child_process";
-import { createPrivateKey, randomBytes, X509Certificate } from "node:crypto";
+import { createPrivateKey, X509Certificate } from "node:crypto";
 import { existsSync, mkdirSync, readdirSync, readFileSync } from "node:fs";
 import { hostname, userInfo } from "node:os";
 import { join, resolve } from "node:path";
-import type { RoleSecret } from "../../../agent/commands/pooler.js";
 import { poolerKeyId } from "../../../control/pooler-keys.js";
 import { poolerKeyDigest } from "../../../http/pooler.js";
 import { readFileIfThere, replaceFileDurably } from "../../../storage/durable-file.js";
@@ -12,7 +11,10 @@ import { type AgentClient, readView } from "../../client/agent-client.js";
 import { CliError, describeError, exitCodes } from "../../errors.js";
 import type { Terminal } from "../../output/terminal.js";
 import { ownProgram } from "../../run.js";
+import { obtainCredentials } from "./credentials.js";
 import {
+  checkLayout,
+  copiesSecrets,
   type PoolerLayout,
   parseFollowerSettings,
   pgbouncerIni,
@@ -20,10 +22,10 @@ import {
   primaryIni,
   systemdUnits,
   unitName,
-  userList,
 } from "./files.js";
 
-export interface GenerateOptions extends Pick<PoolerLayout, "directory" | "bind" | "port" | "poolMode"> {
+export interface GenerateOptions
+  extends Pick<PoolerLayout, "directory" | "bind" | "port" | "poolMode" | "socketTimeout"> {
   readonly user: readonly string[];
   readonly cert?: string;
   readonly key?: string;
@@ -39,26 +41,32 @@ export async function runGenerate(agent: AgentClient, options: GenerateOptions, 
   const { primary, agents, leaseMs } = await readCluster(agent);
   const serverCa = readCertificate(options.serverCa, "--server-ca");
   const verifiesServers = serverCa !== undefined || existsSync(paths.serverCa);
-  const config = pgbouncerIni({ ...options, directory, leaseMs, verifiesServers });
+  const layout = { ...options, directory, leaseMs, verifiesServers };
+  checkLayout(layout);
   const target = primaryIni(primary);
   const tls = readKeyPair(options) ?? (existsSync(paths.cert) ? null : selfSignedKeyPair());
   const before = parseFollowerSettings(readFileIfThere(paths.follower));
   const ca = readCertificate(options.cacert, "--cacert") ?? before?.ca;
-  const key = before?.key ?? randomBytes(32).toString("hex");
-  const digest = poolerKeyDigest(key);
+  const hadCopies = copiesSecrets(readFileIfThere(paths.config) ?? "");
   createDirectory(directory);
-  const users = userList((await agent.call("configurePooler", { digest, users: options.user })) as RoleSecret[]);
+  const { key, lookupRole, userList, warnings } = await obtainCredentials(agent, {
+    directory,
+    users: options.user,
+    primary,
+    key: before?.key,
+    serverCa: verifiesServers ? resolve(options.serverCa ?? paths.serverCa) : undefined,
+  });
 
   replaceFileDurably(paths.follower, JSON.stringify({ port, key, agents, ca }));
-  replaceFileDurably(paths.users, users);
+  replaceFileDurably(paths.users, userList);
   if (tls !== null) {
     replaceFileDurably(paths.key, tls.key);
     replaceFileDurably(paths.cert, tls.cert, 0o644);
   }
   if (serverCa !== undefined) replaceFileDurably(paths.serverCa, serverCa);
-  if (!existsSync(paths.primary)) replaceFileDurably(paths.primary, target);
+  if (key !== before?.key || !existsSync(paths.primary)) replaceFileDurably(paths.primary, target);
   if (!existsSync(paths.local)) replaceFileDurably(paths.local, "; Your own settings for the [pgbouncer] section.\n");
-  replaceFileDurably(paths.config, config);
+  replaceFileDurably(paths.config, pgbouncerIni(layout, lookupRole));
   const units = systemdUnits({
     directory,
     port,
@@ -68,10 +76,15 @@ export async function runGenerate(agent: AgentClient, options: GenerateOptions, 
   });
   for (const [name, text] of Object.entries(units)) replaceFileDurably(join(directory, name), text, 0o644);
 
-  terminal.print(`wrote ${directory} for ${options.user.join(", ")} (pooler key ${poolerKeyId(digest)})`);
+  const id = poolerKeyId(poolerKeyDigest(key));
+  terminal.print(`wrote ${directory} for ${options.user.join(", ")} (pooler key ${id})`);
+  if (lookupRole !== null)
+    terminal.print(`pg_hba.conf must admit these roles and ${lookupRole} from the pooler's host.`);
+  for (const warning of warnings) terminal.note(`warning: ${warning}`);
+  const verb = key !== before?.key || (hadCopies && lookupRole !== null) ? "restart" : "reload";
   terminal.print(
     before?.port === port
-      ? `To apply it, run as root:\n  systemctl reload ${unitName(port)}`
+      ? `To apply it, run as root:\n  systemctl ${verb} ${unitName(port)}`
       : `To start the pooler, run as root:\n  cp ${directory}/${unitName(port)}{,-follow}.service /etc/systemd/system/\n  systemctl enable --now ${unitName(port)}`,
   );
 }

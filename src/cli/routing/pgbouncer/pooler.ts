@@ -3,21 +3,29 @@ import { renameSync, writeFileSync } from "node:fs";
 import type { PoolerGoal, PoolerReport } from "../../../control/route.js";
 import { readFileIfThere } from "../../../storage/durable-file.js";
 import { AdminConsole } from "./console.js";
-import { poolerPaths, primaryIni } from "./files.js";
+import { poolerPaths, primaryIni, revokedIni } from "./files.js";
+import { StrandedClients } from "./stranded.js";
 import { Watchdog } from "./watchdog.js";
 
 export class Pooler {
   readonly #console: AdminConsole;
   readonly #watchdog: Watchdog;
+  readonly #stranded: StrandedClients;
   readonly #primaryFile: string;
   readonly #log: (text: string) => void;
   #state: "unknown" | "serving" | "paused" = "unknown";
+  #pausedAtMs = 0;
   #target: string | null;
+  /** The node that `#target` names; null until an agent has named one. */
+  #node: string | null = null;
+  /** True until the connections to a replaced primary are closed. */
+  #mustLetGo = false;
 
   constructor(directory: string, port: number, log: (text: string) => void) {
     const paths = poolerPaths(directory);
     this.#console = new AdminConsole(directory, port);
     this.#watchdog = new Watchdog(paths.pid);
+    this.#stranded = new StrandedClients(this.#console, log);
     this.#primaryFile = paths.primary;
     this.#target = readFileIfThere(paths.primary);
     this.#log = log;
@@ -33,24 +41,53 @@ export class Pooler {
     }
   }
 
-  async #converge({ paused, primary }: PoolerGoal): Promise<PoolerReport["state"]> {
+  /** Ends all sessions, and leaves no target for a PgBouncer that is started again. A later `converge` restores it. */
+  async close(): Promise<void> {
+    const wasOpen = this.#writeTarget(revokedIni);
+    this.#watchdog.disarm();
+    try {
+      await this.#console.connect();
+      if (!wasOpen && (await this.#console.pools()).length === 0) return;
+      await this.#console.shutDown();
+      this.#log("stopped PgBouncer, because the pooler key was revoked");
+    } finally {
+      this.#console.close();
+    }
+  }
+
+  async #converge({ paused, primary, isHolderAlive }: PoolerGoal): Promise<PoolerReport["state"]> {
     // The file comes first, so that a PgBouncer that is down starts with the right target.
     const hasMoved = primary !== null && this.#writeTarget(primaryIni(primary));
+    // A primary that has only changed its address is still working on its transactions.
+    if (hasMoved && primary.name !== this.#node) this.#mustLetGo = true;
+    this.#node = primary?.name ?? this.#node;
     if (!this.#console.isConnected || (this.#state === "paused" && !this.#watchdog.isArmed)) this.#state = "unknown";
-    if (this.#state === "serving" && !paused && !hasMoved) return "serving";
+    if (this.#state === "serving" && !paused && !hasMoved) {
+      await this.#stranded.check(performance.now());
+      return "serving";
+    }
     await this.#console.connect();
     await this.#watchdog.arm();
     // RELOAD aborts logins as well, so it too happens under a pause.
     if (this.#state !== "paused") {
       // Logins to a lost primary would never finish.
-      if (primary !== null && !hasMoved) await this.#console.finishLogins();
+      if ((primary !== null || isHolderAlive) && !hasMoved) await this.#console.finishLogins();
+      this.#pausedAtMs = performance.now();
       await this.#console.pause();
       this.#state = "paused";
       if (paused) this.#log("paused");
     }
     if (paused) return (await this.#console.isDrained()) ? "drained" : "serving";
+    if (this.#mustLetGo) {
+      // A dead or frozen host never closes these connections, and they count against the size of their pools.
+      const count = await this.#console.closeBusyServers(this.#pausedAtMs);
+      if (count > 0)
+        this.#log(`closed ${count} busy ${count === 1 ? "connection" : "connections"} to the former primary`);
+      this.#mustLetGo = false;
+    }
     await this.#console.resume();
     this.#watchdog.disarm();
+    this.#stranded.forget();
     this.#state = "serving";
     this.#log(primary === null ? "serving, but no primary is known" : `serving node "${primary.name}"`);
     return "serving";

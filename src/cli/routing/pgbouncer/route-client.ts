@@ -20,6 +20,11 @@ const routeSchema = v.pipe(
   }),
 );
 
+const revocationSchema = v.pipe(v.string(), v.parseJson(), v.object({ error: v.literal("revoked-key") }));
+
+/** The primary has rejected the key. Any other node may just not know it yet. */
+export class RevokedKeyError extends Error {}
+
 export async function pollRoute(agent: string, { key, ca }: FollowerSettings, report: PoolerReport): Promise<Route> {
   const signal = AbortSignal.timeout(routeExpiryMs);
   const headers = { authorization: `Bearer ${key}`, "content-type": "application/json" };
@@ -29,8 +34,12 @@ export async function pollRoute(agent: string, { key, ca }: FollowerSettings, re
       .on("error", (error) => reject(signal.aborted ? new Error("the agent does not answer") : error))
       .end(JSON.stringify(report));
   });
-  const route = v.safeParse(routeSchema, await text(response));
+  const body = await text(response);
+  const route = v.safeParse(routeSchema, body);
   if (route.success) return route.output;
-  if (response.statusCode === 401) throw new Error("the pooler key is not registered; run pg_replica pgbouncer again");
+  if (response.statusCode === 401) {
+    const message = "the pooler key is not registered; run pg_replica pgbouncer again";
+    throw v.safeParse(revocationSchema, body).success ? new RevokedKeyError(message) : new Error(message);
+  }
   throw new Error(`unexpected answer with HTTP status ${response.statusCode}`);
 }

@@ -56,6 +56,7 @@ test("an agent beside the 0.1.0 library, which has no superuser check, refuses p
     "configGet",
     "configChange",
     "configValidate",
+    "admitPooler",
     "configurePooler",
     "createToken",
     "signCertificate",

@@ -13,6 +13,8 @@ function node(open: object[] = [], selfId = 1) {
   const poolers: Poolers = new Poolers({
     ...context,
     lease: { token: cluster.first, live: true, open: true },
+    server: {},
+    readBarrier: { caughtUp: true },
     driver: { status: () => ({ applied: 1 }) },
     reconciler: {
       leaving: false,

@@ -132,7 +132,7 @@ test("uri names every data node and asks for a writable one", () => {
   ];
   assert.equal(
     clientUri(primaryView({ members }), { dbname: "my db", socketTimeout: 0 }),
-    "postgresql://10.0.0.1:5431,[fd00::2]:5432/my%20db?target_session_attrs=read-write&connect_timeout=2",
+    "postgresql://10.0.0.1:5431,[fd00::2]:5432/my%20db?target_session_attrs=read-write&connect_timeout=20&keepalives_idle=10&keepalives_interval=5&keepalives_count=3",
   );
   assert.match(clientUri(primaryView(), { dbname: "x", user: "me" }), /^postgresql:\/\/me@10/);
 });

@@ -1,0 +1,92 @@
+/*
+ * pooler_lookup.c
+ *		Answers PgBouncer's auth_query (src/cli/routing/pgbouncer/files.ts).
+ *
+ * The query sets pg_replica.pooler_lookup to a role's name, and the setting then shows that role's SCRAM secret. PgBouncer 1.18
+ * runs the query in the client's database. An SQL function would have to be created in every database, would appear in its
+ * dumps, and could be supplied by the owner of a new one.
+ */
+#include "pg_replica.h"
+
+#include "access/htup_details.h"
+#include "access/xact.h"
+#include "catalog/pg_authid.h"
+#include "libpq/crypt.h"
+#include "miscadmin.h"
+#include "utils/acl.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/syscache.h"
+#include "utils/timestamp.h"
+#include "utils/varlena.h"
+
+static char *pooler_roles;
+static char *pooler_lookup;
+
+/* Returns NULL if the role could not log in with a SCRAM password now. */
+static char *
+usable_secret(Oid role)
+{
+	HeapTuple	tuple = SearchSysCache1(AUTHOID, ObjectIdGetDatum(role));
+	char	   *secret = NULL;
+	Datum		datum;
+	bool		isnull;
+
+	if (!HeapTupleIsValid(tuple))
+		return NULL;
+	datum = SysCacheGetAttr(AUTHOID, tuple, Anum_pg_authid_rolvaliduntil, &isnull);
+	if (((Form_pg_authid) GETSTRUCT(tuple))->rolcanlogin && (isnull || DatumGetTimestampTz(datum) >= GetCurrentTimestamp()))
+	{
+		datum = SysCacheGetAttr(AUTHOID, tuple, Anum_pg_authid_rolpassword, &isnull);
+		if (!isnull)
+			secret = TextDatumGetCString(datum);
+	}
+	ReleaseSysCache(tuple);
+	return secret != NULL && get_password_type(secret) == PASSWORD_TYPE_SCRAM_SHA_256 ? secret : NULL;
+}
+
+static bool
+is_listed(const char *name)
+{
+	List	   *names;
+	ListCell   *cell;
+
+	if (!SplitIdentifierString(pstrdup(pooler_roles), ',', &names))
+		return false;
+	foreach(cell, names)
+		if (strcmp(lfirst(cell), name) == 0)
+			return true;
+	return false;
+}
+
+static const char *
+show_secret(void)
+{
+	const char *secret = NULL;
+
+	/* The lookup role is checked each time, so that disabling it affects its open sessions. */
+	if (IsTransactionState() && is_listed(pooler_lookup) && usable_secret(GetAuthenticatedUserId()) != NULL)
+		secret = usable_secret(get_role_oid(pooler_lookup, true));
+	return secret != NULL ? secret : "";
+}
+
+/* Any other source would apply to roles that nobody has named. */
+static bool
+check_roles(char **newval, void **extra, GucSource source)
+{
+	if (source == PGC_S_DEFAULT || source == PGC_S_USER || source == PGC_S_TEST || **newval == '\0')
+		return true;
+	GUC_check_errdetail("This parameter can only be set with ALTER ROLE.");
+	return false;
+}
+
+void
+pg_replica_define_pooler_lookup(void)
+{
+	const int	flags = GUC_NO_SHOW_ALL | GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE;
+
+	DefineCustomStringVariable("pg_replica.pooler_roles", "Roles whose secrets a pooler's lookup role may read.", NULL,
+							   &pooler_roles, "", PGC_SUSET, flags, check_roles, NULL, NULL);
+	DefineCustomStringVariable("pg_replica.pooler_lookup", "Shows a pooler the secret of the role that it is set to.", NULL,
+							   &pooler_lookup, "", PGC_USERSET, flags, NULL, NULL, show_secret);
+}
