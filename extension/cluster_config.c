@@ -53,6 +53,16 @@ pg_replica_check_setting(List *arguments, StringInfo result)
 	PG_END_TRY();
 }
 
+static bool
+hide_value_of(const char *name, ErrorData *error)
+{
+	if (strcasestr(error->message, name) == NULL)
+		return false;
+	pfree(error->message);
+	error->message = psprintf("parameter \"%s\" changed", name);
+	return true;
+}
+
 /* The message may be translated, so it is searched for each sensitive parameter's name rather than parsed. */
 static void
 hide_sensitive_value(ErrorData *error)
@@ -62,6 +72,9 @@ hide_sensitive_value(ErrorData *error)
 	char	   *text;
 	char	   *mark;
 
+	/* The agent turns this one on and off, wherever it is set. */
+	if (hide_value_of("restore_command", error))
+		return;
 	strlcpy(path, ConfigFileName, sizeof(path));
 	get_parent_directory(path);
 	join_path_components(path, path, PARAMETER_FILE);
@@ -75,12 +88,8 @@ hide_sensitive_value(ErrorData *error)
 		while (name > rest && name[-1] != '\n')
 			name--;
 		name[strcspn(name, " \t")] = '\0';
-		if (strcasestr(error->message, name) != NULL)
-		{
-			pfree(error->message);
-			error->message = psprintf("parameter \"%s\" changed", name);
+		if (hide_value_of(name, error))
 			break;
-		}
 	}
 	pfree(text);
 }

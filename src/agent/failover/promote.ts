@@ -252,7 +252,8 @@ export class Promoter {
     // still commit, another node could be granted a lease while this one is live.
     await this.#components.record.renounce(token);
     await link.expire();
-    const text = `The pre_promote hook refused: ${veto}`;
+    // Anyone can read the history, and the output after the colon may quote the command's secrets.
+    const text = `The pre_promote hook refused: ${veto.replace(/: .*/s, " (see the log of that node)")}`;
     await this.#components.reconciler.propose({ type: "release", token, shutdownLsn: null, text });
   }
 

@@ -22,13 +22,15 @@ const value = String.raw`(?:'{2}(?:[^'\n]|'{4})+'{2}|'(?:[^'\\\n]|\\.|'')*'?|\\"
 
 /** Patterns for secrets whose values are not known in advance. */
 const patterns: ReadonlyArray<readonly [RegExp, string]> = [
-  // Marked in pg_replica.cluster.conf.
-  [/^([\w.]+ = )[^\n]*\t# sensitive$/gm, `$1${removed}`],
   // Hooks in a node's own files, and commands that PostgreSQL logs. Any argument may be a secret, such as a webhook's URL.
   [
     new RegExp(String.raw`((?:${shellSettings.join("|")})(?:[ \t]*=[ \t]*|[ \t]+(?=')|\\?"+ changed to )).*`, "gi"),
     `$1${removed}`,
   ],
+  [/(_command\\?"+ changed to ).*/g, `$1${removed}`],
+  [/(_command )\\?".*"(?=: )/g, `$1${removed}`],
+  // Releases before 0.4.0 put the hook's output into the history.
+  [/(pg_replica\.pre_promote [^:"\n]*: )(?:[^"\\\n]|\\.)*/g, `$1${removed}`],
   [/(The failed archive command was: ).*/g, `$1${removed}`],
   // A setting, a variable of the shell, a connection string, an option: password=x, PGPASSWORD='x', --cipher-pass x.
   [new RegExp(String.raw`((?<![\w.-])${secretName}[ \t]*=[ \t]*)${value}`, "gi"), `$1${removed}`],

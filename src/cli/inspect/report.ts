@@ -1,6 +1,8 @@
 /**
  * `pg_replica report`: collects a node's diagnostics in one file, with secrets removed. A part that cannot be collected
  * is replaced by a note, because reports are made when things are broken.
+ *
+ * Configuration files and logs are reduced to what is known to be harmless. All parts are then searched for secrets too.
  */
 
 import { execFile } from "node:child_process";
@@ -24,6 +26,7 @@ import colors from "picocolors";
 import { describeError } from "../../control/errors.js";
 import type { NodeView } from "../../control/types.js";
 import { lastConfigFile } from "../../postgres/config/settings.js";
+import { readConfigTree } from "../../postgres/config/tree.js";
 import { runTool } from "../../postgres/server/tools.js";
 import { type AgentClient, findAgent, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
@@ -32,6 +35,8 @@ import type { Terminal } from "../output/terminal.js";
 import { version } from "../run.js";
 import { findBindir } from "../setup/bindir.js";
 import { explain } from "./explain.js";
+import { publicMappings, publicRules, publicSettings } from "./public-config.js";
+import { programTexts, publicLog, vocabularyOf } from "./public-log.js";
 import { redact, secretsNamedIn } from "./redact.js";
 
 export interface ReportFlags {
@@ -53,6 +58,7 @@ interface Place {
   readonly configFile: string;
 }
 
+const notReadable = "not readable: ";
 const keptLogBytes = 4 * 1024 * 1024;
 
 export async function runReport(flags: ReportFlags, terminal: Terminal): Promise<void> {
@@ -63,19 +69,22 @@ export async function runReport(flags: ReportFlags, terminal: Terminal): Promise
   if (existsSync(output))
     throw new CliError("exists", `file "${output}" already exists`, "Specify another file with --output.");
   requireWritable(dirname(output));
-  const configuration = configurationFiles(place);
-  const parts = [
-    ...(await clusterParts(place)),
-    ...configuration,
-    ...(await machineParts(place)),
-    stateListing(place),
-    ...(await logParts(place, flags.log ?? [])),
-  ];
+  const files = await configurationFiles(place);
   const secrets = secretsNamedIn(
-    configuration.map(({ text }) => text),
+    files.map(({ text }) => text),
     (path) => readQuietly(isAbsolute(path) ? path : join(place.pgdata, path)),
   );
-  const clean = parts.map(({ name, text }) => ({ name, text: redact(text, secrets) }));
+  const redacted = ({ name, text }: Part): Part => ({ name, text: redact(text, secrets) });
+  const programs = await programTexts(place.bindir);
+  const facts = [
+    ...(await clusterParts(place)),
+    ...(await publicFiles(files, place, programs)),
+    ...(await machineParts(place)),
+    stateListing(place),
+  ].map(redacted);
+  const vocabulary = vocabularyOf([...programs, place.pgdata, place.bindir, ...facts.map(({ text }) => text)]);
+  const logs = (await logParts(place, flags.log ?? [])).map(redacted);
+  const clean = [...facts, ...logs.map(({ name, text }) => ({ name, text: publicLog(text, vocabulary) }))];
   await pack(output, [{ name: "README", text: contents(clean) }, ...clean]);
   terminal.print(
     `${output} has ${clean.length + 1} files; passwords, tokens and secrets were removed, but review it before sharing`,
@@ -105,7 +114,7 @@ function placeOf(flags: ReportFlags): Place {
 function contents(parts: readonly Part[]): string {
   return [
     `Report of pg_replica ${version}, created ${new Date().toISOString()}.`,
-    "Secrets have been redacted. The report contains no database contents except those that appear in the server log.",
+    "Secrets and comments have been removed. In logs, so have SQL statements and unknown words, but not numbers.",
     "",
     ...parts.map(({ name, text }) => `${name}  ${text.length} characters`),
     "",
@@ -150,25 +159,63 @@ function json(value: unknown): string {
   return `${JSON.stringify(value, null, 2)}\n`;
 }
 
-/** Collects the files in the server's configuration directories, named so that they do not collide. */
-function configurationFiles({ pgdata, configFile }: Place): Part[] {
+interface ConfigurationFile extends Part {
+  readonly format: "settings" | "hba" | "ident";
+}
+
+/** Collects the files in the server's configuration directories and those that they refer to, named so that they do not collide. */
+async function configurationFiles({ pgdata, configFile }: Place): Promise<ConfigurationFile[]> {
   const directories = [...new Set([dirname(configFile), pgdata])];
   const places = directories.flatMap((directory, index) => [
     { directory, prefix: index === 0 ? "configuration" : "configuration/data-directory" },
     { directory: join(directory, "conf.d"), prefix: `configuration/${index === 0 ? "" : "data-directory/"}conf.d` },
   ]);
-  return places.flatMap(({ directory, prefix }) =>
-    (existsSync(directory) ? readdirSync(directory) : [])
-      .filter((name) => name.endsWith(".conf"))
-      .map((name) => ({ name: `${prefix}/${name}`, text: readQuietly(join(directory, name)) })),
-  );
+  const names = new Map<string, string>();
+  for (const { directory, prefix } of places) {
+    for (const name of existsSync(directory) ? readdirSync(directory) : []) {
+      if (name.endsWith(".conf")) names.set(join(directory, name), `${prefix}/${name}`);
+    }
+  }
+  const { files, lines } = await readConfigTree([configFile, join(pgdata, "postgresql.auto.conf")]);
+  const [hba = "", ident = ""] = ["hba", "ident"].map((kind) => {
+    const given = lines.findLast(({ directive }) => directive?.name === `${kind}_file`)?.directive?.value;
+    return resolve(pgdata, given ?? join(dirname(configFile), `pg_${kind}.conf`));
+  });
+  for (const path of [...files, hba, ident]) {
+    if (!names.has(path)) names.set(path, `configuration/other/${names.size + 1}-${basename(path)}`);
+  }
+  return [...names].map(([path, name]) => ({
+    name,
+    text: readQuietly(path),
+    format: path === hba || name.endsWith("/pg_hba.conf") ? "hba" : path === ident ? "ident" : "settings",
+  }));
+}
+
+async function publicFiles(
+  files: readonly ConfigurationFile[],
+  { bindir, pgdata }: Place,
+  programs: readonly string[],
+): Promise<Part[]> {
+  const parameters = new Set(programs.flatMap((text) => text.match(/\bpg_replica\.\w+/g) ?? []));
+  const onOutput = (line: string) => void parameters.add(line.split("\t")[0]?.toLowerCase() ?? "");
+  // Without this list, the values of PostgreSQL's parameters are removed.
+  await runTool({ bindir, tool: "postgres", args: ["--describe-config"], cwd: pgdata, onOutput }).catch(() => []);
+  const renderers = {
+    settings: (text: string) => publicSettings(text, (name) => parameters.has(name)),
+    hba: publicRules,
+    ident: publicMappings,
+  };
+  return files.map(({ name, text, format }) => ({
+    name,
+    text: text.startsWith(notReadable) ? `${text.split("\n")[0]}\n` : renderers[format](text),
+  }));
 }
 
 function readQuietly(path: string): string {
   try {
     return readFileSync(path, "utf8");
   } catch (error) {
-    return `not readable: ${describeError(error)}\n`;
+    return `${notReadable}${describeError(error)}\n`;
   }
 }
 

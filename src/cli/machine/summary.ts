@@ -1,5 +1,7 @@
 /** What `setup` prints before and after its work. */
+
 import { credentialFiles, credentialsDirectory } from "../../agent/process/provisioning/files.js";
+import { describeSetting } from "../../control/cluster-config/secrets.js";
 import type { NodeView } from "../../control/types.js";
 import { clientUri } from "../routing/uri.js";
 import { describeChangedSettings } from "./adoption.js";
@@ -18,7 +20,7 @@ export async function describePlan(plan: Plan, credentials: string, service: Ser
   const ports = Object.entries({ PostgreSQL: hasServer ? plan.port : 0, Raft: plan.raftPort, HTTP: plan.httpPort });
   const settings = [
     ...(plan.adopt ? await describeChangedSettings(plan) : []),
-    ...Object.entries(plan.set).map(([name, value]) => `${name} = '${value}'`),
+    ...Object.entries(plan.set).map(([name, value]) => describeSetting(name, value)),
   ];
   const newData = plan.role === "standby" ? "cloned from the primary" : "new";
   const debianFate = plan.adopt

@@ -6,8 +6,10 @@
 import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
+import { hidden, isSensitive } from "../../control/cluster-config/secrets.js";
 import { describeError } from "../../control/errors.js";
 import { commandLineSettings, parseList, readStartSettings } from "../../postgres/checks/settings.js";
+import { describeConninfo } from "../../postgres/client/conninfo.js";
 import { readRawFile } from "../../postgres/config/parser.js";
 import {
   type Configured,
@@ -156,8 +158,8 @@ async function planSettings(
   const required = [...needed.values()].filter(({ name }) => !(name in own));
   const describe = ([name, value]: [string, string]) =>
     (current[name] ?? value) === value
-      ? `${name} = ${shown(value)}`
-      : `${name}: ${shown(current[name])} -> ${shown(value)}`;
+      ? `${name} = ${shownSetting(name, value)}`
+      : `${name}: ${shownSetting(name, current[name])} -> ${shownSetting(name, value)}`;
   return {
     settings: { ...Object.fromEntries(required.map(({ name, wanted }) => [name, wanted])), ...own },
     changes: [
@@ -358,6 +360,11 @@ function ownSettings(flags: NodeFlags, bootstrap: boolean): Record<string, strin
   );
   const listen = flags.listenAddresses === "*" ? {} : { listen_addresses: flags.listenAddresses };
   return { ...listen, ...Object.fromEntries(own) };
+}
+
+function shownSetting(name: string, value = ""): string {
+  if (name === "pg_replica.advertise_dsn") return shown(describeConninfo(value));
+  return value !== "" && isSensitive(name, value) ? hidden : shown(value);
 }
 
 function shown(value: string | undefined): string {

@@ -135,7 +135,7 @@ async function joinOnce(given: JoinFlags, terminal: Terminal): Promise<void> {
   await requireValidSettings(flags, { bindir, settings }, terminal);
   await requireUnusedState(flags);
   const source = (isHalfClone(flags.pgdata) ? null : await nearbyStandby(flags, info, terminal)) ?? primary;
-  const how = flags.cloneCommand === undefined ? "" : ` with the command "${flags.cloneCommand}"`;
+  const how = flags.cloneCommand === undefined ? "" : " with the clone command";
   if (flags.dryRun === true) {
     if (flags.cloneCommand === undefined) await requireReplicationLogin(primary);
     terminal.print(`would do: clone ${source.name} of cluster ${info.clusterId} into ${flags.pgdata}${how}`);

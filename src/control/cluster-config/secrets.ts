@@ -18,6 +18,11 @@ export function isSensitive(name: string, value: string): boolean {
   return /pass|pwd|pin|secret|key|token|salt/.test(name) || !/^(on|off|true|false|-?\d{1,6} ?[a-z]{0,3})$/i.test(value);
 }
 
+/** A setting for a plan or a dry run, which may end up in the log of a deployment tool. */
+export function describeSetting(name: string, value: string): string {
+  return `${name} = ${value !== "" && isSensitive(name.toLowerCase(), value) ? hidden : `'${value}'`}`;
+}
+
 /** Cuts a pg_hba.conf rule off at its first option that can hold a secret. */
 export function hideRuleSecrets(rule: string): string {
   return rule.replace(/(ldapbindpasswd|ldapurl|radiussecrets?).*/i, `$1=${hidden}`);

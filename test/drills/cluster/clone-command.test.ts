@@ -111,7 +111,7 @@ scenario("a node is restored by a command, whose result is judged before it is a
   const seen = `echo "$PG_REPLICA_NODE $PG_REPLICA_SOURCE_NODE $PG_REPLICA_MAJOR $PG_REPLICA_SOURCE_DSN" > ${place("seen")}`;
   const fetches = `cd "$PG_REPLICA_TARGET"; echo "restore_command = 'cp ${archive}/%f %p'" >> postgresql.conf; echo "restore_command = ''" >> postgresql.auto.conf`;
   const dry = await joinB(cluster, "--clone-command", `${bare}; ${fetches}`, "--dry-run");
-  assert.match(dry.text, /would do: clone a of cluster \S+ into \S+ with the command "cp -a /);
+  assert.match(dry.text, /would do: clone a of cluster \S+ into \S+ with the clone command/);
   // It was to end at a point of which this WAL has nothing.
   const target = `echo "recovery_target_name = 'x'" >> "$PG_REPLICA_TARGET/postgresql.conf"; touch "$PG_REPLICA_TARGET/recovery.signal"`;
   // Its configuration names the primary's own places, and one that only the primary's machine has.

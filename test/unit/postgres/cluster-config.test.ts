@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { Random } from "../../../simulation/engine/random.js";
-import { redact } from "../../../src/cli/inspect/redact.js";
+import { publicSettings } from "../../../src/cli/inspect/public-config.js";
 import { StartFallback } from "../../../src/postgres/cluster-config/fallback.js";
 import { writeBytes } from "../../../src/postgres/cluster-config/files.js";
 import {
@@ -41,7 +41,10 @@ test("the cluster's rules go first, unless the file begins with the nodes' own",
 test("pg_replica stays preloaded, and a report omits sensitive values", () => {
   assert.match(renderParameters({ shared_preload_libraries: "" }), /= 'pg_replica'/);
   assert.match(renderParameters({ shared_preload_libraries: "citus" }), /= 'citus, pg_replica'/);
-  assert.doesNotMatch(redact(renderParameters({ archive_command: "push 'hunter2'" }), []), /hunter2/);
+  assert.doesNotMatch(
+    publicSettings(renderParameters({ archive_command: "push 'hunter2'" }), () => true),
+    /hunter2/,
+  );
 });
 
 test("a concurrent edit is not overwritten", async () => {
