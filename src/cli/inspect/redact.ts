@@ -50,7 +50,7 @@ const patterns: ReadonlyArray<readonly [RegExp, string]> = [
   [/-----BEGIN [A-Z ]*PRIVATE KEY-----[\s\S]*?(?:-----END [A-Z ]*PRIVATE KEY-----|$)/g, removed],
   // Settings whose value is a secret or a command that prints one.
   [
-    /(\b(?:ssl_passphrase_command|ldapbindpasswd|radiussecrets|pg_replica\.marker_key)\s*=?\s*)(?:'(?:[^']|'')*'|"[^"]*"|[^\s#]+)/gi,
+    /(\b(?:ssl_passphrase_command|ldapbindpasswd|radiussecrets|pg_replica\.marker_key)(?:[ \t]*=[ \t]*|[ \t]+))(?:'(?:[^'\n]|'')*'|"[^"\n]*"|[^\s#]+)/gi,
     `$1${removed}`,
   ],
 ];

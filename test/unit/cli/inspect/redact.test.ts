@@ -58,6 +58,7 @@ test("text that is not secret is kept", () => {
     "pg_replica.failover_priority = 100",
     "pg_replica.http_token_file = '/etc/pg_replica/token'",
     "ssl_key_file = 'server.key'",
+    'parameter "ssl_passphrase_command" changed\nparameter "work_mem" changed',
     "archive_command = 'pgbackrest --stanza=main --repo1-cipher-type=aes-256-cbc archive-push %p'",
     "slot_name = 'pg_replica_key_7' restart_lsn = 0/3000148",
     "primary_slot_name = 'pg_replica_b_2_16'",
