@@ -40,7 +40,7 @@ export class RetentionModel {
   readonly #accounted = new Map<Branch, Set<number>>();
   /** Nothing protects the segments of the primaries before the one that first recorded its archive position. */
   #protectedFrom = Number.POSITIVE_INFINITY;
-  #isArchiveDown = false;
+  isArchiveDown = false;
   #areConsumersDown = false;
   /** The primary's position when the rest of the cluster had recovered. */
   #recoveredAt: number | undefined;
@@ -58,7 +58,7 @@ export class RetentionModel {
       for (const server of servers) if (server?.reachable) this.#archiveAndCheckpoint(server);
     });
     repeatFault("archiveOutage", 4000, () => {
-      this.#isArchiveDown = !this.#isArchiveDown;
+      this.isArchiveDown = !this.isArchiveDown;
     });
     repeatFault("consumerOutage", 4000, () => {
       this.#areConsumersDown = this.#random.chance(0.3);
@@ -94,7 +94,7 @@ export class RetentionModel {
   #archiveAndCheckpoint(server: Server): void {
     const { world, writable } = this.#cluster;
     const { retained, branch, id } = server;
-    if (server.phase === "primary" && (world.healed || !this.#isArchiveDown)) {
+    if (server.phase === "primary" && (world.healed || !this.isArchiveDown)) {
       for (const segment of retained.ready) this.accountFor(server, segment, "segmentArchived");
       retained.ready.clear();
     }

@@ -1,6 +1,12 @@
 /** Every scenario. The unit tests run each with several seeds. */
+import { timelineBetweenTenures } from "./archive.js";
 import { exitBeforePromotion } from "./exit-notice.js";
 import type { Scenario } from "./script.js";
 import { taggedSecondSite, taggedStrictStandby } from "./sites.js";
 
-export const scenarios: readonly Scenario[] = [exitBeforePromotion, taggedSecondSite, taggedStrictStandby];
+export const scenarios: readonly Scenario[] = [
+  timelineBetweenTenures,
+  exitBeforePromotion,
+  taggedSecondSite,
+  taggedStrictStandby,
+];

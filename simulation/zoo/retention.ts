@@ -1,5 +1,6 @@
 /** Bugs in carrying slots and unarchived WAL across a change of primary. */
-import { bug, type Mutant } from "./mutant.js";
+import { timelineBetweenTenures } from "../scenarios/archive.js";
+import { bug, exposedBy, type Mutant } from "./mutant.js";
 import { failovers, lagging, never } from "./scenarios.js";
 
 const carrying = { ...failovers, retention: true, permitRollbackChance: 0 };
@@ -38,6 +39,17 @@ export const retention: readonly Mutant[] = [
     "src/agent/retention/retention.js",
     { "[archive?.fromLsn, ": "[" },
     carrying,
+  ),
+  exposedBy(
+    timelineBetweenTenures,
+    bug(
+      "retention-foreign-timeline-as-own",
+      "1",
+      "A primary takes every timeline since an earlier promotion of its own for one that it wrote.",
+      "src/agent/retention/archive-keeper.js",
+      { "promotions.findLastIndex(({ holder }) => holder !== currentHolder(state)) + 1": "0" },
+      {},
+    ),
   ),
   bug(
     "retention-archive-past-switch",
