@@ -1,10 +1,16 @@
 /** Has a new primary archive what its predecessors left, and reports WAL that the archive will not get. */
+import { describeError } from "../../control/errors.js";
 import { type Finding, warning } from "../../control/findings.js";
 import { compareLsn, currentHolder } from "../../control/index.js";
 import type { ControlState, Lsn, Token } from "../../control/types.js";
 import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
 import { Problems } from "../runtime/logger.js";
 import { type LocalSlots, report } from "./local-slots.js";
+
+/** Ends each notice of a possible gap, which is how later primaries recognize it. */
+const gapAdvice = "; if the archive has a gap there, take a new base backup";
+/** How long a gap stays a finding. Only a backup of the primary itself can be noticed. */
+const gapShownMs = 86_400_000;
 
 export class ArchiveKeeper {
   readonly #local: LocalSlots;
@@ -17,7 +23,16 @@ export class ArchiveKeeper {
   }
 
   /** Call this before the server leaves recovery. */
-  async takeOver(_listing: SlotListing): Promise<void> {}
+  async takeOver(listing: SlotListing): Promise<void> {
+    const { access, context } = this.#local;
+    const state = context.state();
+    if (!listing.isArchiving || state.archive === undefined) return;
+    try {
+      access.holdArchive?.(listing, state.archive, firstOwnTimeline(state) ?? listing.timeline + 1);
+    } catch (error) {
+      this.#problems.tell(`could not mark WAL as unarchived before the promotion: ${describeError(error)}`);
+    }
+  }
 
   /** @param floorLsn the oldest position for which this node retains WAL */
   round(listing: SlotListing, token: Token, floorLsn: Lsn): Promise<Finding[]> {
@@ -29,13 +44,25 @@ export class ArchiveKeeper {
     const previous = context.state().archive;
     const ownTimeline = firstOwnTimeline(context.state()) ?? listing.timeline;
     const progress = listing.isArchiving ? await access.archive(listing, previous, ownTimeline) : null;
-    for (const what of progress?.warnings ?? []) report(context, what);
+    for (const what of progress?.warnings ?? []) report(context, what + gapAdvice);
     const record = progress?.record ?? null;
     if (record?.fromLsn !== previous?.fromLsn || record?.fromTimeline !== previous?.fromTimeline) {
       const outcome = await context.submit({ type: "recordArchive", token, record });
       if (!outcome.ok) this.#problems.tell(`could not record archive progress: ${outcome.message}`);
     }
-    return [];
+    return progress === null ? [] : this.#recentGaps();
+  }
+
+  async #recentGaps(): Promise<Finding[]> {
+    const { access, context } = this.#local;
+    const gap = context
+      .state()
+      .history.findLast(({ kind, text }) => kind === "notice" && text.endsWith(`${gapAdvice}.`));
+    if (gap === undefined || context.clock.wallMs() - gap.atMs > gapShownMs) return [];
+    if (((await access.lastBackupAtMs?.()) ?? 0) > gap.atMs) return [];
+    const problem = `the archive may have a gap: ${gap.text.slice(0, -`${gapAdvice}.`.length)}`;
+    const fix = "Take a new base backup. This warning ends with a backup of the primary, or after a day.";
+    return [warning("archive", "WAL archive", problem, fix)];
   }
 
   async #asStandby(listing: SlotListing, floorLsn: Lsn): Promise<Finding[]> {

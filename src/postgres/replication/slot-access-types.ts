@@ -30,7 +30,7 @@ export interface SlotListing extends WalPosition {
 
 export interface ArchiveProgress {
   readonly record: ArchiveRecord;
-  /** Each completes a sentence that begins with the node's name, and is returned once. */
+  /** The files that were given up. Each completes a sentence that begins with the node's name, and is returned once. */
   readonly warnings: readonly string[];
 }
 
@@ -47,6 +47,10 @@ export interface SlotAccess {
   walStart(position: WalPosition, fromLsn: Lsn): Promise<Lsn>;
   /** Copies the missing segments since `fromLsn` from another server, for as long as `isWanted` returns true. */
   fetchWal(position: WalPosition, fromLsn: Lsn, dsn: string, isWanted: () => boolean): Promise<void>;
+  /** Keeps the segments that `archive` will queue from being removed after the promotion. Absent in a model. */
+  holdArchive?(position: WalPosition, record: ArchiveRecord, ownTimeline: number): void;
+  /** When this server last finished a base backup, by the wall clock, or 0. Absent in a model. */
+  lastBackupAtMs?(): Promise<number>;
   /** Has a primary archive what its predecessors left. It wrote the timelines from `ownTimeline` on itself. */
   archive(position: WalPosition, record: ArchiveRecord | undefined, ownTimeline: number): Promise<ArchiveProgress>;
 }

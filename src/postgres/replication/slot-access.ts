@@ -30,7 +30,8 @@ FROM pg_replication_slots s WHERE NOT temporary AND (slot_type = 'physical' OR c
 const dropSql = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1";
 
 const statisticsSql = `
-SELECT archived_count::text AS archived, failed_count::text AS failed, last_failed_wal AS "lastFailed" FROM pg_stat_archiver`;
+SELECT archived_count::text AS archived, failed_count::text AS failed, last_archived_wal AS "lastArchived",
+  last_failed_wal AS "lastFailed" FROM pg_stat_archiver`;
 
 /** Creating a logical slot waits for all transactions that have written something. */
 const createTimeoutMs = 600_000;
@@ -74,6 +75,8 @@ export function createSlotAccess(access: ServerAccess, options: LoginOptions): S
         .sort((a, b) => compareLsn(a.lsn, b.lsn)),
     walStart: (position, fromLsn) => walStart(pgdata, position, fromLsn),
     fetchWal: (position, fromLsn, dsn, isWanted) => fetchOlderWal(pgdata, position, fromLsn, dsn, isWanted),
+    holdArchive: (position, record, ownTimeline) => backlog.hold(position, record, ownTimeline),
+    lastBackupAtMs: () => backlog.lastBackupAtMs(),
     archive: (position, record, ownTimeline) => backlog.advance(position, record, ownTimeline),
   };
 }

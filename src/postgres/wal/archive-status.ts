@@ -1,7 +1,12 @@
-/** The files in pg_wal/archive_status: NAME.ready is queued for archiving, and NAME.done is not. */
-import { existsSync, mkdirSync, readdirSync, renameSync } from "node:fs";
+/**
+ * The files in pg_wal/archive_status: NAME.ready is queued for archiving, and NAME.done is not.
+ *
+ * NAME.deferred is our own, and marks a file that is not archived but must not block the queue. PostgreSQL sees no status then,
+ * so a primary's checkpoint queues the file instead of removing it.
+ */
+import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { fsyncDirectory, replaceFileDurably } from "../../storage/durable-file.js";
+import { fsyncDirectory, isMissing, replaceFileDurably } from "../../storage/durable-file.js";
 
 const isSegment = /^[0-9A-F]{24}$/;
 const statusDirectory = (directory: string) => join(directory, "pg_wal", "archive_status");
@@ -19,15 +24,38 @@ export function filesToArchive(directory: string): string[] {
   return [...names.filter(isHistory), ...names.filter((name) => !isHistory(name))];
 }
 
-/** Safe while the archiver is running. */
-export function noteArchived(directory: string, name: string): void {
-  const notes = statusDirectory(directory);
+type Status = "ready" | "done" | "deferred";
+
+/** Returns false if the file does not have the status `from`. Safe while the archiver is running. */
+export function changeStatus(directory: string, name: string, from: Status, to: Status): boolean {
+  const path = join(statusDirectory(directory), name);
   try {
-    renameSync(join(notes, `${name}.ready`), join(notes, `${name}.done`));
+    renameSync(`${path}.${from}`, `${path}.${to}`);
+    return true;
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
+    if (isMissing(error)) return false;
+    throw error;
   }
-  fsyncDirectory(notes);
+}
+
+export function noteArchived(directory: string, name: string): void {
+  changeStatus(directory, name, "ready", "done");
+  fsyncDirectory(statusDirectory(directory));
+}
+
+/** Queues the deferred files. Returns the names of those that a checkpoint has queued and the archiver has archived since. */
+export function requeueDeferred(directory: string): string[] {
+  const notes = statusDirectory(directory);
+  const entries = new Set(existsSync(notes) ? readdirSync(notes) : []);
+  const deferred = [...entries].flatMap((entry) => /^(.*)\.deferred$/.exec(entry)?.[1] ?? []);
+  const archived = deferred.filter(
+    (name) => entries.has(`${name}.done`) || !existsSync(join(directory, "pg_wal", name)),
+  );
+  for (const name of deferred) {
+    if (archived.includes(name)) rmSync(join(notes, `${name}.deferred`), { force: true });
+    else changeStatus(directory, name, "deferred", "ready");
+  }
+  return archived.filter((name) => entries.has(`${name}.done`));
 }
 
 /**

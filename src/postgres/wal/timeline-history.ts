@@ -57,6 +57,11 @@ export function leftTimelineAt(pgdata: string, timeline: number, earlier: number
 /** The placeholder switch point of a reserved timeline. */
 const nowhere = "FFFFFFFF/FFFFFFFF";
 
+/** The history of a timeline that is never reached, so that a server which targets it stays on `parent`. */
+export function placeholderHistory(parentHistory: string, parent: number): string {
+  return `${parentHistory}${parent}\t${nowhere}\tits successor is not known here\n`;
+}
+
 /**
  * Reserves the timelines up to `newest` before a promotion, recording them as never reached. PostgreSQL picks the first
  * number without a history file, and a server that was offline may have missed a primary. Two timelines with one number
@@ -69,8 +74,7 @@ export function reserveTimelines(pgdata: string, newest: number): void {
   // A copy taken on this timeline may lack its history file.
   const { timeline: started, minRecoveryPointTimeline } = readControlFile(pgdata);
   const own = Math.max(heard, started, minRecoveryPointTimeline);
-  const history = readHistory(pgdata, own);
-  const unreached = `${history}${own}\t${nowhere}\tits successor is not known here\n`;
+  const unreached = placeholderHistory(readHistory(pgdata, own), own);
   for (let timeline = own + 1; timeline <= newest; timeline += 1) {
     replaceFileDurably(join(directory, `${timelineName(timeline)}.history`), unreached);
   }
