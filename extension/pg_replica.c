@@ -452,6 +452,7 @@ _PG_init(void)
 	limit_restore_command();
 	force_settings();
 	raise_limits(as_primary);
+	pg_replica_install_archive_guard();
 	pg_replica_install_log_throttle();
 	pg_replica_install_log_filter();
 	pg_replica_install_fault_points();

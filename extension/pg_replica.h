@@ -21,6 +21,7 @@
  * status.c			role, WAL positions and replication state, read from shared memory
  * worker.c			the workers that serve the agent; their commands are in worker_control.c and worker_sql.c
  * primary_start.c	the ticket for a start outside recovery
+ * archive_guard.c	only timelines that the cluster chose are archived
  * config_files.c	reading and editing configuration files
  * cluster_config.c	checking proposed parameters, and hiding sensitive ones in the log
  * slot_copies.c	reads and writes replication slots for the agent
@@ -363,6 +364,10 @@ extern const char *pg_replica_worker_socket(WorkerKind kind);
 /* ---- start outside recovery (primary_start.c) ---- */
 
 extern bool pg_replica_consume_start_ticket(void);
+
+/* ---- the archiver (archive_guard.c) ---- */
+
+extern void pg_replica_install_archive_guard(void);
 
 /* ---- cluster configuration (cluster_config.c) ---- */
 

@@ -35,6 +35,7 @@ import { ReadBarrier } from "./consensus/read-barrier.js";
 import { controlMachine } from "./consensus/state-machine.js";
 import type { NodeContext } from "./context.js";
 import type { AgentHandle, Environment, Network, Postmaster, StateStore } from "./environment.js";
+import { divergedWalPruner } from "./failover/diverged-wal.js";
 import { ExitNotice } from "./failover/exit-notice.js";
 import { LeaderLoop } from "./failover/leader-loop.js";
 import { LeaseKeeper } from "./failover/lease.js";
@@ -56,6 +57,7 @@ import type { Logger } from "./runtime/logger.js";
 import { Problems } from "./runtime/logger.js";
 import { LoopLag } from "./runtime/loop-lag.js";
 import { Scheduler } from "./runtime/scheduler.js";
+import { ArchivePermit } from "./server/archive-permit.js";
 import { ConnectionHold } from "./server/connection-hold.js";
 import { HealthMonitor } from "./server/health.js";
 import type { HistoryNotes } from "./server/history-notes.js";
@@ -124,6 +126,7 @@ export class Components implements NodeContext {
   readonly health: HealthMonitor;
   readonly slots: SlotKeeper;
   readonly retention: Retention;
+  readonly archivePermit: ArchivePermit;
   readonly members: MemberKeeper;
   readonly configuration: ConfigContext["configuration"];
   readonly applier: ConfigApplier;
@@ -195,6 +198,7 @@ export class Components implements NodeContext {
     this.health = new HealthMonitor(this);
     this.slots = new SlotKeeper(this);
     this.retention = new Retention(this);
+    this.archivePermit = new ArchivePermit(this);
     this.members = new MemberKeeper(this);
     this.configuration = env.configuration ?? null;
     this.applier = new ConfigApplier(this);
@@ -286,6 +290,7 @@ export class Components implements NodeContext {
     this.poolers.notify();
     this.connectionHold.stateChanged();
     this.slots.maintainIfPromoted();
+    this.archivePermit.update();
     this.leader.evaluate();
     this.reconciler.stateChanged();
     this.applier.poll();
@@ -354,6 +359,8 @@ export class Components implements NodeContext {
     onServer(2000, () => smartStop.look());
     onServer(3000, () => this.slots.regularRound());
     onServer(2000, () => this.retention.tick());
+    onServer(2000, () => this.archivePermit.update());
+    onServer(2000, divergedWalPruner(this));
     periodic.every(500, () => switchovers.look());
     periodic.every(500, () => void agent.notes.flush(submit));
     periodic.every(1000, () => this.latency.check());

@@ -73,8 +73,38 @@ export function loss(state: ControlState, command: CommandOf<"loss">, place: Pla
   if (tenure.loss?.exact === true) return accept(state, { ok: true });
   const measured: Loss = { bytes: bytesBetween(fromLsn, endLsn), transactions, exact: true };
   const promotions = state.promotions.map((one) => (one === tenure ? { ...one, loss: measured } : one));
-  const text = describeLoss(nodeName(state, node), command, measured, tenure.promised === true);
-  return accept(noteLoss({ ...state, promotions }, command, place, nodeName(state, node), text, measured));
+  const name = nodeName(state, node);
+  const sentences = [describeLoss(name, command, measured, tenure.promised === true)];
+  if (measured.bytes !== 0 && transactions !== 0) sentences.push(whereKept(state, name, fromLsn));
+  return accept(noteLoss({ ...state, promotions }, command, place, name, sentences.join(" "), measured));
+}
+
+/** In the state directory. PostgreSQL leaves names with this prefix out of base backups and rewinds. */
+export const divergedWalDirectory = "pgsql_tmp.diverged";
+
+export interface KeptWal {
+  readonly path: string;
+  readonly isComplete: boolean;
+}
+
+const walPast = (fromLsn: Lsn) => `its WAL past ${fromLsn}`;
+
+/** Completes a sentence that begins with the node's name. A string is the reason why nothing was kept. */
+export function describeKeptWal(fromLsn: Lsn, kept: KeptWal | string): string {
+  if (typeof kept === "string") return `could not keep ${walPast(fromLsn)} because of this error: ${kept}`;
+  return `keeps ${kept.isComplete ? "" : "part of "}${walPast(fromLsn)} in "${kept.path}"`;
+}
+
+/**
+ * The location comes in a notice before the `loss` entry, because older members could not decode another field. There is no
+ * notice while a member runs 0.1.0.
+ */
+function whereKept({ history }: ControlState, name: string, fromLsn: Lsn): string {
+  const notice = history.findLast(
+    ({ kind, text }) => kind === "notice" && text.startsWith(`Node ${name} `) && text.includes(` ${walPast(fromLsn)} `),
+  );
+  const usual = `From version 0.4.0 on, a node with enough space keeps such WAL in ${divergedWalDirectory} in its state directory.`;
+  return notice?.text ?? usual;
 }
 
 function describeLoss(

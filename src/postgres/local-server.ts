@@ -1,5 +1,6 @@
 /** The operations that the agent performs on its own running PostgreSQL server. */
 
+import { join } from "node:path";
 import { countClients } from "./access/end-clients.js";
 import { createLoginAccess } from "./access/login-access.js";
 import { openTransactions } from "./access/open-transactions.js";
@@ -24,6 +25,8 @@ import { Observer } from "./server/observe.js";
 import { type ReplayEnd, StartupProcess } from "./server/startup-process.js";
 import { createUpstreamAccess } from "./standby/access.js";
 import type { LocalServer } from "./types.js";
+import { chooseTimeline } from "./wal/chosen-timeline.js";
+import { DivergedWal } from "./wal/diverged-wal.js";
 import { countCommits } from "./wal/lost-commits.js";
 import { completeForkSegments } from "./wal/switch-segment.js";
 import { bringForkSegment } from "./wal/switch-segment-fetch.js";
@@ -37,6 +40,8 @@ export interface LocalServerOptions {
   readonly markerKey: string;
   readonly bindir: string;
   readonly pgdata: string;
+  /** Default: pg_replica in the data directory. */
+  readonly stateDir?: string;
   readonly log: ServerContext["log"];
   readonly deadlines?: Partial<Deadlines>;
   /** Undefined if the server has no workers; the agent then logs in. */
@@ -61,6 +66,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
   const marker = new MarkerReader(access.sql, (message) => log("warning", message));
   const startupProcess = new StartupProcess(pgdata);
   const observer = new Observer({ access, marker, pgdata, replayEnd: () => startupProcess.end(askReplay) });
+  const divergedWal = new DivergedWal(options.stateDir ?? join(pgdata, "pg_replica"));
   let idle = { isIdle: false, checkAtMs: 0 };
   /** Resolves when the last promotion has put standby.signal back on disk. */
   let standbyAsked = Promise.resolve();
@@ -124,6 +130,11 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
     openTransactions: () => openTransactions(access.sql),
     endSessions: () => access.disconnect(),
     countCommits: (piece, deadlineMs) => countCommits(options, piece, deadlineMs),
+    chooseTimeline: (timeline) => chooseTimeline(pgdata, timeline),
+    divergedWal: {
+      keep: (divergence) => divergedWal.keep(join(pgdata, "pg_wal"), divergence),
+      prune: () => divergedWal.prune(),
+    },
     inspect: async <T>(text: string, values: readonly unknown[] = []) =>
       (await access.sql.query<{ row: T }>(`SELECT to_json(q) AS row FROM (${text}) q`, values)).map(({ row }) => row),
     parser: access.parser,

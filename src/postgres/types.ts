@@ -1,6 +1,7 @@
 /** The agent's interface to its local PostgreSQL server, implemented in `local-server.ts`. */
 
 import type { Fork } from "../control/lineage.js";
+import type { KeptWal } from "../control/loss.js";
 import type { CollationVersions, ForeignSlot, Lsn, Member, SyncList, Token } from "../control/types.js";
 import type { PoolerRoles } from "./access/pooler-roles.js";
 import type { ConfigParser } from "./access/types.js";
@@ -9,6 +10,7 @@ import type { ExpectedMarker } from "./replication/marker-reader.js";
 import type { SlotAccess } from "./replication/slot-access-types.js";
 import type { MemberSlots } from "./replication/slots.js";
 import type { UpstreamAccess } from "./standby/types.js";
+import type { Divergence } from "./wal/diverged-wal.js";
 import type { WalPiece } from "./wal/lost-commits.js";
 
 /**
@@ -207,6 +209,10 @@ export interface LocalServer {
   endSessions(): Promise<void>;
   /** Counts the commits in a range of this server's WAL. @throws if the WAL cannot be read in time */
   countCommits(piece: WalPiece, deadlineMs: number): Promise<number>;
+  /** Lets the server archive this timeline. Absent on a node without a server, as is the next. */
+  chooseTimeline?(timeline: number): Promise<void>;
+  /** See wal/diverged-wal.ts. */
+  readonly divergedWal?: { keep(divergence: Divergence): Promise<KeptWal | null>; prune(): Promise<string[]> };
   /** Runs one short read-only query as a superuser. Values are returned as `to_json` renders them. */
   inspect<T extends Record<string, unknown>>(text: string, values?: readonly unknown[]): Promise<T[]>;
   /** Undefined if the server has no workers. */

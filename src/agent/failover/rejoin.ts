@@ -2,7 +2,7 @@
 import type { LossClaim, NodeAction } from "../../control/decisions.js";
 import { describeError } from "../../control/errors.js";
 import { compareLsn, formatToken, tokensEqual } from "../../control/index.js";
-import type { CommandBody, Member } from "../../control/types.js";
+import type { CommandBody, Member, Token } from "../../control/types.js";
 import type { LocalServer } from "../../postgres/types.js";
 import { isFullDisk } from "../../storage/index.js";
 import type { NodeContext } from "../context.js";
@@ -10,10 +10,11 @@ import type { Network } from "../environment.js";
 import { Problems } from "../runtime/logger.js";
 import type { ServerMonitor } from "../server/monitor.js";
 import type { Shutdown } from "../server/shutdown.js";
+import { keepLostWal } from "./diverged-wal.js";
 import type { NodeRecord } from "./node-record.js";
 
 export interface RejoinerOptions extends NodeContext {
-  readonly server: Pick<LocalServer, "countCommits">;
+  readonly server: Pick<LocalServer, "countCommits" | "divergedWal">;
   readonly network: Pick<Network, "whyNoPrimary" | "whyNotCopyable">;
   /** The token of the rejoin that `prepare` abandoned before this start, or "". */
   readonly rejoinGivenUp: string;
@@ -69,7 +70,7 @@ export class Rejoiner {
     if (hasCopyFailed && !(await this.#canRejoinFrom(action.primary, network.whyNotCopyable))) return;
     const unfinished = record.rejoinUnder(watch.last?.markerToken ?? null);
     // Count while the lost WAL still exists, but yield to a failover that needs this node's position.
-    await reconciler.unlessUrgent(this.reportLoss(action.loss ?? null));
+    await reconciler.unlessUrgent(this.reportLoss(action.loss ?? null, action.token));
     if (!tokensEqual(state().current, action.token)) return;
     // Record the rejoin first: until the new marker arrives, this node no longer vouches for WAL that it has acknowledged.
     await record.saveRejoin(action.token);
@@ -88,8 +89,8 @@ export class Rejoiner {
     this.#options.log.warning(`reinit canceled: ${why}`);
   }
 
-  /** Records in the history how many of the transactions that this node committed as primary are lost. */
-  async reportLoss(claim: LossClaim | null): Promise<void> {
+  /** Records in the history how many of the transactions that this node committed as primary are lost, and where it keeps them. */
+  async reportLoss(claim: LossClaim | null, rejoinUnder?: Token): Promise<void> {
     if (claim === null) return;
     const { server, log, selfId: node } = this.#options;
     const { token, lost, fromLsn, endLsn } = claim;
@@ -100,6 +101,7 @@ export class Rejoiner {
             log.warning(`could not count the lost transactions: ${describeError(error)}`);
             return null;
           });
+    if (rejoinUnder && transactions !== 0) await keepLostWal(this.#options, rejoinUnder, claim);
     await this.#components.reconciler.propose({ type: "loss", token, lost, node, fromLsn, endLsn, transactions });
   }
 

@@ -3,6 +3,7 @@ import { describeError } from "../../control/errors.js";
 import { type Finding, restartBlocker, skipped, warning } from "../../control/findings.js";
 import type { AgentConfig, Member } from "../../control/types.js";
 import { findUncopyable } from "../../postgres/bootstrap/copyable.js";
+import { checkArchive } from "../../postgres/checks/archive.js";
 import { LocalChecks } from "../../postgres/checks/local-checks.js";
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { checkPeerLogin } from "../../postgres/client/peer-login.js";
@@ -29,8 +30,9 @@ export function createProbes(config: () => AgentConfig, server: Pick<LocalServer
       const own = [...checkIdentity(config(), setting), ...(await checkCredentials(config(), setting))];
       return { findings: [...findings, ...own], hbaText, hasPriorityTag: /failover_priority/i.test(setting("tags")) };
     },
-    copy: async () =>
-      (await findUncopyable(installation.pgdata, maxUncopyable)).map(({ path, cause }) =>
+    copy: async () => [
+      ...(await checkArchive(installation).catch((error: unknown) => [skipped("archive", error)])),
+      ...(await findUncopyable(installation.pgdata, maxUncopyable)).map(({ path, cause }) =>
         warning(
           "copy",
           path,
@@ -38,6 +40,7 @@ export function createProbes(config: () => AgentConfig, server: Pick<LocalServer
           "Correct this, or move it out of the data directory.",
         ),
       ),
+    ],
     login: checkLogins,
   };
 }

@@ -76,6 +76,7 @@ function localServer(agent: AgentHandle, link: Link): LocalServer {
   return createLocalServer({
     ...server,
     markerKey,
+    stateDir: agent.config().stateDir,
     // A reload may name another role, after which the old one can be dropped.
     get dsn() {
       return agent.config().advertiseDsn;

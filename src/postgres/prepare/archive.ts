@@ -7,13 +7,16 @@ import { join } from "node:path";
 import { type Configured, lastConfigFile, readOwnSetting, readSetting } from "../config/settings.js";
 import { Deadline } from "../deadline.js";
 import { expandCommand, runTool, ToolError } from "../server/tools.js";
-import { describeFiles, filesToArchive, noteArchived } from "../wal/archive-status.js";
+import { describeFiles, filesToArchive, noteArchived, requeueDeferred } from "../wal/archive-status.js";
+import { chosenTimeline } from "../wal/chosen-timeline.js";
 import type { PrepareOptions } from "./types.js";
+import { timelineOf } from "./wal-chain.js";
 
 /** Runs archive_command for a stopped server. A failure is logged and does not prevent the start. */
 export async function archiveLeftovers(options: PrepareOptions): Promise<void> {
   const { pgdata, bindir, log } = options;
-  const names = filesToArchive(pgdata);
+  requeueDeferred(pgdata);
+  const names = chosenFiles(pgdata);
   const configFile = options.configFile ?? lastConfigFile(pgdata);
   if (names.length === 0 || (configFile === undefined && !existsSync(join(pgdata, "postgresql.conf")))) return;
   const configured = { pgdata, bindir, configFile };
@@ -22,8 +25,16 @@ export async function archiveLeftovers(options: PrepareOptions): Promise<void> {
   log("info", `archiving WAL left over from when this server was the primary: ${describeFiles(names)}`);
   const problem = await runArchiveCommand(options, configured, names);
   if (problem === null) return;
-  const message = `the archive lacks ${describeFiles(filesToArchive(pgdata))} from this server. Take a new base backup unless the current primary archives them. Cause: ${problem}`;
+  const message = `the archive lacks ${describeFiles(chosenFiles(pgdata))} from this server. Take a new base backup unless the current primary archives them. Cause: ${problem}`;
   log("warning", message);
+}
+
+/** Leaves out what a promotion has queued that the cluster never chose: its timeline, and the partial segment before it. */
+function chosenFiles(pgdata: string): string[] {
+  const queued = filesToArchive(pgdata);
+  const highest = chosenTimeline(pgdata);
+  const chosen = queued.filter((name) => timelineOf(name) <= highest);
+  return chosen.length === queued.length ? chosen : chosen.filter((name) => !name.endsWith(".partial"));
 }
 
 /**

@@ -22,11 +22,13 @@ import { isFullDisk } from "../../storage/errors.js";
 import { ControlFileError } from "../server/control-file.js";
 import { isServerRunning } from "../server/postmaster.js";
 import type { RejoinIntent } from "../types.js";
+import { forgetChosenTimeline } from "../wal/chosen-timeline.js";
 import { completeForkSegments } from "../wal/switch-segment.js";
 import { correctHistory } from "../wal/timeline-history.js";
 import { archiveLeftovers } from "./archive.js";
 import { fixedEntry } from "./entries.js";
 import { PrepareError } from "./errors.js";
+import { keepDivergedWal, releaseDivergedWal } from "./keep-wal.js";
 import { acquireToolLock } from "./lock.js";
 import { endOrphans } from "./orphans.js";
 import { serversIn } from "./processes.js";
@@ -63,6 +65,7 @@ export async function prepare(options: PrepareOptions): Promise<PrepareOutcome> 
     };
     return await runPhases(new Rejoin({ ...options, onProgress }, pgdata, stateDir, lock));
   } catch (error) {
+    await releaseDivergedWal(error, { pgdata, stateDir, log: options.log });
     if (!isFullDisk(error)) throw error;
     const message = `no space left to record the progress of the rejoin in ${stateDir} or ${pgdata}: free a few kilobytes so that it can continue`;
     throw new PrepareError("PREPARE_DISK_FULL", message, { cause: error });
@@ -203,6 +206,7 @@ function wasNeverPromoted(rejoin: Rejoin, { unpromotedOn }: RejoinIntent): boole
   const directory = join(rejoin.pgdata, "pg_wal");
   const later = readdirSync(directory).filter((name) => timelineOf(name) > unpromotedOn);
   if (later.some((name) => !name.endsWith(".history"))) return false;
+  if (later.length > 0) forgetChosenTimeline(rejoin.pgdata);
   for (const name of later) removeFileDurably(join(directory, name));
   return true;
 }
@@ -221,8 +225,8 @@ async function converge(rejoin: Rejoin, intent: RejoinIntent, found: PhaseName |
   if (intent.method === "rebuild") return reclone(rejoin, intent, intent.why);
   rejoin.removeScratch();
   if (found === null || found === "recover" || found === "move-out") {
-    // Change nothing until there is a server to rejoin from.
-    await rejoin.findSource(intent);
+    // Change nothing until there is a server to rejoin from. Crash recovery ends with a checkpoint, which removes WAL.
+    await keepDivergedWal(rejoin, intent, await rejoin.findSource(intent));
     const problem = await recoverAndMoveOut(rejoin, intent);
     if (problem !== null) return reclone(rejoin, intent, problem);
   }

@@ -21,6 +21,7 @@ import { leaveCopiedWalToItsSource } from "../wal/archive-status.js";
 import { runTrialBackup, whyNotCopyable } from "./copy-check.js";
 import { deleteEntries, moveIn, ownEntries } from "./entries.js";
 import { PrepareError } from "./errors.js";
+import { keepDivergedWal } from "./keep-wal.js";
 import { completeStandbyBackup, findStandbys, restoreBackup, type Standby } from "./other-sources.js";
 import type { Rejoin } from "./rejoin.js";
 import { connected, type Source } from "./source.js";
@@ -60,6 +61,7 @@ export async function reclone(rejoin: Rejoin, intent: RejoinIntent, reason: stri
     return why === null ? null : `it cannot be copied: ${why}`;
   });
   rejoin.options.log("warning", `full copy: ${reason.replace(/\s*\n\s*/g, " ")}`);
+  await keepDivergedWal(rejoin, intent, source);
   const layout = await planLayout(rejoin, source);
   const request = { ...preferences, primary: source.node };
   const standbys = considersStandbys(request) ? await findStandbys(rejoin, intent, source) : [];

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decideLeader } from "../../../src/control/failover.js";
 import { decideNode } from "../../../src/control/follow.js";
+import { describeKeptWal, type KeptWal } from "../../../src/control/loss.js";
 import { promotionOf } from "../../../src/control/membership.js";
 import { formatToken } from "../../../src/control/token.js";
 import type { CommandBody, Loss, Report, Token } from "../../../src/control/types.js";
@@ -85,6 +86,28 @@ test("the old primary reports the end of its WAL before it is rewound", () => {
   );
   const again = oldPrimaryBack(cluster, "0/350");
   assert.equal(again.type === "rejoin" ? again.loss : "", null, "said once");
+});
+
+test("the loss event names where the old primary keeps the WAL, or the usual place if it could not announce that", () => {
+  const lossAfter = (kept: KeptWal | string | null) => {
+    const cluster = steadyCluster();
+    const token = failedOver(cluster);
+    if (kept !== null) cluster.apply({ type: "notice", text: `Node a ${describeKeptWal("0/200", kept)}.` });
+    cluster.apply({
+      type: "loss",
+      token,
+      lost: cluster.first,
+      node: 1,
+      fromLsn: "0/200",
+      endLsn: "0/350",
+      transactions: 3,
+    });
+    return cluster.state.history.at(-1)?.text ?? "";
+  };
+  assert.match(lossAfter({ path: "/x", isComplete: true }), /are lost\. Node a keeps its WAL past 0\/200 in "\/x"\.$/);
+  assert.match(lossAfter({ path: "/x", isComplete: false }), /keeps part of its WAL/);
+  assert.match(lossAfter("no space"), /could not keep its WAL past 0\/200 .*no space\.$/);
+  assert.match(lossAfter(null), /keeps such WAL in pgsql_tmp\.diverged in its state directory\.$/);
 });
 
 test("a fully replicated old primary reports no loss and follows", () => {

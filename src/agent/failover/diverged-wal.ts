@@ -1,0 +1,42 @@
+/** Keeps a former primary's lost WAL before the loss is reported, and removes such copies when they exceed their limits. */
+import type { LossClaim } from "../../control/decisions.js";
+import { describeError } from "../../control/errors.js";
+import { formatToken } from "../../control/index.js";
+import { describeKeptWal } from "../../control/loss.js";
+import type { Token } from "../../control/types.js";
+import type { LocalServer } from "../../postgres/types.js";
+import type { NodeContext } from "../context.js";
+import { Problems } from "../runtime/logger.js";
+import { singleFlight } from "../runtime/single-flight.js";
+
+export interface DivergedWalOptions extends Pick<NodeContext, "selfName" | "log" | "clock" | "submit"> {
+  readonly server: Pick<LocalServer, "divergedWal">;
+}
+
+/** Records the outcome in a notice, which the `loss` entry then quotes. A failure to copy is such an outcome. */
+export async function keepLostWal(
+  { server, log, submit, selfName }: DivergedWalOptions,
+  rejoinUnder: Token,
+  { timeline, fromLsn }: LossClaim,
+): Promise<void> {
+  const what = await server.divergedWal?.keep({ token: formatToken(rejoinUnder), timeline, fromLsn }).then(
+    (kept) => kept && describeKeptWal(fromLsn, kept),
+    (error: unknown) => describeKeptWal(fromLsn, describeError(error)),
+  );
+  if (!what) return;
+  log.warning(`this node ${what}`);
+  await submit({ type: "notice", text: `Node ${selfName} ${what}.` });
+}
+
+/** Call the result every few seconds, because the volume may be filling up. */
+export function divergedWalPruner({ server, log, clock }: DivergedWalOptions): () => unknown {
+  const problems = new Problems(log, clock.now);
+  return singleFlight(async () => {
+    try {
+      for (const path of (await server.divergedWal?.prune()) ?? [])
+        log.info(`removed the diverged WAL in "${path}", because it is too old or the volume is nearly full`);
+    } catch (error) {
+      problems.tell(`could not remove diverged WAL: ${describeError(error)}`);
+    }
+  });
+}

@@ -1,0 +1,48 @@
+/** Keeps the node's diverged WAL before a rejoin changes anything. Only a former primary's agent has done that already. */
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { describeError } from "../../control/errors.js";
+import { describeKeptWal } from "../../control/loss.js";
+import { formatLsn } from "../../control/lsn.js";
+import { isFullDisk } from "../../storage/errors.js";
+import type { RejoinIntent } from "../types.js";
+import { DivergedWal, writtenSegments } from "../wal/diverged-wal.js";
+import { readHistory, withoutUnreached } from "../wal/timeline-history.js";
+import { findDivergence } from "./divergence.js";
+import type { Rejoin } from "./rejoin.js";
+import { readSourceWal, type Source } from "./source.js";
+import type { PrepareOptions } from "./types.js";
+import { timelineOf } from "./wal-chain.js";
+
+/** Only logs a failure. Does not read pg_control, which may be the reason for the rejoin. */
+export async function keepDivergedWal(rejoin: Rejoin, intent: RejoinIntent, source: Source): Promise<void> {
+  const data = [rejoin.pgdata, rejoin.staging].find((directory) => existsSync(join(directory, "pg_wal")));
+  if (!rejoin.isIntact() || data === undefined) return;
+  try {
+    const directory = join(data, "pg_wal");
+    const timeline = (await writtenSegments(directory)).reduce((last, { name }) => Math.max(last, timelineOf(name)), 1);
+    const own = { timeline, history: withoutUnreached(readHistory(data, timeline)) };
+    const theirs = { timeline: source.timeline, history: (await readSourceWal(source)).history };
+    const divergence = findDivergence(own, theirs, intent.sharedTimeline ?? timeline);
+    if (divergence === null) return;
+    const fromLsn = formatLsn(divergence);
+    const kept = await new DivergedWal(rejoin.stateDir).keep(directory, { token: intent.token, timeline, fromLsn });
+    if (kept !== null) rejoin.info(`this node ${describeKeptWal(fromLsn, kept)}`);
+  } catch (error) {
+    rejoin.options.log("warning", `could not keep the WAL that this rejoin discards: ${describeError(error)}`);
+  }
+}
+
+/** Gives the space back if the rejoin failed for lack of it, so that the next attempt can succeed. */
+export async function releaseDivergedWal(
+  cause: unknown,
+  { pgdata, stateDir, log }: Pick<PrepareOptions, "pgdata" | "log"> & { readonly stateDir: string },
+): Promise<void> {
+  if (!isFullDisk(cause) && !/No space left|quota exceeded/i.test(describeError(cause))) return;
+  await new DivergedWal(stateDir).makeRoomOn(pgdata).then(
+    (paths) => {
+      for (const path of paths) log("warning", `removed the diverged WAL in "${path}" to make room for the rejoin`);
+    },
+    (error: unknown) => log("warning", `could not remove diverged WAL: ${describeError(error)}`),
+  );
+}

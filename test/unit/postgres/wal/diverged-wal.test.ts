@@ -1,0 +1,91 @@
+import assert from "node:assert/strict";
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, utimesSync, writeFileSync } from "node:fs";
+import { endianness, tmpdir } from "node:os";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { segmentName } from "../../../../src/postgres/prepare/wal-chain.js";
+import { DivergedWal, type DivergedWalLimits } from "../../../../src/postgres/wal/diverged-wal.js";
+
+const size = 1 << 20;
+const segment = (number: number) => segmentName(2, BigInt(number), BigInt(size));
+const divergence = { token: "5.11", timeline: 2, fromLsn: "0/300128" };
+
+/** Segments 2 to 5 hold WAL, and 6 is a recycled file. */
+function node(context: TestContext, limits: Partial<DivergedWalLimits> = {}) {
+  const directory = mkdtempSync(join(tmpdir(), "pgr-diverged-"));
+  context.after(() => rmSync(directory, { recursive: true }));
+  const wal = join(directory, "pg_wal");
+  mkdirSync(wal);
+  for (const number of [2, 3, 4, 5, 6]) {
+    const content = Buffer.alloc(size);
+    content[`writeBigUInt64${endianness()}`](BigInt((number === 6 ? 1 : number) * size), 8);
+    writeFileSync(join(wal, segment(number)), content, { mode: 0o640 });
+  }
+  writeFileSync(join(wal, "00000002.history"), "1\t0/100000\tfirst\n");
+  const store = new DivergedWal(directory, { reserveBytes: 0, ...limits });
+  const keep = async (token = divergence.token) => {
+    const kept = await store.keep(wal, { ...divergence, token });
+    assert.ok(kept);
+    return kept;
+  };
+  return { directory, wal, store, keep };
+}
+
+test("the copy has the history and the written segments from the divergence on, and is private", async (context) => {
+  const { path, isComplete } = await node(context).keep();
+  assert.deepEqual([readdirSync(path), isComplete], [["00000002.history", ...[3, 4, 5].map(segment)], true]);
+  const modes = [join(path, ".."), path, join(path, segment(3))].map((file) => statSync(file).mode & 0o777);
+  assert.deepEqual(modes, [0o700, 0o700, 0o600]);
+});
+
+test("nothing is kept if the WAL ends before the divergence", async (context) => {
+  const { wal, store } = node(context);
+  assert.equal(await store.keep(wal, { ...divergence, fromLsn: "0/600000" }), null);
+});
+
+test("the size limit and the time limit keep the beginning", async (context) => {
+  for (const limits of [{ maxBytes: 1.5 * size }, { copyMs: 0 }]) {
+    const { path, isComplete } = await node(context, limits).keep();
+    assert.deepEqual([readdirSync(path), isComplete], [["00000002.history", segment(3)], false]);
+  }
+});
+
+test("an interrupted copy is replaced, and a finished one survives a repetition after the WAL has changed", async (context) => {
+  const { wal, keep } = node(context);
+  const { path } = await keep();
+  rmSync(path, { recursive: true });
+  mkdirSync(`${path}.tmp`);
+  await keep();
+  rmSync(join(wal, segment(3)));
+  await keep();
+  assert.deepEqual([existsSync(`${path}.tmp`), existsSync(join(path, segment(3)))], [false, true]);
+});
+
+test("a new copy displaces the oldest at the size limit, and copies expire", async (context) => {
+  const { store, keep } = node(context, { maxBytes: 6 * size });
+  const age = (path: string, days: number) => utimesSync(path, 0, Date.now() / 1000 - days * 86_400);
+  const [first, second] = [await keep("5.11"), await keep("6.20")];
+  age(first.path, 1);
+  const third = await keep("7.30");
+  assert.deepEqual(
+    [first, second, third].map(({ path }) => existsSync(path)),
+    [false, true, true],
+  );
+  age(second.path, 7.1);
+  age(third.path, 6.9);
+  assert.deepEqual(await store.prune(), [second.path]);
+});
+
+test("a nearly full volume gets no copy and loses those that it has", async (context) => {
+  const { directory, wal, keep } = node(context);
+  const { path } = await keep();
+  const full = new DivergedWal(directory, { reserveBytes: Number.MAX_SAFE_INTEGER });
+  await assert.rejects(full.keep(wal, { ...divergence, token: "6.20" }), /too little free space/);
+  assert.deepEqual(await full.prune(), [path]);
+});
+
+test("a rejoin that runs out of space gets that of all copies on its volume", async (context) => {
+  const { wal, store, keep } = node(context);
+  const { path } = await keep();
+  assert.deepEqual([await store.prune(), await store.makeRoomOn(wal)], [[], [path]]);
+});
