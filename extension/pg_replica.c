@@ -461,6 +461,7 @@ _PG_init(void)
 	pg_replica_install_statement_fence();
 	pg_replica_install_sessions();
 	pg_replica_install_arrivals();
+	pg_replica_install_catalog_horizon();
 	pg_replica_install_walsenders();
 	pg_replica_install_stream_wait();
 	pg_replica_register_supervisor();

@@ -25,6 +25,7 @@
  * config_files.c	reading and editing configuration files
  * cluster_config.c	checking proposed parameters, and hiding sensitive ones in the log
  * slot_copies.c	reads and writes replication slots for the agent
+ * catalog_horizon.c	makes a standby's sessions respect the catalog horizon of copied slots
  * stream_wait.c	logical WAL senders wait for the standbys
  * json_writer.c	JSON output
  * log_throttle.c	limits repeated lines of a standby without an upstream to one per 10 s
@@ -389,7 +390,12 @@ extern bool pg_replica_find_slot(const char *name, struct ReplicationSlot *copy)
 extern void pg_replica_list_slots(List *arguments, StringInfo result);
 extern void pg_replica_write_slot(List *arguments, StringInfo result);
 extern void pg_replica_drop_slot(List *arguments, StringInfo result);
+extern void pg_replica_log_snapshot(List *arguments, StringInfo result);
 extern void pg_replica_end_slot_change(void);
+extern void pg_replica_install_catalog_horizon(void);
+extern void pg_replica_watch_catalog_horizon(void);
+extern List *pg_replica_old_readers(void);
+extern void pg_replica_end_old_readers(List *arguments, StringInfo result);
 extern XLogRecPtr pg_replica_replicated_lsn(void);
 extern void pg_replica_install_stream_wait(void);
 

@@ -11,6 +11,8 @@
 #include <unistd.h>
 
 #include "access/xlog.h"
+#include "access/xloginsert.h"
+#include "catalog/pg_control.h"
 #include "catalog/pg_database.h"
 #include "miscadmin.h"
 #include "replication/slot.h"
@@ -19,6 +21,9 @@
 #include "storage/proc.h"
 #include "utils/builtins.h"
 #include "utils/pg_lsn.h"
+
+/* maxLoggedLength in src/control/retention/record.ts */
+#define MAX_SNAPSHOT_BYTES (1024 * 1024)
 
 #if PG_VERSION_NUM >= 170000
 #define create_slot(name) ReplicationSlotCreate(name, false, RS_EPHEMERAL, false, false, false)
@@ -75,25 +80,32 @@ snapshot_path(XLogRecPtr lsn)
 	return psprintf("pg_logical/snapshots/%X-%X.snap", (uint32) (lsn >> 32), (uint32) lsn);
 }
 
-/* Returns the file in hexadecimal, or an empty string if there is none, as for a slot that has never advanced. */
+/*
+ * Returns the file in hexadecimal, or an empty string if there is none, as for a slot that has never advanced. Reading stops one
+ * byte past the limit, so that the agent can tell that the file is too large.
+ */
 static char *
 read_snapshot(XLogRecPtr lsn)
 {
 	char	   *path = snapshot_path(lsn);
 	FILE	   *file = AllocateFile(path, PG_BINARY_R);
-	StringInfo	hex = makeStringInfo();
-	int			byte;
+	char	   *bytes;
+	char	   *hex;
+	size_t		length;
 
 	if (file == NULL && errno == ENOENT)
-		return hex->data;
-	while (file != NULL && (byte = getc(file)) != EOF)
-		appendStringInfo(hex, "%02x", byte);
+		return "";
+	bytes = palloc(MAX_SNAPSHOT_BYTES + 1);
+	length = file == NULL ? 0 : fread(bytes, 1, MAX_SNAPSHOT_BYTES + 1, file);
 	if (file == NULL || ferror(file))
 		ereport(ERROR,
 				(errcode_for_file_access(),
 				 errmsg("could not read file \"%s\": %m", path)));
 	FreeFile(file);
-	return hex->data;
+	hex = palloc0(2 * length + 1);
+	hex_encode(bytes, length, hex);
+	pfree(bytes);
+	return hex;
 }
 
 static void
@@ -126,6 +138,9 @@ append_slot(StringInfo json, const ReplicationSlot *slot)
 	json_append_number(json, "catalogXmin", data->catalog_xmin);
 	json_append_flag(json, "isActive", slot->active_pid != 0);
 	json_append_flag(json, "isInvalid", is_invalidated(data));
+#if PG_VERSION_NUM >= 160000
+	json_append_flag(json, "hasLostRows", data->invalidated == RS_INVAL_HORIZON || data->invalidated == RS_INVAL_WAL_LEVEL);
+#endif
 #if PG_VERSION_NUM >= 170000
 	json_append_flag(json, "isNative", data->failover || (data->synced && RecoveryInProgress()));
 #endif
@@ -150,13 +165,19 @@ void
 pg_replica_list_slots(List *arguments, StringInfo result)
 {
 	XLogSegNo	removed = XLogGetLastRemovedSegno();
+	List	   *readers = pg_replica_old_readers();
 	ReplicationSlot slot;
+	ListCell   *cell;
 
 	appendStringInfoChar(result, '{');
 	json_open(result, "slots", '[');
 	for (int i = 0; i < max_replication_slots; i++)
 		if (pg_replica_read_slot(i, &slot) && slot.data.persistency == RS_PERSISTENT)
 			append_slot(result, &slot);
+	appendStringInfoChar(result, ']');
+	json_open(result, "oldReaders", '[');
+	foreach(cell, readers)
+		json_append_number(result, NULL, lfirst_int(cell));
 	appendStringInfoChar(result, ']');
 	json_append_number(result, "capacity", max_replication_slots);
 	json_append_number(result, "segmentBytes", wal_segment_size);
@@ -244,7 +265,6 @@ pg_replica_write_slot(List *arguments, StringInfo result)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("a logical slot can only be copied to a standby with wal_level = logical")));
-	write_snapshot(data.restart_lsn, list_nth(arguments, 8));
 
 	exists = begin_change(name);
 	lock_database(data.database);
@@ -262,6 +282,9 @@ pg_replica_write_slot(List *arguments, StringInfo result)
 	SpinLockRelease(&slot->mutex);
 	/* Before the write, which can fail: the agent takes a horizon that list-slots shows to be in force. */
 	ReplicationSlotsComputeRequiredXmin(false);
+	pg_replica_watch_catalog_horizon();
+	/* Only now, because a restartpoint removes the snapshots that no slot needs. */
+	write_snapshot(data.restart_lsn, list_nth(arguments, 8));
 	ReplicationSlotMarkDirty();
 	if (exists)
 		ReplicationSlotSave();
@@ -287,5 +310,31 @@ pg_replica_drop_slot(List *arguments, StringInfo result)
 #endif
 	}
 	pg_replica_end_slot_change();
+	pg_replica_watch_catalog_horizon();
 	RESUME_INTERRUPTS();
+}
+
+/* log-snapshot SNAPSHOT: writes it into a no-op WAL record, which decoding and replay ignore, and returns where that is. */
+void
+pg_replica_log_snapshot(List *arguments, StringInfo result)
+{
+	const char *hex = linitial(arguments);
+	char	   *bytes = palloc(strlen(hex) / 2);
+	size_t		length = hex_decode(hex, strlen(hex), bytes);
+	XLogRecPtr	end;
+	bool		open;
+
+	if (RecoveryInProgress() || !pg_replica_lease_valid(&open))
+		ereport(ERROR,
+				(errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION),
+				 errmsg("cannot write WAL because this node does not hold the primary lease")));
+	XLogBeginInsert();
+	XLogRegisterData(bytes, length);
+	XLogSetRecordFlags(XLOG_MARK_UNIMPORTANT);
+	end = XLogInsert(RM_XLOG_ID, XLOG_NOOP);
+	XLogFlush(end);
+	appendStringInfoChar(result, '{');
+	json_append_lsn(result, "startLsn", ProcLastRecPtr);
+	json_append_lsn(result, "endLsn", end);
+	appendStringInfoChar(result, '}');
 }

@@ -226,6 +226,8 @@ const WorkerCommand pg_replica_control_commands[] = {
 	{"list-slots", 0, pg_replica_list_slots},
 	{"write-slot", 9, pg_replica_write_slot},
 	{"drop-slot", 1, pg_replica_drop_slot},
+	{"log-snapshot", 1, pg_replica_log_snapshot},
+	{"end-old-readers", 0, pg_replica_end_old_readers},
 	{"wake-archiver", 0, wake_archiver},
 	{NULL}
 };

@@ -38,6 +38,7 @@ export function modelSlotAccess(process: Process): SlotAccess {
         return {
           slots: [...retained.slots.values()],
           inRecovery,
+          oldReaders: retained.oldReaders,
           lsn: toLsn(inRecovery ? host.replayed : host.flushed),
           replicatedLsn: inRecovery ? null : toLsn(replicatedOn(host)),
           ...{ timeline: host.timeline, segmentBytes: segmentSize, capacity: 64, keepLimitMb: -1, removedLsn: null },
@@ -55,6 +56,21 @@ export function modelSlotAccess(process: Process): SlotAccess {
       });
     },
     drop: (name) => step("drop a slot", () => void retained.slots.delete(name)),
+    endOldReaders: () =>
+      step("end old readers", () => {
+        if (retained.oldReaders.length === 0) return;
+        retained.readerHorizon = null;
+        cluster.world.marks.count("oldReaderEnded");
+      }),
+    logSnapshot: (snapshot) =>
+      step("log a snapshot", () => {
+        if (host.phase !== "primary" || !host.mayWrite()) throw new ServerError("SERVER_STATEMENT", "no lease");
+        const at = cluster.retention.logSnapshot(host, snapshot);
+        return { startLsn: toLsn(at - 1), endLsn: toLsn(at), bytes: snapshot.length / 2, digest: "" };
+      }),
+    readSnapshot: async (_position, { endLsn }) => cluster.retention.loggedSnapshot(host, fromLsn(endLsn)),
+    removedCatalogRows: ({ lsn }, from) =>
+      step("search the WAL", () => cluster.retention.removedRows(host, fromLsn(from), fromLsn(lsn))),
     create: () => Promise.reject(new ServerError("SERVER_STATEMENT", "the model has no declared slots")),
     mappings: async () => [],
     walStart: async (_position, from) => toLsn(Math.max(retained.walStart, fromLsn(from))),

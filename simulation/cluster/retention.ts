@@ -1,4 +1,5 @@
 /** Logical slots with their consumers, VACUUM, checkpoints and the archive, and the checks of docs/internals/retention.md. */
+import { smallSnapshotLength } from "../../src/control/retention/record.js";
 import { catalogGuard, oldestXmin, slotNamed, walGuard } from "../../src/control/retention/slot-rules.js";
 import { tokensEqual } from "../../src/control/token.js";
 import type { Command, ControlState } from "../../src/control/types.js";
@@ -6,7 +7,7 @@ import type { AgentHost } from "../agent/host.js";
 import { Random } from "../engine/random.js";
 import { Violation } from "../engine/violation.js";
 import type { Server } from "../postgres/server.js";
-import { logicalSlot, replicatedOn, segmentAt, segmentSize, segmentsBetween } from "../postgres/slots.js";
+import { logicalSlot, replicatedOn, segmentAt, segmentSize, segmentsBetween, snapshotAt } from "../postgres/slots.js";
 import { type Branch, branchAt, fromLsn, holds } from "../postgres/wal.js";
 import type { Cluster } from "./cluster.js";
 
@@ -36,6 +37,7 @@ export class RetentionModel {
   readonly #dropped = new Set<string>();
   /** Each of these WAL records removes the catalog rows from before its horizon. */
   readonly #vacuums: Array<Position & { readonly horizon: number }> = [];
+  readonly #snapshots: Array<Position & { readonly snapshot: string }> = [];
   /** The segments that were archived or reported as missing. */
   readonly #accounted = new Map<Branch, Set<number>>();
   /** Nothing protects the segments of the primaries before the one that first recorded its archive position. */
@@ -56,6 +58,9 @@ export class RetentionModel {
     world.repeat("use slots", 400, () => this.#useSlots());
     world.repeat("archive and checkpoint", 400, () => {
       for (const server of servers) if (server?.reachable) this.#archiveAndCheckpoint(server);
+    });
+    world.repeat("read on standbys", 400, () => {
+      for (const server of servers) if (server) this.#read(server);
     });
     repeatFault("archiveOutage", 4000, () => {
       this.isArchiveDown = !this.isArchiveDown;
@@ -78,7 +83,8 @@ export class RetentionModel {
     if (slots.length < slotCount) this.#confirm(primary, `cdc${this.#confirmed.size}`, flushed);
     const at = replicatedOn(primary);
     for (const { name, catalogXmin } of slots) {
-      if (at <= catalogXmin || (this.#areConsumersDown && !world.healed)) continue;
+      const lags = this.#areConsumersDown || (/[13579]$/.test(name) && this.#random.chance(0.98));
+      if (at <= catalogXmin || (lags && !world.healed)) continue;
       this.#confirm(primary, name, at);
       if (truth.durability.inForce !== null) this.#resumesAt.set(name, { branch, at });
     }
@@ -86,8 +92,39 @@ export class RetentionModel {
     primary.flush(() => undefined);
   }
 
+  /** Begins or ends a long transaction. */
+  #read(server: Server): void {
+    const { retained, reachable, phase, replayed } = server;
+    const { writable, world } = this.#cluster;
+    if (!reachable || server === writable || world.healed || this.#random.chance(0.02)) retained.readerHorizon = null;
+    else if (phase !== "primary")
+      retained.readerHorizon = Math.max(
+        retained.readerHorizon ?? 0,
+        oldestXmin([...retained.slots.values()], replayed),
+      );
+  }
+
+  /** Returns the position of the WAL record. */
+  logSnapshot(primary: Server, snapshot: string): number {
+    const at = primary.append();
+    primary.flush(() => undefined);
+    this.#snapshots.push({ branch: primary.branch, at, snapshot });
+    this.#cluster.world.marks.count("snapshotLogged");
+    return at;
+  }
+
+  loggedSnapshot(server: Server, at: number): string | null {
+    const logged = this.#snapshots.find((one) => one.at === at && has(server, one));
+    return logged !== undefined && at > server.retained.walStart ? logged.snapshot : null;
+  }
+
+  removedRows(server: Server, from: number, to: number): Map<number, number> {
+    const last = this.#vacuums.findLast((one) => one.at > from && one.at <= to && has(server, one));
+    return new Map(last === undefined || last.horizon < 2 ? [] : [[0, last.horizon - 1]]);
+  }
+
   #confirm({ retained, branch }: Server, name: string, at: number): void {
-    retained.put(logicalSlot(name, at));
+    retained.put(logicalSlot(name, at, snapshotAt(at)));
     this.#confirmed.set(name, [...(this.#confirmed.get(name) ?? []), { branch, at }]);
   }
 
@@ -124,7 +161,10 @@ export class RetentionModel {
     const fail = (code: string, name: string, problem: string): never => {
       throw new Violation(code, `node ${server.id} opens, but slot ${name} ${problem}`);
     };
-    for (const { name, catalogXmin: at } of logicalSlots(server)) {
+    for (const { name, catalogXmin: at, logical } of logicalSlots(server)) {
+      if ((server.retained.readerHorizon ?? 0) > at)
+        fail("stale-slot", name, "needs catalog rows that an open transaction will remove");
+      if (logical?.snapshot !== snapshotAt(at)) fail("change-skipped", name, "lacks its snapshot");
       if (this.#vacuums.some((vacuum) => vacuum.horizon > at && has(server, vacuum)))
         fail("stale-slot", name, "needs catalog rows that were removed");
       if (at < server.retained.walStart) fail("stale-slot", name, "needs WAL that was removed");
@@ -145,6 +185,9 @@ export class RetentionModel {
     if (before.archive === undefined && state.archive)
       this.#protectedFrom = segmentAt(fromLsn(state.promotions.at(-1)?.forkLsn ?? state.archive.fromLsn));
     if (command.type !== "recordSlots") return;
+    const large = command.record.slots.find(({ logical }) => (logical?.snapshot.length ?? 0) > smallSnapshotLength);
+    if (large !== undefined && before.slots?.isChecked)
+      throw new Violation("large-entry", `the snapshot of slot ${large.name} is in the Raft log`);
     for (const { name } of before.slots?.slots ?? []) {
       if (slotNamed(command.record.slots, name) || this.#dropped.has(name)) continue;
       if (!command.text.includes(`"${name}"`))

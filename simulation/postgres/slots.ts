@@ -1,6 +1,6 @@
 /** One server's user slots, oldest WAL and archive queue. One counter stands for both WAL positions and transaction IDs. */
-import type { SlotState } from "../../src/control/retention/record.js";
-import { type LocalSlot, walGuard } from "../../src/control/retention/slot-rules.js";
+import { type SlotState, smallSnapshotLength } from "../../src/control/retention/record.js";
+import { catalogGuard, type LocalSlot, walGuard } from "../../src/control/retention/slot-rules.js";
 import { confirmedBy } from "./replication.js";
 import type { Server } from "./server.js";
 import { branchAt, fromLsn, toLsn } from "./wal.js";
@@ -18,8 +18,13 @@ export function segmentsBetween(from: number, to: number): number[] {
   return Array.from({ length }, (_, index) => segmentAt(from) + index * segmentSize);
 }
 
-export function logicalSlot(name: string, position: number): SlotState {
-  const logical = { database: 5, plugin: "pgoutput", confirmedLsn: toLsn(position), snapshot: "" };
+/** At every third position, the snapshot is too large for the Raft log. */
+export function snapshotAt(position: number): string {
+  return position % 3 === 0 ? position.toString(16).padStart(2 * smallSnapshotLength, "0") : "";
+}
+
+export function logicalSlot(name: string, position: number, snapshot = ""): SlotState {
+  const logical = { database: 5, plugin: "pgoutput", confirmedLsn: toLsn(position), snapshot };
   return { name, restartLsn: toLsn(position), catalogXmin: position, logical };
 }
 
@@ -35,6 +40,8 @@ export class Retained {
   walStart = 0;
   /** True once the agent has advanced the WAL guard with an archive record. No WAL is removed before that. */
   isGuarded = false;
+  /** The catalog horizon that an open transaction on this standby has cached. It prunes with it after a promotion. */
+  readerHorizon: number | null = null;
   readonly #ready = new Set<number>();
   #queuedUpTo = 0;
 
@@ -42,6 +49,12 @@ export class Retained {
 
   put(slot: SlotState): void {
     this.slots.set(slot.name, { ...slot, isActive: false, isInvalid: false });
+  }
+
+  /** Models `pg_replica_old_readers`. */
+  get oldReaders(): number[] {
+    const guard = this.slots.get(catalogGuard);
+    return guard !== undefined && (this.readerHorizon ?? 0) > guard.catalogXmin ? [1] : [];
   }
 
   /** The segments that wait for the archiver. PostgreSQL queues only those that this server completed as primary. */

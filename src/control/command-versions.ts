@@ -62,7 +62,7 @@ export const commandVersions: CommandVersions = {
   durabilityMode: 1,
   beginSetChange: { command: 1, despiteTags: 3 },
   settleSetChange: 1,
-  recordSlots: 2,
+  recordSlots: { command: 2, "record.isChecked": 3, "record.slots.logical.snapshotAt": 3 },
   recordArchive: 2,
   configure: 2,
   notice: 2,
@@ -77,6 +77,7 @@ export function versionNeeded(command: CommandBody, versions: CommandVersions = 
 
 function isThere(value: unknown, [field, ...deeper]: readonly string[]): boolean {
   if (field === undefined) return value !== undefined;
+  if (Array.isArray(value)) return value.some((item) => isThere(item, [field, ...deeper]));
   return typeof value === "object" && value !== null && isThere((value as Record<string, unknown>)[field], deeper);
 }
 

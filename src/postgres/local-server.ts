@@ -109,7 +109,7 @@ export function createLocalServer(options: LocalServerOptions): LocalServer {
     },
     isFlushedBy: async (list, lsn) => isFlushedBy((await access.status()).senders, list, lsn),
     maintainSlots: async (wanted) => {
-      if (await maintainSlots(access.sql, wanted, log)) await access.checkpoint();
+      if (await maintainSlots(access, wanted, log)) await access.checkpoint();
     },
     slotAccess: createSlotAccess(access, common),
     upstreamAccess: createUpstreamAccess(context, options, () => startupProcess.disturbed()),

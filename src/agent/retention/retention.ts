@@ -4,7 +4,14 @@ import { describeError } from "../../control/errors.js";
 import { type Finding, skipped, warning } from "../../control/findings.js";
 import { compareLsn, currentHolder, memberById, mustLetGo, tokensEqual, type WalSpace } from "../../control/index.js";
 import { formatLsn, parseLsn } from "../../control/lsn.js";
-import { earlierLsn, isMemberSlot, slotNamed, walGuard } from "../../control/retention/slot-rules.js";
+import {
+  catalogGuard,
+  earlierLsn,
+  isMemberSlot,
+  slotNamed,
+  staleLimitMs,
+  walGuard,
+} from "../../control/retention/slot-rules.js";
 import type { Lsn, Token } from "../../control/types.js";
 import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
 import type { LocalServer, ServerObservation, SlotsFound } from "../../postgres/types.js";
@@ -14,10 +21,11 @@ import { sleep, withTimeout } from "../runtime/clock.js";
 import { Problems } from "../runtime/logger.js";
 import { singleFlight } from "../runtime/single-flight.js";
 import { ArchiveKeeper } from "./archive-keeper.js";
+import { CatalogAudit } from "./catalog-audit.js";
 import { DeclaredSlots } from "./declared-slots.js";
 import { LocalSlots, type RetentionContext } from "./local-slots.js";
 import { SlotCopier } from "./slot-copier.js";
-import { recordSlots } from "./slot-recorder.js";
+import { isCopied, replicationDelayMs, SlotRecorder } from "./slot-recorder.js";
 
 export interface RetentionOptions extends RetentionContext {
   readonly server: Pick<LocalServer, "slotAccess">;
@@ -26,7 +34,7 @@ export interface RetentionOptions extends RetentionContext {
   readonly peerStatus: { isAlive(id: NodeId): boolean };
   readonly readBarrier: { readonly caughtUp: boolean };
   readonly reconciler: {
-    readonly observation: Pick<ServerObservation, "reachable" | "markerToken"> | null;
+    readonly observation: Pick<ServerObservation, "reachable" | "markerToken" | "receiver"> | null;
     readonly leaving: boolean;
   };
 }
@@ -34,20 +42,33 @@ export interface RetentionOptions extends RetentionContext {
 /** How long a readiness check or a switchover waits for a round. */
 const refreshTimeoutMs = 3000;
 const refreshPollMs = 50;
-/** Time for the standbys to confirm the position of a slot that has just been created. */
-const replicationDelayMs = 100;
 
 const unchecked: Finding = { ...skipped("slots", "its replication slots are still being restored"), blocks: ["slots"] };
+
+interface Parts {
+  readonly local: LocalSlots;
+  readonly declared: DeclaredSlots;
+  readonly archive: ArchiveKeeper;
+  readonly audit: CatalogAudit;
+  readonly recorder: SlotRecorder;
+}
+
+function partsOn(local: LocalSlots): Parts {
+  const audit = new CatalogAudit(local);
+  return {
+    local,
+    declared: new DeclaredSlots(local),
+    archive: new ArchiveKeeper(local),
+    audit,
+    recorder: new SlotRecorder(local, audit),
+  };
+}
 
 export class Retention {
   readonly #options: RetentionOptions;
   readonly #problems: Problems;
   /** Null on a node without a server. */
-  readonly #parts: {
-    readonly local: LocalSlots;
-    readonly declared: DeclaredSlots;
-    readonly archive: ArchiveKeeper;
-  } | null;
+  readonly #parts: Parts | null;
   #findings: readonly Finding[] = [];
   #listing: SlotListing | null = null;
   readonly #queue = new Queue();
@@ -55,13 +76,15 @@ export class Retention {
   #fullAtLsn = 0n;
   #isFetching = false;
   #hasChecked = false;
+  /** Since when this standby has been streaming without completing a round. */
+  #staleSinceMs: number | null = null;
 
   constructor(options: RetentionOptions) {
     const { slotAccess } = options.server;
     const local = slotAccess && new LocalSlots(options, slotAccess);
     this.#options = options;
     this.#problems = new Problems(options.log, options.clock.now);
-    this.#parts = local ? { local, declared: new DeclaredSlots(local), archive: new ArchiveKeeper(local) } : null;
+    this.#parts = local ? partsOn(local) : null;
   }
 
   get findings(): readonly Finding[] {
@@ -90,34 +113,34 @@ export class Retention {
   });
 
   /** Runs a round now, so that the record and the findings are current. Never rejects. */
-  async refresh(): Promise<void> {
+  async refresh(isUrgent = false): Promise<void> {
     if (this.#parts === null) return;
     const { clock } = this.#options;
     const untilMs = clock.now() + refreshTimeoutMs;
     while (this.#isUnchecked && this.#currentToken() === null && clock.now() < untilMs)
       await sleep(clock, refreshPollMs);
-    await withTimeout(clock, Math.max(0, untilMs - clock.now()), this.#round());
+    await withTimeout(clock, Math.max(0, untilMs - clock.now()), this.#round(isUrgent));
   }
 
   async beforeSwitchover(): Promise<void> {
-    await this.refresh();
+    await this.refresh(true);
     if (this.#findings.length === 0) return;
     await sleep(this.#options.clock, replicationDelayMs);
-    await this.refresh();
+    await this.refresh(true);
   }
 
   /** Must succeed before the server leaves recovery. */
   async takeOver(token: Token, marker: Token | null): Promise<void> {
-    const local = this.#parts?.local;
-    if (local === undefined || !this.#isInUse()) return;
+    if (this.#parts === null || !this.#isInUse()) return;
+    const { local, audit, archive } = this.#parts;
     await this.#queue.run(async () => {
       const listing = await local.access.list().catch((error: unknown) => {
         // Without workers this needs a login, which must not delay a cluster that has never recorded a slot.
         if (this.#options.state().slots !== undefined) throw error;
       });
       if (!listing?.inRecovery || !tokensEqual(this.#options.state().current, token)) return;
-      await new SlotCopier(local, listing).takeOver(token, marker);
-      await this.#parts?.archive.takeOver(listing);
+      await new SlotCopier(local, audit, listing).takeOver(token, marker);
+      await archive.takeOver(listing);
       this.#findings = [];
     });
   }
@@ -142,11 +165,12 @@ export class Retention {
     return isRecent && tokensEqual(reconciler.observation.markerToken, current) ? current : null;
   }
 
-  #round(): Promise<void> {
+  #round(isUrgent = false): Promise<void> {
     return this.#queue
       .run(async () => {
         await this.#releaseIfFull();
-        await this.#synchronize();
+        await this.#releaseIfStale();
+        await this.#synchronize(isUrgent);
       })
       .catch((error: unknown) => {
         if (this.#currentToken() === null) return;
@@ -170,10 +194,34 @@ export class Retention {
     }
   }
 
-  async #synchronize(): Promise<void> {
-    if (this.#parts === null || this.#currentToken() === null) return;
-    const { local, declared, archive } = this.#parts;
+  /** With hot_standby_feedback, the copies of a standby that cannot follow the record would hold back the primary's VACUUM. */
+  async #releaseIfStale(): Promise<void> {
+    const { state, selfId, reconciler, clock, log } = this.#options;
+    const isStreaming = reconciler.observation?.receiver?.status === "streaming" && currentHolder(state()) !== selfId;
+    this.#staleSinceMs = isStreaming ? (this.#staleSinceMs ?? clock.now()) : null;
+    if (this.#parts === null || this.#staleSinceMs === null || clock.now() - this.#staleSinceMs <= staleLimitMs) return;
+    const { local } = this.#parts;
+    const origins = await local.origins();
+    for (const { name, logical, isActive } of (await local.access.list()).slots) {
+      if (isActive || !(name === catalogGuard || (logical !== undefined && origins.get(name) === "copy"))) continue;
+      await local.access.drop(name);
+      log.warning(`dropped replication slot "${name}", which this standby has been unable to advance`);
+    }
+    this.#staleSinceMs = null;
+    this.#hasChecked = false;
+  }
+
+  /** Lists the slots after searching the WAL for those that need it. */
+  async #auditedListing({ local, audit }: Parts): Promise<SlotListing> {
     const listing = await local.access.list();
+    const slots = listing.inRecovery ? (this.#options.state().slots?.slots ?? []) : listing.slots.filter(isCopied);
+    return (await audit.advance(listing, slots)) ? local.access.list() : listing;
+  }
+
+  async #synchronize(isUrgent: boolean): Promise<void> {
+    if (this.#parts === null || this.#currentToken() === null) return;
+    const { local, declared, archive, audit, recorder } = this.#parts;
+    const listing = await this.#auditedListing(this.#parts);
     const token = this.#currentToken();
     const isHolder = currentHolder(this.#options.state()) === this.#options.selfId;
     // A holder in recovery has restarted, and may have slots that it has yet to record.
@@ -182,8 +230,9 @@ export class Retention {
     if (!isHolder && this.#options.slots.isCascaded(this.#options.selfId)) await local.dropNative(listing);
     const floorLsn = this.#floor(listing);
     const findings = isHolder
-      ? [...(await recordSlots(local, listing, token)), ...declared.reconcile(listing)]
-      : await new SlotCopier(local, listing).follow(floorLsn);
+      ? [...(await recorder.record(listing, token, isUrgent)), ...declared.reconcile(listing)]
+      : await new SlotCopier(local, audit, listing).follow(floorLsn);
+    this.#staleSinceMs = null;
     const archiveFindings = await archive.round(listing, token, floorLsn);
     this.#findings = [...findings, ...archiveFindings, ...(await this.#retainWal(local, listing, floorLsn))];
     this.#hasChecked = true;

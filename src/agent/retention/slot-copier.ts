@@ -1,53 +1,39 @@
 /** Brings a standby's slots to their recorded states: periodically, and once more before a promotion. */
+import { describeError } from "../../control/errors.js";
 import { type Finding, warning } from "../../control/findings.js";
 import { compareLsn } from "../../control/lsn.js";
 import { memberById, promotionOf } from "../../control/membership.js";
 import { noSlots, type RecordedSlot, type SlotRecord } from "../../control/retention/record.js";
-import { earlierLsn, isAhead, type LocalSlot, oldestXmin, slotNamed } from "../../control/retention/slot-rules.js";
+import {
+  covers,
+  earlierLsn,
+  isUserSlot,
+  type LocalSlot,
+  oldestXmin,
+  slotNamed,
+} from "../../control/retention/slot-rules.js";
 import type { Lsn, Token } from "../../control/types.js";
+import { ServerError } from "../../postgres/errors.js";
 import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
+import type { CatalogAudit } from "./catalog-audit.js";
+import { type CopyFacts, type Obstacle, obstacles, refused, whyInvalid, whyNotReady } from "./copy-validity.js";
 import { type LocalSlots, type Origin, report } from "./local-slots.js";
-
-/** Why this node cannot have a slot. */
-interface Obstacle {
-  readonly cause: string;
-  readonly fix: string;
-}
-
-const obstacles = {
-  noWal: {
-    cause: "this node lacks WAL that the slot needs",
-    fix: "Wait until the node has fetched the WAL, or let the consumer catch up.",
-  },
-  removedWal: {
-    cause: "this server has removed WAL that the slot needs",
-    fix: "Restart this node, which has fetched the WAL again, or let the consumer catch up.",
-  },
-  noMapping: { cause: "this node lacks a file in pg_logical/mappings", fix: "Let the consumer catch up." },
-  nameTaken: { cause: "this node has its own slot of that name", fix: "Drop the slot on this node." },
-  ahead: { cause: "its consumer has confirmed WAL that this node did not receive", fix: "Use quorum mode." },
-  notSynchronized: {
-    cause: "PostgreSQL has not synchronized this failover slot",
-    fix: "Let the consumer catch up and this node stream from the primary, or turn off the slot's failover option so that pg_replica copies it.",
-  },
-} satisfies Record<string, Obstacle>;
-
-function refused(cause: string | null): Obstacle | null {
-  return cause === null ? null : { cause, fix: "Correct this on the node." };
-}
 
 /** One pass over the slots. */
 export class SlotCopier {
   readonly #local: LocalSlots;
+  readonly #audit: CatalogAudit;
   readonly #listing: SlotListing;
   readonly #record: SlotRecord;
   readonly #obstacles = new Map<string, Obstacle>();
   #origins = new Map<string, Origin>();
-  #guardProblem: Obstacle | null = null;
+  #guardProblem: string | null = null;
+  #mappings = new Set<string>();
   #walStart: Lsn = "0/0";
 
-  constructor(local: LocalSlots, listing: SlotListing) {
+  constructor(local: LocalSlots, audit: CatalogAudit, listing: SlotListing) {
     this.#local = local;
+    this.#audit = audit;
     this.#listing = listing;
     this.#record = local.context.state().slots ?? noSlots;
   }
@@ -68,9 +54,16 @@ export class SlotCopier {
       }
       const isTooOld = compareLsn(restartLsn ?? floorLsn, floorLsn) < 0;
       const isTooNew = logical !== undefined && compareLsn(restartLsn ?? "0/0", this.#listing.lsn) > 0;
-      const obstacle = isTooOld || isTooNew ? await this.#check(slot) : await this.#copy(slot);
+      const facts = await this.#facts(slot, false, null);
+      // An earlier copy stays until the snapshot is replayed, so that it goes on retaining the mapping files.
+      const awaitsSnapshot = logical?.snapshotAt !== undefined && facts.snapshot === undefined;
+      let invalid = whyInvalid(slot, facts);
+      if (!isTooOld && !isTooNew && !awaitsSnapshot) invalid ??= await this.#write(slot, facts);
+      const obstacle = invalid ?? whyNotReady(slot, facts);
       if (obstacle !== null) this.#obstacles.set(name, obstacle);
-      if (obstacle !== null || isTooOld || isTooNew) await this.#drop(name);
+      // PostgreSQL does not offer an invalidated copy, and a new one would not show that the rows are gone.
+      const isEvidence = invalid === obstacles.removedRows && present?.hasLostRows === true;
+      if ((invalid !== null && !isEvidence) || isTooOld || isTooNew) await this.#drop(name);
     }
     const { state, selfId } = this.#local.context;
     if (memberById(state(), selfId)?.tags.novote) return [];
@@ -89,20 +82,54 @@ export class SlotCopier {
     const wasPrimary = promotionOf(state(), marker)?.holder === selfId;
     const unguarded = new Set<string>();
     await this.#begin(wasPrimary);
+    // A former primary has had its guard since it started, which spares its sessions if the library cannot tell.
+    const mayHaveOldReaders = !wasPrimary || this.#listing.oldReaders !== undefined;
+    if (mayHaveOldReaders && oldestXmin(this.#record.slots) !== 0) this.#guardProblem ??= await this.#endOldReaders();
     for (const slot of this.#record.slots) {
-      const present = slotNamed(this.#listing.slots, slot.name);
-      const isOwn = present?.isInvalid === false && (wasPrimary || !this.#belongsToCluster(present));
+      const facts = await this.#facts(slot, this.#isOwn(slot, wasPrimary), { marker });
       if (slot.logical !== undefined && this.#guardProblem !== null) unguarded.add(slot.name);
-      let obstacle = isAhead(slot, marker, this.#listing.lsn) ? obstacles.ahead : null;
-      if (!isOwn) obstacle ??= await this.#copy(slot);
+      const obstacle = whyInvalid(slot, facts) ?? (facts.isOwn ? null : await this.#write(slot, facts));
       if (obstacle === null) continue;
       this.#obstacles.set(slot.name, obstacle);
       await this.#drop(slot.name);
     }
-    if (this.#obstacles.size > 0 || unguarded.size > 0) await this.#recordLosses(token, unguarded);
+    const isChecked = this.#record.isChecked === true;
+    const needsAudit = isChecked && wasPrimary && this.#listing.slots.some((slot) => this.#isUnrecordedOriginal(slot));
+    if (this.#obstacles.size > 0 || unguarded.size > 0 || needsAudit)
+      await this.#recordLosses(token, unguarded, isChecked && !needsAudit);
   }
 
-  async #recordLosses(token: Token, unguarded: ReadonlySet<string>): Promise<void> {
+  /** An original that is behind its record comes from a restored disk, and replay may have removed its catalog rows. */
+  #isOwn({ name, catalogXmin, logical }: RecordedSlot, wasPrimary: boolean): boolean {
+    const present = slotNamed(this.#listing.slots, name);
+    if (present?.isInvalid !== false) return false;
+    if (!this.#belongsToCluster(present)) return true;
+    return wasPrimary && (logical === undefined || covers(catalogXmin, present.catalogXmin));
+  }
+
+  /** Such a slot is either new, or was dropped before this node's disk was restored. */
+  #isUnrecordedOriginal({ name, logical, isNative }: LocalSlot): boolean {
+    return logical !== undefined && !isNative && isUserSlot(name) && slotNamed(this.#record.slots, name) === undefined;
+  }
+
+  /** @returns why the server refused, or null */
+  async #endOldReaders(): Promise<string | null> {
+    const { access, context } = this.#local;
+    const pids = this.#listing.oldReaders;
+    const which = pids === undefined ? "all sessions" : `the sessions with PID ${pids.join(", ")}`;
+    if (pids?.length !== 0)
+      context.log.warning(`terminating ${which}, which could remove catalog rows of copied slots`);
+    try {
+      await access.endOldReaders(this.#listing);
+      return null;
+    } catch (error) {
+      // The older library needs the SQL worker for this, which a promotion must not depend on.
+      if (pids !== undefined || !(error instanceof ServerError)) throw error;
+      return `could not terminate its sessions: ${describeError(error)}`;
+    }
+  }
+
+  async #recordLosses(token: Token, unguarded: ReadonlySet<string>, isChecked: boolean): Promise<void> {
     const { submit, selfName, log } = this.#local.context;
     const { version, slots, native, lost } = this.#record;
     const losses = [...this.#obstacles].map(([name, { cause }]) => `lost replication slot "${name}": ${cause}`);
@@ -112,6 +139,7 @@ export class SlotCopier {
       slots: slots.filter(({ name }) => !this.#obstacles.has(name) && !unguarded.has(name)),
       native: native.filter((name) => !this.#obstacles.has(name)),
       lost: [...lost, ...this.#obstacles.keys()],
+      ...(isChecked && { isChecked }),
     };
     // The length of a history entry is limited.
     const text = losses
@@ -127,7 +155,9 @@ export class SlotCopier {
     const listing = this.#listing;
     this.#origins = await this.#local.origins();
     if (!keepsOriginals) await this.#dropUnrecorded();
-    this.#guardProblem = refused(await this.#local.guardCatalog(listing, oldestXmin(slots)));
+    this.#guardProblem = await this.#local.guardCatalog(listing, oldestXmin(slots));
+    if (slots.some(({ mapping }) => mapping !== undefined))
+      this.#mappings = new Set((await this.#local.access.mappings()).map(({ name }) => name));
     const oldestLsn = slots.flatMap(({ restartLsn }) => restartLsn ?? []).reduce(earlierLsn, listing.lsn);
     this.#walStart = await this.#local.access.walStart(listing, oldestLsn);
     for (const name of native) {
@@ -161,22 +191,29 @@ export class SlotCopier {
     return slotNamed(this.#record.slots, name) !== undefined && (isDeclared || restartLsn === null);
   }
 
-  async #check({ name, restartLsn, logical, mapping }: RecordedSlot): Promise<Obstacle | null> {
-    if (restartLsn === null) return null;
-    if (compareLsn(restartLsn, this.#walStart) < 0) return obstacles.noWal;
-    if (compareLsn(restartLsn, this.#listing.removedLsn ?? "0/0") < 0) return obstacles.removedWal;
-    // An existing copy has retained the mapping files, and replay creates those that are still to come.
-    if (mapping !== undefined && slotNamed(this.#listing.slots, name)?.isInvalid !== false) {
-      if (!(await this.#local.access.mappings()).some((file) => file.name === mapping)) return obstacles.noMapping;
-    }
-    return logical === undefined ? null : this.#guardProblem;
+  async #facts(slot: RecordedSlot, isOwn: boolean, promotion: CopyFacts["promotion"]): Promise<CopyFacts> {
+    const listing = this.#listing;
+    const logged = slot.logical?.snapshotAt;
+    const isReplayed = logged !== undefined && compareLsn(logged.endLsn, listing.lsn) <= 0;
+    return {
+      listing,
+      present: slotNamed(listing.slots, slot.name),
+      isOwn,
+      walStart: this.#walStart,
+      mappings: this.#mappings,
+      snapshot: isReplayed ? await this.#local.access.readSnapshot(listing, logged) : undefined,
+      audit: this.#audit.verdict(slot),
+      guardProblem: this.#guardProblem,
+      promotion,
+    };
   }
 
-  async #copy(slot: RecordedSlot): Promise<Obstacle | null> {
+  async #write(slot: RecordedSlot, { listing, present, snapshot }: CopyFacts): Promise<Obstacle | null> {
     // A consumer is reading from this standby, and advances the copy itself.
-    if (slotNamed(this.#listing.slots, slot.name)?.isActive) return null;
-    const restartLsn = slot.restartLsn && earlierLsn(slot.restartLsn, this.#listing.lsn);
-    return (await this.#check(slot)) ?? refused(await this.#local.write(this.#listing, { ...slot, restartLsn }));
+    if (present?.isActive) return null;
+    const restartLsn = slot.restartLsn && earlierLsn(slot.restartLsn, listing.lsn);
+    const logical = slot.logical && { ...slot.logical, snapshot: snapshot ?? slot.logical.snapshot };
+    return refused(await this.#local.write(listing, { ...slot, restartLsn, ...(logical && { logical }) }));
   }
 
   async #drop(name: string): Promise<boolean> {

@@ -2,73 +2,205 @@
 import { type Finding, warning } from "../../control/findings.js";
 import { compareLsn } from "../../control/lsn.js";
 import {
+  type LoggedSnapshot,
+  maxLoggedLength,
+  maxSnapshotLength,
   noSlots,
   type RecordedSlot,
   type SlotRecord,
   type SlotState,
   sameRecord,
+  smallSnapshotLength,
 } from "../../control/retention/record.js";
 import {
   catalogGuard,
   covers,
   isRecordable,
   isUserSlot,
+  type LocalSlot,
   matches,
   oldestXmin,
   slotNamed,
+  staleLimitMs,
   stateOf,
 } from "../../control/retention/slot-rules.js";
 import { formatToken } from "../../control/token.js";
-import type { Token } from "../../control/types.js";
+import type { Lsn, Outcome, Token } from "../../control/types.js";
 import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
-import type { LocalSlots } from "./local-slots.js";
+import { sleep } from "../runtime/clock.js";
+import type { CatalogAudit } from "./catalog-audit.js";
+import { obstacles } from "./copy-validity.js";
+import { type LocalSlots, report } from "./local-slots.js";
 
-/** Returns a finding for each slot that a failover would lose. */
-export async function recordSlots(local: LocalSlots, listing: SlotListing, token: Token): Promise<Finding[]> {
-  const { state, submit } = local.context;
-  const commit = (record: SlotRecord) =>
-    submit({ type: "recordSlots", token, record: { ...record, version: record.version + 1 }, text: "" });
-  const all = listing.slots.filter(({ name }) => isUserSlot(name));
-  const usable = all.filter(({ isInvalid }) => !isInvalid);
-  const samples = usable.filter(({ isNative }) => !isNative).map(stateOf);
-  let previous = state().slots;
-  if (previous === undefined) {
-    if (all.length === 0) return [];
-    // Start with an empty record. If a member is too old for it, a guard could never advance.
-    const outcome = await commit(noSlots);
-    if (!outcome.ok) return samples.map(({ name }) => notCarried(name, outcome.message));
-    previous = { ...noSlots, version: 1 };
+/** Time for the standbys to confirm WAL that has just been written. */
+export const replicationDelayMs = 100;
+
+/** Records that only advance positions may add this much to the Raft log. Larger ones are therefore written less often. */
+const bytesPerSecond = 4096;
+const burstBytes = 32 * 1024;
+
+export class SlotRecorder {
+  readonly #local: LocalSlots;
+  readonly #audit: CatalogAudit;
+  /** The snapshots that were written to the WAL under the current token, by restart position. */
+  #logged = { token: "", snapshots: new Map<Lsn | null, LoggedSnapshot>() };
+  /** Since when each slot has been recorded in an earlier state, because its current one could not be. */
+  #trailingSinceMs = new Map<string, number>();
+  /** When the records so far will be within `bytesPerSecond`. */
+  #paidAtMs = 0;
+
+  constructor(local: LocalSlots, audit: CatalogAudit) {
+    this.#local = local;
+    this.#audit = audit;
   }
-  await local.saveOrigins(new Map(all.map(({ name }) => [name, "original"])));
 
-  const horizon = horizonOf(listing);
-  const guardProblem = await local.guardCatalog(listing, oldestXmin(samples, horizon));
-  const mappings = await local.access.mappings();
-  const later = await local.access.list();
-  const stillValid = previous.slots.filter(({ catalogXmin }) => covers(horizon, catalogXmin));
-  const slots = samples.flatMap((sample): RecordedSlot[] => {
-    const old = stillValid.filter((slot) => isSameSlot(slot, sample));
-    if (!isRecordable(sample, later)) return old;
-    const mapping = sample.logical && mappings.find(({ lsn }) => compareLsn(lsn, sample.restartLsn ?? lsn) >= 0);
-    const since = old.find((slot) => matches(slot, sample))?.token ?? formatToken(token);
-    return [{ ...sample, token: since, ...(mapping && { mapping: mapping.name }) }];
-  });
-  const declared = state().config?.document.slots ?? {};
-  const lost = [...new Set([...previous.lost, ...all.map(({ name }) => name)])].filter(
-    (name) => declared[name]?.type === "logical" && slotNamed(usable, name) === undefined,
-  );
-  const native = usable.filter(({ isNative }) => isNative).map(({ name }) => name);
-  const record = { version: previous.version, slots, native, lost };
+  /**
+   * @param isUrgent true to record new positions whatever their size
+   * @returns a finding for each slot that a failover would lose
+   */
+  async record(listing: SlotListing, token: Token, isUrgent: boolean): Promise<Finding[]> {
+    const local = this.#local;
+    const { state, selfName } = local.context;
+    const all = listing.slots.filter(({ name }) => isUserSlot(name));
+    const damaged = all.filter((slot) => isCopied(slot) && this.#audit.verdict(slot).kind === "damaged");
+    const usable = all.filter((slot) => !slot.isInvalid && !damaged.includes(slot));
+    const originals = usable.filter(isCopied).map(stateOf);
+    let previous = state().slots;
+    if (previous === undefined) {
+      if (all.length === 0) return [];
+      // Start with an empty record. If a member is too old for it, a guard could never advance.
+      const first = await this.#commitChecked(token, noSlots);
+      const outcome = first === null ? await this.#commit(token, noSlots) : null;
+      if (outcome?.ok === false) return originals.map(({ name }) => notCarried(name, outcome.message));
+      previous = first ?? { ...noSlots, version: 1 };
+    }
+    await local.saveOrigins(new Map(all.map(({ name }) => [name, "original"])));
+    const damage = await this.#withdraw(damaged);
 
-  // The guard advances only after a commit, which also rules out any earlier proposal whose outcome is unknown.
-  if (!sameRecord(record, previous) || horizonOf(later) !== oldestXmin(slots)) {
-    const outcome = await commit(record);
-    if (!outcome.ok) throw new Error(outcome.message);
-    await local.guardCatalog(later, oldestXmin(slots));
+    const horizon = horizonOf(listing);
+    const guardProblem = await local.guardCatalog(listing, oldestXmin(originals, horizon));
+    const mappings = await local.access.mappings();
+    const later = await local.access.list();
+    const { samples, replicatedLsn } = await this.#logSnapshots(originals, previous, later, token);
+    const unrecordable = samples.filter((sample) => !isRecordable(sample, { ...later, replicatedLsn }));
+    const overdue = this.#overdue(unrecordable);
+    const stillValid = previous.slots.filter(({ catalogXmin }) => covers(horizon, catalogXmin));
+    const slots = samples.flatMap((sample): RecordedSlot[] => {
+      const old = stillValid.filter((slot) => isSameSlot(slot, sample));
+      if (unrecordable.includes(sample)) return overdue.includes(sample) ? [] : old;
+      const mapping = sample.logical && mappings.find(({ lsn }) => compareLsn(lsn, sample.restartLsn ?? lsn) >= 0);
+      const since = old.find((slot) => isUnchanged(slot, sample))?.token ?? formatToken(token);
+      return [{ ...sample, token: since, ...(mapping && { mapping: mapping.name }) }];
+    });
+    const declared = state().config?.document.slots ?? {};
+    const lost = [...new Set([...previous.lost, ...all.map(({ name }) => name)])].filter(
+      (name) => declared[name]?.type === "logical" && slotNamed(usable, name) === undefined,
+    );
+    const native = usable.filter(({ isNative }) => isNative).map(({ name }) => name);
+    const record = { ...previous, slots, native, lost };
+    const causeOf = (sample: SlotState) => guardProblem ?? whyUnrecordable(sample);
+    const text = overdue
+      .filter(({ name }) => slotNamed(previous.slots, name) !== undefined)
+      .slice(0, 20)
+      .map((sample) => `Node ${selfName} stopped carrying replication slot "${sample.name}": ${causeOf(sample)}.`)
+      .join(" ");
+
+    // The guard advances only after a commit, which also rules out any earlier proposal whose outcome is unknown.
+    const isChanged = !sameRecord(record, previous) || horizonOf(later) !== oldestXmin(slots);
+    const isDue = isUrgent || outline(record) !== outline(previous) || this.#isWithinBudget();
+    const endsAudit = !record.isChecked && this.#isAuditOver(listing, originals);
+    const checked = endsAudit && isDue ? await this.#commitChecked(token, record, text) : null;
+    const outcome = checked === null && isChanged && isDue ? await this.#commit(token, record, text) : null;
+    if (outcome?.ok === false) throw new Error(outcome.message);
+    if (checked !== null || outcome !== null) await local.guardCatalog(later, oldestXmin(slots));
+    const left = samples.filter(({ name }) => slotNamed(slots, name) === undefined);
+    return [...damage, ...left.map((sample) => notCarried(sample.name, causeOf(sample)))];
   }
-  return samples
-    .filter(({ name }) => slotNamed(slots, name) === undefined)
-    .map(({ name }) => notCarried(name, guardProblem ?? "its position is not replicated yet"));
+
+  async #commit(token: Token, record: SlotRecord, text = ""): Promise<Outcome> {
+    const { submit, clock } = this.#local.context;
+    const next = { ...record, version: record.version + 1 };
+    const outcome = await submit({ type: "recordSlots", token, record: next, text });
+    const costMs = (JSON.stringify(next).length * 1000) / bytesPerSecond;
+    if (outcome.ok) this.#paidAtMs = Math.max(this.#paidAtMs, clock.now()) + costMs;
+    return outcome;
+  }
+
+  /** Returns the new record, or null if it was refused, as it is while a member runs an older release. */
+  async #commitChecked(token: Token, record: SlotRecord, text = ""): Promise<SlotRecord | null> {
+    const checked = { ...record, isChecked: true };
+    return (await this.#commit(token, checked, text)).ok ? { ...checked, version: record.version + 1 } : null;
+  }
+
+  #isWithinBudget(): boolean {
+    return this.#paidAtMs - this.#local.context.clock.now() <= (burstBytes * 1000) / bytesPerSecond;
+  }
+
+  /** A server with the library of 0.3.0 may still have a session that is about to remove rows. */
+  #isAuditOver({ oldReaders }: SlotListing, slots: readonly SlotState[]): boolean {
+    const suspects = slots.filter((slot) => this.#audit.isSuspect(slot));
+    return suspects.every((slot) => oldReaders !== undefined && this.#audit.verdict(slot).kind === "sound");
+  }
+
+  /** Decoding such a slot can return wrong rows or crash the server. */
+  async #withdraw(damaged: readonly LocalSlot[]): Promise<Finding[]> {
+    const { cause } = obstacles.removedRows;
+    for (const { name, logical } of damaged.filter(({ isActive }) => !isActive)) {
+      await this.#local.access.drop(name);
+      const what = `dropped replication slot "${name}" (confirmed up to ${logical?.confirmedLsn}) because ${cause}`;
+      report(this.#local.context, what);
+    }
+    const fix = "Stop its consumer, create the slot again and resynchronize the consumer.";
+    return damaged
+      .filter(({ isActive }) => isActive)
+      .map(({ name }) => ({
+        ...warning("slots", name, `replication slot "${name}" is damaged: ${cause}`, fix),
+        level: "error",
+      }));
+  }
+
+  /** Replaces each large snapshot with a reference to a WAL record, which the standbys receive and retain anyway. */
+  async #logSnapshots(
+    originals: readonly SlotState[],
+    previous: SlotRecord,
+    listing: SlotListing,
+    token: Token,
+  ): Promise<{ samples: SlotState[]; replicatedLsn: Lsn | null }> {
+    const { access, context } = this.#local;
+    const canLog = (context.state().protocol ?? 1) >= 3 && listing.oldReaders !== undefined;
+    const known = new Map(this.#logged.token === formatToken(token) ? this.#logged.snapshots : []);
+    for (const { restartLsn, logical } of previous.slots)
+      if (logical?.snapshotAt) known.set(restartLsn, logical.snapshotAt);
+    this.#logged = { token: formatToken(token), snapshots: new Map() };
+    const samples: SlotState[] = [];
+    let hasWritten = false;
+    for (const slot of originals) {
+      const { restartLsn, logical } = slot;
+      const length = logical?.snapshot.length ?? 0;
+      if (logical === undefined || !canLog || length <= smallSnapshotLength || length > maxLoggedLength) {
+        samples.push(slot);
+        continue;
+      }
+      hasWritten ||= !known.has(restartLsn);
+      const snapshotAt = known.get(restartLsn) ?? (await access.logSnapshot(logical.snapshot));
+      for (const snapshots of [known, this.#logged.snapshots]) snapshots.set(restartLsn, snapshotAt);
+      samples.push({ ...slot, logical: { ...logical, snapshot: "", snapshotAt } });
+    }
+    if (hasWritten) await sleep(context.clock, replicationDelayMs);
+    return { samples, replicatedLsn: (hasWritten ? await access.list() : listing).replicatedLsn };
+  }
+
+  /** The slots whose earlier state has held back the catalog guard for too long. */
+  #overdue(unrecordable: readonly SlotState[]): SlotState[] {
+    const nowMs = this.#local.context.clock.now();
+    const sinceMs = new Map(unrecordable.map(({ name }) => [name, this.#trailingSinceMs.get(name) ?? nowMs]));
+    this.#trailingSinceMs = sinceMs;
+    return unrecordable.filter(({ name }) => nowMs - (sinceMs.get(name) ?? nowMs) > staleLimitMs);
+  }
+}
+
+export function isCopied({ name, isInvalid, isNative }: LocalSlot): boolean {
+  return isUserSlot(name) && !isInvalid && !isNative;
 }
 
 function horizonOf({ slots }: SlotListing): number {
@@ -77,6 +209,25 @@ function horizonOf({ slots }: SlotListing): number {
 
 function isSameSlot(a: SlotState, b: SlotState): boolean {
   return a.name === b.name && a.logical?.database === b.logical?.database && a.logical?.plugin === b.logical?.plugin;
+}
+
+function isUnchanged(recorded: SlotState, sample: SlotState): boolean {
+  return matches(recorded, sample) && recorded.logical?.snapshotAt?.endLsn === sample.logical?.snapshotAt?.endLsn;
+}
+
+/** Everything in a record except the positions. */
+function outline({ slots, native, lost }: SlotRecord): string {
+  const kinds = slots.map(({ name, restartLsn, logical, mapping }) => [
+    ...[name, restartLsn === null, mapping === undefined],
+    ...[logical?.database, logical?.plugin, logical?.twoPhase],
+  ]);
+  return JSON.stringify([kinds, native, lost]);
+}
+
+function whyUnrecordable({ logical }: SlotState): string {
+  return (logical?.snapshot.length ?? 0) > maxSnapshotLength
+    ? "its snapshot is too large, because a long transaction overlapped many catalog changes"
+    : "its position is not replicated yet";
 }
 
 function notCarried(name: string, cause: string): Finding {

@@ -29,6 +29,9 @@ export interface SlotKeeperOptions extends NodeContext {
 /** An idle standby advances its slots only in every Nth round, which retains a few more seconds of WAL. */
 const settledRoundEvery = 3;
 
+/** How long rows are held back for a member that does not stream from this server. */
+const claimLimitMs = 3_600_000;
+
 export class SlotKeeper {
   readonly #options: SlotKeeperOptions;
   #oldestLsn: Lsn | null = null;
@@ -136,6 +139,7 @@ export class SlotKeeper {
         letGo: isAway && isFull,
         hasNoReaders: isDown || isStandby || this.isCascaded(id),
         noReceiverForMs,
+        ...(this.#hasNoClaim(id) && { hasNoClaim: true }),
       };
     });
     await server
@@ -197,6 +201,12 @@ export class SlotKeeper {
     const sinceMs = this.#goneSinceMs.get(id) ?? clock.now();
     this.#goneSinceMs.set(id, sinceMs);
     return clock.now() - sinceMs > state().leaseMs;
+  }
+
+  /** A cascaded member's feedback arrives through its upstream's slot. Call this after `#isAway`. */
+  #hasNoClaim(id: NodeId): boolean {
+    const nowMs = this.#options.clock.now();
+    return this.isCascaded(id) || nowMs - (this.#goneSinceMs.get(id) ?? nowMs) > claimLimitMs;
   }
 
   async #keepLogical(token: Token): Promise<void> {

@@ -16,11 +16,20 @@ export interface LogicalState {
   readonly database: number;
   readonly plugin: string;
   readonly confirmedLsn: string;
-  /** The serialized snapshot at the restart position, in hexadecimal; empty if there is none. */
+  /** The serialized snapshot at the restart position, in hexadecimal; empty if there is none, or if it is in the WAL. */
   readonly snapshot: string;
+  readonly snapshotAt?: LoggedSnapshot;
   /** This field and the next are absent on PostgreSQL 13. */
   readonly twoPhase?: boolean;
   readonly twoPhaseLsn?: string | null;
+}
+
+/** The WAL record that contains a snapshot. */
+export interface LoggedSnapshot {
+  readonly startLsn: string;
+  readonly endLsn: string;
+  readonly bytes: number;
+  readonly digest: string;
 }
 
 export interface RecordedSlot extends SlotState {
@@ -38,6 +47,8 @@ export interface SlotRecord {
   readonly native: readonly string[];
   /** Declared logical slots that were lost. Creating them again would hide the gap from their consumers. */
   readonly lost: readonly string[];
+  /** True if no recorded slot can have lost catalog rows. Otherwise, each node searches the WAL for their removal. */
+  readonly isChecked?: boolean;
 }
 
 /** Where the files begin that may be missing from the archive. */
@@ -50,8 +61,12 @@ export interface ArchiveRecord {
 
 export const noSlots: SlotRecord = { version: 0, slots: [], native: [], lost: [] };
 
-/** Enough for about 16,000 transactions that changed a catalog during one open transaction. */
+/** These lengths count hexadecimal digits. A snapshot needs 8 for each catalog change during the oldest open transaction. */
+export const smallSnapshotLength = 1024;
+/** Limits a snapshot in the record, which is only ever larger than a small one during an upgrade from 0.3.0. */
 export const maxSnapshotLength = 128 * 1024;
+/** Limits a snapshot in the WAL. */
+export const maxLoggedLength = 2 * 1024 * 1024;
 
 function matching(pattern: RegExp, expected: string): c.Check<string> {
   return (value, path) => {
@@ -63,11 +78,14 @@ function matching(pattern: RegExp, expected: string): c.Check<string> {
 const lsn = matching(/^[0-9A-F]{1,8}\/[0-9A-F]{1,8}$/, "a WAL position");
 const slotName = matching(/^[a-z0-9_]{1,63}$/, "a slot name");
 
+const hex = matching(/^[0-9a-f]*$/, "hexadecimal digits");
+
 const logical = c.object<LogicalState>({
   database: c.integer(1),
   plugin: c.name,
   confirmedLsn: lsn,
-  snapshot: matching(/^[0-9a-f]*$/, "hexadecimal digits"),
+  snapshot: hex,
+  snapshotAt: c.optional(c.object<LoggedSnapshot>({ startLsn: lsn, endLsn: lsn, bytes: c.integer(1), digest: hex })),
   twoPhase: c.optional(c.boolean),
   twoPhaseLsn: c.optional(c.nullable(lsn)),
 });
@@ -86,6 +104,7 @@ export const checkSlotRecord = c.object<SlotRecord>({
   ),
   native: c.list(slotName),
   lost: c.list(slotName),
+  isChecked: c.optional(c.boolean),
 });
 
 export const checkArchiveRecord = c.object<ArchiveRecord>({ fromLsn: lsn, fromTimeline: c.integer(1) });

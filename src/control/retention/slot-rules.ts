@@ -2,12 +2,14 @@
 import { compareLsn } from "../lsn.js";
 import { compareTokens, parseToken } from "../token.js";
 import type { Lsn, Token } from "../types.js";
-import { maxSnapshotLength, type RecordedSlot, type SlotState } from "./record.js";
+import { type LogicalState, maxSnapshotLength, type RecordedSlot, type SlotState } from "./record.js";
 
 /** A persistent slot on the local server. */
 export interface LocalSlot extends SlotState {
   readonly isActive: boolean;
   readonly isInvalid: boolean;
+  /** True if replay invalidated the slot because it removed catalog rows. PostgreSQL notices that from version 16 on. */
+  readonly hasLostRows?: boolean;
   /** True for a failover slot of PostgreSQL 17 or later. */
   readonly isNative?: boolean;
 }
@@ -16,6 +18,9 @@ export interface LocalSlot extends SlotState {
 export const catalogGuard = "pg_replica_catalog";
 /** The slot that retains WAL for the archive, and for slots that have no local copy yet. */
 export const walGuard = "pg_replica_wal";
+
+/** How long catalog rows are retained for a state that the primary's slot has left behind. */
+export const staleLimitMs = 600_000;
 
 export function isMemberSlot(name: string): boolean {
   return /^pg_replica_\d/.test(name);
@@ -41,6 +46,17 @@ export function oldestXmin(slots: readonly SlotState[], start = 0): number {
 
 export function earlierLsn(a: Lsn, b: Lsn): Lsn {
   return compareLsn(a, b) <= 0 ? a : b;
+}
+
+/** The position in the name of a file in pg_logical/mappings. */
+export function mappingLsn(name: string): Lsn | null {
+  const match = /^map-\w+-\w+-([0-9A-F]+)_([0-9A-F]+)-\w+-\w+$/.exec(name);
+  return match && `${match[1]}/${match[2]}`;
+}
+
+/** A server that is to offer the slot must have the WAL up to here. */
+function neededLsn({ confirmedLsn, snapshotAt }: LogicalState): Lsn {
+  return snapshotAt !== undefined && compareLsn(snapshotAt.endLsn, confirmedLsn) > 0 ? snapshotAt.endLsn : confirmedLsn;
 }
 
 /** Leaves out a physical slot's horizon, which its standby reports again when it connects. */
@@ -74,15 +90,15 @@ export function isRecordable(
     slot.restartLsn === sample.restartLsn &&
     slot.catalogXmin === sample.catalogXmin &&
     covers(slotNamed(later.slots, catalogGuard)?.catalogXmin ?? 0, sample.catalogXmin) &&
-    compareLsn(sample.logical.confirmedLsn, later.replicatedLsn ?? "0/0") <= 0 &&
+    compareLsn(neededLsn(sample.logical), later.replicatedLsn ?? "0/0") <= 0 &&
     sample.logical.snapshot.length <= maxSnapshotLength
   );
 }
 
-/** True if the consumer of a logical slot has confirmed WAL that a standby with this marker and position does not have. */
+/** True if the consumer of a logical slot has confirmed WAL, or its snapshot is in WAL, that this standby does not have. */
 export function isAhead({ logical, token }: RecordedSlot, marker: Token | null, replayLsn: Lsn): boolean {
   if (logical === undefined) return false;
   return (
-    marker === null || compareTokens(parseToken(token), marker) > 0 || compareLsn(logical.confirmedLsn, replayLsn) > 0
+    marker === null || compareTokens(parseToken(token), marker) > 0 || compareLsn(neededLsn(logical), replayLsn) > 0
   );
 }

@@ -1,6 +1,6 @@
 /** What the agent needs of its server to carry slots and unarchived WAL across a change of primary. */
 import type { SlotConfig } from "../../control/cluster-config/document.js";
-import type { ArchiveRecord, SlotState } from "../../control/retention/record.js";
+import type { ArchiveRecord, LoggedSnapshot, SlotState } from "../../control/retention/record.js";
 import type { LocalSlot } from "../../control/retention/slot-rules.js";
 import type { Lsn } from "../../control/types.js";
 
@@ -26,6 +26,11 @@ export interface SlotListing extends WalPosition {
   readonly removedLsn: Lsn | null;
   /** On a primary, the end of the WAL that its successor is expected to have. */
   readonly replicatedLsn: Lsn | null;
+  /**
+   * On a standby, the PIDs of transactions that do not know of the catalog guard. Absent without workers and with the library of
+   * 0.3.0, which cannot write a snapshot to the WAL either.
+   */
+  readonly oldReaders?: readonly number[];
 }
 
 export interface ArchiveProgress {
@@ -39,6 +44,17 @@ export interface SlotAccess {
   /** Creates or overwrites a slot without checking that its WAL and catalog rows exist. */
   write(slot: SlotState): Promise<void>;
   drop(name: string): Promise<void>;
+  /** Terminates the sessions that may not know of the catalog guard, and waits until they are gone. */
+  endOldReaders(listing: SlotListing): Promise<void>;
+  /** Writes a snapshot, given in hexadecimal, to a primary's WAL. */
+  logSnapshot(snapshot: string): Promise<LoggedSnapshot>;
+  /** Returns null if the local WAL does not contain it. */
+  readSnapshot(position: WalPosition, logged: LoggedSnapshot): Promise<string | null>;
+  /**
+   * Searches the WAL from `fromLsn` on, of which the part before `doneLsn` may be skipped. Returns, for each database's OID or 0
+   * for the shared catalogs, the newest transaction whose deleted catalog rows were removed.
+   */
+  removedCatalogRows(position: WalPosition, fromLsn: Lsn, doneLsn: Lsn): Promise<ReadonlyMap<number, number>>;
   /** Creates a slot at the current position, as a user would. */
   create(name: string, config: SlotConfig): Promise<void>;
   /** The files in pg_logical/mappings, oldest first. */

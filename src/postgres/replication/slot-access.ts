@@ -1,14 +1,20 @@
 /** Reads and writes the local server's slots and the files that they need. Uses extension/slot_copies.c where possible. */
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import type { SlotConfig } from "../../control/cluster-config/document.js";
 import { compareLsn } from "../../control/lsn.js";
+import type { LoggedSnapshot } from "../../control/retention/record.js";
+import { mappingLsn } from "../../control/retention/slot-rules.js";
 import type { LoginOptions } from "../access/login-access.js";
 import { LoginSession } from "../access/login-session.js";
-import type { ServerAccess } from "../access/types.js";
+import type { ServerAccess, Session } from "../access/types.js";
 import { withParameters } from "../client/conninfo.js";
+import { Deadline } from "../deadline.js";
 import { ServerError } from "../errors.js";
 import { ArchiveBacklog, type ArchiverStatistics } from "../wal/archive-backlog.js";
+import { removedCatalogRows } from "../wal/catalog-pruning.js";
+import { digestOf, readLoggedSnapshot } from "../wal/logged-snapshot.js";
 import { fetchOlderWal, walStart } from "../wal/older-wal.js";
 import type { SlotAccess, SlotListing } from "./slot-access-types.js";
 
@@ -29,6 +35,13 @@ FROM pg_replication_slots s WHERE NOT temporary AND (slot_type = 'physical' OR c
 
 const dropSql = "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1";
 
+/** The library of 0.3.0 cannot tell sessions of the guard. This includes the SQL worker's own session. */
+const sessionsSql =
+  'SELECT pid, pid = pg_backend_pid() AS "isOwn" FROM pg_stat_get_activity(NULL) WHERE datid IS NOT NULL';
+
+const exitTimeoutMs = 3000;
+const exitPollMs = 5;
+
 const statisticsSql = `
 SELECT archived_count::text AS archived, failed_count::text AS failed, last_archived_wal AS "lastArchived",
   last_failed_wal AS "lastFailed" FROM pg_stat_archiver`;
@@ -36,9 +49,16 @@ SELECT archived_count::text AS archived, failed_count::text AS failed, last_arch
 /** Creating a logical slot waits for all transactions that have written something. */
 const createTimeoutMs = 600_000;
 
-export function createSlotAccess(access: ServerAccess, options: LoginOptions): SlotAccess {
+export function createSlotAccess(
+  access: ServerAccess,
+  options: LoginOptions & { readonly bindir: string },
+): SlotAccess {
   const { pgdata } = options;
   const { askWorker, sql } = access;
+  const ask = async <T>(...words: string[]): Promise<T> => {
+    if (!askWorker) throw new ServerError("SERVER_STATEMENT", "the agent has no background workers");
+    return askWorker<T>(...words);
+  };
   const backlog = new ArchiveBacklog(pgdata, {
     statistics: async () => (await sql.query(statisticsSql))[0] as ArchiverStatistics,
     // Without a worker, the archiver finds the files within a minute.
@@ -53,14 +73,24 @@ export function createSlotAccess(access: ServerAccess, options: LoginOptions): S
       return { ...listed, inRecovery, lsn, timeline, decodesOnStandby: versionNum >= 160_000 };
     },
     write: async ({ name, restartLsn, catalogXmin, logical }) => {
-      if (!askWorker) throw new ServerError("SERVER_STATEMENT", "the agent has no background workers");
       const { database = 0, plugin = "", confirmedLsn, twoPhase = false, twoPhaseLsn, snapshot = "" } = logical ?? {};
       const fields = [name, restartLsn, catalogXmin, database, plugin, confirmedLsn, twoPhase, twoPhaseLsn, snapshot];
-      await askWorker("write-slot", ...fields.map((field) => String(field ?? "0/0")));
+      await ask("write-slot", ...fields.map((field) => String(field ?? "0/0")));
     },
     drop: async (name) => {
       await (askWorker ? askWorker("drop-slot", name) : sql.query(dropSql, [name]));
     },
+    endOldReaders: async ({ oldReaders }) => {
+      if (oldReaders === undefined) await endAllSessions(sql);
+      else await untilNoneIsLeft(() => ask<number>("end-old-readers"));
+    },
+    logSnapshot: async (snapshot) => ({
+      ...(await ask<Pick<LoggedSnapshot, "startLsn" | "endLsn">>("log-snapshot", snapshot)),
+      bytes: snapshot.length / 2,
+      digest: digestOf(Buffer.from(snapshot, "hex")),
+    }),
+    readSnapshot: (position, logged) => readLoggedSnapshot(pgdata, position, logged),
+    removedCatalogRows: (position, fromLsn, doneLsn) => removedCatalogRows(options, position, fromLsn, doneLsn),
     create: async (name, config) => {
       if (config.type === "logical") await createLogical(options, name, config);
       else await sql.query("SELECT pg_create_physical_replication_slot($1, true)", [name]);
@@ -69,8 +99,8 @@ export function createSlotAccess(access: ServerAccess, options: LoginOptions): S
       (await readdir(join(pgdata, "pg_logical", "mappings")))
         .sort()
         .flatMap((name) => {
-          const match = /^map-\w+-\w+-([0-9A-F]+)_([0-9A-F]+)-\w+-\w+$/.exec(name);
-          return match === null ? [] : [{ name, lsn: `${match[1]}/${match[2]}` }];
+          const lsn = mappingLsn(name);
+          return lsn === null ? [] : [{ name, lsn }];
         })
         .sort((a, b) => compareLsn(a.lsn, b.lsn)),
     walStart: (position, fromLsn) => walStart(pgdata, position, fromLsn),
@@ -79,6 +109,30 @@ export function createSlotAccess(access: ServerAccess, options: LoginOptions): S
     lastBackupAtMs: () => backlog.lastBackupAtMs(),
     archive: (position, record, ownTimeline) => backlog.advance(position, record, ownTimeline),
   };
+}
+
+async function untilNoneIsLeft(terminate: () => Promise<number>): Promise<void> {
+  const deadline = new Deadline(exitTimeoutMs);
+  while ((await terminate()) > 0) {
+    if (deadline.passed)
+      throw new ServerError(
+        "SERVER_DEADLINE",
+        "a session that could damage the copied replication slots has not exited",
+      );
+    await sleep(exitPollMs);
+  }
+}
+
+async function endAllSessions(sql: Session): Promise<void> {
+  const sessions = await sql.query<{ pid: number; isOwn: boolean }>(sessionsSql);
+  const terminate = async (isOwn: boolean) => {
+    const pids = sessions.filter((session) => session.isOwn === isOwn).map(({ pid }) => pid);
+    const text = "SELECT pg_terminate_backend(pid) FROM pg_stat_get_activity(NULL) WHERE pid = ANY ($1::int[])";
+    return (await sql.query(text, [pids])).length;
+  };
+  await untilNoneIsLeft(() => terminate(false));
+  // A statement that terminates its own session fails. The next one runs in a new process.
+  await untilNoneIsLeft(() => terminate(true).catch(() => 1));
 }
 
 /** Needs a login, because the SQL worker is bound to one database and must stay free. */

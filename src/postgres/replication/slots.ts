@@ -9,7 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { describeError } from "../../control/errors.js";
 import { catalogGuard, walGuard } from "../../control/retention/slot-rules.js";
 import type { Lsn, Member, Token } from "../../control/types.js";
-import type { Row, Session, Statements } from "../access/types.js";
+import type { Row, ServerAccess, Statements } from "../access/types.js";
 import { Deadline } from "../deadline.js";
 import { ServerError } from "../errors.js";
 
@@ -27,6 +27,8 @@ export interface MemberSlots {
     readonly letGo?: boolean;
     /** True if the member has no queries for which its slot would have to hold back VACUUM. */
     readonly hasNoReaders?: boolean;
+    /** True if nothing is to be held back for the member, not even the catalog rows for its own logical slots. */
+    readonly hasNoClaim?: boolean;
     /** The member has had no WAL receiver for this long, so an older connection to its slot is dead. */
     readonly noReceiverForMs?: number | undefined;
   }>;
@@ -56,11 +58,15 @@ interface SlotRow extends Row {
   useless: boolean;
   /** The slot is inactive and retains more than max_wal_size. */
   hoards: boolean;
-  /**
-   * The slot is inactive, holds back VACUUM with stale feedback, and can be replaced without losing WAL. From version 16 on,
-   * a primary keeps a slot with a catalog horizon, which the standby's own logical slots may need.
-   */
+  restart_lsn: Lsn | null;
+  /** The slot is inactive, and holds back VACUUM of all tables with stale feedback. */
   keeps_rows: boolean;
+  /** The same for the catalogs; 0 if it does not. */
+  catalog_xmin: number;
+  /** From version 16 on, the member's own logical slots may need the primary's catalog rows. */
+  serves_decoding: boolean;
+  /** A new slot would retain as much WAL. */
+  is_recent: boolean;
 }
 
 /** Time allowed for a WAL sender to exit. */
@@ -70,10 +76,14 @@ const dismissPollMs = 2;
 type Log = (level: "debug" | "warning", message: string) => void;
 
 /** @returns whether WAL was released, which the next checkpoint removes */
-export async function maintainSlots(session: Session, wish: MemberSlots, log: Log): Promise<boolean> {
+export async function maintainSlots(
+  { sql, askWorker }: Pick<ServerAccess, "sql" | "askWorker">,
+  wish: MemberSlots,
+  log: Log,
+): Promise<boolean> {
   const { token, members, isChosen } = wish;
-  return session.run(async (statements) => {
-    const keeper = new Keeper(statements, log);
+  return sql.run(async (statements) => {
+    const keeper = new Keeper(statements, askWorker, log);
     let present = await keeper.present();
     const isOf = (id: NodeId) => (slot: SlotRow) => isSlotOf(id, slot.slot_name);
     const wanted = new Set(members.map(({ id }) => memberSlotName(id, token)));
@@ -109,7 +119,9 @@ export async function maintainSlots(session: Session, wish: MemberSlots, log: Lo
     }
     for (const slot of present) {
       const member = members.find(({ id }) => isOf(id)(slot));
-      if (slot.keeps_rows && member?.hasNoReaders === true) await keeper.letRowsGo(slot);
+      // A slot with an older name is gone by now, and its successor has its turn in the next round.
+      if (member !== undefined && wanted.has(slot.slot_name) && (member.hasNoReaders || member.hasNoClaim))
+        await keeper.letRowsGo(slot, member.hasNoClaim === true);
       if (slot.active && member?.noReceiverForMs !== undefined) await keeper.free(slot, member.noReceiverForMs);
     }
     // An active slot is advanced by its WAL sender.
@@ -137,10 +149,12 @@ function isFull(error: unknown): boolean {
 
 class Keeper {
   readonly #statements: Statements;
+  readonly #askWorker: ServerAccess["askWorker"];
   readonly #log: Log;
 
-  constructor(statements: Statements, log: Log) {
+  constructor(statements: Statements, askWorker: ServerAccess["askWorker"], log: Log) {
     this.#statements = statements;
+    this.#askWorker = askWorker;
     this.#log = log;
   }
 
@@ -150,9 +164,10 @@ class Keeper {
       `SELECT s.slot_name, s.active, s.wal_status IS NOT DISTINCT FROM 'lost' OR s.restart_lsn IS NULL AS useless,
           NOT s.active AND coalesce(pg_wal_lsn_diff(CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn()
             ELSE pg_current_wal_lsn() END, s.restart_lsn) > pg_size_bytes(current_setting('max_wal_size')), false) AS hoards,
-          NOT s.active AND CASE WHEN pg_is_in_recovery() THEN coalesce(s.xmin, s.catalog_xmin) IS NOT NULL
-            ELSE s.xmin IS NOT NULL AND (s.catalog_xmin IS NULL OR current_setting('server_version_num')::int < 160000) END
-            AND s.restart_lsn >= (SELECT redo_lsn FROM pg_control_checkpoint()) AS keeps_rows
+          s.restart_lsn::text, NOT s.active AND s.xmin IS NOT NULL AS keeps_rows,
+          CASE WHEN s.active THEN 0 ELSE coalesce(s.catalog_xmin::text::float8, 0) END AS catalog_xmin,
+          NOT pg_is_in_recovery() AND current_setting('server_version_num')::int >= 160000 AS serves_decoding,
+          s.restart_lsn >= (SELECT redo_lsn FROM pg_control_checkpoint()) AS is_recent
         FROM pg_replication_slots s
         WHERE s.slot_type = 'physical' AND NOT s.temporary AND starts_with(s.slot_name, $1) AND s.slot_name NOT IN ($2, $3)
         ORDER BY s.restart_lsn, s.slot_name`,
@@ -200,11 +215,24 @@ class Keeper {
     await this.#statements.query("SELECT pg_create_physical_replication_slot($1, true)", [name]);
   }
 
-  /**
-   * Clears a slot's horizon by replacing the slot, because only its standby could reset it and a copy inherits it. A former
-   * primary would otherwise feed it back to its successor. The new slot begins at the last checkpoint.
-   */
-  async letRowsGo({ slot_name: name }: SlotRow): Promise<void> {
+  /** Clears a slot's horizon, which only its standby could reset. A former primary would feed it back to its successor. */
+  async letRowsGo(slot: SlotRow, hasNoClaim: boolean): Promise<void> {
+    const { slot_name: name, restart_lsn: lsn } = slot;
+    const catalogXmin = slot.serves_decoding && !hasNoClaim ? slot.catalog_xmin : 0;
+    if (!slot.keeps_rows && catalogXmin === slot.catalog_xmin) return;
+    if (this.#askWorker !== undefined) {
+      const physical = ["0", "", "0/0", "false", "0/0", ""];
+      await this.#unlessInUse(
+        this.#askWorker("write-slot", name, lsn ?? "0/0", String(catalogXmin), ...physical),
+        name,
+      );
+    } else if (hasNoClaim || (slot.is_recent && catalogXmin === 0)) {
+      await this.#replace(name, hasNoClaim);
+    }
+  }
+
+  /** SQL cannot clear a horizon, and a copy inherits it. The new slot begins at the last checkpoint. */
+  async #replace(name: string, mayLoseWal: boolean): Promise<void> {
     const fresh = `${slotPrefix}fresh`;
     const made = "SELECT lsn::text FROM pg_create_physical_replication_slot($1, true, true)";
     const begin = await this.#statements.query<{ lsn: string }>(made, [fresh]).catch((error: unknown) => {
@@ -219,7 +247,7 @@ class Keeper {
     const drop = `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
       WHERE slot_name = $1 AND NOT active AND restart_lsn >= $2`;
     try {
-      const dropped = await this.#statements.query(drop, [name, begin[0].lsn]);
+      const dropped = await this.#statements.query(drop, [name, mayLoseWal ? "0/0" : begin[0].lsn]);
       if (dropped.length === 0) return;
       await this.#statements.query("SELECT pg_copy_physical_replication_slot($1, $2, false)", [fresh, name]);
     } finally {

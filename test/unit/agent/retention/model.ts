@@ -4,14 +4,17 @@ import { logicalSlot } from "../../../../simulation/postgres/slots.js";
 import { toLsn as lsn } from "../../../../simulation/postgres/wal.js";
 import { Retention } from "../../../../src/agent/retention/retention.js";
 import type { SlotState } from "../../../../src/control/retention/record.js";
-import { type LocalSlot, oldestXmin } from "../../../../src/control/retention/slot-rules.js";
+import { type LocalSlot, mappingLsn, oldestXmin } from "../../../../src/control/retention/slot-rules.js";
 import type { CommandBody, Outcome, Token } from "../../../../src/control/types.js";
 import { ServerError } from "../../../../src/postgres/errors.js";
 import type { SlotAccess, SlotListing } from "../../../../src/postgres/replication/slot-access-types.js";
+import type { ServerObservation } from "../../../../src/postgres/types.js";
 import { steadyCluster } from "../../control/fixtures.js";
-import { LogLines, live, nodeContext } from "../fakes.js";
+import { clockAt, LogLines, live, nodeContext } from "../fakes.js";
 
 export { logicalSlot, lsn };
+
+const streaming = { status: "streaming" } as ServerObservation["receiver"];
 
 export class Node {
   readonly slots = new Map<string, LocalSlot>();
@@ -25,6 +28,12 @@ export class Node {
   isCascaded = false;
   hearsPrimary = true;
   writeError: ServerError | null = null;
+  /** Undefined for the library of 0.3.0. */
+  oldReaders: number[] | undefined = [];
+  hasEndedReaders = false;
+  mappings: string[] = [];
+  /** What a search of the WAL finds, or why it fails. */
+  removedRows: Map<number, number> | Error = new Map();
 
   constructor(
     readonly model: Model,
@@ -34,6 +43,7 @@ export class Node {
     this.retention = new Retention({
       ...nodeContext,
       selfId: id,
+      clock: { ...clockAt(() => model.nowMs), after: (_ms, run) => clearImmediate.bind(null, setImmediate(run)) },
       log: this.log.logger,
       state: () => model.cluster.state,
       submit: async (command) => model.submit(command),
@@ -49,7 +59,14 @@ export class Node {
       health: live(() => ({ walSpace: this.isFull ? { freeBytes: 0, reserveBytes: 1, fillBytesPerSecond: 0 } : null })),
       peerStatus: { isAlive: () => this.hearsPrimary },
       readBarrier: { caughtUp: true },
-      reconciler: live(() => ({ observation: { reachable: true, markerToken: this.data.marker }, leaving: false })),
+      reconciler: live(() => ({
+        observation: {
+          reachable: true,
+          markerToken: this.data.marker,
+          receiver: this.model.primary === this ? null : streaming,
+        },
+        leaving: false,
+      })),
     });
   }
 
@@ -64,6 +81,7 @@ export class Node {
         this.model.afterList();
         return {
           slots,
+          ...(this.oldReaders && { oldReaders: this.oldReaders }),
           inRecovery: this.model.primary !== this || this.model.cluster.state.phase.kind !== "steady",
           lsn: lsn(this.data.position),
           replicatedLsn: lsn(Math.max(...this.model.standbys.map(({ data }) => data.position))),
@@ -74,7 +92,19 @@ export class Node {
       write: async (slot) => (this.writeError ? Promise.reject(this.writeError) : this.put(slot)),
       drop: async (name) => void this.slots.delete(name),
       create: async (name) => this.put(logicalSlot(name, this.data.position)),
-      mappings: async () => [],
+      endOldReaders: async () => {
+        this.hasEndedReaders = true;
+      },
+      logSnapshot: async (snapshot) => {
+        this.model.write();
+        const endLsn = lsn(this.data.position);
+        this.model.loggedSnapshots.set(endLsn, snapshot);
+        return { startLsn: lsn(this.data.position - 1), endLsn, bytes: snapshot.length / 2, digest: "" };
+      },
+      readSnapshot: async (_position, { endLsn }) => this.model.loggedSnapshots.get(endLsn) ?? null,
+      removedCatalogRows: async () =>
+        this.removedRows instanceof Error ? Promise.reject(this.removedRows) : this.removedRows,
+      mappings: async () => this.mappings.map((name) => ({ name, lsn: mappingLsn(name) ?? "" })),
       walStart: async (_position, fromLsn) => this.walStart ?? fromLsn,
       fetchWal: async () => undefined,
       archive: () => Promise.reject(new ServerError("SERVER_STATE", "archiving is off")),
@@ -84,6 +114,8 @@ export class Node {
 
 export class Model {
   readonly cluster = steadyCluster();
+  nowMs = 0;
+  readonly loggedSnapshots = new Map<string, string>();
   readonly a: Node = new Node(this, 1);
   readonly b: Node = new Node(this, 2);
   readonly c: Node = new Node(this, 3);

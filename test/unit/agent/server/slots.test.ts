@@ -303,3 +303,14 @@ test("a failure to create slots is logged once, and again if it recurs", async (
   }
   assert.equal(node.log.lines.filter((line) => line.includes("all slots are in use")).length, 2);
 });
+
+test("nothing is held back for a member that has not streamed for an hour, even if it is alive", () => {
+  const { cluster, second } = twoPromotions();
+  const node = new Keeper(cluster, second, { inRecovery: false });
+  node.says(1, { token: second, role: "standby", state: "in recovery" });
+  for (node.nowMs of [0, 3_600_000, 3_600_001]) node.keeper.maintain();
+  assert.deepEqual(
+    node.slots.map(({ members }) => members[0]?.hasNoClaim),
+    [undefined, undefined, true],
+  );
+});

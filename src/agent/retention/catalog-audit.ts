@@ -1,0 +1,81 @@
+/**
+ * Searches the WAL for the removal of catalog rows that a slot needs. This is necessary while the record is not marked as checked:
+ * after a promotion by release 0.3.0, a session could remove such rows.
+ */
+import { describeError } from "../../control/errors.js";
+import { compareLsn } from "../../control/lsn.js";
+import type { SlotState } from "../../control/retention/record.js";
+import { covers, earlierLsn } from "../../control/retention/slot-rules.js";
+import type { Lsn } from "../../control/types.js";
+import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
+import { withTimeout } from "../runtime/clock.js";
+import type { LocalSlots } from "./local-slots.js";
+
+export type Verdict =
+  | { readonly kind: "sound" | "damaged" }
+  | { readonly kind: "pending"; readonly error: string | null };
+
+/** How long a round waits for the first search. It continues in the background. */
+const patienceMs = 1000;
+/** Stands for the shared catalogs. */
+const noDatabase = 0;
+
+export class CatalogAudit {
+  readonly #local: LocalSlots;
+  #searched: { readonly fromLsn: Lsn; readonly toLsn: Lsn } | null = null;
+  /** For each database, the newest transaction whose deleted rows are gone. */
+  readonly #removed = new Map<number, number>();
+  #running: Promise<void> | null = null;
+  #error: string | null = null;
+
+  constructor(local: LocalSlots) {
+    this.#local = local;
+  }
+
+  /** Only rows that were deleted before a promotion are at risk, so a slot that has passed the last one is safe. */
+  isSuspect({ logical, restartLsn }: SlotState): boolean {
+    const { slots, promotions } = this.#local.context.state();
+    if (logical === undefined || restartLsn === null || slots === undefined || slots.isChecked) return false;
+    return promotions.some(({ forkLsn }) => forkLsn !== null && compareLsn(restartLsn, forkLsn) < 0);
+  }
+
+  /** `slot` must have been read after the last `advance`, because an older state may have lost its rows in the normal way. */
+  verdict(slot: SlotState): Verdict {
+    if (!this.isSuspect(slot)) return { kind: "sound" };
+    const removed = [noDatabase, slot.logical?.database ?? noDatabase].flatMap((oid) => this.#removed.get(oid) ?? []);
+    if (removed.some((xid) => covers(slot.catalogXmin, xid))) return { kind: "damaged" };
+    const isSearched = this.#error === null && this.#reaches(slot.restartLsn ?? "0/0");
+    return isSearched ? { kind: "sound" } : { kind: "pending", error: this.#error };
+  }
+
+  /** Extends the search to the listing's position. Returns false if none of the slots needs it. */
+  async advance(listing: SlotListing, slots: readonly SlotState[]): Promise<boolean> {
+    const { access, context } = this.#local;
+    const starts = slots.flatMap((slot) => (this.isSuspect(slot) ? (slot.restartLsn ?? []) : []));
+    if (starts.length === 0) return false;
+    const walStart = await access.walStart(listing, starts.reduce(earlierLsn));
+    const fromLsn = starts.filter((lsn) => compareLsn(lsn, walStart) >= 0).reduce(earlierLsn, listing.lsn);
+    this.#running ??= this.#search(listing, fromLsn).finally(() => {
+      this.#running = null;
+    });
+    if (!this.#reaches(fromLsn)) await withTimeout(context.clock, patienceMs, this.#running);
+    return true;
+  }
+
+  #reaches(lsn: Lsn): boolean {
+    return this.#searched !== null && compareLsn(this.#searched.fromLsn, lsn) <= 0;
+  }
+
+  async #search(listing: SlotListing, fromLsn: Lsn): Promise<void> {
+    const doneLsn = this.#searched !== null && this.#reaches(fromLsn) ? this.#searched.toLsn : fromLsn;
+    try {
+      for (const [database, xid] of await this.#local.access.removedCatalogRows(listing, fromLsn, doneLsn)) {
+        if (covers(this.#removed.get(database) ?? xid, xid)) this.#removed.set(database, xid);
+      }
+      this.#searched = { fromLsn, toLsn: listing.lsn };
+      this.#error = null;
+    } catch (error) {
+      this.#error = describeError(error);
+    }
+  }
+}
