@@ -48,6 +48,7 @@ static int	pg_replica_clone_from = 0;
 int			pg_replica_wal_space_reserve_mb = 64;
 int			pg_replica_connection_wait_ms = 1000;
 int			pg_replica_unresponsive_timeout_ms = 15000;
+int			pg_replica_crash_recovery_timeout_ms = 30000;
 int			pg_replica_pre_promote_timeout_ms = 30000;
 char	   *pg_replica_on_role_change = NULL;
 char	   *pg_replica_pre_promote = NULL;
@@ -576,6 +577,12 @@ define_failover(void)
 							"by pg_replica.failover_timeout_ms. A number without a unit is in milliseconds.",
 							&pg_replica_unresponsive_timeout_ms, 15000, 500, 3600000, PGC_SIGHUP, GUC_UNIT_MS,
 							NULL, NULL, NULL);
+	DefineCustomIntVariable("pg_replica.crash_recovery_timeout",
+							"How long a failover waits for a crashed primary that has commits which no standby has.",
+							"Applies in asynchronous mode while the primary's host is up. After this time a standby is promoted "
+							"and those commits are lost. 0 disables the wait. A number without a unit is in milliseconds.",
+							&pg_replica_crash_recovery_timeout_ms, 30000, 0, 86400000, PGC_SIGHUP, GUC_UNIT_MS,
+							NULL, NULL, NULL);
 	DefineCustomIntVariable("pg_replica.maximum_lag_on_failover",
 							"How far a standby may be behind the last known position of the primary and still be promoted.",
 							"Applies in asynchronous mode. -1 disables the limit. A number without a unit is in kilobytes.",
@@ -671,7 +678,7 @@ static const char *const all_settings[] = {
 	"pg_replica.maximum_lag_on_failover", "pg_replica.rebuild_max_rate", "pg_replica.wal_space_reserve",
 	"pg_replica.connection_wait", "pg_replica.on_role_change", "pg_replica.pre_promote",
 	"pg_replica.pre_switchover", "pg_replica.drain_timeout",
-	"pg_replica.pre_promote_timeout", "pg_replica.unresponsive_timeout",
+	"pg_replica.pre_promote_timeout", "pg_replica.unresponsive_timeout", "pg_replica.crash_recovery_timeout",
 	"pg_replica.node_path", "pg_replica.log_level", "pg_replica.reload_generation",
 	"pg_replica.required_standbys"
 };

@@ -108,6 +108,7 @@ extern int	pg_replica_maximum_lag_kb;
 extern int	pg_replica_wal_space_reserve_mb;
 extern int	pg_replica_connection_wait_ms;
 extern int	pg_replica_unresponsive_timeout_ms;
+extern int	pg_replica_crash_recovery_timeout_ms;
 extern int	pg_replica_pre_promote_timeout_ms;
 extern char *pg_replica_on_role_change;
 extern char *pg_replica_pre_promote;

@@ -18,7 +18,8 @@ function withCluster<T>(
   use: (cluster: DemoCluster) => Promise<T>,
 ): Promise<T> {
   return inDirectory(keep, async (directory) => {
-    const settings = { fsync: "on", "pg_replica.synchronous": mode };
+    // The clients must move, but a crashed primary would be chosen again for its last commit.
+    const settings = { fsync: "on", "pg_replica.synchronous": mode, "pg_replica.crash_recovery_timeout": "0" };
     const host = (name: string) => network.host(name);
     const cluster = await createDemoCluster({ directory, bindir, failoverTimeoutMs: leaseMs, settings, host });
     const run = async () => {

@@ -3,7 +3,7 @@ import type { Environment, Postmaster, StateStore } from "../../src/agent/enviro
 import { tokensEqual, ZERO_TOKEN } from "../../src/control/token.js";
 import type { RejoinIntent } from "../../src/postgres/types.js";
 import type { DiskWrite } from "../disk/disk.js";
-import { markerAt, toLsn } from "../postgres/wal.js";
+import { fromLsn, markerAt, toLsn } from "../postgres/wal.js";
 import { startWrite } from "../raft/node-loop.js";
 import type { Process } from "./process.js";
 
@@ -79,7 +79,16 @@ export function modelPostmaster(process: Process, link: Environment["link"]): Po
     redoLsn: () => toLsn(host.replayed),
     walFreeBytes: async () => 2 ** 40,
     oldestWalLsn: async () => toLsn(0),
-    probeWalWrite: () => process.call(Math.max(1, host.hungUntilMs - world.nowMs), "probe WAL", () => undefined),
+    lastCommitEnd: (timeline, from) =>
+      process.call(host.outageMs("storageStall") + 0.5, "read the WAL", () => {
+        const { branch, written } = host;
+        if (branch.timeline !== timeline || written < fromLsn(from)) throw new Error("the WAL is gone");
+        return toLsn(Math.max(fromLsn(from), Math.min(written, branch.lastCommitAt)));
+      }),
+    probeWalWrite() {
+      host.stalledUntilMs = Math.max(host.stalledUntilMs, host.hungUntilMs);
+      return process.call(Math.max(1, host.hungUntilMs - world.nowMs), "probe WAL", () => undefined);
+    },
   };
 }
 

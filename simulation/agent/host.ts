@@ -71,6 +71,7 @@ export class AgentHost extends Server {
       synchronous: quorum ? "quorum" : "async",
       failoverTimeoutMs: cluster.world.knobs.leaseMs,
       unresponsiveTimeoutMs: knobs.unresponsiveTimeoutMs,
+      crashRecoveryTimeoutMs: knobs.crashRecoveryTimeoutMs,
       maximumLagOnFailover: cluster.world.healed ? -1 : cluster.knobs.maximumLag,
       httpConfigTokenFile: "",
       connectionWaitMs: 1000,

@@ -33,5 +33,6 @@ export function drawAgentKnobs(seed: number, leaseMs: number) {
     /** Node 1 is an adopted database that starts outside recovery. */
     adoptsFirstNode: random.chance(0.1),
     nodeMaintenanceEveryMs: random.chance(0.2) ? leaseMs * random.between(0.3, 2) : Number.POSITIVE_INFINITY,
+    crashRecoveryTimeoutMs: leaseMs * random.pick([0, 2, 10, 10, 10]),
   };
 }

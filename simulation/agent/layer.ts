@@ -122,6 +122,7 @@ export class AgentLayer implements Layer, AgentRunner {
 
   message(node: SimulatedNode, from: NodeId, message: AppMessage): void {
     if (message.kind === "renew") this.#host(from).renewedAtMs = this.#world.nowMs;
+    if (message.kind === "gossip") this.cluster.crashes.heard(from, node);
     this.cluster.processes[node.id]?.events?.onApp(from, message);
   }
 

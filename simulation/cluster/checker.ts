@@ -223,6 +223,7 @@ export class Checker {
       this.#cluster.switchoverWaits.checkCancellation(before, command.text, command.atMs);
     if (command.type === "beginSetChange") this.#setChangeBegan(before, command.atMs);
     if (command.type === "promote") this.#promoteCommitted(command.token, command.node, command.lsn, before);
+    this.#cluster.crashes.committed(command, before, this.#acknowledged);
     if (command.type === "grant") this.#checkLeasesEndWithin(0, "early-grant");
     if (command.type === "settleLease") this.#checkLeasesEndWithin(state.leaseMs, "early-settlement");
     const was = before.durability;

@@ -16,6 +16,7 @@ import { Branch } from "../postgres/wal.js";
 import { remoteIds } from "../standby/remote-site.js";
 import { Swaps } from "../standby/swaps.js";
 import { Checker } from "./checker.js";
+import { Crashes } from "./crashes.js";
 import { Disks } from "./disks.js";
 import { initialState } from "./initial-state.js";
 import type { ClusterKnobs } from "./knobs.js";
@@ -31,6 +32,7 @@ export class Cluster {
   readonly retention: RetentionModel;
   readonly swaps: Swaps;
   readonly checker = new Checker(this);
+  readonly crashes = new Crashes(this);
   readonly disks = new Disks(this);
   readonly promotionWaits = new PromotionWaits(this);
   readonly switchoverWaits = new SwitchoverWaits(this);

@@ -13,6 +13,7 @@ export function startFaults(cluster: Cluster): void {
   repeatFault("contested", knobs.contestedEveryMs, () => contestFailover(cluster));
   repeatFault("doubleFailover", knobs.doubleFailoverEveryMs, () => failOverTwice(cluster));
   repeatFault("postmasterCrash", knobs.postmasterCrashEveryMs, () => someServer().killPostmaster());
+  repeatFault("processCrash", knobs.processCrashEveryMs, () => crashProcesses(cluster));
   repeatFault("hostCrash", knobs.hostCrashEveryMs, () => cluster.crashHost(someServer().id));
   repeatFault("totalRestart", knobs.totalRestartEveryMs, () => {
     for (let id = 1; id < servers.length; id++) cluster.crashHost(id);
@@ -94,6 +95,34 @@ function hitPrimary(cluster: Cluster): void {
   else if (kind === "postmaster") server.killPostmaster();
   else if (kind === "agent") crash(world, server.machine, "agent");
   else if (server.machine.running) pause(world, server.machine, random.exponential(world.knobs.leaseMs));
+}
+
+/** The primary's server dies on a healthy host. Sometimes it dies again as it returns, or the host follows. */
+function crashProcesses(cluster: Cluster): void {
+  const { random, world } = cluster;
+  const server = cluster.somePrimary();
+  if (server === undefined) return;
+  const kind = random.pick(["postmaster", "backend", "unit", "shutdown", "loop", "host follows"] as const);
+  if (kind === "postmaster") server.killPostmaster();
+  // The postmaster ends all other processes after one has crashed, as in an immediate shutdown.
+  else server.stop(kind === "shutdown" ? "fast" : "immediate");
+  if (kind === "unit") crash(world, server.machine, "agent");
+  if (kind === "loop") crashAgain(cluster, server, random.integer(1, 6));
+  if (kind !== "host follows") return;
+  world.after(
+    random.exponential(world.knobs.leaseMs),
+    "crash",
+    () => world.faultsPaused || switchOff(cluster, server, 4),
+  );
+}
+
+function crashAgain(cluster: Cluster, server: Server, times: number): void {
+  if (times === 0) return;
+  const restarted = () => server.alive;
+  when(cluster, 6, restarted, () => {
+    server.stop("immediate");
+    crashAgain(cluster, server, times - 1);
+  });
 }
 
 /** An operator replaces a primary whose agent has just failed, and the new leader crashes before the grant. */

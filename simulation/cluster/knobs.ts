@@ -5,7 +5,7 @@ import type { Knobs } from "../engine/knobs.js";
 import { Random } from "../engine/random.js";
 import type { ScheduleOptions } from "../engine/world.js";
 import { drawSwaps, type SwapKnobs } from "../standby/swaps.js";
-import { drawProfile, profileNames, stableRaftKnobs } from "./profiles.js";
+import { drawProfile, pickProfile, stableRaftKnobs } from "./profiles.js";
 import { drawRetention } from "./retention.js";
 import { drawSites, type SiteKnobs } from "./sites.js";
 
@@ -44,7 +44,7 @@ export type ClusterKnobs = Readonly<
 /** Draws the cluster's knobs and adapts the world's to them. Values in `options` take precedence. */
 export function drawAgentSchedule({ seed, set, clusterKnobs: given }: ScheduleOptions, drawn: Knobs) {
   const random = new Random(seed, 20);
-  const profile = given?.profile ?? (random.chance(0.6) ? random.pick(profileNames) : "");
+  const profile = given?.profile ?? pickProfile(seed, random, given === undefined);
   const knobs: Knobs = {
     ...drawn,
     ...(profile === "" ? {} : stableRaftKnobs(profile, random, drawn)),
@@ -156,6 +156,8 @@ function drawClusterKnobs(random: Random, nodes: number, leaseMs: number) {
     machineFollowsChance: 0,
     machineFollowsMeanMs: 0,
     postmasterCrashEveryMs: sometimes(0.5, () => d(2, 10), never),
+    /** The primary's server dies in one of several ways, on a host that stays up. */
+    processCrashEveryMs: never,
     hostCrashEveryMs: sometimes(0.4, () => d(2, 10), never),
     totalRestartEveryMs: sometimes(0.12, () => d(4, 15), never),
     hangEveryMs: sometimes(0.2, () => d(3, 12), never),

@@ -42,6 +42,8 @@ export function clusterMarks() {
     writePromised: 0,
     clientRead: 0,
     asyncLoss: 0,
+    crashKeptCommits: 0,
+    crashRecoveryTimedOut: 0,
     acceptedLoss: 0,
     promiseBegan: 0,
     promiseEnded: 0,

@@ -1,7 +1,7 @@
 /** Independently drawn knobs rarely combine so that a given protocol rule matters. Each profile concentrates on one subject. */
 
 import type { Knobs } from "../engine/knobs.js";
-import type { Random } from "../engine/random.js";
+import { Random } from "../engine/random.js";
 import type { ClusterKnobs } from "./knobs.js";
 
 const never = Number.POSITIVE_INFINITY;
@@ -202,6 +202,24 @@ function joins(random: Random, d: Draw): Partial<ClusterKnobs> {
   };
 }
 
+/** Asynchronous mode. The primary's processes die while its standbys lag, and its host stays up. */
+function crashes(random: Random, d: Draw): Partial<ClusterKnobs> {
+  return {
+    ...quorumFailovers(random, d),
+    quorum: false,
+    warmUpMs: 0,
+    processCrashEveryMs: d(1, 3),
+    primaryFaultEveryMs: random.chance(0.3) ? d(4, 10) : never,
+    firstFailoverMs: never,
+    operatorEveryMs: random.chance(0.3) ? d(1.5, 5) : never,
+    serverRestartMeanMs: d(0.05, 1.5),
+    recoveryMeanMs: d(0.01, 1.5),
+    shipMeanMs: d(0.002, 0.3),
+    noiseEveryMs: d(0.05, 0.5),
+    orphansLinger: random.pick([0, 0.5]),
+  };
+}
+
 const profiles: Readonly<Record<string, typeof agentRestarts>> = {
   quorumFailovers,
   setChanges,
@@ -213,8 +231,15 @@ const profiles: Readonly<Record<string, typeof agentRestarts>> = {
   forks,
   leases,
   joins,
+  crashes,
 };
 export const profileNames = Object.keys(profiles);
+
+/** `crashes` is drawn from a stream of its own, so that recorded seeds keep their profiles. */
+export function pickProfile(seed: number, random: Random, mayCrash: boolean): string {
+  const drawn = random.chance(0.6) ? random.pick(profileNames.filter((name) => name !== "crashes")) : "";
+  return mayCrash && drawn !== "" && new Random(seed, 27).chance(0.1) ? "crashes" : drawn;
+}
 
 export function drawProfile(name: string, random: Random, { leaseMs, nodes }: Knobs): Partial<ClusterKnobs> {
   return profiles[name]?.(random, (low, high) => leaseMs * random.between(low, high), nodes) ?? {};

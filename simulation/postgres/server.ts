@@ -64,6 +64,8 @@ export abstract class Server {
   offUntilMs = 0;
   /** True if the server never starts again, because its data is lost or belongs to a replacement. */
   retired = false;
+  /** Until when a test write to the WAL volume was held up. Unlike `hungUntilMs`, it outlasts a restart. */
+  stalledUntilMs = Number.NEGATIVE_INFINITY;
 
   // ---- in memory
   phase: ServerPhase = "down";
@@ -237,6 +239,7 @@ export abstract class Server {
     }
     if (this.orphans) marks.orphansWrote++;
     const at = this.append();
+    this.branch.lastCommitAt = at;
     this.flush(() => this.acknowledgeWhenConfirmed(at));
   }
 

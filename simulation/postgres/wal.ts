@@ -14,6 +14,8 @@ export class Branch {
   readonly depth: number;
   /** Position of the newest record that its writer made. */
   end: number;
+  /** Position of the newest commit record that its writer made, acknowledged or not. */
+  lastCommitAt = 0;
   /** Ascending. */
   readonly markers: MarkerRecord[] = [];
 

@@ -2,6 +2,7 @@
 
 import { agent } from "./agent.js";
 import { configuration } from "./configuration.js";
+import { crashes } from "./crashes.js";
 import { elections } from "./elections.js";
 import { exitNotice } from "./exit-notice.js";
 import { failover } from "./failover.js";
@@ -32,6 +33,7 @@ export const mutants: readonly Mutant[] = [
   ...reads,
   ...lease,
   ...failover,
+  ...crashes,
   ...exitNotice,
   ...switchover,
   ...sites,

@@ -37,6 +37,7 @@ import type { NodeContext } from "./context.js";
 import type { AgentHandle, Environment, Network, Postmaster, StateStore } from "./environment.js";
 import { divergedWalPruner } from "./failover/diverged-wal.js";
 import { ExitNotice } from "./failover/exit-notice.js";
+import { LastCommit } from "./failover/last-commit.js";
 import { LeaderLoop } from "./failover/leader-loop.js";
 import { LeaseKeeper } from "./failover/lease.js";
 import { Reconciler } from "./failover/reconciler.js";
@@ -121,6 +122,7 @@ export class Components implements NodeContext {
   readonly connectionHold: ConnectionHold;
   readonly reconciler: Reconciler;
   readonly exitNotice: ExitNotice;
+  readonly lastCommit: LastCommit;
   readonly inPlace: RestartInPlace;
   readonly restartSchedule: RestartSchedule;
   readonly health: HealthMonitor;
@@ -191,6 +193,7 @@ export class Components implements NodeContext {
     this.connectionHold = new ConnectionHold(this);
     this.reconciler = new Reconciler(this);
     this.exitNotice = new ExitNotice(this);
+    this.lastCommit = new LastCommit(this);
     this.inPlace = new RestartInPlace(this);
     this.restartSchedule = new RestartSchedule(this, (request) =>
       agent.command("restart", { ...request, node: this.selfName }),
@@ -322,6 +325,7 @@ export class Components implements NodeContext {
       }),
       this.periodic.every(Math.max(50, timings.gossipEveryMs), () => {
         this.health.act();
+        this.lastCommit.look();
         // Waiting for a stalled server is no reason to fail the liveness check.
         if (this.health.unresponsive() !== null) this.#stalledAtMs = this.clock.now();
         this.reconciler.regularKick();
@@ -502,7 +506,7 @@ export class Components implements NodeContext {
   #sendGossip(): void {
     this.poolers.notify();
     const { promotionWait } = this.reconciler;
-    const gossip = buildGossip(this.#viewSources());
+    const gossip = Object.assign(buildGossip(this.#viewSources()), this.lastCommit.gossip());
     this.router.sendGossip(Object.assign(gossip, this.health.gossip(), promotionWait && { promotionWait }));
   }
 

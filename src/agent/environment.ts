@@ -120,6 +120,8 @@ export interface Postmaster {
   walFreeBytes(): Promise<number>;
   oldestWalLsn(): Promise<Lsn | null>;
   probeWalWrite(): Promise<void>;
+  /** Resolves with the end of the last commit in the WAL files of `timeline`, or with `from` if none ends after it. */
+  lastCommitEnd(timeline: number, from: Lsn): Promise<Lsn>;
 }
 
 export interface HookCall {

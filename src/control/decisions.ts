@@ -37,6 +37,8 @@ export interface LeaderInput {
   readonly gossip: HeardGossip;
   /** When this leader first saw the present phase of the present token (its own clock). */
   readonly phaseSinceMs: Millis;
+  /** When this node saw the first failover begin since a primary was last open. */
+  readonly outageSinceMs: Millis;
   /** When this leader first saw `state.handover`, or last saw the holder preparing it; null: none in progress. */
   readonly handoverSinceMs: Millis | null;
   /** When the first report of the current recruit arrived, or null. */

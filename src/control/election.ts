@@ -4,6 +4,7 @@
  */
 
 import type { Millis, NodeId } from "../raft/types.js";
+import { judgeCrash, lastCommitOf } from "./crash-wait.js";
 import type { LeaderInput } from "./decisions.js";
 import { hasSet } from "./durability.js";
 import { writtenUnder } from "./heard.js";
@@ -52,7 +53,11 @@ type Choice = { readonly ready: false; readonly why: string } | { readonly best:
 
 export function elect(input: LeaderInput, recruit: Recruit): Election {
   const choice = decide(input, recruit);
-  return "ready" in choice ? choice : { ready: true, ...choice, loss: lossBy(input, recruit, choice.best) };
+  if ("ready" in choice) return choice;
+  const crash = judgeCrash(input, recruit, choice.best);
+  if (crash.waits) return { ready: false, why: crash.why };
+  const text = crash.remark === "" ? choice.text : `${choice.text} ${crash.remark}`;
+  return { ready: true, best: choice.best, text, loss: lossBy(input, recruit, choice.best) };
 }
 
 function decide(input: LeaderInput, recruit: Recruit): Choice {
@@ -248,7 +253,7 @@ function lastPrimaryPosition(input: LeaderInput, recruit: Recruit): Lsn | null {
   const { lastGranted } = input.state;
   const gossiped = lastGranted && writtenUnder(lastGranted.token, input.gossip.get(lastGranted.holder));
   const known = positionsOf(input, dataVoters(input)).map(({ report }) => report.lastPrimaryLsn);
-  return [recruit.waitLsn, gossiped, ...known].reduce(
+  return [recruit.waitLsn, gossiped, lastCommitOf(input), ...known].reduce(
     (latest, lsn) => (lsn !== null && (latest === null || compareLsn(lsn, latest) > 0) ? lsn : latest),
     null,
   );

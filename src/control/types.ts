@@ -611,6 +611,10 @@ export interface Gossip {
    * means that all WAL from that server is replayed and no more will arrive.
    */
   readonly endOf?: Token | null;
+  /** How long an election waits for this node's server if only it may have some commits. Absent before 0.4.0. */
+  readonly crashWaitMs?: Millis;
+  /** From the last primary while it has no lease: no commit that it acknowledged under `token` ends after `lsn`. */
+  readonly lastCommit?: { readonly token: Token; readonly lsn: Lsn };
   /** True if this primary has logical slots that its standbys should synchronize (PostgreSQL 17). */
   readonly failoverSlots?: boolean;
   readonly foreignSlots?: readonly ForeignSlot[];
@@ -817,6 +821,8 @@ export interface AgentConfig {
   readonly drainTimeoutMs?: Millis;
   /** `pg_replica.unresponsive_timeout`; undefined if the server still runs the 0.1.0 library. */
   readonly unresponsiveTimeoutMs?: Millis;
+  /** `pg_replica.crash_recovery_timeout`; undefined if the server still runs a library before 0.4.0. */
+  readonly crashRecoveryTimeoutMs?: Millis;
   readonly stateDir: string;
   readonly tags: Tags;
   readonly secretFile: string;

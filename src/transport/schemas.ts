@@ -112,6 +112,8 @@ const gossip: Schema<Gossip> = v.object({
   applied: integer,
   lease: v.nullable(v.object({ token, remainingMs: millis })),
   endOf: v.exactOptional(v.nullable(token)),
+  crashWaitMs: v.exactOptional(integer),
+  lastCommit: v.exactOptional(v.object({ token, lsn })),
   failoverSlots: v.exactOptional(v.boolean()),
   foreignSlots: v.exactOptional(
     v.array(v.object({ name: text, kind: v.picklist(["physical", "logical"]), isIdle: v.boolean() })),

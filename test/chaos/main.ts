@@ -23,8 +23,8 @@ import { inflictAccidents } from "./accident-round.js";
 import { ConfigChanges } from "./config-changes.js";
 import { inflict } from "./faults.js";
 import { type ChaosOptions, readOptions, usage } from "./options.js";
-import { describePlan, familyOf, needsLab, planRound } from "./plan.js";
-import { expectKept, lossAllowed } from "./promise.js";
+import { describePlan, type FaultName, familyOf, needsLab, planRound } from "./plan.js";
+import { expectKept, lapsesUnder, lossAllowed } from "./promise.js";
 import { type Stage, setStage } from "./stage.js";
 import { inflictStreamFault } from "./streams/faults.js";
 import { planStreamFault } from "./streams/plan.js";
@@ -39,7 +39,7 @@ async function runRound(stage: Stage, options: ChaosOptions, random: Random, tot
   const workloads = await Workloads.start(cluster, String(totals.rounds + 1));
   const changes = new ConfigChanges(cluster);
   try {
-    const { overMs, modeChanged } = await disturb(stage, options, random, totals, load);
+    const { overMs, modeChanged, inflicted } = await disturb(stage, options, random, totals, load);
     // A later change would repair a node that had failed to catch up by itself.
     void changes.stop();
     await cluster.waitForHealthy(options.healMs);
@@ -47,7 +47,7 @@ async function runRound(stage: Stage, options: ChaosOptions, random: Random, tot
     if (modeChanged) await stage.mode.restore();
     await load.waitForClient(performance.now());
     await Promise.all([load.stop(), workloads.stop(), changes.stop()]);
-    await judge(stage, load, workloads, totals);
+    await judge(stage, load, workloads, totals, inflicted);
     await changes.expectConverged(options.healMs);
     totals.configChanges += changes.acknowledged.length;
     const times = timesOf(load, overMs, recoveryMs);
@@ -76,7 +76,7 @@ async function disturb(
   random: Random,
   totals: Totals,
   load: Load,
-): Promise<{ overMs: number; modeChanged: boolean }> {
+): Promise<{ overMs: number; modeChanged: boolean; inflicted?: readonly FaultName[] }> {
   const faults = options.only.filter((name) => stage.lab !== null || !needsLab(name));
   const accidents = options.accidents.filter((name) => stage.lab !== null || !needsLab(name));
   const { cluster, streams } = stage;
@@ -116,7 +116,8 @@ async function disturb(
   }
   console.error(`round ${round}: ${describePlan(plans)}`);
   await inflict(stage, plans);
-  return { overMs: performance.now(), modeChanged: plans.some(({ fault }) => fault === "modeChanges") };
+  const inflicted = plans.map(({ fault }) => fault);
+  return { overMs: performance.now(), modeChanged: inflicted.includes("modeChanges"), inflicted };
 }
 
 /** The outage is measured by an outside client, and includes its search for the new primary. */
@@ -126,12 +127,18 @@ function timesOf({ client, acknowledged }: Load, overMs: number, recoveryMs: num
   return { outageMs, resumeMs: resumedMs - overMs, recoveryMs };
 }
 
-async function judge({ mode, streams }: Stage, load: Load, workloads: Workloads, totals: Totals): Promise<void> {
+async function judge(
+  { mode, streams }: Stage,
+  load: Load,
+  workloads: Workloads,
+  totals: Totals,
+  inflicted?: readonly FaultName[],
+): Promise<void> {
   await expectStreaming(load.cluster);
   const ids = await expectIdentical(load.cluster, load.table);
   const acknowledged = [...load.acknowledged, ...workloads.acknowledged];
   totals.acknowledged += acknowledged.length;
-  const mayLose = lossAllowed(acknowledged, mode.lapses);
+  const mayLose = lossAllowed(acknowledged, inflicted ? lapsesUnder(inflicted, mode.lapses) : mode.lapses);
   totals.indeterminate += load.indeterminate.length + workloads.indeterminate.length;
   await Promise.resolve()
     .then(() => expectOneWriterAtATime(acknowledged))

@@ -1,12 +1,28 @@
-// What quorum mode promises while somebody changes the mode: which acknowledged transactions must be there. Pure.
+// Which acknowledged transactions must be there, given the mode, its changes and the faults of a round. Pure.
 import { compareTokens, parseToken } from "../../src/control/index.js";
 import { expectRows } from "../integration/cluster/checks.js";
 import type { Acknowledged } from "../integration/cluster/session-writer.js";
+import type { FaultName } from "./plan.js";
 
 /** Nothing was promised, or perhaps nothing: from before quorum mode was given up until a primary said that it is in force. */
 export interface Lapse {
   readonly fromMs: number;
   readonly toMs: number;
+}
+
+/** These leave every host, disk and agent running and connected, and end well within `crash_recovery_timeout`. */
+const healthyHostFaults: ReadonlySet<FaultName> = new Set([
+  "serverDies",
+  "serverFreezes",
+  "streamFreezes",
+  "switchover",
+  "failoverPaused",
+  "modeChanges",
+]);
+
+/** Asynchronous mode loses commits only with a host or its storage, so a round of lesser faults has no lapse. */
+export function lapsesUnder(faults: readonly FaultName[], lapses: readonly Lapse[]): readonly Lapse[] {
+  return faults.every((fault) => healthyHostFaults.has(fault)) ? [] : lapses;
 }
 
 /**

@@ -5,7 +5,9 @@ import { useLabCluster } from "../integration/cluster/scenario.js";
 import { inLab } from "../lab/in-lab.js";
 
 inLab("client drivers", () => {
-  const { scenario, network } = useLabCluster({ failoverTimeoutMs: 3000 });
+  // The clients must move, but a crashed primary would be chosen again for its last commit.
+  const settings = { "pg_replica.crash_recovery_timeout": "0" };
+  const { scenario, network } = useLabCluster({ failoverTimeoutMs: 3000, settings });
   scenario("every client writes again after a switchover, a crash and a silent host loss", async (cluster) => {
     const fleet = new Fleet(cluster, network());
     try {

@@ -5,6 +5,7 @@
  * One action runs at a time. Every proposal is a compare-and-set, so a duplicate or late one is rejected when applied.
  */
 
+import { OutageClock } from "../../control/crash-wait.js";
 import type { LeaderAction, LeaderInput } from "../../control/decisions.js";
 import { reportedProgress } from "../../control/handover.js";
 import {
@@ -54,6 +55,7 @@ interface PhaseMark {
 export class LeaderLoop {
   readonly #options: LeaderLoopOptions;
   readonly #grantor = new LeaseGrantor();
+  readonly #outage = new OutageClock();
   #leading = false;
   #term = 0;
   /** The sequence number of the pending proposal, or 0 if there is none. */
@@ -87,8 +89,9 @@ export class LeaderLoop {
   evaluate(): void {
     const status = this.#options.driver.status();
     this.#follow(status);
-    if (!this.#leading) return;
     const state = this.#options.driver.state;
+    this.#outage.note(state, this.#options.clock.now());
+    if (!this.#leading) return;
     this.#notePhase(state);
     this.#promoteAhead();
     if (this.#acting !== 0) return;
@@ -308,6 +311,7 @@ export class LeaderLoop {
       reports: this.#reports,
       gossip: this.#options.gossip,
       phaseSinceMs: this.#phase.sinceMs,
+      outageSinceMs: this.#outage.sinceMs ?? now,
       firstReportMs: this.#firstReportMs,
       handoverSinceMs: this.#handoverSinceMs,
       openAttempts: this.#openAttempts,

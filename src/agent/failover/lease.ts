@@ -10,6 +10,7 @@
 
 import { describeError } from "../../control/errors.js";
 import { LeaseHolder, leaseTimings, tokensEqual } from "../../control/index.js";
+import { longestLeaseMs } from "../../control/lease.js";
 import type { CommandBody, ControlState, Token } from "../../control/types.js";
 import type { NodeContext, Outbox } from "../context.js";
 import type { LeaseWord, Link } from "../process/supervisor-link.js";
@@ -32,6 +33,8 @@ export class LeaseKeeper {
   #renewing = false;
   #sentAtMs = Number.NEGATIVE_INFINITY;
   #confirmedAtMs: number | null = null;
+  /** When the lease may last have been extended, and by how much. Null once the server's exit has ended it. */
+  #extended: { readonly atMs: number; readonly byMs: number } | null;
   /** The last reported shared-memory lease. `#askedAt` predates the request, so its age is never underestimated. */
   #word: LeaseWord | null = null;
   #askedAt: ClockReadings;
@@ -43,6 +46,8 @@ export class LeaseKeeper {
     this.#options = options;
     this.#problems = new Problems(options.log, options.clock.now);
     this.#askedAt = readClocks(this.#options.clock);
+    // The previous agent may have renewed just before this one started.
+    this.#extended = { atMs: options.clock.now(), byMs: 0 };
   }
 
   get token(): Token | null {
@@ -56,6 +61,17 @@ export class LeaseKeeper {
   remainingMs(): number {
     if (this.#word === null || this.#token === null) return 0;
     return Math.max(0, this.#word.remainingMs - fastestElapsedMs(this.#askedAt, readClocks(this.#options.clock)));
+  }
+
+  /** The latest time at which the shared-memory lease can end, unless it is renewed again. It outlives `forget`. */
+  get endsByMs(): number {
+    if (this.#extended === null) return Number.NEGATIVE_INFINITY;
+    return this.#extended.atMs + Math.max(this.#extended.byMs, longestLeaseMs(this.#options.state())) + 1;
+  }
+
+  /** Call after `forget`, with proof that all backends have exited. */
+  backendsExited(): void {
+    this.#extended = null;
   }
 
   get live(): boolean {
@@ -150,6 +166,7 @@ export class LeaseKeeper {
     const askedAt = readClocks(this.#options.clock);
     const leaseMs = this.#options.leaseMs();
     this.#holder.extends(stampNs, leaseMs);
+    this.#extended = { atMs: this.#confirmedAtMs, byMs: longestLeaseMs(this.#options.state()) };
     this.#options.link
       .renew(token, stampNs, leaseMs)
       .then((word) => {

@@ -26,7 +26,7 @@ const voteAfterCrashMs = 60_000;
 /** Resolves when this agent may exit. */
 export async function handleServerExit(options: ServerExitOptions): Promise<void> {
   const { components, lock, onOnlyVotes } = options;
-  const { clock, postmaster, reconciler, driver, lease, selfId } = components;
+  const { clock, postmaster, reconciler, driver, lease, lastCommit, selfId } = components;
   const endedAtMs = clock.now();
   if (lease.token !== null) await giveBack(options, lease.token);
   // During a rejoin, keep voting until the vote-only agent takes over.
@@ -40,10 +40,13 @@ export async function handleServerExit(options: ServerExitOptions): Promise<void
   // A fault that keeps one standby from starting may affect all of them, and the primary would lose its majority.
   const crashed = postmaster.hasCrashed();
   // If the data directory was removed, free the ports for another node.
-  const isNeeded = () => (crashed || components.isMissed(endedAtMs)) && postmaster.hasDataDirectory();
+  const isNeeded = () =>
+    (crashed || lastCommit.mayBeAwaited || components.isMissed(endedAtMs)) && postmaster.hasDataDirectory();
   if (!reconciler.rejoining && isNeeded()) {
     onOnlyVotes();
-    await stayOn(clock, lock, { isDone: () => !isNeeded(), patienceMs: crashed ? voteAfterCrashMs : voteOnMs });
+    // An election waits for this server only while an agent on its host answers.
+    const patienceMs = Math.max(crashed ? voteAfterCrashMs : voteOnMs, lastCommit.mayBeAwaited ? lastCommit.waitMs : 0);
+    await stayOn(clock, lock, { isDone: () => !isNeeded(), patienceMs });
   }
   // Without a transfer, a failover in progress would stall until the other nodes elect a leader.
   await passLeadership(clock, driver, {
@@ -66,6 +69,8 @@ async function giveBack(options: ServerExitOptions, token: Token): Promise<void>
     log.warning("could not confirm that all backends of the crashed server have exited; the lease must expire first");
     return;
   }
+  components.lease.backendsExited();
+  components.lastCommit.look();
   await components.reconciler.record.renounce(token);
   await components.exitNotice.answered();
   const outcome = await components.submit({ type: "release", token, ...proof });

@@ -13,6 +13,7 @@ import { whyNoPrimary, whyNotCopyable } from "../../postgres/prepare/index.js";
 import { hasCrashed, pollControlFile, readControlFile } from "../../postgres/server/control-file.js";
 import * as postmaster from "../../postgres/server/postmaster.js";
 import type { LocalServer } from "../../postgres/types.js";
+import { lastCommitEnd } from "../../postgres/wal/last-commit.js";
 import { oldestWalLsn } from "../../postgres/wal/wal-files.js";
 import { walVolumeFreeBytes } from "../../postgres/wal/wal-volume.js";
 import { probeWrite } from "../../storage/index.js";
@@ -120,6 +121,11 @@ function localPostmaster({ config, log }: AgentHandle, link: Link): Postmaster {
     walFreeBytes: () => walVolumeFreeBytes(pgdata),
     oldestWalLsn: () => oldestWalLsn(pgdata),
     probeWalWrite: () => probeWrite(join(pgdata, "pg_wal")),
+    async lastCommitEnd(timeline, from) {
+      const control = await pollControlFile(pgdata);
+      if (control === null) throw new Error("pg_control is being written");
+      return lastCommitEnd(pgdata, control, timeline, from);
+    },
   };
 }
 

@@ -1,9 +1,10 @@
 /** Derives the readiness monitor's inputs from what the agent already knows. No I/O. */
 
+import { checkCrashWait } from "../../control/crash-wait.js";
 import { type Finding, warning } from "../../control/findings.js";
 import { maxRoundTripMs } from "../../control/lease.js";
 import { isElectable, isReleased, memberById } from "../../control/membership.js";
-import type { ControlState, ServerState } from "../../control/types.js";
+import type { AgentConfig, ControlState, ServerState } from "../../control/types.js";
 import type { NodeId } from "../../raft/types.js";
 import type { RaftDriver } from "../consensus/raft-driver.js";
 import type { Reconciler } from "../failover/reconciler.js";
@@ -30,6 +31,7 @@ const loginFallback = warning(
 export function readinessInputs(
   {
     selfId,
+    config,
     driver,
     peerStatus,
     reconciler,
@@ -39,6 +41,7 @@ export function readinessInputs(
     poolers,
   }: {
     selfId: NodeId;
+    config: () => AgentConfig;
     driver: RaftDriver;
     peerStatus: GossipTable;
     reconciler: Reconciler;
@@ -56,6 +59,7 @@ export function readinessInputs(
       ...retention.findings,
       ...poolers.findings,
       ...reconciler.tracker.findings,
+      ...checkCrashWait(driver.state, selfId, config().crashRecoveryTimeoutMs),
       ...checkLatency(driver.state, roundTripMs),
       ...(hasPriorityTag ? [] : checkDefaultPriority(driver.state, selfId)),
       ...(reconciler.observation?.usesLogin ? [loginFallback] : []),

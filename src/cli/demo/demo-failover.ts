@@ -1,9 +1,11 @@
 /**
- * `demo --failover`: writes a row that no standby receives and kills the primary. A multi-host client must be able to
- * write again, and the old primary must rejoin without that row. In quorum mode, the row must not have been
- * acknowledged, and every acknowledged row must survive.
+ * `demo --failover`: writes a row that no standby receives and switches off the primary's host. A multi-host client must
+ * be able to write again, and the old primary must rejoin without that row. In quorum mode, the row must not have been
+ * acknowledged, and every acknowledged row must survive. If only the server crashes, such a row must survive in
+ * asynchronous mode too.
  */
 import type pg from "pg";
+import { tokensEqual } from "../../control/token.js";
 import type { HistoryEntry } from "../../control/types.js";
 import { toClientConfig } from "../../postgres/client/conninfo.js";
 import { type Acknowledgement, ClusterWriter, prepareTable, withClient } from "./cluster-writer.js";
@@ -32,7 +34,49 @@ export async function runFailoverRounds(
   onRound: (result: FailoverResult) => void,
   { quorum }: { readonly quorum: boolean } = { quorum: false },
 ): Promise<void> {
+  await withWriter(cluster, async (writer) => {
+    for (let round = 1; round <= rounds; round++) onRound(await failoverRound(cluster, writer, round, quorum));
+  });
+}
+
+/**
+ * Kills the primary's postmaster just after a commit that no standby has. For asynchronous mode only.
+ * @throws Error if an acknowledged row is lost
+ */
+export function runCrashRound(cluster: DemoCluster): Promise<FailoverResult> {
+  return withWriter(cluster, async (writer) => {
+    const old = await cluster.waitForPrimary(cluster.nodes.map((node) => node.name));
+    await waitForWriter(cluster, writer, performance.now());
+    const keptId = 0;
+    await writeUnreplicated(cluster, old, keptId);
+    const faultWallMs = Date.now();
+    const faultMs = performance.now();
+    const { token } = await old.view();
+    const pid = old.killPostmaster();
+    const isNew = async () => {
+      const view = await old.view();
+      return (view.self.writable && !tokensEqual(view.token, token)) || `the primary is ${view.primary}`;
+    };
+    await cluster.waitFor(`${old.name} to recover and become the primary again`, isNew, deadlineMs);
+    const first = await waitForWriter(cluster, writer, performance.now());
+    await cluster.waitForHealthy(deadlineMs);
+    const kept = await expectAcknowledged(old, cluster, writer, [keptId]);
+    return {
+      from: old.name,
+      to: first.server,
+      checks: [`${old.name} had a row that no standby had, so the cluster waited for its recovery`, kept],
+      steps: [
+        { what: "fault", afterMs: 0, detail: `SIGKILL of ${old.name}'s postmaster (pid ${pid})` },
+        ...historySteps((await old.view()).history, faultWallMs),
+        { what: "first write", afterMs: first.ackedMs - faultMs, detail: `acknowledged by ${first.server}` },
+      ],
+    };
+  });
+}
+
+async function withWriter<T>(cluster: DemoCluster, work: (writer: ClusterWriter) => Promise<T>): Promise<T> {
   const primary = await cluster.waitForPrimary(cluster.nodes.map((node) => node.name));
+  await withClient(serverConfig(cluster, primary), (client) => client.query(`DROP TABLE IF EXISTS ${table}`));
   await prepareTable(serverConfig(cluster, primary), table);
   const writer = new ClusterWriter({
     table,
@@ -40,7 +84,7 @@ export async function runFailoverRounds(
   });
   writer.start();
   try {
-    for (let round = 1; round <= rounds; round++) onRound(await failoverRound(cluster, writer, round, quorum));
+    return await work(writer);
   } finally {
     await writer.stop();
   }
@@ -66,12 +110,13 @@ async function failoverRound(
   if (waiting === null) await writeUnreplicated(cluster, old, lostId);
   const faultMs = performance.now();
   const faultWallMs = Date.now();
-  const pid = old.killPostmaster();
+  await old.killHost();
   const checks: string[] = [];
 
   const first = await waitForWriter(cluster, writer, faultMs, old.name);
   checks.push(`the multi-host client is writing again, on ${first.server}`);
   const fresh = cluster.node(first.server);
+  old.startHost();
   await cluster.waitForHealthy(deadlineMs);
   const healthyMs = performance.now();
   checks.push("all three nodes are healthy: one primary, two streaming, three voters");
@@ -94,7 +139,7 @@ async function failoverRound(
     to: fresh.name,
     checks,
     steps: [
-      { what: "fault", afterMs: 0, detail: `SIGKILL of ${old.name}'s postmaster (pid ${pid})` },
+      { what: "fault", afterMs: 0, detail: `SIGKILL of every process of ${old.name}, as in a power failure` },
       ...historySteps((await fresh.view()).history, faultWallMs),
       { what: "first write", afterMs: first.ackedMs - faultMs, detail: `acknowledged by ${first.server}` },
       {
@@ -192,8 +237,13 @@ async function beginUnreplicated(
   });
 }
 
-async function expectAcknowledged(node: DemoNode, cluster: DemoCluster, writer: ClusterWriter): Promise<string> {
-  const told = writer.acknowledged.map(({ id }) => id);
+async function expectAcknowledged(
+  node: DemoNode,
+  cluster: DemoCluster,
+  writer: ClusterWriter,
+  more: readonly number[] = [],
+): Promise<string> {
+  const told = [...more, ...writer.acknowledged.map(({ id }) => id)];
   const { rows } = await withClient(serverConfig(cluster, node), (client) =>
     client.query<{ id: string }>(`SELECT id FROM ${table}`),
   );
@@ -232,7 +282,7 @@ export function describeRound(result: FailoverResult): string {
     (step) => `  ${step.what.padEnd(width)}  ${step.afterMs.toFixed(0).padStart(6)} ms  ${step.detail}`,
   );
   return [
-    `failover from ${result.from} to ${result.to}`,
+    result.from === result.to ? `crash of ${result.from}` : `failover from ${result.from} to ${result.to}`,
     ...steps,
     ...result.checks.map((check) => `  ok: ${check}`),
   ].join("\n");

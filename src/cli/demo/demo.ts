@@ -8,7 +8,7 @@ import { describeError } from "../../control/errors.js";
 import { showCluster } from "../output/cluster-output.js";
 import type { Terminal } from "../output/terminal.js";
 import { createDemoCluster, type DemoCluster } from "./demo-cluster.js";
-import { describeRound, runFailoverRounds } from "./demo-failover.js";
+import { describeRound, runCrashRound, runFailoverRounds } from "./demo-failover.js";
 
 export interface DemoFlags {
   readonly directory?: string;
@@ -54,6 +54,7 @@ export async function runDemo(flags: DemoFlags, terminal: Terminal): Promise<voi
 /** The second round kills the node that the first one promoted. */
 async function showFailovers(cluster: DemoCluster, terminal: Terminal, quorum: boolean): Promise<void> {
   terminal.print(await describe(cluster, terminal));
+  if (!quorum) terminal.print(`\n${describeRound(await runCrashRound(cluster))}`);
   await runFailoverRounds(cluster, 2, (result) => terminal.print(`\n${describeRound(result)}`), { quorum });
   terminal.print(`\n${await describe(cluster, terminal)}`);
   terminal.print("\nAll checks passed in both failovers.");

@@ -12,7 +12,7 @@ export function addToolCommands(program: Command, terminal: Terminal): void {
     .description("run a three-node cluster on this machine until Ctrl-C")
     .option("--directory <directory>", "empty or new directory for the cluster (default: a temporary directory)")
     .option("--bindir <directory>", "directory of the PostgreSQL executables")
-    .option("--failover", "kill the primary twice, verify the guarantees, print a timeline and exit")
+    .option("--failover", "kill the primary repeatedly, verify the guarantees, print a timeline and exit")
     .option("--quorum", "use quorum mode, which loses no acknowledged commit")
     .action(async (flags: DemoFlags) => (await import("../demo/demo.js")).runDemo(flags, terminal));
   withDataDirectory(program.command("report"))

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { leaveBehind } from "../../integration/cluster/behind.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../integration/cluster/checks.js";
+import { crashWhenReplicated } from "../../integration/cluster/crash.js";
 import { useCluster, watchLog } from "../../integration/cluster/scenario.js";
 import { configureAll } from "../../integration/cluster/settings.js";
 
@@ -84,7 +85,7 @@ underLoad(
       assert.doesNotMatch(await log(), /rewinding from/, "a standby has only what was sent to it");
     // A standby that streams has not asked it: whoever waits for its answer can not be promoted.
     await writeFile(gone, "");
-    cluster.node(after.primary).killPostmaster();
+    await crashWhenReplicated(cluster, after.primary);
     const last = await standing(
       cluster,
       cluster.nodes.filter(({ name }) => name !== after.primary).map(({ name }) => name),

@@ -6,6 +6,7 @@ import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { leaveBehind } from "../../integration/cluster/behind.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../integration/cluster/checks.js";
 import { pgReplica } from "../../integration/cluster/commands.js";
+import { crashWhenReplicated } from "../../integration/cluster/crash.js";
 import { freezeReceivers } from "../../integration/cluster/freeze.js";
 import { useCluster } from "../../integration/cluster/scenario.js";
 import { configure, tag } from "../../integration/cluster/settings.js";
@@ -46,7 +47,7 @@ scenario(
 
     await tag(cluster, primary, "nofailover=true, failover_priority=900", { nofailover: true });
     await assert.rejects(ask(cluster, low, `SELECT pg_replica.failover('${primary}')`), /may not become primary/);
-    cluster.node(high).killPostmaster();
+    await crashWhenReplicated(cluster, high);
     await cluster.waitForPrimary([low, primary].filter((name) => name !== high));
     assert.equal((await standing(cluster, [low, primary])).primary, low);
     await cluster.waitForHealthy();

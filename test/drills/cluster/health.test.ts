@@ -8,7 +8,10 @@ import { freeze, freezeBackends } from "../../integration/cluster/freeze.js";
 import type { Load } from "../../integration/cluster/load.js";
 import { useCluster, watchLog } from "../../integration/cluster/scenario.js";
 
-const { underLoad } = useCluster({ settings: { "pg_replica.unresponsive_timeout": "1500" } });
+// A server that was frozen with a commit that it had not sent would otherwise be restarted and chosen again.
+const { underLoad } = useCluster({
+  settings: { "pg_replica.unresponsive_timeout": "1500", "pg_replica.crash_recovery_timeout": "0" },
+});
 
 /** It is fenced and replaced while it is frozen, and rejoins when it goes on. */
 async function expectReplaced(

@@ -48,8 +48,9 @@ underLoad("a node in maintenance is restarted, passed over in a failover, and pu
   );
   await cluster.waitForHealthy();
 
-  cluster.node(before.primary).killPostmaster();
+  await cluster.node(before.primary).killHost();
   await cluster.waitForPrimary([other]);
+  cluster.node(before.primary).startHost();
   await cluster.waitForHealthy();
   const after = await standing(cluster);
   expectOnePromotion(before, after);

@@ -108,6 +108,6 @@ underLoad("its password is replaced, and then the role itself, while clients wri
     async () => (await standing(cluster)).token !== start.token || "none yet",
     60_000,
   );
-  await settle(load, "unreplicated");
+  await settle(load, "none");
   await expectRole(cluster, next);
 });

@@ -8,6 +8,7 @@ import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { freePorts } from "../../../src/cli/demo/free-ports.js";
 import { ask, names, standing } from "../../integration/cluster/checks.js";
 import { command, pgReplica } from "../../integration/cluster/commands.js";
+import { crashWhenReplicated } from "../../integration/cluster/crash.js";
 import { startHaproxy } from "../../integration/cluster/haproxy.js";
 import { startPgbouncer } from "../../integration/cluster/pgbouncer.js";
 import { useCluster } from "../../integration/cluster/scenario.js";
@@ -114,7 +115,7 @@ scenario("HAProxy leads to the primary and the standbys, and over to the next pr
     for (const port of [read, printedRead]) await expectLeads(port, reads(before.primary));
     await ask(cluster, before.primary, "CREATE TABLE routed (id int PRIMARY KEY)");
 
-    cluster.node(before.primary).killPostmaster();
+    await crashWhenReplicated(cluster, before.primary);
     const next = await cluster.waitForPrimary(standbys(before.primary));
     for (const [id, port] of [printedWrite, write].entries()) {
       await expectLeads(port, [`${next.name} writes`]);
@@ -150,7 +151,7 @@ scenario("pgbouncer behind HAProxy goes on with the next primary without being t
   try {
     await ask(cluster, primary, "CREATE TABLE pooled (id int)");
     await expectWrites(primary, 1);
-    cluster.node(primary).killPostmaster();
+    await crashWhenReplicated(cluster, primary);
     const next = await cluster.waitForPrimary(names(cluster).filter((name) => name !== primary));
     await expectWrites(next.name, 2);
     // A switchover leaves its sessions to a server that has become a standby.
@@ -205,7 +206,7 @@ esac
   assert.equal(switched.code, 0, switched.err);
   await expectHolder(next);
   await cluster.waitForHealthy();
-  cluster.node(next).killPostmaster();
+  await crashWhenReplicated(cluster, next);
   const last = await cluster.waitForPrimary(names(cluster).filter((name) => name !== next));
   await expectHolder(last.name);
   await cluster.waitForHealthy();

@@ -11,25 +11,10 @@ import { configure } from "./settings.js";
 
 const { scenario, underLoad } = useCluster();
 
-underLoad("a killed primary is replaced, and rewound without its unreplicated rows", async (cluster, load) => {
+underLoad("a primary whose host dies is replaced, and rewound without its unreplicated rows", async (cluster, load) => {
   const primaries: string[] = [];
   await runFailoverRounds(cluster, 1, ({ from, to }) => primaries.push(`${from} to ${to}`));
   assert.equal(primaries.length, 1);
-  await settle(load, "unreplicated");
-});
-
-underLoad("a primary of which a backend is killed gives its lease back, too", async (cluster, load) => {
-  const before = await standing(cluster);
-  const client = new pg.Client(serverConfig(cluster, cluster.node(before.primary)));
-  client.on("error", () => {});
-  await client.connect();
-  const { rows } = await client.query<{ pid: number }>("SELECT pg_backend_pid() AS pid");
-  signal(rows[0]?.pid as number, "SIGKILL");
-  await load.waitForClient(performance.now(), before.primary);
-  const after = await standing(cluster);
-  expectOnePromotion(before, after);
-  const events = `SELECT kind FROM pg_replica.history() WHERE kind = 'release' AND token = '${before.token}'`;
-  assert.deepEqual(await ask(cluster, after.primary, events), [{ kind: "release" }], "nobody had to wait it out");
   await settle(load, "unreplicated");
 });
 
@@ -135,6 +120,8 @@ underLoad(
   async (cluster, load) => {
     const before = await standing(cluster);
     const standbys = names(cluster).filter((name) => name !== before.primary);
+    // Otherwise the old primary is chosen again whenever its last commit has not been sent.
+    await configure(cluster, [before.primary], { "pg_replica.crash_recovery_timeout": "0" });
     const trap = await trapPromotion(cluster, standbys, "waits");
     let log = async () => "";
     try {

@@ -11,6 +11,7 @@ import { Pgbench } from "../../clients/pgbench.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { ask, names, standing } from "./checks.js";
 import { pgReplica } from "./commands.js";
+import { crashWhenReplicated } from "./crash.js";
 import { freeze } from "./freeze.js";
 import { useCluster } from "./scenario.js";
 import { configure } from "./settings.js";
@@ -114,7 +115,7 @@ scenario("pgbench gets no error through a canceled switchover, a forced one and 
 scenario("an idle client keeps its connection through a crash", async (cluster) => {
   const { primary } = await roles(cluster);
   const idle = await session(pooler.config, "SELECT");
-  cluster.node(primary).killPostmaster();
+  await crashWhenReplicated(cluster, primary);
   await cluster.waitForPrimary(names(cluster).filter((name) => name !== primary));
   await pooler.ensureRunning();
   assert.equal((await idle.query("INSERT INTO drained VALUES (3)")).rowCount, 1);

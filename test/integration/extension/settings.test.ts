@@ -44,6 +44,7 @@ describe("settings", () => {
     ["connection_wait", "2min"],
     ["pre_promote_timeout", "0"],
     ["unresponsive_timeout", "10ms"],
+    ["crash_recovery_timeout", "-1"],
     ["log_level", "loud"],
     ["no_such_setting", "1"],
   ] as const) {
@@ -98,6 +99,7 @@ describe("settings", () => {
         "clone_command",
         "clone_from",
         "connection_wait",
+        "crash_recovery_timeout",
         "drain_timeout",
         "enabled",
         "failover_timeout_ms",

@@ -65,6 +65,7 @@ describe("supervisor: the conversation on fd 3", () => {
       preSwitchover: "",
       drainTimeoutMs: -1,
       unresponsiveTimeoutMs: 15_000,
+      crashRecoveryTimeoutMs: 30_000,
     });
     const { bindir, versionNum, systemIdentifier, workers, ...rest } = facts as Record<string, unknown>;
     assert.deepEqual(Object.keys(workers as object), ["control", "sql"]);

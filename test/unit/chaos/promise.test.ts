@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { expectKept, type Lapse, lossAllowed } from "../../chaos/promise.js";
+import { expectKept, type Lapse, lapsesUnder, lossAllowed } from "../../chaos/promise.js";
 import type { Acknowledged } from "../../integration/cluster/session-writer.js";
 
 let ids = 0;
@@ -54,4 +54,10 @@ test("a lost row is found where the promise was in force, and only the end of th
   check(first.slice(-2), firstOnly)();
   assert.throws(check(second.slice(-2), firstOnly), /2 are gone/);
   assert.throws(check(first.slice(2, 4), firstOnly), /later ones are there/);
+});
+
+test("in asynchronous mode nothing may be gone after a round that left every host healthy", () => {
+  const always = [{ fromMs: 0, toMs: Number.POSITIVE_INFINITY }];
+  assert.deepEqual(atRisk(...lapsesUnder(["serverDies", "streamFreezes"], always)), []);
+  assert.deepEqual(atRisk(...lapsesUnder(["serverDies", "hostDies"], always)), ["1.5", "2.9"]);
 });

@@ -159,6 +159,7 @@ export function leaderInput(state: ControlState, change: LeaderChange = {}): Lea
     reports: new Map(),
     gossip: new Map(),
     phaseSinceMs: 99_950,
+    outageSinceMs: 99_950,
     handoverSinceMs: null,
     firstReportMs: null,
     openAttempts: 0,

@@ -26,10 +26,10 @@ function source(path: string): string {
   return readFileSync(file, "utf8");
 }
 
-test("every rule from F1 to F33 has its row, once, in order", () => {
+test("every rule from F1 to F34 has its row, once, in order", () => {
   assert.deepEqual(
     rows.map(({ rule }) => rule),
-    Array.from({ length: 33 }, (_, i) => i + 1),
+    Array.from({ length: 34 }, (_, i) => i + 1),
   );
 });
 

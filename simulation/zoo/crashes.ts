@@ -1,0 +1,38 @@
+/** Bugs that lose the commits of a primary whose host is healthy. */
+import { bug, leaseMs, type Mutant } from "./mutant.js";
+import { failovers, never } from "./scenarios.js";
+
+const crashing = { ...failovers, profile: "crashes", crashRecoveryTimeoutMs: 10 * leaseMs, shipMeanMs: leaseMs / 5 };
+
+export const crashes: readonly Mutant[] = [
+  bug(
+    "crashed-primary-not-awaited",
+    "I45",
+    "A standby is chosen at once, although the crashed primary has commits that it lacks.",
+    "src/control/election.js",
+    { "if (crash.waits)": "if (false)" },
+    crashing,
+  ),
+  bug(
+    "unknown-last-commit-counts-as-replicated",
+    "I45",
+    "The election waits only if the old primary has already said where its commits end.",
+    "src/control/crash-wait.js",
+    { "end !== null && hasReached(": "end === null || hasReached(" },
+    { ...crashing, orphansLinger: 1 },
+  ),
+  bug(
+    "last-commit-read-under-lease",
+    "I45",
+    "The primary reads where its commits end while it can still acknowledge more.",
+    "src/agent/failover/last-commit.js",
+    { "now >= lease.endsByMs && ": "" },
+    {
+      ...crashing,
+      shipMeanMs: leaseMs / 20,
+      processCrashEveryMs: never,
+      orphansLinger: 1,
+      postmasterCrashEveryMs: leaseMs,
+    },
+  ),
+];
