@@ -130,6 +130,35 @@ read_stop(Jsonb *object, AgentMessage *message)
 }
 
 static bool
+read_successors(Jsonb *object, AgentMessage *message)
+{
+	PgReplicaSuccessors *successors = &message->successors;
+	JsonbValue *members = field(object, "members", jbvBinary);
+	int64		for_consumers;
+	int64		for_publishers;
+
+	message->type = AGENT_SUCCESSORS;
+	if (members == NULL || !JsonContainerIsArray(members->val.binary.data))
+		return false;
+	successors->count = JsonContainerSize(members->val.binary.data);
+	if (successors->count > MAX_SUCCESSORS ||
+		!number_field(object, "forConsumers", &for_consumers) || for_consumers > successors->count ||
+		!number_field(object, "forPublishers", &for_publishers) || for_publishers > successors->count)
+		return false;
+	successors->for_consumers = (int) for_consumers;
+	successors->for_publishers = (int) for_publishers;
+	for (int i = 0; i < successors->count; i++)
+	{
+		JsonbValue *member = getIthJsonbValueFromContainer(members->val.binary.data, i);
+
+		if (member->type != jbvNumeric)
+			return false;
+		successors->members[i] = DatumGetInt64(DirectFunctionCall1(numeric_int8, NumericGetDatum(member->val.numeric)));
+	}
+	return true;
+}
+
+static bool
 read_message(Jsonb *object, AgentMessage *message)
 {
 	char	   *type;
@@ -156,6 +185,8 @@ read_message(Jsonb *object, AgentMessage *message)
 		message->type = AGENT_REPLAY;
 	else if (strcmp(type, "status") == 0)
 		message->type = AGENT_STATUS;
+	else if (strcmp(type, "successors") == 0)
+		return read_successors(object, message);
 	else if (!token_field(object, &message->token))
 		return false;
 	else if (strcmp(type, "token") == 0)
@@ -329,6 +360,7 @@ agent_message_config(const char *marker_key)
 					   pg_replica_maximum_lag_kb < 0 ? -1 : (int64) pg_replica_maximum_lag_kb * 1024);
 	json_append_number(&json, "walSpaceReserve", (int64) pg_replica_wal_space_reserve_mb * 1024 * 1024);
 	json_append_number(&json, "connectionWaitMs", pg_replica_connection_wait_ms);
+	json_append_flag(&json, "takesSuccessors", true);
 	json_append_text(&json, "onRoleChange", pg_replica_on_role_change);
 	json_append_text(&json, "preSwitchover", pg_replica_pre_switchover);
 	json_append_number(&json, "drainTimeoutMs", pg_replica_drain_timeout_ms);
@@ -379,6 +411,18 @@ agent_message_status(int64 id)
 
 	appendStringInfo(json, "{\"type\":\"status\",\"id\":" INT64_FORMAT ",\"status\":", id);
 	pg_replica_append_status(json);
+	appendStringInfoChar(json, '}');
+	return json->data;
+}
+
+char *
+agent_message_streams(int64 id)
+{
+	StringInfo	json = makeStringInfo();
+
+	appendStringInfo(json, "{\"type\":\"streams\",\"id\":" INT64_FORMAT, id);
+	json_append_flag(json, "isUsed", pg_replica_has_logical_streams());
+	pg_replica_append_refusals(json);
 	appendStringInfoChar(json, '}');
 	return json->data;
 }

@@ -23,7 +23,6 @@
  */
 #include "pg_replica.h"
 
-#include <signal.h>
 #include <sys/socket.h>
 
 #include "access/relation.h"
@@ -38,7 +37,6 @@
 #include "nodes/parsenodes.h"
 #include "parser/parsetree.h"
 #include "postmaster/autovacuum.h"
-#include "replication/logicallauncher.h"
 #include "replication/logicalworker.h"
 #include "replication/walsender.h"
 #include "storage/latch.h"
@@ -80,6 +78,8 @@ typedef struct TransactionFacts
 } TransactionFacts;
 
 static TransactionFacts transaction = {0};
+
+static void check_commit(const char *what);
 
 /* The key alone is not enough: both setting it and using it require a superuser. Other sessions have no key to read. */
 bool
@@ -155,6 +155,17 @@ refuse(FenceState state, const char *what)
 			 errhint("The node needs a repair; see pg_replica explain. A superuser can run COMMIT PREPARED, ROLLBACK PREPARED, "
 					 "and VACUUM without FULL or ANALYZE.") :
 			 errhint("Connect to the current primary; SELECT pg_replica.status() names it.")));
+}
+
+/*
+ * postgres_fdw commits on the other server in a callback that is newer than ours, and so runs before it. A refusal would then
+ * roll back only half of the transaction. This callback is registered later still, in the few sessions that need it.
+ */
+static void
+check_before_remote_commit(XactEvent event, void *arg)
+{
+	if (event == XACT_EVENT_PRE_COMMIT)
+		check_commit("COMMIT");
 }
 
 /* ---- statements ---- */
@@ -258,6 +269,23 @@ check_change(const QueryDesc *query, FenceState state)
 	transaction.changes_rows = persistence == RELPERSISTENCE_PERMANENT;
 }
 
+/* Call this after the executor has started, which is when a wrapper connects and registers its callback. */
+static void
+watch_foreign_targets(const PlannedStmt *statement)
+{
+	static bool is_registered = false;
+	ListCell   *cell;
+
+	foreach(cell, statement->resultRelations)
+	{
+		if (!is_registered && rt_fetch(lfirst_int(cell), statement->rtable)->relkind == RELKIND_FOREIGN_TABLE)
+		{
+			RegisterXactCallback(check_before_remote_commit, &is_registered);
+			is_registered = true;
+		}
+	}
+}
+
 static void
 executor_start(QueryDesc *query, int eflags)
 {
@@ -273,6 +301,8 @@ executor_start(QueryDesc *query, int eflags)
 		previous_executor_start(query, eflags);
 	else
 		standard_ExecutorStart(query, eflags);
+	if (!(eflags & EXEC_FLAG_EXPLAIN_ONLY))
+		watch_foreign_targets(query->plannedstmt);
 }
 
 bool
@@ -386,6 +416,12 @@ check_utility(const Node *statement)
 		refuse(state, CreateCommandName((Node *) statement));
 	else if (!IsA(statement, TransactionStmt))
 		become_read_only();
+	else if (((const TransactionStmt *) statement)->kind == TRANS_STMT_COMMIT)
+	{
+		/* This also covers the remote writes that no plan shows, such as COPY and rows routed to a foreign partition. */
+		UnregisterXactCallback(check_before_remote_commit, NULL);
+		RegisterXactCallback(check_before_remote_commit, NULL);
+	}
 	if (!transaction.beyond_temporary && goes_beyond_temporary(statement))
 		transaction.beyond_temporary = true;
 }
@@ -419,35 +455,12 @@ process_utility(UTILITY_PARAMETERS)
 /* ---- commit ---- */
 
 /*
- * A parallel apply worker's leader confirms a prepared transaction to the publisher as soon as the worker reports it
- * done, without checking the flush position. This signal reaches the leader before that report.
- */
-static void
-end_leader_of_subscription(void)
-{
-#if PG_VERSION_NUM >= 160000
-	pid_t		leader = GetLeaderApplyWorkerPid(MyProcPid);
-
-	if (leader != InvalidPid)
-		(void) kill(leader, SIGTERM);
-#endif
-}
-
-/*
  * Makes the client see a closed connection instead of success. The commit record is already written, so nothing here
  * may throw. The backend exits at its next interrupt check, before flushing any output.
- *
- * A logical apply worker has no connection to close and may send feedback before that check. It confirms a commit once
- * local WAL is flushed to the commit's end, so that end is set to an unreachable position.
  */
 void
 pg_replica_suppress_acknowledgement(const char *reason)
 {
-	if (IsLogicalWorker())
-	{
-		XactLastCommitEnd = PG_UINT64_MAX;
-		end_leader_of_subscription();
-	}
 	whereToSendOutput = DestNone;
 	if (MyProcPort != NULL && MyProcPort->sock != PGINVALID_SOCKET)
 		(void) shutdown(MyProcPort->sock, SHUT_RDWR);
@@ -567,7 +580,11 @@ transaction_callback(XactEvent event, void *arg)
 	if (am_walsender)
 		pg_replica_check_member_name(event);
 	if (MyProcPort == NULL && event == XACT_EVENT_PRE_COMMIT)
+	{
 		pg_replica_worker_await_open();
+		if (IsLogicalWorker())
+			pg_replica_hold_feedback();
+	}
 	pg_replica_sync_wait_event(event);
 	fence_event(event);
 }

@@ -74,6 +74,8 @@ request_shared_memory(void)
 	RequestAddinShmemSpace(MAXALIGN(sizeof(PgReplicaShared)));
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_sync_list_size()));
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_arrivals_size()));
+	RequestAddinShmemSpace(MAXALIGN(pg_replica_successors_size()));
+	RequestAddinShmemSpace(MAXALIGN(pg_replica_refusals_size()));
 }
 
 /*
@@ -115,6 +117,8 @@ create_shared_memory(void)
 	}
 	pg_replica_sync_list_attach();
 	pg_replica_arrivals_attach();
+	pg_replica_successors_attach();
+	pg_replica_refusals_attach();
 	LWLockRelease(AddinShmemInitLock);
 }
 

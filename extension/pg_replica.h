@@ -26,7 +26,10 @@
  * cluster_config.c	checking proposed parameters, and hiding sensitive ones in the log
  * slot_copies.c	reads and writes replication slots for the agent
  * catalog_horizon.c	makes a standby's sessions respect the catalog horizon of copied slots
- * stream_wait.c	logical WAL senders wait for the standbys
+ * successors.c		how much WAL would survive a failover
+ * stream_wait.c	consumers of logical slots wait for the standbys
+ * resume_check.c	refuses a consumer whose position a failover discarded
+ * feedback.c		subscriptions confirm only what the standbys have
  * json_writer.c	JSON output
  * log_throttle.c	limits repeated lines of a standby without an upstream to one per 10 s
  * socket_call.c	SQL function -> agent over its local socket
@@ -400,6 +403,36 @@ extern void pg_replica_end_old_readers(List *arguments, StringInfo result);
 extern XLogRecPtr pg_replica_replicated_lsn(void);
 extern void pg_replica_install_stream_wait(void);
 
+/* ---- logical replication (successors.c, stream_wait.c, resume_check.c, feedback.c) ---- */
+
+/* maxSuccessors and Successors in src/control/successors.ts */
+#define MAX_SUCCESSORS 32
+
+typedef struct PgReplicaSuccessors
+{
+	int			count;
+	uint64		members[MAX_SUCCESSORS];
+	int			for_consumers;	/* neither exceeds count */
+	int			for_publishers;
+} PgReplicaSuccessors;
+
+extern Size pg_replica_successors_size(void);
+extern void pg_replica_successors_attach(void);
+extern void pg_replica_set_successors(const PgReplicaSuccessors *successors);
+extern bool pg_replica_has_logical_streams(void);
+extern bool pg_replica_lease_is_open(void);
+extern XLogRecPtr pg_replica_flushed_lsn(void);
+extern XLogRecPtr pg_replica_confirmable_lsn(void);
+extern bool pg_replica_await_replicated(XLogRecPtr lsn);
+extern void pg_replica_end_fenced_stream(void);
+extern Size pg_replica_refusals_size(void);
+extern void pg_replica_refusals_attach(void);
+extern void pg_replica_append_refusals(StringInfo json);
+extern XLogRecPtr pg_replica_requested_lsn(void);
+extern bool pg_replica_check_resume(XLogRecPtr requested);
+extern XLogRecPtr pg_replica_log_consumer(void);
+extern void pg_replica_hold_feedback(void);
+
 /* ---- JSON output (json_writer.c) ---- */
 
 extern void json_begin_field(StringInfo json, const char *name);
@@ -451,6 +484,7 @@ typedef enum AgentMessageType
 	AGENT_HOLD,
 	AGENT_ADMIT,
 	AGENT_REPAIR,
+	AGENT_SUCCESSORS,
 	AGENT_STOP
 } AgentMessageType;
 
@@ -464,6 +498,7 @@ typedef struct AgentMessage
 	int			level;			/* log messages only: an elevel below ERROR */
 	char	   *text;			/* log messages only */
 	bool		immediate;		/* of a stop */
+	PgReplicaSuccessors successors;
 } AgentMessage;
 
 /* Returns false for an invalid line. Allocates in the current context; never throws. */
@@ -476,6 +511,7 @@ extern char *agent_message_stamp(int64 id, uint64 stamp_ns);
 extern char *agent_message_lease(int64 id, PgReplicaLease lease);
 extern char *agent_message_replay(int64 id, uint64 lsn, uint32 timeline, bool at_end);
 extern char *agent_message_status(int64 id);
+extern char *agent_message_streams(int64 id);
 extern char *agent_message_shutdown(void);
 extern char *agent_message_released(PgReplicaToken token, int backends, bool gone);
 

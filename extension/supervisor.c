@@ -291,6 +291,10 @@ obey(Supervisor *supervisor, const AgentMessage *message, const PgReplicaTimes *
 		case AGENT_STATUS:
 			agent_process_send(&supervisor->agent, agent_message_status(message->id));
 			return;
+		case AGENT_SUCCESSORS:
+			pg_replica_set_successors(&message->successors);
+			agent_process_send(&supervisor->agent, agent_message_streams(message->id));
+			return;
 		case AGENT_STOP:
 			stop_server(message->immediate);
 			return;

@@ -16,10 +16,10 @@
  *
  * In PostgreSQL 13 to 18, RecordTransactionCommit() and EndPrepare() wait before the XACT_EVENT_COMMIT and
  * XACT_EVENT_PREPARE callbacks run. A prepared transaction is finished under its own XID, which no callback sees, so it
- * is handled around the utility statement or, in an apply worker, at the enclosing commit.
+ * is handled around the utility statement.
  *
- * None of this applies in asynchronous mode, to autovacuum, which has no client, or to the agent's sessions, which must
- * work while a standby is missing.
+ * None of this applies in asynchronous mode, to autovacuum, which has no client, to subscription workers, whose
+ * confirmations wait instead (feedback.c), or to the agent's sessions, which must work while a standby is missing.
  */
 #include "pg_replica.h"
 
@@ -50,12 +50,6 @@
 #define is_autovacuum_worker() AmAutoVacuumWorkerProcess()
 #else
 #define is_autovacuum_worker() IsAutoVacuumWorkerProcess()
-#endif
-
-#if PG_VERSION_NUM >= 150000
-#define flushed_lsn() GetFlushRecPtr(NULL)
-#else
-#define flushed_lsn() GetFlushRecPtr()
 #endif
 
 /* How long to wait for a list that this backend has read to take effect. */
@@ -130,7 +124,7 @@ promise_has_ended(void)
 static bool
 answers_somebody(void)
 {
-	return !is_autovacuum_worker() && !pg_replica_is_marker_session();
+	return !is_autovacuum_worker() && !IsLogicalWorker() && !pg_replica_is_marker_session();
 }
 
 static bool
@@ -355,7 +349,7 @@ finish(XLogRecPtr lsn, bool statement_is_done)
 static XLogRecPtr
 end_of_finished(void)
 {
-	XLogRecPtr	flushed = flushed_lsn();
+	XLogRecPtr	flushed = pg_replica_flushed_lsn();
 
 	return XactLastRecEnd != 0 ? Min(XactLastRecEnd, flushed) : flushed;
 }
@@ -370,26 +364,6 @@ finish_prepared(bool statement_is_done)
 }
 
 /*
- * An apply worker finishes prepared transactions without a statement and with synchronous_commit = off, so it has not
- * waited for them. Wait at the enclosing commit, which has written WAL without an XID and precedes the feedback to the
- * publisher.
- *
- * A worker's first feedback reports the progress of earlier workers, one of which may have been terminated while
- * waiting. Its first commit, made before it connects, therefore waits for all existing WAL.
- */
-static void
-confirm_work_of_subscription(void)
-{
-	static bool has_begun = false;
-
-	if ((has_begun && XactLastRecEnd == 0) || !concerns_this_session())
-		return;
-	begin();
-	finish_prepared(false);
-	has_begun = true;
-}
-
-/*
  * Handles DML that changed no row, such as INSERT .. ON CONFLICT DO NOTHING. The client may be retrying an unconfirmed
  * commit, so the row that it found must survive a failover too. Waiting for the flush position is enough, because
  * everything visible has been flushed.
@@ -398,7 +372,7 @@ static void
 confirm_what_was_found(void)
 {
 	HOLD_INTERRUPTS();
-	finish(flushed_lsn(), false);
+	finish(pg_replica_flushed_lsn(), false);
 	RESUME_INTERRUPTS();
 }
 
@@ -412,9 +386,7 @@ pg_replica_sync_wait_event(XactEvent event)
 			must_be_confirmed = may_be_promised = false;
 			if (!TransactionIdIsValid(GetTopTransactionIdIfAny()))
 			{
-				if (IsLogicalWorker())
-					confirm_work_of_subscription();
-				else if (pg_replica_changes_rows() && !proc_exit_inprogress && !RecoveryInProgress() && concerns_this_session())
+				if (pg_replica_changes_rows() && !proc_exit_inprogress && !RecoveryInProgress() && concerns_this_session())
 				{
 					begin();
 					confirm_what_was_found();
@@ -451,7 +423,7 @@ pg_replica_sync_wait_event(XactEvent event)
 			return;
 
 		case XACT_EVENT_PREPARE:
-			finish(flushed_lsn(), ActivePortal == NULL);
+			finish(pg_replica_flushed_lsn(), ActivePortal == NULL);
 			return;
 
 		case XACT_EVENT_ABORT:

@@ -3,8 +3,7 @@
  *		Makes background workers wait until the primary is open.
  *
  * PostgreSQL starts BgWorkerStart_RecoveryFinished workers when recovery ends, and they assume that they can write. The fence
- * opens later, so their first write would fail, and some of them are never restarted. Subscription workers have another
- * reason to wait: they begin by confirming their predecessor's commits to the publisher, acknowledged or not.
+ * opens later, so their first write would fail, and some of them are never restarted.
  *
  * A worker waits at the end of the transaction in which it connects to its database. It has run none of its own SQL at that
  * point and holds no relation lock that could block the promotion marker.

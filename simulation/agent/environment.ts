@@ -52,6 +52,11 @@ export function modelSupervisor(process: Process, log: Environment["link"]["log"
     holdConnections: () => undefined,
     admitConnections: () => undefined,
     allowRepair: () => undefined,
+    setSuccessors: (successors) =>
+      ask("successors", () => {
+        host.retained.setSuccessors(successors);
+        return { isUsed: true, refused: [] };
+      }),
     stopServer: (mode) => void process.askSupervisor("stop", () => process.hasPostmaster && host.stop(mode)),
   };
 }

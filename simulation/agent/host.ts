@@ -75,6 +75,7 @@ export class AgentHost extends Server {
       maximumLagOnFailover: cluster.world.healed ? -1 : cluster.knobs.maximumLag,
       httpConfigTokenFile: "",
       connectionWaitMs: 1000,
+      takesSuccessors: cluster.knobs.retention,
       onRoleChange: "notify",
       prePromote: vetoChance + slowHookChance > 0 ? "fence" : "",
       prePromoteTimeoutMs: 60_000,

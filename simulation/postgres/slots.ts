@@ -1,6 +1,7 @@
 /** One server's user slots, oldest WAL and archive queue. One counter stands for both WAL positions and transaction IDs. */
 import { type SlotState, smallSnapshotLength } from "../../src/control/retention/record.js";
 import { catalogGuard, type LocalSlot, walGuard } from "../../src/control/retention/slot-rules.js";
+import type { Successors } from "../../src/control/successors.js";
 import { confirmedBy } from "./replication.js";
 import type { Server } from "./server.js";
 import { branchAt, fromLsn, toLsn } from "./wal.js";
@@ -28,11 +29,15 @@ export function logicalSlot(name: string, position: number, snapshot = ""): Slot
   return { name, restartLsn: toLsn(position), catalogXmin: position, logical };
 }
 
-/** Models `pg_replica_replicated_lsn`. */
-export function replicatedOn(server: Server): number {
+/** Models `pg_replica_replicated_lsn` and, for publishers, `pg_replica_confirmable_lsn`. */
+export function replicatedOn(server: Server, audience: "forConsumers" | "forPublishers" = "forConsumers"): number {
   if (server.listOnDisk !== null) return confirmedBy(server, server.listOnDisk) ?? 0;
-  const positions = [...server.downstreams.values()].map(({ flushed }) => flushed);
-  return positions.length === 0 && server.mayWrite() ? server.flushed : Math.max(0, ...positions);
+  const { successors } = server.retained;
+  const others = server.cluster.truth.members.filter(({ id, kind }) => kind === "data" && id !== server.id);
+  const members = successors?.members ?? others.map(({ id }) => id);
+  const required = successors?.[audience] ?? Math.min(members.length, 1);
+  if (required === 0) return server.mayWrite() ? server.flushed : 0;
+  return members.map((id) => server.downstreams.get(id)?.flushed ?? 0).sort((a, b) => b - a)[required - 1] ?? 0;
 }
 
 export class Retained {
@@ -44,8 +49,18 @@ export class Retained {
   readerHorizon: number | null = null;
   readonly #ready = new Set<number>();
   #queuedUpTo = 0;
+  #named: { readonly life: number; readonly successors: Successors } | undefined;
 
   constructor(readonly server: Server) {}
+
+  /** In shared memory, so undefined after a restart. */
+  get successors(): Successors | undefined {
+    return this.#named?.life === this.server.life ? this.#named.successors : undefined;
+  }
+
+  setSuccessors(successors: Successors): void {
+    this.#named = { life: this.server.life, successors };
+  }
 
   put(slot: SlotState): void {
     this.slots.set(slot.name, { ...slot, isActive: false, isInvalid: false });

@@ -69,6 +69,7 @@ import { RestartInPlace } from "./server/restart-in-place.js";
 import { RestartSchedule } from "./server/restart-schedule.js";
 import { SlotKeeper } from "./server/slots.js";
 import { SmartStop } from "./server/smart-stop.js";
+import { SuccessorKeeper } from "./server/successors.js";
 
 export type PersistedState = Pick<Components, "identity" | "nodeState" | "bootId" | "rejoinGivenUp">;
 
@@ -127,6 +128,7 @@ export class Components implements NodeContext {
   readonly restartSchedule: RestartSchedule;
   readonly health: HealthMonitor;
   readonly slots: SlotKeeper;
+  readonly successors: SuccessorKeeper;
   readonly retention: Retention;
   readonly archivePermit: ArchivePermit;
   readonly members: MemberKeeper;
@@ -200,6 +202,7 @@ export class Components implements NodeContext {
     );
     this.health = new HealthMonitor(this);
     this.slots = new SlotKeeper(this);
+    this.successors = new SuccessorKeeper(this);
     this.retention = new Retention(this);
     this.archivePermit = new ArchivePermit(this);
     this.members = new MemberKeeper(this);
@@ -362,6 +365,7 @@ export class Components implements NodeContext {
     onServer(1000, () => this.drift.poll());
     onServer(2000, () => smartStop.look());
     onServer(3000, () => this.slots.regularRound());
+    onServer(1000, () => this.successors.tick());
     onServer(2000, () => this.retention.tick());
     onServer(2000, () => this.archivePermit.update());
     onServer(2000, divergedWalPruner(this));

@@ -814,6 +814,8 @@ export interface AgentConfig {
   readonly replicationUser?: string;
   /** `pg_replica.connection_wait`; absent if the server does not have that setting. */
   readonly connectionWaitMs?: Millis;
+  /** True if the library understands the `successors` message, as it does from 0.4.0 on. */
+  readonly takesSuccessors?: boolean;
   /** `pg_replica.pre_promote_timeout`; undefined if the server still runs the 0.1.0 library. */
   readonly prePromoteTimeoutMs?: Millis;
   /** `pg_replica.pre_switchover` and `pg_replica.drain_timeout`; likewise. */

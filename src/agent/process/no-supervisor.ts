@@ -16,6 +16,7 @@ export const noSupervisor: Link = {
   expire: refuse,
   replay: refuse,
   status: refuse,
+  setSuccessors: refuse,
   holdConnections: () => undefined,
   admitConnections: () => undefined,
   allowRepair: () => undefined,

@@ -5,6 +5,7 @@
 import { Socket } from "node:net";
 import * as v from "valibot";
 import { effectiveTags } from "../../control/membership.js";
+import type { LogicalStreams, Successors } from "../../control/successors.js";
 import { formatToken, parseToken } from "../../control/token.js";
 import type { AgentConfig, Token } from "../../control/types.js";
 import type { SharedStatus } from "../../postgres/access/worker-access.js";
@@ -60,6 +61,7 @@ export const configSchema = v.object({
   // A server that was not restarted since the upgrade does not send the optional fields.
   replicationUser: v.exactOptional(v.string()),
   connectionWaitMs: v.exactOptional(v.number()),
+  takesSuccessors: v.exactOptional(v.boolean()),
   preSwitchover: v.exactOptional(v.string()),
   drainTimeoutMs: v.exactOptional(v.number()),
   prePromoteTimeoutMs: v.exactOptional(v.number()),
@@ -130,6 +132,12 @@ function isOfRenewal(message: Partial<StampMessage | LeaseMessage>): message is 
 
 const messageSchema = v.variant("type", [
   v.object({ type: v.literal("status"), id: v.number(), status: v.unknown() }),
+  v.object({
+    type: v.literal("streams"),
+    id: v.number(),
+    isUsed: v.boolean(),
+    refused: v.array(v.object({ slot: v.string(), requestedLsn: v.string(), switchLsn: v.string() })),
+  }),
   v.object({ type: v.literal("config"), config: configSchema }),
   v.object({ type: v.literal("shutdown"), mode: v.optional(v.string()) }),
   v.object({ type: v.literal("released"), token: v.string(), backends: v.number(), gone: v.boolean() }),
@@ -156,6 +164,7 @@ export type Link = Pick<
   | "holdConnections"
   | "admitConnections"
   | "allowRepair"
+  | "setSuccessors"
   | "stopServer"
 >;
 
@@ -234,6 +243,11 @@ export class SupervisorLink {
     this.#send({ type: "repair" });
   }
 
+  /** Names the standbys that logical replication waits for. Needs `takesSuccessors` in the configuration. */
+  setSuccessors(successors: Successors): Promise<LogicalStreams> {
+    return this.#request<LogicalStreams>((id) => ({ type: "successors", id, ...successors }));
+  }
+
   admitConnections(): void {
     this.#send({ type: "admit" });
   }
@@ -294,6 +308,9 @@ export class SupervisorLink {
         this.#answer(id, { token: parseToken(token), deadlineNs, remainingMs, open });
         return;
       }
+      case "streams":
+        this.#answer(message.id, message);
+        return;
       case "shutdown":
         this.events.onShutdown();
         return;

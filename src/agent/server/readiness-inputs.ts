@@ -37,6 +37,7 @@ export function readinessInputs(
     reconciler,
     applier,
     drift,
+    successors,
     retention,
     poolers,
   }: {
@@ -47,6 +48,7 @@ export function readinessInputs(
     reconciler: Reconciler;
     applier: Reporter;
     drift: Reporter;
+    successors: Reporter;
     retention: Reporter;
     poolers: Reporter;
   },
@@ -56,6 +58,7 @@ export function readinessInputs(
     observed: (hasPriorityTag) => [
       ...applier.findings,
       ...drift.findings,
+      ...successors.findings,
       ...retention.findings,
       ...poolers.findings,
       ...reconciler.tracker.findings,

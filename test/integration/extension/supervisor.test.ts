@@ -59,6 +59,7 @@ describe("supervisor: the conversation on fd 3", () => {
       maximumLagOnFailover: 1024 * 1024,
       walSpaceReserve: 64 * 1024 * 1024,
       connectionWaitMs: 1000,
+      takesSuccessors: true,
       onRoleChange: "",
       prePromote: "",
       prePromoteTimeoutMs: 30_000,

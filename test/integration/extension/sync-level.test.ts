@@ -207,59 +207,6 @@ describe("synchronous_commit in quorum mode", () => {
     await client.query(`BEGIN; ${insert("agent")}; PREPARE TRANSACTION 'agent'`);
     await client.query("COMMIT PREPARED 'agent'");
   });
-
-  it("holds back what a subscription has applied, until it is confirmed", async () => {
-    // Prepared transactions are handed on as such from version 15 on.
-    const twoPhase = Number(await server.value("SHOW server_version_num")) >= 150000;
-    const source = await server.connect();
-    await source.query("CREATE TABLE published (a int); CREATE PUBLICATION p FOR TABLE published");
-    await source.query(`SELECT pg_create_logical_replication_slot('s', 'pgoutput'${twoPhase ? ", false, true" : ""})`);
-    const target = await server.connect("postgres", "hasty");
-    await target.query("CREATE TABLE published (a int)");
-    await target.query(
-      `CREATE SUBSCRIPTION s CONNECTION 'host=${server.folder} port=${server.port} user=postgres dbname=postgres'
-         PUBLICATION p WITH (create_slot = false, slot_name = 's', copy_data = false${twoPhase ? ", two_phase" : ""})`,
-    );
-    const one = async (sql: string) => (await server.value(`SELECT count(*) FROM ${sql}`)) === "1";
-    const active = () => one("pg_stat_activity WHERE application_name = 's' AND backend_type = 'walsender'");
-    const applying =
-      "pg_stat_activity WHERE backend_type LIKE 'logical replication %worker' AND wait_event = 'SyncRep'";
-    await eventually("it is applied from", active);
-    const agent = await markerSession(server);
-    await agent.query("SET synchronous_commit = local");
-
-    const isHeldBack = async (statement: string, meanwhile = async () => {}): Promise<void> => {
-      await standby.freeze();
-      await agent.query(statement);
-      const lsn = await server.value("SELECT pg_current_wal_flush_lsn()");
-      await eventually(`the apply worker waits for a standby after ${statement}`, () => one(applying));
-      await meanwhile();
-      const confirmed = `SELECT confirmed_flush_lsn >= '${lsn}' FROM pg_replication_slots WHERE slot_name = 's'`;
-      assert.equal(await server.value(confirmed), false);
-      standby.thaw();
-      await eventually("the source knows it as applied", async () => (await server.value(confirmed)) === true);
-    };
-    await isHeldBack("INSERT INTO published VALUES (1)");
-    await isHeldBack("INSERT INTO published VALUES (10)", async () => {
-      const worker = async () => (await server.value(`SELECT pid FROM ${applying}`)) as number | undefined;
-      const first = await worker();
-      await server.value(`SELECT pg_terminate_backend(${first})`);
-      await eventually("the next worker waits for what the first has applied, before it tells the source", async () => {
-        const next = await worker();
-        return next !== undefined && next !== first;
-      });
-    });
-    if (twoPhase) {
-      await isHeldBack("BEGIN; INSERT INTO published VALUES (2); PREPARE TRANSACTION 'published'");
-      await isHeldBack("COMMIT PREPARED 'published'");
-    }
-
-    await target.query("ALTER SUBSCRIPTION s DISABLE");
-    await target.query("ALTER SUBSCRIPTION s SET (slot_name = NONE)");
-    await target.query("DROP SUBSCRIPTION s");
-    await eventually("the slot is free", async () => !(await active()));
-    await source.query("SELECT pg_drop_replication_slot('s')");
-  });
 });
 
 describe("the list of standbys in quorum mode", () => {

@@ -1,0 +1,76 @@
+/** Tells the primary's server which standbys logical replication must wait for, and reports the problems of its streams. */
+
+import { describeError } from "../../control/errors.js";
+import type { Finding } from "../../control/findings.js";
+import { currentHolder } from "../../control/index.js";
+import { checkStreams, type Pursuit, pursue, type SuccessorInput, successorsOf } from "../../control/successors.js";
+import type { ServerObservation } from "../../postgres/types.js";
+import type { NodeId } from "../../raft/types.js";
+import type { RaftDriver } from "../consensus/raft-driver.js";
+import type { NodeContext } from "../context.js";
+import type { GossipTable } from "../peers/gossip.js";
+import type { Link } from "../process/supervisor-link.js";
+import { singleFlight } from "../runtime/single-flight.js";
+import type { SlotKeeper } from "./slots.js";
+
+export interface SuccessorKeeperOptions extends NodeContext {
+  readonly link: Pick<Link, "setSuccessors">;
+  readonly driver: Pick<RaftDriver, "status">;
+  readonly peerStatus: Pick<GossipTable, "isAlive" | "isNew">;
+  readonly slots: Pick<SlotKeeper, "isCascaded">;
+  readonly readBarrier: { readonly caughtUp: boolean };
+  readonly reconciler: { readonly observation: ServerObservation | null };
+}
+
+export class SuccessorKeeper {
+  readonly #options: SuccessorKeeperOptions;
+  #pursuits = new Map<NodeId, Pursuit>();
+  #findings: readonly Finding[] = [];
+
+  constructor(options: SuccessorKeeperOptions) {
+    this.#options = options;
+  }
+
+  get findings(): readonly Finding[] {
+    return this.#findings;
+  }
+
+  /** Call about once a second. */
+  tick(): void {
+    void this.#update();
+  }
+
+  readonly #update = singleFlight(async () => {
+    const { link, log } = this.#options;
+    const input = this.#input();
+    if (input === null) {
+      this.#findings = [];
+      return;
+    }
+    this.#pursuits = pursue(input, this.#pursuits);
+    const successors = successorsOf(input, this.#pursuits);
+    try {
+      this.#findings = checkStreams(input, successors, await link.setSuccessors(successors));
+    } catch (error) {
+      log.debug(`could not name the standbys that logical replication waits for: ${describeError(error)}`);
+    }
+  });
+
+  /** Null unless this node is the primary. A new agent first hears from its peers, and the server keeps its last list meanwhile. */
+  #input(): SuccessorInput | null {
+    const { config, selfId, driver, peerStatus, gossip, slots, readBarrier, reconciler, clock } = this.#options;
+    const state = this.#options.state();
+    const flushLsn = reconciler.observation?.inRecovery === false ? reconciler.observation.flushLsn : null;
+    if (!config().takesSuccessors || flushLsn === null || currentHolder(state) !== selfId) return null;
+    if (peerStatus.isNew || !readBarrier.caughtUp) return null;
+    return {
+      state,
+      selfId,
+      voters: driver.status().config.voters,
+      now: clock.now(),
+      flushLsn,
+      said: (id) => (peerStatus.isAlive(id) ? gossip.get(id)?.gossip : undefined),
+      isCascaded: (id) => slots.isCascaded(id),
+    };
+  }
+}
