@@ -10,6 +10,7 @@ import type { Server } from "../postgres/server.js";
 import { logicalSlot, replicatedOn, segmentAt, segmentSize, segmentsBetween, snapshotAt } from "../postgres/slots.js";
 import { type Branch, branchAt, fromLsn, holds } from "../postgres/wal.js";
 import type { Cluster } from "./cluster.js";
+import { StreamModel } from "./streams.js";
 
 const knobStream = 70;
 const eventStream = 71;
@@ -30,6 +31,7 @@ const logicalSlots = ({ retained }: Server) => [...retained.slots.values()].filt
 export class RetentionModel {
   readonly #cluster: Cluster;
   readonly #random: Random;
+  readonly #streams: StreamModel;
   /** For each slot, every position that its consumer has confirmed. Names are not reused. */
   readonly #confirmed = new Map<string, Position[]>();
   /** Where each consumer resumes, if it got there in quorum mode. */
@@ -50,11 +52,13 @@ export class RetentionModel {
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
     this.#random = new Random(cluster.world.seed, eventStream);
+    this.#streams = new StreamModel(cluster);
   }
 
   start(): void {
     const { world, knobs, servers, repeatFault } = this.#cluster;
     if (!knobs.retention) return;
+    this.#streams.start();
     world.repeat("use slots", 400, () => this.#useSlots());
     world.repeat("archive and checkpoint", 400, () => {
       for (const server of servers) if (server?.reachable) this.#archiveAndCheckpoint(server);
@@ -157,6 +161,7 @@ export class RetentionModel {
 
   /** Called when a server begins to accept writes. */
   opening(server: Server): void {
+    this.#streams.opening(server);
     const { truth, world } = this.#cluster;
     const fail = (code: string, name: string, problem: string): never => {
       throw new Violation(code, `node ${server.id} opens, but slot ${name} ${problem}`);
@@ -181,6 +186,7 @@ export class RetentionModel {
   }
 
   committed(command: Command, before: ControlState, state: ControlState): void {
+    this.#streams.committed(command, before);
     if (state.durability.inForce === null) this.#resumesAt.clear();
     if (before.archive === undefined && state.archive)
       this.#protectedFrom = segmentAt(fromLsn(state.promotions.at(-1)?.forkLsn ?? state.archive.fromLsn));

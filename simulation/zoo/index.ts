@@ -22,6 +22,7 @@ import { switchover } from "./switchover.js";
 export type { Mutant } from "./mutant.js";
 
 import { retention } from "./retention.js";
+import { streams } from "./streams.js";
 
 export const mutants: readonly Mutant[] = [
   ...persistence,
@@ -42,4 +43,5 @@ export const mutants: readonly Mutant[] = [
   ...restarts,
   ...configuration,
   ...retention,
+  ...streams,
 ];
