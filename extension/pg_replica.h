@@ -422,6 +422,7 @@ extern void pg_replica_set_successors(const PgReplicaSuccessors *successors);
 extern bool pg_replica_has_logical_streams(void);
 extern bool pg_replica_lease_is_open(void);
 extern XLogRecPtr pg_replica_flushed_lsn(void);
+extern XLogRecPtr pg_replica_sendable_lsn(void);
 extern XLogRecPtr pg_replica_confirmable_lsn(void);
 extern bool pg_replica_await_replicated(XLogRecPtr lsn);
 extern void pg_replica_end_fenced_stream(void);

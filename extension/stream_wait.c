@@ -72,7 +72,7 @@ pg_replica_await_replicated(XLogRecPtr lsn)
 
 	for (int poll_ms = 1; released < lsn; poll_ms = Min(poll_ms + 1, MAX_POLL_MS))
 	{
-		released = pg_replica_replicated_lsn();
+		released = pg_replica_sendable_lsn();
 		fenced_ms = pg_replica_lease_valid(&open) ? 0 : fenced_ms + poll_ms;
 		if (released >= lsn || fenced_ms > FENCED_WAIT_MS || (QueryCancelPending && QueryCancelHoldoffCount > 0))
 			break;

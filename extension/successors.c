@@ -167,9 +167,16 @@ surviving_lsn(bool for_publishers)
 
 /* The end of the WAL that consumers of logical slots may see. */
 XLogRecPtr
-pg_replica_replicated_lsn(void)
+pg_replica_sendable_lsn(void)
 {
 	return surviving_lsn(false);
+}
+
+/* The limit for a slot's recorded position. It waits longer than consumers do, because a slot past the switch point is lost. */
+XLogRecPtr
+pg_replica_replicated_lsn(void)
+{
+	return surviving_lsn(true);
 }
 
 /* The end of the WAL whose changes a subscription may confirm to its publisher. A fenced node confirms nothing. */
@@ -177,7 +184,7 @@ XLogRecPtr
 pg_replica_confirmable_lsn(void)
 {
 	uint64		now_ns = pg_replica_boottime_ns();
-	XLogRecPtr	lsn = surviving_lsn(true);
+	XLogRecPtr	lsn = pg_replica_replicated_lsn();
 
 	SpinLockAcquire(&shared->mutex);
 	shared->subscription_seen_ns = now_ns;

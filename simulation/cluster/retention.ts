@@ -85,7 +85,7 @@ export class RetentionModel {
     const { branch, flushed, retained } = primary;
     const slots = logicalSlots(primary);
     if (slots.length < slotCount) this.#confirm(primary, `cdc${this.#confirmed.size}`, flushed);
-    const at = replicatedOn(primary);
+    const at = replicatedOn(primary, "forConsumers");
     for (const { name, catalogXmin } of slots) {
       const lags = this.#areConsumersDown || (/[13579]$/.test(name) && this.#random.chance(0.98));
       if (at <= catalogXmin || (lags && !world.healed)) continue;

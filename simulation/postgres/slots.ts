@@ -29,8 +29,8 @@ export function logicalSlot(name: string, position: number, snapshot = ""): Slot
   return { name, restartLsn: toLsn(position), catalogXmin: position, logical };
 }
 
-/** Models `pg_replica_replicated_lsn` and, for publishers, `pg_replica_confirmable_lsn`. */
-export function replicatedOn(server: Server, audience: "forConsumers" | "forPublishers" = "forConsumers"): number {
+/** Models `pg_replica_replicated_lsn` and, for consumers, `pg_replica_sendable_lsn`. */
+export function replicatedOn(server: Server, audience: "forConsumers" | "forPublishers" = "forPublishers"): number {
   if (server.listOnDisk !== null) return confirmedBy(server, server.listOnDisk) ?? 0;
   const { successors } = server.retained;
   const others = server.cluster.truth.members.filter(({ id, kind }) => kind === "data" && id !== server.id);

@@ -13,7 +13,7 @@ export interface Successors {
   readonly members: readonly NodeId[];
   /** How many of the members must have a change before a consumer receives it. */
   readonly forConsumers: number;
-  /** How many of them must have a change before a subscription confirms it. */
+  /** How many of them must have a change before a subscription confirms it, or a slot's copies move past it. */
   readonly forPublishers: number;
 }
 

@@ -128,6 +128,10 @@ export class SubscriptionCells {
       this.points.release(point, pid);
     }
     if (situation === "before") {
+      // The publisher is the same server, and sends nothing new once it is fenced.
+      await eventually("the change is sent", () =>
+        isTrue(this.publisher, `SELECT sent_lsn >= '${lsn}' FROM pg_stat_replication WHERE application_name = 's'`),
+      );
       await this.cells.expire();
       process.kill(pid, "SIGCONT");
     }
@@ -147,7 +151,7 @@ export class SubscriptionCells {
     return this.refusals() > refusals ? "25006" : "closed";
   }
 
-  /** The next worker does not connect to the publisher: it would tell what the last one has committed. */
+  /** The next worker does not connect to the publisher before the node is open. */
   private async waitsForLease(lsn: string): Promise<void> {
     const waits = `SELECT count(*) = 1 FROM pg_stat_activity JOIN pg_stat_subscription USING (pid)
       WHERE subname = 's' AND wait_event = 'Extension'`;
