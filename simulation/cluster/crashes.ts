@@ -9,7 +9,7 @@ import type { AgentHost } from "../agent/host.js";
 import type { SimulatedNode } from "../engine/simulated-node.js";
 import { Violation } from "../engine/violation.js";
 import type { Server } from "../postgres/server.js";
-import { type Branch, holds } from "../postgres/wal.js";
+import { type Branch, fromLsn, holds } from "../postgres/wal.js";
 import type { Cluster } from "./cluster.js";
 
 /** A node is connected to an agent that gets its messages at least this often, in leases. */
@@ -28,12 +28,16 @@ export class Crashes {
   readonly #contacts = new Map<string, Contact>();
   /** When the first failover since the last opening was proposed. */
   #outageSinceMs = 0;
+  /** The newest write that an election was allowed to give up. Later elections need not bring it back. */
+  #givenUp: object | null = null;
+  #shortestLeaseMs = Number.POSITIVE_INFINITY;
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
   }
 
   heard(from: NodeId, { id, life }: SimulatedNode): void {
+    if (!this.#cluster.processes[id]?.agent.components) return;
     const { nowMs } = this.#cluster.world;
     const last = this.#contacts.get(`${from} ${id}`);
     const isUnbroken = last?.life === life && nowMs - last.lastMs <= this.#longestGapMs;
@@ -46,13 +50,19 @@ export class Crashes {
     last: { readonly branch: Branch; readonly at: number } | null,
   ): void {
     if (command.type === "begin" && before.phase.kind === "steady") this.#outageSinceMs = command.atMs;
-    if (command.type !== "promote" || before.durability.inForce !== null || last === null) return;
+    this.#shortestLeaseMs = Math.min(this.#shortestLeaseMs, before.leaseMs, this.#cluster.truth.leaseMs);
+    if (command.type !== "promote" || last === null || last === this.#givenUp) return;
     const { servers, marks, world } = this.#cluster;
-    const has = (server: Server | undefined) => server && holds(server.branch, server.written, last.branch, last.at);
+    const has = (server: Server | undefined, end = server?.written ?? 0) =>
+      server !== undefined && holds(server.branch, end, last.branch, last.at);
     const old = servers[before.lastGranted?.holder ?? 0];
-    if (old === undefined || !has(old)) return;
-    if (command.node === old.id && !servers.some((one) => one !== old && has(one))) marks.crashKeptCommits++;
-    if (has(servers[command.node]) || !this.#isAwaited(old, command, before)) return;
+    const chosen = servers[command.node];
+    if (chosen === old && has(old) && !servers.some((one) => one !== old && has(one))) marks.crashKeptCommits++;
+    // The chosen node may have lost its disk since it reported.
+    if (has(chosen) || has(chosen, fromLsn(command.lsn))) return;
+    this.#givenUp = last;
+    if (before.durability.inForce !== null || old === undefined || !has(old) || !this.#isAwaited(old, command, before))
+      return;
     const waitedMs = command.atMs - this.#outageSinceMs;
     if (waitedMs * (1 + world.knobs.clockRateBound) + 2 >= this.#cluster.knobs.crashRecoveryTimeoutMs) {
       marks.crashRecoveryTimedOut++;
@@ -82,6 +92,6 @@ export class Crashes {
   }
 
   get #longestGapMs(): number {
-    return longestGap * this.#cluster.truth.leaseMs;
+    return longestGap * Math.min(this.#shortestLeaseMs, this.#cluster.truth.leaseMs);
   }
 }

@@ -32,11 +32,12 @@ export function judgeCrash(input: LeaderInput, recruit: Recruit, chosen: Candida
   if (holder === undefined || heard === undefined || limitMs === undefined) return nothingAtRisk;
   // A position that is known has been ranked.
   if (positionOf(input, holder.id) !== null) return nothingAtRisk;
-  const end = lastCommitOf(input);
+  // While a lease may be running, a renewal may have outdated the gossip. The grant has to wait until then anyway.
+  const end = input.mayGrant.ok ? lastCommitOf(input) : null;
   if (end !== null && hasReached(chosen.report, lastGranted.token, end)) return nothingAtRisk;
   const lacks = end === null ? `may lack commits of ${holder.name}` : `lacks commits of ${holder.name} up to ${end}`;
   const giveUp = (why: string): CrashVerdict => ({ waits: false, remark: `It ${lacks}, ${why}.` });
-  if (input.now - heard.receivedAtMs > silenceLimitMs(heard.gossip, leaseMs))
+  if (holder.id !== input.selfId && input.now - heard.receivedAtMs > silenceLimitMs(heard.gossip, leaseMs))
     return heard.gossip.role === "stopped" ? giveUp("whose agent no longer answers") : nothingAtRisk;
   if (recruit.allowDataLoss) return giveUp("and an operator accepted their loss");
   if (!isElectable(holder) || isRejoining(input, holder.id)) return giveUp("which cannot be promoted again");

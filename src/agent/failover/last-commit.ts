@@ -7,6 +7,7 @@ import { defaultCrashRecoveryTimeoutMs, unreplicatedFrom } from "../../control/c
 import { describeError } from "../../control/errors.js";
 import { tokensEqual } from "../../control/token.js";
 import type { Gossip, Lsn, Token } from "../../control/types.js";
+import type { NodeId } from "../../raft/types.js";
 import type { NodeContext } from "../context.js";
 import type { Postmaster } from "../environment.js";
 import { Problems } from "../runtime/logger.js";
@@ -15,6 +16,8 @@ import type { LeaseKeeper } from "./lease.js";
 import type { NodeRecord } from "./node-record.js";
 
 export interface LastCommitOptions extends NodeContext {
+  readonly loop: { readonly activeMs: number };
+  readonly driver: { status(): { readonly leader: NodeId } };
   readonly postmaster: Pick<Postmaster, "lastCommitEnd" | "probeWalWrite">;
   readonly lease: Pick<LeaseKeeper, "endsByMs">;
   readonly health: { unresponsive(): string | null };
@@ -27,7 +30,7 @@ export class LastCommit {
   /** Valid only while the lease still ends at `leaseEndMs`, because a renewal allows more commits. */
   #found: { readonly token: Token; readonly lsn: Lsn; readonly leaseEndMs: number } | null = null;
   #retryAtMs = 0;
-  /** Since when a test write to the WAL volume has been pending or failing; null if the last one succeeded. */
+  /** Since when a test write to the WAL volume has been pending or failing, in time that the agent ran; null if the last one succeeded. */
   #unwritableSinceMs: number | null = null;
   #probedAtMs = Number.NEGATIVE_INFINITY;
 
@@ -38,14 +41,17 @@ export class LastCommit {
 
   /** `pg_replica.crash_recovery_timeout`, or 0 if the server could not recover on its storage. */
   get waitMs(): number {
-    const { config, clock, leaseMs } = this.#options;
-    const hasFailed = this.#unwritableSinceMs !== null && clock.now() - this.#unwritableSinceMs > leaseMs();
+    const { config, loop, leaseMs } = this.#options;
+    const hasFailed = this.#unwritableSinceMs !== null && loop.activeMs - this.#unwritableSinceMs > leaseMs();
     return hasFailed ? 0 : (config().crashRecoveryTimeoutMs ?? defaultCrashRecoveryTimeoutMs);
   }
 
   /** True while an election may be waiting for this node's server. */
   get mayBeAwaited(): boolean {
-    return this.#token() !== null && this.#options.state().phase.kind === "recruit" && this.waitMs > 0;
+    const { state, driver } = this.#options;
+    // Without a leader there is no election, as when the whole cluster is being stopped.
+    const isElecting = state().phase.kind === "recruit" && driver.status().leader !== 0;
+    return isElecting && this.#token() !== null && this.waitMs > 0;
   }
 
   gossip(): Pick<Gossip, "crashWaitMs" | "lastCommit"> {
@@ -95,9 +101,9 @@ export class LastCommit {
 
   /** Tells hung processes, which a restart cures, from failed storage. */
   readonly #probe = singleFlight(async () => {
-    const { postmaster, clock, log } = this.#options;
+    const { postmaster, clock, loop, log } = this.#options;
     this.#probedAtMs = clock.now();
-    this.#unwritableSinceMs ??= clock.now();
+    this.#unwritableSinceMs ??= loop.activeMs;
     try {
       await postmaster.probeWalWrite();
       this.#unwritableSinceMs = null;

@@ -14,6 +14,8 @@ interface Scene {
   readonly lastCommit?: string;
   readonly silentMs?: number;
   readonly outageMs?: number;
+  readonly leader?: number;
+  readonly isLeaseOver?: boolean;
   readonly ownLsn?: string;
   readonly allowDataLoss?: boolean;
 }
@@ -32,7 +34,8 @@ function decide({ cluster = steadyCluster(), lastCommit, silentMs = 10, outageMs
   });
   const own: Report = scene.ownLsn ? position({ token, lsn: scene.ownLsn }) : { kind: "unable", why: "it is down" };
   const change: Partial<LeaderInput> = {
-    selfId: 2,
+    selfId: scene.leader ?? 2,
+    mayGrant: { ok: scene.isLeaseOver ?? true, why: "" },
     outageSinceMs: now - outageMs,
     gossip: new Map([[1, { receivedAtMs: now - silentMs, gossip: JSON.parse(JSON.stringify(said)) }]]),
     reports: new Map([
@@ -60,6 +63,14 @@ test("the election waits for a crashed primary whose last commit is missing or u
   assert.match(decide({}), /b may lack commits of a; waiting for a to recover/);
   const ofAnotherToken = { lastCommit: { token: { term: 0, index: 1 }, lsn: "0/100" } };
   assert.match(decide({ said: ofAnotherToken }), /b may lack commits of a; waiting/);
+});
+
+test("the last commit is not trusted while the old lease may be running", () => {
+  assert.match(decide({ lastCommit: "0/300", isLeaseOver: false }), /b may lack commits of a; waiting/);
+});
+
+test("a crashed primary that is the leader never counts itself as lost", () => {
+  assert.match(decide({ leader: 1, silentMs: 20_000 }), /waiting for a to recover/);
 });
 
 test("the recovered primary is chosen again", () => {
