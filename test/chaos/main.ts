@@ -92,6 +92,7 @@ async function disturb(
   if (streams !== null && streamFault !== null) {
     totals.addFault(streamFault);
     console.error(`round ${round}: ${streamFault}`);
+    if (streamFault === "sendersKilled") totals.crashes.expect("kill", names(cluster));
     await inflictStreamFault(cluster, streams.archive, streamFault, new Random(options.seed, 100 + round), options);
     return { overMs: performance.now(), modeChanged: false };
   }

@@ -24,8 +24,6 @@ export class StreamTotals {
   readonly resynchronizations: string[] = [];
   /** The number of rows in each stream's last comparison. */
   readonly rows: Record<string, number> = {};
-  /** The timeline that the restore had to name, because the archive has no history file for an earlier one. */
-  namedTimeline: number | null = null;
 
   get result() {
     const { errors, resynchronizations } = this;
@@ -35,7 +33,6 @@ export class StreamTotals {
       resynchronizations: resynchronizations.length,
       resynchronizationCauses: resynchronizations,
       streamRows: this.rows,
-      namedTimeline: this.namedTimeline,
     };
   }
 }

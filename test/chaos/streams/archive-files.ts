@@ -18,28 +18,35 @@ export function segmentOf(lsn: string): number {
   return high * segmentsPerId + Math.floor(low / segmentBytes);
 }
 
-/** Returns the files that recovery needs for the segments `first` to `last`. One with a switch point is the newer timeline's. */
-export function neededFiles({ timeline, history }: Lineage, first: number, last: number): string[] {
+/** Where the recovery of a base backup begins. */
+export interface Start {
+  readonly timeline: number;
+  readonly segment: number;
+}
+
+/**
+ * Returns the files that recovery needs to reach the segment `last`. It finds the latest timeline by asking for each number
+ * in turn, and reads a segment with a switch point from the newer timeline.
+ */
+export function neededFiles({ timeline, history }: Lineage, start: Start, last: number): string[] {
   const ancestors = [...history.matchAll(/^(\d+)\t(\w+\/\w+)/gm)].map(([, id, end = ""]) => ({
     id: Number(id),
     end: segmentOf(end),
   }));
-  const segments = Array.from({ length: last - first + 1 }, (_, index) => {
-    const segment = first + index;
+  const segments = Array.from({ length: last - start.segment + 1 }, (_, index) => {
+    const segment = start.segment + index;
     const owner = ancestors.find(({ end }) => segment < end)?.id ?? timeline;
     return hex(owner) + hex(Math.floor(segment / segmentsPerId)) + hex(segment % segmentsPerId);
   });
-  return timeline === 1 ? segments : [historyFile(timeline), ...segments];
+  const histories = Array.from({ length: timeline - start.timeline }, (_, index) =>
+    historyFile(start.timeline + index + 1),
+  );
+  return [...histories, ...segments];
 }
 
 /** Returns the files of timelines above the cluster's. By default, recovery would follow them away from the cluster's data. */
 export function foreignFiles(files: readonly string[], timeline: number): string[] {
   return files.filter((name) => /^[0-9A-F]{8}/.test(name) && Number.parseInt(name.slice(0, 8), 16) > timeline);
-}
-
-/** Returns the timeline that `recovery_target_timeline = latest` selects for a backup taken on timeline `from`. */
-export function latestTimeline(files: readonly string[], from: number): number {
-  return files.includes(historyFile(from + 1)) ? latestTimeline(files, from + 1) : from;
 }
 
 /** Returns the history entry that reports a gap in the archive, or null. */

@@ -6,7 +6,7 @@ import { missingAfter } from "../../../src/cli/client/wait-until.js";
 import { type DemoCluster, serverAccount } from "../../../src/cli/demo/demo-cluster.js";
 import { readFileIfThere } from "../../../src/storage/durable-file.js";
 import { names, standing } from "../../integration/cluster/checks.js";
-import { foreignFiles, historyFile, type Lineage, latestTimeline, neededFiles, segmentOf } from "./archive-files.js";
+import { foreignFiles, historyFile, type Lineage, neededFiles, type Start, segmentOf } from "./archive-files.js";
 import { PlainServer, runTool } from "./plain-server.js";
 import { type Ask, onPrimary } from "./tables.js";
 
@@ -34,7 +34,7 @@ export class Archive {
   readonly #home: string;
   readonly #files: string;
   readonly #base: string;
-  #baseStart = { timeline: 1, segment: 0 };
+  #baseStart: Start = { timeline: 1, segment: 0 };
   #timer: NodeJS.Timeout | undefined;
 
   /** @param directory must be accessible to the servers */
@@ -96,7 +96,7 @@ export class Archive {
     let wokenMs = performance.now();
     let missing: string[] | null = null;
     const problem = await missingAfter(deadlineMs, 500, async () => {
-      const needed = neededFiles(await lineageOf(cluster), this.#baseStart.segment, last);
+      const needed = neededFiles(await lineageOf(cluster), this.#baseStart, last);
       const files = readdirSync(this.#files);
       missing = needed.filter((name) => !files.includes(name));
       if (missing.length === 0) return true;
@@ -109,13 +109,8 @@ export class Archive {
     return missing;
   }
 
-  /** True if the default recovery target would stop at a timeline number that has no history file. */
-  hasUnusedTimeline(timeline: number): boolean {
-    return latestTimeline(readdirSync(this.#files), this.#baseStart.timeline) < timeline;
-  }
-
-  /** Recovers the base backup in place. @param timeline the recovery target */
-  restore(cluster: DemoCluster, timeline: number | "latest"): Promise<PlainServer> {
+  /** Recovers the base backup in place, with the default target. */
+  restore(cluster: DemoCluster): Promise<PlainServer> {
     for (const name of ["pg_replica", "standby.signal"])
       rmSync(join(this.#base, name), { recursive: true, force: true });
     writeFileSync(join(this.#base, "recovery.signal"), "");
@@ -123,7 +118,6 @@ export class Archive {
       hot_standby: "off",
       max_logical_replication_workers: "0",
       restore_command: `cp ${this.#files}/%f %p`,
-      recovery_target_timeline: String(timeline),
     });
   }
 }

@@ -7,6 +7,7 @@ import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.j
 import { ask, expectStreaming, names } from "../../integration/cluster/checks.js";
 import { pgReplica } from "../../integration/cluster/commands.js";
 import { freeze } from "../../integration/cluster/freeze.js";
+import { signal } from "../../signal.js";
 import type { ChaosOptions } from "../options.js";
 import { type Archive, completeSegment } from "./archive.js";
 import { segmentBytes } from "./archive-files.js";
@@ -28,6 +29,8 @@ interface Scene {
 const refusedMs = 20_000;
 /** Puts a consumer well past the switch point, but stays under the lag limit. */
 const unreplicatedBytes = 300_000;
+/** After this long, an asynchronous primary sends its consumers what no standby has. */
+const consumersWaitMs = 10_000;
 const keptSegments = 4;
 const physicalSenders = "pg_replication_slots WHERE slot_type = 'physical' AND active";
 
@@ -54,14 +57,21 @@ const faults: Record<StreamFaultName, (scene: Scene) => Promise<void>> = {
   },
 
   // The standbys still appear to be streaming.
-  sendersFreeze: async (scene) => {
-    const { cluster, primary } = scene;
-    const senders = await ask<{ pid: number }>(
-      cluster,
-      primary.name,
-      `SELECT active_pid AS pid FROM ${physicalSenders}`,
+  sendersFreeze: async (scene) => divergeAndReturn(scene, await sendersOf(scene), null),
+
+  // As the OOM killer would, when the primary has commits that no standby has.
+  sendersKilled: async (scene) => {
+    const { cluster, primary, random, healMs } = scene;
+    const senders = await sendersOf(scene);
+    const postmaster = primary.postmasterPid();
+    for (const { pid } of senders) freeze(pid);
+    await delay(random.between(300, 1500));
+    for (const { pid } of senders) signal(pid, "SIGKILL");
+    await cluster.waitFor(
+      `the server of ${primary.name} to exit`,
+      () => primary.postmasterPid() !== postmaster,
+      healMs,
     );
-    await divergeAndReturn(scene, senders, null);
   },
 
   // The primary knows that no standby is streaming.
@@ -97,6 +107,10 @@ const faults: Record<StreamFaultName, (scene: Scene) => Promise<void>> = {
   },
 };
 
+function sendersOf({ cluster, primary }: Scene): Promise<Array<{ pid: number }>> {
+  return ask(cluster, primary.name, `SELECT active_pid AS pid FROM ${physicalSenders}`);
+}
+
 /** Loses the primary's host while `frozen` processes hold up replication. The rewound node then takes over again. */
 async function divergeAndReturn(scene: Scene, frozen: ReadonlyArray<{ pid: number }>, sql: string | null) {
   const { cluster, primary, random } = scene;
@@ -111,7 +125,7 @@ async function divergeAndReturn(scene: Scene, frozen: ReadonlyArray<{ pid: numbe
       primary.name,
       `SELECT pg_logical_emit_message(false, 'chaos', repeat('x', ${unreplicatedBytes}))`,
     );
-    await delay(random.between(1000, 4000));
+    await delay(random.between(1000, 4000) + (random.chance(0.5) ? consumersWaitMs : 0));
     await losePrimary(scene, thaw);
   } finally {
     thaw();

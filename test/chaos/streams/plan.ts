@@ -1,7 +1,14 @@
 // Chooses the stream faults, and what the streams do in a round, from the seed alone. Pure.
 import type { Random } from "../../../simulation/engine/random.js";
 
-export const streamFaultNames = ["recloned", "sendersFreeze", "streamsCut", "archiveFull", "promotedByHand"] as const;
+export const streamFaultNames = [
+  "recloned",
+  "sendersFreeze",
+  "streamsCut",
+  "archiveFull",
+  "promotedByHand",
+  "sendersKilled",
+] as const;
 export type StreamFaultName = (typeof streamFaultNames)[number];
 
 /**

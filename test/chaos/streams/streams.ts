@@ -5,7 +5,7 @@ import { Random } from "../../../simulation/engine/random.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { describeError } from "../../../src/control/errors.js";
 import { TestPooler } from "../../clients/pooler.js";
-import { expectSameAnswer, standing } from "../../integration/cluster/checks.js";
+import { expectSameAnswer } from "../../integration/cluster/checks.js";
 import type { ChaosOptions } from "../options.js";
 import type { Outcome } from "../promise.js";
 import type { StreamTotals } from "../totals.js";
@@ -206,8 +206,6 @@ export class Streams {
 
   async #compareRestore(totals: StreamTotals): Promise<string[]> {
     const { cluster, archive } = this;
-    const { timeline } = await standing(cluster);
-    if (archive.hasUnusedTimeline(timeline)) totals.namedTimeline = timeline;
     const inCluster = async (table: "stream_rows" | "inbound_rows") =>
       (await expectSameAnswer<{ id: number }>(cluster, idsQuery(table))).map(({ id }) => id);
     const inbound = await inCluster("inbound_rows");
@@ -215,7 +213,7 @@ export class Streams {
     const required = [...this.#kept, ...inbound];
     // A base backup taken in the last comparison needs the WAL that followed it.
     if (totals.errors.length === 0) await archive.catchUp(cluster, this.options.resumeMs, async () => false);
-    const server = await archive.restore(cluster, totals.namedTimeline ?? "latest");
+    const server = await archive.restore(cluster);
     this.#stops.push(() => server.stop());
     await server.waitUntilReady(restoreMs);
     const received = [...(await idsIn(server.ask, "stream_rows")), ...(await idsIn(server.ask, "inbound_rows"))];

@@ -1,16 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import {
-  archiveNotice,
-  foreignFiles,
-  latestTimeline,
-  neededFiles,
-  segmentOf,
-} from "../../chaos/streams/archive-files.js";
+import { archiveNotice, foreignFiles, neededFiles, segmentOf } from "../../chaos/streams/archive-files.js";
 
-test("recovery needs each segment from the newest timeline that has WAL in it", () => {
+test("recovery needs a history file for every number, and each segment from the newest timeline that has WAL in it", () => {
   const history = "1\t0/4000100\tno target\n\n2\t0/4000800\tno target\n\n4\t0/6000000\tno target\n";
-  assert.deepEqual(neededFiles({ timeline: 5, history }, 3, 6), [
+  assert.deepEqual(neededFiles({ timeline: 5, history }, { timeline: 1, segment: 3 }, 6), [
+    "00000002.history",
+    "00000003.history",
+    "00000004.history",
     "00000005.history",
     "000000010000000000000003",
     "000000040000000000000004",
@@ -20,10 +17,10 @@ test("recovery needs each segment from the newest timeline that has WAL in it", 
 });
 
 test("segment names carry over into their middle part", () => {
-  assert.deepEqual(neededFiles({ timeline: 1, history: "" }, segmentOf("0/FFFFFFFF"), segmentOf("1/0")), [
-    "0000000100000000000000FF",
-    "000000010000000100000000",
-  ]);
+  assert.deepEqual(
+    neededFiles({ timeline: 1, history: "" }, { timeline: 1, segment: segmentOf("0/FFFFFFFF") }, segmentOf("1/0")),
+    ["0000000100000000000000FF", "000000010000000100000000"],
+  );
 });
 
 test("files of a timeline above the cluster's are foreign", () => {
@@ -35,11 +32,6 @@ test("files of a timeline above the cluster's are foreign", () => {
   ];
   assert.deepEqual(foreignFiles(files, 9), files.slice(2));
   assert.deepEqual(foreignFiles(files, 10), []);
-});
-
-test("the latest timeline is the last one before a missing history file", () => {
-  const files = ["00000002.history", "00000003.history", "00000005.history"];
-  assert.deepEqual([latestTimeline(files, 1), latestTimeline(files, 4)], [3, 5]);
 });
 
 test("only an entry that asks for a base backup announces a gap in the archive", () => {

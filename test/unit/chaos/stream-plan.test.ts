@@ -29,7 +29,7 @@ test("stream faults take every second round, and the other families alternate", 
 });
 
 test("no stream fault is repeated while another is unused", () => {
-  const used = { recloned: 1, sendersFreeze: 1, streamsCut: 1, promotedByHand: 1 };
+  const used = { recloned: 1, sendersFreeze: 1, streamsCut: 1, promotedByHand: 1, sendersKilled: 1 };
   assert.equal(planStreamFault(new Random(1, 0), streamFaultNames, used), "archiveFull");
 });
 
