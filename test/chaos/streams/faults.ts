@@ -27,7 +27,7 @@ interface Scene {
 
 /** A node that has just rejoined is refused as a candidate until it has the slots. */
 const refusedMs = 20_000;
-/** Puts a consumer well past the switch point, but stays under the lag limit. */
+/** Puts a consumer well past the switch point. */
 const unreplicatedBytes = 300_000;
 /** After this long, an asynchronous primary sends its consumers what no standby has. */
 const consumersWaitMs = 10_000;
@@ -136,7 +136,7 @@ async function divergeAndReturn(scene: Scene, frozen: ReadonlyArray<{ pid: numbe
 async function losePrimary({ cluster, primary, leaseMs }: Scene, onceLost: () => void): Promise<void> {
   await primary.killHost();
   onceLost();
-  // If the standbys are too far behind, the cluster rightly waits for this host.
+  // The host returns in any case. The end of the round judges the recovery.
   await missingAfter(10 * leaseMs, 250, async () => (await cluster.primary()) !== null);
   primary.startHost();
 }

@@ -1,6 +1,7 @@
 // Everything that carries rows into or out of the cluster during a run with --streams.
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
 import { Random } from "../../../simulation/engine/random.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { describeError } from "../../../src/control/errors.js";
@@ -44,6 +45,8 @@ export const streamSettings = {
   max_worker_processes: "12",
   // Only slots and the archive retain WAL.
   wal_keep_size: "0",
+  // A failover must follow a long stall, so that consumers can be past the switch point.
+  "pg_replica.maximum_lag_on_failover": "256MB",
 };
 
 const restoreMs = 600_000;
@@ -137,6 +140,8 @@ export class Streams {
     totals.rows.pooler =
       (totals.rows.pooler ?? 0) + outcome.acknowledged.filter((row) => row.server === "pooler").length;
     await this.#compare(totals, this.#pace?.catchesUp === true);
+    if (totals.errors.length === 0)
+      await this.#waitUntilCarried().catch((error) => totals.errors.push(describeError(error)));
   }
 
   /** Compares whatever still has a backlog, and then a restore from the archive. */
@@ -202,6 +207,18 @@ export class Streams {
     await resynchronize();
     // Entries about the old stream must not excuse a gap in the new one.
     await this.#newHistory(name);
+  }
+
+  /** A node that has rejoined must fetch the WAL for its slots. Until then, it is not ready for the next round's failover. */
+  #waitUntilCarried(): Promise<void> {
+    const isReady = async () => {
+      const findings = await onPrimary(this.cluster)<{ text: string }>(
+        "SELECT concat(node_id, ': ', problem) AS text FROM pg_replica.readiness() WHERE 'slots' = ANY (blocks)",
+      );
+      if (findings.length > 0) await delay(1000);
+      return findings.length === 0 || findings.map(({ text }) => text).join("; ");
+    };
+    return this.cluster.waitFor("every node to be able to carry the slots", isReady, this.options.healMs);
   }
 
   async #compareRestore(totals: StreamTotals): Promise<string[]> {
