@@ -27,7 +27,7 @@ import { describePlan, type FaultName, familyOf, needsLab, planRound } from "./p
 import { expectKept, lapsesUnder, lossAllowed } from "./promise.js";
 import { type Stage, setStage } from "./stage.js";
 import { inflictStreamFault } from "./streams/faults.js";
-import { planStreamFault } from "./streams/plan.js";
+import { amountsTo, planStreamFault } from "./streams/plan.js";
 import { longestGapMs, type Times, Totals } from "./totals.js";
 import { Workloads } from "./workloads.js";
 
@@ -92,9 +92,10 @@ async function disturb(
   if (streams !== null && streamFault !== null) {
     totals.addFault(streamFault);
     console.error(`round ${round}: ${streamFault}`);
-    if (streamFault === "sendersKilled") totals.crashes.expect("kill", names(cluster));
+    const inflicted = amountsTo[streamFault];
+    if (inflicted.includes("serverDies")) totals.crashes.expect("kill", names(cluster));
     await inflictStreamFault(cluster, streams.archive, streamFault, new Random(options.seed, 100 + round), options);
-    return { overMs: performance.now(), modeChanged: false };
+    return { overMs: performance.now(), modeChanged: false, inflicted };
   }
   if (family === "accidents") {
     const plan = planAccidents(random, accidents, options.faults, totals.faults);

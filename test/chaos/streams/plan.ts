@@ -1,5 +1,6 @@
 // Chooses the stream faults, and what the streams do in a round, from the seed alone. Pure.
 import type { Random } from "../../../simulation/engine/random.js";
+import type { FaultName } from "../plan.js";
 
 export const streamFaultNames = [
   "recloned",
@@ -10,6 +11,16 @@ export const streamFaultNames = [
   "sendersKilled",
 ] as const;
 export type StreamFaultName = (typeof streamFaultNames)[number];
+
+/** The ordinary faults that each one amounts to. They decide whether asynchronous mode may lose commits. */
+export const amountsTo: Record<StreamFaultName, readonly FaultName[]> = {
+  recloned: ["switchover"],
+  sendersFreeze: ["hostDies"],
+  streamsCut: ["hostDies"],
+  archiveFull: ["hostDies"],
+  promotedByHand: [],
+  sendersKilled: ["serverDies"],
+};
 
 /**
  * These take away what the streams are compared against. A mode change suspends the guarantee, a node with a full disk
