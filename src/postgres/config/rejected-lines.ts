@@ -121,7 +121,12 @@ class Editor {
     const { lines, cycles } = await readConfigTree(roots, { paths: this.#unreadable });
     // PostgreSQL names whichever directive of a cycle reaches its limit, which may be the intended one.
     const closesCycle = error === "nesting depth exceeded" ? cycles[0] : undefined;
-    const line = closesCycle ?? lines.find((one) => one.file === file && one.number === number);
+    // PostgreSQL opens a directory that is included as a file, and then blames its first line.
+    const line =
+      closesCycle ??
+      (statSync(file).isDirectory()
+        ? lines.find((one) => includesAsFile(one, file))
+        : lines.find((one) => one.file === file && one.number === number));
     if (line === undefined || /^[ \t\r]*(#|$)/.test(line.text)) throw new Error("the file has changed");
     return line;
   }
@@ -185,6 +190,11 @@ class Editor {
     }
     return backup;
   }
+}
+
+function includesAsFile({ file, directive }: ConfigLine, path: string): boolean {
+  if (directive?.name !== "include" && directive?.name !== "include_if_exists") return false;
+  return resolve(dirname(file), directive.value) === path;
 }
 
 /** The file applies again as soon as it can be read. */

@@ -142,6 +142,7 @@ const damages: ReadonlyArray<readonly [what: string, damage: () => void, warning
   ["a missing directory", () => rmSync(at("inner.d"), { recursive: true }), /no longer read/],
   ["an unreadable include", () => chmodSync(at("one.conf"), 0), /now optional/],
   ["a misspelled include_dir", () => replace("main.conf", "include_dir", "inclued_dir"), /no longer read/],
+  ["a directory included as a file", () => replace("main.conf", "include_dir", "include"), /no longer read/],
   ["an include cycle", () => appendFileSync(at("one.conf"), "include 'main.conf'\n"), /no longer read/],
   ["a misspelled hba_file", () => replace("conf.d/10-access.conf", "hba_file =", "hab_file ="), /^$/],
   [
