@@ -116,6 +116,9 @@ withMachines("setup", () => {
       ];
       for (const [bad, message] of cases)
         assert.match(await b.run(`pg_replica setup -y --join ${bad}`, refused), message);
+      await a.run("cd /var/lib/pg_replica; cp -p cluster.secret former; openssl rand -hex 32 > cluster.secret");
+      assert.match(await b.run(`pg_replica setup -y --join ${token}`, refused), /revoked by a change of the cluster/);
+      await a.run("cd /var/lib/pg_replica; mv former cluster.secret");
       assert.equal(await b.run("ls /var/lib/pg_replica"), "node.key");
       assert.match(await b.run("pg_lsclusters"), /online/);
     });
@@ -169,6 +172,11 @@ withMachines("setup", () => {
     test("a node that lost its disk joins again, but only with a token", async () => {
       await c.run(`${stop}; mv /var/lib/postgresql/pg_replica /var/lib/postgresql/lost`);
       assert.match(await c.run("pg_replica setup --yes", refused), /is empty/);
+      // A reinstalled machine has no record of having been a node.
+      const records = "for directory in /etc/pg_replica /var/lib/pg_replica";
+      await c.run(`${records}; do mv $directory $directory.lost; done`);
+      assert.match(await c.run("pg_replica setup --yes", refused), /appears to be a member of a running cluster/);
+      await c.run(`${records}; do rm -rf $directory; mv $directory.lost $directory; done`);
       await eventually("it is missed", async () =>
         /unreachable/.test(await b.run(`pg_replica list | grep -F ${c.address}`)),
       );
