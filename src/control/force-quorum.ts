@@ -17,6 +17,8 @@ export interface ForcedQuorum {
   readonly clusterId: string;
   readonly index: LogIndex;
   readonly atMs: Millis;
+  /** The operator knows that this node has missed no revocation of a pooler key. */
+  readonly keepsPoolerKeys?: boolean | undefined;
 }
 
 /** @throws ControlError `bad-state`: this node is not in the state, or holds no data */
@@ -31,7 +33,7 @@ export function forceQuorum(state: ControlState, options: ForcedQuorum): Control
     `An operator made a new cluster of node ${own.name} alone, out of cluster ${state.clusterId}: its majority was given up ` +
     `(${gone.join(", ")}), with whatever only those nodes had.`;
   // The lost majority may have committed a claim that this node has not seen.
-  const { restartPermit: _, ...kept } = state;
+  const { restartPermit: _, poolerKeys, ...kept } = state;
   return {
     ...kept,
     clusterId,
@@ -42,6 +44,7 @@ export function forceQuorum(state: ControlState, options: ForcedQuorum): Control
     leaving: [],
     // The survivor may have missed a claim or a revocation.
     ...(state.joinTokens && { joinTokens: state.joinTokens.map((token) => ({ ...token, revoked: true })) }),
+    ...(poolerKeys && options.keepsPoolerKeys === true && { poolerKeys }),
     // This node's log may be older than its data, from which the catalog rows of a recorded logical slot may be gone.
     ...(state.slots && { slots: withoutLogicalSlots(state.slots) }),
     superseded: [...state.superseded, state.clusterId],

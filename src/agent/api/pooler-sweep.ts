@@ -46,7 +46,8 @@ export class PoolerSweep {
 
   async #sweep(roles: NonNullable<PoolerSweepOptions["server"]["poolerRoles"]>): Promise<void> {
     const { state, log } = this.#options;
-    for (const name of await roles.list(state().clusterId)) {
+    // force-quorum changes the cluster's ID, but not the one in the roles.
+    for (const name of await roles.list([state().clusterId, ...state().superseded])) {
       // A key is registered before its role is created, so the keys are read after the roles.
       if (state().poolerKeys?.some((digest) => poolerRoleName(digest) === name)) continue;
       await roles.disable(name);

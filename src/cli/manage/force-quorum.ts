@@ -30,7 +30,7 @@ import { requireDirectory } from "../client/agent-client.js";
 import { CliError } from "../errors.js";
 import { confirm, type Terminal } from "../output/terminal.js";
 import { findBindir } from "../setup/bindir.js";
-import { describeLosses, findSurvivors, refuseOthers } from "./survivors.js";
+import { describeLosses, describePoolerKeys, findSurvivors, refuseOthers } from "./survivors.js";
 
 const agentPatienceMs = 5000;
 
@@ -39,6 +39,7 @@ export interface ForceQuorumFlags {
   readonly bindir?: string;
   readonly configFile?: string;
   readonly stateDir?: string;
+  readonly keepPoolerKeys?: boolean;
   readonly yes?: boolean;
   readonly dryRun?: boolean;
 }
@@ -105,6 +106,7 @@ export async function runForceQuorum(
       "them could continue as the old cluster, with a second primary. Remove their state and join them again.",
     );
     for (const line of describeLosses(state, own, readControlFile(pgdata), survivors)) terminal.print(line);
+    for (const line of describePoolerKeys(state, flags.keepPoolerKeys === true)) terminal.print(line);
     if (flags.dryRun === true) return;
     await confirm(
       terminal,
@@ -116,6 +118,7 @@ export async function runForceQuorum(
       { ...meta, clusterId: randomUUID(), incarnation: randomBytes(8).toString("hex") },
       initial,
       state,
+      flags.keepPoolerKeys,
       onStep,
     );
   } finally {
@@ -131,13 +134,14 @@ async function replaceState(
   meta: NonNullable<Awaited<ReturnType<typeof readMeta>>>,
   { hardState, snapshot: before, entries }: PersistentState,
   state: ControlState,
+  keepsPoolerKeys: boolean | undefined,
   onStep: RefoundStep,
 ): Promise<void> {
   const { clusterId, incarnation, raftId: selfId } = meta;
   // This index is above any that the old cluster can have committed with this node's vote.
   const index = (entries.at(-1)?.index ?? before.index) + 1;
   const term = Math.max(hardState.term, entries.at(-1)?.term ?? 0, before.term) + 1;
-  const next = forceQuorum(state, { selfId, incarnation, clusterId, index, atMs: Date.now() });
+  const next = forceQuorum(state, { selfId, incarnation, clusterId, index, atMs: Date.now(), keepsPoolerKeys });
   const config = { voters: [selfId], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
   const snapshot: Snapshot = { index, term, config, data: encodeState(next) };
   await refoundStateDir(stateDir, meta, { snapshot, hardState: { term, vote: 0, commit: index } }, onStep);

@@ -8,6 +8,7 @@ import {
   nodeName,
   splitAddress,
 } from "../../control/index.js";
+import { poolerKeyId } from "../../control/pooler-keys.js";
 import type { ControlState, Member, NodeView } from "../../control/types.js";
 import { type Configured, readOwnSetting } from "../../postgres/config/settings.js";
 import type { ControlFileDetails } from "../../postgres/server/control-file.js";
@@ -101,4 +102,14 @@ export function describeLosses(
     lines.push(`${member.name} is alive${position}: if it has more WAL, run force-quorum on that node instead.`);
   }
   return lines;
+}
+
+export function describePoolerKeys({ poolerKeys = [] }: ControlState, areKept: boolean): string[] {
+  if (poolerKeys.length === 0) return [];
+  const ids = poolerKeys.map(poolerKeyId).join(", ");
+  if (areKept) return [`These pooler keys stay valid, even if the other nodes had revoked them: ${ids}.`];
+  return [
+    `These pooler keys will be revoked, and their poolers will stop, because this node may have missed a revocation: ${ids}.`,
+    "If none of them was ever revoked, add --keep-pooler-keys.",
+  ];
 }

@@ -51,11 +51,11 @@ export class PoolerRoles {
   }
 
   /** A copy of the data, such as a standby cluster, also has the roles of another cluster. Those are left out. */
-  async list(clusterId: string): Promise<string[]> {
+  async list(clusterIds: readonly string[]): Promise<string[]> {
     const rows = await this.#sql.query<{ name: string }>(
       `SELECT rolname AS name FROM pg_roles
-        WHERE starts_with(rolname::text, 'pgreplica_pooler_') AND shobj_description(oid, 'pg_authid') = $1`,
-      [comment(clusterId)],
+        WHERE starts_with(rolname::text, 'pgreplica_pooler_') AND shobj_description(oid, 'pg_authid') = ANY ($1::text[])`,
+      [clusterIds.map(comment)],
     );
     return rows.map(({ name }) => name);
   }

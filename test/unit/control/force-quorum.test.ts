@@ -30,6 +30,13 @@ test("force-quorum keeps tokens and leases, drops the other members and the guar
   assert.match(forced.history.at(-1)?.text ?? "", /a new cluster of node b alone, out of cluster cluster: .*\(a, c\)/);
 });
 
+test("force-quorum revokes the pooler keys, unless the operator vouches for them", () => {
+  const cluster = quorumCluster();
+  cluster.apply({ type: "poolerKey", digest: "key", valid: true });
+  assert.equal(forceQuorum(cluster.state, options).poolerKeys, undefined);
+  assert.deepEqual(forceQuorum(cluster.state, { ...options, keepsPoolerKeys: true }).poolerKeys, ["key"]);
+});
+
 test("the survivor replaces the abandoned primary once its lease has expired", () => {
   const state = forceQuorum(quorumCluster().state, options);
   const alone = { selfId: 2, raft: { voters: [2], progress: [] }, suspectAtMs: 0 };

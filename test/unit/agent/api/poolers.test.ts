@@ -50,3 +50,19 @@ test("the primary disables the role of a revoked key after an error, even if it 
   for (; nowMs < 10_000; nowMs += 1000) await sweep.poll();
   assert.deepEqual(disabled, [poolerRoleName("gone")]);
 });
+
+test("the primary also drops the roles that were created before force-quorum", async () => {
+  const dropped: string[] = [];
+  await new PoolerSweep({
+    ...nodeContext,
+    state: () => ({ ...steadyCluster(["a"]).state, superseded: ["former"] }),
+    server: {
+      poolerRoles: {
+        list: async (clusterIds) => (clusterIds.includes("former") ? [poolerRoleName("gone")] : []),
+        disable: async () => undefined,
+        drop: async (name) => void dropped.push(name),
+      },
+    },
+  }).poll();
+  assert.deepEqual(dropped, [poolerRoleName("gone")]);
+});

@@ -1,6 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { describeLosses, refuseOthers, type Survivor } from "../../../../src/cli/manage/survivors.js";
+import {
+  describeLosses,
+  describePoolerKeys,
+  refuseOthers,
+  type Survivor,
+} from "../../../../src/cli/manage/survivors.js";
 import { quorumCluster } from "../../control/fixtures.js";
 import { primaryView } from "../../http/fake-view.js";
 
@@ -34,4 +39,11 @@ test("an operator is told what may be lost, and which nodes may have more WAL", 
     "c is alive and has WAL up to 0/9000, while b has at least 0/8000: if it has more WAL, run force-quorum on that node instead.",
     "c is alive: if it has more WAL, run force-quorum on that node instead.",
   ]);
+});
+
+test("an operator is told what happens to the pooler keys", () => {
+  const withKey = { ...state, poolerKeys: ["0123456789abcdef"] };
+  assert.deepEqual(describePoolerKeys(state, false), []);
+  assert.match(describePoolerKeys(withKey, false).join(" "), /will be revoked.*: 0123456789ab\..*--keep-pooler-keys/);
+  assert.match(describePoolerKeys(withKey, true).join(" "), /stay valid.*: 0123456789ab\./);
 });
