@@ -36,6 +36,7 @@ async function createLaggingSlot(cluster: DemoCluster, primary: string, name: st
   await ask(cluster, primary, `SELECT pg_create_logical_replication_slot('${name}', 'test_decoding')`);
   await ask(cluster, primary, forEachTable(name, "INSERT INTO @ VALUES (1, 'unread')"));
   await ask(cluster, primary, forEachTable(name, "ALTER TABLE @ RENAME note TO remark"));
+  await ask(cluster, primary, "CHECKPOINT");
   await ask(cluster, primary, `CREATE TABLE ${name}_done ()`);
   const rows = await unread(cluster, primary, name);
   assert.equal(rows.length, tables);
@@ -47,6 +48,8 @@ async function createLaggingSlot(cluster: DemoCluster, primary: string, name: st
 async function connectUnguarded(cluster: DemoCluster, node: string, slot: string, begin: string): Promise<pg.Client> {
   const guards = "FROM pg_replication_slots WHERE catalog_xmin IS NOT NULL";
   await waitUntilTrue(cluster, node, `to_regclass('${slot}_done') IS NOT NULL`);
+  // A session computes its horizon only for a row that is hinted as deleted, and a standby hints only flushed commits.
+  await ask(cluster, node, "CHECKPOINT");
   for (;;) {
     await ask(cluster, node, `SELECT pg_drop_replication_slot(slot_name) ${guards} AND NOT active`);
     const client = new pg.Client(serverConfig(cluster, cluster.node(node))).on("error", () => undefined);
