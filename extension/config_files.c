@@ -15,6 +15,8 @@
 #include "utils/guc_tables.h"
 
 #define AUTO_CONF_NEW PG_AUTOCONF_FILENAME ".tmp"
+/* As in src/storage/limited-read.ts. */
+#define MAX_FILE_SIZE (16 * 1024 * 1024)
 
 /* Returns the contents of a small file, palloc'd and zero-terminated, or NULL with errno set. */
 char *
@@ -32,9 +34,9 @@ pg_replica_read_file(const char *path, size_t *length)
 	{
 		if (got < 0 && errno == EINTR)
 			continue;
-		if (got < 0)
+		if (got < 0 || text.len + got > MAX_FILE_SIZE)
 		{
-			int			saved_errno = errno;
+			int			saved_errno = got < 0 ? errno : EFBIG;
 
 			close(fd);
 			errno = saved_errno;

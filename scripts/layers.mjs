@@ -8,7 +8,7 @@ const rules = {
   raft: { folders: [], outside: false },
   control: { folders: ["raft"], outside: false },
   storage: { folders: ["raft", "control"], outside: true },
-  transport: { folders: ["raft", "control"], outside: true },
+  transport: { folders: ["raft", "control", "storage"], outside: true },
   postgres: { folders: ["control", "storage"], outside: true },
   http: { folders: ["control", "raft", "transport"], outside: true },
   page: { folders: ["http", "control"], outside: true },
@@ -72,6 +72,9 @@ for (const file of readdirSync(root, { recursive: true })) {
   const text = readFileSync(join(root, file), "utf8");
   for (const name of folder === "agent" && !isAdapter(file) ? bypasses(file, text) : []) {
     problems.push(`src/${file}: uses "${name}"; only entry points and adapters may bypass the agent's Environment`);
+  }
+  if (/^import \{[^}]*\breadFile(?:Sync)?\b[^}]*\} from "node:fs/m.test(text)) {
+    problems.push(`src/${file}: reads a file without a size limit; use src/storage/limited-read.ts`);
   }
   for (const [, target] of text.matchAll(/(?:\bfrom\s+|\bimport\s*\(\s*|^import\s+)"([^"]+)"/gm)) {
     if (!target.startsWith(".")) {

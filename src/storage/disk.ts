@@ -2,9 +2,10 @@
  * The disk operations on which durability depends. They are behind one interface, so that tests can fail or interrupt
  * each one and inspect what a power failure would leave. All durable writes go through here.
  */
-import { access, chmod, type FileHandle, mkdir, open, readFile, rename, rm } from "node:fs/promises";
+import { access, chmod, type FileHandle, mkdir, open, rename, rm } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { attempt, errorCode } from "./errors.js";
+import { maxStateFileBytes, readBytes } from "./limited-read.js";
 
 export interface DiskFile {
   /** Writes all of `bytes`. They are not durable until {@link DiskFile.sync}. */
@@ -64,7 +65,7 @@ export const realDisk: Disk = {
     }
   },
   async read(path) {
-    return await absentIsNull(readFile(path));
+    return await absentIsNull(readBytes(path, maxStateFileBytes));
   },
   async exists(path) {
     return (await absentIsNull(access(path).then(() => true))) ?? false;

@@ -8,7 +8,6 @@ import {
   fsync,
   fsyncSync,
   openSync,
-  readFileSync,
   realpathSync,
   renameSync,
   rmSync,
@@ -19,6 +18,7 @@ import { basename, dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { realDisk } from "./disk.js";
 import { errorCode } from "./errors.js";
+import { readBytesSync, readTextSync } from "./limited-read.js";
 
 /** Makes created, renamed and removed entries of a directory durable. */
 export function fsyncDirectory(path: string): void {
@@ -44,13 +44,13 @@ export function restrictFile(path: string, allowed: number): void {
   if (file === undefined || (file.mode & 0o077 & ~allowed) === 0) return;
   const restricted = { mode: file.mode & (allowed | 0o700), uid: file.uid, gid: file.gid };
   // Only the owner could use chmod, and that would not affect a reader that has the file open.
-  for (const fd of replacement(path, readFileSync(path), () => restricted, "tmp")) fsyncSync(fd);
+  for (const fd of replacement(path, readBytesSync(path), () => restricted, "tmp")) fsyncSync(fd);
 }
 
 /** Creates a copy with the mode and owner of the original. */
 export function copyFileDurably(source: string, path: string): void {
   const original = statSync(source);
-  for (const fd of replacement(path, readFileSync(source), () => original, "tmp")) fsyncSync(fd);
+  for (const fd of replacement(path, readBytesSync(source), () => original, "tmp")) fsyncSync(fd);
 }
 
 /** Like `replaceFileDurably`, but the flushes do not block. @throws if the file exists and no longer contains `expected` */
@@ -91,7 +91,7 @@ function* replacement(
     fchmodSync(file, typeof model === "number" ? model : adoptOwner(model, file));
     writeFileSync(file, content);
     yield file;
-    if (previous !== undefined && expected !== undefined && !readFileSync(target).equals(expected)) {
+    if (previous !== undefined && expected !== undefined && !readBytesSync(target).equals(expected)) {
       throw new Error(`"${path}" was modified concurrently`);
     }
     renameSync(temporary, target);
@@ -155,7 +155,7 @@ export function removeFileDurably(path: string): void {
 /** The content of a file, or null when it does not exist. */
 export function readFileIfThere(path: string): string | null {
   try {
-    return readFileSync(path, "utf8");
+    return readTextSync(path);
   } catch (error) {
     if (isMissing(error)) return null;
     throw error;

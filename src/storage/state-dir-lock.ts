@@ -9,8 +9,8 @@
  * It identifies the holder in messages, and detects one in another network namespace. A process that waits for the lock
  * connects to the socket, which tells a lingering holder that it is being replaced.
  */
-import { readFileSync } from "node:fs";
-import { readFile, stat, unlink } from "node:fs/promises";
+
+import { stat, unlink } from "node:fs/promises";
 import { createConnection, createServer, type Server } from "node:net";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -18,6 +18,7 @@ import * as v from "valibot";
 import { writeFileAtomically } from "./disk.js";
 import { attempt, errorCode, ioError, StorageError } from "./errors.js";
 import { prepareDirectory } from "./file-storage.js";
+import { readText, readTextSync } from "./limited-read.js";
 import { useSpare } from "./spare.js";
 
 export interface StateDirLock {
@@ -125,7 +126,7 @@ async function take(server: Server, path: string, isWanted: () => boolean): Prom
 
 function holds(path: string, text: string): boolean {
   try {
-    return readFileSync(path, "utf8") === text;
+    return readTextSync(path) === text;
   } catch {
     return false;
   }
@@ -142,7 +143,7 @@ function close(server: Server): Promise<void> {
 async function readHolder(path: string): Promise<Holder | null> {
   let text: string;
   try {
-    text = await readFile(path, "utf8");
+    text = await readText(path);
   } catch (error) {
     if (errorCode(error) === "ENOENT") return null;
     throw ioError(path, "reading", error);
@@ -162,7 +163,7 @@ async function isAlive(holder: Holder): Promise<boolean> {
 /** Clock ticks since boot (proc(5), field 22), or null when there is no such process or it is a zombie. */
 async function processStartTime(pid: number): Promise<string | null> {
   try {
-    const text = await readFile(`/proc/${pid}/stat`, "utf8");
+    const text = await readText(`/proc/${pid}/stat`);
     // The command name may hold spaces and parentheses; fields are counted from its last closing one.
     const fields = text.slice(text.lastIndexOf(")") + 2).split(" ");
     return fields[0] === "Z" || fields[0] === "X" ? null : (fields[19] ?? null);
@@ -174,7 +175,7 @@ async function processStartTime(pid: number): Promise<string | null> {
 
 /** Returns an ID that is unique to this machine and this boot. */
 export async function bootId(): Promise<string> {
-  return (await readFile("/proc/sys/kernel/random/boot_id", "utf8")).trim();
+  return (await readText("/proc/sys/kernel/random/boot_id")).trim();
 }
 
 function inUse(path: string, holder: Holder | null): StorageError {

@@ -1,10 +1,11 @@
 /** Issues X.509 certificates. The work is left to the openssl program, which keeps an ASN.1 library out of the agent. */
 import { execFile } from "node:child_process";
 import { createPrivateKey, generateKeyPairSync, randomBytes, X509Certificate } from "node:crypto";
-import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { readText } from "../storage/limited-read.js";
 
 const dayMs = 86_400_000;
 const authorityLifetimeMs = 20 * 365 * dayMs;
@@ -82,8 +83,8 @@ export async function issueCertificate(
   if (!isCertifiableName(name) || !isCertifiableHost(host)) {
     throw new Error(`cannot issue a certificate for node ${JSON.stringify(name)} at ${JSON.stringify(host)}`);
   }
-  const ca = await readFile(authority.ca, "utf8");
-  const issuer = findIssuer(ca, await readFile(authority.caKey, "utf8"));
+  const ca = await readText(authority.ca);
+  const issuer = findIssuer(ca, await readText(authority.caKey));
   if (issuer === undefined) throw new Error(`no CA certificate in "${authority.ca}" matches "${authority.caKey}"`);
   // Before version 15, libpq looks for an IP address only among the DNS names.
   const names = new Set([`DNS:${name}`, `DNS:${host}`, ...(isIP(host) === 0 ? [] : [`IP:${host}`])]);

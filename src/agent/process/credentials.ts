@@ -1,11 +1,12 @@
 /** Secrets and certificates, read from files whose owner and mode are checked; they never leave the process. */
 
-import { open, readFile } from "node:fs/promises";
+import { open } from "node:fs/promises";
 import { isAbsolute, join } from "node:path";
 import { createSecureContext } from "node:tls";
 import { describeError } from "../../control/errors.js";
 import type { AgentConfig } from "../../control/types.js";
 import type { HttpTls } from "../../http/server.js";
+import { readBytes, readOpenFile, readText } from "../../storage/limited-read.js";
 import type { PeerCredentials } from "../../transport/index.js";
 import { parseSecretFile, parseTokenFile, SecretTextError, secretsStillIn } from "../../transport/secret-text.js";
 import { AgentError } from "../errors.js";
@@ -66,7 +67,7 @@ function hasCertificate(pem: string): boolean {
 }
 
 function readOrNothing(config: AgentConfig, file: string): Promise<Buffer> {
-  return readFile(inDataDirectory(config, file)).catch(() => Buffer.alloc(0));
+  return readBytes(inDataDirectory(config, file)).catch(() => Buffer.alloc(0));
 }
 
 /**
@@ -108,9 +109,9 @@ async function loadTls(config: AgentConfig): Promise<Credentials["tls"]> {
     );
   }
   const tls = {
-    cert: await readText(config, "pg_replica.tls_cert_file", config.tlsCertFile),
+    cert: await readPublic(config, "pg_replica.tls_cert_file", config.tlsCertFile),
     key: (await readPrivate(config, "pg_replica.tls_key_file", config.tlsKeyFile)).toString(),
-    ca: await readText(config, "pg_replica.tls_ca_file", config.tlsCaFile),
+    ca: await readPublic(config, "pg_replica.tls_ca_file", config.tlsCaFile),
   };
   if (!hasCertificate(tls.ca)) {
     const message = `${inDataDirectory(config, config.tlsCaFile)} (pg_replica.tls_ca_file) holds no certificate`;
@@ -134,9 +135,9 @@ export async function loadHttpTls(config: AgentConfig): Promise<HttpTls | null> 
       "Set both, or none for plain HTTP.",
     );
   }
-  const ca = httpTlsCaFile === "" ? "" : await readText(config, "pg_replica.http_tls_ca_file", httpTlsCaFile);
+  const ca = httpTlsCaFile === "" ? "" : await readPublic(config, "pg_replica.http_tls_ca_file", httpTlsCaFile);
   const tls = {
-    cert: await readText(config, "pg_replica.http_tls_cert_file", httpTlsCertFile),
+    cert: await readPublic(config, "pg_replica.http_tls_cert_file", httpTlsCertFile),
     key: (await readPrivate(config, "pg_replica.http_tls_key_file", httpTlsKeyFile)).toString(),
     ...(hasCertificate(ca) && { ca }),
   };
@@ -162,9 +163,9 @@ function inDataDirectory(config: AgentConfig, file: string): string {
   return isAbsolute(file) ? file : join(config.server.pgdata, file);
 }
 
-async function readText(config: AgentConfig, setting: string, file: string): Promise<string> {
+async function readPublic(config: AgentConfig, setting: string, file: string): Promise<string> {
   const path = inDataDirectory(config, file);
-  return readFile(path, "utf8").catch((error: unknown) => {
+  return readText(path).catch((error: unknown) => {
     throw unreadable(path, setting, error);
   });
 }
@@ -189,7 +190,7 @@ async function readPrivate(config: AgentConfig, setting: string, file: string): 
   });
   try {
     requirePrivate(await handle.stat(), path, setting);
-    return await handle.readFile().catch((error: unknown) => {
+    return await readOpenFile(handle, path).catch((error: unknown) => {
       throw unreadable(path, setting, error);
     });
   } finally {

@@ -1,9 +1,10 @@
 /** The state directory on disk. */
-import { readFile } from "node:fs/promises";
+
 import { join } from "node:path";
 import type { AgentConfig } from "../../control/types.js";
 import { forgetRejoinNote, readRejoinNote, withdrawIntent } from "../../postgres/prepare/index.js";
 import * as storage from "../../storage/index.js";
+import { readText } from "../../storage/limited-read.js";
 import { compactEvery } from "../consensus/raft-settings.js";
 import type { StateStore } from "../environment.js";
 import { AgentError } from "../errors.js";
@@ -35,7 +36,7 @@ export function systemStore({ stateDir, server }: AgentConfig): StateStore {
     forgetRejoinNote: () => forgetRejoinNote(stateDir),
     withdrawRejoin: () => withdrawIntent(stateDir),
     readFile: (name) =>
-      readFile(join(stateDir, name), "utf8").catch((error: NodeJS.ErrnoException) =>
+      readText(join(stateDir, name)).catch((error: NodeJS.ErrnoException) =>
         error.code === "ENOENT" ? null : Promise.reject(error),
       ),
     writeFile: (name, text) => storage.writeFileAtomically(join(stateDir, name), text, 0o600),

@@ -3,13 +3,13 @@
  * agent saves them for the next start.
  */
 
-import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import * as v from "valibot";
 import { describeError } from "../../control/errors.js";
 import type { AgentConfig } from "../../control/types.js";
 import { voteOnlyFile } from "../../postgres/prepare/index.js";
 import { writeFileAtomically } from "../../storage/index.js";
+import { readText } from "../../storage/limited-read.js";
 import { AgentError } from "../errors.js";
 import { configSchema } from "./supervisor-link.js";
 
@@ -28,7 +28,7 @@ export async function saveVoteOnlyConfig(config: AgentConfig): Promise<void> {
   const path = join(config.stateDir, voteOnlyFile);
   const text = `${JSON.stringify(kept)}\n`;
   // Skip the write if nothing has changed, which is the usual case. It would fail on a full volume.
-  if ((await readFile(path, "utf8").catch(() => "")) !== text) await writeFileAtomically(path, text, 0o600);
+  if ((await readText(path).catch(() => "")) !== text) await writeFileAtomically(path, text, 0o600);
 }
 
 /** @throws AgentError if the file is missing or invalid */
@@ -38,7 +38,7 @@ export async function readVoteOnlyConfig(
 ): Promise<AgentConfig> {
   const path = join(stateDir, voteOnlyFile);
   try {
-    const config = v.parse(configSchema, JSON.parse(await readFile(path, "utf8")));
+    const config = v.parse(configSchema, JSON.parse(await readText(path)));
     // Use the caller's path, because the directory may have moved.
     return { ...config, stateDir, standsInFor };
   } catch (error) {

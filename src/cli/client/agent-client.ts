@@ -1,12 +1,13 @@
 /** Sends commands to an agent: a local one through its Unix socket, or a remote one through its Raft port. */
 
 import { existsSync } from "node:fs";
-import { lstat, readdir, readFile, stat } from "node:fs/promises";
+import { lstat, readdir, stat } from "node:fs/promises";
 import { createConnection } from "node:net";
 import { join } from "node:path";
 import * as v from "valibot";
 import { describeError, describeIssues } from "../../control/errors.js";
 import type { NodeView } from "../../control/types.js";
+import { readText } from "../../storage/limited-read.js";
 import { CliError, exitCodes, hintOf } from "../errors.js";
 import { splitHostPort } from "./address.js";
 import { type CredentialFlags, readCredentials, unreadable } from "./credentials.js";
@@ -93,7 +94,7 @@ async function socketOfServer(pgdata: string): Promise<string> {
   const file = join(pgdata, "postmaster.pid");
   let text: string;
   try {
-    text = await readFile(file, "utf8");
+    text = await readText(file);
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === "ENOENT") {
       await requireDirectory(pgdata);

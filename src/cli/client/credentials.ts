@@ -1,8 +1,9 @@
 /** Credentials of the command-line tool. They are read from files, never from arguments. */
 
-import { readFile, stat } from "node:fs/promises";
+import { stat } from "node:fs/promises";
 import { describeError } from "../../control/errors.js";
 import { isMissing } from "../../storage/durable-file.js";
+import { readBytes } from "../../storage/limited-read.js";
 import { parseSecretFile, SecretTextError, significantLines, utf16ByteOrder } from "../../transport/secret-text.js";
 import { CliError, exitCodes } from "../errors.js";
 
@@ -91,7 +92,7 @@ async function readPrivate(file: string, option: string): Promise<Buffer> {
 }
 
 function read(file: string, option: string): Promise<Buffer> {
-  return readFile(file).catch((error: unknown) => unreadable(error, file, option));
+  return readBytes(file).catch((error: unknown) => unreadable(error, file, option));
 }
 
 /** Reports a failure to read a file, without Node.js's error code and system call. */

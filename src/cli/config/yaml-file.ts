@@ -1,10 +1,10 @@
 /** Reads and writes the cluster configuration as YAML, of which JSON is a subset. */
-import { createReadStream } from "node:fs";
 import { isMap, isNode, isScalar, isSeq, LineCounter, parseDocument as parseYaml, stringify, visit } from "yaml";
 import { type ConfigDocument, maxDocumentBytes } from "../../control/cluster-config/document.js";
 import { ConfigError, formatPath, type Path, parseDocument, tooLarge } from "../../control/cluster-config/input.js";
 import { decodeText } from "../../control/text.js";
 import { errorCode } from "../../storage/errors.js";
+import { FileTooLargeError, readBytes, readStream } from "../../storage/limited-read.js";
 import { CliError, describeError } from "../errors.js";
 
 export interface ConfigFile {
@@ -30,18 +30,13 @@ export async function readConfigFile(file: string): Promise<ConfigFile> {
 }
 
 async function readLimited(file: string, name: string): Promise<Buffer> {
-  let bytes = Buffer.alloc(0);
   try {
-    for await (const chunk of file === "-" ? process.stdin : createReadStream(file)) {
-      bytes = Buffer.concat([bytes, chunk]);
-      if (bytes.length > maxFileBytes) break;
-    }
+    return await (file === "-" ? readStream(process.stdin, name, maxFileBytes) : readBytes(file, maxFileBytes));
   } catch (error) {
+    if (error instanceof FileTooLargeError) throw invalid(`${name}: ${tooLarge().message}`);
     const cause = errorCode(error) === "ENOENT" ? "no such file" : describeError(error);
     throw new CliError("unreadable", `could not read "${name}": ${cause}`);
   }
-  if (bytes.length > maxFileBytes) throw invalid(`${name}: ${tooLarge().message}`);
-  return bytes;
 }
 
 function invalid(message: string, hint = ""): CliError {

@@ -5,14 +5,15 @@
 
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { existsSync, readdirSync, readFileSync, readlinkSync } from "node:fs";
-import { appendFile, chown, mkdir, readFile, realpath, rm, writeFile } from "node:fs/promises";
+import { existsSync, readdirSync, readlinkSync } from "node:fs";
+import { appendFile, chown, mkdir, realpath, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
 import type { MemberView, NodeView } from "../../control/types.js";
 import { endAtOnce, runningPids } from "../../postgres/prepare/processes.js";
 import { privateRuntime } from "../../postgres/server/runtime.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
+import { maxLargeFileBytes, readBytes, readTextSync } from "../../storage/limited-read.js";
 import { findAgent, readView } from "../client/agent-client.js";
 import { missingAfter, type Predicate } from "../client/wait-until.js";
 import { CliError, exitCodes } from "../errors.js";
@@ -189,7 +190,7 @@ export class DemoNode {
 
   /** Returns the last lines of the server's log. */
   async logTail(lines = 40): Promise<string> {
-    const text = await readFile(this.logFile, "utf8").catch((error: unknown) => describeError(error));
+    const text = await readBytes(this.logFile, maxLargeFileBytes).then(String, describeError);
     return text.split("\n").slice(-lines).join("\n");
   }
 }
@@ -558,7 +559,7 @@ function processesIn(directory: string): FoundProcess[] {
   return runningPids().flatMap((pid) => {
     try {
       if (readlinkSync(`/proc/${pid}/cwd`) !== directory) return [];
-      const args = readFileSync(`/proc/${pid}/cmdline`, "utf8").split("\0").slice(0, -1);
+      const args = readTextSync(`/proc/${pid}/cmdline`).split("\0").slice(0, -1);
       // A zombie has no command line and needs no signal.
       return args.length === 0 ? [] : [{ pid, args }];
     } catch {

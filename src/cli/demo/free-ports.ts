@@ -2,8 +2,9 @@
  * Finds free TCP ports for the demo, tests and benchmarks. It avoids the ephemeral range, where an outgoing connection
  * could take the port of a briefly stopped server.
  */
-import { readFileSync } from "node:fs";
+
 import { createServer, type ListenOptions, type Server } from "node:net";
+import { readTextSync } from "../../storage/limited-read.js";
 
 const lowestPort = 10_240;
 const maxAttempts = 1000;
@@ -63,7 +64,7 @@ async function takeShare(): Promise<Range> {
 }
 
 function firstEphemeralPort(): number {
-  const range = readFileSync("/proc/sys/net/ipv4/ip_local_port_range", "utf8");
+  const range = readTextSync("/proc/sys/net/ipv4/ip_local_port_range");
   const first = Number(range.trim().split(/\s+/)[0]);
   return first > lowestPort + 1000 ? first : 32_768;
 }

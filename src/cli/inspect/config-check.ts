@@ -1,6 +1,6 @@
 /** `pg_replica config check`: the readiness checks of one node, plus advice on its settings. The server need not be running. */
 
-import { existsSync, readFileSync, statSync } from "node:fs";
+import { existsSync, statSync } from "node:fs";
 import { isAbsolute, join, resolve } from "node:path";
 import { describeError } from "../../control/errors.js";
 import { bySeverity, type Finding as ReadinessFinding } from "../../control/findings.js";
@@ -9,6 +9,7 @@ import { type Installation, parseBoolean, parseInteger, parseList } from "../../
 import { parseConninfo } from "../../postgres/client/conninfo.js";
 import { checkedSettings, checkServerSettings, lastConfigFile, readSetting } from "../../postgres/config/settings.js";
 import { ToolError } from "../../postgres/server/tools.js";
+import { readBytesSync } from "../../storage/limited-read.js";
 import { certificateEndMs, describeExpiry } from "../../transport/credentials.js";
 import { parseSecretFile, parseTokenFile } from "../../transport/secret-text.js";
 import { findAgent } from "../client/agent-client.js";
@@ -199,7 +200,7 @@ function fileFact(setting: string, file: string, pgdata: string, owner: number):
   const path = isAbsolute(file) ? file : join(pgdata, file);
   try {
     const { mode, uid } = statSync(path);
-    const content = readFileSync(path);
+    const content = readBytesSync(path);
     const ownedByRoot = uid === 0;
     const owned = { ownedByServer: uid === owner || ownedByRoot, ownedByRoot };
     const end = setting.endsWith("cert_file") ? { endMs: certificateEndMs(content.toString()) } : {};

@@ -3,10 +3,10 @@
  * searching for secrets, this keeps only numbers and the words that the programs themselves contain.
  */
 import { existsSync } from "node:fs";
-import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { getSystemErrorMap } from "node:util";
 import { runProgram } from "../../postgres/checks/system.js";
+import { maxLargeFileBytes, readBytes } from "../../storage/limited-read.js";
 import { removed } from "./redact.js";
 
 /** Words in lower case. */
@@ -50,9 +50,9 @@ export async function programTexts(bindir: string): Promise<string[]> {
     // The bundle, or the standalone executable that contains it.
     process.argv.slice(1, 2).find(existsSync) ?? process.execPath,
   ];
-  const contents = await Promise.all(files.map((file) => readFile(file, "latin1").catch(() => "")));
+  const contents = await Promise.all(files.map((file) => readBytes(file, maxLargeFileBytes).catch(() => "")));
   // Machine code would add thousands of short random words.
-  const strings = contents.map((content) => (content.match(/[\t\n -~]{6,}/g) ?? []).join("\n"));
+  const strings = contents.map((content) => (content.toString("latin1").match(/[\t\n -~]{6,}/g) ?? []).join("\n"));
   return [...strings, systemWords, [...getSystemErrorMap().values()].join(" ")];
 }
 

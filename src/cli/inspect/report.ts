@@ -13,7 +13,6 @@ import {
   mkdirSync,
   mkdtempSync,
   readdirSync,
-  readFileSync,
   rmSync,
   statSync,
   writeFileSync,
@@ -28,6 +27,7 @@ import type { NodeView } from "../../control/types.js";
 import { lastConfigFile } from "../../postgres/config/settings.js";
 import { readConfigTree } from "../../postgres/config/tree.js";
 import { runTool } from "../../postgres/server/tools.js";
+import { readTextSync } from "../../storage/limited-read.js";
 import { type AgentClient, findAgent, readView } from "../client/agent-client.js";
 import { CliError, exitCodes } from "../errors.js";
 import { showCluster, showHistory } from "../output/cluster-output.js";
@@ -213,7 +213,7 @@ async function publicFiles(
 
 function readQuietly(path: string): string {
   try {
-    return readFileSync(path, "utf8");
+    return readTextSync(path);
   } catch (error) {
     return `${notReadable}${describeError(error)}\n`;
   }
@@ -230,7 +230,7 @@ async function machineParts({ pgdata, bindir }: Place): Promise<Part[]> {
         `Node.js ${process.version}`,
         ...(await tool("postgres", ["--version"])),
         `Linux ${release()} ${arch()}, ${cpus().length} processors, ${totalmem()} bytes of memory (${freemem()} free), load ${loadavg().join(" ")}`,
-        existsSync("/etc/os-release") ? readFileSync("/etc/os-release", "utf8") : "",
+        existsSync("/etc/os-release") ? readTextSync("/etc/os-release") : "",
       ].join("\n"),
     ),
     part("pg_controldata.txt", async () => `${(await tool("pg_controldata", ["-D", pgdata])).join("\n")}\n`),
@@ -254,7 +254,7 @@ async function logParts({ pgdata }: Place, named: readonly string[]): Promise<Pa
   // Look where the logging collector, `init --supervise` and the documented service units write.
   const current = join(pgdata, "current_logfiles");
   const collected = existsSync(current)
-    ? readFileSync(current, "utf8")
+    ? readTextSync(current)
         .split("\n")
         .flatMap((line) => line.split(" ").slice(1))
     : [];

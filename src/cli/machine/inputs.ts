@@ -1,9 +1,8 @@
 /** Reads and checks the join token and the certificates that the operator gives to `setup`. */
 import { createPrivateKey, X509Certificate } from "node:crypto";
-import { readFile } from "node:fs/promises";
-import { text } from "node:stream/consumers";
 import { decodeText } from "../../control/text.js";
 import { isMissing } from "../../storage/durable-file.js";
+import { readBytes, readStream } from "../../storage/limited-read.js";
 import { parseJoinToken, type TokenContents } from "../../transport/join-token.js";
 import { coversHost, findIssuer, parseCertificates } from "../../transport/pki.js";
 import { CliError, describeError } from "../errors.js";
@@ -17,7 +16,9 @@ export type OwnCertificates = Readonly<Record<"ca" | "caKey" | "cert" | "key", s
 export async function readToken({ join, joinFile }: SetupFlags, terminal: Terminal): Promise<TokenContents | null> {
   let given = join;
   if ((join ?? joinFile) === "-")
-    given = await (terminal.interactive ? terminal.ask("Join token: ") : text(process.stdin));
+    given = await (terminal.interactive
+      ? terminal.ask("Join token: ")
+      : readStream(process.stdin, "standard input").then(String));
   else if (joinFile !== undefined) given = await readInput(joinFile, "--join-file");
   if (given === undefined) return null;
   const token = parseJoinToken(given);
@@ -87,7 +88,7 @@ async function readPem(file: string | undefined, option: string, kind: "certific
 }
 
 function readInput(file: string, option: string): Promise<string> {
-  return readFile(file).then(
+  return readBytes(file).then(
     (bytes) => decodeText(bytes) ?? "",
     (error: unknown) => {
       const cause = isMissing(error) ? "it does not exist" : describeError(error);

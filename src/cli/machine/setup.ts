@@ -1,11 +1,12 @@
 /** `pg_replica setup`: turns this machine into a running node. Repeating it continues where an earlier run stopped. */
 import { once } from "node:events";
-import { existsSync, mkdirSync, readFileSync } from "node:fs";
+import { existsSync, mkdirSync } from "node:fs";
 import { createServer } from "node:net";
 import { localSocketPath } from "../../agent/api/local-socket.js";
 import { credentialFiles, credentialsDirectory, readClusterFacts } from "../../agent/process/provisioning/files.js";
 import { isAgentAlive } from "../../control/outlook.js";
 import { healthyPrimary } from "../../control/progress.js";
+import { readTextSync } from "../../storage/limited-read.js";
 import { certificateEndMs } from "../../transport/credentials.js";
 import type { TokenContents } from "../../transport/join-token.js";
 import { findAgent, readView, type TargetOptions } from "../client/agent-client.js";
@@ -120,7 +121,7 @@ async function createNode({ flags, plan, own, token, service, terminal }: Run, n
 
 /** A witness has no CA key, and cannot ask for a renewal once its certificate has expired. */
 async function replaceExpiredCertificate({ plan, own, token, service }: Run): Promise<void> {
-  if (token === null || certificateEndMs(readFileSync(credentialFiles.cert, "utf8")) > Date.now()) return;
+  if (token === null || certificateEndMs(readTextSync(credentialFiles.cert)) > Date.now()) return;
   await runAsServerUser({ kind: "credentials", plan, own, token });
   if (service.isActive()) service.reload();
 }

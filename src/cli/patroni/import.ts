@@ -1,6 +1,7 @@
 /** `config import-patroni`: prints a document for `config apply`, and a report on standard error. */
-import { readFile } from "node:fs/promises";
+
 import { buffer } from "node:stream/consumers";
+import { readBytes } from "../../storage/limited-read.js";
 import { unreadable } from "../client/credentials.js";
 import { printable } from "../output/formats.js";
 import { shellCommand } from "../output/shell.js";
@@ -12,7 +13,7 @@ import { parseSource } from "./source.js";
 export async function runImportPatroni(files: readonly string[], terminal: Terminal): Promise<void> {
   const sources = files.map(async (file) => {
     if (file === "-") return parseSource("standard input", await buffer(process.stdin));
-    return parseSource(file, await readFile(file).catch((error: unknown) => unreadable(error, file, "the path")));
+    return parseSource(file, await readBytes(file).catch((error: unknown) => unreadable(error, file, "the path")));
   });
   const conversion = convertPatroni(await Promise.all(sources));
   terminal.print(yaml(conversion.document));

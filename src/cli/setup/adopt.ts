@@ -3,7 +3,7 @@
  * The whole plan is checked and shown before anything is changed.
  */
 
-import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
+import { existsSync, readdirSync, statSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { hidden, isSensitive } from "../../control/cluster-config/secrets.js";
@@ -30,6 +30,7 @@ import { noteAdoption } from "../../postgres/server/primary-start.js";
 import { runSingleUserRecovery, runTool } from "../../postgres/server/tools.js";
 import { readFileIfThere } from "../../storage/durable-file.js";
 import { readMeta } from "../../storage/index.js";
+import { readTextSync } from "../../storage/limited-read.js";
 import { CliError } from "../errors.js";
 import { confirm, type Terminal } from "../output/terminal.js";
 import { checkAdvertisedRole, socketDsn } from "./adopt-role.js";
@@ -314,7 +315,7 @@ async function formerState(flags: NodeFlags): Promise<string[]> {
 }
 
 async function requireMajor({ pgdata, bindir }: Configured): Promise<void> {
-  const data = Number(readFileSync(join(pgdata, "PG_VERSION"), "utf8"));
+  const data = Number(readTextSync(join(pgdata, "PG_VERSION")));
   const program = await serverMajor(bindir);
   if (data === program) return;
   throw new CliError(

@@ -1,8 +1,9 @@
 /** Finds the entries of a local data directory that would make a base backup of it fail. */
 import { constants } from "node:fs";
-import { access, opendir, readdir, readFile } from "node:fs/promises";
+import { access, opendir, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { errorCode } from "../../storage/errors.js";
+import { readText } from "../../storage/limited-read.js";
 
 export interface Uncopyable {
   /** Relative to the data directory. */
@@ -86,7 +87,7 @@ export async function findUncopyable(pgdata: string, limit = 20): Promise<Uncopy
   /** Only the directory of this major version is copied. */
   function scanTablespace(link: string): Promise<void> {
     return attempt(link, async (absolute) => {
-      const major = (await readFile(join(pgdata, "PG_VERSION"), "utf8")).trim();
+      const major = (await readText(join(pgdata, "PG_VERSION"))).trim();
       for (const name of await readdir(absolute)) if (name.startsWith(`PG_${major}_`)) await scan(join(link, name));
     });
   }

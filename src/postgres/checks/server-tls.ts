@@ -1,8 +1,9 @@
 /** Checks the server's own TLS files. A reload ignores unusable files, but a start fails on them. */
 import { createPrivateKey, X509Certificate } from "node:crypto";
-import { readFile, stat } from "node:fs/promises";
+import { stat } from "node:fs/promises";
 import { resolve } from "node:path";
 import { type Finding, restartBlocker } from "../../control/findings.js";
+import { readText } from "../../storage/limited-read.js";
 import type { Installation, StartSettings } from "./settings.js";
 import { isOn } from "./startup.js";
 import { pathProblem } from "./system.js";
@@ -52,7 +53,7 @@ async function isPrivate(path: string, pgdata: string): Promise<boolean> {
 }
 
 async function parseFile<T>(path: string, parse: (pem: string) => T): Promise<T | null> {
-  const pem = await readFile(path, "utf8");
+  const pem = await readText(path);
   try {
     return parse(pem);
   } catch {

@@ -1,6 +1,7 @@
 /** Reads the settings that the next server start would use. PostgreSQL, not this reader, decides whether they are valid. */
-import { readdir, readFile } from "node:fs/promises";
+import { readdir } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
+import { readText } from "../../storage/limited-read.js";
 import { unquoteSetting } from "../config/parser.js";
 
 export { parseBoolean } from "../../control/cluster-config/parameters.js";
@@ -49,7 +50,7 @@ export async function readStartSettings(
 
   async function read(file: string, parents: readonly string[]): Promise<void> {
     if (parents.length > maxIncludeDepth || parents.includes(file)) return;
-    const text = proposed?.get(file) ?? (await readFile(file, "utf8").catch(() => unreadable(file))) ?? "";
+    const text = proposed?.get(file) ?? (await readText(file).catch(() => unreadable(file))) ?? "";
     for (const { line, number } of contentLines(text)) {
       const location = `file "${file}" line ${number}`;
       seen.push(location, line);
@@ -66,7 +67,7 @@ export async function readStartSettings(
 
   await read(configFile, []);
   await read(join(pgdata, "postgresql.auto.conf"), []);
-  const commandLine = await readFile(join(pgdata, "postmaster.opts"), "utf8").catch(() => "");
+  const commandLine = await readText(join(pgdata, "postmaster.opts")).catch(() => "");
   for (const [name, value] of commandLineSettings(commandLine)) values.set(name, value);
   return { values, locations, fingerprint: seen.join("\n") };
 }

@@ -1,9 +1,10 @@
 /** Finds what would make a server start fail even though its configuration files parse. */
-import { readFile, realpath, stat } from "node:fs/promises";
+import { realpath, stat } from "node:fs/promises";
 import { createServer, isIP } from "node:net";
 import { basename, dirname, isAbsolute, join, resolve } from "node:path";
 import { type Finding, restartBlocker } from "../../control/findings.js";
 import { errorCode } from "../../storage/errors.js";
+import { readText } from "../../storage/limited-read.js";
 import { privateRuntime } from "../server/runtime.js";
 import {
   type Installation,
@@ -220,9 +221,9 @@ export async function checkSocketDirectories({ pgdata }: Installation, values: V
 
 /** Reports only requests that the kernel is certain to refuse. */
 export async function checkMemory(values: Values): Promise<Finding[]> {
-  const meminfo = await readFile("/proc/meminfo", "utf8");
+  const meminfo = await readText("/proc/meminfo");
   const bytes = (field: string) => 1024 * Number(new RegExp(`^${field}: +(\\d+)`, "m").exec(meminfo)?.[1]);
-  const kernelSetting = async (name: string) => Number(await readFile(`/proc/sys/vm/${name}`, "utf8").catch(() => "0"));
+  const kernelSetting = async (name: string) => Number(await readText(`/proc/sys/vm/${name}`).catch(() => "0"));
   const wanted = parseBytes(values.get("shared_buffers") ?? "128MB", 8192);
   if (wanted > bytes("MemTotal") + bytes("SwapTotal") && (await kernelSetting("overcommit_memory")) !== 1) {
     return [

@@ -2,9 +2,10 @@
  * Has PostgreSQL parse its own configuration files. Findings name files, lines and parameters but never repeat a value or
  * token, because it could be part of a password.
  */
-import { readFile, realpath } from "node:fs/promises";
+import { realpath } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { type Finding, restartBlocker, warning } from "../../control/findings.js";
+import { readText } from "../../storage/limited-read.js";
 import type { LocalServer } from "../types.js";
 import { contentLines, type Installation, type StartSettings } from "./settings.js";
 import { pathProblem, runProgram } from "./system.js";
@@ -106,7 +107,7 @@ export async function readAuthFile(
   { values }: StartSettings,
 ): Promise<AuthFile> {
   const path = resolve(pgdata, values.get(`${kind}_file`) ?? join(dirname(configFile), `pg_${kind}.conf`));
-  return { path, text: await readFile(path, "utf8").catch(() => null) };
+  return { path, text: await readText(path).catch(() => null) };
 }
 
 interface AuthRow extends Record<string, unknown> {

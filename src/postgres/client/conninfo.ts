@@ -2,10 +2,11 @@
  * Parses, edits and formats libpq connection strings, following "Connection Strings" and "The Password File" in
  * PostgreSQL's manual. The meaning of the parameters is left to libpq (libpq.ts).
  */
-import { readFileSync, statSync } from "node:fs";
+import { statSync } from "node:fs";
 import { homedir, userInfo } from "node:os";
 import { join } from "node:path";
 import type { ClientConfig } from "pg";
+import { readTextSync } from "../../storage/limited-read.js";
 
 /** An invalid connection string. The message never quotes a value, which could be a password. */
 export class ConninfoError extends Error {
@@ -384,7 +385,7 @@ export function lookUpPassword(path: string, key: PasswordKey): string | undefin
   if (!isPrivateFile(path)) return undefined;
   const host = key.host === defaultSocketDirectory() ? "localhost" : key.host;
   const wanted = [host, String(key.port), key.database, key.user];
-  for (const line of readFileSync(path, "utf8").split(/\r?\n/)) {
+  for (const line of readTextSync(path).split(/\r?\n/)) {
     if (line.startsWith("#")) continue;
     const fields = splitPasswordLine(line);
     if (fields === null) continue;

@@ -1,8 +1,9 @@
-import { readFile, stat } from "node:fs/promises";
+import { stat } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import type { NodeConfig } from "../../control/cluster-config/document.js";
 import { describeError } from "../../control/errors.js";
 import { isMissing, replaceFileAsync } from "../../storage/durable-file.js";
+import { readText } from "../../storage/limited-read.js";
 import { type Installation, readStartSettings } from "../checks/settings.js";
 import { parameterFile, renderParameters, withInclude, withRules } from "./render.js";
 
@@ -17,7 +18,7 @@ export type FilePlan = Readonly<Record<"pg_ident" | "pg_hba" | "parameters" | "m
 
 /** Returns "" for a missing file. */
 export function readBytes(path: string): Promise<string> {
-  return readFile(path, "latin1").catch((error: unknown) => (isMissing(error) ? "" : Promise.reject(error)));
+  return readText(path, "latin1").catch((error: unknown) => (isMissing(error) ? "" : Promise.reject(error)));
 }
 
 export async function ruleFiles(installation: Installation): Promise<{ pg_hba: string; pg_ident: string }> {

@@ -1,6 +1,7 @@
 /** Reads and edits files in PostgreSQL's configuration syntax (src/backend/utils/misc/guc-file.l). */
-import { readFileSync } from "node:fs";
+
 import { isMissing, replaceFileDurably } from "../../storage/durable-file.js";
+import { readTextSync } from "../../storage/limited-read.js";
 
 /** New values by parameter name. Null removes a parameter. */
 export type SettingEdits = Readonly<Record<string, string | null>>;
@@ -115,7 +116,7 @@ export function appendLines(text: string, lines: readonly string[]): string {
  */
 export function readRawFile(path: string): string | null {
   try {
-    return readFileSync(path, "latin1");
+    return readTextSync(path, "latin1");
   } catch (error) {
     if (isMissing(error)) return null;
     throw error;

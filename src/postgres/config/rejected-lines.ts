@@ -6,10 +6,11 @@
  * after each single step, because a crash or somebody else's reload can come between any two.
  */
 
-import { accessSync, constants, readFileSync, realpathSync, renameSync, statSync } from "node:fs";
+import { accessSync, constants, realpathSync, renameSync, statSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import { describeError } from "../../control/errors.js";
 import { copyFileDurably, fsyncDirectory, replaceFileDurably } from "../../storage/durable-file.js";
+import { readTextSync } from "../../storage/limited-read.js";
 import type { FileSetting, ServerAccess } from "../access/types.js";
 import { ServerError } from "../errors.js";
 import { type Damage, lostValues } from "./lost-values.js";
@@ -221,7 +222,7 @@ function isWritable(directory: string): boolean {
 }
 
 function readLines(file: string): string[] {
-  return readFileSync(file, "latin1").split("\n");
+  return readTextSync(file, "latin1").split("\n");
 }
 
 function writeLines(file: string, lines: readonly string[]): void {

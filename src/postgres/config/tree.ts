@@ -1,6 +1,7 @@
 /** Follows the include directives of a configuration. Unlike PostgreSQL, it carries on past any error. */
-import { readdir, readFile } from "node:fs/promises";
+import { readdir } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
+import { readText } from "../../storage/limited-read.js";
 import { type Directive, directiveOfLine } from "./parser.js";
 
 /** A line of a file, as raw text (see `readRawFile`). */
@@ -44,7 +45,7 @@ export async function readConfigTree(roots: readonly string[], omit: Omissions =
 
   async function read(file: string, parents: readonly string[]): Promise<void> {
     if (parents.length > maxIncludeDepth || omit.paths?.has(file)) return;
-    const raw = await readFile(file, "latin1").catch(() => null);
+    const raw = await readText(file, "latin1").catch(() => null);
     if (raw === null) return;
     files.add(file);
     const open = [...parents, file];

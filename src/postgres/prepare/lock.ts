@@ -9,9 +9,10 @@
  *   found by its open file. It is killed first, because it may still write.
  */
 import { spawnSync } from "node:child_process";
-import { closeSync, constants, fstatSync, ftruncateSync, openSync, readFileSync, writeSync } from "node:fs";
+import { closeSync, constants, fstatSync, ftruncateSync, openSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { readTextSync } from "../../storage/limited-read.js";
 import { PrepareError } from "./errors.js";
 import { endAtOnce, holdersOf, type RunningProcess, startTimeOf } from "./processes.js";
 
@@ -71,7 +72,7 @@ const ownerBytes = 48;
 
 /** Returns the recorded owner of the lock, if it is still running. */
 function liveOwner(path: string): number | null {
-  const [pid, startTime] = readFileSync(path, "utf8").trim().split(" ");
+  const [pid, startTime] = readTextSync(path).trim().split(" ");
   if (pid === undefined || startTime === undefined || Number(pid) === process.pid) return null;
   return startTimeOf(Number(pid)) === startTime ? Number(pid) : null;
 }

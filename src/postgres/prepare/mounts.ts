@@ -1,11 +1,12 @@
 /** What has a volume of its own mounted on it can be neither renamed nor removed: only emptied and filled again. */
-import { lstatSync, readFileSync, realpathSync } from "node:fs";
+import { lstatSync, realpathSync } from "node:fs";
 import { join } from "node:path";
+import { readTextSync } from "../../storage/limited-read.js";
 
 /** False for a link, wherever it leads. */
 export function isMountPoint(path: string): boolean {
   if (lstatSync(path, { throwIfNoEntry: false })?.isDirectory() !== true) return false;
-  return mountPointsOf(readFileSync("/proc/self/mountinfo", "utf8")).has(realpathSync(path));
+  return mountPointsOf(readTextSync("/proc/self/mountinfo")).has(realpathSync(path));
 }
 
 /** For what is on its way into or out of a data directory, and has to be moved in one step: on the same file system. */

@@ -4,10 +4,11 @@
  * is attached to that memory, PostgreSQL refuses to start: "pre-existing shared memory block is still in use".
  * Before PostgreSQL 14 the archiver is not attached, and lives until its archive command has ended.
  */
-import { readFileSync } from "node:fs";
+
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { readFileIfThere } from "../../storage/durable-file.js";
+import { readTextSync } from "../../storage/limited-read.js";
 import { endAtOnce, serversIn, titleOf } from "./processes.js";
 
 /** They end by themselves as a rule, and the worker needs a moment to see it and to tell the agent. */
@@ -61,7 +62,7 @@ function isArchiver(pid: number): boolean {
 /** A segment of System V shared memory is mapped as a file whose inode is the segment's number (proc(5)). */
 export function isAttached(pid: number, memory: string): boolean {
   try {
-    const maps = readFileSync(`/proc/${pid}/maps`, "latin1").split("\n");
+    const maps = readTextSync(`/proc/${pid}/maps`, "latin1").split("\n");
     return maps.some((line) => line.includes(" /SYSV") && line.split(/\s+/)[4] === memory);
   } catch {
     // It has ended.

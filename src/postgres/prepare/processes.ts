@@ -1,7 +1,8 @@
 /** What /proc tells about other processes, and their end. Entries that vanish or belong to others while we look are skipped. */
-import { type BigIntStats, readdirSync, readFileSync, readlinkSync, statSync } from "node:fs";
+import { type BigIntStats, readdirSync, readlinkSync, statSync } from "node:fs";
 import { basename } from "node:path";
 import { errorCode } from "../../storage/errors.js";
+import { readTextSync } from "../../storage/limited-read.js";
 
 export interface RunningProcess {
   readonly pid: number;
@@ -27,7 +28,7 @@ function programOf(pid: number): string {
 /** As `ps` shows a process of a server: "postgres: CLUSTER_NAME: archiver ..."; "" when it has ended. */
 export function titleOf(pid: number): string {
   try {
-    return readFileSync(`/proc/${pid}/cmdline`, "latin1").replaceAll("\0", " ").trimEnd();
+    return readTextSync(`/proc/${pid}/cmdline`, "latin1").replaceAll("\0", " ").trimEnd();
   } catch {
     return "";
   }
@@ -48,7 +49,7 @@ export function processorTicksOf(pid: number): number | null {
 /** Fields of /proc/PID/stat after the name, which may itself contain blanks and parentheses. */
 function statFields(pid: number): string[] | null {
   try {
-    const text = readFileSync(`/proc/${pid}/stat`, "utf8");
+    const text = readTextSync(`/proc/${pid}/stat`);
     return text.slice(text.lastIndexOf(")") + 2).split(" ");
   } catch {
     return null;

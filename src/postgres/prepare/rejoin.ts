@@ -1,8 +1,9 @@
 /** The state of one rejoin, and the steps that a rewind and a full copy share. */
 
-import { existsSync, mkdirSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, rmSync } from "node:fs";
 import { basename, join } from "node:path";
 import { fsyncDirectory, replaceFileDurably } from "../../storage/durable-file.js";
+import { readTextSync } from "../../storage/limited-read.js";
 import { clearPrimaryConninfo } from "../config/settings.js";
 import { type ControlFileDetails, ControlFileError, readControlFile } from "../server/control-file.js";
 import type { Bytes, ToolOptions } from "../server/tools.js";
@@ -187,5 +188,5 @@ export class Rejoin {
 /** PostgreSQL's major version of a data directory, or null when it has no PG_VERSION. */
 export function majorVersionOf(pgdata: string): number | null {
   const path = join(pgdata, "PG_VERSION");
-  return existsSync(path) ? Number(readFileSync(path, "utf8").trim()) : null;
+  return existsSync(path) ? Number(readTextSync(path).trim()) : null;
 }

@@ -1,9 +1,10 @@
 /** Provides the WAL that pg_rewind reads and the WAL that a rewound node replays. A returned string says what is missing. */
-import { readdirSync, readFileSync, rmSync } from "node:fs";
+import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { formatLsn, parseLsn } from "../../control/lsn.js";
 import { fsyncDirectory, readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
 import { errorCode, isFullDisk } from "../../storage/errors.js";
+import { readBytesSync } from "../../storage/limited-read.js";
 import { type ControlFileDetails, changeControlFile, readControlFile } from "../server/control-file.js";
 import { leaveCopiedWalToItsSource } from "../wal/archive-status.js";
 import { isThere } from "./entries.js";
@@ -135,7 +136,7 @@ function keepCommonSegments({ shadow, staging }: Rejoin, chain: WalChain, diverg
 async function makeConsistencyReachable(rejoin: Rejoin, source: Source, control: ControlFileDetails): Promise<bigint> {
   const minRecoveryPoint = endOfLastRecord(parseLsn(control.minRecoveryPoint), control);
   const path = join(rejoin.shadow.path, "global", "pg_control");
-  replaceFileDurably(path, changeControlFile(readFileSync(path), { minRecoveryPoint }));
+  replaceFileDurably(path, changeControlFile(readBytesSync(path), { minRecoveryPoint }));
   await connected(source, async (client) => {
     const unflushed = await client.query("SELECT 1 WHERE pg_current_wal_flush_lsn() < $1", [
       formatLsn(minRecoveryPoint),

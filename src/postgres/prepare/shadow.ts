@@ -15,7 +15,6 @@ import {
   mkdirSync,
   openSync,
   readdirSync,
-  readFileSync,
   readlinkSync,
   realpathSync,
   rmSync,
@@ -28,6 +27,7 @@ import { dirname, join } from "node:path";
 import { formatLsn } from "../../control/lsn.js";
 import { fsyncDirectory } from "../../storage/durable-file.js";
 import { errorCode } from "../../storage/errors.js";
+import { readBytesSync } from "../../storage/limited-read.js";
 import { changeControlFile } from "../server/control-file.js";
 import { aliasOf, type Lineage } from "./divergence.js";
 import { isThere, ownEntries } from "./entries.js";
@@ -98,7 +98,7 @@ export class Shadow {
     const options = { mode: this.#mode & 0o640 };
     writeFileSync(join(this.path, "pg_wal", `${timelineName(timeline)}.history`), lines.join(""), options);
     // Up to version 15, pg_rewind reads the timeline from the last checkpoint, which may precede the last promotion.
-    const control = readFileSync(join(this.#staging, controlFile));
+    const control = readBytesSync(join(this.#staging, controlFile));
     writeFileSync(join(this.path, controlFile), changeControlFile(control, { timeline }), options);
   }
 

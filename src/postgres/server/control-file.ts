@@ -1,13 +1,12 @@
 /** Reads global/pg_control of PostgreSQL 13 to 18 while the server is down. Source: src/include/catalog/pg_control.h. */
 
-import { readFileSync } from "node:fs";
-import { readFile } from "node:fs/promises";
 import { endianness } from "node:os";
 import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
 import { compareLsn, formatLsn } from "../../control/lsn.js";
 import type { Lsn } from "../../control/types.js";
 import { crc32c } from "../../storage/crc32c.js";
+import { readBytes, readBytesSync } from "../../storage/limited-read.js";
 
 export class ControlFileError extends Error {
   override readonly name = "ControlFileError";
@@ -76,7 +75,7 @@ export function readControlFile(pgdata: string): ControlFileDetails {
   const path = join(pgdata, "global", "pg_control");
   let bytes: Buffer;
   try {
-    bytes = readFileSync(path);
+    bytes = readBytesSync(path);
   } catch (error) {
     const why = describeError(error);
     throw new ControlFileError("CONTROL_FILE_UNREADABLE", `cannot read ${path}: ${why}`, { cause: error });
@@ -134,7 +133,7 @@ export function parseControlFile(bytes: Buffer, path: string): ControlFileDetail
 export async function pollControlFile(pgdata: string): Promise<ControlFileDetails | null> {
   const path = join(pgdata, "global", "pg_control");
   try {
-    return parseControlFile(await readFile(path), path);
+    return parseControlFile(await readBytes(path), path);
   } catch (error) {
     if (error instanceof ControlFileError && error.code === "CONTROL_FILE_DAMAGED") return null;
     throw error;

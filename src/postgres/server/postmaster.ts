@@ -1,21 +1,12 @@
 /** Signals the local server and determines from its files whether it has stopped. */
 
-import {
-  closeSync,
-  existsSync,
-  openSync,
-  readFileSync,
-  readlinkSync,
-  readSync,
-  realpathSync,
-  writeFileSync,
-} from "node:fs";
-import { readFile } from "node:fs/promises";
+import { closeSync, existsSync, openSync, readlinkSync, readSync, realpathSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { describeError } from "../../control/errors.js";
 import { formatLsn, parseLsn } from "../../control/lsn.js";
 import type { Lsn } from "../../control/types.js";
+import { readText, readTextSync } from "../../storage/limited-read.js";
 import { Deadline } from "../deadline.js";
 import { ServerError } from "../errors.js";
 import { serversIn, signalUnlessGone, titleOf } from "../prepare/processes.js";
@@ -97,7 +88,7 @@ export function isStopping(pgdata: string): boolean {
 
 /** Like `isStopping`, without blocking the event loop. Rejects if postmaster.pid cannot be read. */
 export async function pollStopping(pgdata: string): Promise<boolean> {
-  return showsStopping(await readFile(join(pgdata, "postmaster.pid"), "utf8"));
+  return showsStopping(await readText(join(pgdata, "postmaster.pid")));
 }
 
 function showsStopping(pidFile: string | null): boolean {
@@ -119,7 +110,7 @@ export function serverRunOf(pgdata: string): string {
 
 function readPidFile(pgdata: string): string | null {
   try {
-    return readFileSync(join(pgdata, "postmaster.pid"), "utf8");
+    return readTextSync(join(pgdata, "postmaster.pid"));
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === "ENOENT") return null;
     throw new ServerError("SERVER_PROCESS", `postmaster.pid in ${pgdata} cannot be read: ${describeError(error)}`);
@@ -158,7 +149,7 @@ function runsIn(pid: number, pgdata: string): boolean {
 /** False for a process that is stopped, traced, busy, waiting for a disk or gone. */
 export function isAsleep(pid: number): boolean {
   try {
-    const stat = readFileSync(`/proc/${pid}/stat`, "latin1");
+    const stat = readTextSync(`/proc/${pid}/stat`, "latin1");
     // The format is "pid (name) state ...", and the name can contain any character.
     return stat.charAt(stat.lastIndexOf(")") + 2) === "S";
   } catch {

@@ -1,7 +1,8 @@
 /** Measures unlogged tables by their files, which covers every database without connecting to any. */
-import { opendir, readdir, readFile, stat } from "node:fs/promises";
+import { opendir, readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { isMissing } from "../../storage/durable-file.js";
+import { readText } from "../../storage/limited-read.js";
 
 export async function unloggedBytes(pgdata: string): Promise<number> {
   let bytes = 0;
@@ -16,7 +17,7 @@ export async function unloggedBytes(pgdata: string): Promise<number> {
 }
 
 async function databaseDirectories(pgdata: string): Promise<string[]> {
-  const major = (await readFile(join(pgdata, "PG_VERSION"), "utf8")).trim();
+  const major = (await readText(join(pgdata, "PG_VERSION"))).trim();
   const spaces = await children([join(pgdata, "pg_tblspc")], isOid);
   const versions = await children(spaces, (name) => name.startsWith(`PG_${major}_`));
   return children([join(pgdata, "base"), ...versions], isOid);

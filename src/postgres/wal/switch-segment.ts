@@ -6,8 +6,9 @@
  * reaches the switch point again, it has lost WAL that it confirmed, cannot resume streaming, and panics if promoted.
  * The missing WAL is still in the parent's file.
  */
-import { closeSync, existsSync, fsyncSync, openSync, readdirSync, readFileSync, readSync, writeSync } from "node:fs";
+import { closeSync, existsSync, fsyncSync, openSync, readdirSync, readSync, writeSync } from "node:fs";
 import { join } from "node:path";
+import { readTextSync } from "../../storage/limited-read.js";
 import { historyForks, newestTimeline, segmentName, timelineName } from "../prepare/wal-chain.js";
 import { readControlFile } from "../server/control-file.js";
 
@@ -27,7 +28,7 @@ export function completeForkSegments(pgdata: string, isRunning: boolean): string
   const walDirectory = join(pgdata, "pg_wal");
   const newest = newestTimeline(readdirSync(walDirectory));
   if (newest === 1) return [];
-  const history = readFileSync(join(walDirectory, `${timelineName(newest)}.history`), "latin1");
+  const history = readTextSync(join(walDirectory, `${timelineName(newest)}.history`), "latin1");
   const size = BigInt(readControlFile(pgdata).walSegmentBytes);
   return forkSegments(history, newest, size, (name) => existsSync(join(walDirectory, name)))
     .filter(({ source, target, length }) =>

@@ -6,11 +6,12 @@
  * claims that the older timeline continues to that switch point, past where this server left it. Nodes with different
  * WAL in that range would appear able to follow, to the cluster, PostgreSQL and pg_rewind alike.
  */
-import { readdirSync, readFileSync } from "node:fs";
+import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { formatLsn } from "../../control/lsn.js";
 import type { Lsn } from "../../control/types.js";
 import { readFileIfThere, replaceFileDurably } from "../../storage/durable-file.js";
+import { readTextSync } from "../../storage/limited-read.js";
 import { ServerError } from "../errors.js";
 import { forkOf, historyForks, newestTimeline, timelineName } from "../prepare/wal-chain.js";
 import { readControlFile } from "../server/control-file.js";
@@ -25,7 +26,7 @@ export function correctHistory(pgdata: string): void {
   const timeline = newestTimeline(readdirSync(directory));
   if (timeline === 1) return;
   const path = join(directory, `${timelineName(timeline)}.history`);
-  const history = readFileSync(path, "latin1");
+  const history = readTextSync(path, "latin1");
   const correct = withoutUnreached(history);
   if (correct !== history) replaceFileDurably(path, correct);
 }

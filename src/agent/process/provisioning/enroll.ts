@@ -1,5 +1,5 @@
 /** Creates join tokens, and exchanges them for the cluster's credentials. */
-import { readFile } from "node:fs/promises";
+
 import * as v from "valibot";
 import {
   joinTokenId,
@@ -10,6 +10,7 @@ import {
 } from "../../../control/join-tokens.js";
 import { isAgentAlive } from "../../../control/outlook.js";
 import type { AgentConfig } from "../../../control/types.js";
+import { readBytes, readText } from "../../../storage/limited-read.js";
 import {
   formatJoinToken,
   generateTokenSecret,
@@ -65,8 +66,8 @@ export async function createToken(context: CommandContext, args: Args): Promise<
 }
 
 async function readIssuer(): Promise<TokenIssuer> {
-  const { secrets } = parseSecretFile(await readFile(credentialFiles.secret), credentialFiles.secret);
-  return { secrets, caHash: sha256(await readFile(credentialFiles.ca, "utf8")) };
+  const { secrets } = parseSecretFile(await readBytes(credentialFiles.secret), credentialFiles.secret);
+  return { secrets, caHash: sha256(await readText(credentialFiles.ca)) };
 }
 
 export async function listTokens({ state, clock }: CommandContext) {
@@ -150,10 +151,10 @@ async function prepareGrant(context: CommandContext, config: AgentConfig, applic
   const peers = [...new Map(others.map(({ name, address }) => [name, { name, address }])).values()];
   return {
     cluster: { replicationUser: config.replicationUser ?? "", issuesCertificates: canIssue, peers },
-    secret: await readFile(credentialFiles.secret, "utf8"),
+    secret: await readText(credentialFiles.secret),
     cert: request === null ? null : await issueCertificate(credentialFiles, request, applicant),
-    caKey: server !== null && canIssue ? await readFile(credentialFiles.caKey, "utf8") : null,
-    passwords: server === null ? null : await readFile(credentialFiles.passwords, "utf8"),
+    caKey: server !== null && canIssue ? await readText(credentialFiles.caKey) : null,
+    passwords: server === null ? null : await readText(credentialFiles.passwords),
   };
 }
 

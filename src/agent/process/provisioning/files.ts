@@ -1,7 +1,8 @@
 /** The credentials that `pg_replica setup` creates. They are outside the data directory, so no clone or backup has them. */
-import { readFile } from "node:fs/promises";
+
 import * as v from "valibot";
 import type { AgentConfig } from "../../../control/types.js";
+import { readText } from "../../../storage/limited-read.js";
 
 /** Fixed, because each node's advertised connection string names these files for all of the others. */
 export const credentialsDirectory = "/var/lib/pg_replica";
@@ -28,7 +29,7 @@ export const clusterFactsSchema = v.object({
 export type ClusterFacts = v.InferOutput<typeof clusterFactsSchema>;
 
 export async function readClusterFacts(): Promise<ClusterFacts> {
-  return v.parse(clusterFactsSchema, JSON.parse(await readFile(credentialFiles.cluster, "utf8")));
+  return v.parse(clusterFactsSchema, JSON.parse(await readText(credentialFiles.cluster)));
 }
 
 /** True if `setup` created this node. */

@@ -1,10 +1,10 @@
 /** Renews a node's certificate. The key stays the same, so a single atomic rename installs the result. */
 import { X509Certificate } from "node:crypto";
-import { readFile } from "node:fs/promises";
 import { describeError } from "../../../control/errors.js";
 import type { AgentConfig, Member } from "../../../control/types.js";
 import { splitAddress } from "../../../control/view.js";
 import { replaceFileAsync } from "../../../storage/durable-file.js";
+import { readText } from "../../../storage/limited-read.js";
 import { certificateEndMs } from "../../../transport/credentials.js";
 import { coversHost, createRequest, issueCertificate, verifyCertificate } from "../../../transport/pki.js";
 import { type Args, type CommandContext, namedMember } from "../../commands/context.js";
@@ -18,7 +18,7 @@ const renewBeforeMs = 120 * 86_400_000;
 
 export async function isRenewalDue(config: AgentConfig): Promise<boolean> {
   if (!(await readClusterFacts()).issuesCertificates) return false;
-  const pem = await readFile(credentialFiles.cert, "utf8");
+  const pem = await readText(credentialFiles.cert);
   return certificateEndMs(pem) - Date.now() < renewBeforeMs || !coversHost(new X509Certificate(pem), ownHost(config));
 }
 
@@ -34,7 +34,7 @@ export async function renewCertificate(
     config.kind === "witness"
       ? await askDataNodes(network, members, { node: config.nodeId, request })
       : await issueCertificate(credentialFiles, request, { name: config.nodeId, host: ownHost(config) });
-  await verifyCertificate(certificate, await readFile(credentialFiles.ca, "utf8"));
+  await verifyCertificate(certificate, await readText(credentialFiles.ca));
   await replaceFileAsync(credentialFiles.cert, Buffer.from(certificate), 0o600);
   return new Date(certificateEndMs(certificate)).toISOString();
 }

@@ -1,12 +1,13 @@
 /** `pg_replica pgbouncer`: writes a pooler's directory and registers its key. A second run keeps the key, certificate and local.ini. */
 import { execFileSync } from "node:child_process";
 import { createPrivateKey, X509Certificate } from "node:crypto";
-import { existsSync, mkdirSync, readdirSync, readFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync } from "node:fs";
 import { hostname, userInfo } from "node:os";
 import { join, resolve } from "node:path";
 import { poolerKeyId } from "../../../control/pooler-keys.js";
 import { poolerKeyDigest } from "../../../http/pooler.js";
 import { readFileIfThere, replaceFileDurably } from "../../../storage/durable-file.js";
+import { readTextSync } from "../../../storage/limited-read.js";
 import { type AgentClient, readView } from "../../client/agent-client.js";
 import { CliError, describeError, exitCodes } from "../../errors.js";
 import type { Terminal } from "../../output/terminal.js";
@@ -129,7 +130,7 @@ async function readCluster(agent: AgentClient) {
 function readPem(file: string, option: string, parse: (text: string) => unknown): string {
   let text: string | undefined;
   try {
-    text = readFileSync(file, "utf8");
+    text = readTextSync(file);
     parse(text);
     return text;
   } catch (error) {
