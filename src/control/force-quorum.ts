@@ -17,8 +17,8 @@ export interface ForcedQuorum {
   readonly clusterId: string;
   readonly index: LogIndex;
   readonly atMs: Millis;
-  /** The operator knows that this node has missed no revocation of a pooler key. */
-  readonly keepsPoolerKeys?: boolean | undefined;
+  /** This node may have missed a revocation, but without their keys the poolers stop. The operator decides. */
+  readonly revokesPoolerKeys?: boolean | undefined;
 }
 
 /** @throws ControlError `bad-state`: this node is not in the state, or holds no data */
@@ -44,7 +44,7 @@ export function forceQuorum(state: ControlState, options: ForcedQuorum): Control
     leaving: [],
     // The survivor may have missed a claim or a revocation.
     ...(state.joinTokens && { joinTokens: state.joinTokens.map((token) => ({ ...token, revoked: true })) }),
-    ...(poolerKeys && options.keepsPoolerKeys === true && { poolerKeys }),
+    ...(poolerKeys && options.revokesPoolerKeys !== true && { poolerKeys }),
     // This node's log may be older than its data, from which the catalog rows of a recorded logical slot may be gone.
     ...(state.slots && { slots: withoutLogicalSlots(state.slots) }),
     superseded: [...state.superseded, state.clusterId],

@@ -39,7 +39,7 @@ export interface ForceQuorumFlags {
   readonly bindir?: string;
   readonly configFile?: string;
   readonly stateDir?: string;
-  readonly keepPoolerKeys?: boolean;
+  readonly revokePoolerKeys?: boolean;
   readonly yes?: boolean;
   readonly dryRun?: boolean;
 }
@@ -106,7 +106,7 @@ export async function runForceQuorum(
       "them could continue as the old cluster, with a second primary. Remove their state and join them again.",
     );
     for (const line of describeLosses(state, own, readControlFile(pgdata), survivors)) terminal.print(line);
-    for (const line of describePoolerKeys(state, flags.keepPoolerKeys === true)) terminal.print(line);
+    for (const line of describePoolerKeys(state, flags.revokePoolerKeys === true)) terminal.print(line);
     if (flags.dryRun === true) return;
     await confirm(
       terminal,
@@ -118,7 +118,7 @@ export async function runForceQuorum(
       { ...meta, clusterId: randomUUID(), incarnation: randomBytes(8).toString("hex") },
       initial,
       state,
-      flags.keepPoolerKeys,
+      flags.revokePoolerKeys,
       onStep,
     );
   } finally {
@@ -134,14 +134,14 @@ async function replaceState(
   meta: NonNullable<Awaited<ReturnType<typeof readMeta>>>,
   { hardState, snapshot: before, entries }: PersistentState,
   state: ControlState,
-  keepsPoolerKeys: boolean | undefined,
+  revokesPoolerKeys: boolean | undefined,
   onStep: RefoundStep,
 ): Promise<void> {
   const { clusterId, incarnation, raftId: selfId } = meta;
   // This index is above any that the old cluster can have committed with this node's vote.
   const index = (entries.at(-1)?.index ?? before.index) + 1;
   const term = Math.max(hardState.term, entries.at(-1)?.term ?? 0, before.term) + 1;
-  const next = forceQuorum(state, { selfId, incarnation, clusterId, index, atMs: Date.now(), keepsPoolerKeys });
+  const next = forceQuorum(state, { selfId, incarnation, clusterId, index, atMs: Date.now(), revokesPoolerKeys });
   const config = { voters: [selfId], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
   const snapshot: Snapshot = { index, term, config, data: encodeState(next) };
   await refoundStateDir(stateDir, meta, { snapshot, hardState: { term, vote: 0, commit: index } }, onStep);

@@ -104,12 +104,12 @@ export function describeLosses(
   return lines;
 }
 
-export function describePoolerKeys({ poolerKeys = [] }: ControlState, areKept: boolean): string[] {
+export function describePoolerKeys({ poolerKeys = [] }: ControlState, areRevoked: boolean): string[] {
   if (poolerKeys.length === 0) return [];
   const ids = poolerKeys.map(poolerKeyId).join(", ");
-  if (areKept) return [`These pooler keys stay valid, even if the other nodes had revoked them: ${ids}.`];
+  if (areRevoked) return [`These pooler keys will be revoked, and their poolers will stop: ${ids}.`];
   return [
-    `These pooler keys will be revoked, and their poolers will stop, because this node may have missed a revocation: ${ids}.`,
-    "If none of them was ever revoked, add --keep-pooler-keys.",
+    `These pooler keys stay valid, although this node may have missed a revocation: ${ids}.`,
+    "If one of them had been revoked, add --revoke-pooler-keys.",
   ];
 }

@@ -40,7 +40,7 @@ export function addServiceCommands(program: Command, terminal: Terminal): void {
   )
     .addOption(configFileOption)
     .option("--state-dir <directory>", "state directory (default: pg_replica.state_dir)")
-    .option("--keep-pooler-keys", "keep the pooler keys, although this node may have missed a revocation")
+    .option("--revoke-pooler-keys", "revoke all pooler keys, because this node may have missed a revocation")
     .action(async (flags: ForceQuorumFlags) =>
       (await import("../manage/force-quorum.js")).runForceQuorum(flags, terminal),
     );

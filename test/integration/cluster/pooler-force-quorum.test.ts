@@ -10,7 +10,7 @@ import { useCluster } from "./scenario.js";
 
 const { scenario } = useCluster({ failoverTimeoutMs: 5000 });
 
-scenario("a pooler key that was revoked while the survivor was down stays revoked", async (cluster) => {
+scenario("--revoke-pooler-keys ends a key whose revocation the survivor missed", async (cluster) => {
   const digest = poolerKeyDigest("key");
   const admit = async (name: string, isNew: boolean) => {
     const agent = await findAgent({ socket: cluster.node(name).socketPath });
@@ -25,7 +25,16 @@ scenario("a pooler key that was revoked while the survivor was down stays revoke
   assert.equal((await pgReplica(cluster, "a", "pgbouncer", "revoke", poolerKeyId(digest))).code, 0);
   await Promise.all(["a", "b"].map((name) => cluster.node(name).killHost()));
 
-  const forced = await command(cluster, "force-quorum", "-D", survivor.pgdata, "--bindir", cluster.bindir, "--yes");
+  const forced = await command(
+    cluster,
+    "force-quorum",
+    "-D",
+    survivor.pgdata,
+    "--bindir",
+    cluster.bindir,
+    "--yes",
+    "--revoke-pooler-keys",
+  );
   assert.match(forced.out, new RegExp(`will be revoked.*${poolerKeyId(digest)}`), forced.err);
   survivor.startHost();
   await cluster.waitFor("the role to be dropped", async () => !(await hasRole().catch(() => true)), 60_000);

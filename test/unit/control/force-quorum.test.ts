@@ -30,11 +30,11 @@ test("force-quorum keeps tokens and leases, drops the other members and the guar
   assert.match(forced.history.at(-1)?.text ?? "", /a new cluster of node b alone, out of cluster cluster: .*\(a, c\)/);
 });
 
-test("force-quorum revokes the pooler keys, unless the operator vouches for them", () => {
+test("force-quorum keeps the pooler keys, unless the operator revokes them", () => {
   const cluster = quorumCluster();
   cluster.apply({ type: "poolerKey", digest: "key", valid: true });
-  assert.equal(forceQuorum(cluster.state, options).poolerKeys, undefined);
-  assert.deepEqual(forceQuorum(cluster.state, { ...options, keepsPoolerKeys: true }).poolerKeys, ["key"]);
+  assert.deepEqual(forceQuorum(cluster.state, options).poolerKeys, ["key"]);
+  assert.equal(forceQuorum(cluster.state, { ...options, revokesPoolerKeys: true }).poolerKeys, undefined);
 });
 
 test("the survivor replaces the abandoned primary once its lease has expired", () => {

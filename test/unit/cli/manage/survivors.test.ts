@@ -44,6 +44,6 @@ test("an operator is told what may be lost, and which nodes may have more WAL", 
 test("an operator is told what happens to the pooler keys", () => {
   const withKey = { ...state, poolerKeys: ["0123456789abcdef"] };
   assert.deepEqual(describePoolerKeys(state, false), []);
-  assert.match(describePoolerKeys(withKey, false).join(" "), /will be revoked.*: 0123456789ab\..*--keep-pooler-keys/);
-  assert.match(describePoolerKeys(withKey, true).join(" "), /stay valid.*: 0123456789ab\./);
+  assert.match(describePoolerKeys(withKey, false).join(" "), /stay valid.*: 0123456789ab\..*--revoke-pooler-keys/);
+  assert.match(describePoolerKeys(withKey, true).join(" "), /will be revoked.*: 0123456789ab\./);
 });
