@@ -67,6 +67,8 @@ ${each((name, address) => `server ${name} ${address} track primary-verdict/${nam
 listen replicas
     bind ${options.bind}:${options.replicaPort}
     balance leastconn
+    retries 3
+    option redispatch 1
     option httpchk
     http-check disable-on-404
     default-server on-marked-down shutdown-sessions
