@@ -1,11 +1,13 @@
 // Sessions through HAProxy and PgBouncer outlast an agent, but not a primary that has been replaced.
 import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after } from "node:test";
 import pg from "pg";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { freePorts } from "../../../src/cli/demo/free-ports.js";
+import { poolerPaths, primaryIni } from "../../../src/cli/routing/pgbouncer/files.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { names, standing } from "./checks.js";
 import { pgReplica } from "./commands.js";
@@ -78,6 +80,23 @@ scenario("sessions survive while the agents are frozen, and when they restart", 
   await cluster.waitForHealthy();
   await work(0);
   assert.deepEqual(await standing(cluster), before);
+});
+
+scenario("a follower that learns of a move after PgBouncer spares the transactions on the primary", async (cluster) => {
+  const pooler = await TestPooler.start(cluster);
+  try {
+    await pooler.kill("follower");
+    const client = await session(pooler.config);
+    await client.query("BEGIN");
+    writeFileSync(poolerPaths(pooler.directory).primary, primaryIni({ host: "127.0.0.1", port: 1 }));
+    pooler.log = "";
+    pooler.launch("follower");
+    await cluster.waitFor("the follower to resume PgBouncer", () => /serving node/.test(pooler.log), 30_000);
+    await client.query("COMMIT");
+    await client.end();
+  } finally {
+    await pooler.stop();
+  }
 });
 
 scenario(

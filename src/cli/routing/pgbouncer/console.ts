@@ -107,6 +107,12 @@ export class AdminConsole {
     await this.#query("SET query_wait_timeout = 0");
   }
 
+  /** True if PgBouncer has loaded this target. */
+  async isPointedAt({ host, port }: { readonly host: string; readonly port: number }): Promise<boolean> {
+    const { rows } = await this.#query("SHOW DATABASES");
+    return rows.some((row) => row.host === host && Number(row.port) === port);
+  }
+
   async pausedDatabases(): Promise<string[]> {
     return (await this.#query("SHOW DATABASES")).rows.flatMap(({ name, paused }) => (Number(paused) > 0 ? name : []));
   }

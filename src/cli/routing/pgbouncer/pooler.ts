@@ -1,6 +1,6 @@
 /** Brings one PgBouncer to the wanted state from any state, including one left by a follower that was killed. */
 import { renameSync, writeFileSync } from "node:fs";
-import type { PoolerGoal, PoolerReport } from "../../../control/route.js";
+import type { PoolerGoal, PoolerReport, ServerAddress } from "../../../control/route.js";
 import { readFileIfThere } from "../../../storage/durable-file.js";
 import { AdminConsole } from "./console.js";
 import { poolerPaths, primaryIni, revokedIni } from "./files.js";
@@ -17,7 +17,7 @@ export class Pooler {
   #pausedAtMs = 0;
   #target: string | null;
   /** The node that `#target` names; null until an agent has named one. */
-  #node: string | null = null;
+  #primary: ServerAddress | null = null;
   /** True until the connections to a replaced primary are closed. */
   #mustLetGo = false;
 
@@ -59,8 +59,8 @@ export class Pooler {
     // The file comes first, so that a PgBouncer that is down starts with the right target.
     const hasMoved = primary !== null && this.#writeTarget(primaryIni(primary));
     // A primary that has only changed its address is still working on its transactions.
-    if (hasMoved && primary.name !== this.#node) this.#mustLetGo = true;
-    this.#node = primary?.name ?? this.#node;
+    if (hasMoved && primary.name !== this.#primary?.name) this.#mustLetGo = true;
+    this.#primary = primary ?? this.#primary;
     if (!this.#console.isConnected || (this.#state === "paused" && !this.#watchdog.isArmed)) this.#state = "unknown";
     if (this.#state === "serving" && !paused && !hasMoved) {
       await this.#stranded.check(performance.now());
@@ -78,13 +78,14 @@ export class Pooler {
       if (paused) this.#log("paused");
     }
     if (paused) return (await this.#console.isDrained()) ? "drained" : "serving";
-    if (this.#mustLetGo) {
+    // After a restart or a reload, PgBouncer may already have busy connections to the new primary, and cannot spare them.
+    if (this.#mustLetGo && this.#primary !== null && !(await this.#console.isPointedAt(this.#primary))) {
       // A dead or frozen host never closes these connections, and they count against the size of their pools.
       const count = await this.#console.closeBusyServers(this.#pausedAtMs);
       if (count > 0)
         this.#log(`closed ${count} busy ${count === 1 ? "connection" : "connections"} to the former primary`);
-      this.#mustLetGo = false;
     }
+    this.#mustLetGo = false;
     await this.#console.resume();
     this.#watchdog.disarm();
     this.#stranded.forget();
