@@ -66,7 +66,6 @@ withMachines("operating a cluster created by setup", () => {
   test("PgBouncer follows a switchover", needs("pgbouncer"), async () => {
     const directory = "/var/lib/postgresql/pooler";
     await c.run(`${asPostgres} pg_replica pgbouncer --directory ${directory} --user app --bind '*'
-      pg_replica config allow samenet --ssl --user "$(cut -d '"' -f 2 ${directory}/userlist.txt)" --yes
       ${asPostgres} pgbouncer ${directory}/pgbouncer.ini &> /var/log/pgbouncer.log &
       ${asPostgres} pg_replica pgbouncer follow --directory ${directory} &> /var/log/follow.log &`);
     await expectRoute(6432, a);

@@ -21,7 +21,7 @@ import {
 import { dryRun } from "./dry-run.js";
 import { setMaintenance } from "./maintenance.js";
 import { nodeView, reinitNode } from "./node.js";
-import { hasPoolerLookup, revokePooler } from "./pooler.js";
+import { hasPoolerLookup, poolerLookups, revokePooler } from "./pooler.js";
 import { checkNode, preflight, requireSafeSwitchover } from "./preflight.js";
 import { reloadNode } from "./reload.js";
 import { removeNode } from "./remove.js";
@@ -70,6 +70,8 @@ export async function handleCommand(context: CommandContext, command: string, ar
       return awaitSwitchover(context, args);
     case "hasPoolerLookup":
       return hasPoolerLookup(context);
+    case "poolerLookups":
+      return poolerLookups(context);
     case "revokePooler":
       return revokePooler(context, args);
     case "pause":

@@ -1,4 +1,6 @@
 /** Registers and revokes poolers. */
+import { nodeConfig } from "../../control/cluster-config/document.js";
+import { lookupRule, type PoolerLookup, poolerMethods } from "../../control/cluster-config/pooler-rules.js";
 import { currentHolder, memberById } from "../../control/index.js";
 import { poolerKeyId, poolerRoleName } from "../../control/pooler-keys.js";
 import type { LocalServer } from "../../postgres/types.js";
@@ -12,6 +14,10 @@ export interface Admission {
   readonly databases: readonly string[];
   /** The pooler's users that are superusers. */
   readonly superusers: readonly string[];
+  /** True if the cluster configuration has rules of its own. Any change of it generates those for the lookup role. */
+  readonly hasManagedRules: boolean;
+  /** True if the primary's pg_hba.conf names one of the users in a rule for which none is generated. */
+  readonly hasOtherRules: boolean;
 }
 
 /**
@@ -42,10 +48,37 @@ export async function admitPooler(
   const roles = await readRoles(server, users);
   await register(context, digest);
   const name = poolerRoleName(digest);
+  const databases = await server.poolerRoles.admit({ name, clusterId: state.clusterId, verifier, users });
+  const lookup = (await poolerLookups(context)).find(({ role }) => role === name) ?? { role: name, entries: users };
+  const document = context.state().config?.document ?? {};
+  const managed = nodeConfig(document, holder?.name ?? "").pg_hba.filter((rule) => lookupRule(rule, lookup) !== null);
+  const named = await server.inspect(
+    `SELECT 1 FROM pg_catalog.pg_hba_file_rules
+      WHERE type <> 'local' AND auth_method = ANY ($2::text[]) AND user_name && $1::text[]`,
+    [lookup.entries, poolerMethods],
+  );
   return {
-    databases: await server.poolerRoles.admit({ name, clusterId: state.clusterId, verifier, users }),
+    databases,
+    hasManagedRules: [document.postgresql, ...Object.values(document.nodes ?? {})].some((part) => part?.pg_hba),
+    hasOtherRules: named.length > managed.length,
     superusers: roles.flatMap((role) => (role.isSuperuser ? role.name : [])),
   };
+}
+
+/** The lookup roles of the registered keys, as the local server has them. */
+export async function poolerLookups({ inspect, state }: CommandContext): Promise<PoolerLookup[]> {
+  const rows = (await inspect(
+    `WITH RECURSIVE served (role, member, named) AS (
+       SELECT l.rolname, u.oid, true
+         FROM pg_roles l, unnest(l.rolconfig) setting, regexp_matches(setting, '"((?:[^"]|"")*)"', 'g') quoted, pg_roles u
+        WHERE starts_with(setting, 'pg_replica.pooler_roles=') AND u.rolname::text = replace(quoted[1], '""', '"')
+       UNION SELECT role, m.roleid, false FROM served s JOIN pg_auth_members m ON m.member = s.member)
+     SELECT role::text, pg_get_userbyid(member)::text AS name, named FROM served`,
+  )) as ReadonlyArray<{ readonly role: string; readonly name: string; readonly named: boolean }>;
+  return (state().poolerKeys ?? []).map(poolerRoleName).map((role) => ({
+    role,
+    entries: rows.flatMap((row) => (row.role === role ? [`+${row.name}`, ...(row.named ? [row.name] : [])] : [])),
+  }));
 }
 
 /** True if the running server's library answers a pooler's auth_query. */

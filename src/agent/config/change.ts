@@ -6,8 +6,10 @@ import { type Difference, diffDocuments, summarize } from "../../control/cluster
 import { type ClusterConfig, type ConfigDocument, nodeConfig } from "../../control/cluster-config/document.js";
 import { ConfigError, type Path, parseDocument, patchDocument } from "../../control/cluster-config/input.js";
 import { declaredSettings } from "../../control/cluster-config/parameters.js";
+import { type PoolerLookup, withLookupRules } from "../../control/cluster-config/pooler-rules.js";
 import { revisionsOf } from "../../control/cluster-config/revisions.js";
 import { describeError } from "../../control/errors.js";
+import { currentHolder, memberById } from "../../control/index.js";
 import { policyProblems } from "../../control/sites/refusal.js";
 import type { Member } from "../../control/types.js";
 import type { Objection, Validation } from "../../postgres/cluster-config/types.js";
@@ -23,6 +25,7 @@ export interface ChangeContext extends CommandContext {
 
 /** Together with the proposal, these fit into the 30 s for which SQL and the CLI wait. */
 const askTimeoutMs = 6000;
+const lookupTimeoutMs = 3000;
 const retryForMs = 8000;
 const catchUpMs = 1000;
 
@@ -34,13 +37,15 @@ export async function changeConfig(context: ChangeContext, request: ChangeReques
   const expected = request.base ?? (request.rollback === null ? currentVersion() : undefined);
   await waitUntil(clock, () => currentVersion() >= (expected ?? 0), catchUpMs);
   for (const untilMs = clock.now() + retryForMs; ; ) {
+    const lookups = await readLookups(context);
     const { config } = state();
     const base = currentVersion();
     if ((expected ?? base) !== base || clock.now() > untilMs) {
       const message = `the configuration was changed concurrently and is now at version ${base}`;
       throw new CommandError("config-conflict", message, "Review it and try again.", "40001");
     }
-    const requested = requestedDocument(config, request);
+    const given = requestedDocument(config, request);
+    const requested = lookups === null ? given : parseDocument(withLookupRules(given, lookups));
     const isRollback = request.rollback !== undefined;
     const document = isRollback ? parseDocument(rolledBack(requested, config?.document ?? {})) : requested;
     const differences = diffDocuments(config?.document ?? {}, document);
@@ -48,6 +53,9 @@ export async function changeConfig(context: ChangeContext, request: ChangeReques
     const warnings = await validate(context, config?.document ?? {}, document, isRollback);
     for (const { path } of diffDocuments(requested, document)) {
       warnings.push(`${path} is not rolled back, because that could restore a revoked credential`);
+    }
+    if (lookups === null && differences.some(({ path }) => path.includes("pg_hba"))) {
+      warnings.push("the primary did not answer, so the rules for poolers were not updated; repeat this command later");
     }
     const result = { changed: differences.length > 0, version: base, differences, warnings, nodes: [] };
     if (request.dry_run) return result;
@@ -65,6 +73,18 @@ export async function changeConfig(context: ChangeContext, request: ChangeReques
     );
     return { ...result, version, nodes };
   }
+}
+
+/** Asks the primary, because a standby may not have a new role yet. Returns null if it does not answer. */
+async function readLookups(context: ChangeContext): Promise<readonly PoolerLookup[] | null> {
+  const state = context.state();
+  if (state.poolerKeys === undefined) return [];
+  const holder = memberById(state, currentHolder(state) ?? 0);
+  if (holder === undefined) return null;
+  return ask(context, holder, "poolerLookups", {}, lookupTimeoutMs).then(
+    (reply) => reply as PoolerLookup[],
+    (error) => (error instanceof CommandError && error.code === "unknown-command" ? [] : null),
+  );
 }
 
 /** Only changed rules are checked, so that a rule which the members have outgrown does not block other changes. */
@@ -111,9 +131,10 @@ async function ask(
   member: Member,
   command: string,
   args: Record<string, unknown>,
+  timeoutMs = askTimeoutMs,
 ): Promise<unknown> {
   if (!context.isAlive(member.id)) throw new Error("it is unreachable");
-  const reply = await withTimeout(context.clock, askTimeoutMs, context.askMember(member, command, args));
+  const reply = await withTimeout(context.clock, timeoutMs, context.askMember(member, command, args));
   if (reply === undefined) throw new Error("it did not answer in time");
   return reply;
 }

@@ -8,6 +8,7 @@ import { managesFiles, revisionsOf } from "../../control/cluster-config/revision
 import { publicDocument } from "../../control/cluster-config/secrets.js";
 import { describeError } from "../../control/errors.js";
 import type { Args, CommandContext } from "../commands/context.js";
+import { poolerLookups } from "../commands/pooler.js";
 import { CommandError } from "../errors.js";
 import type { ConfigApplier, ConfigContext } from "./applier.js";
 import { changeConfig, documentAt } from "./change.js";
@@ -31,9 +32,11 @@ const handlers: Readonly<Record<string, Handler>> = {
   },
   configChange(node, args, context) {
     const askMember: CommandContext["askMember"] = (member, command, given) =>
-      member.id === node.selfId
-        ? handleConfigCommand(node, context, command, given)
-        : context.askMember(member, command, given);
+      member.id !== node.selfId
+        ? context.askMember(member, command, given)
+        : command === "poolerLookups"
+          ? poolerLookups(context)
+          : handleConfigCommand(node, context, command, given);
     const isAuthenticated = node.network.isAuthenticated();
     return changeConfig({ ...context, askMember, isAuthenticated }, parseRequest(changeRequest, args));
   },

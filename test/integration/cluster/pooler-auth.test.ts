@@ -138,6 +138,36 @@ scenario(
   },
 );
 
+scenario("admitting only the application's role gives a working pooler, in either order", async (cluster) => {
+  const hba = `${cluster.node("a").pgdata}/pg_hba.conf`;
+  const everyone = /^host\s+all\s+all\s/gm;
+  const rules = readFileSync(hba, "utf8");
+  writeFileSync(hba, rules.replace(everyone, `host all ${cluster.user} `));
+  await sql(
+    "CREATE ROLE early LOGIN PASSWORD 'one'; CREATE ROLE team; CREATE ROLE late LOGIN PASSWORD 'one' IN ROLE team",
+  );
+  await sql("SELECT pg_reload_conf()");
+  const config = async (...args: string[]) => {
+    const ran = await pgReplica(cluster, "b", "config", ...args, "--yes");
+    assert.equal(ran.code, 0, ran.err);
+  };
+  await config("allow", "127.0.0.1", "--user", "early", "--database", "postgres");
+  await generate("early", "late");
+  assert(await getsIn(pooler.config, "early", "one"));
+  assert.equal(await getsIn(direct(cluster), lookupLogin().user, lookupLogin().password, "fresh"), false);
+  await config("allow", "127.0.0.1", "--user", "+team", "--database", "fresh");
+  assert(await getsIn(pooler.config, "late", "one", "fresh"));
+
+  // No rule is generated for one that is kept in the file.
+  writeFileSync(hba, `${readFileSync(hba, "utf8")}host all app 127.0.0.1/32 scram-sha-256\n`);
+  const directory = `${pooler.directory}-other`;
+  const other = await pgReplica(cluster, "a", "pgbouncer", "--directory", directory, "--user", "app");
+  assert.match(other.err, /uses copies of the passwords/);
+  assert.match(readFileSync(poolerPaths(directory).users, "utf8"), /^"app" "SCRAM/);
+  writeFileSync(hba, `${readFileSync(hba, "utf8")}host all all samenet scram-sha-256\n`);
+  await sql("SELECT pg_reload_conf()");
+});
+
 scenario("a pooler with the files of 0.3.0 keeps working, is reported, and can be upgraded", async (cluster) => {
   await pooler.stop();
   const paths = poolerPaths(pooler.directory);

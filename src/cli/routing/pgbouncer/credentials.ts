@@ -61,15 +61,27 @@ export async function obtainCredentials(agent: AgentClient, request: CredentialR
     if ((code !== "old-member" && code !== "unknown-command") || (config !== null && !hasCopies)) throw error;
     return withCopies("Upgrade and restart every node, and then run this command again.");
   }
+  const failure = admission.hasManagedRules ? await generateRules(agent) : null;
   const refusal = await tryLookupLogin(request, role, password, admission.databases);
-  if (hasCopies && refusal !== null) return withCopies(`${refusal}\nThen stop the pooler, and run this command again.`);
+  // If no rule names the users yet, "config allow" will admit the lookup role with them.
+  const isLeftOut = config === null && (admission.hasOtherRules || failure !== null);
+  if ((hasCopies || isLeftOut) && refusal !== null)
+    return withCopies(`${refusal}\nThen stop the pooler, and run this command again.`);
   // PgBouncer never runs auth_query for a role that was once in its auth_file, even after a reload has removed it.
   if (hasCopies && isRunning(paths.pid)) return withCopies("Stop the pooler, run this command again, and start it.");
   const warnings = [
-    ...(refusal === null ? [] : [refusal]),
+    ...[failure, refusal].filter((problem) => problem !== null),
     ...admission.superusers.map((name) => `role "${name}" is a superuser, and this pooler can read its SCRAM secret`),
   ];
   return { key, lookupRole: role, userList: userList([{ name: role, secret: password }]), warnings };
+}
+
+/** Returns why the cluster configuration could not be given the rules for the lookup role, or null. */
+function generateRules(agent: AgentClient): Promise<string | null> {
+  return agent.call("configChange", { patch: {} }).then(
+    () => null,
+    (error) => `could not admit the lookup role in the cluster configuration: ${describeError(error)}`,
+  );
 }
 
 /** Returns why the role cannot log in from this host, or null. pg_hba.conf may admit it to only some of the databases. */

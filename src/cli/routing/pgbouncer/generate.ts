@@ -80,7 +80,9 @@ export async function runGenerate(agent: AgentClient, options: GenerateOptions, 
   const id = poolerKeyId(poolerKeyDigest(key));
   terminal.print(`wrote ${directory} for ${options.user.join(", ")} (pooler key ${id})`);
   if (lookupRole !== null)
-    terminal.print(`pg_hba.conf must admit these roles and ${lookupRole} from the pooler's host.`);
+    terminal.print(
+      `Admit these roles from the pooler's host with "pg_replica config allow", which also admits ${lookupRole}.`,
+    );
   for (const warning of warnings) terminal.note(`warning: ${warning}`);
   const verb = key !== before?.key || (hadCopies && lookupRole !== null) ? "restart" : "reload";
   terminal.print(
