@@ -3,10 +3,12 @@ import { timelineBetweenTenures } from "./archive.js";
 import { exitBeforePromotion } from "./exit-notice.js";
 import type { Scenario } from "./script.js";
 import { taggedSecondSite, taggedStrictStandby } from "./sites.js";
+import { streamsWaitForStandbys } from "./streams.js";
 
 export const scenarios: readonly Scenario[] = [
   timelineBetweenTenures,
   exitBeforePromotion,
   taggedSecondSite,
   taggedStrictStandby,
+  streamsWaitForStandbys,
 ];
