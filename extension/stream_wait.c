@@ -13,6 +13,8 @@
  */
 #include "pg_replica.h"
 
+#include <poll.h>
+
 #include "access/xlog.h"
 #include "catalog/objectaccess.h"
 #include "libpq/auth.h"
@@ -61,6 +63,16 @@ is_streaming(void)
 	return MyWalSnd != NULL && MyWalSnd->state != WALSNDSTATE_STARTUP;
 }
 
+/* A waiting WAL sender reads no input, and would keep its slot from being dropped or used after its consumer has left. */
+static void
+check_consumer(void)
+{
+	struct pollfd client = {.fd = MyProcPort->sock, .events = POLLRDHUP};
+
+	if (poll(&client, 1, 0) > 0)
+		ClientConnectionLost = InterruptPending = true;
+}
+
 /* Returns false if the node is fenced before `lsn` is replicated, or if a cancel request arrives that is being held off. */
 bool
 pg_replica_await_replicated(XLogRecPtr lsn)
@@ -81,6 +93,8 @@ pg_replica_await_replicated(XLogRecPtr lsn)
 			(void) pq_flush_if_writable();
 		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, poll_ms, PG_WAIT_EXTENSION);
 		ResetLatch(MyLatch);
+		if (am_walsender && poll_ms == MAX_POLL_MS)
+			check_consumer();
 		CHECK_FOR_INTERRUPTS();
 		/* A change of the synchronous standbys, which may end this wait, is complete only when all WAL senders have read it. */
 		if (ConfigReloadPending && is_streaming())

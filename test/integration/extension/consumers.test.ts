@@ -53,11 +53,15 @@ class Consumer {
   /** Disconnects after this row, and returns all rows received. */
   async readUpTo(n: number): Promise<number[]> {
     await until(`row ${n}`, () => valuesIn(this.output).includes(n) || this.#process.exitCode !== null);
+    await this.disconnect();
+    assert.equal(this.errors, "");
+    return valuesIn(this.output);
+  }
+
+  async disconnect(): Promise<void> {
     this.#process.kill("SIGKILL");
     await this.ended;
     await untilTrue(server, `(SELECT NOT active FROM pg_replication_slots WHERE slot_name = '${this.slot}')`);
-    assert.equal(this.errors, "");
-    return valuesIn(this.output);
   }
 }
 
@@ -175,6 +179,14 @@ describe("a consumer while a standby is behind", () => {
     await nameSuccessors(server, [2], 0, 1);
     assert.deepEqual(await consumer.readUpTo(11), [10, 11]);
     await nameSuccessors(server, [2], 1);
+  });
+
+  it("frees its slot by disconnecting", async () => {
+    await server.value("SELECT pg_copy_logical_replication_slot('streamed', 'left')");
+    const consumer = new Consumer("left");
+    await untilHeld(server, "backend_type = 'walsender'");
+    await consumer.disconnect();
+    await server.value("SELECT pg_drop_replication_slot('left')");
   });
 
   it("gets a new slot's snapshot when the standby has it", async () => {
