@@ -192,7 +192,8 @@ pg_replica_check_resume(XLogRecPtr requested)
 	const XLogRecPtr first = next_switch_point(MyReplicationSlot->data.confirmed_flush);
 	XLogRecPtr	point = first;
 
-	while (!XLogRecPtrIsInvalid(point) && requested > point)
+	/* Some clients add 1 to their last position. No discarded record can end that close to the switch point. */
+	while (!XLogRecPtrIsInvalid(point) && requested >= point + SizeOfXLogRecord)
 	{
 		bool		is_retry = last.switch_point == point && strcmp(NameStr(last.slot), NameStr(name)) == 0;
 		XLogRecPtr	position = is_retry ? last.searched : point;

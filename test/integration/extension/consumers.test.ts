@@ -97,7 +97,7 @@ describe("a consumer after a timeline switch", () => {
   let afterTwo: string;
 
   it("is refused past the switch point, whether or not the new WAL has reached its position", async () => {
-    for (const slot of ["ahead", "follows", "twice", "behind"]) await createSlot(slot);
+    for (const slot of ["ahead", "follows", "twice", "behind", "adds_one"]) await createSlot(slot);
     await insert(1);
     first = await failOver();
     afterTwo = await insert(2);
@@ -111,6 +111,12 @@ describe("a consumer after a timeline switch", () => {
   it("resumes ahead of its slot if it has followed the switch", async () => {
     for (const slot of ["follows", "twice"]) assert.deepEqual(await new Consumer(slot).readUpTo(3), [1, 2, 3]);
     assert.deepEqual(await new Consumer("follows", afterTwo).readUpTo(3), [3]);
+  });
+
+  it("resumes one byte past the switch point, as clients do that add 1 to their position", async () => {
+    const next = String(await server.value(`SELECT '${first}'::pg_lsn - '0/0' + 1`));
+    const lsn = `0/${Number(next).toString(16).toUpperCase()}`;
+    assert.deepEqual(await new Consumer("adds_one", lsn).readUpTo(3), [2, 3]);
   });
 
   it("is judged by the switch that it missed after a second failover", async () => {
