@@ -24,6 +24,12 @@
 #define REPLY_REQUEST_OFFSET 33
 #define UPDATE_LENGTH 34
 
+/* The layout of a keepalive. */
+#define KEEPALIVE_REQUEST_OFFSET 17
+
+/* How long a position can be held before a publisher's shutdown stops waiting for it. */
+#define SHUTDOWN_PATIENCE_NS (5000 * NANOS_PER_MILLI)
+
 /* An idle worker wakes this often by itself. More frequent wakeups keep it from noticing a silent publisher. */
 #define WORKER_NAP_MS 1000
 
@@ -46,6 +52,7 @@ static HeldPosition newest;
 static XLogRecPtr confirmed = InvalidXLogRecPtr;
 
 static char last_update[UPDATE_LENGTH];
+static bool is_reply_requested = false;	/* by the message that the worker is handling */
 static TimeoutId wakeup;
 static volatile sig_atomic_t is_wakeup_set = false;
 
@@ -100,10 +107,17 @@ put_field(int offset, uint64 value)
 	memcpy(last_update + offset, &value, sizeof(value));
 }
 
+/*
+ * A publisher that is shutting down keeps asking for a reply until the flush position is at the end of its WAL. If the reply has
+ * none, it goes by the write position and leaves the slot where it is.
+ */
 static void
 send_last_update(WalReceiverConn *connection)
 {
-	put_field(FLUSH_OFFSET, confirmed);
+	bool		is_overdue = is_reply_requested && oldest.remote > confirmed &&
+		pg_replica_boottime_ns() - oldest.since_ns > SHUTDOWN_PATIENCE_NS;
+
+	put_field(FLUSH_OFFSET, is_overdue ? InvalidXLogRecPtr : confirmed);
 	(previous_functions->walrcv_send) (connection, last_update, UPDATE_LENGTH);
 }
 
@@ -129,6 +143,7 @@ receive_message(WalReceiverConn *connection, char **buffer, pgsocket *wait_fd)
 {
 	int			length = (previous_functions->walrcv_receive) (connection, buffer, wait_fd);
 
+	is_reply_requested = length > KEEPALIVE_REQUEST_OFFSET && (*buffer)[0] == 'k' && (*buffer)[KEEPALIVE_REQUEST_OFFSET] != 0;
 	if (length == 0 && oldest.remote > confirmed && release_replicated())
 	{
 		put_field(TIME_OFFSET, GetCurrentTimestamp());

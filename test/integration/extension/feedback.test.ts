@@ -162,6 +162,17 @@ describe("a subscription in asynchronous mode", () => {
     await stop.acknowledged();
     await publisher.start();
   });
+
+  it("lets the publisher shut down without a confirmation if no standby gets the change", async () => {
+    const lsn = await publish("INSERT INTO a VALUES (8)");
+    await assertHeld("a", lsn);
+    const stop = new Attempt(publisher.stop("fast"));
+    await eventually("the publisher has stopped", async () => stop.outcome !== "waiting", 60_000);
+    await stop.acknowledged();
+    await publisher.start();
+    await assertHeld("a", lsn);
+    await replicateUntil(confirmed("a", lsn));
+  });
 });
 
 describe("a subscription in quorum mode", () => {
