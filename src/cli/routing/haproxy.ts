@@ -6,6 +6,7 @@
  * are checked against an internal frontend, which combines those answers.
  */
 
+import { createHash } from "node:crypto";
 import type { MemberView, NodeView } from "../../control/types.js";
 import { bracketed, splitAddress } from "../../control/view.js";
 import { findAgent, readView, type TargetOptions } from "../client/agent-client.js";
@@ -36,8 +37,9 @@ export function haproxyConfig(view: NodeView, options: HaproxyOptions): string {
   const each = (line: (name: string, address: string) => string) =>
     nodes.map(({ name, host, port }) => `    ${line(name, `${bracketed(host)}:${port}`)}`).join("\n");
   const tcp = tcpTimeouts(view.leaseMs);
-  // Abstract sockets are shared by all HAProxy processes on a host.
-  const socket = `abns@pg_replica-${options.bind.replace(/[^\w.]/g, "_").slice(0, 60)}-${options.port}`;
+  // A loopback address of its own needs no further port. An abstract socket would crash HAProxy 2.6 in a reload with -sf.
+  const [second, third] = createHash("sha256").update(options.bind).digest();
+  const socket = `127.${second}.${third}.254:${options.port}`;
   const isUp = (backend: string, name: string) => `{ srv_is_up(${backend}/${name}) }`;
   const reply = (status: number, role: string, name: string, ...conditions: string[]) =>
     `http-request return status ${status} if { path /${role}/${name} } ${conditions.join(" ")}`;
@@ -61,6 +63,10 @@ defaults
 
 listen primary
     bind ${options.bind}:${options.port}
+    # After a start or a reload, every server counts as up until it has been checked.
+    tcp-request inspect-delay 500ms
+    tcp-request content accept if { nbsrv(primary) le 1 }
+    tcp-request content reject if WAIT_END
     default-server on-marked-down shutdown-sessions
 ${each((name, address) => `server ${name} ${address} track primary-verdict/${name}`)}
 

@@ -14,15 +14,20 @@ function program(): string {
 }
 
 /** Runs until `stop`; the file is checked by HAProxy first. */
-export async function startHaproxy(file: string, text: string): Promise<{ readonly stop: () => Promise<void> }> {
+export async function startHaproxy(
+  file: string,
+  text: string,
+  ...options: string[]
+): Promise<{ readonly pid: number; readonly stop: () => Promise<void> }> {
   await writeFile(file, `${text}\n`);
   execFileSync(program(), ["-c", "-q", "-f", file], { stdio: ["ignore", "inherit", "inherit"] });
-  const child: ChildProcess = spawn(program(), ["-db", "-q", "-f", file], { stdio: "ignore" });
+  const child: ChildProcess = spawn(program(), ["-db", "-q", "-f", file, ...options], { stdio: "ignore" });
   const ended = new Promise<void>((resolve, reject) => {
     child.on("error", reject);
     child.on("exit", () => resolve());
   });
   return {
+    pid: child.pid ?? 0,
     stop: () => {
       child.kill("SIGTERM");
       return ended;

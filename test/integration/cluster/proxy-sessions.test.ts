@@ -32,55 +32,65 @@ async function serverOf(client: pg.Client): Promise<number> {
   return (await client.query("SELECT inet_server_port() AS port")).rows[0].port;
 }
 
-scenario("sessions survive while the agents are frozen, and when they restart", async (cluster) => {
-  const primary = await cluster.waitForPrimary(names(cluster));
-  const [write = 0, read = 0] = await freePorts(2);
-  const ports = ["--bind", "127.0.0.1", "--port", `${write}`, "--replica-port", `${read}`];
-  const { out } = await pgReplica(cluster, primary.name, "haproxy", ...ports);
-  stops.push((await startHaproxy(join(cluster.directory, "haproxy.cfg"), out)).stop);
-  const pooled = async (...options: string[]) => {
-    const pooler = await TestPooler.start(cluster, ...options);
-    stops.push(() => pooler.stop());
-    return pooler.config;
-  };
-  routes = {
-    primary: { ...serverConfig(cluster, primary), port: write },
-    replicas: { ...serverConfig(cluster, primary), port: read },
-    pooler: await pooled(),
-    sessionPooler: await pooled("--pool-mode", "session"),
-  };
-  const before = await standing(cluster);
-  const [reader, ...writers] = await Promise.all(
-    [routes.replicas, routes.primary, routes.pooler, routes.sessionPooler].map(session),
-  );
-  assert(reader !== undefined);
-  const readerPort = await serverOf(reader);
-  const standby = cluster.nodes.find((node) => node.port === readerPort);
-  assert(standby !== undefined && standby !== primary);
-  const work = (seconds: number) =>
-    Promise.all([reader, ...writers].map((client) => client.query(`SELECT pg_sleep(${seconds})`)));
+scenario(
+  "sessions survive while the agents are frozen, when they restart, and when HAProxy reloads",
+  async (cluster) => {
+    const primary = await cluster.waitForPrimary(names(cluster));
+    const [write = 0, read = 0] = await freePorts(2);
+    const ports = ["--bind", "127.0.0.1", "--port", `${write}`, "--replica-port", `${read}`];
+    const { out } = await pgReplica(cluster, primary.name, "haproxy", ...ports);
+    const first = await startHaproxy(join(cluster.directory, "haproxy.cfg"), out);
+    stops.push(first.stop);
+    const pooled = async (...options: string[]) => {
+      const pooler = await TestPooler.start(cluster, ...options);
+      stops.push(() => pooler.stop());
+      return pooler.config;
+    };
+    routes = {
+      primary: { ...serverConfig(cluster, primary), port: write },
+      replicas: { ...serverConfig(cluster, primary), port: read },
+      pooler: await pooled(),
+      sessionPooler: await pooled("--pool-mode", "session"),
+    };
+    const before = await standing(cluster);
+    const [reader, ...writers] = await Promise.all(
+      [routes.replicas, routes.primary, routes.pooler, routes.sessionPooler].map(session),
+    );
+    assert(reader !== undefined);
+    const readerPort = await serverOf(reader);
+    const standby = cluster.nodes.find((node) => node.port === readerPort);
+    assert(standby !== undefined && standby !== primary);
+    const work = (seconds: number) =>
+      Promise.all([reader, ...writers].map((client) => client.query(`SELECT pg_sleep(${seconds})`)));
 
-  // Long enough for the health checks to time out.
-  primary.pauseAgent();
-  try {
-    await work(4);
-    assert.equal(await withClient(routes.primary, serverOf), primary.port);
-  } finally {
-    primary.resumeAgent();
-  }
-  standby.pauseAgent();
-  try {
-    await work(7);
-    assert.notEqual(await withClient(routes.replicas, serverOf), standby.port);
-  } finally {
-    standby.resumeAgent();
-  }
-  primary.killAgent();
-  await work(2);
-  await cluster.waitForHealthy();
-  await work(0);
-  assert.deepEqual(await standing(cluster), before);
-});
+    // Long enough for the health checks to time out.
+    primary.pauseAgent();
+    try {
+      await work(4);
+      assert.equal(await withClient(routes.primary, serverOf), primary.port);
+    } finally {
+      primary.resumeAgent();
+    }
+    standby.pauseAgent();
+    try {
+      await work(7);
+      assert.notEqual(await withClient(routes.replicas, serverOf), standby.port);
+    } finally {
+      standby.resumeAgent();
+    }
+    primary.killAgent();
+    await work(2);
+    await cluster.waitForHealthy();
+    await work(0);
+    stops.push((await startHaproxy(join(cluster.directory, "haproxy.cfg"), out, "-sf", `${first.pid}`)).stop);
+    for (let count = 0; count < 30; count++) {
+      // The old process may reset a connection that it has not accepted yet.
+      assert.equal(await withClient(routes.primary, serverOf).catch(() => primary.port), primary.port);
+    }
+    await work(1);
+    assert.deepEqual(await standing(cluster), before);
+  },
+);
 
 scenario("a follower that learns of a move after PgBouncer spares the transactions on the primary", async (cluster) => {
   const pooler = await TestPooler.start(cluster);
