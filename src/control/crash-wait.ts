@@ -62,7 +62,10 @@ export function lastCommitOf({ state: { lastGranted }, gossip }: Pick<LeaderInpu
   return said !== undefined && tokensEqual(said.token, lastGranted?.token ?? null) ? said.lsn : null;
 }
 
-/** Returns where to look for commits under `token` that no candidate has, or null if no candidate has its marker. */
+/**
+ * Returns where to look for commits under `token` that no candidate has, or null if no candidate has its marker. Only a
+ * replay position is the end of a record, and is certain to be reached by that candidate's report.
+ */
 export function unreplicatedFrom(
   { state, gossip }: Pick<LeaderInput, "state" | "gossip">,
   selfId: NodeId,
@@ -72,7 +75,7 @@ export function unreplicatedFrom(
   const positions = state.members.flatMap((member) => {
     const said = gossip.get(member.id)?.gossip;
     if (member.id === selfId || !isElectable(member) || said?.role !== "standby") return [];
-    return tokensEqual(said.token, token) && said.timeline === timeline ? [said.receiveLsn, said.replayLsn] : [];
+    return tokensEqual(said.token, token) && said.timeline === timeline ? [said.replayLsn] : [];
   });
   const lsn = positions
     .filter((one) => one !== null)

@@ -121,11 +121,7 @@ function localPostmaster({ config, log }: AgentHandle, link: Link): Postmaster {
     walFreeBytes: () => walVolumeFreeBytes(pgdata),
     oldestWalLsn: () => oldestWalLsn(pgdata),
     probeWalWrite: () => probeWrite(join(pgdata, "pg_wal")),
-    async lastCommitEnd(timeline, from) {
-      const control = await pollControlFile(pgdata);
-      if (control === null) throw new Error("pg_control is being written");
-      return lastCommitEnd(pgdata, control, timeline, from);
-    },
+    lastCommitEnd: (timeline, from) => lastCommitEnd(pgdata, timeline, from),
   };
 }
 

@@ -9,18 +9,14 @@ import { formatLsn, parseLsn } from "../../control/lsn.js";
 import type { Lsn } from "../../control/types.js";
 import { ServerError } from "../errors.js";
 import { segmentName } from "../prepare/wal-chain.js";
-
-export interface WalLayout {
-  readonly walSegmentBytes: number;
-  readonly walPageBytes: number;
-  /** The start of the last checkpoint record. The WAL cannot end before it. */
-  readonly checkpointLsn: Lsn;
-}
+import { type ControlFileDetails, pollControlFile } from "../server/control-file.js";
 
 /** A standby that lacks more than this almost certainly lacks a commit. */
-export const longestScanBytes = 256 * 1024 * 1024;
+const longestScanBytes = 256 * 1024 * 1024;
 const chunkBytes = 256 * 1024;
 const recordHeaderBytes = 24;
+/** The offset of xl_info, which xl_rmid follows. */
+const infoOffset = 16;
 const firstIsContinuation = 0x0001;
 const xlogManager = 0;
 const xlogSwitch = 0x40;
@@ -31,50 +27,95 @@ const durableOperations: ReadonlySet<number> = new Set([0x00, 0x10, 0x30, 0x40])
 const isLittleEndian = endianness() === "LE";
 
 /**
- * Returns a position, at or after `from`, that no commit or prepared transaction on `timeline` ends after. It is the
- * end of the last one, as a standby reports it after replay. `from` need not be the start of a record.
+ * Returns the end of the last commit or prepared transaction on `timeline`, as a standby reports it after replay, or
+ * `from` if none ends after it.
+ * @param from a replay position. A receive position can be inside a record, or in the padding after a segment switch.
  * @throws ServerError if the WAL at `from` is gone, or more than `longestScanBytes` follow
  */
-export async function lastCommitEnd(pgdata: string, layout: WalLayout, timeline: number, from: Lsn): Promise<Lsn> {
-  const pages = new Pages(join(pgdata, "pg_wal"), layout, timeline);
+export async function lastCommitEnd(pgdata: string, timeline: number, from: Lsn): Promise<Lsn> {
+  const before = await controlFile(pgdata);
+  const pages = new Pages(join(pgdata, "pg_wal"), before, timeline);
   const start = parseLsn(from);
-  let last = start;
-  let at = start - (start % pages.pageBytes);
-  const first = await pages.read(at);
-  if (first !== null && continuedBytes(first) > 0) {
-    // The header of this record is on an earlier page, so it may be a commit.
-    const tail = await pages.take(at, continuedBytes(first));
-    at = tail?.end ?? at;
-    if (tail === null) return ending(layout, at, last);
-    if (at > last) last = at;
-  }
-  for (let record = await pages.record(at); record !== null; record = await pages.record(at)) {
-    const { manager, info, end } = record;
-    if (manager === transactionManager && durableOperations.has(info & transactionOperationMask) && end > last)
-      last = end;
-    const isSwitch = manager === xlogManager && (info & 0xf0) === xlogSwitch;
-    at = isSwitch ? roundUp(end, pages.segmentBytes) : end;
+  const scan = new Scan(start, pages.segmentBytes);
+  for (let at: bigint | null = start; at !== null; ) {
     if (at - start > longestScanBytes) {
       throw new ServerError("SERVER_STATE", `more than ${longestScanBytes} bytes of WAL follow ${from}`);
     }
+    const address: bigint = at - (at % pages.pageBytes);
+    const page = await pages.read(address);
+    at = page && scan.through(page, address, Number(at - address));
   }
-  return ending(layout, at, last);
+  // A segment that was removed or recycled looks like the end of the WAL. A checkpoint can do that during the scan.
+  const { checkpointLsn, redoLsn } = await controlFile(pgdata);
+  const isKept = scan.recordEnd / pages.segmentBytes >= parseLsn(redoLsn) / pages.segmentBytes;
+  if (isKept && scan.recordEnd > parseLsn(before.checkpointLsn)) return formatLsn(scan.commitEnd);
+  const where = `${formatLsn(scan.recordEnd)}, which precedes the checkpoint at ${checkpointLsn}`;
+  throw new ServerError("SERVER_STATE", `could not read the WAL at ${where}`);
 }
 
-/** A segment that was removed or recycled looks like the end of the WAL. */
-function ending({ checkpointLsn }: WalLayout, at: bigint, last: bigint): Lsn {
-  if (at > parseLsn(checkpointLsn)) return formatLsn(last);
-  const message = `could not read the WAL at ${formatLsn(at)}, which precedes the checkpoint at ${checkpointLsn}`;
-  throw new ServerError("SERVER_STATE", message);
+async function controlFile(pgdata: string): Promise<ControlFileDetails> {
+  const control = await pollControlFile(pgdata);
+  if (control === null) throw new ServerError("SERVER_STATE", "pg_control is being written");
+  return control;
+}
+
+/** Follows the records from page to page. A failover waits for this, so it uses no promise or bigint per record. */
+class Scan {
+  /** The ends of the last complete record and of the last commit. */
+  recordEnd: bigint;
+  commitEnd: bigint;
+  readonly #segmentBytes: bigint;
+  /** The record that continues on the next page, if `left` is not zero. */
+  #record = { length: 0, left: 0, info: 0, manager: 0 };
+
+  constructor(start: bigint, segmentBytes: bigint) {
+    this.recordEnd = start;
+    this.commitEnd = start;
+    this.#segmentBytes = segmentBytes;
+  }
+
+  /** Reads the page at `address` from offset `from`. Returns where the WAL continues, or null if it ends here. */
+  through(page: DataView, address: bigint, from: number): bigint | null {
+    let { length, left, info, manager } = this.#record;
+    if (left > 0 && continuedBytes(page) !== left) return null;
+    if (left === 0 && from === 0 && continuedBytes(page) > 0)
+      throw new ServerError("SERVER_STATE", `the WAL position ${formatLsn(address)} is inside a record`);
+    const size = page.byteLength;
+    let offset = from || (address % this.#segmentBytes === 0n ? 40 : 24);
+    let recordEnd = 0;
+    let commitEnd = 0;
+    let isSwitch = false;
+    // Records are aligned to 8 bytes, so neither xl_tot_len nor xl_info with xl_rmid is split between pages.
+    while (offset < size && !isSwitch) {
+      if (left === 0) {
+        length = page.getUint32(offset, isLittleEndian);
+        if (length < recordHeaderBytes) break;
+        left = length;
+      }
+      const count = Math.min(left, size - offset);
+      const toInfo = infoOffset - (length - left);
+      if (toInfo >= 0 && toInfo < count) {
+        info = page.getUint8(offset + toInfo);
+        manager = page.getUint8(offset + toInfo + 1);
+      }
+      left -= count;
+      offset = (offset + count + 7) & ~7;
+      if (left > 0) break;
+      recordEnd = offset;
+      if (manager === transactionManager && durableOperations.has(info & transactionOperationMask)) commitEnd = offset;
+      isSwitch = manager === xlogManager && (info & 0xf0) === xlogSwitch;
+    }
+    this.#record = { length, left, info, manager };
+    if (recordEnd > 0) this.recordEnd = address + BigInt(recordEnd);
+    if (commitEnd > 0) this.commitEnd = address + BigInt(commitEnd);
+    if (isSwitch) return address - (address % this.#segmentBytes) + this.#segmentBytes;
+    return offset < size ? null : address + BigInt(size);
+  }
 }
 
 /** xlp_rem_len, if the page begins with the rest of a record. */
 function continuedBytes(page: DataView): number {
   return page.getUint16(2, isLittleEndian) & firstIsContinuation ? page.getUint32(16, isLittleEndian) : 0;
-}
-
-function roundUp(value: bigint, unit: bigint): bigint {
-  return ((value + unit - 1n) / unit) * unit;
 }
 
 class Pages {
@@ -84,37 +125,11 @@ class Pages {
   readonly #timeline: number;
   #chunk = { start: 0n, bytes: Buffer.alloc(0) };
 
-  constructor(directory: string, { walPageBytes, walSegmentBytes }: WalLayout, timeline: number) {
+  constructor(directory: string, { walPageBytes, walSegmentBytes }: ControlFileDetails, timeline: number) {
     this.#directory = directory;
     this.#timeline = timeline;
     this.pageBytes = BigInt(walPageBytes);
     this.segmentBytes = BigInt(walSegmentBytes);
-  }
-
-  /** Returns the record at `at`, or null if there is no complete one. */
-  async record(at: bigint): Promise<{ manager: number; info: number; end: bigint } | null> {
-    const page = await this.read(at - (at % this.pageBytes));
-    if (page === null) return null;
-    // Records are aligned, so xl_tot_len is never split between pages.
-    const length = page.getUint32(this.#offsetOf(at), isLittleEndian);
-    const record = length < recordHeaderBytes ? null : await this.take(at, length);
-    return record && { info: record.head[16] ?? 0, manager: record.head[17] ?? 0, end: record.end };
-  }
-
-  /** Returns the beginning and the aligned end of `length` bytes at `at`, or null if the WAL ends before they do. */
-  async take(at: bigint, length: number): Promise<{ head: number[]; end: bigint } | null> {
-    const head: number[] = [];
-    for (let left = length, next = at; ; ) {
-      const address = next - (next % this.pageBytes);
-      const page = await this.read(address);
-      if (page === null || (left < length && continuedBytes(page) !== left)) return null;
-      const offset = this.#offsetOf(next);
-      const count = Math.min(left, page.byteLength - offset);
-      for (let i = 0; i < count && head.length < recordHeaderBytes; i++) head.push(page.getUint8(offset + i));
-      left -= count;
-      next = address + BigInt(offset + count);
-      if (left === 0) return { head, end: roundUp(next, 8n) };
-    }
   }
 
   /** Returns the page that starts at `address`, or null if it has not been written. */
@@ -128,11 +143,6 @@ class Pages {
     const page = new DataView(bytes.buffer, bytes.byteOffset + Number(address - start), size);
     // A recycled segment still has the pages of its previous use, with another xlp_pageaddr.
     return page.getBigUint64(8, isLittleEndian) === address ? page : null;
-  }
-
-  /** The offset in its page of the data at `at`, which follows the header if `at` is the start of the page. */
-  #offsetOf(at: bigint): number {
-    return Number(at % this.pageBytes) || (at % this.segmentBytes === 0n ? 40 : 24);
   }
 
   async #readChunk(address: bigint): Promise<Buffer<ArrayBuffer>> {

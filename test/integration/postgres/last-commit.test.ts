@@ -8,16 +8,24 @@ import { TestCluster, type TestServer } from "./servers.js";
 const cluster = new TestCluster();
 let server: TestServer;
 before(async () => {
-  server = await cluster.primary(["autovacuum=off", "max_prepared_transactions=1", "wal_keep_size=0"]);
+  server = await cluster.primary([
+    "autovacuum=off",
+    "max_prepared_transactions=1",
+    "wal_keep_size=0",
+    "max_wal_size=1GB",
+  ]);
   await server.sql("CREATE TABLE t (pad text)");
 });
 after(() => cluster.close());
 
-const flushed = () => server.value("SELECT pg_current_wal_flush_lsn()");
+/** Commits, and returns the end of a record that is on disk. */
+async function flushed(): Promise<string> {
+  await server.sql("INSERT INTO t VALUES ('')");
+  return server.value("SELECT pg_current_wal_flush_lsn()");
+}
 
 function scan(from: string): Promise<string> {
-  const control = readControlFile(server.pgdata);
-  return lastCommitEnd(server.pgdata, control, control.timeline, from);
+  return lastCommitEnd(server.pgdata, readControlFile(server.pgdata).timeline, from);
 }
 
 /** Runs `work` and then `end` in a transaction, and expects the scan to find the record that `end` wrote. */
@@ -34,22 +42,49 @@ async function expectFound(from: string, work: string, end = "COMMIT"): Promise<
   return found;
 }
 
-it("finds the end of a commit, from any position before it", async () => {
+/** Statements that fill the current WAL page, except for `room` bytes. */
+function leaveInPage(room: number): string {
+  const left = "(8192 - (pg_current_wal_insert_lsn() - '0/0') % 8192)::int";
+  // A message of 300 bytes or more has 56 bytes of headers with this prefix.
+  const fill = (bytes: string) => `SELECT pg_logical_emit_message(true, 'p', repeat('x', ${bytes}))`;
+  return `${fill(`${left} + 300`)}; ${fill(`${left} - 56 - ${room}`)}`;
+}
+
+it("finds the end of a commit, from the end of any record before it", async () => {
   const from = await flushed();
+  const emit = "pg_logical_emit_message(false, 'p', repeat('x', 101 * n))";
+  const ends = await server.value(`SELECT string_agg(${emit}::text, ' ') FROM generate_series(1, 200) n`);
   const end = await expectFound(from, "INSERT INTO t SELECT 'x' FROM generate_series(1, 1000)");
-  for (let at = parseLsn(from); at < parseLsn(end); at += 1021n) assert.equal(await scan(formatLsn(at)), end);
+  for (const at of ends.split(" ")) assert.equal(await scan(at), end);
   assert.equal(await scan(end), end);
 });
 
 it("finds a commit whose header or body crosses a page boundary", async () => {
   for (let room = 8; room <= 48; room += 8) {
+    await expectFound(await flushed(), leaveInPage(room));
+  }
+});
+
+it("finds a commit after a segment switch whose record crosses a page boundary", async () => {
+  for (const room of [8, 16, 24]) {
     const from = await flushed();
-    const left = "(8192 - (pg_current_wal_insert_lsn() - '0/0') % 8192)::int";
-    // A message of 300 bytes or more has 56 bytes of headers with this prefix.
-    const fill = (bytes: string) => `SELECT pg_logical_emit_message(true, 'p', repeat('x', ${bytes}))`;
-    const work = `${fill(`${left} + 300`)}; ${fill(`${left} - 56 - ${room}`)}`;
-    const end = await expectFound(from, work);
-    assert.equal(await scan(formatLsn(parseLsn(end) - 1n)), end);
+    await server.sql(`${leaveInPage(room)}; SELECT pg_switch_wal()`);
+    await expectFound(from, "INSERT INTO t VALUES ('y')");
+  }
+});
+
+it("follows a record that spans segments, and refuses to start inside it", async () => {
+  const client = await server.client();
+  try {
+    const from = await flushed();
+    // More than wal_buffers, so that its beginning is written at once.
+    await client.query("BEGIN; SELECT pg_logical_emit_message(true, 'p', repeat('x', 17 * 1024 * 1024))");
+    assert.equal(await scan(from), from);
+    await expectFound(from, "INSERT INTO t VALUES ('y')");
+    const nextPage = formatLsn((parseLsn(from) / 8192n + 2n) * 8192n);
+    await assert.rejects(scan(nextPage), /is inside a record/);
+  } finally {
+    await client.end();
   }
 });
 
@@ -75,5 +110,5 @@ it("ignores uncommitted and aborted work, and the old contents of a recycled seg
 });
 
 it("fails if the WAL to start from has been removed", async () => {
-  await assert.rejects(scan("0/1000028"), /could not read the WAL at 0\/1000000/);
+  await assert.rejects(scan("0/1000028"), /could not read the WAL at 0\/1000028/);
 });

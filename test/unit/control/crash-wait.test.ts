@@ -130,14 +130,14 @@ test("the time limit spans all attempts of one outage", () => {
   assert.equal(sinceAt(4), 4, "an opening that this node did not see still ends the outage");
 });
 
-test("the search for commits starts at the best position of a standby with the primary's marker", () => {
+test("the search for commits starts at the best replay position of a standby with the primary's marker", () => {
   const { state, first: token } = steadyCluster();
   const from = (b: Partial<Gossip>, c: Partial<Gossip>) => {
     const heard = [b, c].map((said, i) => [i + 2, { receivedAtMs: 0, gossip: gossip(i + 2, said) }] as const);
     return unreplicatedFrom({ state, gossip: new Map(heard) }, 1, token);
   };
-  assert.deepEqual(from({ token, receiveLsn: "0/A00" }, { token }), { timeline: 2, lsn: "0/A00" });
-  assert.deepEqual(from({ token, receiveLsn: "0/A00", timeline: 3 }, { token }), { timeline: 2, lsn: "0/200" });
+  assert.deepEqual(from({ token, replayLsn: "0/A00", receiveLsn: "0/2000" }, { token }), { timeline: 2, lsn: "0/A00" });
+  assert.deepEqual(from({ token, replayLsn: "0/A00", timeline: 3 }, { token }), { timeline: 2, lsn: "0/200" });
   assert.equal(from({}, {}), null);
 });
 
