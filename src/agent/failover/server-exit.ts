@@ -44,9 +44,10 @@ export async function handleServerExit(options: ServerExitOptions): Promise<void
     (crashed || lastCommit.mayBeAwaited || components.isMissed(endedAtMs)) && postmaster.hasDataDirectory();
   if (!reconciler.rejoining && isNeeded()) {
     onOnlyVotes();
-    // An election waits for this server only while an agent on its host answers.
-    const patienceMs = Math.max(crashed ? voteAfterCrashMs : voteOnMs, lastCommit.mayBeAwaited ? lastCommit.waitMs : 0);
-    await stayOn(clock, lock, { isDone: () => !isNeeded(), patienceMs });
+    const voteUntilMs = clock.now() + (crashed ? voteAfterCrashMs : voteOnMs);
+    // An election waits for this server only while an agent on its host answers. It may not have begun yet.
+    const isDone = () => !isNeeded() || (clock.now() >= voteUntilMs && !lastCommit.mayBeAwaited);
+    await stayOn(clock, lock, { isDone, patienceMs: Math.max(voteUntilMs - clock.now(), lastCommit.waitMs) });
   }
   // Without a transfer, a failover in progress would stall until the other nodes elect a leader.
   await passLeadership(clock, driver, {

@@ -22,7 +22,11 @@ export interface SuperviseOptions {
   readonly self: readonly string[];
 }
 
-const maxRestartDelayMs = 10_000;
+/**
+ * No agent runs between two failed starts. After 10 s without one, an election stops waiting for a crashed primary
+ * (`silenceLimitMs` in src/control/crash-wait.ts).
+ */
+const longestBackoffMs = 5000;
 /** A start that lasts this long, including `prepare`, resets the restart backoff. */
 const stableMs = 3000;
 const slowStopMs = 30_000;
@@ -34,6 +38,11 @@ export async function supervise(options: SuperviseOptions): Promise<number> {
     throw new CliError("running", `a server is already running in ${options.pgdata}`, "Stop it and its service first.");
   }
   return new Supervisor(options).run();
+}
+
+/** The pause after `quickEnds` short-lived starts in a row. It is never shorter than the configured `delayMs`. */
+export function restartDelay(delayMs: number, quickEnds: number): number {
+  return Math.max(delayMs, Math.min(Math.max(1, delayMs) * 1.5 ** (quickEnds - 1), longestBackoffMs));
 }
 
 class Supervisor {
@@ -74,8 +83,7 @@ class Supervisor {
       if (this.#stopping) break;
       // One quick exit is normal, since a rejoin stops the server at once. Repeated ones cause a backoff.
       quickEnds = performance.now() - beganMs >= stableMs ? 0 : quickEnds + 1;
-      const delayMs = this.#options.restartDelayMs * 1.5 ** Math.max(0, quickEnds - 1);
-      await this.#pause(Math.min(delayMs, maxRestartDelayMs));
+      await this.#pause(restartDelay(this.#options.restartDelayMs, quickEnds));
     }
     // A container kills its remaining processes when this one exits, including an agent that is recording the shutdown.
     if (process.pid === 1 || process.ppid === 1) await this.#pause(agentGraceMs);

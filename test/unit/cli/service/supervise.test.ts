@@ -4,7 +4,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { missingAfter } from "../../../../src/cli/client/wait-until.js";
-import { supervise } from "../../../../src/cli/service/supervise.js";
+import { restartDelay, supervise } from "../../../../src/cli/service/supervise.js";
+import { holderWaitMs } from "../../../../src/control/sufficiency.js";
 
 test("the server is restarted even if the log volume is full", async () => {
   const directory = mkdtempSync(join(tmpdir(), "pgr-"));
@@ -50,4 +51,11 @@ test("a slow fast shutdown becomes immediate only on SIGQUIT", async (t) => {
   process.emit("SIGQUIT");
   assert.equal(await exited, 0);
   assert.match(log(), /got QUIT/);
+});
+
+test("failed starts are retried before an election would give the node up", () => {
+  const delays = [0, 1, 2, 3].map((quickEnds) => restartDelay(500, quickEnds));
+  assert.deepEqual(delays, [500, 500, 750, 1125]);
+  for (const delayMs of [0, 500]) assert.equal(restartDelay(delayMs, 5000), holderWaitMs(0) / 2);
+  assert.equal(restartDelay(8000, 5), 8000);
 });
