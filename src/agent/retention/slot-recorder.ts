@@ -167,7 +167,9 @@ export class SlotRecorder {
     token: Token,
   ): Promise<{ samples: SlotState[]; replicatedLsn: Lsn | null }> {
     const { access, context } = this.#local;
-    const canLog = (context.state().protocol ?? 1) >= 3 && listing.oldReaders !== undefined;
+    // The first checked record raises the protocol, but this node may not have applied it yet.
+    const isUnderstood = previous.isChecked === true || (context.state().protocol ?? 1) >= 3;
+    const canLog = isUnderstood && listing.oldReaders !== undefined;
     const known = new Map(this.#logged.token === formatToken(token) ? this.#logged.snapshots : []);
     for (const { restartLsn, logical } of previous.slots)
       if (logical?.snapshotAt) known.set(restartLsn, logical.snapshotAt);
