@@ -16,12 +16,15 @@
 
 #include "access/transam.h"
 #include "access/xlog.h"
+#include "miscadmin.h"
+#include "postmaster/autovacuum.h"
 #include "replication/slot.h"
+#include "replication/walsender.h"
 #include "storage/proc.h"
 #include "storage/procarray.h"
+#include "storage/shmem.h"
 #include "storage/sinval.h"
 #include "utils/inval.h"
-#include "utils/memutils.h"
 #include "utils/syscache.h"
 
 /* catalogGuard in src/control/retention/slot-rules.ts */
@@ -43,11 +46,30 @@ typedef struct Reader
 	TransactionId horizon;		/* the newest that it can have cached */
 } Reader;
 
-/* One for each PGPROC. */
+/* One for each backend's PGPROC. Only the control worker uses them, but each connection of the agent gets a new worker. */
 static Reader *readers = NULL;
 
-/* A new worker does not know what its predecessor did, and so assumes that the guard has just moved back. */
-static TransactionId guard_xmin = InvalidTransactionId;
+Size
+pg_replica_readers_size(void)
+{
+#if PG_VERSION_NUM < 150000
+	/* These versions compute MaxBackends after they have loaded the library. */
+	if (MaxBackends == 0)
+		return mul_size(MaxConnections + autovacuum_max_workers + 1 + max_worker_processes + max_wal_senders, sizeof(Reader));
+#endif
+	return mul_size(MaxBackends, sizeof(Reader));
+}
+
+/* The caller holds AddinShmemInitLock. */
+void
+pg_replica_readers_attach(void)
+{
+	bool		found;
+
+	readers = ShmemInitStruct("pg_replica readers", pg_replica_readers_size(), &found);
+	if (!found)
+		memset(readers, 0, pg_replica_readers_size());
+}
 
 #if PG_VERSION_NUM >= 140000
 static void
@@ -72,11 +94,9 @@ announce_older_horizon(void)
 	SharedInvalidationMessage message = {.cc = {.id = CARRIER_CACHE, .dbId = InvalidOid}};
 	TransactionId next_xid = XidFromFullTransactionId(ReadNextFullTransactionId());
 
-	if (readers == NULL)
-		readers = MemoryContextAllocZero(TopMemoryContext, ProcGlobal->allProcCount * sizeof(Reader));
 	/* In this order: a transaction is visible here before it reads its messages. */
 	SendSharedInvalidMessages(&message, 1);
-	for (uint32 i = 0; i < ProcGlobal->allProcCount; i++)
+	for (int i = 0; i < MaxBackends; i++)
 	{
 		volatile PGPROC *proc = &ProcGlobal->allProcs[i];
 #if PG_VERSION_NUM >= 140000
@@ -91,18 +111,16 @@ announce_older_horizon(void)
 	}
 }
 
-/* Must be called after each change of a slot. On a primary, the guard only moves back to a horizon that is in force. */
+/*
+ * Must be called once a slot's new horizon is in force. On a primary, the guard only moves back to a horizon that is in force
+ * already. A guard that is read from disk is in force before the first session.
+ */
 void
-pg_replica_watch_catalog_horizon(void)
+pg_replica_catalog_horizon_moved(const char *slot_name, TransactionId from, TransactionId to)
 {
-	ReplicationSlot guard;
-	TransactionId xmin = InvalidTransactionId;
-
-	if (RecoveryInProgress() && pg_replica_find_slot(GUARD_NAME, &guard))
-		xmin = guard.effective_catalog_xmin;
-	if (TransactionIdIsValid(xmin) && (!TransactionIdIsValid(guard_xmin) || TransactionIdPrecedes(xmin, guard_xmin)))
+	if (strcmp(slot_name, GUARD_NAME) == 0 && RecoveryInProgress() && TransactionIdIsValid(to) &&
+		(!TransactionIdIsValid(from) || TransactionIdPrecedes(to, from)))
 		announce_older_horizon();
-	guard_xmin = xmin;
 }
 
 /* Returns the PIDs of the transactions that could remove guarded rows after a promotion. */
@@ -110,14 +128,16 @@ List *
 pg_replica_old_readers(void)
 {
 	List	   *pids = NIL;
+	ReplicationSlot guard;
 
-	pg_replica_watch_catalog_horizon();
-	for (uint32 i = 0; i < ProcGlobal->allProcCount && TransactionIdIsValid(guard_xmin); i++)
+	if (!RecoveryInProgress() || !pg_replica_find_slot(GUARD_NAME, &guard) || !TransactionIdIsValid(guard.effective_catalog_xmin))
+		return NIL;
+	for (int i = 0; i < MaxBackends; i++)
 	{
 		volatile PGPROC *proc = &ProcGlobal->allProcs[i];
 
 		if (readers[i].pid != 0 && readers[i].pid == proc->pid && readers[i].transaction == transaction_of(proc) &&
-			TransactionIdPrecedes(guard_xmin, readers[i].horizon))
+			TransactionIdPrecedes(guard.effective_catalog_xmin, readers[i].horizon))
 			pids = lappend_int(pids, readers[i].pid);
 	}
 	return pids;

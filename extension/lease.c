@@ -76,6 +76,7 @@ request_shared_memory(void)
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_arrivals_size()));
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_successors_size()));
 	RequestAddinShmemSpace(MAXALIGN(pg_replica_refusals_size()));
+	RequestAddinShmemSpace(MAXALIGN(pg_replica_readers_size()));
 }
 
 /*
@@ -119,6 +120,7 @@ create_shared_memory(void)
 	pg_replica_arrivals_attach();
 	pg_replica_successors_attach();
 	pg_replica_refusals_attach();
+	pg_replica_readers_attach();
 	LWLockRelease(AddinShmemInitLock);
 }
 

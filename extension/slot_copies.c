@@ -245,6 +245,7 @@ pg_replica_write_slot(List *arguments, StringInfo result)
 	const char *name = linitial(arguments);
 	ReplicationSlotPersistentData data;
 	ReplicationSlot *slot;
+	TransactionId old_horizon;
 	bool		exists;
 
 	memset(&data, 0, sizeof(data));
@@ -275,6 +276,7 @@ pg_replica_write_slot(List *arguments, StringInfo result)
 	slot = MyReplicationSlot;
 	data.persistency = slot->data.persistency;
 	SpinLockAcquire(&slot->mutex);
+	old_horizon = slot->effective_catalog_xmin;
 	slot->data = data;
 	slot->effective_xmin = slot->candidate_catalog_xmin = InvalidTransactionId;
 	slot->effective_catalog_xmin = data.catalog_xmin;
@@ -282,7 +284,7 @@ pg_replica_write_slot(List *arguments, StringInfo result)
 	SpinLockRelease(&slot->mutex);
 	/* Before the write, which can fail: the agent takes a horizon that list-slots shows to be in force. */
 	ReplicationSlotsComputeRequiredXmin(false);
-	pg_replica_watch_catalog_horizon();
+	pg_replica_catalog_horizon_moved(name, old_horizon, data.catalog_xmin);
 	/* Only now, because a restartpoint removes the snapshots that no slot needs. */
 	write_snapshot(data.restart_lsn, list_nth(arguments, 8));
 	ReplicationSlotMarkDirty();
@@ -310,7 +312,6 @@ pg_replica_drop_slot(List *arguments, StringInfo result)
 #endif
 	}
 	pg_replica_end_slot_change();
-	pg_replica_watch_catalog_horizon();
 	RESUME_INTERRUPTS();
 }
 

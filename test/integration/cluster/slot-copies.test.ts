@@ -60,6 +60,33 @@ async function connectUnguarded(cluster: DemoCluster, node: string, slot: string
   }
 }
 
+async function restartAgent(cluster: DemoCluster, name: string): Promise<void> {
+  const node = cluster.node(name);
+  const pid = node.agentPid();
+  node.killAgent();
+  const isBack = async () =>
+    ![null, pid].includes(node.agentPid()) && (await pgReplica(cluster, name, "doctor")).out !== "";
+  await cluster.waitFor("a new agent", isBack, deadlineMs);
+}
+
+scenario("a transaction from after the copy survives a restart of the agent and a switchover", async (cluster) => {
+  const { primary, next } = await roles(cluster);
+  const rows = await createLaggingSlot(cluster, primary, "late");
+  await waitUntilTrue(cluster, next, "to_regclass('late_done') IS NOT NULL");
+  await withClient(serverConfig(cluster, cluster.node(next)), async (session) => {
+    await session.query("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE late1");
+    await restartAgent(cluster, next);
+    const isReady = async () => {
+      const { code, out } = await pgReplica(cluster, next, "doctor");
+      return code === 0 || out;
+    };
+    await cluster.waitFor("doctor to pass", isReady, deadlineMs);
+    await switchOver(cluster, next);
+    await session.query(forEachTable("late", "TABLE @"));
+  });
+  assert.deepEqual(await unread(cluster, next, "late"), rows);
+});
+
 scenario(
   "a session from before the copy survives a switchover, and removes none of the slot's catalog rows",
   async (cluster) => {
@@ -85,6 +112,8 @@ scenario("a transaction from before the copy prevents a switchover, and a failov
     const why = /a transaction that began before it was copied/;
     const isReported = async () => why.test((await pgReplica(cluster, next, "doctor")).out);
     await cluster.waitFor("doctor to name the transaction", isReported, deadlineMs);
+    await restartAgent(cluster, next);
+    await cluster.waitFor("the new agent to name the transaction", isReported, deadlineMs);
     const { code, err } = await pgReplica(cluster, next, "switchover", "--candidate", next, "--yes");
     assert.notEqual(code, 0);
     assert.match(err, why);
