@@ -44,8 +44,8 @@ export class SlotRecorder {
   readonly #audit: CatalogAudit;
   /** The snapshots that were written to the WAL under the current token, by restart position. */
   #logged = { token: "", snapshots: new Map<Lsn | null, LoggedSnapshot>() };
-  /** Since when each slot has been recorded in an earlier state, because its current one could not be. */
-  #trailingSinceMs = new Map<string, number>();
+  /** Since when, under the current token, each slot has been recorded in an earlier state because its current one could not be. */
+  #trailing = { token: "", sinceMs: new Map<string, number>() };
   /** When the records so far will be within `bytesPerSecond`. */
   #paidAtMs = 0;
 
@@ -83,7 +83,7 @@ export class SlotRecorder {
     const later = await local.access.list();
     const { samples, replicatedLsn } = await this.#logSnapshots(originals, previous, later, token);
     const unrecordable = samples.filter((sample) => !isRecordable(sample, { ...later, replicatedLsn }));
-    const overdue = this.#overdue(unrecordable);
+    const overdue = this.#overdue(unrecordable, previous, token);
     const stillValid = previous.slots.filter(({ catalogXmin }) => covers(horizon, catalogXmin));
     const slots = samples.flatMap((sample): RecordedSlot[] => {
       const old = stillValid.filter((slot) => isSameSlot(slot, sample));
@@ -193,11 +193,16 @@ export class SlotRecorder {
   }
 
   /** The slots whose earlier state has held back the catalog guard for too long. */
-  #overdue(unrecordable: readonly SlotState[]): SlotState[] {
+  #overdue(unrecordable: readonly SlotState[], previous: SlotRecord, token: Token): SlotState[] {
     const nowMs = this.#local.context.clock.now();
-    const sinceMs = new Map(unrecordable.map(({ name }) => [name, this.#trailingSinceMs.get(name) ?? nowMs]));
-    this.#trailingSinceMs = sinceMs;
-    return unrecordable.filter(({ name }) => nowMs - (sinceMs.get(name) ?? nowMs) > staleLimitMs);
+    const trailing = unrecordable.filter(({ name, restartLsn, catalogXmin }) => {
+      const recorded = slotNamed(previous.slots, name);
+      return recorded?.restartLsn !== restartLsn || recorded.catalogXmin !== catalogXmin;
+    });
+    const known = this.#trailing.token === formatToken(token) ? this.#trailing.sinceMs : undefined;
+    const sinceMs = new Map(trailing.map(({ name }) => [name, known?.get(name) ?? nowMs]));
+    this.#trailing = { token: formatToken(token), sinceMs };
+    return trailing.filter(({ name }) => nowMs - (sinceMs.get(name) ?? nowMs) > staleLimitMs);
   }
 }
 

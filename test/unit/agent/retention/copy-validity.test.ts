@@ -202,6 +202,29 @@ test("the primary retains catalog rows for ten minutes for a slot that it can no
   assert.match(history(model), /stopped carrying replication slot "cdc": its snapshot is too large/);
 });
 
+test("a slot that has not moved stays recorded however long no standby confirms anything", async () => {
+  const model = await withSlot();
+  model.a.listing = { replicatedLsn: null };
+  for (model.nowMs of [0, 600_001]) await model.synchronize();
+  assert.deepEqual(recorded(model), ["cdc"]);
+});
+
+test("the ten minutes begin again when a node is promoted a second time", async () => {
+  const model = await withSlot();
+  const outrunStandbys = async () => {
+    model.a.put(logicalSlot("cdc", 100));
+    model.a.listing = { replicatedLsn: null };
+    await model.synchronize();
+  };
+  await outrunStandbys();
+  await model.promote(model.b);
+  await model.synchronize();
+  model.nowMs = 600_001;
+  await model.promote(model.a);
+  await outrunStandbys();
+  assert.deepEqual(recorded(model), ["cdc"]);
+});
+
 test("a streaming standby that cannot follow the record gives up its catalog rows after ten minutes", async () => {
   const model = await withSlot();
   model.b.hearsPrimary = false;
