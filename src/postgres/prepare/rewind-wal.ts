@@ -1,5 +1,5 @@
 /** Provides the WAL that pg_rewind reads and the WAL that a rewound node replays. A returned string says what is missing. */
-import { readdirSync, rmSync } from "node:fs";
+import { readdirSync, rmSync, statfsSync } from "node:fs";
 import { join } from "node:path";
 import { formatLsn, parseLsn } from "../../control/lsn.js";
 import { fsyncDirectory, readFileIfThere, removeFileDurably, replaceFileDurably } from "../../storage/durable-file.js";
@@ -24,6 +24,7 @@ import {
   type WalChain,
 } from "./wal-chain.js";
 import { fetchSegment, fetchWal } from "./wal-fetch.js";
+import { readGuardedLsn } from "./wal-guard.js";
 
 function chainFrom(source: Source, wal: SourceWal, control: ControlFileDetails, startLsn: bigint): WalChain {
   return {
@@ -108,6 +109,7 @@ export async function completeRewoundWal(rejoin: Rejoin, source: Source, diverge
     for (const name of readdirSync(old).filter(isSegmentName)) rmSync(join(old, name));
     return fetch();
   });
+  keepGuardedSegments(rejoin, chain, await readGuardedLsn(source));
   leaveCopiedWalToItsSource(shadow.path);
   return lost === null ? null : `${source.node} removed the WAL segment ${lost} during the rewind`;
 }
@@ -126,6 +128,23 @@ function keepCommonSegments({ shadow, staging }: Rejoin, chain: WalChain, diverg
     if (name === undefined || segment === divergence / size) continue;
     if (isThere(join(staging, "pg_wal", name)) && !isThere(join(directory, name))) shadow.addSegment(name);
   }
+  fsyncDirectory(directory);
+}
+
+/**
+ * Keeps the node's own older segments that slots or the archive still need. The agent would have to fetch them again, and a
+ * failover would lose those slots until it has. They are given up if that more than doubles the free space.
+ */
+function keepGuardedSegments({ shadow, staging }: Rejoin, chain: WalChain, guardedLsn: bigint | null): void {
+  if (guardedLsn === null) return;
+  const directory = join(shadow.path, "pg_wal");
+  const older = [...chainSegments({ ...chain, startLsn: guardedLsn, endLsn: chain.startLsn })].slice(0, -1);
+  const names = older.flatMap(({ names }) => names.slice(0, 1));
+  // The other nodes assume that there is no gap after the oldest segment.
+  const kept = names.slice(names.findLastIndex((name) => !isThere(join(staging, "pg_wal", name))) + 1);
+  const { bavail, bsize } = statfsSync(directory);
+  if (kept.length * chain.segmentBytes > bavail * bsize) return;
+  for (const name of kept) if (!isThere(join(directory, name))) shadow.addSegment(name);
   fsyncDirectory(directory);
 }
 

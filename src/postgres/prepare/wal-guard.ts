@@ -5,9 +5,11 @@
 import { mkdirSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { describeError } from "../../control/errors.js";
+import { parseLsn } from "../../control/lsn.js";
 import { walGuard } from "../../control/retention/slot-rules.js";
 import { fsyncDirectory, replaceFileDurably } from "../../storage/durable-file.js";
 import { oneRow, withConnection } from "../client/connection.js";
+import { connected, type Source } from "./source.js";
 
 const readSql = "SELECT pg_read_binary_file($1, 0, 8192, true) AS state";
 
@@ -28,4 +30,11 @@ export async function copyWalGuard(dsn: string, pgdata: string, log: (message: s
   } catch (error) {
     log(`could not copy replication slot "${walGuard}": ${describeError(error)}`);
   }
+}
+
+/** The position from which the source retains WAL for slots and the archive, or null if it does not. */
+export async function readGuardedLsn(source: Source): Promise<bigint | null> {
+  const sql = "SELECT (SELECT restart_lsn::text FROM pg_replication_slots WHERE slot_name = $1) AS lsn";
+  const { lsn } = await connected(source, (client) => oneRow<{ lsn: string | null }>(client, sql, [walGuard]));
+  return lsn === null ? null : parseLsn(lsn);
 }
