@@ -1,6 +1,6 @@
 /** Logical slots with their consumers, VACUUM, checkpoints and the archive, and the checks of docs/internals/retention.md. */
 import { smallSnapshotLength } from "../../src/control/retention/record.js";
-import { catalogGuard, oldestXmin, slotNamed, walGuard } from "../../src/control/retention/slot-rules.js";
+import { catalogGuard, oldestXmin, type Removal, slotNamed, walGuard } from "../../src/control/retention/slot-rules.js";
 import { tokensEqual } from "../../src/control/token.js";
 import type { Command, ControlState } from "../../src/control/types.js";
 import type { AgentHost } from "../agent/host.js";
@@ -8,7 +8,7 @@ import { Random } from "../engine/random.js";
 import { Violation } from "../engine/violation.js";
 import type { Server } from "../postgres/server.js";
 import { logicalSlot, replicatedOn, segmentAt, segmentSize, segmentsBetween, snapshotAt } from "../postgres/slots.js";
-import { type Branch, branchAt, fromLsn, holds } from "../postgres/wal.js";
+import { type Branch, branchAt, fromLsn, holds, toLsn } from "../postgres/wal.js";
 import type { Cluster } from "./cluster.js";
 import { StreamModel } from "./streams.js";
 
@@ -122,9 +122,9 @@ export class RetentionModel {
     return logged !== undefined && at > server.retained.walStart ? logged.snapshot : null;
   }
 
-  removedRows(server: Server, from: number, to: number): Map<number, number> {
+  removedRows(server: Server, from: number, to: number): Removal[] {
     const last = this.#vacuums.findLast((one) => one.at > from && one.at <= to && has(server, one));
-    return new Map(last === undefined || last.horizon < 2 ? [] : [[0, last.horizon - 1]]);
+    return last === undefined || last.horizon < 2 ? [] : [{ lsn: toLsn(last.at), database: 0, xid: last.horizon - 1 }];
   }
 
   #confirm({ retained, branch }: Server, name: string, at: number): void {

@@ -5,7 +5,7 @@
 import { describeError } from "../../control/errors.js";
 import { compareLsn } from "../../control/lsn.js";
 import type { SlotState } from "../../control/retention/record.js";
-import { covers, earlierLsn } from "../../control/retention/slot-rules.js";
+import { earlierLsn, harms, type Removal, withRemoval } from "../../control/retention/slot-rules.js";
 import type { Lsn } from "../../control/types.js";
 import type { SlotListing } from "../../postgres/replication/slot-access-types.js";
 import { withTimeout } from "../runtime/clock.js";
@@ -17,14 +17,11 @@ export type Verdict =
 
 /** How long a round waits for the first search. It continues in the background. */
 const patienceMs = 1000;
-/** Stands for the shared catalogs. */
-const noDatabase = 0;
 
 export class CatalogAudit {
   readonly #local: LocalSlots;
   #searched: { readonly fromLsn: Lsn; readonly toLsn: Lsn } | null = null;
-  /** For each database, the newest transaction whose deleted rows are gone. */
-  readonly #removed = new Map<number, number>();
+  #removals: readonly Removal[] = [];
   #running: Promise<void> | null = null;
   #error: string | null = null;
 
@@ -42,8 +39,7 @@ export class CatalogAudit {
   /** `slot` must have been read after the last `advance`, because an older state may have lost its rows in the normal way. */
   verdict(slot: SlotState): Verdict {
     if (!this.isSuspect(slot)) return { kind: "sound" };
-    const removed = [noDatabase, slot.logical?.database ?? noDatabase].flatMap((oid) => this.#removed.get(oid) ?? []);
-    if (removed.some((xid) => covers(slot.catalogXmin, xid))) return { kind: "damaged" };
+    if (this.#removals.some((removal) => harms(removal, slot))) return { kind: "damaged" };
     const isSearched = this.#error === null && this.#reaches(slot.restartLsn ?? "0/0");
     return isSearched ? { kind: "sound" } : { kind: "pending", error: this.#error };
   }
@@ -69,9 +65,8 @@ export class CatalogAudit {
   async #search(listing: SlotListing, fromLsn: Lsn): Promise<void> {
     const doneLsn = this.#searched !== null && this.#reaches(fromLsn) ? this.#searched.toLsn : fromLsn;
     try {
-      for (const [database, xid] of await this.#local.access.removedCatalogRows(listing, fromLsn, doneLsn)) {
-        if (covers(this.#removed.get(database) ?? xid, xid)) this.#removed.set(database, xid);
-      }
+      const found = await this.#local.access.removedCatalogRows(listing, fromLsn, doneLsn);
+      this.#removals = found.reduce(withRemoval, this.#removals);
       this.#searched = { fromLsn, toLsn: listing.lsn };
       this.#error = null;
     } catch (error) {

@@ -44,6 +44,29 @@ export function oldestXmin(slots: readonly SlotState[], start = 0): number {
   return slots.reduce((oldest, { catalogXmin }) => (covers(oldest, catalogXmin) ? oldest : catalogXmin), start);
 }
 
+/** A WAL record that removed catalog rows. */
+export interface Removal {
+  readonly lsn: Lsn;
+  /** The database's OID, or 0 for the shared catalogs. */
+  readonly database: number;
+  /** The newest transaction whose deleted rows it removed. */
+  readonly xid: number;
+}
+
+/** Leaves out each removal that can harm no slot besides those that another one harms. */
+export function withRemoval(removals: readonly Removal[], added: Removal): readonly Removal[] {
+  const includes = (a: Removal, b: Removal) =>
+    a.database === b.database && covers(b.xid, a.xid) && compareLsn(a.lsn, b.lsn) >= 0;
+  if (removals.some((known) => includes(known, added))) return removals;
+  return [...removals.filter((known) => !includes(added, known)), added];
+}
+
+/** A new slot inherits the oldest `catalogXmin` of the others, but needs no row that was gone before its restart position. */
+export function harms({ lsn, database, xid }: Removal, { restartLsn, catalogXmin, logical }: SlotState): boolean {
+  const isOwnCatalog = database === 0 || database === logical?.database;
+  return isOwnCatalog && covers(catalogXmin, xid) && compareLsn(lsn, restartLsn ?? lsn) >= 0;
+}
+
 export function earlierLsn(a: Lsn, b: Lsn): Lsn {
   return compareLsn(a, b) <= 0 ? a : b;
 }

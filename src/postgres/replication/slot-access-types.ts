@@ -1,7 +1,7 @@
 /** What the agent needs of its server to carry slots and unarchived WAL across a change of primary. */
 import type { SlotConfig } from "../../control/cluster-config/document.js";
 import type { ArchiveRecord, LoggedSnapshot, SlotState } from "../../control/retention/record.js";
-import type { LocalSlot } from "../../control/retention/slot-rules.js";
+import type { LocalSlot, Removal } from "../../control/retention/slot-rules.js";
 import type { Lsn } from "../../control/types.js";
 
 export interface WalPosition {
@@ -50,11 +50,8 @@ export interface SlotAccess {
   logSnapshot(snapshot: string): Promise<LoggedSnapshot>;
   /** Returns null if the local WAL does not contain it. */
   readSnapshot(position: WalPosition, logged: LoggedSnapshot): Promise<string | null>;
-  /**
-   * Searches the WAL from `fromLsn` on, of which the part before `doneLsn` may be skipped. Returns, for each database's OID or 0
-   * for the shared catalogs, the newest transaction whose deleted catalog rows were removed.
-   */
-  removedCatalogRows(position: WalPosition, fromLsn: Lsn, doneLsn: Lsn): Promise<ReadonlyMap<number, number>>;
+  /** Searches the WAL from `fromLsn` on, of which the part before `doneLsn` may be skipped. */
+  removedCatalogRows(position: WalPosition, fromLsn: Lsn, doneLsn: Lsn): Promise<readonly Removal[]>;
   /** Creates a slot at the current position, as a user would. */
   create(name: string, config: SlotConfig): Promise<void>;
   /** The files in pg_logical/mappings, oldest first. */

@@ -3,7 +3,7 @@ import { mkdtemp, rm, symlink } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { formatLsn, parseLsn } from "../../control/lsn.js";
-import { covers } from "../../control/retention/slot-rules.js";
+import { type Removal, withRemoval } from "../../control/retention/slot-rules.js";
 import type { Lsn } from "../../control/types.js";
 import { chainSegments, segmentName } from "../prepare/wal-chain.js";
 import type { WalPosition } from "../replication/slot-access-types.js";
@@ -16,13 +16,14 @@ const overlapBytes = 65_536n;
 const firstNonCatalogFile = 12_000;
 
 const pruning =
-  /desc: (?:CLEAN|PRUNE\w*) (?:remxid|latestRemovedXid|snapshotConflictHorizon):? (\d+).*?blkref #0: rel \d+\/(\d+)\/(\d+)/;
+  /lsn: (\w+\/\w+), .*?desc: (?:CLEAN|PRUNE\w*) (?:remxid|latestRemovedXid|snapshotConflictHorizon):? (\d+).*?blkref #0: rel \d+\/(\d+)\/(\d+)/;
 
 /** Returns null unless the line of pg_waldump's output describes the removal of catalog rows. */
-export function parsePruning(line: string): { readonly database: number; readonly xid: number } | null {
-  const [, xid = 0, database = 0, file = 0] = pruning.exec(line)?.map(Number) ?? [];
+export function parsePruning(line: string): Removal | null {
+  const [, lsn = "", ...numbers] = pruning.exec(line) ?? [];
+  const [xid = 0, database = 0, file = 0] = numbers.map(Number);
   const isCatalog = file < firstNonCatalogFile || line.includes("isCatalogRel: T");
-  return xid !== 0 && isCatalog ? { database, xid } : null;
+  return xid !== 0 && isCatalog ? { lsn, database, xid } : null;
 }
 
 /** See `SlotAccess.removedCatalogRows`. */
@@ -31,8 +32,8 @@ export async function removedCatalogRows(
   { lsn, timeline, segmentBytes }: WalPosition,
   fromLsn: Lsn,
   doneLsn: Lsn,
-): Promise<Map<number, number>> {
-  const removed = new Map<number, number>();
+): Promise<readonly Removal[]> {
+  let removed: readonly Removal[] = [];
   const endLsn = parseLsn(lsn);
   if (parseLsn(doneLsn) >= endLsn) return removed;
   const size = BigInt(segmentBytes);
@@ -60,8 +61,7 @@ export async function removedCatalogRows(
         args: ["-p", links, "-t", String(timeline), "-r", "Heap2", "-s", formatLsn(start), "-e", lsn],
         onOutput: (line) => {
           const found = parsePruning(line);
-          if (found === null) return;
-          if (covers(removed.get(found.database) ?? found.xid, found.xid)) removed.set(found.database, found.xid);
+          if (found !== null) removed = withRemoval(removed, found);
         },
       });
     await search(startLsn).catch((error: unknown) => {

@@ -38,7 +38,9 @@ test("a search across a timeline switch finds removed catalog rows, and ignores 
   const search = async (doneLsn = firstLsn) => {
     await server.sql("SELECT pg_switch_wal()");
     await server.sql("CHECKPOINT");
-    return (await access.removedCatalogRows(await access.list(), firstLsn, doneLsn)).get(database) ?? 0;
+    const removals = await access.removedCatalogRows(await access.list(), firstLsn, doneLsn);
+    const own = removals.filter((one) => one.database === database && parseLsn(one.lsn) >= parseLsn(doneLsn));
+    return Math.max(0, ...own.map(({ xid }) => xid));
   };
   const xidOf = async (statement: string) =>
     Number(await server.value(`WITH done AS (${statement} RETURNING 1) SELECT txid_current() FROM done`));

@@ -5,11 +5,12 @@ import { blockerOf } from "../../../../src/control/findings.js";
 import { parseLsn } from "../../../../src/control/lsn.js";
 import { refusal } from "../../../../src/control/outcome.js";
 import type { CommandBody } from "../../../../src/control/types.js";
-import { logicalSlot, Model, type Node } from "./model.js";
+import { logicalSlot, lsn, Model, type Node } from "./model.js";
 
 const history = ({ cluster }: Model) => cluster.state.history.map(({ text }) => text).join("\n");
 const blocker = ({ retention }: Node) => blockerOf(retention.findings, "slots")?.problem ?? "";
 const recorded = ({ cluster }: Model) => cluster.state.slots?.slots.map(({ name }) => name);
+const removal = (database: number, xid: number, at = 100) => ({ lsn: lsn(at), database, xid });
 
 async function withSlot(prepare: (model: Model) => unknown = () => undefined): Promise<Model> {
   const model = new Model();
@@ -77,7 +78,7 @@ test("a former primary whose disk was restored offers the recorded state, and ha
   const model = await withSlot();
   model.a.put(logicalSlot("cdc", 50));
   model.a.put(logicalSlot("dropped", 50));
-  model.a.removedRows = new Map([[5, 89]]);
+  model.a.removedRows = [removal(5, 89)];
   await model.promote(model.a);
   assert.equal(model.a.slots.get("cdc")?.catalogXmin, 90);
   await model.synchronize();
@@ -89,17 +90,23 @@ for (const [catalog, database] of [
   ["shared", 0],
 ] as const) {
   test(`a slot carried by 0.3.0 is dropped everywhere if the WAL removes ${catalog} catalog rows that it needs`, async () => {
-    const { model } = await carriedBeforeUpgrade(({ b }) =>
-      Object.assign(b, { removedRows: new Map([[database, 90]]) }),
-    );
+    const { model } = await carriedBeforeUpgrade(({ b }) => Object.assign(b, { removedRows: [removal(database, 90)] }));
     assert.match(history(model), /dropped replication slot "cdc" .* because catalog rows .* have been removed/);
     assert.deepEqual([recorded(model), model.b.slots.has("cdc"), model.c.slots.has("cdc")], [[], false, false]);
   });
 }
 
+test("a slot that was created after the removal is kept, although it has a damaged slot's horizon", async () => {
+  const { model } = await carriedBeforeUpgrade(({ b }) => {
+    b.removedRows = [removal(5, 92, 95), removal(5, 89, 99)];
+    b.put({ ...logicalSlot("fresh", 97), catalogXmin: 90 });
+  });
+  assert.deepEqual([recorded(model), model.b.slots.has("cdc")], [["fresh"], false]);
+});
+
 test("a damaged slot that is in use is reported and no longer carried", async () => {
   const { model } = await carriedBeforeUpgrade(({ b }) => {
-    b.removedRows = new Map([[5, 90]]);
+    b.removedRows = [removal(5, 90)];
     b.put(logicalSlot("cdc", 90), { isActive: true });
   });
   assert.match(model.b.retention.findings[0]?.problem ?? "", /"cdc" is damaged/);
@@ -107,7 +114,7 @@ test("a damaged slot that is in use is reported and no longer carried", async ()
 });
 
 test("an upgraded standby does not offer a damaged slot that the primary still records", async () => {
-  const { model } = await carriedBeforeUpgrade(({ c }) => Object.assign(c, { removedRows: new Map([[5, 95]]) }));
+  const { model } = await carriedBeforeUpgrade(({ c }) => Object.assign(c, { removedRows: [removal(5, 95)] }));
   assert.match(blocker(model.c), /catalog rows that the slot needs have been removed/);
   await model.promote(model.c);
   assert.equal(model.c.slots.has("cdc"), false);
@@ -115,10 +122,7 @@ test("an upgraded standby does not offer a damaged slot that the primary still r
 });
 
 test("a sound slot is marked as checked once all members and the primary's library are upgraded", async () => {
-  const removedRows = new Map([
-    [5, 89],
-    [6, 99],
-  ]);
+  const removedRows = [removal(5, 89), removal(6, 99)];
   const { model, upgrade } = await carriedBeforeUpgrade(({ b }) =>
     Object.assign(b, { removedRows, oldReaders: undefined }),
   );

@@ -4,7 +4,7 @@ import { logicalSlot } from "../../../../simulation/postgres/slots.js";
 import { toLsn as lsn } from "../../../../simulation/postgres/wal.js";
 import { Retention } from "../../../../src/agent/retention/retention.js";
 import type { SlotState } from "../../../../src/control/retention/record.js";
-import { type LocalSlot, mappingLsn, oldestXmin } from "../../../../src/control/retention/slot-rules.js";
+import { type LocalSlot, mappingLsn, oldestXmin, type Removal } from "../../../../src/control/retention/slot-rules.js";
 import type { CommandBody, Outcome, Token } from "../../../../src/control/types.js";
 import { ServerError } from "../../../../src/postgres/errors.js";
 import type { SlotAccess, SlotListing } from "../../../../src/postgres/replication/slot-access-types.js";
@@ -33,7 +33,7 @@ export class Node {
   hasEndedReaders = false;
   mappings: string[] = [];
   /** What a search of the WAL finds, or why it fails. */
-  removedRows: Map<number, number> | Error = new Map();
+  removedRows: Removal[] | Error = [];
 
   constructor(
     readonly model: Model,
