@@ -7,6 +7,7 @@ import { errorCode, isFullDisk } from "../../storage/errors.js";
 import { readBytesSync } from "../../storage/limited-read.js";
 import { type ControlFileDetails, changeControlFile, readControlFile } from "../server/control-file.js";
 import { leaveCopiedWalToItsSource } from "../wal/archive-status.js";
+import { forgetChosenTimeline } from "../wal/chosen-timeline.js";
 import { isThere } from "./entries.js";
 import type { Rejoin } from "./rejoin.js";
 import { connected, readSourceWal, type Source, type SourceWal } from "./source.js";
@@ -81,6 +82,7 @@ export async function checkUnchangedWal(
   const chain = chainFrom(source, wal, control, parseLsn(control.redoLsn));
   const gap = describeGap(source, { ...chain, localFiles, localEndLsn: parseLsn(control.checkpointLsn) });
   if (gap !== null) return gap;
+  forgetChosenTimeline(rejoin.staging);
   for (const name of localFiles) {
     const timeline = timelineOf(name);
     if (timeline > 0 && !isInHistory(wal.history, source.timeline, timeline)) removeFileDurably(join(directory, name));

@@ -11,7 +11,7 @@ import { rejectingState, ServerError } from "../errors.js";
 import type { ExpectedMarker, MarkerReader } from "../replication/marker-reader.js";
 import { archiveWaitEvent } from "../replication/pledge-proof.js";
 import type { ServerObservation } from "../types.js";
-import { chooseReceivedTimelines } from "../wal/chosen-timeline.js";
+import { ReceivedTimelines } from "../wal/chosen-timeline.js";
 import { keepReservedFromArchive } from "../wal/timeline-history.js";
 import { isInProduction } from "./control-file.js";
 import { ServerDetails } from "./details.js";
@@ -32,15 +32,15 @@ export interface ObserverOptions {
 export class Observer {
   readonly #options: ObserverOptions;
   readonly #details: ServerDetails;
+  readonly #receivedTimelines: ReceivedTimelines;
   /** The slot through which the server last streamed. It differs for each primary. */
   #streamedBy: string | null = null;
-  /** The upstream and the replayed timeline for which the received timelines were last passed to the archiver. */
-  #archivesFor = "";
   #caughtUpAtMs = 0;
 
   constructor(options: ObserverOptions) {
     this.#options = options;
     this.#details = new ServerDetails(options.access.sql);
+    this.#receivedTimelines = new ReceivedTimelines(options.pgdata);
   }
 
   async observe(isRoutine: boolean, expectedMarker?: ExpectedMarker): Promise<ServerObservation> {
@@ -53,15 +53,7 @@ export class Observer {
       keepReservedFromArchive(pgdata);
       this.#streamedBy = seen.primarySlotName;
     }
-    const following = `${seen.primarySlotName} ${seen.timeline}`;
-    const isFollowing = seen.receiver?.status === "streaming" || (seen.inRecovery === true && seen.readsArchive);
-    if (isFollowing && following !== this.#archivesFor) {
-      this.#archivesFor = following;
-      // The archiver logs that it is waiting, and the next observation tries again.
-      chooseReceivedTimelines(pgdata).catch(() => {
-        this.#archivesFor = "";
-      });
-    }
+    void this.#receivedTimelines.observe(seen);
     if (seen.rejecting) {
       const primaryConninfo = writtenSetting(pgdata, "primary_conninfo");
       return { ...seen, primaryConninfo, ...(await replayEnd().catch(() => null)) };

@@ -5,8 +5,10 @@
 import { closeSync, existsSync, fsync, openSync, readdirSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
+import type { Lsn } from "../../control/types.js";
 import { readFileIfThere, removeFileDurably } from "../../storage/durable-file.js";
 import { newestTimeline, timelineName } from "../prepare/wal-chain.js";
+import type { ServerObservation } from "../types.js";
 
 const pathIn = (pgdata: string) => join(pgdata, "pg_wal", "archive_status", "chosen_timeline");
 
@@ -27,12 +29,42 @@ export async function chooseTimeline(pgdata: string, timeline: number): Promise<
   }
 }
 
-/** Call this on a standby that follows its upstream. With archive_mode = always, it archives the timelines that it receives. */
-export async function chooseReceivedTimelines(pgdata: string): Promise<void> {
-  if (chosenTimeline(pgdata) === Number.POSITIVE_INFINITY) return;
-  const newest = newestTimeline(readdirSync(join(pgdata, "pg_wal")));
-  // A promotion removes this file before it writes its history file.
-  if (existsSync(join(pgdata, "standby.signal"))) await chooseTimeline(pgdata, newest);
+type Seen = Pick<
+  ServerObservation,
+  "inRecovery" | "receiver" | "readsArchive" | "replayLsn" | "primarySlotName" | "timeline"
+>;
+
+/** With archive_mode = always, a standby archives the timelines that it receives. */
+export class ReceivedTimelines {
+  readonly #pgdata: string;
+  /** The upstream and the replayed timeline for which the received timelines were last chosen. */
+  #chosenFor = "";
+  /** The last replay position, if the server was reading an archive then. */
+  #archiveLsn: Lsn | null = null;
+
+  constructor(pgdata: string) {
+    this.#pgdata = pgdata;
+  }
+
+  /** Call this with each observation. Never rejects. */
+  async observe(seen: Seen): Promise<void> {
+    const before = this.#archiveLsn;
+    this.#archiveLsn = seen.inRecovery === true && seen.readsArchive ? seen.replayLsn : null;
+    // A standby leader that was promoted by hand is given the archive again, but gets no WAL from it.
+    const isRestoring = before !== null && this.#archiveLsn !== null && this.#archiveLsn !== before;
+    const following = `${seen.primarySlotName} ${seen.timeline}`;
+    if (following === this.#chosenFor || !(isRestoring || seen.receiver?.status === "streaming")) return;
+    this.#chosenFor = following;
+    try {
+      if (chosenTimeline(this.#pgdata) === Number.POSITIVE_INFINITY) return;
+      const newest = newestTimeline(readdirSync(join(this.#pgdata, "pg_wal")));
+      // A promotion removes this file before it writes its history file.
+      if (existsSync(join(this.#pgdata, "standby.signal"))) await chooseTimeline(this.#pgdata, newest);
+    } catch {
+      // The archiver logs that it is waiting, and a later observation tries again.
+      this.#chosenFor = "";
+    }
+  }
 }
 
 /** Call this before removing history files, whose numbers a promotion could use again. The next start reads pg_control. */
