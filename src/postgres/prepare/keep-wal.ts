@@ -33,15 +33,23 @@ export async function keepDivergedWal(rejoin: Rejoin, intent: RejoinIntent, sour
   }
 }
 
+type Place = Pick<PrepareOptions, "pgdata" | "log"> & { readonly stateDir: string };
+
+/** The agent does this only while the server runs, which a full disk may prevent. */
+export function pruneDivergedWal({ stateDir, log }: Place): Promise<void> {
+  return logRemoval(new DivergedWal(stateDir).prune(), "because it is too old or the volume is nearly full", log);
+}
+
 /** Gives the space back if the rejoin failed for lack of it, so that the next attempt can succeed. */
-export async function releaseDivergedWal(
-  cause: unknown,
-  { pgdata, stateDir, log }: Pick<PrepareOptions, "pgdata" | "log"> & { readonly stateDir: string },
-): Promise<void> {
+export async function releaseDivergedWal(cause: unknown, { pgdata, stateDir, log }: Place): Promise<void> {
   if (!isFullDisk(cause) && !/No space left|quota exceeded/i.test(describeError(cause))) return;
-  await new DivergedWal(stateDir).makeRoomOn(pgdata).then(
+  await logRemoval(new DivergedWal(stateDir).makeRoomOn(pgdata), "to make room for the rejoin", log);
+}
+
+function logRemoval(removal: Promise<string[]>, why: string, log: Place["log"]): Promise<void> {
+  return removal.then(
     (paths) => {
-      for (const path of paths) log("warning", `removed the diverged WAL in "${path}" to make room for the rejoin`);
+      for (const path of paths) log("warning", `removed the diverged WAL in "${path}" ${why}`);
     },
     (error: unknown) => log("warning", `could not remove diverged WAL: ${describeError(error)}`),
   );

@@ -28,7 +28,7 @@ import { correctHistory } from "../wal/timeline-history.js";
 import { archiveLeftovers } from "./archive.js";
 import { fixedEntry } from "./entries.js";
 import { PrepareError } from "./errors.js";
-import { keepDivergedWal, releaseDivergedWal } from "./keep-wal.js";
+import { keepDivergedWal, pruneDivergedWal, releaseDivergedWal } from "./keep-wal.js";
 import { acquireToolLock } from "./lock.js";
 import { endOrphans } from "./orphans.js";
 import { serversIn } from "./processes.js";
@@ -48,6 +48,7 @@ export async function prepare(options: PrepareOptions): Promise<PrepareOutcome> 
   checkOwner(pgdata);
   checkStateDirectory(stateDir);
   await endOrphans(pgdata, (text) => options.log("warning", text));
+  await pruneDivergedWal({ pgdata, stateDir, log: options.log });
   completeForks(pgdata, options.log);
   if (!isRejoinPending(stateDir)) {
     checkDataDirectory(pgdata);

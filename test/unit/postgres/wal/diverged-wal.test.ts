@@ -3,6 +3,7 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, utim
 import { endianness, tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { prepare } from "../../../../src/postgres/prepare/prepare.js";
 import { segmentName } from "../../../../src/postgres/prepare/wal-chain.js";
 import { DivergedWal, type DivergedWalLimits } from "../../../../src/postgres/wal/diverged-wal.js";
 
@@ -88,4 +89,13 @@ test("a rejoin that runs out of space gets that of all copies on its volume", as
   const { wal, store, keep } = node(context);
   const { path } = await keep();
   assert.deepEqual([await store.prune(), await store.makeRoomOn(wal)], [[], [path]]);
+});
+
+test("prepare applies the limits too, because the agent does not run while the server cannot start", async (context) => {
+  const { directory, keep } = node(context);
+  const [old, recent] = [await keep("5.11"), await keep("6.20")];
+  utimesSync(old.path, 0, 0);
+  const run = prepare({ pgdata: directory, stateDir: directory, bindir: "/nonexistent", log: () => undefined });
+  await assert.rejects(run, { code: "PREPARE_NOT_A_DATA_DIRECTORY" });
+  assert.deepEqual([existsSync(old.path), existsSync(recent.path)], [false, true]);
 });
