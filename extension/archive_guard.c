@@ -133,12 +133,14 @@ find_configured_module(void)
 {
 	ArchiveModuleInit init;
 
-	if (configured_library == NULL || strcmp(configured_library, "pg_replica") == 0)
+	/* The guard is not installed, or the setting leads back here under any name. */
+	if (configured_library == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("pg_replica cannot be used as \"archive_library\"")));
 	move_setting("archive_library", &XLogArchiveLibrary);
 	move_setting("archive_command", &XLogArchiveCommand);
+	configured_library = NULL;
 	if (XLogArchiveLibrary[0] == '\0')
 		return shell_archive_init;
 	if (PG_VERSION_NUM >= 160000 && XLogArchiveCommand[0] != '\0')

@@ -2,7 +2,7 @@
 import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
-import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { type DemoCluster, serverAccount } from "../../../src/cli/demo/demo-cluster.js";
 import { timelineName } from "../../../src/postgres/prepare/wal-chain.js";
 import { ask } from "./checks.js";
 import { watchLog } from "./scenario.js";
@@ -32,12 +32,18 @@ export function waitForFiles(cluster: DemoCluster, archive: string, files: reado
 }
 
 /** Promotes a standby while its agent cannot react, until its archiver has turned to the new timeline. Returns after the rejoin. */
-export async function promoteByHand(cluster: DemoCluster, name: string): Promise<void> {
+export async function promoteByHand(
+  cluster: DemoCluster,
+  name: string,
+  tool: "pg_promote" | "pg_ctl" = "pg_promote",
+): Promise<void> {
   const node = cluster.node(name);
   const log = await watchLog(cluster, name);
   node.pauseAgent();
   try {
-    await ask(cluster, name, "SELECT pg_promote(false)");
+    if (tool === "pg_promote") await ask(cluster, name, "SELECT pg_promote(false)");
+    else
+      execFileSync(join(cluster.bindir, tool), ["promote", "-W", "-D", node.pgdata], { ...serverAccount(), cwd: "/" });
     await waitUntilTrue(cluster, name, "NOT pg_is_in_recovery()");
     const isAtHistory = () =>
       titlesOfChildren(node.postmasterPid()).some((title) => /archiver +(archiving|last was) \w+\.history/.test(title));

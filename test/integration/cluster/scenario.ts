@@ -2,7 +2,7 @@
 import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { after, before, test } from "node:test";
+import { after, before, type TestOptions, test } from "node:test";
 import { createDemoCluster, type DemoCluster, type DemoOptions } from "../../../src/cli/demo/demo-cluster.js";
 import { Network } from "../../lab/network.js";
 import { Load } from "./load.js";
@@ -12,7 +12,7 @@ export const failoverTimeoutMs = 2000;
 export interface Scenarios {
   readonly cluster: () => DemoCluster;
   /** A test that finds the cluster healthy; what it ends with, the next one finds. */
-  readonly scenario: (name: string, body: (cluster: DemoCluster) => Promise<void>) => void;
+  readonly scenario: (name: string, body: (cluster: DemoCluster) => Promise<void>, options?: TestOptions) => void;
   /** The same with a load on it, which is ended in any case. */
   readonly underLoad: (name: string, body: (cluster: DemoCluster, load: Load) => Promise<void>) => void;
 }
@@ -54,8 +54,8 @@ export function useCluster(
   after(async () => {
     await cluster?.destroy();
   });
-  const scenario: Scenarios["scenario"] = (name, body) => {
-    test(name, () =>
+  const scenario: Scenarios["scenario"] = (name, body, testOptions = {}) => {
+    test(name, testOptions, () =>
       withLogs(running(), async () => {
         const initial = running().nodes.slice(0, options.startWith);
         await running().waitForHealthy(
