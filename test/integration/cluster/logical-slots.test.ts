@@ -7,6 +7,7 @@ import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { ask, names, standing } from "./checks.js";
+import { crashWhenReplicated } from "./crash.js";
 import { useCluster } from "./scenario.js";
 import {
   consume,
@@ -198,7 +199,7 @@ scenario(
     await waitForCopies(cluster, ["backup", "cdc"]);
     for (const name of [next, other]) await waitUntilTrue(cluster, name, "6 IN (TABLE changes)");
 
-    cluster.node(primary).killPostmaster();
+    await crashWhenReplicated(cluster, primary);
     const { name } = await cluster.waitForPrimary([next, other]);
     await insert(cluster, name, 7);
     assert.deepEqual(await consume(cluster, name, "cdc"), numbers(5, 7));

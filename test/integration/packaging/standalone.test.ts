@@ -16,6 +16,7 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { createDemoCluster, type DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { command } from "../cluster/commands.js";
+import { crashWhenReplicated } from "../cluster/crash.js";
 import { installed } from "../extension/server.js";
 
 const directory = mkdtempSync(join(tmpdir(), "pgr-"));
@@ -68,7 +69,7 @@ test("a cluster is created and fails over without Node.js", { skip }, async () =
     assert.equal(readlinkSync(`/proc/${pid}/exe`), program);
     assert.deepEqual(readFileSync(`/proc/${pid}/cmdline`, "utf8").split("\0"), [program, "agent", ""]);
   }
-  cluster.node("a").killPostmaster();
+  await crashWhenReplicated(cluster, "a");
   await cluster.waitForPrimary(["b", "c"]);
   await cluster.waitForHealthy();
   const { code, out } = await command(cluster, "list", "--socket", cluster.node("a").socketPath, "-f", "json");
