@@ -3,11 +3,12 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { initCluster } from "../../postgres/bootstrap/init.js";
+import { parseBoolean } from "../../postgres/checks/settings.js";
 import { editRawFile } from "../../postgres/config/parser.js";
 import { ensureHbaLines, lastConfigFile, writeNodeConfiguration } from "../../postgres/config/settings.js";
 import { lowLimits } from "../../postgres/config/standby-limits.js";
 import { runSingleUserRecovery } from "../../postgres/server/tools.js";
-import { checkPasswordFile, readCredentials } from "../client/credentials.js";
+import { type CliCredentials, checkPasswordFile, readCredentials } from "../client/credentials.js";
 import { CliError } from "../errors.js";
 import { shellCommand } from "../output/shell.js";
 import type { Terminal } from "../output/terminal.js";
@@ -40,17 +41,15 @@ export async function runInit(given: StandbyInitFlags, terminal: Terminal): Prom
     describeSecret(flags) === null ? flags : { ...flags, secretFile: undefined },
   );
   if (flags.secretFile && describeSecret(flags) !== null) await requireWritableFile(flags.secretFile);
-  // A member's directory is refused below, with a more precise message.
-  if (!existsSync(join(stateDirectory(flags), "meta"))) {
-    refuseSecondCluster(await askPeers(parsePeers(flags.peers ?? ""), credentials, flags.nodeId));
-  }
   if (asksForStandbyCluster(flags)) {
+    await requireNoCluster(flags, credentials);
     if (await initStandbyCluster({ ...flags, auth }, bindir, terminal)) terminal.print(nextSteps(flags, bindir));
     return;
   }
   if (holdsServer(flags.pgdata)) {
     const { adoptDatabase, withExistingPaths } = await import("./adopt.js");
     const existing = await withExistingPaths({ ...flags, auth }, bindir);
+    await requireNoCluster(existing, credentials);
     if (await adoptDatabase(existing, bindir, terminal)) terminal.print(nextSteps(flags, bindir));
     return;
   }
@@ -60,6 +59,7 @@ export async function runInit(given: StandbyInitFlags, terminal: Terminal): Prom
   await requireValidSettings(flags, { bindir, settings }, terminal);
   const role = planReplicationRole({ ...flags, auth });
   const rules = await hbaLines({ ...flags, auth });
+  await requireNoCluster(flags, credentials);
   if (auth === "cert" && !(settings.ssl && settings.ssl_ca_file)) {
     terminal.note("warning: with --auth cert, no node can connect until you set ssl and ssl_ca_file");
   }
@@ -90,6 +90,13 @@ export async function runInit(given: StandbyInitFlags, terminal: Terminal): Prom
   await recordLimits(flags, bindir, terminal);
   ensureHbaLines(settings.hba_file ?? join(flags.pgdata, "pg_hba.conf"), rules);
   terminal.print(nextSteps(flags, bindir));
+}
+
+async function requireNoCluster(flags: NodeFlags, credentials: CliCredentials): Promise<void> {
+  // Neither an existing member nor a node that may not bootstrap would create a cluster.
+  if (existsSync(join(stateDirectory(flags), "meta"))) return;
+  if (parseBoolean(flags.set["pg_replica.bootstrap"] ?? "on") === false) return;
+  refuseSecondCluster(await askPeers(parsePeers(flags.peers ?? ""), credentials, flags.nodeId));
 }
 
 /** pg_control holds initdb's limits. If this node's are lower, a start in single-user mode records them. */
