@@ -1,6 +1,7 @@
 /** Registers and revokes poolers. */
 import { nodeConfig } from "../../control/cluster-config/document.js";
 import { lookupRule, type PoolerLookup, poolerMethods } from "../../control/cluster-config/pooler-rules.js";
+import { describeError } from "../../control/errors.js";
 import { currentHolder, memberById } from "../../control/index.js";
 import { poolerKeyId, poolerRoleName } from "../../control/pooler-keys.js";
 import type { LocalServer } from "../../postgres/types.js";
@@ -74,7 +75,9 @@ export async function poolerLookups({ inspect, state }: CommandContext): Promise
         WHERE starts_with(setting, 'pg_replica.pooler_roles=') AND u.rolname::text = replace(quoted[1], '""', '"')
        UNION SELECT role, m.roleid, false FROM served s JOIN pg_auth_members m ON m.member = s.member)
      SELECT role::text, pg_get_userbyid(member)::text AS name, named FROM served`,
-  )) as ReadonlyArray<{ readonly role: string; readonly name: string; readonly named: boolean }>;
+  ).catch((error: unknown) => {
+    throw new CommandError("no-server", `could not read the poolers' lookup roles: ${describeError(error)}`);
+  })) as ReadonlyArray<{ readonly role: string; readonly name: string; readonly named: boolean }>;
   return (state().poolerKeys ?? []).map(poolerRoleName).map((role) => ({
     role,
     entries: rows.flatMap((row) => (row.role === role ? [`+${row.name}`, ...(row.named ? [row.name] : [])] : [])),
