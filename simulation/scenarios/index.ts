@@ -2,7 +2,7 @@
 import { timelineBetweenTenures } from "./archive.js";
 import { exitBeforePromotion } from "./exit-notice.js";
 import type { Scenario } from "./script.js";
-import { taggedSecondSite, taggedStrictStandby } from "./sites.js";
+import { promotionInOtherSite, taggedSecondSite, taggedStrictStandby } from "./sites.js";
 import { streamsWaitForStandbys } from "./streams.js";
 
 export const scenarios: readonly Scenario[] = [
@@ -10,5 +10,6 @@ export const scenarios: readonly Scenario[] = [
   exitBeforePromotion,
   taggedSecondSite,
   taggedStrictStandby,
+  promotionInOtherSite,
   streamsWaitForStandbys,
 ];

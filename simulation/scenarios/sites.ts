@@ -23,6 +23,34 @@ export const taggedStrictStandby: Scenario = {
   },
 };
 
+export const promotionInOtherSite: Scenario = {
+  name: "promotion-in-other-site",
+  text: "A node that takes over from the only node of a required second site acknowledges nothing until that one returns.",
+  knobs: {
+    quorum: true,
+    roundTripMs: 300,
+    sites: { document: { quorum: { second_site: "required" } }, cascades: false },
+  },
+  async run(script) {
+    const { marks } = script.cluster;
+    const west = script.host(2);
+    const first = await script.steady();
+    if (first !== west)
+      script.agent(first.id).propose({ type: "handover", from: script.state.current!, target: west.id });
+    await script.until("node 2 to be the primary", () => script.cluster.writable === west);
+    await script.until("both others to be in its set", () => script.state.durability.members.length === 3);
+    await script.steady();
+
+    script.crashMachine(west.id, Number.POSITIVE_INFINITY);
+    const before = marks.writeAcked;
+    await script.until("a grant to another node", () => script.state.lastGranted?.holder !== west.id);
+    await script.sleep(3 * script.leaseMs);
+    script.expect(marks.writeAcked === before, "commits to wait");
+    script.switchOn(west.id);
+    await script.acknowledged();
+  },
+};
+
 /** Tags the standbys, begins quorum mode, and cuts them off. */
 async function expectCommitsToWaitFor(script: Script, standbys: readonly NodeId[]): Promise<void> {
   const { marks } = script.cluster;

@@ -1,12 +1,19 @@
 /** Bugs in quorum rules, the preferred site and cascading. */
 import type { ConfigDocument } from "../../src/control/cluster-config/document.js";
-import { taggedSecondSite } from "../scenarios/sites.js";
+import { promotionInOtherSite, taggedSecondSite } from "../scenarios/sites.js";
 import { bug, exposedBy, type Mutant } from "./mutant.js";
 import { failovers, lagging, never } from "./scenarios.js";
 
 const under = (document: ConfigDocument) => ({ ...lagging, sites: { document, cascades: false } });
 const required = under({ quorum: { second_site: "required" } });
 const syncSet = "src/control/sites/sync-set.js";
+
+/** The leader almost always corrects a wrong set before the new primary opens, which masks such a bug. */
+function withoutEarlySetChange(mutant: Mutant): Mutant {
+  const find = "if (!renews(input))";
+  const replace = 'if (!renews(input) || (state.phase.kind !== "steady" && durability.inForce !== null))';
+  return { ...mutant, patches: [...mutant.patches, { file: "src/control/set-change.js", find, replace }] };
+}
 
 export const sites: readonly Mutant[] = [
   bug(
@@ -35,16 +42,20 @@ export const sites: readonly Mutant[] = [
       { "?? setDespiteTags(state, policy, primary)": "" },
     ),
   ),
-  bug(
-    "site-set-not-changed-at-promotion",
-    "3a",
-    "A new primary keeps the synchronous set of the other site.",
-    syncSet,
-    {
-      "const policy = quorumPolicy(state); if (!hasSet(state.durability) ||":
-        "const policy = quorumPolicy(state); if (state.durability.members.includes(chosen.id) || !hasSet(state.durability) ||",
-    },
-    { ...required, stepMeanMs: 1, roundTripMs: 300, tagEveryMs: 2000 },
+  exposedBy(
+    promotionInOtherSite,
+    withoutEarlySetChange(
+      bug(
+        "site-set-not-changed-at-promotion",
+        "3a",
+        "A new primary keeps the synchronous set of the other site.",
+        syncSet,
+        {
+          "const policy = quorumPolicy(state); if (!hasSet(state.durability) ||":
+            "const policy = quorumPolicy(state); if (state.durability.members.includes(chosen.id) || !hasSet(state.durability) ||",
+        },
+      ),
+    ),
   ),
   bug(
     "site-reserve-counts",
