@@ -45,7 +45,7 @@ if [ "${1:-}" != --unit ]; then
   make -s PG_CONFIG="$PG_CONFIG" installcheck
   say "integration tests (real PostgreSQL servers)"
   # This test reinstalls the extension, so no other server may start while it runs.
-  integration build/test/integration/readme.test.js
+  integration build/test/integration/manual/quick-start.test.js
   mapfile -t files < <(tests integration | grep -v /readme.test.js)
   integration "${files[@]}"
 fi

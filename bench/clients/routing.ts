@@ -4,8 +4,8 @@ import { createDemoCluster, type DemoCluster } from "../../src/cli/demo/demo-clu
 import { Fleet, faults, gapMs } from "../../test/clients/fleet.js";
 import { Pgbench } from "../../test/clients/pgbench.js";
 import { TestPooler } from "../../test/clients/pooler.js";
-import { names } from "../../test/integration/cluster/checks.js";
 import type { Network } from "../../test/lab/network.js";
+import { names } from "../../test/support/checks.js";
 import { inDirectory, note, unlessStopped } from "../lib/run.js";
 import { summarize } from "../lib/statistics.js";
 import { leaseMs, type Options } from "./options.js";

@@ -2,8 +2,8 @@
 import type { WriterOptions } from "../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
-import { standbysBehind } from "../../test/integration/cluster/checks.js";
-import { freezeHost, freezeServer } from "../../test/integration/cluster/freeze.js";
+import { standbysBehind } from "../../test/support/checks.js";
+import { freezeHost, freezeServer } from "../../test/support/freeze.js";
 
 export type Servers = WriterOptions["servers"];
 

@@ -7,8 +7,8 @@ import type pg from "pg";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
 import { type DemoCluster, type DemoNode, serverAccount } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
-import { ask, names } from "../../test/integration/cluster/checks.js";
 import { siteOf } from "../../test/lab/sites.js";
+import { ask, names } from "../../test/support/checks.js";
 import { percentile, round } from "../lib/statistics.js";
 import { type Stage, separateSites } from "./stage.js";
 

@@ -1,9 +1,9 @@
 /** The primary's site is lost under load: cut off in odd rounds, with its local clients still writing, and switched off in even ones. */
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
-import { expectIdentical, standing } from "../../test/integration/cluster/checks.js";
-import { Load } from "../../test/integration/cluster/load.js";
 import { split } from "../../test/lab/cuts.js";
 import { siteOf, waitForSecondSite } from "../../test/lab/sites.js";
+import { expectIdentical, standing } from "../../test/support/checks.js";
+import { Load } from "../../test/support/load.js";
 import { note } from "../lib/run.js";
 import { countOverlaps, hosts, leaseMs, type Stage, separateSites } from "./stage.js";
 

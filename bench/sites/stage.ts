@@ -2,10 +2,10 @@
 import { join } from "node:path";
 import { createDemoCluster, type DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { compareTokens, parseToken } from "../../src/control/token.js";
-import type { Acknowledged } from "../../test/integration/cluster/session-writer.js";
 import type { Way } from "../../test/lab/cuts.js";
 import type { Network } from "../../test/lab/network.js";
 import { addWitness, preferSecondSite, siteArguments, siteOf } from "../../test/lab/sites.js";
+import type { Acknowledged } from "../../test/support/session-writer.js";
 import { unlessStopped } from "../lib/run.js";
 
 export const roundTripMs = 80;

@@ -4,7 +4,8 @@ import { join } from "node:path";
 import { ClusterWriter, prepareTable } from "../../src/cli/demo/cluster-writer.js";
 import { createDemoCluster, type DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
-import { ask } from "../../test/integration/cluster/checks.js";
+import type { Way } from "../../test/lab/cuts.js";
+import { ask } from "../../test/support/checks.js";
 import {
   changeRole,
   countRejoins,
@@ -13,8 +14,7 @@ import {
   upstreamDsn,
   waitForStandbyCluster,
   waitForValue,
-} from "../../test/integration/cluster/cluster-pair.js";
-import type { Way } from "../../test/lab/cuts.js";
+} from "../../test/support/cluster-pair.js";
 import { note, unlessStopped } from "../lib/run.js";
 import { countOverlaps, leaseMs, roundTripMs, type Stage } from "./stage.js";
 

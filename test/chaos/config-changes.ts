@@ -5,7 +5,7 @@ import { findAgent } from "../../src/cli/client/agent-client.js";
 import { fetchConfig } from "../../src/cli/config/client.js";
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { CliError } from "../../src/cli/errors.js";
-import { ask } from "../integration/cluster/checks.js";
+import { ask } from "../support/checks.js";
 
 const pauseMs = 1500;
 

@@ -8,16 +8,10 @@
 import assert from "node:assert/strict";
 import { Random } from "../../simulation/engine/random.js";
 import { describeError } from "../../src/control/errors.js";
-import {
-  expectIdentical,
-  expectOneWriterAtATime,
-  expectStreaming,
-  names,
-  standing,
-} from "../integration/cluster/checks.js";
-import { Load } from "../integration/cluster/load.js";
 import { enterLab, isInLab, labProblem } from "../lab/enter.js";
 import { preferSecondSite } from "../lab/sites.js";
+import { expectIdentical, expectOneWriterAtATime, expectStreaming, names, standing } from "../support/checks.js";
+import { Load } from "../support/load.js";
 import { describeAccidents, planAccidents } from "./accident-plan.js";
 import { inflictAccidents } from "./accident-round.js";
 import { ConfigChanges } from "./config-changes.js";

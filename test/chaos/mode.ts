@@ -1,7 +1,7 @@
 // The mode of a running cluster, as operators change it, and when its promise lapsed meanwhile.
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
-import { names } from "../integration/cluster/checks.js";
-import { configureAll } from "../integration/cluster/settings.js";
+import { names } from "../support/checks.js";
+import { configureAll } from "../support/settings.js";
 import type { Lapse } from "./promise.js";
 
 export type ModeName = "quorum" | "async";

@@ -1,7 +1,7 @@
 // Which acknowledged transactions must be there, given the mode, its changes and the faults of a round. Pure.
 import { compareTokens, parseToken } from "../../src/control/index.js";
-import { expectRows } from "../integration/cluster/checks.js";
-import type { Acknowledged } from "../integration/cluster/session-writer.js";
+import { expectRows } from "../support/checks.js";
+import type { Acknowledged } from "../support/session-writer.js";
 import type { FaultName } from "./plan.js";
 
 /** Nothing was promised, or perhaps nothing: from before quorum mode was given up until a primary said that it is in force. */

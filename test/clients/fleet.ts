@@ -9,11 +9,11 @@ import { ClusterWriter } from "../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
 import { freePorts } from "../../src/cli/demo/free-ports.js";
-import { ask, names, standing } from "../integration/cluster/checks.js";
-import { pgReplica } from "../integration/cluster/commands.js";
-import { startHaproxy } from "../integration/cluster/haproxy.js";
 import { isolation } from "../lab/cuts.js";
 import { type Network, outside } from "../lab/network.js";
+import { ask, names, standing } from "../support/checks.js";
+import { pgReplica } from "../support/commands.js";
+import { startHaproxy } from "../support/haproxy.js";
 import { TestPooler } from "./pooler.js";
 
 export const faults = ["switchover", "crash", "silent"] as const;

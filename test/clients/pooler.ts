@@ -9,8 +9,8 @@ import { withClient } from "../../src/cli/demo/cluster-writer.js";
 import { type DemoCluster, serverAccount } from "../../src/cli/demo/demo-cluster.js";
 import { freePorts } from "../../src/cli/demo/free-ports.js";
 import { poolerPaths, unitName } from "../../src/cli/routing/pgbouncer/files.js";
-import { standing } from "../integration/cluster/checks.js";
-import { pgReplica } from "../integration/cluster/commands.js";
+import { standing } from "../support/checks.js";
+import { pgReplica } from "../support/commands.js";
 
 type Part = "pgbouncer" | "follower";
 

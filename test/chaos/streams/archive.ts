@@ -5,7 +5,7 @@ import type { Random } from "../../../simulation/engine/random.js";
 import { missingAfter } from "../../../src/cli/client/wait-until.js";
 import { type DemoCluster, serverAccount } from "../../../src/cli/demo/demo-cluster.js";
 import { readFileIfThere } from "../../../src/storage/durable-file.js";
-import { names, standing } from "../../integration/cluster/checks.js";
+import { names, standing } from "../../support/checks.js";
 import { foreignFiles, historyFile, type Lineage, neededFiles, type Start, segmentOf } from "./archive-files.js";
 import { PlainServer, runTool } from "./plain-server.js";
 import { type Ask, onPrimary } from "./tables.js";

@@ -1,7 +1,7 @@
 // The receiving end of a logical stream, and how it is brought level with its source.
 import { missingAfter } from "../../../src/cli/client/wait-until.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { ask, names } from "../../integration/cluster/checks.js";
+import { ask, names } from "../../support/checks.js";
 import { demandsResynchronization } from "./compare.js";
 import type { Ask, Table } from "./tables.js";
 

@@ -6,7 +6,7 @@ import { Random } from "../../../simulation/engine/random.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { describeError } from "../../../src/control/errors.js";
 import { TestPooler } from "../../clients/pooler.js";
-import { expectSameAnswer } from "../../integration/cluster/checks.js";
+import { expectSameAnswer } from "../../support/checks.js";
 import type { ChaosOptions } from "../options.js";
 import type { Outcome } from "../promise.js";
 import type { StreamTotals } from "../totals.js";

@@ -1,7 +1,7 @@
 // The tables whose rows the streams carry. They have no keys, so that a repeated row shows instead of stopping a stream.
 import type pg from "pg";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { ask, names } from "../../integration/cluster/checks.js";
+import { ask, names } from "../../support/checks.js";
 
 export type Ask = <T extends pg.QueryResultRow>(text: string) => Promise<T[]>;
 

@@ -3,7 +3,7 @@ import { ClusterWriter, type WriterOptions } from "../../../src/cli/demo/cluster
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import type { TestPooler } from "../../clients/pooler.js";
-import { expectSameAnswer } from "../../integration/cluster/checks.js";
+import { expectSameAnswer } from "../../support/checks.js";
 import type { Outcome } from "../promise.js";
 import type { PlainServer } from "./plain-server.js";
 import { busyShape, createShape, idsQuery, onPrimary, shapesOf } from "./tables.js";

@@ -15,8 +15,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { createDemoCluster, type DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { command } from "../cluster/commands.js";
-import { crashWhenReplicated } from "../cluster/crash.js";
+import { command } from "../../support/commands.js";
+import { crashWhenReplicated } from "../../support/crash.js";
 import { installed } from "../extension/server.js";
 
 const directory = mkdtempSync(join(tmpdir(), "pgr-"));

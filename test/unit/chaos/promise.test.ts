@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { expectKept, type Lapse, lapsesUnder, lossAllowed } from "../../chaos/promise.js";
-import type { Acknowledged } from "../../integration/cluster/session-writer.js";
+import type { Acknowledged } from "../../support/session-writer.js";
 
 let ids = 0;
 /** One a millisecond. */

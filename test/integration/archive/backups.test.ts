@@ -1,0 +1,179 @@
+// Point-in-time recovery with pgBackRest, re-cloning from each kind of source, and declared slots throughout.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { readdirSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { freePort } from "../../../src/cli/demo/free-ports.js";
+import { useCluster, watchLog } from "../../harness/scenario.js";
+import { ask, names } from "../../support/checks.js";
+import { pgReplica, psql } from "../../support/commands.js";
+import { configure } from "../../support/settings.js";
+import {
+  consume,
+  deadlineMs,
+  insert,
+  numbers,
+  roles,
+  succeed,
+  switchOver,
+  waitForCopies,
+  waitUntilTrue,
+} from "../../support/slots.js";
+import { user } from "../prepare/servers.js";
+
+// With wal_keep_size = 0, only slots retain WAL.
+const { scenario } = useCluster({
+  failoverTimeoutMs: 6000,
+  replicationUser: "replicator",
+  settings: { wal_level: "logical", archive_mode: "on", wal_keep_size: "0" },
+});
+
+const pgbackrest = ({ directory }: DemoCluster) => `pgbackrest --config=${directory}/pgbackrest.conf --stanza=main`;
+
+function shell({ directory, passfile, bindir }: DemoCluster, command: string): void {
+  const env = { PATH: `${bindir}:${process.env.PATH}`, HOME: directory, PGPASSFILE: passfile };
+  execFileSync("sh", ["-ec", command], { ...user, cwd: directory, env, encoding: "utf8" });
+}
+
+/** Puts the row into a segment of its own, and lets every node remove the WAL that it does not retain. */
+async function writeSegment(
+  cluster: DemoCluster,
+  primary: string,
+  running: readonly string[],
+  n: number,
+): Promise<void> {
+  await insert(cluster, primary, n);
+  await ask(cluster, primary, "SELECT pg_switch_wal()");
+  await ask(cluster, primary, "CHECKPOINT");
+  const [end] = await ask(cluster, primary, "SELECT pg_current_wal_flush_lsn() AS lsn");
+  for (const name of running.filter((name) => name !== primary)) {
+    await waitUntilTrue(cluster, name, `pg_last_wal_replay_lsn() >= '${end?.lsn}'`);
+    await ask(cluster, name, "CHECKPOINT");
+  }
+}
+
+async function takeBackup(cluster: DemoCluster, primary: string): Promise<void> {
+  const { directory, socketDirectory } = cluster;
+  const paths = ["repo1", "lock", "spool"].map((name) => `${name}-path=${directory}/${name}`);
+  const options = [
+    "[global]",
+    ...paths,
+    "log-level-file=off",
+    "compress-type=lz4",
+    "start-fast=y",
+    "repo1-retention-full=1",
+  ];
+  writeFileSync(join(directory, "pgbackrest.conf"), `${options.join("\n")}\n`);
+  const { pgdata, port } = cluster.node(primary);
+  const onPrimary = `${pgbackrest(cluster)} --pg1-path=${pgdata} --pg1-port=${port} --pg1-user=postgres --pg1-socket-path=${socketDirectory}`;
+  shell(cluster, `${onPrimary} stanza-create`);
+  await configure(cluster, names(cluster), {
+    archive_command: `test ! -e ../away && ${pgbackrest(cluster)} --pg1-path="$PWD" archive-push %p`,
+  });
+  await writeSegment(cluster, primary, [], 1);
+  shell(cluster, `${onPrimary} --type=full --exclude=pg_replica/ backup`);
+}
+
+scenario("pgBackRest restores to a point after two failovers during which the archive was away", async (cluster) => {
+  let { primary } = await roles(cluster);
+  await ask(cluster, primary, "CREATE TABLE changes (n int)");
+  await takeBackup(cluster, primary);
+  const away = join(cluster.directory, "away");
+  writeFileSync(away, "");
+  for (const n of [2, 4]) {
+    await writeSegment(cluster, primary, names(cluster), n);
+    await writeSegment(cluster, primary, names(cluster), n + 1);
+    const old = cluster.node(primary);
+    await old.killHost();
+    primary = (await cluster.waitForPrimary(names(cluster).filter((name) => name !== old.name))).name;
+    old.startHost();
+    await cluster.waitForHealthy(deadlineMs);
+    const isComplete = async () => !/lacks WAL/.test((await pgReplica(cluster, primary, "doctor")).out);
+    await cluster.waitFor("every node to have the unarchived WAL", isComplete, deadlineMs);
+  }
+  await insert(cluster, primary, 6);
+  const [target] = await ask(cluster, primary, "SELECT clock_timestamp()::text AS time, pg_current_wal_lsn() AS lsn");
+  rmSync(away);
+  await writeSegment(cluster, primary, names(cluster), 7);
+  await waitUntilTrue(
+    cluster,
+    primary,
+    `(SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = 'pg_replica_wal') > '${target?.lsn}'`,
+  );
+
+  const [restored, port] = [join(cluster.directory, "restored"), await freePort()];
+  shell(
+    cluster,
+    `${pgbackrest(cluster)} --pg1-path=${restored} --type=time --target='${target?.time}' --target-action=promote --archive-mode=off restore`,
+  );
+  shell(
+    cluster,
+    `rm -f restored/standby.signal; PG_REPLICA_DISABLE=1 pg_ctl -D restored -o '-p ${port}' -l restored.log -w start`,
+  );
+  try {
+    const value = async (sql: string) => (await psql(cluster, `host=127.0.0.1 port=${port} user=postgres`, sql)).out;
+    await cluster.waitFor(
+      "the end of recovery",
+      async () => (await value("SELECT pg_is_in_recovery()")) === "f",
+      deadlineMs,
+    );
+    assert.deepEqual((await value("TABLE changes ORDER BY n")).split("\n"), numbers(1, 6));
+  } finally {
+    shell(cluster, "pg_ctl -D restored -m immediate stop");
+  }
+});
+
+scenario("declared slots appear on every node", async (cluster) => {
+  const { primary } = await roles(cluster);
+  const cdc = ["type=logical", "database=postgres", "plugin=test_decoding"].map((field) => `slots.cdc.${field}`);
+  await succeed(cluster, primary, "config", "set", "slots.barman.type=physical", ...cdc, "--yes");
+  await waitForCopies(cluster, ["barman", "cdc"]);
+  for (const n of [8, 9]) await writeSegment(cluster, primary, names(cluster), n);
+});
+
+scenario("reinit rejects a source that cannot be used", async (cluster) => {
+  const { primary, next } = await roles(cluster);
+  for (const [source, message] of [
+    ["nowhere", /does not exist/],
+    [next, /from itself/],
+    ["command", /clone_command is not set/],
+  ] as const) {
+    assert.match((await pgReplica(cluster, primary, "reinit", next, "--source", source, "--yes")).err, message);
+  }
+});
+
+scenario("reinit restores a backup from two timelines ago", async (cluster) => {
+  const { primary, other } = await roles(cluster);
+  await configure(cluster, [other], {
+    "pg_replica.clone_command": `${pgbackrest(cluster)} --pg1-path="$PG_REPLICA_TARGET" --type=standby restore`,
+  });
+  const log = await watchLog(cluster, other);
+  await succeed(cluster, primary, "reinit", other, "--source", "command", "--yes", "--wait", "--timeout", "180");
+  assert.match(await log(), /rebuilt from the clone command/);
+  assert.doesNotMatch(await log(), /copying everything/);
+  await waitUntilTrue(cluster, other, "(SELECT count(*) FROM changes) = 9");
+});
+
+scenario(
+  "a failing command falls back to a standby, and the copy gets the slots with their older WAL",
+  async (cluster) => {
+    const { primary, next, other } = await roles(cluster);
+    await configure(cluster, [next], { "pg_replica.clone_command": "exit 1", "pg_replica.clone_from": "standby" });
+    await writeSegment(cluster, primary, names(cluster), 10);
+    const log = await watchLog(cluster, next);
+    await succeed(cluster, primary, "reinit", next, "--yes", "--wait", "--timeout", "180");
+    assert.match(await log(), new RegExp(`could not copy from the clone command.*rebuilt from ${other}:`, "s"));
+    await waitForCopies(cluster, ["barman", "cdc"]);
+    await switchOver(cluster, next);
+    assert.deepEqual(await consume(cluster, next, "cdc"), numbers(8, 10));
+    const [barman] = await ask(
+      cluster,
+      next,
+      "SELECT pg_walfile_name(restart_lsn) AS name FROM pg_replication_slots WHERE slot_name = 'barman'",
+    );
+    assert(
+      readdirSync(join(cluster.node(next).pgdata, "pg_wal")).some((name) => name.slice(8) === barman?.name.slice(8)),
+    );
+  },
+);

@@ -1,0 +1,99 @@
+// Only timelines that the cluster chose reach an archive that all nodes share.
+import assert from "node:assert/strict";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { placeholderHistory, readHistory } from "../../../src/postgres/wal/timeline-history.js";
+import { useCluster, watchLog } from "../../harness/scenario.js";
+import {
+  copyTo,
+  filesOfTimeline,
+  fillSegment,
+  historyFile,
+  promoteByHand,
+  sharedArchive,
+  waitForFiles,
+} from "../../support/archives.js";
+import { ask, standing } from "../../support/checks.js";
+import { pgReplica } from "../../support/commands.js";
+import { configureAll } from "../../support/settings.js";
+import { deadlineMs, roles, switchOver } from "../../support/slots.js";
+import { serverMajor } from "../extension/server.js";
+
+const needsModules = { skip: serverMajor() < 15 && "PostgreSQL 13 and 14 have no archive modules" };
+const command = copyTo("../archive");
+const { scenario } = useCluster({
+  failoverTimeoutMs: 6000,
+  settings: { archive_mode: "on", archive_command: command, restore_command: "cp ../archive/%f %p" },
+});
+
+scenario("a standby that is promoted by hand archives nothing, before or after its restart", async (cluster) => {
+  const { primary, other } = await roles(cluster);
+  const { timeline } = await standing(cluster);
+  await waitForFiles(cluster, sharedArchive(cluster), [historyFile(timeline), await fillSegment(cluster, primary)]);
+  await promoteByHand(cluster, other, "pg_ctl");
+  assert.deepEqual(filesOfTimeline(sharedArchive(cluster), timeline + 1), []);
+  assert.deepEqual(
+    filesOfTimeline(sharedArchive(cluster), timeline).filter((name) => name.endsWith(".partial")),
+    [],
+  );
+});
+
+scenario("the next primary archives without a failure, and leaves no gap in the timeline numbers", async (cluster) => {
+  const { next } = await roles(cluster);
+  const before = await standing(cluster);
+  // A promotion skips every number for which the node has a history file.
+  const [{ pgdata }, skipped] = [cluster.node(next), before.timeline + 1];
+  const reserved = placeholderHistory(readHistory(pgdata, before.timeline), before.timeline);
+  writeFileSync(join(pgdata, "pg_wal", historyFile(skipped)), reserved, { mode: 0o644 });
+  await switchOver(cluster, next);
+  const { timeline } = await standing(cluster);
+  const histories = [skipped, timeline].map(historyFile);
+  await waitForFiles(cluster, sharedArchive(cluster), [...histories, await fillSegment(cluster, next)]);
+  assert.match(readFileSync(join(sharedArchive(cluster), histories[0] ?? ""), "utf8"), /FFFFFFFF\/FFFFFFFF/);
+  const sql = "SELECT failed_count::int AS failed, current_setting('archive_command') AS command FROM pg_stat_archiver";
+  assert.deepEqual(await ask(cluster, next, sql), [{ failed: 0, command }]);
+});
+
+scenario("doctor reports a higher timeline in the archive", async (cluster) => {
+  const { primary, timeline } = await standing(cluster);
+  const foreign = join(sharedArchive(cluster), historyFile(timeline + 1));
+  const finding = new RegExp(`the archive has timeline ${timeline + 1}`);
+  const doctor = async () => (await pgReplica(cluster, primary, "doctor", "-f", "json")).out;
+  assert.doesNotMatch(await doctor(), finding);
+  writeFileSync(foreign, `${timeline}\t0/9000000\tno recovery target specified\n`, { mode: 0o644 });
+  await cluster.waitFor("the finding", async () => finding.test(await doctor()) || "doctor has none", 60_000);
+  rmSync(foreign);
+});
+
+scenario(
+  "an archive_library is guarded too, and can be set by a reload",
+  async (cluster) => {
+    const { primary, other } = await roles(cluster);
+    const { timeline } = await standing(cluster);
+    assert.deepEqual(await ask(cluster, primary, "SHOW archive_library"), [{ archive_library: "" }]);
+    for (const { name } of cluster.nodes) {
+      await ask(cluster, name, "ALTER SYSTEM SET archive_command = ''");
+      await ask(cluster, name, "ALTER SYSTEM SET archive_library = 'basic_archive'");
+    }
+    await configureAll(cluster, { "basic_archive.archive_directory": sharedArchive(cluster) });
+    await waitForFiles(cluster, sharedArchive(cluster), [await fillSegment(cluster, primary)]);
+    await promoteByHand(cluster, other);
+    assert.deepEqual(filesOfTimeline(sharedArchive(cluster), timeline + 1), []);
+  },
+  needsModules,
+);
+
+scenario(
+  "an archive_library that names pg_replica itself stops only the archiver",
+  async (cluster) => {
+    const before = await standing(cluster);
+    const log = await watchLog(cluster, before.primary);
+    await ask(cluster, before.primary, "ALTER SYSTEM SET archive_library = '$libdir/pg_replica'");
+    await ask(cluster, before.primary, "SELECT pg_reload_conf()");
+    const isRefused = async () =>
+      /pg_replica cannot be used as "archive_library"/.test(await log()) || "no error is logged";
+    await cluster.waitFor("the archiver's error", isRefused, deadlineMs);
+    assert.equal((await standing(cluster)).token, before.token);
+  },
+  needsModules,
+);

@@ -1,0 +1,206 @@
+// Who gets through a generated PgBouncer, and what its lookup role can learn.
+import assert from "node:assert/strict";
+import { readFileSync, writeFileSync } from "node:fs";
+import { after } from "node:test";
+import pg from "pg";
+import { findAgent } from "../../../src/cli/client/agent-client.js";
+import { withClient } from "../../../src/cli/demo/cluster-writer.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
+import { poolerPaths, userList } from "../../../src/cli/routing/pgbouncer/files.js";
+import { poolerKeyDigest } from "../../../src/http/pooler.js";
+import { TestPooler } from "../../clients/pooler.js";
+import { useCluster } from "../../harness/scenario.js";
+import { ask } from "../../support/checks.js";
+import { pgReplica } from "../../support/commands.js";
+
+let pooler: TestPooler;
+after(() => pooler?.stop());
+const { scenario } = useCluster({ names: ["a", "b"], failoverTimeoutMs: 10_000 });
+const odd = `O'Brien "$1" \\`;
+
+const sql = (text: string) => ask(pooler.cluster, "a", text);
+const read = (file: keyof ReturnType<typeof poolerPaths>) => readFileSync(poolerPaths(pooler.directory)[file], "utf8");
+const direct = (cluster: DemoCluster) => serverConfig(cluster, cluster.node("a"));
+
+function getsIn(config: pg.ClientConfig, user: string, password: string, database = "postgres"): Promise<boolean> {
+  const login = withClient({ ...config, user, password, database }, (client) => client.query("SELECT"));
+  return login.then(
+    () => true,
+    () => false,
+  );
+}
+
+async function session(config: pg.ClientConfig): Promise<pg.Client> {
+  const client = new pg.Client(config).on("error", () => {});
+  await client.connect();
+  return client;
+}
+
+/** On the standby, which has to ask the primary. */
+async function generate(...users: string[]) {
+  const flags = ["--directory", pooler.directory, "--port", `${pooler.port}`, "--user", pooler.cluster.user, ...users];
+  const ran = await pgReplica(pooler.cluster, "b", "pgbouncer", ...flags);
+  assert.equal(ran.code, 0, ran.err);
+  return ran;
+}
+
+function lookupLogin(): { user: string; password: string } {
+  const [, user = "", password = ""] = /^"(\w+)" "(\w+)"\n$/.exec(read("users")) ?? assert.fail(read("users"));
+  return { user, password };
+}
+
+async function lookUp(client: pg.Client, role: string): Promise<string | undefined> {
+  return (await client.query(/^auth_query = (.*)/m.exec(read("config"))?.[1] ?? "", [role])).rows[0]?.secret;
+}
+
+scenario("after each change to a role, the pooler admits the logins that PostgreSQL admits", async (cluster) => {
+  await ask(cluster, "a", "CREATE ROLE app LOGIN PASSWORD 'one'; CREATE ROLE unlisted LOGIN PASSWORD 'one'");
+  pooler = await TestPooler.start(cluster, "--user", "app");
+  for (const [change, valid] of [
+    ["SELECT", "one"],
+    ["ALTER ROLE app PASSWORD 'two'", "two"],
+    ["ALTER ROLE app NOLOGIN", null],
+    ["ALTER ROLE app LOGIN VALID UNTIL '2001-01-01'", null],
+    ["ALTER ROLE app VALID UNTIL 'infinity' PASSWORD NULL", null],
+    ["DROP ROLE app", null],
+    ["CREATE ROLE app LOGIN PASSWORD 'one'", "one"],
+  ] as const) {
+    await sql(change);
+    // PgBouncer takes a null secret for the password "md5".
+    for (const password of ["one", "two", "md5"]) {
+      const results = [await getsIn(direct(cluster), "app", password), await getsIn(pooler.config, "app", password)];
+      assert.deepEqual(results, [password === valid, password === valid], `${change}: ${password}`);
+    }
+  }
+  assert.equal(await getsIn(pooler.config, "unlisted", "one"), false);
+});
+
+scenario("a new database works, and a client of a missing one gets an error", async () => {
+  await sql("CREATE DATABASE fresh TEMPLATE template0");
+  assert(await getsIn(pooler.config, "app", "one", "fresh"));
+  const idle = await session(pooler.config);
+  await assert.rejects(session({ ...pooler.config, database: 'mis"sing' }), /database/);
+  await idle.query("SELECT");
+  await idle.end();
+});
+
+scenario("odd names and a database that is closed to PUBLIC work", async () => {
+  const name = pg.escapeIdentifier(odd);
+  await sql(`CREATE ROLE ${name} LOGIN PASSWORD 'one'`);
+  await sql(`CREATE DATABASE ${name} OWNER ${name}`);
+  await sql(`REVOKE CONNECT ON DATABASE ${name} FROM PUBLIC`);
+  assert.match((await generate("app", name)).err, /is a superuser/);
+  assert(await getsIn(pooler.config, odd, "one", odd));
+});
+
+scenario("only the lookup role reads secrets, and only those of the named roles", async (cluster) => {
+  await sql("CREATE ROLE boss LOGIN SUPERUSER PASSWORD 'one'");
+  const { user } = lookupLogin();
+  const lookup = await session({ ...direct(cluster), ...lookupLogin() });
+  const app = await session({ ...direct(cluster), user: "app", password: "one" });
+  assert.match((await lookUp(lookup, "app")) ?? "", /^SCRAM-SHA-256\$/);
+  for (const role of ["boss", "unlisted", user, "", "APP"]) assert.equal(await lookUp(lookup, role), undefined, role);
+  assert.equal(await lookUp(app, "app"), undefined);
+  await lookup.query("SET default_transaction_read_only = off");
+  for (const client of [lookup, app]) {
+    for (const statement of [
+      "SET pg_replica.pooler_roles = boss",
+      "ALTER ROLE CURRENT_USER SET pg_replica.pooler_roles = boss",
+      "TABLE pg_authid",
+    ])
+      await assert.rejects(client.query(statement), /permission denied/);
+  }
+  await sql(`ALTER ROLE ${user} NOLOGIN`);
+  assert.equal(await lookUp(lookup, "app"), undefined);
+  await generate();
+  assert.equal(await getsIn(pooler.config, "app", "one"), false);
+  await Promise.all([lookup.end(), app.end()]);
+});
+
+scenario(
+  "revoking the key ends the pooler's sessions and drops its role, and the key is not reused",
+  async (cluster) => {
+    const { user, password } = lookupLogin();
+    const id = user.slice(-12);
+    let ended = 0;
+    for (const config of [pooler.config, { ...direct(cluster), user, password }])
+      (await session(config)).on("end", () => ended++);
+    assert.equal((await pgReplica(cluster, "b", "pgbouncer", "revoke", id)).code, 0);
+    await cluster.waitFor("the sessions to end", () => ended === 2, 30_000);
+    const isDropped = async () => (await sql(`SELECT FROM pg_roles WHERE rolname = '${user}'`)).length === 0;
+    await cluster.waitFor("the role to be dropped", isDropped, 30_000);
+    assert.doesNotMatch(read("primary"), /host=/);
+    assert.doesNotMatch((await generate("app")).out, new RegExp(id));
+    await pooler.kill("pgbouncer");
+    await pooler.ensureRunning();
+    assert(await getsIn(pooler.config, "app", "one"));
+  },
+);
+
+scenario("admitting only the application's role gives a working pooler, in either order", async (cluster) => {
+  const hba = `${cluster.node("a").pgdata}/pg_hba.conf`;
+  const everyone = /^host\s+all\s+all\s/gm;
+  const rules = readFileSync(hba, "utf8");
+  writeFileSync(hba, rules.replace(everyone, `host all ${cluster.user} `));
+  await sql(
+    "CREATE ROLE early LOGIN PASSWORD 'one'; CREATE ROLE team; CREATE ROLE late LOGIN PASSWORD 'one' IN ROLE team",
+  );
+  await sql("SELECT pg_reload_conf()");
+  const config = async (...args: string[]) => {
+    const ran = await pgReplica(cluster, "b", "config", ...args, "--yes");
+    assert.equal(ran.code, 0, ran.err);
+  };
+  await config("allow", "127.0.0.1", "--user", "early", "--database", "postgres");
+  await generate("early", "late");
+  assert(await getsIn(pooler.config, "early", "one"));
+  assert.equal(await getsIn(direct(cluster), lookupLogin().user, lookupLogin().password, "fresh"), false);
+  await config("allow", "127.0.0.1", "--user", "+team", "--database", "fresh");
+  assert(await getsIn(pooler.config, "late", "one", "fresh"));
+
+  // No rule is generated for one that is kept in the file.
+  writeFileSync(hba, `${readFileSync(hba, "utf8")}host all app 127.0.0.1/32 scram-sha-256\n`);
+  const directory = `${pooler.directory}-other`;
+  const other = await pgReplica(cluster, "a", "pgbouncer", "--directory", directory, "--user", "app");
+  assert.match(other.err, /uses copies of the passwords/);
+  assert.match(readFileSync(poolerPaths(directory).users, "utf8"), /^"app" "SCRAM/);
+  writeFileSync(hba, `${readFileSync(hba, "utf8")}host all all samenet scram-sha-256\n`);
+  await sql("SELECT pg_reload_conf()");
+});
+
+scenario("a pooler with the files of 0.3.0 keeps working, is reported, and can be upgraded", async (cluster) => {
+  await pooler.stop();
+  const paths = poolerPaths(pooler.directory);
+  const agent = await findAgent({ socket: cluster.node("a").socketPath });
+  const digest = poolerKeyDigest(JSON.parse(read("follower")).key);
+  const secrets = await agent.call("configurePooler", { digest, users: [cluster.user, "app"] });
+  writeFileSync(paths.users, userList(secrets as Parameters<typeof userList>[0]));
+  const template = readFileSync("test/clients/pgbouncer-0.3.0.ini", "utf8");
+  writeFileSync(paths.config, template.replaceAll("DIRECTORY", pooler.directory).replace("PORT", `${pooler.port}`));
+  await pooler.ensureRunning();
+  const doctor = async () => (await pgReplica(cluster, "a", "doctor")).out;
+  assert.match(await doctor(), /uses copies of the passwords/);
+  assert.match(pooler.log, /uses copies of the passwords/);
+
+  // A reload must not lock out the clients of a running pooler, and neither must pg_hba.conf those of a stopped one.
+  await sql("ALTER ROLE app PASSWORD 'two'");
+  assert.match((await generate("app")).err, /Stop the pooler/);
+  process.kill(pooler.pid("pgbouncer"), "SIGHUP");
+  await cluster.waitFor("the reload", () => getsIn(pooler.config, "app", "two"), 30_000);
+  await pooler.stop();
+  const hba = `${cluster.node("a").pgdata}/pg_hba.conf`;
+  const rules = readFileSync(hba, "utf8");
+  writeFileSync(hba, `host all pgreplica_pooler_${digest.slice(0, 12)} all reject\n${rules}`);
+  await sql("SELECT pg_reload_conf()");
+  assert.match((await generate("app")).err, /pg_replica config allow 127\.0\.0\.1 --user pgreplica_pooler_/);
+  assert.doesNotMatch(read("config"), /auth_query/);
+  writeFileSync(hba, rules);
+  await sql("SELECT pg_reload_conf()");
+
+  await generate("app");
+  await pooler.ensureRunning();
+  assert.doesNotMatch(read("users"), /SCRAM/);
+  await sql("ALTER ROLE app PASSWORD 'three'");
+  assert(await getsIn(pooler.config, "app", "three"));
+  await cluster.waitFor("doctor to be content", async () => !/uses copies/.test(await doctor()), 30_000);
+});

@@ -1,0 +1,143 @@
+// Sessions through HAProxy and PgBouncer outlast an agent, but not a primary that has been replaced.
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { after } from "node:test";
+import pg from "pg";
+import { withClient } from "../../../src/cli/demo/cluster-writer.js";
+import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
+import { freePorts } from "../../../src/cli/demo/free-ports.js";
+import { poolerPaths, primaryIni } from "../../../src/cli/routing/pgbouncer/files.js";
+import { TestPooler } from "../../clients/pooler.js";
+import { useCluster } from "../../harness/scenario.js";
+import { names, standing } from "../../support/checks.js";
+import { pgReplica } from "../../support/commands.js";
+import { freezeHost } from "../../support/freeze.js";
+import { startHaproxy } from "../../support/haproxy.js";
+
+const stops: Array<() => unknown> = [];
+after(async () => {
+  for (const stop of stops.reverse()) await stop();
+});
+const { scenario } = useCluster({ failoverTimeoutMs: 12_000 });
+let routes: Record<"primary" | "replicas" | "pooler" | "sessionPooler", pg.ClientConfig>;
+
+async function session(config: pg.ClientConfig): Promise<pg.Client> {
+  const client = new pg.Client(config).on("error", () => {});
+  await client.connect();
+  return client;
+}
+
+async function serverOf(client: pg.Client): Promise<number> {
+  return (await client.query("SELECT inet_server_port() AS port")).rows[0].port;
+}
+
+scenario(
+  "sessions survive while the agents are frozen, when they restart, and when HAProxy reloads",
+  async (cluster) => {
+    const primary = await cluster.waitForPrimary(names(cluster));
+    const [write = 0, read = 0] = await freePorts(2);
+    const ports = ["--bind", "127.0.0.1", "--port", `${write}`, "--replica-port", `${read}`];
+    const { out } = await pgReplica(cluster, primary.name, "haproxy", ...ports);
+    const first = await startHaproxy(join(cluster.directory, "haproxy.cfg"), out);
+    stops.push(first.stop);
+    const pooled = async (...options: string[]) => {
+      const pooler = await TestPooler.start(cluster, ...options);
+      stops.push(() => pooler.stop());
+      return pooler.config;
+    };
+    routes = {
+      primary: { ...serverConfig(cluster, primary), port: write },
+      replicas: { ...serverConfig(cluster, primary), port: read },
+      pooler: await pooled(),
+      sessionPooler: await pooled("--pool-mode", "session"),
+    };
+    const before = await standing(cluster);
+    const [reader, ...writers] = await Promise.all(
+      [routes.replicas, routes.primary, routes.pooler, routes.sessionPooler].map(session),
+    );
+    assert(reader !== undefined);
+    const readerPort = await serverOf(reader);
+    const standby = cluster.nodes.find((node) => node.port === readerPort);
+    assert(standby !== undefined && standby !== primary);
+    const work = (seconds: number) =>
+      Promise.all([reader, ...writers].map((client) => client.query(`SELECT pg_sleep(${seconds})`)));
+
+    // Long enough for the health checks to time out.
+    primary.pauseAgent();
+    try {
+      await work(4);
+      assert.equal(await withClient(routes.primary, serverOf), primary.port);
+    } finally {
+      primary.resumeAgent();
+    }
+    standby.pauseAgent();
+    try {
+      await work(7);
+      assert.notEqual(await withClient(routes.replicas, serverOf), standby.port);
+    } finally {
+      standby.resumeAgent();
+    }
+    primary.killAgent();
+    await work(2);
+    await cluster.waitForHealthy();
+    await work(0);
+    stops.push((await startHaproxy(join(cluster.directory, "haproxy.cfg"), out, "-sf", `${first.pid}`)).stop);
+    for (let count = 0; count < 30; count++) {
+      // The old process may reset a connection that it has not accepted yet.
+      assert.equal(await withClient(routes.primary, serverOf).catch(() => primary.port), primary.port);
+    }
+    await work(1);
+    assert.deepEqual(await standing(cluster), before);
+  },
+);
+
+scenario("a follower that learns of a move after PgBouncer spares the transactions on the primary", async (cluster) => {
+  const pooler = await TestPooler.start(cluster);
+  try {
+    await pooler.kill("follower");
+    const client = await session(pooler.config);
+    await client.query("BEGIN");
+    writeFileSync(poolerPaths(pooler.directory).primary, primaryIni({ host: "127.0.0.1", port: 1 }));
+    pooler.log = "";
+    pooler.launch("follower");
+    await cluster.waitFor("the follower to resume PgBouncer", () => /serving node/.test(pooler.log), 30_000);
+    await client.query("COMMIT");
+    await client.end();
+  } finally {
+    await pooler.stop();
+  }
+});
+
+scenario(
+  "the proxies let go of a frozen primary once it is replaced, and keep idle pooled clients",
+  async (cluster) => {
+    const old = await cluster.waitForPrimary(names(cluster));
+    const busy = await Promise.all([routes.primary, routes.pooler, routes.sessionPooler].map(session));
+    const [idle, bound] = await Promise.all([routes.pooler, routes.sessionPooler].map(session));
+    assert(idle !== undefined && bound !== undefined);
+    for (const client of busy) await client.query("BEGIN");
+    await bound.query("SELECT");
+    let ended = 0;
+    bound.on("end", () => ended++);
+    // The kernel of the frozen host keeps acknowledging data and keepalives.
+    const thaw = freezeHost(old);
+    try {
+      for (const client of busy) client.query("SELECT").catch(() => ended++);
+      const next = await cluster.waitForPrimary(
+        names(cluster).filter((name) => name !== old.name),
+        60_000,
+      );
+      await cluster.waitFor("the sessions on the old primary to end", () => ended === busy.length + 1, 30_000);
+      // The timeout that ended them must not outlive them.
+      await idle.query("SELECT pg_sleep(1)");
+      assert.equal(await serverOf(idle), next.port);
+      for (const route of [routes.primary, routes.sessionPooler]) {
+        const isServed = async () => (await withClient(route, serverOf)) === next.port;
+        await cluster.waitFor("a new session on the new primary", isServed, 30_000);
+      }
+    } finally {
+      thaw();
+    }
+  },
+);

@@ -1,0 +1,230 @@
+// Clients that know no node: HAProxy with a file as it is written for Patroni, and with the one that `haproxy` prints.
+import assert from "node:assert/strict";
+import { chmod, mkdir, readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import pg from "pg";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { freePorts } from "../../../src/cli/demo/free-ports.js";
+import { useCluster } from "../../harness/scenario.js";
+import { ask, names, standing } from "../../support/checks.js";
+import { command, pgReplica } from "../../support/commands.js";
+import { crashWhenReplicated } from "../../support/crash.js";
+import { startHaproxy } from "../../support/haproxy.js";
+import { startPgbouncer } from "../../support/pgbouncer.js";
+import { configure } from "../../support/settings.js";
+
+const patroniFile = fileURLToPath(new URL("../../../../packaging/haproxy/haproxy-patroni.cfg", import.meta.url));
+const vipHook = fileURLToPath(new URL("../../../../packaging/hooks/vip", import.meta.url));
+const { scenario } = useCluster();
+
+/** The file with nothing but addresses and ports put in. */
+async function patroniStyle(cluster: DemoCluster, write: number, read: number): Promise<string> {
+  let text = await readFile(patroniFile, "utf8");
+  cluster.nodes.forEach((node, index) => {
+    const address = `10.0.0.${index + 1}:5432 maxconn 100 check port 8008`;
+    assert(text.includes(address), address);
+    text = text.replaceAll(address, `127.0.0.1:${node.port} maxconn 100 check port ${node.httpPort}`);
+  });
+  return text.replace("*:5000", `127.0.0.1:${write}`).replace("*:5001", `127.0.0.1:${read}`);
+}
+
+async function throughPort<T>(cluster: DemoCluster, port: number, use: (client: pg.Client) => Promise<T>): Promise<T> {
+  const { user, password } = cluster;
+  const client = new pg.Client({
+    ...{ host: "127.0.0.1", port, user, password, database: "postgres" },
+    ...{ connectionTimeoutMillis: 5000, query_timeout: 5000 },
+  });
+  // HAProxy ends sessions of a server that went down; what matters is told by the query.
+  client.on("error", () => {});
+  await client.connect();
+  try {
+    return await use(client);
+  } finally {
+    await client.end();
+  }
+}
+
+/** Which server a connection through this port leads to, and whether it takes writes. */
+async function leadsTo(cluster: DemoCluster, port: number): Promise<string> {
+  return throughPort(cluster, port, async (client) => {
+    const { rows } = await client.query<{ port: number; mode: string }>(
+      "SELECT inet_server_port() AS port, current_setting('transaction_read_only') AS mode",
+    );
+    const [row] = rows;
+    const name = cluster.nodes.find((node) => node.port === row?.port)?.name;
+    return `${name} ${row?.mode === "off" ? "writes" : "reads"}`;
+  });
+}
+
+scenario("the tools find nothing wrong with a cluster that is right", async (cluster) => {
+  const { primary } = await standing(cluster);
+  for (const node of cluster.nodes) {
+    const checked = await command(
+      cluster,
+      "config",
+      "check",
+      "-D",
+      node.pgdata,
+      "--bindir",
+      cluster.bindir,
+      "-f",
+      "json",
+    );
+    const findings = JSON.parse(checked.out) as ReadonlyArray<{ level: string; setting: string }>;
+    assert.deepEqual(
+      findings.filter(({ level }) => level === "error"),
+      [],
+      checked.err,
+    );
+    const explained = await pgReplica(cluster, node.name, "explain");
+    assert.match(explained.out, new RegExp(`^Now: ${primary} is the primary under token`), explained.err);
+    assert.match(explained.out, /^If the primary fails now: .* takes over/m);
+  }
+  const broken = await command(cluster, "config", "check", "-D", join(cluster.directory, "nothing"));
+  assert.equal(broken.code, 2);
+});
+
+scenario("HAProxy leads to the primary and the standbys, and over to the next primary", async (cluster) => {
+  const before = await standing(cluster);
+  const [write = 0, read = 0, printedWrite = 0, printedRead = 0] = await freePorts(4);
+  const ports = ["--bind", "127.0.0.1", "--port", String(printedWrite), "--replica-port", String(printedRead)];
+  const printed = await pgReplica(cluster, before.primary, "haproxy", ...ports);
+  assert.equal(printed.code, 0, printed.err);
+  const proxies = [
+    await startHaproxy(join(cluster.directory, "patroni.cfg"), await patroniStyle(cluster, write, read)),
+    await startHaproxy(join(cluster.directory, "printed.cfg"), printed.out),
+  ];
+  try {
+    const expectLeads = (port: number, wanted: readonly string[]) =>
+      cluster.waitFor(
+        `port ${port} to lead to: ${wanted.join(" or ")}`,
+        async () => {
+          // In turn to whoever is taken for healthy, until the checks have noticed: one look might be luck.
+          for (let look = 0; look < 3; look++) {
+            const seen = await leadsTo(cluster, port);
+            if (!wanted.includes(seen)) return seen;
+          }
+          return true;
+        },
+        30_000,
+      );
+    const standbys = (primary: string) => names(cluster).filter((name) => name !== primary);
+    const reads = (primary: string) => standbys(primary).map((name) => `${name} reads`);
+    for (const port of [write, printedWrite]) await expectLeads(port, [`${before.primary} writes`]);
+    for (const port of [read, printedRead]) await expectLeads(port, reads(before.primary));
+    await ask(cluster, before.primary, "CREATE TABLE routed (id int PRIMARY KEY)");
+
+    await crashWhenReplicated(cluster, before.primary);
+    const next = await cluster.waitForPrimary(standbys(before.primary));
+    for (const [id, port] of [printedWrite, write].entries()) {
+      await expectLeads(port, [`${next.name} writes`]);
+      await throughPort(cluster, port, (client) => client.query("INSERT INTO routed VALUES ($1)", [id]));
+    }
+    await cluster.waitForHealthy();
+    const after = await standing(cluster);
+    for (const port of [read, printedRead]) await expectLeads(port, reads(after.primary));
+    assert.deepEqual(await ask(cluster, after.primary, "SELECT id FROM routed ORDER BY id"), [{ id: 0 }, { id: 1 }]);
+  } finally {
+    await Promise.all(proxies.map((proxy) => proxy.stop()));
+  }
+});
+
+scenario("pgbouncer behind HAProxy goes on with the next primary without being told", async (cluster) => {
+  const { primary } = await standing(cluster);
+  const [write = 0, read = 0, pooled = 0] = await freePorts(3);
+  const ports = ["--bind", "127.0.0.1", "--port", String(write), "--replica-port", String(read)];
+  const printed = await pgReplica(cluster, primary, "haproxy", ...ports);
+  const proxy = await startHaproxy(join(cluster.directory, "pooled.cfg"), printed.out);
+  const pooler = await startPgbouncer(cluster, pooled, write);
+  const expectWrites = (name: string, id: number) =>
+    cluster.waitFor(
+      `pgbouncer to lead to ${name}`,
+      async () => {
+        const seen = await leadsTo(cluster, pooled);
+        if (seen !== `${name} writes`) return seen;
+        await throughPort(cluster, pooled, (client) => client.query("INSERT INTO pooled VALUES ($1)", [id]));
+        return true;
+      },
+      60_000,
+    );
+  try {
+    await ask(cluster, primary, "CREATE TABLE pooled (id int)");
+    await expectWrites(primary, 1);
+    await crashWhenReplicated(cluster, primary);
+    const next = await cluster.waitForPrimary(names(cluster).filter((name) => name !== primary));
+    await expectWrites(next.name, 2);
+    // A switchover leaves its sessions to a server that has become a standby.
+    await cluster.waitForHealthy();
+    const switched = await pgReplica(cluster, next.name, "switchover", "--candidate", primary, "--yes");
+    assert.equal(switched.code, 0, switched.err);
+    await expectWrites(primary, 3);
+    await cluster.waitForHealthy();
+    const rows = await ask<{ id: number }>(cluster, primary, "SELECT DISTINCT id FROM pooled ORDER BY id");
+    assert.deepEqual(rows, [{ id: 1 }, { id: 2 }, { id: 3 }]);
+  } finally {
+    await pooler.stop();
+    await proxy.stop();
+  }
+});
+
+scenario("a virtual address goes with the primary, by the hook that is shipped", async (cluster) => {
+  const before = await standing(cluster);
+  const programs = join(cluster.directory, "programs");
+  await mkdir(programs);
+  // Instead of the system's: keeps each node's addresses in a file, and knows what the hook asks.
+  const fake = `#!/bin/sh
+addresses=${cluster.directory}/addresses-$PG_REPLICA_NODE
+case "$1 $2 $3" in
+"-o address show") sed 's/.*/2: eth0 inet & scope global/' "$addresses" 2>/dev/null ;;
+"address add "*) echo "$3" >> "$addresses" ;;
+"address del "*) grep -vxF "$3" "$addresses" > "$addresses.new"; mv "$addresses.new" "$addresses" ;;
+*) exit 1 ;;
+esac
+`;
+  await writeFile(join(programs, "ip"), fake);
+  await writeFile(join(programs, "vip"), await readFile(vipHook, "utf8"));
+  for (const name of ["ip", "vip"]) await chmod(join(programs, name), 0o755);
+  const hook = `PATH=${programs}:$PATH vip 10.0.0.100/24 eth0`;
+  await configure(cluster, names(cluster), { "pg_replica.on_role_change": hook });
+  const holders = async () => {
+    const files = names(cluster).map((name) => [name, join(cluster.directory, `addresses-${name}`)] as const);
+    const texts = await Promise.all(files.map(([, file]) => readFile(file, "utf8").catch(() => "")));
+    return files.filter((_, index) => texts[index]?.trim() === "10.0.0.100/24").map(([name]) => name);
+  };
+  const expectHolder = (name: string) =>
+    cluster.waitFor(
+      name === "" ? "nobody to have the address" : `the address to be on ${name} alone`,
+      async () => {
+        const found = (await holders()).join();
+        return found === name || `it is on ${found || "no node"}`;
+      },
+      60_000,
+    );
+  const [next = ""] = names(cluster).filter((name) => name !== before.primary);
+  const switched = await pgReplica(cluster, next, "switchover", "--candidate", next, "--yes");
+  assert.equal(switched.code, 0, switched.err);
+  await expectHolder(next);
+  await cluster.waitForHealthy();
+  await crashWhenReplicated(cluster, next);
+  const last = await cluster.waitForPrimary(names(cluster).filter((name) => name !== next));
+  await expectHolder(last.name);
+  await cluster.waitForHealthy();
+  await expectHolder(last.name);
+
+  // A primary that has lost its majority becomes no standby, and neither does one whose server stays down.
+  const others = cluster.nodes.filter((node) => node !== last);
+  for (const node of others) node.pauseAgent();
+  try {
+    await expectHolder("");
+  } finally {
+    for (const node of others) node.resumeAgent();
+  }
+  await cluster.waitForHealthy();
+  const stopped = await cluster.waitForPrimary(names(cluster));
+  await expectHolder(stopped.name);
+  await stopped.stopHost();
+  await expectHolder((await cluster.waitForPrimary(names(cluster).filter((name) => name !== stopped.name))).name);
+  stopped.startHost();
+  await cluster.waitForHealthy();
+});

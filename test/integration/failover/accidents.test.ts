@@ -1,0 +1,83 @@
+// A failover depends on no login, free connection, catalog lock or valid configuration file.
+import assert from "node:assert/strict";
+import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import pg from "pg";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
+import { useCluster } from "../../harness/scenario.js";
+import { ask, expectOnePromotion, names, standing } from "../../support/checks.js";
+
+const { scenario } = useCluster({ settings: { "pg_replica.synchronous": "quorum", max_connections: "12" } });
+
+async function connect(cluster: DemoCluster, name: string): Promise<pg.Client> {
+  const client = new pg.Client(serverConfig(cluster, cluster.node(name)));
+  client.on("error", () => {});
+  await client.connect();
+  return client;
+}
+
+async function untilQuorumIsInForce(cluster: DemoCluster, primary: string): Promise<void> {
+  const sql = `SELECT FROM pg_stat_replication, pg_replica.status() s WHERE sync_state = 'quorum' AND s.synchronous = 'quorum'`;
+  await cluster.waitFor("two quorum standbys", async () => (await ask(cluster, primary, sql)).length === 2, 30_000);
+}
+
+scenario("fails over while catalogs are locked and the standbys have typos and no local login", async (cluster) => {
+  const before = await standing(cluster);
+  await untilQuorumIsInForce(cluster, before.primary);
+  const standbys = names(cluster).filter((name) => name !== before.primary);
+  for (const name of standbys) {
+    const { pgdata } = cluster.node(name);
+    const hba = join(pgdata, "pg_hba.conf");
+    writeFileSync(hba, `local all all reject\nlocal replication all reject\n${readFileSync(hba, "utf8")}`);
+    appendFileSync(join(pgdata, "postgresql.conf"), "wal_keep_segments = 64\nwork_mem = 8 MB\n");
+    await ask(cluster, name, "SELECT pg_reload_conf()");
+  }
+  const [writer, locker] = [await connect(cluster, before.primary), await connect(cluster, before.primary)];
+  await writer.query("CREATE TABLE kept (i int); INSERT INTO kept VALUES (1)");
+  await writer.query("SET synchronous_commit = remote_apply; INSERT INTO kept VALUES (2)");
+  await locker.query("BEGIN; LOCK pg_description, pg_proc, pg_class, pg_database");
+  await writer.query("INSERT INTO kept VALUES (3)");
+  // New agents have never read the marker, and their SQL workers cannot connect.
+  for (const name of standbys) process.kill(cluster.node(name).agentPid() as number, "SIGKILL");
+  await cluster.node(before.primary).killHost();
+
+  const { name: primary } = await cluster.waitForPrimary(standbys);
+  assert.deepEqual(await ask(cluster, primary, "SELECT count(*)::int FROM kept"), [{ count: 3 }]);
+  cluster.node(before.primary).startHost();
+  await cluster.waitForHealthy();
+  expectOnePromotion(before, await standing(cluster));
+  const notices = "SELECT FROM pg_replica.history() WHERE kind = 'notice' AND description ~ 'disabled line'";
+  await cluster.waitFor(
+    "history to name each line",
+    async () => (await ask(cluster, primary, notices)).length === 4,
+    30_000,
+  );
+});
+
+scenario("fails over while the standbys have no free connection and their workers were terminated", async (cluster) => {
+  const before = await standing(cluster);
+  await untilQuorumIsInForce(cluster, before.primary);
+  const standbys = names(cluster).filter((name) => name !== before.primary);
+  const held = new Map<string, pg.Client[]>();
+  try {
+    for (const name of standbys) {
+      const clients = [await connect(cluster, name)];
+      held.set(name, clients);
+      await clients[0]?.query(
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname IS NOT NULL AND pid <> pg_backend_pid()",
+      );
+      await assert.rejects(
+        async () => {
+          while (clients.length <= 12) clients.push(await connect(cluster, name));
+        },
+        { code: "53300" },
+      );
+    }
+    await cluster.node(before.primary).killHost();
+    const { name } = await cluster.waitForPrimary(standbys);
+    assert.equal((await held.get(name)?.[0]?.query("INSERT INTO kept VALUES (4)"))?.rowCount, 1);
+  } finally {
+    for (const client of [...held.values()].flat()) await client.end();
+  }
+});

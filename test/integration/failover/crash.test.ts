@@ -1,0 +1,72 @@
+// In asynchronous mode, the primary's processes die while its host and its disk are fine.
+import assert from "node:assert/strict";
+import pg from "pg";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
+import { useCluster } from "../../harness/scenario.js";
+import { signal } from "../../signal.js";
+import { ask, expectOnePromotion, settle, standing } from "../../support/checks.js";
+import {
+  commitUnreplicated,
+  crashForGood,
+  killSenders,
+  nextPrimary,
+  type Scene,
+  stopStreaming,
+} from "../../support/crash.js";
+import { backendPid } from "../../support/freeze.js";
+import { configure } from "../../support/settings.js";
+
+const { scenario, underLoad } = useCluster();
+
+const crashes: Record<string, (scene: Scene, cluster: DemoCluster) => Promise<void> | void> = {
+  "a killed WAL sender": killSenders,
+  "a killed postmaster": ({ old }) => void old.killPostmaster(),
+  "a killed checkpointer": async (scene, cluster) => {
+    signal(await backendPid(cluster, scene.old.name, "checkpointer"), "SIGKILL");
+    killSenders(scene);
+  },
+  "an immediate shutdown": (scene) => {
+    signal(scene.old.postmasterPid() ?? assert.fail("no postmaster"), "SIGQUIT");
+    killSenders(scene);
+  },
+};
+
+for (const [what, crash] of Object.entries(crashes)) {
+  scenario(`a commit that no standby has survives ${what}`, async (cluster) => {
+    const scene = await commitUnreplicated(cluster);
+    await crash(scene, cluster);
+    const { primary } = await nextPrimary(cluster, scene.before);
+    assert.equal(primary, scene.old.name);
+    assert.deepEqual(await ask(cluster, primary, `TABLE ${scene.table}`), [{ id: 1 }]);
+  });
+}
+
+underLoad("a killed backend ends the lease at once and loses no acknowledged row", async (cluster, load) => {
+  const before = await standing(cluster);
+  const client = new pg.Client(serverConfig(cluster, cluster.node(before.primary)));
+  client.on("error", () => {});
+  await client.connect();
+  const { rows } = await client.query<{ pid: number }>("SELECT pg_backend_pid() AS pid");
+  signal(rows[0]?.pid as number, "SIGKILL");
+  const after = await nextPrimary(cluster, before);
+  assert.equal(after.timeline, before.timeline + 1);
+  const events = `SELECT kind FROM pg_replica.history() WHERE kind = 'release' AND token = '${before.token}'`;
+  assert.deepEqual(await ask(cluster, after.primary, events), [{ kind: "release" }], "nobody had to wait it out");
+  await settle(load, "none");
+});
+
+scenario("a standby that lacks only uncommitted WAL takes over from a server that stays down", async (cluster) => {
+  const scene = await stopStreaming(cluster);
+  await configure(cluster, [scene.old.name], { "pg_replica.crash_recovery_timeout": "1h" });
+  const client = new pg.Client(serverConfig(cluster, scene.old));
+  client.on("error", () => {});
+  await client.connect();
+  await client.query(`BEGIN; INSERT INTO ${scene.table} SELECT generate_series(1, 1000)`);
+  const repair = await crashForGood(scene);
+  try {
+    expectOnePromotion(scene.before, await nextPrimary(cluster, scene.before, [...scene.standbys]));
+  } finally {
+    await repair();
+  }
+});

@@ -1,0 +1,110 @@
+// Asynchronous mode: what a failover loses is told when it happens, and exactly when the old primary is back.
+import assert from "node:assert/strict";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { useCluster } from "../../harness/scenario.js";
+import { leaveBehind } from "../../support/behind.js";
+import { ask, expectOnePromotion, expectSameAnswer, names, settle, standing } from "../../support/checks.js";
+import { pgReplica } from "../../support/commands.js";
+import { takeSnapshot } from "../../support/snapshot.js";
+
+/** Its transactions would be counted among the lost ones. */
+const withoutAutovacuum = ["--set", "autovacuum=off"];
+const { scenario, underLoad } = useCluster({ moreArguments: () => withoutAutovacuum });
+
+interface Told {
+  readonly kind: string;
+  readonly node: string;
+  readonly lost_bytes: string | null;
+  readonly lost_transactions: string | null;
+  readonly description: string;
+}
+
+async function lossOf(cluster: DemoCluster, kind: "promote" | "loss", token: string): Promise<Told> {
+  let told: Told | undefined;
+  await cluster.waitFor(
+    `history to tell of the loss of ${token}`,
+    async () => {
+      const { primary } = await standing(cluster);
+      const text = `SELECT * FROM pg_replica.history() WHERE kind = '${kind}' AND token = '${token}'`;
+      [told] = await ask<Told>(cluster, primary, text);
+      return told !== undefined || "no such entry";
+    },
+    60_000,
+  );
+  assert(told !== undefined);
+  return told;
+}
+
+underLoad(
+  "rows that only the old primary had are told of: at least so many bytes at once, transactions when it is back",
+  async (cluster, load) => {
+    const before = await standing(cluster);
+    const standbys = names(cluster).filter((name) => name !== before.primary);
+    const receivers = await leaveBehind(cluster, load, before.primary, { rows: 50, bytes: 0 });
+    try {
+      await cluster.node(before.primary).killHost();
+    } finally {
+      receivers.end();
+    }
+    await load.waitForClient(performance.now(), before.primary);
+    const after = await standing(cluster, standbys);
+    expectOnePromotion(before, after);
+    const estimate = await lossOf(cluster, "promote", after.token);
+    assert(Number(estimate.lost_bytes) > 0, `at least some bytes: ${JSON.stringify(estimate)}`);
+    assert.match(estimate.description, /\d+ bytes behind the old primary's last known position/);
+
+    cluster.node(before.primary).startHost();
+    const exact = await lossOf(cluster, "loss", after.token);
+    assert(Number(exact.lost_bytes) >= Number(estimate.lost_bytes), JSON.stringify({ estimate, exact }));
+    assert.match(exact.description, new RegExp(`Node ${before.primary}, .*: they are lost`));
+    const ran = await pgReplica(cluster, after.primary, "history", "-f", "json");
+    const shown = (JSON.parse(ran.out) as Array<Record<string, unknown>>).find(({ kind }) => kind === "loss");
+    assert.deepEqual(
+      [shown?.lost_bytes, shown?.lost_transactions],
+      [exact.lost_bytes, exact.lost_transactions].map(Number),
+    );
+
+    await settle(load, "unreplicated");
+    const there = await ask<{ id: string }>(cluster, after.primary, `SELECT id FROM ${load.table}`);
+    const ids = new Set(there.map(({ id }) => Number(id)));
+    const lost = load.acknowledged.filter(({ id, token }) => token === before.token && !ids.has(id));
+    assert(lost.length >= 50);
+    // Those that were written and never acknowledged are transactions too.
+    const transactions = Number(exact.lost_transactions);
+    const most = lost.length + load.indeterminate.length;
+    assert(transactions >= lost.length && transactions <= most, `${transactions} told, ${lost.length} to ${most} lost`);
+  },
+);
+
+underLoad("after a switchover nothing is lost, and history says so", async (cluster, load) => {
+  const before = await standing(cluster);
+  const sinceMs = performance.now();
+  await ask(cluster, before.primary, "SELECT pg_replica.failover()");
+  await load.waitForClient(sinceMs, before.primary);
+  await settle(load, "none");
+  const { token } = await standing(cluster);
+  const { lost_bytes, lost_transactions } = await lossOf(cluster, "promote", token);
+  assert.deepEqual([lost_bytes, lost_transactions], ["0", "0"]);
+});
+
+scenario(
+  "a primary that is rolled back to a snapshot while failover is paused yields to a node with more WAL",
+  async (cluster) => {
+    const before = await standing(cluster);
+    const old = cluster.node(before.primary);
+    await ask(cluster, old.name, "CREATE TABLE public.kept (id int)");
+    await ask(cluster, old.name, "SELECT pg_replica.pause()");
+    await ask(cluster, old.name, "CHECKPOINT");
+    const putBack = takeSnapshot(old);
+    await ask(cluster, old.name, "INSERT INTO public.kept SELECT generate_series(1, 1000)");
+    assert.deepEqual(await expectSameAnswer(cluster, "SELECT count(*)::int FROM public.kept"), [{ count: 1000 }]);
+
+    await old.killHost();
+    putBack();
+    old.startHost();
+    const next = await cluster.waitForPrimary(names(cluster));
+    assert.notEqual(next.name, old.name);
+    await ask(cluster, next.name, "SELECT pg_replica.resume()");
+    assert.deepEqual(await expectSameAnswer(cluster, "SELECT count(*)::int FROM public.kept"), [{ count: 1000 }]);
+  },
+);

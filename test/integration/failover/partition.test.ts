@@ -1,0 +1,65 @@
+// Partitions between living nodes, with clients on every host and one outside: network namespaces, see test/lab/.
+import assert from "node:assert/strict";
+import { failoverTimeoutMs, useLabCluster } from "../../harness/scenario.js";
+import { deafness, isolation, muteness, split, type Way } from "../../lab/cuts.js";
+import { inLab } from "../../lab/in-lab.js";
+import type { Network } from "../../lab/network.js";
+import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
+import type { Load } from "../../support/load.js";
+
+inLab("partitions between living nodes", () => {
+  const { network, underLoad } = useLabCluster({ settings: { "pg_replica.synchronous": "quorum" } });
+  const cutOff: Array<readonly [string, (node: string, others: readonly string[]) => Way[]]> = [
+    ["cut off from its peers", isolation],
+    ["that can not be heard by its peers", muteness],
+    ["that can not hear its peers", deafness],
+  ];
+  for (const [how, ways] of cutOff) {
+    underLoad(`a primary ${how} stops acknowledging before another one opens`, async (cluster, load) => {
+      const before = await standing(cluster);
+      const others = names(cluster).filter((name) => name !== before.primary);
+      const cutMs = performance.now();
+      const heal = await network().cut(ways(before.primary, others));
+      // The client reaches both sides, and so do the sessions on the hosts.
+      await load.waitForClient(cutMs, before.primary, 20);
+      const after = await standing(cluster, others);
+      expectOnePromotion(before, after);
+      await load.waitForRefusal(before.primary, cutMs);
+      const [lease] = await ask(cluster, before.primary, "SELECT fenced, remaining_ms FROM pg_replica.lease()");
+      assert.deepEqual(lease, { fenced: true, remaining_ms: "0" });
+      await heal();
+      await settle(load, "none");
+      assert.deepEqual(await standing(cluster), after, "the return of the old primary changes nothing");
+    });
+  }
+
+  underLoad("a primary and a standby that only the third node sees: the primary stays", async (cluster, load) => {
+    const before = await standing(cluster);
+    const [standby] = names(cluster).filter((name) => name !== before.primary);
+    assert(standby !== undefined);
+    await throughout(load, network(), split([before.primary], [standby]));
+    assert.deepEqual(await standing(cluster), before);
+    await settle(load, "none");
+    assert.deepEqual(await standing(cluster), before, "its return changes nothing");
+  });
+
+  underLoad("a standby that comes and goes deposes nobody", async (cluster, load) => {
+    const before = await standing(cluster);
+    const [standby, other] = names(cluster).filter((name) => name !== before.primary);
+    assert(standby !== undefined && other !== undefined);
+    for (const ways of [isolation, deafness, muteness]) {
+      await throughout(load, network(), ways(standby, [before.primary, other]));
+    }
+    await settle(load, "none");
+    assert.deepEqual(await standing(cluster), before);
+  });
+});
+
+/** The client's statements of a lease time and more, while the cut lasts, are acknowledged. */
+async function throughout(load: Load, network: Network, ways: readonly Way[]): Promise<void> {
+  const heal = await network.cut(ways);
+  const cutMs = performance.now();
+  const untilMs = cutMs + 1.5 * failoverTimeoutMs;
+  await load.waitForClient(untilMs);
+  await heal();
+}

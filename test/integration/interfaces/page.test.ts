@@ -1,0 +1,221 @@
+// The live page in a real browser: what it shows, that it follows a failover without a reload, and what it changes.
+import assert from "node:assert/strict";
+import { mkdir } from "node:fs/promises";
+import { join } from "node:path";
+import { after } from "node:test";
+import { fileURLToPath } from "node:url";
+import type { Browser, Page } from "playwright-core";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { useCluster } from "../../harness/scenario.js";
+import { expectOnePromotion, names, standing } from "../../support/checks.js";
+import { pgReplica } from "../../support/commands.js";
+import { configureHttpToken } from "../../support/http-token.js";
+import { expectAccessible, launchBrowser } from "./browser.js";
+
+/** Where to save the screenshots, or null to discard them. */
+const images =
+  process.env.UPDATE_SCREENSHOTS === "1" ? fileURLToPath(new URL("../../../../docs/images", import.meta.url)) : null;
+const deadlineMs = 30_000;
+let browser: Browser;
+// A browser's start loads the machine like nothing that a cluster has to stand: it comes first, and the page's tests are
+// not about how fast a primary is missed.
+const { scenario } = useCluster({ failoverTimeoutMs: 6000 }, async () => {
+  browser = await launchBrowser();
+  if (images !== null) await mkdir(images, { recursive: true });
+});
+after(() => browser.close());
+
+/** The page of `node`. Anything that the browser complains of fails the test. */
+async function onPage(
+  cluster: DemoCluster,
+  node: string,
+  body: (page: Page) => Promise<void>,
+  colorScheme: "light" | "dark" = "light",
+): Promise<void> {
+  const context = await browser.newContext({
+    viewport: { width: 1280, height: 1180 },
+    colorScheme,
+    timezoneId: "UTC",
+    reducedMotion: "reduce",
+  });
+  try {
+    const page = await context.newPage();
+    page.setDefaultTimeout(deadlineMs);
+    const complaints: string[] = [];
+    page.on("pageerror", (error) => complaints.push(error.message));
+    page.on("console", (message) => {
+      // A node that is gone is something that happens here.
+      if (message.type() === "error" && !/Failed to load resource|ERR_/.test(message.text())) {
+        complaints.push(message.text());
+      }
+    });
+    await page.goto(`http://127.0.0.1:${cluster.node(node).httpPort}/`);
+    // As text: the tests are compiled without the browser's types.
+    await page.evaluate(`
+      globalThis.seen = [];
+      const pill = document.getElementById("pill");
+      new MutationObserver(() => seen.push(pill.textContent)).observe(pill, { childList: true });
+    `);
+    await body(page).catch(async (cause: Error) => {
+      throw new Error(`${cause.message.trim()}\n${await describePage(page)}`, { cause });
+    });
+    assert.deepEqual(complaints, []);
+  } finally {
+    await context.close();
+  }
+}
+
+/** What the pill has said since the page was loaded. */
+const pillsOf = (page: Page) => page.evaluate<string[]>("seen");
+
+const focusOf = (page: Page) => page.evaluate<string>("document.activeElement.id || document.activeElement.tagName");
+
+/** What somebody in front of the page would know of a failure. */
+async function describePage(page: Page): Promise<string> {
+  const pills = (await pillsOf(page)).join(", ");
+  const result = await page.locator("#result").textContent();
+  return `the pill said: ${pills}; the last action said: "${result}"; the focus is on ${await focusOf(page)}`;
+}
+
+async function shoot(page: Page, name: string): Promise<void> {
+  await page.screenshot({ fullPage: true, ...(images === null ? {} : { path: join(images, `${name}.png`) }) });
+}
+
+const sees = (page: Page, selector: string, text: string | RegExp) =>
+  page.locator(selector).filter({ hasText: text }).first().waitFor();
+
+/** Leaves the focus on "Switch over…". */
+async function unlock(page: Page, token: string): Promise<void> {
+  await page.locator("#token").fill(token);
+  await page.keyboard.press("Enter");
+  await sees(page, "#result", "Unlocked");
+}
+
+async function standbysOf(cluster: DemoCluster): Promise<{ primary: string; standby: string; other: string }> {
+  const { primary } = await standing(cluster);
+  const [standby, other] = names(cluster).filter((name) => name !== primary);
+  assert(standby !== undefined && other !== undefined);
+  return { primary, standby, other };
+}
+
+scenario("it shows the cluster, in light and dark, without a fault of access or policy", async (cluster) => {
+  const { primary, standby, other } = await standbysOf(cluster);
+  const { headers } = await fetch(`http://127.0.0.1:${cluster.node(standby).httpPort}/`, {
+    headers: { Accept: "text/html" },
+  });
+  const policy = headers.get("content-security-policy") ?? "";
+  assert.match(policy, /default-src 'none'; script-src 'self'; style-src 'self'/);
+  assert.doesNotMatch(policy, /unsafe|\*/);
+  const named = await pgReplica(cluster, primary, "config", "set", "name=orders", "--yes");
+  assert.equal(named.code, 0, named.err);
+  for (const scheme of ["light", "dark"] as const) {
+    await onPage(
+      cluster,
+      standby,
+      async (page) => {
+        await sees(page, "#pill", "healthy");
+        await sees(page, "h1", "orders");
+        await sees(page, "#outlook", "Failover would work now");
+        await sees(page, "#headline", `${primary} is the primary and accepts writes; 2 of 2 standbys are streaming.`);
+        await sees(page, `.node[data-member=${primary}]`, "Primary");
+        for (const name of [standby, other]) {
+          await sees(page, `.edge[data-to=${name}]`, / B/);
+          await sees(page, `#rows tr[data-member=${name}]`, /Replica.*streaming/);
+        }
+        await sees(page, "#events li", "opened");
+        await page.waitForFunction(`document.querySelectorAll(".plot canvas").length === 2`);
+        await sees(page, "#last-change", `Node ${primary} has been the primary since`);
+        assert.equal(await page.locator("#facts").isVisible(), false);
+        await shoot(page, `page-${scheme}`);
+        await page.locator("summary").click();
+        await sees(page, "#facts", /Term.*Token.*Lease left/);
+        await expectAccessible(page, scheme);
+      },
+      scheme,
+    );
+  }
+});
+
+scenario("it follows a failover without a reload", async (cluster) => {
+  const before = await standing(cluster);
+  const { primary, standby, other } = await standbysOf(cluster);
+  await onPage(cluster, standby, async (page) => {
+    await sees(page, "#pill", "healthy");
+    await cluster.node(primary).killHost();
+    await sees(page, "#rows tr", "Unreachable");
+    await shoot(page, "page-failover");
+    await expectAccessible(page, "during the failover");
+    const next = await cluster.waitForPrimary([standby, other]);
+    await sees(page, "#headline", `${next.name} is the primary and accepts writes`);
+    await sees(page, `#rows tr[data-member=${next.name}]`, "Primary");
+    await sees(page, `#rows tr[data-member=${primary}]`, /Unreachable/);
+    await sees(page, "#events li", `promote`);
+    await sees(page, "#last-change", `failover from ${primary} to ${next.name}`);
+    assert((await pillsOf(page)).includes("failover in progress"), "the failover was never shown");
+    cluster.node(primary).startHost();
+    await sees(page, "#pill", "healthy");
+  });
+  await cluster.waitForHealthy();
+  expectOnePromotion(before, await standing(cluster));
+});
+
+scenario("with the token and the keyboard alone it pauses, resumes and switches over", async (cluster) => {
+  const before = await standing(cluster);
+  const { standby } = await standbysOf(cluster);
+  await onPage(cluster, standby, async (page) => {
+    await sees(page, "#actions-off", "pg_replica.http_token_file");
+    const token = await configureHttpToken(cluster, standby);
+    await sees(page, "#unlock", "HTTP token");
+    await page.locator("#token").focus();
+    await page.keyboard.type("not-the-token");
+    await page.keyboard.press("Enter");
+    await sees(page, "#result", "not the cluster's HTTP token");
+    await unlock(page, token);
+    await page.keyboard.press("Tab");
+    await page.keyboard.press("Enter");
+    await sees(page, "#pill", "failover paused");
+    await sees(page, "#pause", "Resume failover");
+    await page.keyboard.press("Enter");
+    await sees(page, "#pill", "healthy");
+    await page.keyboard.press("Shift+Tab");
+    await page.keyboard.press("Enter");
+    await page.locator("#candidate").focus();
+    await page.keyboard.type(standby);
+    await expectAccessible(page, "the dialog");
+    await page.keyboard.press("Tab");
+    await page.keyboard.press("Tab");
+    await page.keyboard.press("Enter");
+    await sees(page, "#result", `Successfully switched over to "${standby}"`);
+    await sees(page, "#last-change", `switchover from ${before.primary} to ${standby}`);
+    await sees(page, "#headline", `${standby} is the primary and accepts writes`);
+  });
+  await cluster.waitForHealthy();
+  const after = await standing(cluster);
+  expectOnePromotion(before, after);
+  assert.equal(after.primary, standby);
+});
+
+scenario("it says when the connection is lost, goes on at another node, and comes home", async (cluster) => {
+  const { standby } = await standbysOf(cluster);
+  await onPage(cluster, standby, async (page) => {
+    await sees(page, "#pill", "healthy");
+    await unlock(page, await configureHttpToken(cluster, standby));
+    await page.context().route(/\/events$/, (route) => route.abort());
+    await cluster.node(standby).killHost();
+    await sees(page, "#banner", "The connection is lost");
+    await sees(page, "#pill", "connection lost");
+    // A button that can not be pressed now does nothing, and the keyboard keeps its place.
+    await page.keyboard.press("Enter");
+    assert.equal(await focusOf(page), "switchover");
+    await page.keyboard.press("Tab");
+    assert.equal(await focusOf(page), "pause");
+    assert(await page.locator("#pause").isDisabled());
+    await page.context().unroute(/\/events$/);
+    await sees(page, "#from", "the node that served this page is unreachable");
+    await sees(page, `#rows tr[data-member=${standby}]`, "Unreachable");
+    await page.locator("#banner").waitFor({ state: "hidden" });
+    cluster.node(standby).startHost();
+    await sees(page, "#from", new RegExp(`^reported by ${standby}$`));
+    await sees(page, "#pill", "healthy");
+  });
+});

@@ -1,0 +1,483 @@
+// SQL, HTTP, command line and libpq's multi-host URL, on every node, before and after a failover.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { appendFile, chmod, readFile, rm, stat, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { failoverTimeoutMs, useCluster, watchLog } from "../../harness/scenario.js";
+import { ask, expectOnePromotion, names, type PrimaryStatus, settle, standing } from "../../support/checks.js";
+import { command, pgReplica, psql } from "../../support/commands.js";
+import { configureHttpToken, tokenFile } from "../../support/http-token.js";
+
+const { scenario, underLoad } = useCluster();
+
+scenario("every surface of every node tells the same, before and after a failover", async (cluster) => {
+  const before = await standing(cluster);
+  await expectSurfaces(cluster, before);
+  await cluster.node(before.primary).killHost();
+  const others = names(cluster).filter((name) => name !== before.primary);
+  await cluster.waitForPrimary(others);
+  cluster.node(before.primary).startHost();
+  await cluster.waitForHealthy();
+  const after = await standing(cluster);
+  expectOnePromotion(before, after);
+  await expectSurfaces(cluster, after);
+});
+
+scenario("HTTP changes the cluster only for callers with the token", async (cluster) => {
+  const before = await standing(cluster);
+  const [standby] = names(cluster).filter((name) => name !== before.primary);
+  assert(standby !== undefined);
+  const send = async (path: string, body: unknown, token: string | null, method = "POST") => {
+    const response = await fetch(`http://127.0.0.1:${cluster.node(standby).httpPort}${path}`, {
+      method,
+      body: JSON.stringify(body),
+      headers: token === null ? {} : { Authorization: `Bearer ${token}` },
+    });
+    return [response.status, (await response.text()).trim()] as const;
+  };
+  const [closed, why] = await send("/switchover", { leader: before.primary }, null);
+  assert.equal(closed, 403);
+  assert.match(why, /pg_replica\.http_token_file/);
+  const token = await configureHttpToken(cluster, standby);
+  assert.equal((await send("/pause", {}, null))[0], 401);
+  assert.equal((await send("/pause", {}, `${token}0`))[0], 401);
+  assert.deepEqual(await send("/pause", {}, token), [200, "automatic failover is paused"]);
+  await cluster.waitFor(
+    "the node that was asked to have applied it",
+    async () => {
+      const config = await fetch(`http://127.0.0.1:${cluster.node(standby).httpPort}/config`);
+      return ((await config.json()) as { pause: boolean }).pause || "not paused yet";
+    },
+    10_000,
+  );
+  assert.equal((await send("/config", { pause: null }, token, "PATCH"))[0], 200);
+  assert.equal((await send("/switchover", { leader: standby }, token))[0], 412);
+  assert.equal((await send("/failover", { candidate: "nobody" }, token))[0], 412);
+  assert.deepEqual(await standing(cluster), before);
+  const done = await send("/switchover", { leader: before.primary, candidate: standby }, token);
+  assert.deepEqual(done, [200, `Successfully switched over to "${standby}"`]);
+  await cluster.waitForHealthy();
+  const after = await standing(cluster);
+  expectOnePromotion(before, after);
+  assert.equal(after.primary, standby);
+  await chmod(join(cluster.node(standby).pgdata, tokenFile), 0o644);
+  assert.equal((await send("/pause", {}, token))[0], 503, "others could have read the token");
+  await cluster.waitFor(
+    "the log to say why",
+    async () => /http-token \(pg_replica\.http_token_file\) can be read/.test(await cluster.node(standby).logTail(500)),
+    10_000,
+  );
+});
+
+scenario("a node is reloaded and re-cloned, and a scheduled switchover starts on time", async (cluster) => {
+  const before = await standing(cluster);
+  const [standby = "", asked = ""] = names(cluster).filter((name) => name !== before.primary);
+  const { pgdata, httpPort } = cluster.node(asked);
+  const token = await configureHttpToken(cluster, asked);
+  const send = async (path: string, body: unknown, method = "POST") => {
+    const init = { method, body: JSON.stringify(body), headers: { Authorization: `Bearer ${token}` } };
+    const response = await fetch(`http://127.0.0.1:${httpPort}${path}`, init);
+    return [response.status, (await response.text()).trim()] as const;
+  };
+  await appendFile(join(pgdata, "postgresql.conf"), "log_autovacuum_min_duration = 4711\n");
+  assert.equal((await send("/reload", {}))[0], 202);
+  await cluster.waitFor(
+    "the setting to count",
+    async () => {
+      const [row] = await ask<{ value: string }>(
+        cluster,
+        asked,
+        "SELECT current_setting('log_autovacuum_min_duration') AS value",
+      );
+      return row?.value === "4711ms" || `it is ${row?.value}`;
+    },
+    10_000,
+  );
+  const reloaded = await pgReplica(cluster, standby, "reload");
+  assert.equal(reloaded.out.split("\n").length, 3, reloaded.err);
+
+  const refused = await pgReplica(cluster, standby, "reinit", before.primary, "--yes");
+  assert.equal(refused.code, 2, refused.out);
+  const unreadable = join(cluster.node(before.primary).pgdata, "nohup.out");
+  await writeFile(unreadable, "found in advance", { mode: 0 });
+  assert.match((await pgReplica(cluster, standby, "reinit", asked, "--yes")).err, /cannot copy .*"nohup.out"/);
+  // An empty file is found only by the copy itself.
+  await rm(unreadable);
+  await writeFile(unreadable, "", { mode: 0 });
+  assert.match((await pgReplica(cluster, standby, "reinit", asked, "--yes", "--wait")).err, /with its old data/);
+  await rm(unreadable);
+  const stray = join(pgdata, "global", "999999");
+  await writeFile(stray, "a relation that no server has");
+  // Asked of another node than the one it is about.
+  const copied = await pgReplica(cluster, standby, "reinit", asked, "--yes", "--wait");
+  assert.equal(copied.code, 0, copied.err);
+  await assert.rejects(stat(stray), /ENOENT/);
+  assert.match(await cluster.node(asked).logTail(1000), /an operator asked for a new copy of/);
+  await cluster.waitForHealthy();
+  assert.deepEqual(await standing(cluster), before);
+
+  const seen = async () => {
+    const response = await fetch(`http://127.0.0.1:${httpPort}/cluster`);
+    return (await response.json()) as { scheduled_switchover?: { at: string; from: string; to: string } };
+  };
+  const order = (inMs: number) =>
+    send("/switchover", {
+      leader: before.primary,
+      candidate: standby,
+      scheduled_at: new Date(Date.now() + inMs).toISOString(),
+    });
+  assert.deepEqual(await order(3_600_000), [202, "Switchover scheduled"]);
+  assert.equal((await order(3_600_000))[0], 409);
+  await cluster.waitFor(
+    "the order to be seen",
+    async () => (await seen()).scheduled_switchover?.to === standby,
+    10_000,
+  );
+  const flushed = await pgReplica(cluster, standby, "flush", "--yes");
+  assert.equal(flushed.code, 0, flushed.err);
+  assert.equal((await send("/switchover", {}, "DELETE"))[0], 404);
+  assert.deepEqual(await order(2000), [202, "Switchover scheduled"]);
+  await cluster.waitForPrimary([standby]);
+  await cluster.waitForHealthy();
+  const after = await standing(cluster);
+  expectOnePromotion(before, after);
+  assert.equal(after.primary, standby);
+  const history = await fetch(`http://127.0.0.1:${httpPort}/history`);
+  const rows = (await history.json()) as ReadonlyArray<readonly [number, number, string, string, string]>;
+  const last = rows.at(-1);
+  assert.deepEqual([last?.[0], last?.[4]], [before.timeline, standby]);
+  assert((last?.[1] ?? 0) > 0, "where the timeline was left");
+});
+
+scenario("a report has what helps, and none of the cluster's secrets", async (cluster) => {
+  const { primary } = await standing(cluster);
+  const node = cluster.node(primary);
+  const token = await configureHttpToken(cluster, primary);
+  await appendFile(
+    join(node.pgdata, "postgresql.conf"),
+    "# once: primary_conninfo = 'host=b user=x password=loud-secret'\n",
+  );
+  await ask(cluster, primary, "ALTER ROLE postgres VALID UNTIL 'infinity'");
+  // What a careless session leaves in the log.
+  const loud = `DO $$ BEGIN RAISE LOG 'ALTER ROLE x PASSWORD ''loud-secret'', and ${cluster.password}, and ${token}'; END $$`;
+  await ask(cluster, primary, loud);
+  const output = join(cluster.directory, "report.tar.gz");
+  const ran = await command(
+    cluster,
+    ...["report", "-D", node.pgdata, "--bindir", cluster.bindir, "--output", output, "--log", node.logFile],
+  );
+  assert.equal(ran.code, 0, ran.err);
+  assert.equal((await stat(output)).mode & 0o777, 0o600);
+  const listed = execFileSync("tar", ["-tzf", output], { encoding: "utf8" });
+  const others = names(cluster).filter((name) => name !== primary);
+  for (const name of [
+    ...["cluster.txt", "history.txt", "view.json", "versions.txt", "pg_controldata.txt", "state-directory.txt"],
+    ...["configuration/postgresql.conf", "configuration/pg_replica.conf", "configuration/pg_hba.conf"],
+    ...[`log/1-${primary}.log`, ...others.map((other) => `members/${other}.json`)],
+  ]) {
+    assert(listed.includes(`/${name}\n`), `${name} in ${listed}`);
+  }
+  const all = execFileSync("tar", ["-xOzf", output], { encoding: "utf8", maxBuffer: 64 * 1024 * 1024 });
+  assert.doesNotMatch(all, /not available:|no agent answers here/);
+  assert.match(all, /Database cluster state: +in production/);
+  assert.match(all, /and \[removed\], and \[removed\]/, "the log's lines are in it");
+  const secrets = [cluster.password, token, (await readFile(cluster.secretFile, "utf8")).trim(), "loud-secret"];
+  for (const secret of secrets) assert(!all.includes(secret), "a secret of the cluster is in the report");
+  const again = await command(cluster, "report", "-D", node.pgdata, "--bindir", cluster.bindir, "--output", output);
+  assert.equal(again.code, 2, "a file that is there is not written over");
+});
+
+scenario("the event stream tells each decision once, and goes on when its node is restarted", async (cluster) => {
+  const before = await standing(cluster);
+  const stream = cluster.spawn(
+    ["events", "--follow", "-f", "json", "--socket", cluster.node(before.primary).socketPath],
+    "pipe",
+  );
+  let said = "";
+  stream.stdout?.on("data", (data: Buffer) => {
+    said += data.toString();
+  });
+  try {
+    const all = await pgReplica(cluster, before.primary, "events", "-f", "json");
+    const told = () => {
+      const lines = said.split("\n").slice(0, -1);
+      return lines.map(
+        (line) => JSON.parse(line) as { index: number; kind: string; token: string | null; node: string },
+      );
+    };
+    // It begins with what is new: something has to happen until it is seen to listen.
+    await cluster.waitFor(
+      "a pause to be told",
+      async () => {
+        if (told().some(({ kind }) => kind === "pause")) return true;
+        for (const change of ["pause", "resume"]) await pgReplica(cluster, before.primary, change, "--yes");
+        return said || "nothing yet";
+      },
+      30_000,
+    );
+    const changed = await pgReplica(cluster, before.primary, "switchover", "--yes");
+    assert.equal(changed.code, 0, changed.err);
+    await cluster.waitFor(
+      "the switchover to be told by the restarted node",
+      () => told().some(({ kind, token }) => kind === "opened" && token !== before.token) || said,
+      60_000,
+    );
+    const indexes = told().map(({ index }) => index);
+    assert.deepEqual(
+      indexes,
+      [...new Set(indexes)].sort((a, b) => a - b),
+      "each once, in their order",
+    );
+    const kinds = told().map(({ kind }) => kind);
+    for (const kind of ["handover", "release", "begin", "promote", "grant", "opened"])
+      assert(kinds.includes(kind), kind);
+    const earlier = all.out.split("\n").map((line) => (JSON.parse(line) as { index: number }).index);
+    assert(Math.max(...earlier) < (indexes[0] ?? 0), "only new ones were followed");
+  } finally {
+    stream.kill("SIGTERM");
+  }
+  await cluster.waitForHealthy();
+});
+
+scenario("a dump of a cluster's database restores, and the extension is dropped without a rest", async (cluster) => {
+  const { primary } = await standing(cluster);
+  const { port, address } = cluster.node(primary);
+  const env = { ...process.env, PGPASSFILE: cluster.passfile };
+  const at = ["-h", address, "-p", String(port), "-U", cluster.user];
+  const run = (program: string, ...args: string[]) =>
+    execFileSync(join(cluster.bindir, program), [...at, ...args], { env, encoding: "utf8", maxBuffer: 1 << 26 });
+  await ask(cluster, primary, "CREATE TABLE kept AS SELECT generate_series(1, 3) AS id");
+  const dump = run("pg_dump", "postgres");
+  assert.match(dump, /CREATE EXTENSION IF NOT EXISTS pg_replica/);
+  // What the extension has is made by it, not by the dump: the token is of this cluster's history.
+  assert.doesNotMatch(dump, /CREATE (SCHEMA|TABLE|FUNCTION) pg_replica|COPY pg_replica\.|COMMENT ON FUNCTION/);
+  const file = join(cluster.directory, "dump.sql");
+  await writeFile(file, dump);
+  run("createdb", "restored");
+  const psqlAt = ["-X", "-At", "-v", "ON_ERROR_STOP=1", "-d", "restored"];
+  run("psql", ...psqlAt, "-q", "-f", file);
+  assert.equal(run("psql", ...psqlAt, "-c", "SELECT sum(id) FROM kept").trim(), "6");
+  const described = run("psql", ...psqlAt, "-c", "\\dx+ pg_replica");
+  for (const object of ["function pg_replica.status()", "view pg_replica.events", "view pg_replica.token"]) {
+    assert(described.includes(object), described);
+  }
+  assert.equal(run("psql", ...psqlAt, "-c", "SELECT node_id FROM pg_replica.status()").trim(), primary);
+  run("psql", ...psqlAt, "-q", "-c", "DROP EXTENSION pg_replica");
+  const rest =
+    "SELECT (SELECT count(*) FROM pg_namespace WHERE nspname = 'pg_replica') + (SELECT count(*) FROM pg_proc WHERE probin LIKE '%pg_replica%')";
+  assert.equal(run("psql", ...psqlAt, "-c", rest).trim(), "0");
+  // Dropped where the cluster keeps its token it would be needed for the next promotion; elsewhere it is missed by nobody.
+  run("dropdb", "restored");
+  await ask(cluster, primary, "DROP TABLE kept");
+});
+
+scenario("a node that is left alone says so, and does not say it again and again", async (cluster) => {
+  const { primary } = await standing(cluster);
+  const [left = "", ...others] = [...names(cluster)].sort((a, b) => Number(a === primary) - Number(b === primary));
+  const said = await watchLog(cluster, left);
+  for (const name of others) await cluster.node(name).killHost();
+  const sinceMs = performance.now();
+  await cluster.waitFor(
+    "the node to know that it has no majority, for some leases",
+    async () => {
+      const { quorum } = await cluster.node(left).view();
+      return !quorum && performance.now() - sinceMs >= 5 * failoverTimeoutMs;
+    },
+    60_000,
+  );
+  const agentLines = (await said()).split("\n").filter((line) => line.includes("pg_replica: "));
+  const counts = new Map<string, number>();
+  for (const line of agentLines) {
+    // The same event with other numbers is the same line.
+    const text = line.slice(line.indexOf("pg_replica: ")).replaceAll(/\d+/g, "N");
+    counts.set(text, (counts.get(text) ?? 0) + 1);
+  }
+  const lonely = agentLines.filter((line) => line.includes("no majority of the members has been reachable"));
+  assert.equal(lonely.length, 1, agentLines.join("\n"));
+  for (const name of others) assert(lonely[0]?.includes(name), lonely[0]);
+  assert(agentLines.length <= 40, agentLines.join("\n"));
+  for (const [text, count] of counts) assert(count <= 6, `${count} times: ${text}`);
+  for (const name of others) cluster.node(name).startHost();
+  await cluster.waitForHealthy();
+  assert.match(await said(), /a majority of the members is reachable again/);
+});
+
+underLoad("a paused cluster does not fail over by itself, a resumed one does", async (cluster, load) => {
+  const before = await standing(cluster);
+  const [standby, other] = names(cluster).filter((name) => name !== before.primary);
+  assert(standby !== undefined && other !== undefined);
+  assert.deepEqual(await ask(cluster, standby, "SELECT pg_replica.pause()"), [
+    { pause: "automatic failover is paused" },
+  ]);
+  await cluster.waitFor(
+    "every node to know of the pause",
+    async () => {
+      const views = await Promise.all(cluster.nodes.map((node) => node.view()));
+      return views.every(({ paused }) => paused) || "not all do";
+    },
+    10_000,
+  );
+  const killedMs = performance.now();
+  await cluster.node(before.primary).killHost();
+  await cluster.waitFor(
+    "three lease times to pass",
+    () => performance.now() - killedMs >= 3 * failoverTimeoutMs,
+    4 * failoverTimeoutMs,
+  );
+  for (const name of [standby, other]) {
+    assert.deepEqual(load.session(name).acknowledged, [], `${name} was not promoted`);
+    const [row] = await ask(cluster, name, "SELECT paused, token, pg_is_in_recovery() FROM pg_replica.status()");
+    assert.deepEqual(row, { paused: true, token: before.token, pg_is_in_recovery: true });
+  }
+  assert.match((await pgReplica(cluster, standby, "list")).out, /Paused: no automatic failover/);
+  const resumedMs = performance.now();
+  assert.deepEqual(await ask(cluster, other, "SELECT pg_replica.resume()"), [{ resume: "automatic failover is on" }]);
+  await load.waitForClient(resumedMs, before.primary);
+  expectOnePromotion(before, await standing(cluster, [standby, other]));
+  cluster.node(before.primary).startHost();
+  await settle(load, "unreplicated");
+});
+
+/** What the agents hear of each other is a moment old and is waited for; what they say of themselves is not. */
+async function expectSurfaces(cluster: DemoCluster, at: PrimaryStatus): Promise<void> {
+  await cluster.waitFor(
+    "every node to know every member, the leader and the promotion as they are",
+    async () => {
+      for (const name of names(cluster)) {
+        const problem = await knowledgeProblem(cluster, name, at);
+        if (problem !== null) return `${name}: ${problem}`;
+      }
+      return true;
+    },
+    15_000,
+  );
+  for (const name of names(cluster)) {
+    await expectSql(cluster, name, at);
+    await expectHttp(cluster, name, at);
+    await expectCommandLine(cluster, name, at);
+  }
+  await expectMultiHost(cluster, at);
+}
+
+async function knowledgeProblem(cluster: DemoCluster, name: string, at: PrimaryStatus): Promise<string | null> {
+  const members = await ask(
+    cluster,
+    name,
+    `SELECT node_id, port, role, state, timeline,
+            last_seen BETWEEN now() - interval '10 s' AND now() + interval '1 s' AS recent
+     FROM pg_replica.members() ORDER BY node_id`,
+  );
+  const [decided] = await ask(
+    cluster,
+    name,
+    `SELECT (SELECT leader FROM pg_replica.status()),
+            (SELECT token FROM pg_replica.history() WHERE kind = 'opened' ORDER BY index DESC LIMIT 1) AS opened`,
+  );
+  const wanted = {
+    members: names(cluster).map((node_id) => ({
+      node_id,
+      port: cluster.node(node_id).port,
+      role: node_id === at.primary ? "primary" : "standby",
+      state: node_id === at.primary ? "running" : "streaming",
+      timeline: at.timeline,
+      recent: true,
+    })),
+    decided: { leader: at.primary, opened: at.token },
+  };
+  const seen = JSON.stringify({ members, decided });
+  return seen === JSON.stringify(wanted) ? null : `it knows ${seen}`;
+}
+
+async function expectSql(cluster: DemoCluster, name: string, at: PrimaryStatus): Promise<void> {
+  const isPrimary = name === at.primary;
+  const [status] = await ask(
+    cluster,
+    name,
+    `SELECT node_id, role, "primary", leader, token, timeline, synchronous, paused, version <> '' AS version
+     FROM pg_replica.status()`,
+  );
+  assert.deepEqual(status, {
+    node_id: name,
+    role: isPrimary ? "primary" : "standby",
+    primary: at.primary,
+    leader: at.primary,
+    token: at.token,
+    timeline: at.timeline,
+    synchronous: "async",
+    paused: false,
+    version: true,
+  });
+  const [lease] = await ask(cluster, name, "SELECT remaining_ms > 0 AS live, open, fenced FROM pg_replica.lease()");
+  if (isPrimary) assert.deepEqual(lease, { live: true, open: true, fenced: false });
+  else assert.equal((lease as { live: boolean }).live, false, "a standby holds no lease");
+  const opened = await ask(
+    cluster,
+    name,
+    "SELECT token, node FROM pg_replica.history() WHERE kind = 'opened' ORDER BY index DESC LIMIT 1",
+  );
+  assert.deepEqual(opened, [{ token: at.token, node: at.primary }]);
+}
+
+async function expectHttp(cluster: DemoCluster, name: string, at: PrimaryStatus): Promise<void> {
+  const isPrimary = name === at.primary;
+  const get = (path: string) => fetch(`http://127.0.0.1:${cluster.node(name).httpPort}${path}`);
+  const codes = await Promise.all(
+    ["/primary", "/replica", "/health", "/cluster", "/metrics"].map(async (path) => [path, (await get(path)).status]),
+  );
+  assert.deepEqual(Object.fromEntries(codes), {
+    "/primary": isPrimary ? 200 : 503,
+    "/replica": isPrimary ? 503 : 200,
+    "/health": 200,
+    "/cluster": 200,
+    "/metrics": 200,
+  });
+  const body = (await (await get("/cluster")).json()) as {
+    members: ReadonlyArray<{ name: string; role: string; port: number; last_seen: string }>;
+  };
+  assert.deepEqual(
+    body.members.map(({ name: member, role, port }) => ({ member, role, port })),
+    names(cluster).map((member) => ({
+      member,
+      role: member === at.primary ? "leader" : "replica",
+      port: cluster.node(member).port,
+    })),
+  );
+  for (const member of body.members) {
+    const agoMs = Date.now() - Date.parse(member.last_seen);
+    assert(agoMs < 10_000, `/cluster of ${name} saw ${member.name} last at ${member.last_seen}`);
+  }
+  const metrics = await (await get("/metrics")).text();
+  assert.match(metrics, new RegExp(`^pg_replica_writable(\\{[^}]*\\})? ${isPrimary ? 1 : 0}$`, "m"));
+}
+
+async function expectCommandLine(cluster: DemoCluster, name: string, at: PrimaryStatus): Promise<void> {
+  const list = await pgReplica(cluster, name, "list", "-f", "json");
+  assert.equal(list.code, 0, list.err);
+  const { primary, leader, token, quorum, members } = JSON.parse(list.out) as Record<string, unknown> & {
+    members: ReadonlyArray<{ member: string; role: string; timeline: number }>;
+  };
+  assert.deepEqual(
+    { primary, leader, token, quorum },
+    { primary: at.primary, leader: at.primary, token: at.token, quorum: true },
+  );
+  assert.deepEqual(members.map(({ member }) => member).sort(), names(cluster));
+  assert.equal(members.find(({ role }) => role === "primary")?.member, at.primary);
+  const history = await pgReplica(cluster, name, "history", "-f", "json");
+  assert.equal(history.code, 0, history.err);
+  const entries = JSON.parse(history.out) as ReadonlyArray<{ kind: string; token: string; node: string }>;
+  const opened = entries.findLast(({ kind }) => kind === "opened");
+  assert.deepEqual({ token: opened?.token, node: opened?.node }, { token: at.token, node: at.primary });
+}
+
+/** libpq itself, by the URL that `uri` prints and by the one of all hosts in a fixed order. */
+async function expectMultiHost(cluster: DemoCluster, at: PrimaryStatus): Promise<void> {
+  const uri = await pgReplica(cluster, names(cluster)[0] ?? "", "uri", "-U", cluster.user);
+  assert.equal(uri.code, 0, uri.err);
+  for (const node of cluster.nodes) assert(uri.out.includes(`127.0.0.1:${node.port}`), `${node.name} in ${uri.out}`);
+  const wanted = `${cluster.node(at.primary).port}|off`;
+  for (const url of [uri.out, cluster.connectionString()]) {
+    const ran = await psql(cluster, url, "SELECT current_setting('port'), current_setting('transaction_read_only')");
+    assert.equal(ran.out, wanted, ran.err);
+  }
+}

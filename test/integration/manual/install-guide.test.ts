@@ -1,0 +1,128 @@
+// Types the commands of docs/setup/install.md into terminals on three machines. Only TOKEN is substituted.
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { readFileSync } from "node:fs";
+import { after, test } from "node:test";
+import { promisify } from "node:util";
+import { parseJoinToken } from "../../../src/transport/join-token.js";
+import { bindir, eventually, Machine, tokenIn, withMachines } from "../../lab/machines.js";
+import { Network } from "../../lab/network.js";
+
+const names = ["db1", "db2", "db3"];
+const password = "the application's password";
+const answers = [
+  [/\[y\/N\]/, "y"],
+  [/Enter (password for new role|it again): /, password],
+] as const;
+
+/** Returns the commands of the numbered sections. Each block begins with a comment that names its machines. */
+function guideCommands(): Array<{ host: string; command: string }> {
+  const sections = readFileSync("docs/setup/install.md", "utf8").split(/^## /m);
+  const steps = sections.filter((section) => /^\d\./.test(section)).join("");
+  return [...steps.matchAll(/^```sh\n(.*?)\n```/gms)].flatMap(([, block = ""]) => {
+    const [comment = "", ...commands] = block.split("\n");
+    const hosts = comment.match(/db\d/g) ?? assert.fail(`the block names no machine: ${block}`);
+    return hosts.flatMap((host) => commands.map((command) => ({ host, command })));
+  });
+}
+
+withMachines("the installation guide", () => {
+  const machines = new Map<string, Machine>();
+  const on = (name: string) => machines.get(name) ?? assert.fail(`no machine ${name}`);
+  let network: Network;
+  let token = "";
+  let uri = "";
+
+  async function asApplication(statement: string): Promise<string> {
+    const env = { PGPASSWORD: password, PGSSLMODE: "require" };
+    return (await promisify(execFile)(`${bindir}/psql`, ["-XAtq", "-c", statement, uri], { env })).stdout.trim();
+  }
+
+  async function expectEncryptedStandbys(primary: Machine): Promise<void> {
+    const expected = names.flatMap((name) => (name === primary.name ? [] : [`streaming|t|/CN=${name}`])).join("\n");
+    const query = "SELECT state, ssl, client_dn FROM pg_stat_replication LEFT JOIN pg_stat_ssl USING (pid) ORDER BY 3";
+    await eventually("both standbys stream over TLS", () =>
+      primary.sql(query).then((rows) => rows === expected || rows),
+    );
+  }
+
+  after(() => {
+    for (const machine of machines.values()) machine.destroy();
+    network?.close();
+  });
+
+  test("has at most ten commands, none of which is compound or edits a file", () => {
+    const commands = guideCommands();
+    assert(commands.length <= 10, `${commands.length} commands`);
+    for (const { command } of commands) {
+      assert.match(command, /^(apt-get install|pg_replica|runuser -u postgres -- create(user|db)) [^;&|<>$`]+$/);
+    }
+  });
+
+  test("builds a cluster that is ready to fail over", async () => {
+    network = await Network.create(names);
+    for (const name of names) machines.set(name, await Machine.boot(network, name));
+    let transcript = "";
+    for (const { host, command } of guideCommands()) {
+      const output = await on(host).run(command.replace("TOKEN", token), { answers });
+      if (command === "pg_replica setup") token = tokenIn(output);
+      transcript += `${output}\n`;
+    }
+    uri = /postgresql:\/\/app@\S+/.exec(transcript)?.[0] ?? "";
+    assert.match(transcript, /Failover would work now.*in the background.*postgresql:\/\/.*config allow/s);
+    await expectEncryptedStandbys(on("db1"));
+    await asApplication("CREATE TABLE notes AS SELECT 'before' AS note");
+  });
+
+  test("commands need no options, as root or as postgres", async () => {
+    assert.match(await on("db2").run("pg_replica doctor --strict"), /All checks passed/);
+    assert.match(await on("db3").run("runuser -u postgres -- pg_replica token list"), /used .* db2,db3/);
+    assert.match(await on("db3").run(`pg_replica list --host ${on("db1").address}`), /streaming/);
+    const peers = () => on("db1").sql("SHOW pg_replica.peers");
+    await eventually("the first node lists its peers", async () => /db1=.*db2=.*db3=/.test(await peers()));
+    assert.equal(await on("db1").run("pg_replica config check -f json"), "[]");
+  });
+
+  test("the replication password is useless without TLS and a node certificate", async () => {
+    const login = `psql -w "host=${on("db1").address} user=replicator dbname=postgres passfile=/var/lib/pg_replica/pgpass`;
+    assert.match(await on("db2").run(`${login} sslmode=disable" -l`, { status: 2 }), /pg_hba.conf rejects/);
+    assert.match(await on("db2").run(`${login} sslmode=require" -l`, { status: 2 }), /requires a valid client cert/);
+  });
+
+  test("no secret is in the data directory, the Raft log, a report, the log or a command line", async () => {
+    const { secret } = parseJoinToken(token) ?? assert.fail();
+    // Line 3 of a key file holds most of the private part; the next line is public.
+    const found = await on("db1").run(`cd /var/lib/pg_replica
+      { cat cluster.secret; cut -d: -f5 pgpass; sed -sn 3p node.key ca.key; } > /run/secrets
+      pg_replica report --output /run/report.tar.gz > /dev/null && tar -C /var/log -xf /run/report.tar.gz
+      grep -lsFf /run/secrets /proc/[0-9]*/cmdline || true
+      grep -rlFf /run/secrets -e ${token} -e ${secret} . ~postgres/pg_replica /etc/pg_replica /var/log | sort`);
+    assert.deepEqual(found.split("\n"), ["./ca.key", "./cluster.secret", "./node.key", "./pgpass"]);
+  });
+
+  test("the application still connects after a failover with a rewind", async () => {
+    assert.notEqual(uri, "", "the cluster was not built");
+    const db1 = on("db1");
+    const key = await db1.run("sha256sum /var/lib/pg_replica/node.key");
+    for (const name of names) {
+      await eventually("the table is replicated", async () => (await on(name).sql("TABLE notes", "app")) === "before");
+    }
+    const heal = await network.cut(["db2", "db3"].flatMap((name) => [["db1", name] as const, [name, "db1"] as const]));
+    // Writes WAL that the others never get, whether or not the lease has expired yet.
+    await db1.sql("CHECKPOINT");
+    let address = db1.address;
+    await eventually("another node is the primary", async () => {
+      address = await asApplication("SELECT host(inet_server_addr())");
+      return address !== db1.address;
+    });
+    await heal();
+    await expectEncryptedStandbys(on(address === on("db2").address ? "db2" : "db3"));
+    assert.match(await db1.log(), /rewound/);
+    await asApplication("INSERT INTO notes VALUES ('after')");
+
+    await db1.run("pg_replica switchover --candidate db1 --yes");
+    const rows = await asApplication("SELECT host(inet_server_addr()), string_agg(note, ',') FROM notes");
+    assert.equal(rows, `${db1.address}|before,after`);
+    assert.equal(await db1.run("sha256sum /var/lib/pg_replica/node.key"), key);
+  });
+});

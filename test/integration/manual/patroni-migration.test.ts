@@ -1,0 +1,168 @@
+// Migrates a running Patroni cluster with etcd by executing the commands in docs/setup/migration.md.
+import assert from "node:assert/strict";
+import { type ChildProcess, execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { readFileSync, rmSync, statSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { promisify } from "node:util";
+import { PatroniCluster, patroniProblem } from "../../../bench/failover/patroni-cluster.js";
+import { findAgent, readView } from "../../../src/cli/client/agent-client.js";
+import { missingAfter, type Predicate } from "../../../src/cli/client/wait-until.js";
+import { withClient } from "../../../src/cli/demo/cluster-writer.js";
+import { freePorts } from "../../../src/cli/demo/free-ports.js";
+import { bindir, temporaryDirectory, user } from "../prepare/servers.js";
+
+const page = readFileSync("docs/setup/migration.md", "utf8");
+
+async function waitFor(what: string, predicate: Predicate): Promise<void> {
+  const missing = await missingAfter(120_000, 250, predicate);
+  assert.equal(missing, null, `timed out waiting for ${what}: ${missing}`);
+}
+
+/** One of the page's hosts. They all share this machine, so each gets its own ports, and `supervise` stands in for systemd. */
+class Host {
+  readonly pgdata: string;
+  #service: ChildProcess | undefined;
+
+  constructor(
+    readonly name: string,
+    readonly raftPort: number,
+    readonly directory: string,
+    readonly patroni: PatroniCluster,
+  ) {
+    this.pgdata = join(directory, name);
+  }
+
+  get #spawnOptions() {
+    const { directory: cwd, pgdata } = this;
+    const server = {
+      PGDATA: pgdata,
+      PGHOST: cwd,
+      PGPORT: String(this.patroni.config(this.name).port),
+      PGUSER: "postgres",
+    };
+    return { ...user, cwd, env: { PATH: `${bindir}:${process.env.PATH}`, HOME: cwd, LANG: "C.UTF-8", ...server } };
+  }
+
+  /** Returns the command's standard error. */
+  async run(command: string): Promise<string> {
+    if (command.startsWith("systemctl disable --now patroni")) {
+      await this.patroni.stopPatroni(this.name);
+    } else if (command === "systemctl enable --now pg_replica") {
+      this.#service = spawn("sh", ["-c", 'exec pg_replica supervise >>"$PGDATA.supervise.log" 2>&1'], {
+        ...this.#spawnOptions,
+        stdio: "ignore",
+      });
+    } else {
+      const failed = (error: Error & { stdout: string }) => assert.fail(error.message + error.stdout);
+      return (await promisify(execFile)("sh", ["-ec", command], this.#spawnOptions).catch(failed)).stderr;
+    }
+    return "";
+  }
+
+  /** Runs the commands of a numbered step, with its placeholders replaced. */
+  async step(number: number, replacements: Readonly<Record<string, string>> = {}): Promise<string> {
+    let [, block] = new RegExp(`^### ${number}\\..*?\`\`\`sh\n(.*?)\n\`\`\``, "ms").exec(page) ?? [];
+    assert(block !== undefined, `the page has no step ${number}`);
+    for (const [from, to] of Object.entries(replacements)) block = block.replace(from, to);
+    let output = "";
+    for (const command of block.split("\n")) output += await this.run(command);
+    return output;
+  }
+
+  async value(text: string): Promise<unknown> {
+    const { rows } = await withClient(this.patroni.config(this.name), (client) =>
+      client.query({ text, rowMode: "array" }),
+    );
+    return rows[0]?.[0];
+  }
+
+  async view() {
+    return readView(await findAgent({ pgdata: this.pgdata }));
+  }
+
+  waitUntilStreaming(): Promise<void> {
+    return waitFor(`${this.name} to stream and vote`, async () => {
+      const { state, raftRole = "" } = (await this.view()).members.find(({ name }) => name === this.name) ?? {};
+      return (state === "streaming" && ["voter", "leader"].includes(raftRole)) || `${state}, ${raftRole}`;
+    });
+  }
+
+  async stop(): Promise<void> {
+    if (this.#service?.kill("SIGQUIT")) await once(this.#service, "exit");
+  }
+}
+
+test("a Patroni cluster keeps its data, settings, slots and health checks", {
+  skip: patroniProblem() ?? false,
+}, async (t) => {
+  const directory = temporaryDirectory();
+  const times = { ttl: 20, loop_wait: 2, retry_timeout: 8, primary_start_timeout: 300 };
+  const settings = { shared_buffers: "32MB", shared_preload_libraries: "pg_stat_statements" };
+  const patroni = await PatroniCluster.prepare({ directory, bindir, times, settings, debianLayout: true });
+  const ports = await freePorts(3);
+  const hosts = patroni.servers.map(({ name }, index) => new Host(name, ports[index] ?? 0, directory, patroni));
+  let hasPassed = false;
+  t.after(async () => {
+    await Promise.all(hosts.map((host) => host.stop()));
+    await patroni.stop();
+    if (hasPassed) rmSync(directory, { recursive: true, force: true });
+    else t.diagnostic(`the logs are in ${directory}`);
+  });
+  await patroni.start();
+  const leader = await patroni.steady();
+  const primary = hosts.find(({ name }) => name === leader.name);
+  assert(primary !== undefined);
+  const standbys = hosts.filter((host) => host !== primary);
+  for (const [index, host] of [primary, ...standbys].entries())
+    await host.run(`cp ${host.name}.json ${"abc"[index]}.yml`);
+  await primary.run(
+    "patronictl -c a.yml edit-config --force -p work_mem=7MB -s synchronous_mode=true -s slots.backup.type=physical",
+  );
+  await waitFor("a synchronous standby", async () => (await primary.value("SHOW synchronous_standby_names")) !== "");
+  await primary.value("CREATE TABLE kept AS SELECT generate_series(1, 1000) AS id");
+  const inodes = () => hosts.map(({ pgdata }) => statSync(join(pgdata, "base", "1", "PG_VERSION")).ino);
+  const originalInodes = inodes();
+
+  await primary.run(`umask 077; echo '*:*:*:replicator:${patroni.config(primary.name).password}' > .pgpass`);
+  const report = await primary.step(1);
+  assert.match(report, /etcd3: not needed/);
+  const peers = hosts.map(({ name, raftPort }) => `${name}=127.0.0.1:${raftPort}`).join(",");
+  const printedOptions = ({ name }: Host) => new RegExp(`join on ${name}:\n(.*)`).exec(report)?.[1] ?? "";
+  const placeholders = (host: Host) => ({
+    OPTIONS: `${printedOptions(host)} --peers ${peers} --raft-port ${host.raftPort} --set pg_replica.listen_addresses=127.0.0.1`,
+    "10.0.0.1": `127.0.0.1:${primary.raftPort}`,
+  });
+  await primary.step(2);
+  for (const host of hosts) await host.step(3);
+  await primary.value("INSERT INTO kept VALUES (0)");
+  await primary.step(4, placeholders(primary));
+  for (const host of standbys) {
+    await host.run(`cp -p ${primary.pgdata}.secret $PGDATA.secret`);
+    await host.step(5, placeholders(host));
+    await host.waitUntilStreaming();
+    await primary.value("INSERT INTO kept VALUES (0)");
+  }
+  await primary.step(6);
+  for (const host of [primary, ...standbys])
+    await host.step(7, { "'a', 'b', 'c'": hosts.map(({ name }) => `'${name}'`).join() });
+  await primary.step(8);
+  await primary.waitUntilStreaming();
+
+  await waitFor("quorum mode", async () => (await primary.view()).synchronous === "quorum");
+  const successor = (await primary.view()).primary;
+  assert.notEqual(successor, primary.name);
+  assert.deepEqual(inodes(), originalInodes, "no node was cloned again");
+  for (const host of hosts) {
+    assert.equal(await host.value("SELECT count(*) FROM kept"), "1003");
+    assert.equal(await host.value("SHOW work_mem"), "7MB");
+    assert.match(String(await host.value("SHOW shared_preload_libraries")), /pg_stat_statements/);
+    const slots = "SELECT string_agg(slot_name, ',') FROM pg_replication_slots WHERE slot_name !~ '^pg_replica'";
+    await waitFor(`only the permanent slot on ${host.name}`, async () => (await host.value(slots)) === "backup");
+    const { restapi } = JSON.parse(readFileSync(`${host.pgdata}.json`, "utf8"));
+    const { status } = await fetch(`http://${restapi.listen}/primary`, { method: "OPTIONS" });
+    assert.equal(status, host.name === successor ? 200 : 503);
+  }
+  hasPassed = true;
+});

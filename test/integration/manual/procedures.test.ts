@@ -1,0 +1,109 @@
+// Runs the manual's procedures as written, on a cluster that `setup` created. Only paths, the token and the time are substituted.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { after, test } from "node:test";
+import { bindir, eventually, Machine, tokenIn, withMachines } from "../../lab/machines.js";
+import { Network } from "../../lab/network.js";
+
+/** The machines have no systemd, so this stops the background process that `setup` starts instead. */
+const systemctl = `systemctl() { pid=$(cat /run/pg_replica.pid); kill $pid; timeout 60 sh -c "while [ -e /proc/$pid ]; do sleep 0.1; done"; }`;
+
+withMachines("the manual's procedures", () => {
+  const shared = mkdtempSync("/tmp/pg_replica-manual-");
+  let network: Network;
+  let db1: Machine, db2: Machine, db3: Machine, db4: Machine;
+
+  /** Returns the shell blocks between a heading and the next one. */
+  function blocks(page: string, heading: string): string[] {
+    const sections = readFileSync(`docs/operating/${page}.md`, "utf8").split(/^##+ /m);
+    const section = sections.find((text) => text.startsWith(`${heading}\n`)) ?? assert.fail(heading);
+    return [...section.matchAll(/^( *)```sh\n(.*?)\n *```/gms)].map(([, indent, block = ""]) =>
+      block
+        .replace(new RegExp(`^${indent}`, "gm"), "")
+        .replace(/\/usr\/local\/bin|(?<=[ "])(?=\/(archive|backup)\/)/g, shared)
+        .replace("/usr/lib/postgresql/15/bin", bindir),
+    );
+  }
+
+  /** Runs on a terminal, and confirms every prompt. */
+  function type(machine: Machine, commands = "", user = "root"): Promise<string> {
+    writeFileSync(`${shared}/commands`, `export PSQL_PAGER=cat\n${systemctl}\n${commands}\n`);
+    return machine.run(`runuser -u ${user} -- bash -e ${shared}/commands`, { answers: [[/\[y\/N\]/, "y"]] });
+  }
+
+  const newToken = async (on: Machine) => tokenIn(await type(on, blocks("nodes", "Adding a node")[0]));
+  const join = (on: Machine, token: string) => type(on, blocks("nodes", "Adding a node")[1]?.replace("TOKEN", token));
+  const expectReady = (on: Machine) =>
+    eventually("a failover would work", async () => /would work now/.test(await on.run("pg_replica doctor")));
+
+  after(() => {
+    for (const machine of [db1, db2, db3, db4]) machine?.destroy();
+    network?.close();
+    rmSync(shared, { recursive: true });
+  });
+
+  test("adding nodes", async () => {
+    execFileSync("install", ["-d", "-o", "postgres", shared, `${shared}/archive`, `${shared}/backup`]);
+    network = await Network.create(["db1", "db2", "db3", "db4"]);
+    const boot = (name: string) => Machine.boot(network, name, shared);
+    [db1, db2, db3, db4] = await Promise.all([boot("db1"), boot("db2"), boot("db3"), boot("db4")]);
+    await Promise.all([db1, db2, db3, db4].map((machine) => machine.run("apt-get install pg-replica")));
+    await db1.run("pg_replica setup --yes --set pg_replica.failover_timeout_ms=8000");
+    for (const machine of [db2, db3]) await join(machine, await newToken(db1));
+    await expectReady(db1);
+  });
+
+  test("changing parameters, and quorum mode", async () => {
+    await type(db3, blocks("parameters", "Changing a parameter")[0]?.replace("2GB", "64MB"));
+    await type(db3, blocks("quorum-mode", "Enabling and disabling")[0]);
+    assert.equal(await db1.sql("SHOW work_mem"), "64MB");
+    await eventually("quorum mode is in force", async () => /Quorum Standby/.test(await db1.run("pg_replica list")));
+  });
+
+  test("switching over", async () => {
+    assert.match(await type(db3, blocks("switchover", "Switching over")[0]), /db2 is the primary/);
+    await expectReady(db2);
+  });
+
+  test("replacing a node's data, disk and host", async () => {
+    assert.match(await type(db1, blocks("nodes", "Damaged data")[0]), /is streaming/);
+    await type(db3, blocks("nodes", "A lost disk")[0]?.replace("TOKEN", await newToken(db1)));
+    await expectReady(db1);
+    db3.destroy();
+    await type(db1, blocks("nodes", "A lost host")[0]);
+    assert.match(await join(db4, await newToken(db1)), /All checks passed on db1, db2, db4/);
+  });
+
+  test("restoring a backup of a tagged standby to a point in time", async () => {
+    const [enable, script = ""] = blocks("backups", "Archiving WAL");
+    writeFileSync(`${shared}/archive-wal`, script, { mode: 0o755 });
+    await db2.run("pg_replica config set --node db4 pg_replica.tags=nofailover --yes");
+    await eventually("db1 and db4 stream", () => db2.run("pg_replica restart --rolling --dry-run").then(() => true));
+    await type(db2, enable);
+    await type(db4, blocks("backups", "Taking a backup")[0], "postgres");
+    await db1.sql("CREATE TABLE notes AS SELECT 'kept' AS note");
+    const time = await db1.sql("SELECT now()");
+    const segment = await db1.sql("DROP TABLE notes; SELECT pg_walfile_name(pg_switch_wal())");
+    await eventually("it is archived", () => db1.run(`test -e ${shared}/archive/${segment}`).then(() => true));
+
+    const [retire, restore = "", recover = "", detach, adopt] = blocks("backups", "Point-in-time recovery");
+    for (const machine of [db4, db2, db1]) await type(machine, retire);
+    const dryRun = () => db1.run("pg_replica setup --adopt -D ~postgres/pg_replica --dry-run", { status: 2 });
+    const discard = () => db1.run("rm -r ~postgres/pg_replica");
+    await db1.run(`cp -a ${shared}/backup/base ~postgres/pg_replica`);
+    assert.match(await dryRun(), /has the state directory.*Point-in-time recovery/s);
+    await db1.run("rm -r ~postgres/pg_replica/pg_replica");
+    assert.match(await dryRun(), /is a standby.*Point-in-time recovery/s);
+    await db1.run("rm ~postgres/pg_replica/standby.signal");
+    assert.match(await dryRun(), /cannot become the first primary: pg_replica.tags is "nofailover"/);
+    await discard();
+
+    await type(db1, [restore, recover.replace("2030-01-31 03:00:00+01", time), detach].join("\n"), "postgres");
+    const token = tokenIn(await type(db1, adopt));
+    for (const machine of [db2, db4]) await join(machine, token);
+    await expectReady(db1);
+    assert.equal(await db4.sql("TABLE notes; SHOW work_mem; SHOW pg_replica.tags"), "kept\n64MB\nnofailover");
+    assert.match(await db2.sql("SHOW archive_command"), /archive-wal/);
+  });
+});

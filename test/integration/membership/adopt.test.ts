@@ -1,0 +1,265 @@
+// Adopts an existing primary and standby in place.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { appendFileSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { appendFile, mkdtemp } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { createDemoCluster, type DemoCluster, type DemoNode } from "../../../src/cli/demo/demo-cluster.js";
+import { failoverTimeoutMs } from "../../harness/scenario.js";
+import { ask, expectIdentical } from "../../support/checks.js";
+import { command } from "../../support/commands.js";
+import { fillUnlogged, unloggedRows } from "../../support/unlogged.js";
+import { listing } from "../bad-input/node.js";
+import { own, run } from "../prepare/servers.js";
+
+const role = "replicator";
+let made: DemoCluster | null = null;
+let elsewhere: DemoCluster | null = null;
+after(() => made?.destroy());
+after(() => elsewhere?.destroy());
+
+/** Standard output and standard error together. */
+async function pgReplica(cluster: DemoCluster, ...args: string[]): Promise<{ code: number | null; text: string }> {
+  const { code, out, err } = await command(cluster, ...args);
+  return { code, text: `${out}\n${err}` };
+}
+
+function start(node: DemoNode): void {
+  run("pg_ctl", ["-D", node.pgdata, "-w", "-l", `${node.pgdata}.plain.log`, "start"]);
+}
+
+function stop(node: DemoNode): void {
+  run("pg_ctl", ["-D", node.pgdata, "-w", "-m", "fast", "stop"]);
+}
+
+/** Two servers that replicate, made with PostgreSQL's own tools. */
+async function plainServers(cluster: DemoCluster, a: DemoNode, b: DemoNode): Promise<void> {
+  await cluster.makeFiles();
+  const password = join(cluster.directory, "password");
+  run("initdb", ["-D", a.pgdata, "-U", cluster.user, "-A", "scram-sha-256", "--pwfile", password, "--no-sync"]);
+  const settings = [`port = ${a.port}`, `unix_socket_directories = '${cluster.socketDirectory}'`, "fsync = off"];
+  appendFileSync(join(a.pgdata, "postgresql.conf"), `${settings.join("\n")}\nwal_level = logical\n`);
+  start(a);
+  await ask(cluster, "a", "CREATE TABLE kept AS SELECT id, clock_timestamp() AS at FROM generate_series(1, 1000) id");
+  await ask(cluster, "a", `CREATE ROLE weak LOGIN PASSWORD '${cluster.password}'`);
+  await appendFile(cluster.passfile, `*:*:*:weak:${cluster.password}\n`);
+  const source = `host=127.0.0.1 port=${a.port} user=${cluster.user} passfile=${cluster.passfile}`;
+  run("pg_basebackup", ["-D", b.pgdata, "-R", "-c", "fast", "-d", source]);
+  appendFileSync(join(b.pgdata, "postgresql.conf"), `port = ${b.port}\n`);
+  start(b);
+  // A previous failover manager would leave this setting behind.
+  appendFileSync(join(a.pgdata, "postgresql.conf"), "synchronous_standby_names = 'walreceiver'\n");
+}
+
+/** Suffixes that make the connection string unusable, with the expected errors. */
+const roles: ReadonlyArray<readonly [string, RegExp]> = [
+  ["user=nobody", /role "nobody" in --advertise-dsn cannot log in: .*\nhint: The role must exist/],
+  [
+    "user=weak",
+    /role "weak" in --advertise-dsn lacks SUPERUSER and REPLICATION: .*\nhint: Run ALTER ROLE "weak" SUPERUSER/,
+  ],
+  ["dbname=nowhere", /--advertise-dsn: database "nowhere" does not exist\nhint: Name a database that exists/],
+];
+
+/** The agent does not log in to its own server, so init must not demand that login. */
+async function expectNoLocalLoginNeeded(cluster: DemoCluster, node: DemoNode): Promise<void> {
+  const hba = join(node.pgdata, "pg_hba.conf");
+  const original = readFileSync(hba, "utf8");
+  writeFileSync(hba, `local all all reject\n${original}`);
+  run("pg_ctl", ["-D", node.pgdata, "reload"]);
+  const { code, text } = await pgReplica(cluster, "init", ...cluster.nodeArguments(node), "--dry-run");
+  assert.equal(code, 0, text);
+  assert.doesNotMatch(text, /not checked/);
+  writeFileSync(hba, original);
+  run("pg_ctl", ["-D", node.pgdata, "reload"]);
+}
+
+const unchanged = (node: DemoNode) => listing(node.pgdata, (path) => !/\.conf$|^pg_replica|\.signal$/.test(path));
+
+test("a running database and its standby are adopted in place, and only after confirmation", async () => {
+  const directory = await mkdtemp(join(tmpdir(), "pgr-"));
+  const cluster = await createDemoCluster({ directory, names: ["a", "b"], failoverTimeoutMs, replicationUser: role });
+  made = cluster;
+  const [a, b] = [cluster.node("a"), cluster.node("b")];
+  await plainServers(cluster, a, b);
+  await fillUnlogged(cluster, "a");
+
+  const before = unchanged(a);
+  const dry = await pgReplica(cluster, "init", ...cluster.nodeArguments(a), "--dry-run");
+  assert.equal(dry.code, 0, dry.text);
+  assert.match(dry.text, /as node a makes these changes:/);
+  assert.match(dry.text, /listen_addresses: localhost -> 127\.0\.0\.1/);
+  assert.match(dry.text, /shared_preload_libraries: \(empty\) -> pg_replica \(the extension must be loaded/);
+  assert.match(dry.text, /synchronous_standby_names: walreceiver -> \(empty\) \(no member uses these names/);
+  assert.match(dry.text, /wal_log_hints: off -> on \(pg_rewind requires it or data checksums\)/);
+  assert.match(dry.text, /pg_hba\.conf: \+ host replication "postgres" 127\.0\.0\.1\/32 scram-sha-256/);
+  assert.doesNotMatch(dry.text, /wal_level|max_wal_senders|port:/);
+  const secret = join(directory, "named");
+  const named = await pgReplica(cluster, "init", ...cluster.nodeArguments(a), "--secret-file", secret, "--dry-run");
+  assert(named.text.includes(`${secret}: new cluster secret`), named.text);
+  const tls = ["cert", "key", "ca"].flatMap((file) => [`--tls-${file}-file`, "/nowhere"]);
+  const unreadable = await pgReplica(cluster, "init", ...cluster.nodeArguments(a), ...tls, "--yes");
+  assert.equal(unreadable.code, 2, unreadable.text);
+  assert.match(unreadable.text, /"\/nowhere": no such file.*\nhint: Check --tls-cert-file/);
+  const unasked = await pgReplica(cluster, "init", ...cluster.nodeArguments(a));
+  assert.equal(unasked.code, 2, unasked.text);
+  assert.match(unasked.text, /cannot ask for confirmation/);
+  const other = await pgReplica(cluster, "init", ...cluster.nodeArguments(a), "--port", String(b.port), "--yes");
+  assert.equal(other.code, 2, other.text);
+  assert.match(other.text, new RegExp(`the server's port is ${a.port}, not ${b.port}`));
+  const standby = await pgReplica(cluster, "init", ...cluster.nodeArguments(b), "--yes");
+  assert.equal(standby.code, 2, standby.text);
+  assert.match(
+    standby.text,
+    /is a standby\nhint: (Create the cluster on its primary|To create a new cluster from a backup)/,
+  );
+  for (const [change, wanted] of roles) {
+    const dsn = `${cluster.nodeConnectionString("a")} ${change}`;
+    const bad = await pgReplica(cluster, "init", ...cluster.nodeArguments(a), "--advertise-dsn", dsn, "--yes");
+    assert.equal(bad.code, 2, bad.text);
+    assert.match(bad.text, wanted);
+  }
+  assert.deepEqual(unchanged(a), before);
+  await expectNoLocalLoginNeeded(cluster, a);
+
+  const adopted = await pgReplica(
+    cluster,
+    ...["init", ...cluster.nodeArguments(a), "--replication-user", role, "--yes"],
+  );
+  assert.equal(adopted.code, 0, adopted.text);
+  assert.match(adopted.text, /role replicator: created if missing/);
+  assert.match(adopted.text, /pg_hba\.conf: \+ host replication "replicator" 127\.0\.0\.1\/32 scram-sha-256/);
+  assert.match(adopted.text, /The server is still running with its old settings/);
+  stop(a);
+  a.startHost();
+  await cluster.waitForPrimary(["a"]);
+  assert.equal(await unloggedRows(cluster, "a"), 1000);
+  const again = await pgReplica(cluster, "init", ...cluster.nodeArguments(a), "--yes");
+  assert.equal(again.code, 2, again.text);
+  assert.match(again.text, /is already node "a" of cluster [0-9a-f-]+\nhint: See pg_replica list/);
+
+  const from = ["--from", `127.0.0.1:${a.raftPort}`];
+  const running = await pgReplica(cluster, "join", ...cluster.nodeArguments(b), ...from, "--yes");
+  assert.equal(running.code, 2, running.text);
+  assert.match(running.text, /a server is running in .*\nhint: Stop it first/);
+  stop(b);
+  const asked = unchanged(b);
+  const told = await pgReplica(cluster, "join", ...cluster.nodeArguments(b), ...from, "--dry-run");
+  assert.equal(told.code, 0, told.text);
+  assert.deepEqual(unchanged(b), asked);
+  const joined = await pgReplica(cluster, "join", ...cluster.nodeArguments(b), ...from, "--yes");
+  assert.equal(joined.code, 0, joined.text);
+  assert.match(joined.text, /pg_replica\.replication_user = replicator/, "as on the primary");
+  b.startHost();
+  await cluster.waitForHealthy();
+  assert.equal((await expectIdentical(cluster, "kept")).size, 1000);
+  assert.doesNotMatch(await b.logTail(1000), /rebuilding|rewinding/);
+  assert.match(await b.logTail(1000), /following a under token/);
+  const [settings] = await ask<{ level: string; waitsFor: string }>(
+    cluster,
+    "a",
+    `SELECT current_setting('wal_level') AS level, current_setting('synchronous_standby_names') AS "waitsFor"`,
+  );
+  assert.deepEqual(settings, { level: "logical", waitsFor: "" }, "only unsuitable settings change");
+  const streaming = await ask<{ role: string }>(cluster, "a", "SELECT usename::text AS role FROM pg_stat_replication");
+  assert.deepEqual(streaming, [{ role }]);
+
+  // A removed node can be adopted again, with a new identity.
+  await cluster.run(["remove", "b", "--yes", "--socket", a.socketPath]);
+  await b.stopHost();
+  const back = await pgReplica(cluster, "join", ...cluster.nodeArguments(b), ...from, "--yes");
+  assert.equal(back.code, 0, back.text);
+  assert.match(back.text, /pg_replica \(of node b, member 2\) is removed: this node joins as a new member/);
+  b.startHost();
+  await cluster.waitForHealthy();
+  const { members } = await a.view();
+  assert.deepEqual(
+    members.map(({ id, name }) => `${name} ${id}`),
+    ["a 1", "b 3"],
+  );
+});
+
+test("join does not adopt another database or a copy that is not a standby", async () => {
+  const cluster = made as DemoCluster;
+  const [a] = cluster.nodes;
+  assert(a !== undefined);
+  const stranger = join(cluster.directory, "stranger");
+  run("initdb", ["-D", stranger, "-U", cluster.user, "-A", "trust", "--no-sync"]);
+  const args = cluster.nodeArguments(a).map((one) => (one === a.pgdata ? stranger : one === a.name ? "c" : one));
+  args.push("--advertise-dsn", `host=127.0.0.1 port=1 user=${cluster.user} passfile=${cluster.passfile}`);
+  const from = ["--from", `127.0.0.1:${a.raftPort}`, "--yes"];
+  const wrong = await pgReplica(cluster, "join", ...args, ...from);
+  assert.equal(wrong.code, 2, wrong.text);
+  assert.match(wrong.text, /is not a copy of the cluster's database: its system identifier is \d+, not \d+/);
+  const copy = join(cluster.directory, "copy");
+  const source = `host=127.0.0.1 port=${a.port} user=${cluster.user} passfile=${cluster.passfile}`;
+  run("pg_basebackup", ["-D", copy, "-c", "fast", "-d", source]);
+  rmSync(join(copy, "standby.signal"));
+  const copied = args.map((one) => (one === stranger ? copy : one));
+  const own = await pgReplica(cluster, "join", ...copied, ...from);
+  assert.equal(own.code, 2, own.text);
+  assert.match(own.text, /is not a standby, so joining could discard its transactions/);
+  assert.equal(existsSync(join(copy, "pg_replica.conf")), true, "the primary's own");
+});
+
+/** Moves the configuration files to their own directory, as on Debian. @returns the path of postgresql.conf */
+function moveConfiguration(cluster: DemoCluster, node: DemoNode): string {
+  const directory = join(cluster.directory, `etc-${node.name}`);
+  mkdirSync(directory);
+  own(directory);
+  for (const name of ["postgresql.conf", "pg_hba.conf", "pg_ident.conf"]) {
+    renameSync(join(node.pgdata, name), join(directory, name));
+  }
+  const file = join(directory, "postgresql.conf");
+  const places = [
+    `data_directory = '${node.pgdata}'`,
+    `hba_file = '${directory}/pg_hba.conf'`,
+    `ident_file = '${directory}/pg_ident.conf'`,
+  ];
+  const settings = [`port = ${node.port}`, `unix_socket_directories = '${cluster.socketDirectory}'`, "fsync = off"];
+  appendFileSync(file, `${[...places, ...settings].join("\n")}\n`);
+  return file;
+}
+
+test("with an external postgresql.conf, both the printed command and the systemd unit start the server", async () => {
+  const directory = await mkdtemp(join(tmpdir(), "pgr-"));
+  const cluster = await createDemoCluster({ directory, names: ["a", "b"], failoverTimeoutMs });
+  elsewhere = cluster;
+  const a = cluster.node("a");
+  await cluster.makeFiles();
+  const password = join(cluster.directory, "password");
+  run("initdb", ["-D", a.pgdata, "-U", cluster.user, "-A", "scram-sha-256", "--pwfile", password, "--no-sync"]);
+  const file = moveConfiguration(cluster, a);
+  // The server has never run, so only the option can locate the file.
+  const adopted = await pgReplica(cluster, "init", ...cluster.nodeArguments(a), "--config-file", file, "--yes");
+  assert.equal(adopted.code, 0, adopted.text);
+
+  const printed = /^ {2}pg_replica (supervise .*)$/m.exec(adopted.text)?.[1] ?? "";
+  const supervisor = cluster.spawn(printed.split(" "));
+  await cluster.waitForPrimary(["a"]);
+  supervisor.kill("SIGTERM");
+  await once(supervisor, "exit");
+
+  const option = /Environment=CONFIG_OPTION=(\S+)\)$/m.exec(adopted.text)?.[1] ?? "";
+  const unit = readFileSync("packaging/systemd/pg_replica.service", "utf8");
+  const lineOf = (key: string) =>
+    (new RegExp(`^${key}=/usr/bin/env \\S+ (.*)$`, "m").exec(unit)?.[1] ?? "")
+      .replace("$CONFIG_OPTION", option)
+      .replace(/\$\{PGDATA\}/, a.pgdata)
+      .replace(/\$\{PGBIN\}/, cluster.bindir)
+      .split(" ");
+  const prepared = await pgReplica(cluster, ...lineOf("ExecStartPre"));
+  assert.equal(prepared.code, 0, prepared.text);
+  assert.equal(run("postgres", [...lineOf("ExecStart"), "-C", "port"]).trim(), String(a.port));
+
+  // From now on, postmaster.opts locates the file.
+  a.startHost();
+  await cluster.waitForPrimary(["a"]);
+
+  // The copy comes without pg_hba.conf.
+  await cluster.join("b", "a");
+  await cluster.waitForHealthy();
+});

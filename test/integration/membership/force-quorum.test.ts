@@ -1,0 +1,192 @@
+// Two of three hosts are lost for good: the third goes on alone by an operator's word, and the others join it anew.
+import assert from "node:assert/strict";
+import { execFileSync, spawnSync } from "node:child_process";
+import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { type DemoCluster, serverAccount } from "../../../src/cli/demo/demo-cluster.js";
+import { decodeState } from "../../../src/control/index.js";
+import { openRaftStorage, readMeta } from "../../../src/storage/index.js";
+import type { Meta } from "../../../src/storage/types.js";
+import { useCluster } from "../../harness/scenario.js";
+import { expectIdentical, expectOneWriterAtATime, expectRows, names, standing } from "../../support/checks.js";
+import { command } from "../../support/commands.js";
+
+const { underLoad } = useCluster();
+
+const deadlineMs = 60_000;
+const former = "before-force-quorum";
+const driver = join(dirname(fileURLToPath(import.meta.url)), "force-quorum-driver.js");
+
+async function forceQuorum(cluster: DemoCluster, name: string, ...more: string[]) {
+  return forceQuorumIn(cluster, cluster.node(name).pgdata, ...more);
+}
+
+async function forceQuorumIn(cluster: DemoCluster, pgdata: string, ...more: string[]) {
+  const { code, out, err } = await command(
+    cluster,
+    ...["force-quorum", "-D", pgdata, "--bindir", cluster.bindir, ...more],
+  );
+  return { code, text: `${out}\n${err}` };
+}
+
+/** Killed right after that step. */
+function killedAt(cluster: DemoCluster, pgdata: string, step: string): void {
+  const input = { pgdata, bindir: cluster.bindir, account: serverAccount(), killAt: step };
+  const ran = spawnSync(process.execPath, [driver, JSON.stringify(input)], { cwd: "/", encoding: "utf8" });
+  assert.equal(ran.signal, "SIGKILL", `${step}: ${ran.stdout}${ran.stderr}`);
+}
+
+/** What force-quorum looks at of a stopped node, in a directory beside it. */
+function scratchCopy(cluster: DemoCluster, pgdata: string): string {
+  const scratch = join(cluster.directory, "scratch");
+  rmSync(scratch, { recursive: true, force: true });
+  rmSync(`${scratch}.new`, { recursive: true, force: true });
+  mkdirSync(scratch, { mode: 0o700 });
+  const left = new Set(["base", "pg_wal", "log"]);
+  const entries = readdirSync(pgdata).filter((name) => !left.has(name));
+  execFileSync("cp", ["-a", ...entries.map((name) => join(pgdata, name)), scratch]);
+  execFileSync("chown", ["--reference", pgdata, scratch]);
+  return scratch;
+}
+
+async function expectRefounded(pgdata: string, oldCluster: string): Promise<Meta> {
+  const dir = join(pgdata, "pg_replica");
+  const meta = await readMeta(dir);
+  assert(meta !== null && meta.clusterId !== oldCluster);
+  assert.equal((await readMeta(join(dir, former)))?.clusterId, oldCluster);
+  assert.equal(existsSync(`${dir}.new`), false);
+  return meta;
+}
+
+/** Of a copy: opening the log writes to it, as whoever runs the tests. */
+async function expectNewLog(pgdata: string, oldCluster: string, survivor: string): Promise<void> {
+  const meta = await expectRefounded(pgdata, oldCluster);
+  const dir = join(pgdata, "pg_replica");
+  const storage = await openRaftStorage(dir);
+  const { snapshot, entries } = storage.initial;
+  await storage.close();
+  const state = decodeState(snapshot.data);
+  assert.deepEqual(
+    [state.clusterId, state.members.map(({ name }) => name), state.superseded, entries, snapshot.config.voters],
+    [meta.clusterId, [survivor], [oldCluster], [], [meta.raftId]],
+  );
+}
+
+/** Started as it is, it is told by the survivor, keeps that, and takes no part in anything. */
+async function expectTold(cluster: DemoCluster, name: string): Promise<void> {
+  await cluster.waitFor(
+    `${name} to be told that its cluster was given up, and to know it at its next start`,
+    async () => {
+      const log = await cluster.node(name).logTail(400);
+      const told = /which an operator replaced with cluster .* using force-quorum; this agent is stopping/;
+      const kept =
+        /the agent cannot start: .*replaced with cluster .* using force-quorum.*This node is no longer a member of either cluster\. Stop its server/;
+      return (told.test(log) && kept.test(log)) || log.slice(-600);
+    },
+    deadlineMs,
+  );
+}
+
+underLoad(
+  "force-quorum abandons a permanently lost majority, with its checks, and the cluster grows again",
+  async (cluster, load) => {
+    const before = await standing(cluster);
+    const [survivor, other] = names(cluster).filter((name) => name !== before.primary) as [string, string];
+    const node = cluster.node(survivor);
+
+    const running = await forceQuorum(cluster, survivor, "--yes");
+    assert.equal(running.code, 2, running.text);
+    assert.match(running.text, /a server is running in .*\nhint: Stop the server and its service/);
+
+    await node.stopHost();
+    const alive = await forceQuorum(cluster, survivor, "--yes");
+    assert.equal(alive.code, 2, alive.text);
+    assert.match(alive.text, /and this node are a majority of 3 voters: the quorum is not lost/);
+
+    await Promise.all([before.primary, other].map((name) => cluster.node(name).killHost()));
+    const dry = await forceQuorum(cluster, survivor, "--dry-run");
+    assert.equal(dry.code, 0, dry.text);
+    assert.match(dry.text, new RegExp(`${survivor} will become the primary of a new single-node cluster`));
+    const unasked = await forceQuorum(cluster, survivor);
+    assert.equal(unasked.code, 2, unasked.text);
+    assert.match(unasked.text, /cannot ask for confirmation/);
+    assert.equal(existsSync(join(node.pgdata, "pg_replica", former)), false);
+
+    const oldCluster = (await readMeta(join(node.pgdata, "pg_replica")))?.clusterId ?? "";
+    for (const step of ["formatted", "persisted", "complete", "moved-away", "moved-in"]) {
+      const scratch = scratchCopy(cluster, node.pgdata);
+      killedAt(cluster, scratch, step);
+      const again = await forceQuorumIn(cluster, scratch, "--yes");
+      const isDone = step === "moved-in";
+      assert.equal(again.code, isDone ? 2 : 0, `${step}: ${again.text}`);
+      if (isDone) assert.match(again.text, /this node alone is a majority of 1 voter: the quorum is not lost/);
+      await expectNewLog(scratch, oldCluster, survivor);
+    }
+
+    // Between its two moves, and started by somebody who does not know: it says what to do, and makes nothing of its own.
+    killedAt(cluster, node.pgdata, "moved-away");
+    node.startHost();
+    await cluster.waitFor(
+      "the half-made node to refuse",
+      async () => /force-quorum was interrupted while updating .*run it again/.test(await node.logTail(60)),
+      deadlineMs,
+    );
+    await node.stopHost();
+    const wouldFinish = await forceQuorum(cluster, survivor, "--dry-run");
+    assert.match(wouldFinish.text, /would do: finish an interrupted run/);
+    const done = await forceQuorum(cluster, survivor, "--yes");
+    assert.equal(done.code, 0, done.text);
+    assert.match(done.text, /finished an interrupted run/);
+    await expectRefounded(node.pgdata, oldCluster);
+    const sinceMs = performance.now();
+    node.startHost();
+    await load.waitForClient(sinceMs, before.primary);
+    const view = await node.view();
+    assert.deepEqual(
+      view.members.map(({ name }) => name),
+      [survivor],
+    );
+    assert.equal(view.history.filter(({ kind }) => kind === "forceQuorum").length, 1);
+
+    // Seen from another survivor: there is a successor, and a second one would be a second primary.
+    const second = await forceQuorumIn(cluster, scratchCopy(cluster, cluster.node(other).pgdata), "--yes");
+    assert.equal(second.code, 2, second.text);
+    assert.match(
+      second.text,
+      new RegExp(`${survivor} is alive in cluster \\S+, which was created from this cluster's data`),
+    );
+
+    // The others come back as they were, both: a majority of the old cluster. It is over, and they are told.
+    const backMs = performance.now();
+    for (const name of [other, before.primary]) cluster.node(name).startHost();
+    for (const name of [other, before.primary]) await expectTold(cluster, name);
+    await load.waitForClient(performance.now(), before.primary);
+    for (const name of [other, before.primary]) {
+      const { acknowledged } = load.session(name);
+      assert.deepEqual(acknowledged.filter(({ sentMs }) => sentMs >= backMs).length, 0, `${name} took a write`);
+      await cluster.node(name).stopHost();
+      const refused = await forceQuorum(cluster, name, "--yes");
+      assert.equal(refused.code, 2, refused.text);
+      assert.match(refused.text, /replaced with cluster .* using force-quorum.*\nhint: Join that cluster/);
+    }
+
+    // A standby goes on from what it has; the old primary is none, and is copied.
+    for (const name of [other, before.primary]) {
+      const lost = cluster.node(name);
+      const from = ["--from", `127.0.0.1:${node.raftPort}`, "--yes"];
+      if (!existsSync(join(lost.pgdata, "standby.signal"))) {
+        await lost.wipe();
+        await cluster.join(name, survivor);
+        continue;
+      }
+      await cluster.run(["join", ...cluster.nodeArguments(lost), ...from]);
+      lost.startHost();
+    }
+    await cluster.waitForHealthy();
+    await load.waitForClient(performance.now());
+    await load.stop();
+    expectOneWriterAtATime(load.acknowledged);
+    expectRows(load, await expectIdentical(cluster, load.table), "unreplicated");
+  },
+);

@@ -1,0 +1,148 @@
+// From one server to five and back to one, under a load that never stops and whose every acknowledged row must be there.
+import assert from "node:assert/strict";
+import { rm } from "node:fs/promises";
+import { join } from "node:path";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { useCluster } from "../../harness/scenario.js";
+import { ask, expectOneWriterAtATime, expectRows, standing } from "../../support/checks.js";
+import { pgReplica } from "../../support/commands.js";
+import type { Load } from "../../support/load.js";
+
+const { underLoad } = useCluster({
+  names: ["a", "b", "c", "d", "e"],
+  startWith: 1,
+  settings: { "pg_replica.synchronous": "quorum" },
+});
+
+const deadlineMs = 60_000;
+
+/** Until commits of `primary` wait for k of n standbys, and the promise is in force. */
+async function expectSet(cluster: DemoCluster, primary: string, k: number, n: number): Promise<void> {
+  const list = k === 0 ? "" : `ANY ${k} \\(${Array(n).fill("pg_replica_\\d+").join(", ")}\\)`;
+  await cluster.waitFor(
+    `commits of ${primary} to wait for ${k} of ${n} standbys`,
+    async () => {
+      const sql =
+        "SELECT concat_ws(' ', synchronous, current_setting('synchronous_standby_names')) AS seen FROM pg_replica.status()";
+      const [row] = await ask<{ seen: string }>(cluster, primary, sql);
+      return new RegExp(`^quorum ${list}$`).test(row?.seen ?? "") || (row?.seen ?? "no answer");
+    },
+    deadlineMs,
+  );
+}
+
+async function members(cluster: DemoCluster, asked: string): Promise<string[]> {
+  const rows = await ask<{ node_id: string }>(cluster, asked, "SELECT node_id FROM pg_replica.members() ORDER BY 1");
+  return rows.map(({ node_id }) => node_id);
+}
+
+async function raftIds(cluster: DemoCluster): Promise<Map<string, number>> {
+  const { members } = await cluster.node("b").view();
+  return new Map(members.map(({ id, name }) => [name, id]));
+}
+
+/** By a session that never left this server: everything was taken. */
+function expectNoFailure(load: Load, server: string): void {
+  const { refused, breaks, indeterminate } = load.session(server);
+  assert.deepEqual({ refused, breaks, indeterminate }, { refused: [], breaks: 0, indeterminate: [] }, `on ${server}`);
+}
+
+/** One that was told: it follows nobody, is no replica for a load balancer, and says what it is. */
+async function expectLeft(cluster: DemoCluster, name: string): Promise<void> {
+  await cluster.waitFor(
+    `${name} to follow no primary any more`,
+    async () => {
+      const sql =
+        "SELECT format('%s, conninfo \"%s\", %s receivers', state, current_setting('primary_conninfo'), " +
+        "(SELECT count(*) FROM pg_stat_wal_receiver)) AS seen FROM (SELECT 'in recovery' AS state WHERE pg_is_in_recovery()) s";
+      const [row] = await ask<{ seen: string }>(cluster, name, sql);
+      return row?.seen === 'in recovery, conninfo "", 0 receivers' || (row?.seen ?? "not in recovery");
+    },
+    deadlineMs,
+  );
+  await cluster.waitFor(
+    `${name} to say that it was removed`,
+    async () => {
+      const { self } = await cluster.node(name).view();
+      return self.state === "removed" || `it is ${self.role}, ${self.state}`;
+    },
+    deadlineMs,
+  );
+  const replica = await fetch(`http://127.0.0.1:${cluster.node(name).httpPort}/replica`);
+  assert.equal(replica.status, 503);
+  const list = await pgReplica(cluster, name, "list");
+  assert.match(list.out, new RegExp(`${name} was removed from this cluster`));
+  assert.match(await cluster.node(name).logTail(200), /this node was removed from the cluster and no longer votes/);
+}
+
+underLoad(
+  "1 -> 3 -> 5 -> 3 -> 1 nodes: every write is taken but for the switchover, and none is lost",
+  async (cluster, load) => {
+    await expectSet(cluster, "a", 0, 0);
+    const alone = await pgReplica(cluster, "a", "remove", "a", "--yes");
+    assert.deepEqual(
+      [alone.code, alone.err],
+      [2, "error: a is the last node that holds data\nhint: Add another data node first."],
+    );
+    for (const name of ["b", "c"]) await cluster.join(name, "a");
+    await cluster.waitForHealthy(deadlineMs, ["a", "b", "c"]);
+    await expectSet(cluster, "a", 1, 2);
+    for (const name of ["d", "e"]) await cluster.join(name, "b");
+    await cluster.waitForHealthy(deadlineMs, ["a", "b", "c", "d", "e"]);
+    await expectSet(cluster, "a", 2, 4);
+    const first = await raftIds(cluster);
+    // In the order in which they registered, which need not be the one in which they were started.
+    assert.deepEqual([...first.values()].sort(), [1, 2, 3, 4, 5]);
+
+    const dry = await pgReplica(cluster, "c", "remove", "e", "--dry-run");
+    assert.match(dry.out, /^would do: remove e, which is streaming and will stop replicating, from cluster /);
+    const unasked = await pgReplica(cluster, "c", "remove", "e");
+    assert.equal(unasked.code, 2, unasked.err);
+    assert.match(unasked.err, /cannot ask for confirmation/);
+    assert.deepEqual(await members(cluster, "a"), ["a", "b", "c", "d", "e"]);
+
+    await cluster.node("d").killHost();
+    const dead = await pgReplica(cluster, "c", "remove", "d", "--yes");
+    assert.deepEqual([dead.code, dead.out], [0, "d is no longer a member"], dead.err);
+    const told = await ask(cluster, "a", "SELECT pg_replica.remove_node('e')");
+    assert.deepEqual(told, [{ remove_node: "node e was removed" }]);
+    assert.deepEqual(await members(cluster, "a"), ["a", "b", "c"]);
+    await expectSet(cluster, "a", 1, 2);
+    await expectLeft(cluster, "e");
+    expectNoFailure(load, "a");
+
+    // Back under the same name, as another member: its old state is what it may not bring along.
+    await cluster.node("e").stopHost();
+    await rm(join(cluster.node("e").pgdata, "pg_replica"), { recursive: true });
+    cluster.node("e").startHost();
+    await cluster.waitForHealthy(deadlineMs, ["a", "b", "c", "e"]);
+    first.delete("d");
+    assert.deepEqual(await raftIds(cluster), first.set("e", 6));
+    expectNoFailure(load, "a");
+
+    const over = await pgReplica(cluster, "c", "switchover", "--candidate", "b", "--yes");
+    assert.equal(over.code, 0, over.err);
+    await cluster.waitForHealthy(deadlineMs, ["a", "b", "c", "e"]);
+    const sinceMs = performance.now();
+    await load.waitForSession("b", sinceMs);
+    const { breaks } = load.session("b");
+    for (const name of ["a", "e", "c"]) {
+      const removed = await pgReplica(cluster, "b", "remove", name, "--yes");
+      assert.equal(removed.code, 0, removed.err);
+      await expectLeft(cluster, name);
+    }
+    assert.deepEqual(await members(cluster, "b"), ["b"]);
+    await expectSet(cluster, "b", 0, 0);
+    const last = await pgReplica(cluster, "b", "remove", "b", "--yes");
+    assert.match(last.err, /^error: b is the last node that holds data\nhint: Add another data node first/);
+
+    await load.waitForClient(performance.now());
+    await load.stop();
+    const session = load.session("b");
+    assert.deepEqual([session.refused.filter(({ sentMs }) => sentMs >= sinceMs), session.breaks], [[], breaks]);
+    const rows = await ask<{ id: string }>(cluster, "b", `SELECT id FROM ${load.table}`);
+    expectOneWriterAtATime(load.acknowledged);
+    expectRows(load, new Set(rows.map(({ id }) => Number(id))), "none");
+    assert.equal((await standing(cluster, ["b"])).primary, "b");
+  },
+);

@@ -1,0 +1,60 @@
+// The first node loses its disk, and its original commands are run again.
+import assert from "node:assert/strict";
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { useCluster } from "../../harness/scenario.js";
+import { ask } from "../../support/checks.js";
+import { command } from "../../support/commands.js";
+
+const { scenario } = useCluster();
+
+const init = (cluster: DemoCluster) =>
+  command(
+    cluster,
+    "init",
+    ...cluster.nodeArguments(cluster.node("a")),
+    "--pwfile",
+    join(cluster.directory, "password"),
+  );
+
+scenario("a first node that lost its disk cannot keep a second cluster running", async (cluster) => {
+  const [a, b, c] = [cluster.node("a"), cluster.node("b"), cluster.node("c")];
+  await a.killHost();
+  await a.wipe();
+  const survivor = await cluster.waitForPrimary(["b", "c"]);
+  await ask(cluster, survivor.name, "CREATE TABLE orders AS SELECT 1 AS id");
+
+  const refused = await init(cluster);
+  assert.equal(refused.code, 2);
+  assert.match(refused.err, /node "b" at .* already belongs to a cluster\nhint: .*pg_replica join --from/);
+  assert.equal(existsSync(a.pgdata), false);
+
+  // While its peers are down, init cannot tell this from a first start.
+  await Promise.all([b.killHost(), c.killHost()]);
+  const second = await init(cluster);
+  assert.equal(second.code, 0, second.err);
+  a.startHost();
+  await cluster.waitForPrimary(["a"]);
+  b.startHost();
+  c.startHost();
+  await cluster.waitForPrimary(["b", "c"]);
+  const write = () => ask(cluster, "a", "CREATE TABLE IF NOT EXISTS stray(); INSERT INTO stray DEFAULT VALUES");
+  await cluster.waitFor(
+    "a to fence itself",
+    async () => /created a second cluster while its peers were unreachable/.test(await a.logTail(500)),
+    30_000,
+  );
+  const isRefused = () =>
+    write().then(
+      () => false,
+      () => true,
+    );
+  await cluster.waitFor("a to refuse writes", isRefused, 30_000);
+
+  await a.killHost();
+  await a.wipe();
+  await cluster.join("a", "b");
+  await cluster.waitForHealthy();
+  assert.deepEqual(await ask(cluster, "a", "TABLE orders"), [{ id: 1 }]);
+});

@@ -1,0 +1,141 @@
+// Five nodes in quorum mode: each commit waits for two standbys, and any three nodes are enough to go on without loss.
+import assert from "node:assert/strict";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { useCluster } from "../../harness/scenario.js";
+import { ask, names, settle, standing } from "../../support/checks.js";
+import { trapPromotion } from "../../support/promotion-trap.js";
+
+/** So long that a promoted node's silence is told apart from one that takes too long to open, by what history says. */
+const failoverTimeoutMs = 3000;
+
+const { underLoad } = useCluster({
+  failoverTimeoutMs,
+  names: ["a", "b", "c", "d", "e"],
+  settings: { "pg_replica.synchronous": "quorum" },
+});
+
+const deadlineMs = 60_000;
+
+/** In force, and with everybody in it. */
+async function twoOfFour(cluster: DemoCluster): Promise<void> {
+  await cluster.waitFor(
+    "commits to wait for two of four standbys",
+    async () => {
+      const { primary } = await standing(cluster);
+      const list = "SELECT current_setting('synchronous_standby_names') AS list";
+      const [row] = await ask<{ list: string }>(cluster, primary, list);
+      return /^ANY 2 \((\w+, ){3}\w+\)$/.test(row?.list ?? "") || (row?.list ?? "no answer");
+    },
+    deadlineMs,
+  );
+}
+
+underLoad("the primary's host and another one die at once: no acknowledged row is lost", async (cluster, load) => {
+  const before = await standing(cluster);
+  await twoOfFour(cluster);
+  const other = names(cluster).find((name) => name !== before.primary) as string;
+  const dead = [before.primary, other];
+  const sinceMs = performance.now();
+  await Promise.all(dead.map((name) => cluster.node(name).killHost()));
+  await load.waitForClient(sinceMs, before.primary, 20);
+  for (const name of dead) cluster.node(name).startHost();
+  await settle(load, "none");
+});
+
+underLoad(
+  "the host of a promoted node dies before it has opened: it is missed as an open primary is, and a third one opens",
+  async (cluster, load) => {
+    await twoOfFour(cluster);
+    const before = await standing(cluster);
+    const standbys = names(cluster).filter((name) => name !== before.primary);
+    const trap = await trapPromotion(cluster, standbys, "hostDies");
+    const sinceMs = performance.now();
+    await cluster.node(before.primary).killHost();
+    await load.waitForClient(sinceMs, before.primary, 20);
+    const caught = await trap.caught();
+    assert(caught !== null, "no promotion was trapped");
+    // Nothing of it is left, and nothing would start it again.
+    await cluster.node(caught).killHost();
+    const { primary } = await standing(
+      cluster,
+      standbys.filter((name) => name !== caught),
+    );
+    const rows = await ask<{ description: string }>(cluster, primary, "SELECT description FROM pg_replica.history()");
+    const told = rows.map(({ description }) => description);
+    assert(told.includes(`Node ${caught} was promoted but cannot be reached; choosing again.`), told.join("\n"));
+    for (const name of [before.primary, caught]) cluster.node(name).startHost();
+    await settle(load, "none");
+  },
+);
+
+underLoad(
+  "a new primary takes no write and answers 503 while too few standbys have its marker, and opens when they have",
+  async (cluster, load) => {
+    await twoOfFour(cluster);
+    const before = await standing(cluster);
+    const standbys = names(cluster).filter((name) => name !== before.primary);
+    const trap = await trapPromotion(cluster, standbys, "othersStandStill");
+    const sinceMs = performance.now();
+    try {
+      await cluster.node(before.primary).killHost();
+      const promoted = await markedBut(cluster, standbys, trap.caught);
+      const markedMs = performance.now();
+      await cluster.waitFor(
+        `${promoted} to have stayed shut for a lease`,
+        async () => {
+          assert.deepEqual(
+            await primaryChecks(cluster, standbys),
+            standbys.map(() => 503),
+          );
+          return performance.now() - markedMs >= failoverTimeoutMs || "not yet";
+        },
+        deadlineMs,
+      );
+      // Out of recovery, and a client that asks all the same is refused.
+      await load.waitForRefusal(promoted, markedMs);
+      const acknowledged = load.acknowledged.filter(
+        ({ sentMs, server }) => sentMs >= sinceMs && server !== before.primary,
+      );
+      assert.deepEqual(acknowledged, []);
+    } finally {
+      trap.thaw();
+    }
+    await load.waitForClient(sinceMs, before.primary, 20);
+    cluster.node(before.primary).startHost();
+    await settle(load, "none");
+  },
+);
+
+/** Until the trapped node has been promoted and has written its marker. @returns its name */
+async function markedBut(
+  cluster: DemoCluster,
+  living: readonly string[],
+  caught: () => Promise<string | null>,
+): Promise<string> {
+  let promoted = "";
+  await cluster.waitFor(
+    "a promoted node to wait for its marker's acknowledgement",
+    async () => {
+      promoted = (await caught()) ?? "";
+      if (promoted === "") return "nobody is promoted yet";
+      const sql =
+        "SELECT pg_is_in_recovery() AS standby, (SELECT format('%s.%s', term, index) FROM pg_replica.token) AS token";
+      const [row] = await ask<{ standby: boolean; token: string }>(cluster, promoted, sql);
+      const other = living.find((name) => name !== promoted) as string;
+      const [old] = await ask<{ token: string }>(
+        cluster,
+        other,
+        "SELECT format('%s.%s', term, index) AS token FROM pg_replica.token",
+      );
+      return (row?.standby === false && row.token !== old?.token) || `${promoted}: ${JSON.stringify(row)}`;
+    },
+    deadlineMs,
+  );
+  return promoted;
+}
+
+function primaryChecks(cluster: DemoCluster, nodes: readonly string[]): Promise<number[]> {
+  return Promise.all(
+    nodes.map(async (name) => (await fetch(`http://127.0.0.1:${cluster.node(name).httpPort}/primary`)).status),
+  );
+}

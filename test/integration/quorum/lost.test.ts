@@ -1,0 +1,119 @@
+// Quorum mode, and more is lost than it promises to survive: nobody is promoted by itself, it is said who is needed, and an
+// operator's word is the only way out.
+import assert from "node:assert/strict";
+import { useCluster } from "../../harness/scenario.js";
+import { ask, names, settle, standing } from "../../support/checks.js";
+import { pgReplica, psql } from "../../support/commands.js";
+import { backendPid, freeze, freezeReceivers } from "../../support/freeze.js";
+
+const { scenario, underLoad } = useCluster({ settings: { "pg_replica.synchronous": "quorum" } });
+
+underLoad(
+  "the primary and the only standby that has its last commits are lost: refused, named, and decided by an operator",
+  async (cluster, load) => {
+    const before = await standing(cluster);
+    const [left, other] = names(cluster).filter((name) => name !== before.primary) as [string, string];
+    await cluster.waitFor(
+      "quorum mode",
+      async () => (await cluster.node(left).view()).synchronous === "quorum" || "not yet",
+      60_000,
+    );
+    const receivers = await freezeReceivers(cluster, [left]);
+    // Its receiver goes on and acknowledges; nothing is replayed any more, and no position of it can be had.
+    const thaw = freeze(await backendPid(cluster, other, "startup"));
+    try {
+      try {
+        await load.waitForClient(performance.now(), undefined, 50);
+        await cluster.node(before.primary).killHost();
+      } finally {
+        receivers.end();
+      }
+      const why = new RegExp(
+        `no new primary yet: need 1 more of ${[before.primary, `${other} \\(.*pledge.*\\)`].sort().join(", ")}, or ${before.primary} alone`,
+      );
+      await cluster.waitFor(
+        `${left} to say whom it needs`,
+        async () => {
+          const [row] = await ask<{ waiting_for: string | null }>(
+            cluster,
+            left,
+            "SELECT waiting_for FROM pg_replica.status()",
+          );
+          return why.test(row?.waiting_for ?? "") || (row?.waiting_for ?? "it waits for nothing");
+        },
+        60_000,
+      );
+      assert.match((await pgReplica(cluster, left, "list")).out, why);
+      // A target alone is not the operator's acceptance of a loss.
+      await ask(cluster, left, `SELECT pg_replica.failover('${left}')`);
+      assert.deepEqual(await ask(cluster, left, "SELECT pg_is_in_recovery() AS standby"), [{ standby: true }]);
+      const sinceMs = performance.now();
+      await ask(cluster, left, `SELECT pg_replica.failover('${left}', allow_data_loss => true)`);
+      await load.waitForClient(sinceMs, before.primary);
+      assert.equal((await standing(cluster, [left])).primary, left);
+    } finally {
+      thaw();
+    }
+    const rows = await ask<{ description: string }>(cluster, left, "SELECT description FROM pg_replica.history()");
+    const told = (text: RegExp) =>
+      assert(
+        rows.some(({ description }) => text.test(description)),
+        `history: ${text}`,
+      );
+    told(/An operator asked for .*accepting the loss of data/);
+    told(new RegExp(`an operator accepted the loss of acknowledged commits that only .*${before.primary}.* may have`));
+    cluster.node(before.primary).startHost();
+    await settle(load, "unreplicated");
+  },
+);
+
+underLoad(
+  "libpq and node-postgres leave a primary whose agent is frozen for the new one, and lose nothing",
+  async (cluster, load) => {
+    const before = await standing(cluster);
+    const others = names(cluster).filter((name) => name !== before.primary);
+    await cluster.waitFor(
+      "quorum mode",
+      async () => (await cluster.node(before.primary).view()).synchronous === "quorum" || "not yet",
+      60_000,
+    );
+    cluster.node(before.primary).pauseAgent();
+    try {
+      await load.waitForClient(performance.now(), before.primary);
+      const { primary } = await standing(cluster, others);
+      // The old server is still up, first in the list or not, and takes connections.
+      const asked = await psql(cluster, cluster.connectionString(), "SELECT current_setting('port')");
+      assert.equal(asked.out, String(cluster.node(primary).port), asked.err);
+      const old = await psql(cluster, cluster.nodeConnectionString(before.primary), "SHOW transaction_read_only");
+      assert.equal(old.out, "on", old.err);
+    } finally {
+      cluster.node(before.primary).resumeAgent();
+    }
+    await settle(load, "none");
+  },
+);
+
+scenario("with two of three hosts gone an operator is told which to bring back", async (cluster) => {
+  const { primary } = await standing(cluster);
+  const [left, gone] = names(cluster).filter((name) => name !== primary) as [string, string];
+  await Promise.all([primary, gone].map((name) => cluster.node(name).killHost()));
+  await cluster.waitFor(
+    `${left} to notice that it is alone`,
+    async () => !(await cluster.node(left).view()).quorum || "it still counts on a majority",
+    30_000,
+  );
+  const needed = [primary, gone].sort().join(", ");
+  await assert.rejects(
+    ask(cluster, left, `SELECT pg_replica.failover('${left}', allow_data_loss => true)`),
+    (error: { message: string; hint?: string }) => {
+      assert.match(
+        error.message,
+        new RegExp(`only ${left} can be reached, and at least 1 of ${needed} must come back`),
+      );
+      assert.match(error.hint ?? "", /Start the missing nodes/);
+      return true;
+    },
+  );
+  for (const name of [primary, gone]) cluster.node(name).startHost();
+  await cluster.waitForHealthy();
+});

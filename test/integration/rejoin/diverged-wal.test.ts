@@ -1,0 +1,81 @@
+// The WAL that a rejoin discards is kept.
+import assert from "node:assert/strict";
+import { execFileSync, spawnSync } from "node:child_process";
+import { existsSync, readdirSync } from "node:fs";
+import { dirname, join } from "node:path";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { useCluster, watchLog } from "../../harness/scenario.js";
+import { ask, standing } from "../../support/checks.js";
+import { freezeReceivers } from "../../support/freeze.js";
+import { deadlineMs, roles, succeed } from "../../support/slots.js";
+
+const { scenario } = useCluster({ failoverTimeoutMs: 4000 });
+
+/** pg_waldump exits with an error at the end of the WAL. */
+const commitsIn = ({ bindir }: DemoCluster, path: string, timeline: number, lsn: string) =>
+  spawnSync(join(bindir, "pg_waldump"), ["-p", path, "-t", String(timeline), "-s", lsn, "-r", "Transaction"], {
+    encoding: "utf8",
+  }).stdout;
+
+scenario(
+  "the loss event names a copy of the lost commits, which outlives a re-clone and is in no base backup",
+  async (cluster) => {
+    const { primary, next, other } = await roles(cluster);
+    const { timeline } = await standing(cluster);
+    const receivers = await freezeReceivers(cluster, [next, other]);
+    const [lost] = await ask<{ xid: string }>(
+      cluster,
+      primary,
+      "SELECT pg_current_xact_id()::text AS xid, pg_logical_emit_message(true, 'test', '')",
+    );
+    await cluster.node(primary).killHost().finally(receivers.end);
+    const successor = await cluster.waitForPrimary([next, other], deadlineMs);
+    cluster.node(primary).startHost();
+    await cluster.waitForHealthy(deadlineMs);
+
+    const [event] = await ask(
+      cluster,
+      successor.name,
+      "SELECT description FROM pg_replica.history() WHERE kind = 'loss'",
+    );
+    const [, lsn = "", path = ""] = /keeps its WAL past (\S+) in "(.*)"/.exec(event?.description) ?? [];
+    const commit = new RegExp(`tx: +${lost?.xid}, .*COMMIT`);
+    assert.match(commitsIn(cluster, path, timeline, lsn), commit, event?.description);
+    assert.equal(readdirSync(dirname(path)).length, 1, "prepare makes no second copy");
+
+    const log = await watchLog(cluster, primary);
+    await succeed(cluster, successor.name, "reinit", primary, "--yes");
+    await cluster.waitFor(
+      "the re-clone",
+      async () => /ready to start as a standby/.test(await log()) || "not yet",
+      deadlineMs,
+    );
+    await cluster.waitForHealthy(deadlineMs);
+    assert.match(commitsIn(cluster, path, timeline, lsn), commit);
+
+    const backup = join(cluster.directory, "backup");
+    const source = ["-d", cluster.nodeConnectionString(primary), "-D", backup, "-X", "none", "-c", "fast", "--no-sync"];
+    execFileSync(join(cluster.bindir, "pg_basebackup"), source, {
+      env: { ...process.env, PGPASSFILE: cluster.passfile },
+      stdio: "pipe",
+    });
+    assert.deepEqual(
+      ["", "pgsql_tmp.diverged"].map((name) => existsSync(join(backup, "pg_replica", name))),
+      [true, false],
+    );
+  },
+);
+
+scenario("a standby keeps its diverged WAL too, and logs where", async (cluster) => {
+  const { other } = await roles(cluster);
+  const { timeline } = await standing(cluster);
+  const log = await watchLog(cluster, other);
+  await ask(cluster, other, "SELECT pg_promote(false)");
+  await cluster.waitFor(
+    "the rewind",
+    async () => /ready to start as a standby/.test(await log()) || "not yet",
+    deadlineMs,
+  );
+  const [, path = ""] = /keeps its WAL past \S+ in "(.*)"/.exec(await log()) ?? [];
+  assert.ok(readdirSync(path).some((name) => name.length === 24 && Number.parseInt(name.slice(0, 8), 16) > timeline));
+});

@@ -1,0 +1,295 @@
+// A node whose server is being copied anew, or does not start, goes on voting: its primary writes, whatever happens to the
+// third one.
+import assert from "node:assert/strict";
+import {
+  appendFileSync,
+  chownSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
+import { join } from "node:path";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { waitForQuorum } from "../../../src/cli/demo/demo-failover.js";
+import { useCluster } from "../../harness/scenario.js";
+import { ask, names, type PrimaryStatus, settle, standing } from "../../support/checks.js";
+import { pgReplica } from "../../support/commands.js";
+import type { Load } from "../../support/load.js";
+
+// Of some 25 MB: the copies last for several leases, and do not end together.
+const rates: Readonly<Record<string, string>> = { a: "1MB", b: "1500kB", c: "2MB" };
+
+const { underLoad } = useCluster({
+  failoverTimeoutMs: 3000,
+  moreArguments: (name) => ["--set", `pg_replica.rebuild_max_rate=${rates[name] ?? ""}`],
+});
+const deadlineMs = 60_000;
+/** All of which a majority has to confirm. */
+const leases = 2;
+
+function standbysOf(cluster: DemoCluster, { primary }: PrimaryStatus): string[] {
+  return names(cluster).filter((name) => name !== primary);
+}
+
+function isCopying(cluster: DemoCluster, name: string): boolean {
+  return existsSync(join(cluster.node(name).pgdata, "pg_replica", "staging.new"));
+}
+
+const stray = (cluster: DemoCluster, name: string) => join(cluster.node(name).pgdata, "global", "999999");
+
+/** By the agent that runs beside the copy: the server's own is gone. */
+async function votesMeanwhile(cluster: DemoCluster, name: string): Promise<boolean> {
+  const node = cluster.node(name);
+  return node.agentPid() === null && (await node.view()).quorum;
+}
+
+/** Asks for a new copy of each, and resolves when all of them are being made and all nodes vote. */
+async function copyAnew(cluster: DemoCluster, before: PrimaryStatus, standbys: readonly string[]): Promise<void> {
+  for (const name of standbys) writeFileSync(stray(cluster, name), "no copy has it");
+  for (const name of standbys) {
+    const asked = await pgReplica(cluster, before.primary, "reinit", name, "--yes");
+    assert.equal(asked.code, 0, asked.err);
+  }
+  await cluster.waitFor(
+    `${standbys.join(" and ")} to be copied`,
+    () => standbys.every((name) => isCopying(cluster, name)) || "not begun",
+    deadlineMs,
+  );
+  for (const name of standbys) {
+    await cluster.waitFor(`${name} to vote meanwhile`, () => votesMeanwhile(cluster, name), deadlineMs);
+  }
+}
+
+/** For several leases from now on, all during the copies. */
+async function waitForWrites(
+  cluster: DemoCluster,
+  load: Load,
+  { primary }: PrimaryStatus,
+  copying: readonly string[],
+): Promise<void> {
+  const { leaseMs } = await cluster.node(primary).view();
+  const untilMs = performance.now() + leases * leaseMs;
+  const { acknowledged } = load.session(primary);
+  await cluster.waitFor(
+    `${primary} to acknowledge a write that is sent ${leases} leases from now`,
+    () => (acknowledged.at(-1)?.sentMs ?? 0) > untilMs || "not yet",
+    deadlineMs,
+  );
+  const ended = copying.filter((name) => !isCopying(cluster, name));
+  assert.deepEqual(ended, [], "the copy ended before it was seen that nobody waits for it");
+}
+
+function expectNoGap(load: Load, { primary }: PrimaryStatus): void {
+  const { refused, breaks } = load.session(primary);
+  assert.deepEqual([refused, breaks], [[], 0]);
+}
+
+/** By the primary's word, by its own, and to load balancers. */
+async function expectRejoining(cluster: DemoCluster, { primary }: PrimaryStatus, name: string): Promise<void> {
+  for (const asked of [primary, name]) {
+    const { members } = await cluster.node(asked).view();
+    const seen = members.find((member) => member.name === name);
+    assert.deepEqual([seen?.role, seen?.state, seen?.raftRole, seen?.lsn], ["stopped", "rejoining", "voter", null]);
+    assert((seen?.rejoinPercent ?? 0) > 0, "how much is copied");
+  }
+  const codes = ["primary", "replica", "health", "readiness", "liveness"].map(async (path) => {
+    const { address, httpPort } = cluster.node(name);
+    return (await fetch(`http://${address}:${httpPort}/${path}`)).status;
+  });
+  assert.deepEqual(await Promise.all(codes), [503, 503, 503, 503, 200]);
+}
+
+async function expectCopied(cluster: DemoCluster, standbys: readonly string[]): Promise<void> {
+  assert.deepEqual(
+    standbys.filter((name) => existsSync(stray(cluster, name))),
+    [],
+  );
+}
+
+/** Of pg_replica's own command on that node. */
+function pidOf(cluster: DemoCluster, name: string, command: string): number | null {
+  const { pgdata } = cluster.node(name);
+  const found = readdirSync("/proc").find((pid) => {
+    const args = argumentsOf(pid);
+    return args.includes(command) && args.some((arg) => arg === pgdata || arg.startsWith(`${pgdata}/`));
+  });
+  return found === undefined ? null : Number(found);
+}
+
+function argumentsOf(pid: string): readonly string[] {
+  try {
+    return /^\d+$/.test(pid) ? readFileSync(`/proc/${pid}/cmdline`, "utf8").split("\0") : [];
+  } catch {
+    // It has just ended.
+    return [];
+  }
+}
+
+underLoad("both standbys are copied anew at once, and the primary writes all the time", async (cluster, load) => {
+  const before = await standing(cluster);
+  const standbys = standbysOf(cluster, before);
+  await copyAnew(cluster, before, standbys);
+  await waitForWrites(cluster, load, before, standbys);
+  expectNoGap(load, before);
+  for (const name of standbys) await expectRejoining(cluster, before, name);
+  await settle(load, "none");
+  assert.deepEqual(await standing(cluster), before);
+  await expectCopied(cluster, standbys);
+});
+
+underLoad("one standby is copied anew while the other one's host is dead", async (cluster, load) => {
+  const before = await standing(cluster);
+  const [first = "", second = ""] = standbysOf(cluster, before);
+  await copyAnew(cluster, before, [first]);
+  await cluster.node(second).killHost();
+  await waitForWrites(cluster, load, before, [first]);
+  cluster.node(second).startHost();
+  expectNoGap(load, before);
+  await settle(load, "none");
+  assert.deepEqual(await standing(cluster), before);
+});
+
+underLoad(
+  "a killed prepare leaves no vote-only agent behind, and the next one starts its own",
+  async (cluster, load) => {
+    const before = await standing(cluster);
+    const [name = ""] = standbysOf(cluster, before);
+    await copyAnew(cluster, before, [name]);
+    const voter = () => pidOf(cluster, name, "stand-in");
+    const first = voter();
+    assert.notEqual(first, null);
+    process.kill(pidOf(cluster, name, "prepare") ?? 0, "SIGKILL");
+    await cluster.waitFor("the voter to end", () => !existsSync(`/proc/${first}`), deadlineMs);
+    await cluster.waitFor("the next one", () => voter() !== null, deadlineMs);
+    await settle(load, "none");
+    assert.equal(voter(), null);
+    await expectCopied(cluster, [name]);
+  },
+);
+
+function makeDirectory(cluster: DemoCluster, path: string): string {
+  const { uid, gid } = statSync(cluster.node("a").pgdata);
+  mkdirSync(path);
+  chownSync(path, uid, gid);
+  return path;
+}
+
+underLoad("no standby's server starts, for a new tablespace's sake, and the primary writes", async (cluster, load) => {
+  const before = await standing(cluster);
+  const standbys = standbysOf(cluster, before);
+  const create = (location: string) => ask(cluster, before.primary, `CREATE TABLESPACE space LOCATION '${location}'`);
+  const ownSpace = (name: string) => makeDirectory(cluster, join(cluster.node(name).pgdata, "space"));
+  // On this one machine a directory of its own for each server: they work in their data directories.
+  const location = "/proc/self/cwd/space";
+  ownSpace(before.primary);
+  await assert.rejects(create(location), { code: "58P01", message: /does not exist on ., .$/ });
+  const shared = makeDirectory(cluster, join(cluster.directory, "shared"));
+  await assert.rejects(create(shared), { code: "55006", message: /would use the same files/ });
+
+  // What only the startup process of a standby sees.
+  const version = "'PG_' || current_setting('server_version_num')::int / 10000 || '_' || catalog_version_no";
+  const [row] = await ask(cluster, before.primary, `SELECT ${version} AS name FROM pg_control_system()`);
+  const inTheWay = standbys.map((name) => join(ownSpace(name), String(row?.name)));
+  for (const path of inTheWay) writeFileSync(path, "");
+  await create(location);
+  const failures = (name: string) =>
+    readFileSync(cluster.node(name).logFile, "utf8").split("exists but is not a directory").length - 1;
+  await cluster.waitFor(
+    "each standby to have ended and been started in vain",
+    () => standbys.every((name) => failures(name) >= 2) || "not yet",
+    deadlineMs,
+  );
+  await waitForWrites(cluster, load, before, []);
+  expectNoGap(load, before);
+  for (const path of inTheWay) rmSync(path);
+  await settle(load, "none");
+  assert.deepEqual(await standing(cluster), before);
+  await ask(cluster, before.primary, "DROP TABLESPACE space");
+});
+
+underLoad(
+  "both standbys refuse what was put into their configuration, and the primary writes",
+  async (cluster, load) => {
+    const before = await standing(cluster);
+    const [first = "", second = ""] = standbysOf(cluster, before);
+    // `prepare` finds the one, and only the server itself the other.
+    const mistakes = new Map([
+      [first, "max_connections = many"],
+      [second, "ssl_cert_file = 'no-such-file'\nssl = on"],
+    ]);
+    const said = (name: string) =>
+      readFileSync(cluster.node(name).logFile, "utf8").split("votes until the start is done");
+    for (const [name, mistake] of mistakes) {
+      const { pgdata } = cluster.node(name);
+      appendFileSync(join(pgdata, "postgresql.conf"), `${mistake}\n`);
+      process.kill(Number(readFileSync(join(pgdata, "postmaster.pid"), "utf8").split("\n")[0]), "SIGINT");
+    }
+    await cluster.waitFor(
+      "both to vote without a server",
+      () => [...mistakes.keys()].every((name) => said(name).length > 1) || "not yet",
+      deadlineMs,
+    );
+    await waitForWrites(cluster, load, before, []);
+    expectNoGap(load, before);
+    for (const [name, mistake] of mistakes) {
+      const path = join(cluster.node(name).pgdata, "postgresql.conf");
+      writeFileSync(path, readFileSync(path, "utf8").replace(`${mistake}\n`, ""));
+      await cluster.node(name).stopHost();
+      cluster.node(name).startHost();
+    }
+    await settle(load, "none");
+    assert.deepEqual(await standing(cluster), before);
+  },
+);
+
+const setMode = async (cluster: DemoCluster, name: string, mode: "quorum" | "async") => {
+  await ask(cluster, name, `ALTER SYSTEM SET pg_replica.synchronous = '${mode}'`);
+  await ask(cluster, name, "SELECT pg_reload_conf()");
+};
+
+underLoad(
+  "quorum mode: while every standby is copied commits wait, or the operator ends the promise",
+  async (cluster, load) => {
+    const before = await standing(cluster);
+    const primary = cluster.node(before.primary);
+    for (const name of names(cluster)) await setMode(cluster, name, "quorum");
+    await waitForQuorum(cluster, primary);
+    const standbys = standbysOf(cluster, before);
+    await copyAnew(cluster, before, standbys);
+    const { acknowledged } = load.session(before.primary);
+    const count = acknowledged.length;
+    const { leaseMs } = await primary.view();
+    const untilMs = performance.now() + 1.5 * leaseMs;
+    await cluster.waitFor("more than a lease to pass", () => performance.now() > untilMs || "not yet", deadlineMs);
+    await waitForQuorum(cluster, primary);
+    assert.equal(acknowledged.length, count, "acknowledged with one copy");
+
+    await setMode(cluster, before.primary, "async");
+    await load.waitForSession(before.primary, 0, count + 5);
+    assert(
+      standbys.every((name) => isCopying(cluster, name)),
+      "a copy ended before the promise",
+    );
+    for (const name of standbys) {
+      await cluster.waitFor(`${name} to be back`, () => !isCopying(cluster, name) || "still copied", deadlineMs);
+    }
+    await settle(load, "none");
+    assert.deepEqual(await standing(cluster), before);
+  },
+);
+
+underLoad("a node that is removed while it is copied has nobody any more who votes for it", async (cluster) => {
+  const before = await standing(cluster);
+  const [name = ""] = standbysOf(cluster, before);
+  await copyAnew(cluster, before, [name]);
+  const voter = () => pidOf(cluster, name, "stand-in");
+
+  const removed = await pgReplica(cluster, before.primary, "remove", name, "--yes");
+  assert.equal(removed.code, 0, removed.err);
+  await cluster.waitFor("that one to end", () => voter() === null, deadlineMs);
+  assert(isCopying(cluster, name), "it ended with the copy");
+});

@@ -1,0 +1,118 @@
+// Accidents around a restart in place, in quorum mode.
+import assert from "node:assert/strict";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import pg from "pg";
+import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
+import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
+import { useCluster, watchLog } from "../../harness/scenario.js";
+import { ask, expectIdentical, names, settle, standing } from "../../support/checks.js";
+import { pgReplica } from "../../support/commands.js";
+import { fillUnlogged, unloggedRows } from "../../support/unlogged.js";
+import { run } from "../prepare/servers.js";
+
+const { scenario, underLoad } = useCluster({
+  failoverTimeoutMs: 3000,
+  settings: { "pg_replica.synchronous": "quorum" },
+});
+const deadlineMs = 90_000;
+
+const stateFile = ({ pgdata }: DemoNode, name: string) => join(pgdata, "pg_replica", name);
+const pgCtl = ({ pgdata }: DemoNode, action: string) =>
+  run("pg_ctl", ["-D", pgdata, "-w", "-l", `${pgdata}.plain.log`, action]);
+
+/** Stops the primary and claims its permit. Returns the restart note as a snapshot from before the claim would have it. */
+async function stopAndClaim(cluster: DemoCluster): Promise<{ node: DemoNode; note: string }> {
+  const node = cluster.node((await standing(cluster)).primary);
+  const readNote = () => readFileSync(stateFile(node, "restart.json"), "utf8");
+  await ask(cluster, node.name, "SELECT pg_replica.pause()");
+  await node.stopHost();
+  await cluster.waitFor("the shutdown to be recorded", () => readNote().includes("shutdownLsn"), deadlineMs);
+  const note = readNote();
+  await cluster.run(["prepare", "-D", node.pgdata]);
+  assert.ok(existsSync(stateFile(node, "primary-start")));
+  return { node, note };
+}
+
+underLoad("a restart in place loses no commit and restores standby.signal", async (cluster, load) => {
+  await fillUnlogged(cluster, "a");
+  const { code, err } = await pgReplica(cluster, "b", "restart", "a", "--in-place", "--yes");
+  assert.equal(code, 0, err);
+  assert.equal(await unloggedRows(cluster, "a"), 1000);
+  assert.ok(existsSync(join(cluster.node("a").pgdata, "standby.signal")));
+  await settle(load, "none");
+});
+
+scenario("a restart in place drains, and a long transaction cancels it unless it is forced", async (cluster) => {
+  const session = new pg.Client(serverConfig(cluster, cluster.node("a")));
+  await session.connect();
+  session.on("error", () => undefined);
+  try {
+    await session.query("BEGIN");
+    const restart = ["restart", "a", "--in-place", "--yes", "--drain-timeout", "1"];
+    assert.match((await pgReplica(cluster, "b", ...restart)).err, /was canceled .* waiting for process/);
+    await session.query("SELECT 1");
+    const { code, err } = await pgReplica(cluster, "b", ...restart, "--force");
+    assert.equal(code, 0, err);
+  } finally {
+    await session.end();
+  }
+});
+
+scenario("a paused cluster keeps unlogged rows when the primary is stopped last", async (cluster) => {
+  await ask(cluster, "a", "SELECT pg_replica.pause()");
+  for (const name of ["b", "c", "a"]) await cluster.node(name).stopHost();
+  for (const node of cluster.nodes) node.startHost();
+  await cluster.waitForHealthy(deadlineMs);
+  assert.equal(await unloggedRows(cluster, "a"), 1000);
+});
+
+scenario("a used permit cannot be claimed from a copy of the note", async (cluster) => {
+  const { node, note } = await stopAndClaim(cluster);
+  const log = await watchLog(cluster, node.name);
+  writeFileSync(stateFile(node, "restart.json"), note);
+  node.startHost();
+  await cluster.waitForHealthy(deadlineMs);
+  assert.match(await log(), /starting as a standby: the restart permit has already been used/);
+  assert.equal(await unloggedRows(cluster, node.name), 0);
+});
+
+for (const [kind, problem, field] of [
+  ["an expired ticket", "has expired", /^\d+/],
+  ["a ticket from another boot", "was written for another", /\S+$/m],
+] as const) {
+  scenario(`the server ignores ${kind}`, async (cluster) => {
+    const { node } = await stopAndClaim(cluster);
+    const ticket = stateFile(node, "primary-start");
+    writeFileSync(ticket, readFileSync(ticket, "utf8").replace(field, "0"));
+    pgCtl(node, "start");
+    try {
+      assert.ok(readFileSync(`${node.pgdata}.plain.log`, "utf8").includes(`It ${problem}`));
+      assert.ok(!existsSync(ticket));
+      await cluster.waitForHealthy(deadlineMs);
+    } finally {
+      pgCtl(node, "stop");
+    }
+    node.startHost();
+  });
+}
+
+scenario("a server that starts outside recovery after a failover is stopped and rewound", async (cluster) => {
+  await ask(cluster, "a", "CREATE TABLE kept (id int, at timestamptz DEFAULT now())");
+  const { node } = await stopAndClaim(cluster);
+  await ask(cluster, "b", "SELECT pg_replica.resume()");
+  const { primary } = await standing(
+    cluster,
+    names(cluster).filter((name) => name !== node.name),
+  );
+  await ask(cluster, primary, "INSERT INTO kept VALUES (1)");
+  // The changed parameter makes the server write WAL at once.
+  run("pg_ctl", ["-D", node.pgdata, "-w", "-l", `${node.pgdata}.plain.log`, "-o", "-N 30", "start"]);
+  await assert.rejects(ask(cluster, node.name, "INSERT INTO kept VALUES (2)"));
+  await cluster.waitFor("the agent to stop the server", () => node.postmasterPid() === null, deadlineMs);
+  const log = await watchLog(cluster, node.name);
+  node.startHost();
+  await cluster.waitForHealthy(deadlineMs);
+  assert.match(await log(), /rewound from/);
+  assert.deepEqual([...(await expectIdentical(cluster, "kept"))], [1]);
+});

@@ -1,0 +1,118 @@
+// Reloads, restarts in place, scheduled restarts and stops for maintenance. Node a is the primary throughout.
+import assert from "node:assert/strict";
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { useCluster } from "../../harness/scenario.js";
+import { ask, names, settle, standing } from "../../support/checks.js";
+import { pgReplica } from "../../support/commands.js";
+import { configureHttpToken } from "../../support/http-token.js";
+import { fillUnlogged, unloggedRows } from "../../support/unlogged.js";
+
+const { scenario, underLoad } = useCluster({ failoverTimeoutMs: 3000, settings: { max_prepared_transactions: "5" } });
+const deadlineMs = 60_000;
+
+/** Runs a command that must succeed, and returns everything it printed. */
+async function succeed(cluster: DemoCluster, ...args: string[]): Promise<string> {
+  const { code, out, err } = await pgReplica(cluster, "a", ...args);
+  assert.equal(code, 0, err);
+  return `${out}\n${err}`;
+}
+
+scenario("reload fails with the line that PostgreSQL rejects", async (cluster) => {
+  for (const [file, line] of [
+    ["pg_hba.conf", "host app app 127.0.0.1/32 scram-sha256"],
+    ["pg_ident.conf", "incomplete mapping"],
+    ["postgresql.conf", "work_mem = plenty"],
+  ] as const) {
+    const path = join(cluster.node("b").pgdata, file);
+    const original = readFileSync(path, "utf8");
+    writeFileSync(path, `${original}${line}\n`);
+    const { code, out, err } = await pgReplica(cluster, "a", "reload", "b");
+    writeFileSync(path, original);
+    assert.equal(code, 2, out);
+    assert.match(err, new RegExp(`rejected .*${file}" line ${original.split("\n").length}`));
+  }
+});
+
+underLoad(
+  "one rolling restart right after a reload lowers all five limits and keeps unlogged rows",
+  async (cluster, load) => {
+    await fillUnlogged(cluster, "a");
+    assert.match(await succeed(cluster, "switchover", "--dry-run"), /unlogged tables on node "a" hold \d+ kB/);
+    await ask(cluster, "a", "ALTER SYSTEM SET max_wal_senders = 2");
+    assert.match((await pgReplica(cluster, "a", "restart", "--rolling", "--yes")).err, /this cluster needs 4/);
+    const before = await standing(cluster);
+    const limits = {
+      max_connections: 40,
+      max_worker_processes: 6,
+      max_wal_senders: 6,
+      max_prepared_transactions: 1,
+      max_locks_per_transaction: 32,
+    };
+    for (const node of names(cluster)) {
+      for (const [name, value] of Object.entries(limits))
+        await ask(cluster, node, `ALTER SYSTEM SET ${name} = ${value}`);
+    }
+    assert.match(
+      await succeed(cluster, "reload"),
+      /node "c" reloaded its configuration; restart required for max_conn/,
+    );
+    assert.match(
+      await succeed(cluster, "restart", "--rolling", "--pending", "--yes"),
+      /^a was restarted\nb was restarted\nc was/,
+    );
+    const columns = Object.keys(limits).map((name) => `current_setting('${name}')::int AS ${name}`);
+    for (const node of names(cluster)) assert.deepEqual(await ask(cluster, node, `SELECT ${columns.join()}`), [limits]);
+    assert.equal(await unloggedRows(cluster, "a"), 1000);
+    assert.equal((await standing(cluster)).timeline, before.timeline);
+    assert.match(await succeed(cluster, "restart", "--rolling", "--pending", "--yes"), /no restart is pending/);
+    await settle(load, "none");
+  },
+);
+
+scenario("a restart is scheduled, shown, canceled and carried out", async (cluster) => {
+  const node = cluster.node("b");
+  const headers = { authorization: `Bearer ${await configureHttpToken(cluster, "b")}` };
+  const url = `http://127.0.0.1:${node.httpPort}`;
+  const send = async (method: string, body: object = {}) =>
+    (await fetch(`${url}/restart`, { method, headers, body: JSON.stringify(body) })).status;
+  const schedule = "2090-01-31T03:00+01:00";
+  await succeed(cluster, "restart", "b", "--scheduled", schedule, "--pending", "--yes");
+  assert.match(await succeed(cluster, "list"), /Restart of b scheduled at: 2090-01-31.02:00/);
+  assert.match(await (await fetch(`${url}/patroni`)).text(), /"scheduled_restart":\s*{\s*"schedule":\s*"2090/);
+  assert.equal(await send("POST", { schedule }), 409);
+  await succeed(cluster, "flush", "restart", "b", "--yes");
+  assert.equal(await send("POST", { schedule: "2020-01-01T00:00Z" }), 422);
+  assert.equal(await send("POST", { restart_pending: true, timeout: 30 }), 503);
+  assert.deepEqual([await send("POST", { schedule }), await send("DELETE"), await send("DELETE")], [202, 200, 404]);
+  const pid = node.postmasterPid();
+  assert.equal(await send("POST", { schedule: new Date(Date.now() + 3000).toISOString(), role: "replica" }), 202);
+  await cluster.waitFor("b to restart", () => ![pid, null].includes(node.postmasterPid()), deadlineMs);
+});
+
+scenario("the primary writes and restarts while both standbys are stopped for maintenance", async (cluster) => {
+  const expectVoters = (wanted: string) =>
+    cluster.waitFor(
+      `the voters to be ${wanted}`,
+      async () => {
+        const { members } = await cluster.node("a").view();
+        const voters = members.filter(({ raftRole }) => raftRole !== "learner").map(({ name }) => name);
+        return voters.sort().join() === wanted || voters.join();
+      },
+      deadlineMs,
+    );
+  await succeed(cluster, "maintenance", "on", "b", "--yes");
+  await cluster.node("b").stopHost();
+  await expectVoters("a,c");
+  assert.match(await succeed(cluster, "maintenance", "on", "c", "--yes"), /a becomes the only voter/);
+  await cluster.node("c").stopHost();
+  await expectVoters("a");
+  await cluster.node("a").stopHost();
+  cluster.node("a").startHost();
+  await cluster.waitForPrimary(["a"]);
+  await ask(cluster, "a", "INSERT INTO scratch VALUES (0)");
+  assert.equal(await unloggedRows(cluster, "a"), 1001);
+  for (const name of ["b", "c"]) cluster.node(name).startHost();
+  await expectVoters("a,b,c");
+});

@@ -1,0 +1,151 @@
+// The whole cluster goes down, in good order or by a power cut, and comes up in different orders.
+import assert from "node:assert/strict";
+import { appendFileSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { useCluster } from "../../harness/scenario.js";
+import { ask, names, type PrimaryStatus, settle, standing } from "../../support/checks.js";
+import { Load } from "../../support/load.js";
+import { configure } from "../../support/settings.js";
+import { run } from "../prepare/servers.js";
+
+const { scenario } = useCluster();
+
+function standbysOf(cluster: DemoCluster, { primary }: PrimaryStatus): string[] {
+  return names(cluster).filter((name) => name !== primary);
+}
+
+/** Load, then `stop` under it, then `start`; afterwards the load goes on and everything is checked. */
+async function restart(
+  cluster: DemoCluster,
+  loss: "none" | "unreplicated",
+  stop: (before: PrimaryStatus) => Promise<void>,
+  start: (before: PrimaryStatus) => Promise<void>,
+): Promise<{ before: PrimaryStatus; after: PrimaryStatus }> {
+  const before = await standing(cluster);
+  const load = await Load.start(cluster);
+  try {
+    await stop(before);
+    for (const node of cluster.nodes) assert.equal(node.postmasterPid(), null, `${node.name} is down`);
+    const sinceMs = performance.now();
+    await start(before);
+    await load.waitForClient(sinceMs);
+    await settle(load, loss);
+  } finally {
+    await load.stop();
+  }
+  const after = await standing(cluster);
+  assert(after.timeline >= before.timeline);
+  return { before, after };
+}
+
+async function stopAtOnce(cluster: DemoCluster): Promise<void> {
+  await Promise.all(cluster.nodes.map((node) => node.stopHost()));
+}
+
+scenario("stopped standbys first and started primary first, the cluster goes on with every row", async (cluster) => {
+  await restart(
+    cluster,
+    "none",
+    async (before) => {
+      for (const name of [...standbysOf(cluster, before), before.primary]) await cluster.node(name).stopHost();
+    },
+    async (before) => {
+      for (const name of [before.primary, ...standbysOf(cluster, before)]) cluster.node(name).startHost();
+    },
+  );
+});
+
+scenario(
+  "stopped primary first and started in the order of the stop, the cluster goes on with every row",
+  async (cluster) => {
+    await restart(
+      cluster,
+      "none",
+      async (before) => {
+        for (const name of [before.primary, ...standbysOf(cluster, before)]) await cluster.node(name).stopHost();
+      },
+      async (before) => {
+        for (const name of [before.primary, ...standbysOf(cluster, before)]) cluster.node(name).startHost();
+      },
+    );
+  },
+);
+
+scenario("stopped all at once and started primary last, the cluster goes on with every row", async (cluster) => {
+  await restart(
+    cluster,
+    "none",
+    () => stopAtOnce(cluster),
+    async (before) => {
+      for (const name of [...standbysOf(cluster, before), before.primary]) cluster.node(name).startHost();
+    },
+  );
+});
+
+scenario(
+  "stopped all at once, two nodes go on without the last primary, which follows when it comes",
+  async (cluster) => {
+    const { before, after } = await restart(
+      cluster,
+      "unreplicated",
+      () => stopAtOnce(cluster),
+      async (before) => {
+        const others = standbysOf(cluster, before);
+        for (const name of others) cluster.node(name).startHost();
+        await cluster.waitForPrimary(others);
+        cluster.node(before.primary).startHost();
+      },
+    );
+    assert.notEqual(after.primary, before.primary);
+  },
+);
+
+scenario("after a power cut of all three hosts the cluster comes up with every row", async (cluster) => {
+  await restart(
+    cluster,
+    "none",
+    async () => {
+      await Promise.all(cluster.nodes.map((node) => node.killHost()));
+    },
+    async () => {
+      for (const node of cluster.nodes) node.startHost();
+    },
+  );
+});
+
+scenario("a primary that is restarted without pg_replica does not become a second primary", async (cluster) => {
+  const { primary } = await standing(cluster);
+  const node = cluster.node(primary);
+  const isPlainStandby = () =>
+    cluster.waitFor(
+      `${primary} to be a plain standby`,
+      async () => {
+        const text = "SELECT pg_is_in_recovery() AS standby, current_setting('pg_replica.enabled', true) AS managed";
+        const [row] = await ask<{ standby: boolean; managed: string | null }>(cluster, primary, text).catch(() => []);
+        return (row?.standby === true && row.managed === null) || JSON.stringify(row ?? "it does not answer");
+      },
+      60_000,
+    );
+  await node.stopHost();
+  appendFileSync(join(node.pgdata, "postgresql.conf"), "shared_preload_libraries = ''\n");
+  await standing(
+    cluster,
+    names(cluster).filter((name) => name !== primary),
+  );
+  const pgCtl = (...args: string[]) => run("pg_ctl", ["-D", node.pgdata, "-w", ...args]);
+  pgCtl("-l", `${node.pgdata}.plain.log`, "start");
+  try {
+    await isPlainStandby();
+  } finally {
+    pgCtl("stop");
+  }
+  rmSync(join(node.pgdata, "standby.signal"));
+  node.startHost();
+  await isPlainStandby();
+  assert.match(await node.logTail(), /warning: shared_preload_libraries does not name pg_replica/);
+  await configure(cluster, [primary], { shared_preload_libraries: "pg_replica" });
+  await node.stopHost();
+  node.startHost();
+  await cluster.waitForHealthy(60_000);
+});

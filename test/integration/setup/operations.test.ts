@@ -1,0 +1,75 @@
+// The manual's everyday commands on a cluster that `setup` created, where nodes log in with TLS and client certificates.
+import assert from "node:assert/strict";
+import { existsSync } from "node:fs";
+import { after, test } from "node:test";
+import { eventually, Machine, tokenIn, withMachines } from "../../lab/machines.js";
+import { Network } from "../../lab/network.js";
+
+const needs = (program: string) => ({
+  skip: !existsSync(`/usr/sbin/${program}`) && `NOT TESTED: ${program} is missing`,
+});
+const asPostgres = "runuser -u postgres --";
+
+withMachines("operating a cluster created by setup", () => {
+  let network: Network;
+  let a: Machine, b: Machine, c: Machine;
+  const serverAt = (uri: string) => c.run(`PGPASSWORD=secret psql -XAt "${uri}" -c 'SELECT host(inet_server_addr())'`);
+  const expectRoute = (port: number, { address }: Machine) =>
+    eventually(
+      `port ${port} leads to ${address}`,
+      async () => (await serverAt(`postgresql://app@127.0.0.1:${port}/postgres`)) === address,
+    );
+
+  after(() => {
+    for (const machine of [a, b, c]) machine?.destroy();
+    network?.close();
+  });
+
+  test("nodes join a cluster that already has a configuration", async () => {
+    network = await Network.create(["a", "b", "c"]);
+    [a, b, c] = await Promise.all([Machine.boot(network, "a"), Machine.boot(network, "b"), Machine.boot(network, "c")]);
+    await Promise.all([a, b, c].map((machine) => machine.run("apt-get install pg-replica")));
+    const token = tokenIn(await a.run("pg_replica setup --yes --site east --set pg_replica.failover_timeout_ms=8000"));
+    await a.sql("CREATE ROLE app LOGIN PASSWORD 'secret'; CREATE UNLOGGED TABLE cache AS SELECT 42");
+    await a.run("pg_replica config allow samenet --ssl --user app --yes");
+    const dryRun = `pg_replica setup --dry-run --join ${token}`;
+    assert.match(await b.run(`${dryRun} --node-id a`, { status: 2 }), /already running/);
+    assert.match(await b.run(`${dryRun} --set work_mme=1MB`, { status: 2 }), /unrecognized.*work_mme/);
+    await b.run(`${dryRun} --set work_mem=1MB; test ! -e /var/lib/pg_replica`);
+    await b.run(`pg_replica setup --yes --site west --join ${token}`);
+    await c.run(`pg_replica setup --yes --join ${token}`);
+    assert.equal(await serverAt("$(pg_replica uri --user app)"), a.address);
+  });
+
+  test("a node does not inherit the primary's site", async () => {
+    assert.deepEqual(await Promise.all([a, b, c].map((one) => one.sql("SHOW pg_replica.site"))), ["east", "west", ""]);
+  });
+
+  test("config set and a restart in place", async () => {
+    await b.run("pg_replica config set work_mem=9MB shared_buffers=32MB --yes");
+    await b.run("pg_replica restart a --in-place --yes");
+    assert.equal(await a.sql("SHOW shared_buffers; TABLE cache"), "32MB\n42");
+  });
+
+  test("reinit from a standby", async () => {
+    await eventually("b can be copied", () => a.run("pg_replica reinit c --source b --dry-run").then(() => true));
+    await a.run("pg_replica reinit c --source b --wait --timeout 2min --yes");
+    assert.equal(await c.sql("SHOW work_mem"), "9MB");
+    assert.doesNotMatch(await c.log(), /(cannot|could not) copy/);
+  });
+
+  test("HAProxy finds the primary", needs("haproxy"), async () => {
+    await c.run("pg_replica haproxy > /run/haproxy.cfg; haproxy -D -f /run/haproxy.cfg &> /var/log/haproxy.log");
+    await expectRoute(5000, a);
+  });
+
+  test("PgBouncer follows a switchover", needs("pgbouncer"), async () => {
+    const directory = "/var/lib/postgresql/pooler";
+    await c.run(`${asPostgres} pg_replica pgbouncer --directory ${directory} --user app --bind '*'
+      ${asPostgres} pgbouncer ${directory}/pgbouncer.ini &> /var/log/pgbouncer.log &
+      ${asPostgres} pg_replica pgbouncer follow --directory ${directory} &> /var/log/follow.log &`);
+    await expectRoute(6432, a);
+    await c.run("pg_replica switchover --candidate b --yes");
+    await expectRoute(6432, b);
+  });
+});

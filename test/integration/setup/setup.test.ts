@@ -1,0 +1,238 @@
+// `pg_replica setup` beyond the installation guide: adoption, own CAs, witnesses, bad tokens, interruptions and renewal.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { after, before, describe, test } from "node:test";
+import { formatJoinToken, parseJoinToken } from "../../../src/transport/join-token.js";
+import { createAuthority, createRequest, generateKey, issueCertificate } from "../../../src/transport/pki.js";
+import { bindir, eventually, hasDebianTools, Machine, major, tokenIn, withMachines } from "../../lab/machines.js";
+import { Network } from "../../lab/network.js";
+
+const refused = { status: 2 };
+const dayMs = 86_400_000;
+const slowLease = "--set pg_replica.failover_timeout_ms=8000";
+const stop = "pid=$(cat /run/pg_replica.pid); kill $pid; while [ -e /proc/$pid ]; do sleep 0.1; done";
+
+const createIntermediateCa = `
+new="-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 900"
+openssl req -x509 $new -keyout root.key -out root.crt -subj /CN=root
+openssl req -x509 $new -keyout ca.key -out ca.crt -subj /CN=databases -CA root.crt -CAkey root.key
+cat root.crt ca.crt > chain.crt`;
+
+/** Runs a command until the path exists, and then kills it. */
+function killedAt(command: string, path: string): string {
+  return `${command} & until [ -e ${path} ]; do kill -0 $!; sleep 0.02; done; kill -KILL $!; wait $! || true`;
+}
+
+withMachines("setup", () => {
+  /** Visible to root on every machine. */
+  const shared = mkdtempSync("/tmp/pg_replica-setup-");
+  const authority = { ca: `${shared}/chain.crt`, caKey: `${shared}/ca.key` };
+  const machines: Machine[] = [];
+  const network = Network.create(["a", "b", "c", "w", "x", "y"]);
+  execFileSync("sh", ["-ec", createIntermediateCa], { cwd: shared, stdio: "pipe" });
+  process.on("exit", () => rmSync(shared, { recursive: true }));
+
+  async function install(name: string): Promise<Machine> {
+    const machine = await Machine.boot(await network, name, shared);
+    machines.push(machine);
+    await machine.run("apt-get install pg-replica");
+    return machine;
+  }
+
+  function destroyAll(): void {
+    for (const machine of machines.splice(0)) machine.destroy();
+  }
+
+  /** Returns the path of a new key and certificate, without ".key" and ".crt". */
+  async function issue({ name, address }: Machine, days: number): Promise<string> {
+    const base = `${shared}/${name}`;
+    writeFileSync(`${base}.key`, generateKey());
+    const request = await createRequest(`${base}.key`);
+    writeFileSync(`${base}.crt`, await issueCertificate(authority, request, { name, host: address }, days * dayMs));
+    return base;
+  }
+
+  async function replaceCertificate(machine: Machine, days: number): Promise<void> {
+    await machine.run(
+      `for end in key crt; do cp ${await issue(machine, days)}.$end /var/lib/pg_replica/node.$end; done`,
+    );
+  }
+
+  describe("an adopted Debian cluster with an intermediate CA", { skip: !hasDebianTools }, () => {
+    let a: Machine, b: Machine, c: Machine, w: Machine;
+    let token = "";
+    const asShop = (from: Machine, to: Machine) =>
+      from.run(`PGPASSWORD=secret psql -XAt -h ${to.address} -U shop postgres -c 'TABLE orders' -c 'SHOW work_mem'`);
+
+    before(async () => {
+      [a, b, c, w] = await Promise.all([install("a"), install("b"), install("c"), install("w")]);
+      await a.sql(`SET password_encryption = 'scram-sha-256'; CREATE ROLE shop LOGIN PASSWORD 'secret';
+        CREATE TABLE orders AS SELECT 42 AS id; GRANT ALL ON orders TO shop`);
+      await a.run(`cd /etc/postgresql/${major}/main
+        echo 'host all shop samenet scram-sha-256' >> pg_hba.conf
+        printf 'work_mem = 7MB\nwal_level = logical\nshared_preload_libraries = auto_explain\n' > conf.d/shop.conf`);
+    });
+    after(destroyAll);
+
+    test("bad options and dry runs change nothing", async () => {
+      const cases: Array<[string, RegExp]> = [
+        ["--yes", /contains data.*--adopt/s],
+        ["--adopt", /--yes/],
+        ["--yes --adopt 9/other", /could not find the cluster/],
+        ["--yes --adopt --address 10.77.0.99", /not an address of this machine/],
+        [`--yes --adopt --tls-ca-file ${shared}/root.crt --tls-ca-key-file ${authority.caKey}`, /no CA certificate/],
+      ];
+      for (const [options, message] of cases)
+        assert.match(await a.run(`pg_replica setup ${options}`, refused), message);
+      assert.match(await a.run("pg_replica setup --adopt --dry-run"), /'auto_explain, ?pg_replica'/);
+      await a.run("test ! -e /etc/pg_replica; test ! -e /var/lib/pg_replica; pg_lsclusters | grep online");
+    });
+
+    test("adoption keeps the data, and repeating it restarts nothing", async () => {
+      const setup = `pg_replica setup --yes --adopt --name shop --tls-ca-file ${authority.ca} --tls-ca-key-file ${authority.caKey} ${slowLease}`;
+      token = tokenIn(await a.run(setup));
+      assert.equal(await asShop(b, a), "42\n7MB");
+      assert.match(await a.run("pg_replica config show"), /name: shop/);
+      const started = await a.sql("SELECT pg_postmaster_start_time()");
+      assert.match(await a.run(setup), /already set up/);
+      assert.match(await a.run("pg_replica setup --node-id other", refused), /with --node-id a/);
+      assert.equal(await a.sql("SELECT pg_postmaster_start_time()"), started);
+    });
+
+    test("a bad token gets a specific error and no credentials", async () => {
+      const contents = parseJoinToken(token) ?? assert.fail();
+      const expired = await a.run("pg_replica token create --ttl 1s");
+      const revoked = await a.run("pg_replica token create");
+      await a.run(`pg_replica token revoke ${revoked}`);
+      await eventually("the token expires", async () => /expired/.test(await a.run("pg_replica token list")));
+      const cases: Array<[string, RegExp]> = [
+        [token.slice(0, -3), /incomplete or mistyped/],
+        [formatJoinToken({ ...contents, secret: "0".repeat(40) }), /not known to this cluster/],
+        [formatJoinToken({ ...contents, caHash: "0".repeat(64) }), /CA of the node .* does not match/],
+        [expired, /has expired/],
+        [revoked, /has been revoked/],
+        [`${token} --node-id a`, /node "a" is already running/],
+      ];
+      for (const [bad, message] of cases)
+        assert.match(await b.run(`pg_replica setup -y --join ${bad}`, refused), message);
+      await a.run("cd /var/lib/pg_replica; cp -p cluster.secret former; openssl rand -hex 32 > cluster.secret");
+      assert.match(await b.run(`pg_replica setup -y --join ${token}`, refused), /revoked by a change of the cluster/);
+      await a.run("cd /var/lib/pg_replica; mv former cluster.secret");
+      assert.equal(await b.run("ls /var/lib/pg_replica"), "node.key");
+      assert.match(await b.run("pg_lsclusters"), /online/);
+    });
+
+    test("an interrupted join is repeatable with its single-use token, which no other machine can use", async () => {
+      await a.run(`pg_replica token create > ${shared}/token`);
+      const join = `pg_replica setup --yes --join-file ${shared}/token`;
+      await b.run(killedAt(`${join} --max-rate 100kB`, "~postgres/pg_replica/pg_replica/staging"));
+      assert.match(await c.run(join, refused), /already been used/);
+      // Another name needs another certificate, so each of these presents the token again.
+      await b.run(killedAt(`${join} --node-id typo`, "~postgres/pg_replica/postgresql.conf"));
+      await b.run(`${join} --node-id b`);
+      assert.equal(await asShop(a, b), "42\n7MB");
+      assert.match(await b.sql("SHOW wal_level; SHOW shared_preload_libraries"), /^logical\nauto_explain/);
+    });
+
+    test("a witness gets neither the CA key nor passwords", async () => {
+      assert.match(await w.run(`echo ${token} | pg_replica setup --yes --witness --join -`), /Failover would work now/);
+      assert.doesNotMatch(await w.run("ls /var/lib/pg_replica"), /ca\.key|pgpass/);
+      assert.match(await w.run("runuser -u postgres -- pg_replica list"), /witness/i);
+    });
+
+    test("after the loss of the first node, certificates renew without a restart", async () => {
+      a.destroy();
+      await eventually("b is writable", async () => (await b.sql("UPDATE orders SET id = 42")) === "");
+      const identity = () => b.sql("SELECT pg_postmaster_start_time(), token FROM pg_replica.status()");
+      const original = await identity();
+      for (const machine of [b, w]) {
+        await replaceCertificate(machine, 20);
+        await machine.run("kill -HUP $(cat /run/pg_replica.pid)");
+        await eventually("it is renewed", async () => /renewed this node's certificate/.test(await machine.log()));
+        await machine.run(`openssl x509 -in /var/lib/pg_replica/node.crt -checkend ${300 * 86_400}`);
+      }
+      await b.run("pg_replica certificate renew");
+      const served = `openssl s_client -starttls postgres -connect ${b.address}:5432 </dev/null 2>/dev/null | openssl x509`;
+      await eventually(
+        "it is served",
+        async () => (await b.run(`${served} | diff - /var/lib/pg_replica/node.crt`)) === "",
+      );
+      assert.equal(await identity(), original);
+    });
+
+    test("a node whose certificate expired while it was down renews it, and can admit a replacement", async () => {
+      await b.run(stop);
+      await replaceCertificate(b, -0.5);
+      await b.run("pg_replica setup");
+      await c.run(`pg_replica setup --yes --node-id a --join ${await w.run("pg_replica token create")}`);
+      assert.equal(await asShop(w, c), "42\n7MB");
+    });
+
+    test("a node that lost its disk joins again, but only with a token", async () => {
+      await c.run(`${stop}; mv /var/lib/postgresql/pg_replica /var/lib/postgresql/lost`);
+      assert.match(await c.run("pg_replica setup --yes", refused), /is empty/);
+      // A reinstalled machine has no record of having been a node.
+      const records = "for directory in /etc/pg_replica /var/lib/pg_replica";
+      await c.run(`${records}; do mv $directory $directory.lost; done`);
+      assert.match(await c.run("pg_replica setup --yes", refused), /appears to be a member of a running cluster/);
+      await c.run(`${records}; do rm -rf $directory; mv $directory.lost $directory; done`);
+      await eventually("it is missed", async () =>
+        /unreachable/.test(await b.run(`pg_replica list | grep -F ${c.address}`)),
+      );
+      await c.run(`pg_replica setup --yes --join ${await b.run("pg_replica token create")}`);
+      assert.equal(await asShop(w, c), "42\n7MB");
+    });
+
+    test("a witness whose certificate has expired gets a new one with a token", async () => {
+      await w.run(stop);
+      await replaceCertificate(w, -0.5);
+      const output = await w.run(`pg_replica setup --join ${await c.run("pg_replica token create")}`);
+      assert.match(output, /Node "w" is running/);
+    });
+
+    test("the CA is replaced by the documented steps", async () => {
+      writeFileSync(`${shared}/new.key`, generateKey());
+      writeFileSync(`${shared}/new.crt`, await createAuthority(`${shared}/new.key`));
+      const reload = "kill -HUP $(cat /run/pg_replica.pid)";
+      const steps = [
+        `cat ${shared}/new.crt >> ca.crt; ${reload}`,
+        `[ ! -e ca.key ] || cp ${shared}/new.key ca.key`,
+        "pg_replica certificate renew",
+        `cp ${shared}/new.crt ca.crt; ${reload}`,
+      ];
+      for (const step of steps) for (const machine of [b, c, w]) await machine.run(`cd /var/lib/pg_replica; ${step}`);
+      await eventually("all is well", async () => /All checks passed/.test(await w.run("pg_replica doctor --strict")));
+    });
+  });
+
+  describe("a cluster with externally issued certificates", () => {
+    let x: Machine;
+    let token = "";
+    const own = (base: string) => `--tls-cert-file ${base}.crt --tls-key-file ${base}.key`;
+    after(destroyAll);
+
+    test("setup continues after it was killed during initdb, and doctor warns before expiry", async () => {
+      x = await install("x");
+      const tls = `--tls-ca-file ${authority.ca} ${own(await issue(x, 20))}`;
+      const setup = `pg_replica setup --yes -D '/var/lib/my data' --port 6000 ${tls} ${slowLease}`;
+      await x.run(killedAt(setup, "'/var/lib/my data/setup.unfinished/base'"));
+      const output = await x.run("pg_replica setup --yes");
+      assert.match(output, /WARNING node x.*certificate expires on.*:6000/s);
+      assert.match(await x.run("pg_replica certificate renew", refused), /does not issue certificates/);
+      token = tokenIn(output);
+    });
+
+    test("an existing standby is adopted with its own certificate", async () => {
+      const y = await install("y");
+      const backup = `${bindir}/pg_basebackup -p 6000 -c fast -X fetch -Ft -D -`;
+      await x.run(`runuser -u postgres -- ${backup} > ${shared}/base.tar`);
+      await y.run(`install -d -o postgres -m 700 /var/lib/copy; tar -C /var/lib/copy -xf ${shared}/base.tar`);
+      const join = `pg_replica setup --yes --join ${token} --adopt -D /var/lib/copy`;
+      assert.match(await y.run(join, refused), /does not issue certificates/);
+      assert.match(await y.run(`${join} ${own(`${shared}/x`)}`, refused), /not valid for "y"/);
+      assert.doesNotMatch(await y.run(`${join} ${own(await issue(y, 365))}`), /cloning/);
+      assert.match(await x.run("pg_replica list"), /streaming/);
+    });
+  });
+});

@@ -1,0 +1,89 @@
+// A cluster that both subscribes to and publishes for an outside server loses its primary's host while the standbys are behind.
+import assert from "node:assert/strict";
+import { after, before } from "node:test";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { useCluster } from "../../harness/scenario.js";
+import { ask } from "../../support/checks.js";
+import { pgReplica } from "../../support/commands.js";
+import { deadlineMs, roles, waitForCopies, waitUntilTrue } from "../../support/slots.js";
+import { Server } from "../extension/server.js";
+
+const { scenario } = useCluster({ failoverTimeoutMs: 5000, settings: { wal_level: "logical" } });
+
+let outside: Server;
+before(async () => {
+  const settings = { shared_preload_libraries: null, wal_level: "logical", wal_retrieve_retry_interval: "200ms" };
+  outside = await (await Server.create(settings)).start();
+});
+after(() => outside.destroy());
+
+function waitOutside(cluster: DemoCluster, condition: string): Promise<void> {
+  return cluster.waitFor(condition, async () => (await outside.value(`SELECT ${condition}`)) === true, deadlineMs);
+}
+
+function waitForDoctor(cluster: DemoCluster, node: string, pattern: RegExp, isExpected = true): Promise<void> {
+  const reports = async () => {
+    const { out } = await pgReplica(cluster, node, "doctor");
+    return pattern.test(out) === isExpected || out;
+  };
+  return cluster.waitFor(`doctor's report of ${pattern}`, reports, deadlineMs);
+}
+
+scenario(
+  "a subscription loses nothing, and a consumer that got ahead is refused until it is reset",
+  async (cluster) => {
+    const { primary, next, other } = await roles(cluster);
+    for (const table of ["inbound", "outbound"]) {
+      await outside.value(`CREATE TABLE ${table} (n int)`);
+      await ask(cluster, primary, `CREATE TABLE ${table} (n int)`);
+    }
+    await outside.value("CREATE PUBLICATION inbound FOR TABLE inbound");
+    await ask(cluster, primary, "CREATE PUBLICATION outbound FOR TABLE outbound");
+    const subscription = (name: string, source: string) =>
+      `CREATE SUBSCRIPTION ${name} CONNECTION '${source}' PUBLICATION ${name} WITH (copy_data = false)`;
+    await ask(cluster, primary, subscription("inbound", `host=${outside.folder} port=${outside.port} user=postgres`));
+    await outside.value(subscription("outbound", cluster.nodeConnectionString(primary)));
+    await waitForCopies(cluster, ["outbound"]);
+    for (const name of [next, other]) await waitUntilTrue(cluster, name, "EXISTS (SELECT FROM pg_subscription)");
+
+    const receivers = await Promise.all(
+      [next, other].map((name) => ask(cluster, name, "SELECT pid FROM pg_stat_wal_receiver")),
+    );
+    const signalReceivers = (signal: string) => receivers.flat().map(({ pid }) => process.kill(pid, signal));
+    signalReceivers("SIGSTOP");
+    try {
+      const senders = "FROM pg_stat_replication WHERE application_name <> 'outbound'";
+      await ask(cluster, primary, `SELECT pg_terminate_backend(pid) ${senders}`);
+      await waitUntilTrue(cluster, primary, `NOT EXISTS (SELECT ${senders})`);
+      await outside.value("INSERT INTO inbound VALUES (1)");
+      await waitUntilTrue(cluster, primary, "1 IN (TABLE inbound)");
+      await ask(cluster, primary, "INSERT INTO outbound SELECT 1 FROM generate_series(1, 1000)");
+      // The consumer does not wait for ever. The subscription's confirmation still does.
+      await waitOutside(cluster, "1 IN (TABLE outbound)");
+      await waitForDoctor(cluster, primary, /no standby that can be promoted is keeping up/);
+      await cluster.node(primary).killHost();
+    } finally {
+      signalReceivers("SIGCONT");
+    }
+
+    const { name } = await cluster.waitForPrimary([next, other]);
+    await waitUntilTrue(cluster, name, "1 IN (TABLE inbound)");
+    assert.deepEqual(await ask(cluster, name, "TABLE inbound"), [{ n: 1 }]);
+
+    await ask(cluster, name, "INSERT INTO outbound VALUES (2)");
+    await outside.value(`ALTER SUBSCRIPTION outbound CONNECTION '${cluster.nodeConnectionString(name)}'`);
+    const refusal = /a failover discarded its position/;
+    await waitForDoctor(cluster, name, refusal);
+    const hint = /restart it at ([0-9A-F]+\/[0-9A-F]+)/;
+    await cluster.waitFor("the subscriber to log the error", () => hint.test(outside.log()), deadlineMs);
+
+    await outside.value("ALTER SUBSCRIPTION outbound DISABLE");
+    await waitOutside(cluster, "NOT EXISTS (SELECT FROM pg_stat_subscription WHERE pid IS NOT NULL)");
+    await outside.value(
+      `SELECT pg_replication_origin_advance('pg_' || oid, '${hint.exec(outside.log())?.[1]}') FROM pg_subscription`,
+    );
+    await outside.value("ALTER SUBSCRIPTION outbound ENABLE");
+    await waitOutside(cluster, "2 IN (TABLE outbound)");
+    await waitForDoctor(cluster, name, refusal, false);
+  },
+);

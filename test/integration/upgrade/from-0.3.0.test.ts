@@ -1,0 +1,37 @@
+import assert from "node:assert/strict";
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { ask, standing } from "../../support/checks.js";
+import { consume, deadlineMs, insert, numbers, waitForCopies } from "../../support/slots.js";
+import { testUpgradeFrom } from "./release-upgrade.js";
+
+const { scenario } = testUpgradeFrom({
+  version: "0.3.0",
+  commit: "9c64680556c01b6bee079395877f64ab99a4b647",
+  settings: {
+    wal_level: "logical",
+    archive_mode: "on",
+    // Empty files are enough to see what was archived. The command runs in the data directory.
+    archive_command: "touch ../archived-%f",
+  },
+  prepare: async (cluster) => {
+    await ask(cluster, "a", "CREATE TABLE changes (n int)");
+    await ask(cluster, "a", "SELECT pg_create_logical_replication_slot('cdc', 'test_decoding')");
+    await insert(cluster, "a", 1, 10);
+    await waitForCopies(cluster, ["cdc"]);
+  },
+});
+
+scenario("a logical slot from the old release still has its unread changes", async (cluster) => {
+  const { primary } = await standing(cluster);
+  await insert(cluster, primary, 11);
+  assert.deepEqual(await consume(cluster, primary, "cdc"), numbers(1, 11));
+});
+
+scenario("the upgraded primary archives its WAL", async (cluster) => {
+  const { primary } = await standing(cluster);
+  await insert(cluster, primary, 12);
+  const [row] = await ask(cluster, primary, "SELECT pg_walfile_name(pg_switch_wal()) AS file");
+  const isArchived = () => existsSync(join(cluster.directory, `archived-${row?.file}`));
+  await cluster.waitFor(`${row?.file} to be archived`, isArchived, deadlineMs);
+});

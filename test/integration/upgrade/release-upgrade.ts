@@ -1,0 +1,164 @@
+// Upgrades a cluster created by an earlier release, one node at a time. Each test continues from the one before.
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { chmod, chown, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after } from "node:test";
+import { type DemoCluster, serverAccount } from "../../../src/cli/demo/demo-cluster.js";
+import { guestRequest } from "../../../src/transport/index.js";
+import { type Scenarios, useCluster } from "../../harness/scenario.js";
+import { ask, names, settle, standing } from "../../support/checks.js";
+import { pgReplica } from "../../support/commands.js";
+import { Load } from "../../support/load.js";
+import { tag } from "../../support/settings.js";
+import { buildRelease, currentBuild, Installation } from "./installation.js";
+
+export interface Release {
+  readonly version: string;
+  readonly commit: string;
+  readonly settings?: Readonly<Record<string, string>>;
+  /** Runs on the old release, before the first node is upgraded. */
+  readonly prepare?: (cluster: DemoCluster) => Promise<void>;
+}
+
+const current: { version: string } = JSON.parse(
+  await readFile(new URL("../../../../package.json", import.meta.url), "utf8"),
+);
+const deadlineMs = 60_000;
+
+// Not under build/, which the servers' user may be unable to read.
+const directory = await mkdtemp(join(tmpdir(), "pgr-releases-"));
+const installation = (name: string) => new Installation(join(directory, name));
+const secretFile = join(directory, "secret");
+/** Release 0.1.0 authenticates with this line. */
+const comment = "# Ansible managed";
+const secret = randomBytes(32).toString("hex");
+
+/** One load spans all tests, so the last one verifies every row acknowledged during the upgrade. */
+let load: Load;
+after(() => load?.stop());
+
+/** Declares the tests. Call it once in a file. */
+export function testUpgradeFrom(previous: Release): Scenarios {
+  const scenarios = useCluster(
+    {
+      failoverTimeoutMs: 3000,
+      settings: { "pg_replica.synchronous": "quorum", ...previous.settings },
+      host: (name) => ({ address: "127.0.0.1", bindir: installation(name).bindir }),
+      moreArguments: () => ["--secret-file", secretFile],
+    },
+    async () => {
+      await chmod(directory, 0o755);
+      await writeFile(secretFile, `${comment}\n${secret}\n`, { mode: 0o600 });
+      const account = serverAccount();
+      if (account !== null) await chown(secretFile, account.uid, account.gid);
+      const release = await buildRelease(previous.commit);
+      for (const name of ["a", "b", "c"]) {
+        await installation(name).create();
+        await installation(name).install(release);
+      }
+    },
+  );
+  const { scenario } = scenarios;
+  after(() => rm(directory, { recursive: true, force: true }));
+
+  scenario("a standby is upgraded under load", async (cluster) => {
+    await waitForQuorumMode(cluster);
+    await previous.prepare?.(cluster);
+    load = await Load.start(cluster);
+    await installation("b").install(currentBuild);
+    await cluster.node("b").stopHost();
+    cluster.node("b").startHost();
+    await waitForUpgraded(cluster, previous, ["b"]);
+  });
+
+  scenario("the old release fails over to the new one", (cluster) => failOver(cluster, "a", "b"));
+
+  scenario("the new release fails over to the old one", (cluster) => failOver(cluster, "b", "a"));
+
+  scenario("a new agent promotes a server that still runs the old library", async (cluster) => {
+    const node = cluster.node("c");
+    const postmaster = node.postmasterPid();
+    await installation("c").install(currentBuild);
+    node.killAgent();
+    await waitForUpgraded(cluster, previous, ["b", "c"]);
+    await failOver(cluster, "a", "c");
+    assert.equal(node.postmasterPid(), postmaster);
+    assert.match(await readFile(`/proc/${postmaster}/maps`, "utf8"), /pg_replica\.so \(deleted\)/);
+  });
+
+  scenario("an old agent forwards commands to a new one", async (cluster) => {
+    const { code, err } = await pgReplica(cluster, "a", "reload", "b");
+    assert.equal(code, 0, err);
+  });
+
+  scenario("a rolling restart begun on an old agent completes the upgrade", async (cluster) => {
+    await installation("a").install(currentBuild);
+    const { code, err } = await pgReplica(cluster, "a", "restart", "--rolling", "--yes");
+    assert.equal(code, 0, err);
+    await waitForUpgraded(cluster, previous, names(cluster));
+  });
+
+  scenario("the comment in the secret file is no longer a credential", async (cluster) => {
+    for (const { address: host, raftPort: port } of cluster.nodes) {
+      const request = (text: string) =>
+        guestRequest(
+          { host, port, secret: Buffer.from(text), tls: null, timeoutMs: deadlineMs },
+          { kind: "clusterInfo" },
+        );
+      await assert.rejects(request(comment), { code: "TRANSPORT_DENIED" });
+      assert.equal((await request(secret)).ok, true);
+    }
+  });
+
+  scenario("the extension is updated, and no acknowledged row is lost", async (cluster) => {
+    const { primary } = await standing(cluster);
+    const installed = () =>
+      ask(cluster, primary, "SELECT extversion AS version FROM pg_extension WHERE extname = 'pg_replica'");
+    assert.deepEqual(await installed(), [{ version: previous.version }]);
+    await ask(cluster, primary, "ALTER EXTENSION pg_replica UPDATE");
+    const control = await readFile(new URL("../../../../extension/pg_replica.control", import.meta.url), "utf8");
+    assert.deepEqual(await installed(), [{ version: /default_version = '(.+)'/.exec(control)?.[1] }]);
+    await settle(load, "none");
+    await waitForUpgraded(cluster, previous, names(cluster));
+  });
+
+  return scenarios;
+}
+
+/** Kills the primary's host. The third node is tagged nofailover, so that `to` is the only candidate. */
+async function failOver(cluster: DemoCluster, from: string, to: string): Promise<void> {
+  const [third = ""] = names(cluster).filter((name) => name !== from && name !== to);
+  await tag(cluster, third, "nofailover", { nofailover: true });
+  await cluster.waitForHealthy(deadlineMs);
+  await waitForQuorumMode(cluster);
+  await load.waitForSession(from, performance.now());
+  await cluster.node(from).killHost();
+  await load.waitForSession(to, performance.now());
+  cluster.node(from).startHost();
+  await tag(cluster, third, "", { nofailover: false });
+}
+
+function waitForQuorumMode(cluster: DemoCluster): Promise<void> {
+  const isInForce = async () => (await (await cluster.primary())?.view())?.synchronous === "quorum";
+  return cluster.waitFor("quorum mode to be in force", isInForce, deadlineMs);
+}
+
+/** Waits until members() on every node shows the new version for exactly these nodes. */
+function waitForUpgraded(cluster: DemoCluster, previous: Release, upgraded: readonly string[]): Promise<void> {
+  const expected = names(cluster).map((name) => ({ version: (upgraded.includes(name) ? current : previous).version }));
+  return cluster.waitFor(
+    `${upgraded.join(", ")} to run version ${current.version}`,
+    async () => {
+      for (const name of names(cluster)) {
+        assert.deepEqual(
+          await ask(cluster, name, "SELECT version FROM pg_replica.members() ORDER BY node_id"),
+          expected,
+        );
+      }
+      return true;
+    },
+    deadlineMs,
+  );
+}

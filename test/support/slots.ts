@@ -1,0 +1,61 @@
+// Helpers for tests of users' replication slots.
+import assert from "node:assert/strict";
+import { isDeepStrictEqual } from "node:util";
+import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
+import { ask, names, standing } from "./checks.js";
+import { pgReplica } from "./commands.js";
+
+export const deadlineMs = 90_000;
+
+export const numbers = (from: number, to: number) =>
+  Array.from({ length: to - from + 1 }, (_, at) => String(from + at));
+
+export const insert = (cluster: DemoCluster, node: string, from: number, to = from) =>
+  ask(cluster, node, `INSERT INTO changes SELECT generate_series(${from}, ${to})`);
+
+/** Consumes a test_decoding slot, and returns the values that were inserted into the table "changes". */
+export async function consume(cluster: DemoCluster, node: string, slot: string): Promise<string[]> {
+  const rows = await ask<{ data: string }>(
+    cluster,
+    node,
+    `SELECT data FROM pg_logical_slot_get_changes('${slot}', NULL, NULL)`,
+  );
+  return rows.flatMap(({ data }) => /^table public\.changes: INSERT: n\[integer\]:(\d+)/.exec(data)?.[1] ?? []);
+}
+
+export async function roles(cluster: DemoCluster): Promise<{ primary: string; next: string; other: string }> {
+  const { primary } = await standing(cluster);
+  const [next = "", other = ""] = names(cluster).filter((name) => name !== primary);
+  return { primary, next, other };
+}
+
+export async function succeed(cluster: DemoCluster, node: string, ...args: string[]): Promise<string> {
+  const { code, out, err } = await pgReplica(cluster, node, ...args);
+  assert.equal(code, 0, `${out}\n${err}`);
+  return `${out}\n${err}`;
+}
+
+export async function switchOver(cluster: DemoCluster, to: string): Promise<void> {
+  await succeed(cluster, to, "switchover", "--candidate", to, "--yes");
+  await cluster.waitForHealthy(deadlineMs);
+}
+
+export function waitUntilTrue(cluster: DemoCluster, node: string, condition: string): Promise<void> {
+  const holds = async () => (await ask(cluster, node, `SELECT WHERE ${condition}`)).length > 0;
+  return cluster.waitFor(`${condition} on ${node}`, holds, deadlineMs);
+}
+
+/** Waits until every node has exactly these users' slots, in the same state. */
+export function waitForCopies(cluster: DemoCluster, slots: readonly string[]): Promise<void> {
+  const sql = `SELECT slot_name, plugin, database, restart_lsn, confirmed_flush_lsn, catalog_xmin, to_jsonb(s) -> 'two_phase'
+    FROM pg_replication_slots s WHERE slot_name !~ '^pg_' AND NOT temporary ORDER BY 1`;
+  const areEqual = async () => {
+    const [first = [], ...others] = await Promise.all(names(cluster).map((name) => ask(cluster, name, sql)));
+    const isComplete = isDeepStrictEqual(
+      first.map((row) => row.slot_name),
+      slots,
+    );
+    return (isComplete && others.every((rows) => isDeepStrictEqual(rows, first))) || JSON.stringify([first, ...others]);
+  };
+  return cluster.waitFor(`the slots [${slots}] on every node`, areEqual, deadlineMs);
+}
