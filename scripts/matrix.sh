@@ -118,7 +118,7 @@ build() {
 fence_tests() {
   # The C code, PostgreSQL's offline tools, and its logical slots.
   local major=$1 root=$2 all=build/test/integration
-  local where="$all/extension $all/prepare $all/postgres/libpq.test.js $all/cluster/logical-slots.test.js"
+  local where="$all/extension $all/prepare $all/postgres/libpq.test.js $all/slots/logical-slots.test.js"
   if "$full"; then where=$all; fi
   inside "$root" env PG_CONFIG="/usr/lib/postgresql/$major/bin/pg_config" bash -c "cd /pg_replica &&
     find $where -name '*.test.js' | sort |

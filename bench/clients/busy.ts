@@ -2,12 +2,13 @@
  * The part `busy`: the switchover gap that one reconnecting client sees, first on an idle server and then on a saturated one.
  * The pgbench clients connect directly, so they end with the old primary.
  */
+
 import assert from "node:assert/strict";
 import { missingAfter } from "../../src/cli/client/wait-until.js";
 import { ClusterWriter, prepareTable } from "../../src/cli/demo/cluster-writer.js";
-import { createDemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { gapMs } from "../../test/clients/fleet.js";
 import { Pgbench } from "../../test/clients/pgbench.js";
+import { createCluster } from "../../test/harness/cluster.js";
 import { BarePair } from "../failover/bare-pair.js";
 import { PatroniCluster } from "../failover/patroni-cluster.js";
 import { speeds } from "../failover/patroni-result.js";
@@ -36,7 +37,7 @@ async function create(manager: Manager, directory: string, { bindir, clients }: 
     return PatroniCluster.prepare({ ...common, times: fastest });
   }
   if (manager === "pg_replica") {
-    const cluster = await createDemoCluster({ ...common, failoverTimeoutMs: leaseMs });
+    const cluster = await createCluster({ ...common, failoverTimeoutMs: leaseMs });
     const subject = new ReplicaSubject(cluster);
     return {
       get servers() {

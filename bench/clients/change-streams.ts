@@ -1,4 +1,5 @@
 /** Counts the acknowledged rows that a subscriber and pg_recvlogical miss when primaries crash in quorum mode. */
+
 import { spawn } from "node:child_process";
 import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -6,13 +7,10 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
-import {
-  createDemoCluster,
-  type DemoCluster,
-  type DemoNode,
-  type DemoOptions,
-} from "../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster, DemoNode, DemoOptions } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
+import { createCluster } from "../../test/harness/cluster.js";
+import { waitFor } from "../../test/harness/wait.js";
 
 export interface ChangeStreamOptions extends Pick<DemoOptions, "bindir" | "failoverTimeoutMs" | "onStep"> {
   readonly failovers: number;
@@ -40,7 +38,7 @@ const rowsPerRound = 100;
 
 export async function measureChangeStreams(options: ChangeStreamOptions): Promise<ChangeStreamResult> {
   const create = async (more: Partial<DemoOptions>) =>
-    createDemoCluster({ ...options, ...more, directory: await mkdtemp(join(tmpdir(), "pgr-")) });
+    createCluster({ ...options, ...more, directory: await mkdtemp(join(tmpdir(), "pgr-")) });
   const source = await create({ settings: { wal_level: "logical", "pg_replica.synchronous": "quorum" } });
   const target = await create({ names: ["subscriber"], settings: { wal_retrieve_retry_interval: "500ms" } });
   const stop = new AbortController();
@@ -66,7 +64,7 @@ async function measure(
   const writing = Array.from({ length: writers }, () => write(cluster, load, signal));
   /** Both consumers work in commit order, so a row that is missing after this never arrives. */
   const waitForRow = (id: number) =>
-    cluster.waitFor(
+    waitFor(
       `both consumers to receive row ${id}`,
       async () => received.includes(id) && (await query(subscriber, `SELECT FROM events WHERE id = ${id}`)).length > 0,
       deadlineMs,
@@ -76,7 +74,7 @@ async function measure(
     // Lets the slots' restart positions advance.
     await query(primary, "CHECKPOINT");
     const goal = load.acknowledged.length + rowsPerRound;
-    await cluster.waitFor("the writers to make progress", () => load.acknowledged.length >= goal, deadlineMs);
+    await waitFor("the writers to make progress", () => load.acknowledged.length >= goal, deadlineMs);
     await waitForRow(load.acknowledged.at(-1) ?? 0);
     onStep?.(`failover ${round} of ${failovers}`);
     await crash(cluster, primary, round % 2 === 0);
@@ -111,11 +109,7 @@ async function subscribe(cluster: DemoCluster, subscriber: DemoNode): Promise<vo
   );
   const slots = "SELECT FROM pg_replication_slots WHERE slot_type = 'logical'";
   for (const node of cluster.nodes) {
-    await cluster.waitFor(
-      `both slots on ${node.name}`,
-      async () => (await query(node, slots)).length === 2,
-      deadlineMs,
-    );
+    await waitFor(`both slots on ${node.name}`, async () => (await query(node, slots)).length === 2, deadlineMs);
   }
 }
 
@@ -157,7 +151,7 @@ async function waitUntilProtected(cluster: DemoCluster): Promise<DemoNode> {
   await cluster.waitForHealthy(deadlineMs);
   const primary = await cluster.waitForPrimary(cluster.nodes.map(({ name }) => name));
   const isInForce = async () => (await primary.view()).syncSet?.members.length === cluster.nodes.length;
-  await cluster.waitFor("quorum mode on all nodes", isInForce, deadlineMs);
+  await waitFor("quorum mode on all nodes", isInForce, deadlineMs);
   return primary;
 }
 

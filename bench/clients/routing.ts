@@ -1,9 +1,12 @@
 /** The parts `pgbench` and `routing`: clients that reach the primary through the generated configurations. */
+
 import { ClusterWriter, prepareTable } from "../../src/cli/demo/cluster-writer.js";
-import { createDemoCluster, type DemoCluster } from "../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { Fleet, faults, gapMs } from "../../test/clients/fleet.js";
 import { Pgbench } from "../../test/clients/pgbench.js";
 import { TestPooler } from "../../test/clients/pooler.js";
+import { createCluster } from "../../test/harness/cluster.js";
+import { waitFor } from "../../test/harness/wait.js";
 import type { Network } from "../../test/lab/network.js";
 import { names } from "../../test/support/checks.js";
 import { inDirectory, note, unlessStopped } from "../lib/run.js";
@@ -21,11 +24,11 @@ function withCluster<T>(
     // The clients must move, but a crashed primary would be chosen again for its last commit.
     const settings = { fsync: "on", "pg_replica.synchronous": mode, "pg_replica.crash_recovery_timeout": "0" };
     const host = (name: string) => network.host(name);
-    const cluster = await createDemoCluster({ directory, bindir, failoverTimeoutMs: leaseMs, settings, host });
+    const cluster = await createCluster({ directory, bindir, failoverTimeoutMs: leaseMs, settings, host });
     const run = async () => {
       await cluster.start();
       const isInForce = async () => (await (await cluster.primary())?.view())?.synchronous === mode;
-      await cluster.waitFor(`${mode} mode`, isInForce, 60_000);
+      await waitFor(`${mode} mode`, isInForce, 60_000);
       return use(cluster);
     };
     return unlessStopped(run()).finally(() => cluster.stop());
@@ -55,7 +58,7 @@ export function measurePgbench(options: Options, network: Network, mode: string)
       const primary = await cluster.waitForPrimary(names(cluster));
       probe.acknowledged.length = 0;
       await cluster.run(["switchover", "--socket", primary.socketPath, "--yes"]);
-      await cluster.waitFor("a commit on the new primary", () => gap() !== null, 60_000);
+      await waitFor("a commit on the new primary", () => gap() !== null, 60_000);
       pauses.push(Math.round(gap() ?? Number.NaN));
       note(`${mode}: switchover ${pauses.length} paused clients for ${pauses.at(-1)} ms`);
     }

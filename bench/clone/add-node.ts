@@ -2,13 +2,15 @@
  * Times the addition of a node, from `pg_replica join` until it streams and votes, alternating with plain pg_basebackup
  * of the same server. Uses real servers and agents.
  */
+
 import { mkdtempSync, rmSync } from "node:fs";
 import { loadavg, tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
-import { createDemoCluster, type DemoCluster } from "../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
+import { createCluster } from "../../test/harness/cluster.js";
 import { bindir } from "../../test/integration/prepare/servers.js";
 import { round, summarize } from "../lib/statistics.js";
 import { fill, numberFrom, plainCopy, timed } from "./copies.js";
@@ -128,7 +130,7 @@ async function main(): Promise<number> {
   const options = readOptions();
   const directory = mkdtempSync(join(options.dir, "pgr-add-"));
   const settings = { shared_buffers: "128MB", max_wal_size: "1GB" };
-  const cluster = await createDemoCluster({ directory, bindir, names: ["a", "b"], startWith: 1, settings });
+  const cluster = await createCluster({ directory, bindir, names: ["a", "b"], startWith: 1, settings });
   try {
     const result = await measure(options, cluster);
     console.log(

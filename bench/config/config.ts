@@ -2,15 +2,17 @@
  * Measures the time from starting `pg_replica config set` until an open session on every node sees the new value. The baseline
  * runs psql with ALTER SYSTEM and a reload against each node in turn, which validates nothing in advance.
  */
+
 import { execFile } from "node:child_process";
 import { loadavg } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs, promisify } from "node:util";
 import pg from "pg";
-import { createDemoCluster, type DemoCluster } from "../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
 import { describeError } from "../../src/control/errors.js";
+import { createCluster } from "../../test/harness/cluster.js";
 import { inDirectory, note, unlessStopped, wholeNumber } from "../lib/run.js";
 import { round, summarize } from "../lib/statistics.js";
 
@@ -84,7 +86,7 @@ async function main(): Promise<number> {
   const [nodes, rounds] = [wholeNumber("--nodes", values.nodes), wholeNumber("--rounds", values.rounds)];
   const names = Array.from({ length: nodes }, (_, index) => `n${index + 1}`);
   const { configSetMs, psqlMs } = await inDirectory(false, async (directory) => {
-    const cluster = await createDemoCluster({ directory: join(directory, "c"), bindir: values.bindir, names });
+    const cluster = await createCluster({ directory: join(directory, "c"), bindir: values.bindir, names });
     return unlessStopped(measure(cluster, rounds)).finally(() => cluster.destroy());
   });
   const ratio = round(configSetMs.median / psqlMs.median, 2);

@@ -1,9 +1,11 @@
 /** Runs all rounds on one cluster and one bare pair. */
+
 import { chmod, copyFile, mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { prepareTable } from "../../src/cli/demo/cluster-writer.js";
-import { createDemoCluster, type DemoCluster, type DemoOptions } from "../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster, DemoOptions } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig, waitForQuorum } from "../../src/cli/demo/demo-failover.js";
+import { createCluster } from "../../test/harness/cluster.js";
 import { inDirectory, note, unlessStopped } from "../lib/run.js";
 import { summarize } from "../lib/statistics.js";
 import { serverProcesses } from "../resources/processes.js";
@@ -190,7 +192,7 @@ export async function makeCluster(
     // Otherwise the hung-server rounds would measure little but the default timeout.
     "pg_replica.unresponsive_timeout": String(failoverTimeoutMs),
   };
-  if (bundle === null) return createDemoCluster({ ...common, settings });
+  if (bundle === null) return createCluster({ ...common, settings });
   const copy = `${directory}.mjs`;
   await copyFile(bundle, copy);
   await chmod(copy, 0o644);
@@ -198,7 +200,7 @@ export async function makeCluster(
   const node = `${directory}.node`;
   await writeFile(node, `#!/bin/sh\nshift\nexec "${process.execPath}" "${copy}" "$@"\n`);
   await chmod(node, 0o755);
-  return createDemoCluster({
+  return createCluster({
     ...common,
     settings: { ...settings, "pg_replica.node_path": node },
     program: [process.execPath, copy],

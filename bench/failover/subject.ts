@@ -1,7 +1,9 @@
 /** The operations that the benchmark needs from a cluster, whether pg_replica or Patroni manages it. */
+
 import type { WriterOptions } from "../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
+import { waitFor } from "../../test/harness/wait.js";
 import { standbysBehind } from "../../test/support/checks.js";
 import { freezeHost, freezeServer } from "../../test/support/freeze.js";
 
@@ -44,7 +46,7 @@ export class ReplicaSubject implements Subject {
     const cluster = this.#cluster;
     await cluster.waitForHealthy(deadlineMs);
     const primary = await cluster.waitForPrimary(cluster.nodes.map((node) => node.name));
-    await cluster.waitFor(
+    await waitFor(
       `${primary.name} to lead the Raft group too, and the others to have replayed everything`,
       async () => {
         const view = await primary.view();

@@ -10,10 +10,11 @@ import { setTimeout as delay } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import Table from "cli-table3";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
-import { createDemoCluster, type DemoCluster, type DemoNode } from "../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
 import { findBindir } from "../../src/cli/setup/bindir.js";
 import { describeError } from "../../src/control/errors.js";
+import { createCluster } from "../../test/harness/cluster.js";
 import { machine } from "../lib/machine.js";
 import { round } from "../lib/statistics.js";
 import { runTool } from "../throughput/pgbench.js";
@@ -198,7 +199,7 @@ async function main(): Promise<number> {
   const directory = await mkdtemp(join(tmpdir(), "pg_replica-bench-"));
   await chmod(directory, 0o711);
   const names = Array.from({ length: nodes }, (_, index) => String.fromCharCode(97 + index));
-  const cluster = await createDemoCluster({ directory: join(directory, "c"), bindir, names });
+  const cluster = await createCluster({ directory: join(directory, "c"), bindir, names });
   try {
     const costs = await measure(cluster, seconds);
     show(costs);

@@ -8,10 +8,11 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
-import { createDemoCluster, type DemoCluster, type DemoNode } from "../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
 import { findBindir } from "../../src/cli/setup/bindir.js";
 import { describeError } from "../../src/control/errors.js";
+import { createCluster } from "../../test/harness/cluster.js";
 import { machine } from "../lib/machine.js";
 import { inDirectory, note, unlessStopped, wholeNumber } from "../lib/run.js";
 import { round } from "../lib/statistics.js";
@@ -82,7 +83,7 @@ async function one(cluster: DemoCluster, node: DemoNode, question: string): Prom
 
 async function measure(options: Options, directory: string): Promise<Seen & { readonly tps: number }> {
   const { bindir, failoverTimeoutMs, clients, minutes } = options;
-  const cluster = await createDemoCluster({ directory: join(directory, "c"), bindir, failoverTimeoutMs });
+  const cluster = await createCluster({ directory: join(directory, "c"), bindir, failoverTimeoutMs });
   const pgbench = async (...args: string[]): Promise<string> => {
     const { stdout } = await runTool(cluster, "pgbench", [...args, cluster.nodeConnectionString(primary.name)]);
     return stdout;

@@ -11,10 +11,11 @@ import { setTimeout as delay } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import Table from "cli-table3";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
-import { createDemoCluster, type DemoCluster, type DemoNode, serverAccount } from "../../src/cli/demo/demo-cluster.js";
+import { type DemoCluster, type DemoNode, serverAccount } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
 import { findBindir } from "../../src/cli/setup/bindir.js";
 import { describeError } from "../../src/control/errors.js";
+import { createCluster } from "../../test/harness/cluster.js";
 import { machine } from "../lib/machine.js";
 import { round } from "../lib/statistics.js";
 import { parentOf, sizeKb, type Usage, usageOf } from "./process-usage.js";
@@ -141,7 +142,7 @@ type Soaked = Pick<SoakResult, "primary" | "interruptions" | "findings">;
 
 async function soak(options: Options, directory: string): Promise<Soaked> {
   const { bindir, everySeconds } = options;
-  const cluster = await createDemoCluster({ directory: join(directory, "c"), bindir });
+  const cluster = await createCluster({ directory: join(directory, "c"), bindir });
   const findings: Finding[] = [];
   let interruptions = 0;
   try {

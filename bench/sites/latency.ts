@@ -1,4 +1,5 @@
 /** Commit latency beside stock synchronous replication between the same hosts. The two sides alternate commit by commit. */
+
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { rm } from "node:fs/promises";
@@ -7,6 +8,7 @@ import type pg from "pg";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
 import { type DemoCluster, type DemoNode, serverAccount } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
+import { waitFor } from "../../test/harness/wait.js";
 import { siteOf } from "../../test/lab/sites.js";
 import { ask, names } from "../../test/support/checks.js";
 import { percentile, round } from "../lib/statistics.js";
@@ -36,7 +38,7 @@ export async function measureLatency({ network, rounds }: Stage, cluster: DemoCl
       const query = "SELECT FROM pg_stat_replication WHERE sync_state = 'quorum'";
       const isReady = () =>
         withClient(stockConfig, async (client) => (await client.query(query)).rowCount === standbys);
-      await cluster.waitFor(`the stock server on host ${node.name}`, isReady, 60_000);
+      await waitFor(`the stock server on host ${node.name}`, isReady, 60_000);
     }
     const removeDelay = await separateSites(network);
     const result = await withClient(config, (managed) =>

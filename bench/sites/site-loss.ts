@@ -1,5 +1,7 @@
 /** The primary's site is lost under load: cut off in odd rounds, with its local clients still writing, and switched off in even ones. */
+
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
+import { waitFor } from "../../test/harness/wait.js";
 import { split } from "../../test/lab/cuts.js";
 import { siteOf, waitForSecondSite } from "../../test/lab/sites.js";
 import { expectIdentical, standing } from "../../test/support/checks.js";
@@ -54,7 +56,7 @@ async function loseSite({ network }: Stage, load: Load, isPowerCut: boolean): Pr
   await Promise.all(killed.map((node) => node.killHost()));
   const resumed = () =>
     load.acknowledged.filter(({ server, ackedMs }) => ackedMs > lostAtMs && siteOf(server) !== site);
-  await cluster.waitFor("a write in the other site", () => resumed().length > 0, 60_000);
+  await waitFor("a write in the other site", () => resumed().length > 0, 60_000);
   // The rejoin is not measured, so it runs without the delay.
   await removeDelay();
   await reconnect();

@@ -1,7 +1,9 @@
 /** What the parts of `bench/sites.sh` share. */
+
 import { join } from "node:path";
-import { createDemoCluster, type DemoCluster } from "../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { compareTokens, parseToken } from "../../src/control/token.js";
+import { createCluster } from "../../test/harness/cluster.js";
 import type { Way } from "../../test/lab/cuts.js";
 import type { Network } from "../../test/lab/network.js";
 import { addWitness, preferSecondSite, siteArguments, siteOf } from "../../test/lab/sites.js";
@@ -30,7 +32,7 @@ export async function withStretchedCluster<T>(
   { network, directory, bindir }: Stage,
   use: (cluster: DemoCluster) => Promise<T>,
 ): Promise<T> {
-  const cluster = await createDemoCluster({
+  const cluster = await createCluster({
     directory: join(directory, "c"),
     bindir,
     names: hosts.slice(0, 4),

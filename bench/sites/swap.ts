@@ -1,9 +1,12 @@
 /** Two clusters of three nodes swap roles under load, and swap back. Each swap runs the two commands that an operator would. */
+
 import { appendFile } from "node:fs/promises";
 import { join } from "node:path";
 import { ClusterWriter, prepareTable } from "../../src/cli/demo/cluster-writer.js";
-import { createDemoCluster, type DemoCluster } from "../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
+import { createCluster } from "../../test/harness/cluster.js";
+import { waitFor } from "../../test/harness/wait.js";
 import type { Way } from "../../test/lab/cuts.js";
 import { ask } from "../../test/support/checks.js";
 import {
@@ -49,7 +52,7 @@ export async function measureSwap(stage: Stage): Promise<SwapResult> {
     failoverTimeoutMs: leaseMs,
     settings: { log_min_error_statement: "panic" },
   };
-  const first = await createDemoCluster({ ...common, directory: join(directory, "e"), names: east });
+  const first = await createCluster({ ...common, directory: join(directory, "e"), names: east });
   const second = await prepareSecondCluster(first, { ...common, directory: join(directory, "s"), names: west });
   try {
     return await unlessStopped(run(stage, first, second));
@@ -124,8 +127,8 @@ async function swap(from: Side, to: Side): Promise<number> {
   return Math.round(resumedMs - (from.writer.last?.ackedMs ?? Number.NaN));
 }
 
-function waitForWrites({ cluster, writer }: Side, sinceMs: number): Promise<void> {
+async function waitForWrites({ writer }: Side, sinceMs: number): Promise<void> {
   const hasWritten = () =>
     writer.acknowledged.filter(({ sentMs }) => sentMs > sinceMs).length >= 50 || writer.describe();
-  return cluster.waitFor("50 acknowledged writes", hasWritten, 60_000);
+  await waitFor("50 acknowledged writes", hasWritten, 60_000);
 }

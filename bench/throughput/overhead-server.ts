@@ -1,10 +1,13 @@
 /** One data directory, started with pg_replica (server, agent, lease) or without it (the server alone). */
+
 import { type ChildProcess, spawn } from "node:child_process";
 import { closeSync, openSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
-import { createDemoCluster, type DemoCluster, type DemoNode, serverAccount } from "../../src/cli/demo/demo-cluster.js";
+import { type DemoCluster, type DemoNode, serverAccount } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
+import { createCluster } from "../../test/harness/cluster.js";
+import { waitFor } from "../../test/harness/wait.js";
 import { makeTables, serverSettings } from "./pgbench.js";
 import type { Side } from "./turns.js";
 
@@ -37,7 +40,7 @@ export class OverheadServer {
   static async create(options: OverheadServerOptions): Promise<OverheadServer> {
     const { directory, bindir, fsync } = options;
     const settings = serverSettings(fsync);
-    return new OverheadServer(options, await createDemoCluster({ directory, bindir, names: ["a"], settings }));
+    return new OverheadServer(options, await createCluster({ directory, bindir, names: ["a"], settings }));
   }
 
   /** Creates the node and pgbench's tables, and leaves the server stopped. */
@@ -104,7 +107,7 @@ export class OverheadServer {
     child.on("exit", () => {
       this.#stock = null;
     });
-    await this.#cluster.waitFor(
+    await waitFor(
       "the stock server to accept connections",
       async () => (await this.#query("SELECT 1")).length === 1,
       deadlineMs,
@@ -113,7 +116,7 @@ export class OverheadServer {
 
   async #stopStock(): Promise<void> {
     this.#stock?.kill("SIGINT");
-    await this.#cluster.waitFor("the stock server to stop", () => this.#stock === null, deadlineMs);
+    await waitFor("the stock server to stop", () => this.#stock === null, deadlineMs);
   }
 
   async #query(sql: string): Promise<readonly unknown[]> {

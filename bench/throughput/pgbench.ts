@@ -1,4 +1,5 @@
 /** Creates pgbench's tables, and runs a pgbench that can be paused between turns. */
+
 import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -7,6 +8,7 @@ import type pg from "pg";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
 import { type DemoCluster, serverAccount } from "../../src/cli/demo/demo-cluster.js";
 import { toClientConfig } from "../../src/postgres/client/conninfo.js";
+import { waitFor } from "../../test/harness/wait.js";
 import { readTransactions } from "./overhead-result.js";
 
 export interface Load {
@@ -116,7 +118,7 @@ export class Pgbench {
       // Each process connects all its clients, and then blocks in its first PREPARE.
       const allWait = async () =>
         (await client.query("SELECT FROM pg_locks WHERE NOT granted")).rows.length >= pgbench.#parts.length;
-      await Promise.race([pgbench.#ended, cluster.waitFor("pgbench to connect", allWait, deadlineMs)]);
+      await Promise.race([pgbench.#ended, waitFor("pgbench to connect", allWait, deadlineMs)]);
       pgbench.pause();
       await client.query("ROLLBACK");
       for (const part of pgbench.#parts) await bind(part, client);

@@ -1,4 +1,5 @@
 /** The two contenders of `bench/throughput/quorum.ts`: a cluster in quorum mode, and copies of its primary without pg_replica. */
+
 import { type ChildProcess, spawn } from "node:child_process";
 import { closeSync, openSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -7,6 +8,7 @@ import { type DemoCluster, type DemoNode, serverAccount } from "../../src/cli/de
 import { waitForQuorum } from "../../src/cli/demo/demo-failover.js";
 import { freePorts } from "../../src/cli/demo/free-ports.js";
 import { toClientConfig } from "../../src/postgres/client/conninfo.js";
+import { waitFor } from "../../test/harness/wait.js";
 import { connectionTo, makeTables, runTool } from "./pgbench.js";
 import type { RunningServer, Side } from "./turns.js";
 
@@ -95,7 +97,7 @@ export class StockTrio {
 
   async stop(): Promise<void> {
     for (const child of this.#processes.values()) child.kill("SIGQUIT");
-    await this.#cluster.waitFor("the stock servers to end", () => this.#processes.size === 0, deadlineMs);
+    await waitFor("the stock servers to end", () => this.#processes.size === 0, deadlineMs);
   }
 
   #running(server: StockServer): RunningServer {
@@ -133,5 +135,5 @@ async function waitOn(cluster: DemoCluster, port: number, what: string, question
     const { rows } = await withClient(config, (client) => client.query<{ done: boolean }>(question));
     return rows[0]?.done === true;
   };
-  await cluster.waitFor(what, isDone, deadlineMs);
+  await waitFor(what, isDone, deadlineMs);
 }

@@ -6,8 +6,8 @@
 import { chmod, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { createDemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { describeError } from "../../src/control/errors.js";
+import { createCluster } from "../../test/harness/cluster.js";
 import { inDirectory, note, unlessStopped } from "../lib/run.js";
 import type { Pair } from "./overhead-result.js";
 import { type Load, serverSettings } from "./pgbench.js";
@@ -49,7 +49,7 @@ async function runPairs(
 ): Promise<ReadonlyMap<Kind, Pair>> {
   const { bindir, clients, scale, seconds, fsync, control } = options;
   const settings = { ...serverSettings(fsync), "pg_replica.synchronous": "quorum" };
-  const cluster = await createDemoCluster({ directory, bindir, settings });
+  const cluster = await createCluster({ directory, bindir, settings });
   const copies = await StockTrio.create(cluster, "stock");
   const standIn = await StockTrio.create(cluster, "control");
   const run = async () => {

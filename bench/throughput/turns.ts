@@ -2,9 +2,11 @@
  * Measures two servers in short alternating turns. A shared machine's speed varies by 10% from second to second, ten
  * times the effect being measured. With turns of 20 ms, both servers see the same conditions.
  */
+
 import { availableParallelism } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
+import { waitFor } from "../../test/harness/wait.js";
 import { hasSessions, serverCpuMs, upkeepCpuMs } from "../resources/processes.js";
 import { type Heat, type Pair, pairOf, type Work } from "./overhead-result.js";
 import { database, type Load, levelTables, Pgbench } from "./pgbench.js";
@@ -108,9 +110,9 @@ class Run {
     // Read this while the backends are still running, to exclude the cost of session startup and exit.
     const cpuMs = this.#cpuMs() - this.#cpuBeforeMs;
     const transactions = await this.#pgbench.finish();
-    const { cluster, primary } = this.#side;
+    const { primary } = this.#side;
     const ended = () => !hasSessions(primary.pgdata, primary.postmaster, ` ${database} 127.0.0.1(`);
-    await cluster.waitFor("the backends of pgbench to end", ended, deadlineMs);
+    await waitFor("the backends of pgbench to end", ended, deadlineMs);
     return { transactions, turnsMs: this.#turnsMs, cpuMs };
   }
 

@@ -1,9 +1,11 @@
 // Causes operator accidents, crashes the primary, and requires a failover before any accident is undone.
+
 import { setTimeout as delay } from "node:timers/promises";
 import { Random } from "../../simulation/engine/random.js";
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { compareTokens } from "../../src/control/index.js";
 import type { Token } from "../../src/control/types.js";
+import { waitFor } from "../harness/wait.js";
 import { names } from "../support/checks.js";
 import type { Load } from "../support/load.js";
 import type { AccidentPlan } from "./accident-plan.js";
@@ -74,7 +76,7 @@ async function waitForOpenPrimary(
   deadlineMs: number,
 ): Promise<OpenPrimary> {
   let found: OpenPrimary | undefined;
-  await cluster.waitFor(
+  await waitFor(
     `an open primary ${crashed === null ? "before" : "after"} the crash, with the accidents in place`,
     async () => {
       const node = await cluster.waitForPrimary(names(cluster), 0);
@@ -97,7 +99,7 @@ async function undoAll(cluster: DemoCluster, caused: readonly Accident[], healMs
   const undo = async () => {
     for (const accident of caused.toReversed()) await accident.undo?.();
   };
-  await cluster.waitFor(
+  await waitFor(
     "the cluster to heal after the accidents were undone",
     async () => {
       await undo();

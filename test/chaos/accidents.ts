@@ -1,4 +1,5 @@
 // Mistakes of operators and their tools. Each affects every node, as a rollout or a replicated change does.
+
 import assert from "node:assert/strict";
 import { chownSync, mkdirSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -7,6 +8,7 @@ import pg from "pg";
 import type { Random } from "../../simulation/engine/random.js";
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { readFileIfThere } from "../../src/storage/durable-file.js";
+import { waitFor } from "../harness/wait.js";
 import { signal } from "../signal.js";
 import { ask, names } from "../support/checks.js";
 import type { AccidentName } from "./accident-plan.js";
@@ -121,7 +123,7 @@ async function fullConnections({ cluster }: Scene): Promise<Accident> {
       });
     }
   });
-  await cluster.waitFor("every server to run out of connections", () => full.size === filling.length, deadlineMs);
+  await waitFor("every server to run out of connections", () => full.size === filling.length, deadlineMs);
   return {
     description: "all connection slots in use",
     blocksClients: true,
@@ -139,7 +141,7 @@ async function lockOut({ cluster, operator }: Scene, lines: readonly string[]): 
         // With no free slot, a connection fails before pg_hba.conf is consulted.
         (error: unknown) => hasCode(error, invalidAuthorization) || hasCode(error, tooManyConnections),
       );
-    await cluster.waitFor(`${node.name} to reject logins`, isRejected, deadlineMs);
+    await waitFor(`${node.name} to reject logins`, isRejected, deadlineMs);
   }
   return { description: `pg_hba.conf: ${lines.join("; ")}`, undo };
 }
@@ -212,7 +214,7 @@ async function storageStall({ lab, random }: Scene): Promise<Accident> {
 async function waitForReplay({ cluster, primary, operator }: Scene): Promise<void> {
   const [end] = await operator.query<{ lsn: string }>(primary, "SELECT pg_current_wal_flush_lsn() AS lsn");
   const replayed = `SELECT FROM pg_stat_get_wal_senders() WHERE replay_lsn >= '${end?.lsn}'`;
-  await cluster.waitFor(
+  await waitFor(
     "every standby to replay the accident",
     async () => (await operator.query(primary, replayed)).length >= cluster.nodes.length - 1,
     deadlineMs,

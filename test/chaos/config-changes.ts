@@ -1,10 +1,12 @@
 // Changes the cluster configuration while faults strike, and checks afterwards that all nodes have converged.
+
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { findAgent } from "../../src/cli/client/agent-client.js";
 import { fetchConfig } from "../../src/cli/config/client.js";
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { CliError } from "../../src/cli/errors.js";
+import { waitFor } from "../harness/wait.js";
 import { ask } from "../support/checks.js";
 
 const pauseMs = 1500;
@@ -67,7 +69,7 @@ export class ConfigChanges {
       }
       return true;
     };
-    await cluster.waitFor("every node to apply the cluster configuration", hasConverged, deadlineMs);
+    await waitFor("every node to apply the cluster configuration", hasConverged, deadlineMs);
     const parameters = await committed();
     const lost = this.acknowledged.filter((id) => !(`chaos.${id}` in parameters));
     assert.deepEqual(lost, [], `acknowledged configuration changes are gone: ${lost.join(", ")}`);

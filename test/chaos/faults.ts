@@ -9,6 +9,7 @@ import { Random } from "../../simulation/engine/random.js";
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { describeError } from "../../src/control/errors.js";
 import { writeNodeConfiguration } from "../../src/postgres/config/settings.js";
+import { waitFor } from "../harness/wait.js";
 import type { Quality } from "../lab/bad-links.js";
 import { deafness, isolation, muteness, split, type Way } from "../lab/cuts.js";
 import { outside } from "../lab/network.js";
@@ -84,7 +85,7 @@ const faults: Record<FaultName, Fault> = {
   failoverPaused: async ({ node, lastsMs, cluster }) => {
     await ask(cluster, node.name, "SELECT pg_replica.pause()").catch(() => undefined);
     await delay(lastsMs);
-    await anywhere(cluster, names(cluster), "automatic failover to be resumed", (name) =>
+    await anywhere(names(cluster), "automatic failover to be resumed", (name) =>
       ask(cluster, name, "SELECT pg_replica.resume()"),
     );
   },
@@ -195,9 +196,7 @@ function sides(random: Random, nodes: readonly string[]): [string[], string[]] {
 
 /** As an operator replaces a node: refused while the others take it for alive, and it may fail while they have troubles. */
 function rejoin(cluster: DemoCluster, node: DemoNode, others: readonly string[]): Promise<void> {
-  return anywhere(cluster, others, `the wiped node ${node.name} to be made anew`, (from) =>
-    cluster.join(node.name, from),
-  );
+  return anywhere(others, `the wiped node ${node.name} to be made anew`, (from) => cluster.join(node.name, from));
 }
 
 /** @returns false when it was refused and nothing has happened; otherwise it has left, or may leave yet */
@@ -215,7 +214,7 @@ async function addAgain(cluster: DemoCluster, node: DemoNode, others: readonly s
   await rm(join(node.pgdata, "pg_replica"), { recursive: true });
   writeNodeConfiguration(node.pgdata, { "pg_replica.peers": `${node.name}=${node.address}:${node.raftPort}` });
   node.startHost();
-  await anywhere(cluster, others, `the removed node ${node.name} to be added again`, async (name) => {
+  await anywhere(others, `the removed node ${node.name} to be added again`, async (name) => {
     const sql = `SELECT pg_replica.add_node('${cluster.nodeConnectionString(node.name)}')`;
     await ask(cluster, name, sql).catch((error: unknown) => {
       // An earlier attempt whose answer was lost.
@@ -226,13 +225,12 @@ async function addAgain(cluster: DemoCluster, node: DemoNode, others: readonly s
 
 /** Asks one node after the other until one has done it. */
 async function anywhere(
-  cluster: DemoCluster,
   nodes: readonly string[],
   what: string,
   act: (node: string) => Promise<unknown>,
 ): Promise<void> {
   let attempt = 0;
-  await cluster.waitFor(
+  await waitFor(
     what,
     async () => {
       await act(nodes[attempt++ % nodes.length] as string);

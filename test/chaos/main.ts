@@ -8,6 +8,7 @@
 import assert from "node:assert/strict";
 import { Random } from "../../simulation/engine/random.js";
 import { describeError } from "../../src/control/errors.js";
+import { lastLogLines } from "../harness/logs.js";
 import { enterLab, isInLab, labProblem } from "../lab/enter.js";
 import { preferSecondSite } from "../lab/sites.js";
 import { expectIdentical, expectOneWriterAtATime, expectStreaming, names, standing } from "../support/checks.js";
@@ -178,6 +179,7 @@ async function main(): Promise<number> {
   const failure = [...totals.crashes.found, ...totals.streams.errors, ...thrown].join("; ") || null;
   if (failure === null) await stage.destroy();
   else {
+    console.error(lastLogLines());
     console.error(`round ${totals.rounds + 1} of seed ${options.seed} failed: ${failure}`);
     console.error(`the servers' folder is ${stage.directory}`);
     await stage.keep().catch((error: unknown) => console.error(`could not save all files: ${describeError(error)}`));

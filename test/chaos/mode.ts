@@ -1,5 +1,7 @@
 // The mode of a running cluster, as operators change it, and when its promise lapsed meanwhile.
+
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
+import { waitFor } from "../harness/wait.js";
 import { names } from "../support/checks.js";
 import { configureAll } from "../support/settings.js";
 import type { Lapse } from "./promise.js";
@@ -39,7 +41,7 @@ export class Mode {
   }
 
   async settle(): Promise<void> {
-    await this.#cluster.waitFor(
+    await waitFor(
       `${this.usual} mode to be in force`,
       async () => {
         const primary = await this.#cluster.waitForPrimary(names(this.#cluster));

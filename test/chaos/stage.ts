@@ -5,7 +5,8 @@ import { chmodSync, cpSync, mkdirSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { createDemoCluster, type DemoCluster, type DemoHost, serverAccount } from "../../src/cli/demo/demo-cluster.js";
+import { type DemoCluster, type DemoHost, serverAccount } from "../../src/cli/demo/demo-cluster.js";
+import { createCluster } from "../harness/cluster.js";
 import { ShiftedClocks, unshiftedNs } from "../integration/extension/clock-shim.js";
 import { SmallDisk } from "../lab/disk.js";
 import { isInLab } from "../lab/enter.js";
@@ -46,7 +47,7 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
   chmodSync(directory, 0o711);
   const lab = isInLab() ? await makeLab(directory, options.names) : null;
   const archive = options.streams ? new Archive(directory) : null;
-  const cluster = await createDemoCluster({
+  const cluster = await createCluster({
     directory: join(directory, "c"),
     bindir: options.bindir,
     names: options.names,

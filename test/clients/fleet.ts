@@ -1,4 +1,5 @@
 // One writing client for each way of reaching the primary, configured with what pg_replica prints. Needs the lab.
+
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { existsSync } from "node:fs";
@@ -9,6 +10,7 @@ import { ClusterWriter } from "../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
 import { freePorts } from "../../src/cli/demo/free-ports.js";
+import { waitFor } from "../harness/wait.js";
 import { isolation } from "../lab/cuts.js";
 import { type Network, outside } from "../lab/network.js";
 import { ask, names, standing } from "../support/checks.js";
@@ -103,7 +105,7 @@ export class Fleet {
 
   async #waitForAll(what: string, isMet: (commits: readonly Commit[]) => boolean): Promise<void> {
     for (const [name, { commits, problem }] of this.#clients) {
-      await this.cluster.waitFor(`${name} to write to ${what}`, () => isMet(commits) || problem(), 60_000);
+      await waitFor(`${name} to write to ${what}`, () => isMet(commits) || problem(), 60_000);
     }
   }
 

@@ -1,4 +1,5 @@
 // A generated PgBouncer and its follower, started with the commands of their systemd units.
+
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -9,6 +10,7 @@ import { withClient } from "../../src/cli/demo/cluster-writer.js";
 import { type DemoCluster, serverAccount } from "../../src/cli/demo/demo-cluster.js";
 import { freePorts } from "../../src/cli/demo/free-ports.js";
 import { poolerPaths, unitName } from "../../src/cli/routing/pgbouncer/files.js";
+import { waitFor } from "../harness/wait.js";
 import { standing } from "../support/checks.js";
 import { pgReplica } from "../support/commands.js";
 
@@ -55,7 +57,7 @@ export class TestPooler {
       const isKnown = (await primary?.view())?.poolers?.some((name) => name.endsWith(`:${this.port}`));
       return (isKnown && (await this.serverPort()) === primary?.port) || this.log.slice(-3000);
     };
-    await this.cluster.waitFor("the pooler to serve the primary", isReady, 60_000);
+    await waitFor("the pooler to serve the primary", isReady, 60_000);
   }
 
   /** The port of the server that answers through the pooler. */

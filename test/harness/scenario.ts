@@ -1,70 +1,61 @@
-// A cluster for a whole file, and what a failing test needs to be understood: the ends of the servers' logs.
-import { mkdtemp } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
+// A cluster that all tests of a file share.
 import { after, before, type TestOptions, test } from "node:test";
-import { createDemoCluster, type DemoCluster, type DemoOptions } from "../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { Network } from "../lab/network.js";
 import { Load } from "../support/load.js";
+import { type ClusterOptions, createCluster } from "./cluster.js";
 
 export const failoverTimeoutMs = 2000;
 
 export interface Scenarios {
   readonly cluster: () => DemoCluster;
-  /** A test that finds the cluster healthy; what it ends with, the next one finds. */
+  /** A test that starts once the cluster is healthy. The next test inherits the state that it leaves. */
   readonly scenario: (name: string, body: (cluster: DemoCluster) => Promise<void>, options?: TestOptions) => void;
-  /** The same with a load on it, which is ended in any case. */
+  /** Like `scenario`, with clients that write throughout. */
   readonly underLoad: (name: string, body: (cluster: DemoCluster, load: Load) => Promise<void>) => void;
 }
 
-/** On hosts whose network can be cut; only in the lab. */
-export function useLabCluster(options: Partial<DemoOptions> = {}): Scenarios & { readonly network: () => Network } {
+/** Like `useCluster`, on hosts whose network can be cut. Call it inside `inLab`. */
+export function useLabCluster(options: ClusterOptions = {}): Scenarios & { readonly network: () => Network } {
   let network: Network | null = null;
   const running = (): Network => {
-    if (network === null) throw new Error("the network was not made");
+    if (network === null) throw new Error("the network was not created");
     return network;
   };
   const scenarios = useCluster({ ...options, host: (name) => running().host(name) }, async () => {
     network = await Network.create(options.names ?? ["a", "b", "c"]);
   });
-  // After the cluster's own end.
+  // Registered last, so that the cluster stops first.
   after(() => network?.close());
   return { ...scenarios, network: running };
 }
 
-/** Started before the first test of the file, gone after the last; `prepare` comes before it. */
-export function useCluster(
-  options: Partial<DemoOptions> = {},
-  prepare: () => Promise<void> = async () => {},
-): Scenarios {
+/** Starts a cluster before the file's first test, and destroys it after the last. `prepare` runs first. */
+export function useCluster(options: ClusterOptions = {}, prepare: () => Promise<void> = async () => {}): Scenarios {
   let cluster: DemoCluster | null = null;
   const running = (): DemoCluster => {
-    if (cluster === null) throw new Error("the cluster was not made");
+    if (cluster === null) throw new Error("the cluster was not created");
     return cluster;
   };
   before(async () => {
     await prepare();
-    // Short: it holds Unix sockets.
-    const directory = await mkdtemp(join(tmpdir(), "pgr-"));
-    // The load is refused on every standby, all the time: the statements are not worth their lines.
+    // Standbys refuse the load all the time, and its statements would fill their logs.
     const settings = { log_min_error_statement: "panic", ...options.settings };
-    cluster = await createDemoCluster({ directory, failoverTimeoutMs, ...options, settings });
-    await withLogs(cluster, () => running().start());
+    cluster = await createCluster({ failoverTimeoutMs, ...options, settings });
+    await cluster.start();
   });
   after(async () => {
     await cluster?.destroy();
   });
   const scenario: Scenarios["scenario"] = (name, body, testOptions = {}) => {
-    test(name, testOptions, () =>
-      withLogs(running(), async () => {
-        const initial = running().nodes.slice(0, options.startWith);
-        await running().waitForHealthy(
-          60_000,
-          initial.map((node) => node.name),
-        );
-        await body(running());
-      }),
-    );
+    test(name, testOptions, async () => {
+      const initial = running().nodes.slice(0, options.startWith);
+      await running().waitForHealthy(
+        60_000,
+        initial.map((node) => node.name),
+      );
+      await body(running());
+    });
   };
   const underLoad: Scenarios["underLoad"] = (name, body) =>
     scenario(name, async (cluster) => {
@@ -78,23 +69,7 @@ export function useCluster(
   return { cluster: running, scenario, underLoad };
 }
 
-/** What the load causes on servers that do not take writes. */
-const noise =
-  /read-only transaction|is starting up|not yet accepting connections|recovery state has not been yet|does not let this node write|does not currently allow writes|holds no valid lease|does not hold a valid primary lease|HINT: +Connect to the current primary/;
-
-export async function withLogs(cluster: DemoCluster, body: () => Promise<void>): Promise<void> {
-  try {
-    await body();
-  } catch (error) {
-    for (const node of cluster.nodes) {
-      const lines = (await node.logTail(5000)).split("\n").filter((line) => !noise.test(line));
-      process.stderr.write(`---- the end of ${node.name}'s log ----\n${lines.slice(-60).join("\n")}\n`);
-    }
-    throw error;
-  }
-}
-
-/** What is added to a node's log from now on. */
+/** @returns a function that reads what the node has logged since this call */
 export async function watchLog(cluster: DemoCluster, name: string): Promise<() => Promise<string>> {
   const all = () => cluster.node(name).logTail(Number.MAX_SAFE_INTEGER);
   const { length } = await all();

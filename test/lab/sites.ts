@@ -1,7 +1,9 @@
 // Two data nodes in each of two sites, and a witness in a third.
+
 import { join } from "node:path";
 import type { DemoCluster, DemoHost } from "../../src/cli/demo/demo-cluster.js";
 import { freePort } from "../../src/cli/demo/free-ports.js";
+import { waitFor } from "../harness/wait.js";
 
 export function siteOf(node: string): string {
   if ("ab".includes(node)) return "east";
@@ -24,7 +26,7 @@ export async function addWitness(cluster: DemoCluster, host: DemoHost = { addres
 }
 
 /** Waits until the synchronous standbys are exactly the nodes outside the primary's site. */
-export function waitForSecondSite(cluster: DemoCluster): Promise<void> {
+export async function waitForSecondSite(cluster: DemoCluster): Promise<void> {
   const isInForce = async () => {
     const primary = await cluster.primary();
     if (primary === null) return "there is no primary";
@@ -33,7 +35,7 @@ export function waitForSecondSite(cluster: DemoCluster): Promise<void> {
     const wanted = cluster.nodes.filter((node) => node === primary || siteOf(node.name) !== siteOf(primary.name));
     return String(inSet.sort()) === String(wanted.map(({ name }) => name)) || `the set is ${inSet}`;
   };
-  return cluster.waitFor("commits to wait for the second site", isInForce, 60_000);
+  await waitFor("commits to wait for the second site", isInForce, 60_000);
 }
 
 export async function preferSecondSite(cluster: DemoCluster): Promise<void> {

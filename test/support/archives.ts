@@ -1,10 +1,12 @@
 // Helpers for tests of the WAL archive.
+
 import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { type DemoCluster, serverAccount } from "../../src/cli/demo/demo-cluster.js";
 import { timelineName } from "../../src/postgres/prepare/wal-chain.js";
 import { watchLog } from "../harness/scenario.js";
+import { waitFor } from "../harness/wait.js";
 import { ask } from "./checks.js";
 import { deadlineMs, waitUntilTrue } from "./slots.js";
 
@@ -26,9 +28,9 @@ export async function fillSegment(cluster: DemoCluster, primary: string): Promis
   return row?.name ?? "";
 }
 
-export function waitForFiles(cluster: DemoCluster, archive: string, files: readonly string[]): Promise<void> {
+export async function waitForFiles(archive: string, files: readonly string[]): Promise<void> {
   const missing = () => files.filter((name) => !existsSync(join(archive, name)));
-  return cluster.waitFor(`files in ${archive}`, () => missing().length === 0 || `it lacks ${missing()}`, deadlineMs);
+  await waitFor(`files in ${archive}`, () => missing().length === 0 || `it lacks ${missing()}`, deadlineMs);
 }
 
 /** Promotes a standby while its agent cannot react, until its archiver has turned to the new timeline. Returns after the rejoin. */
@@ -47,12 +49,12 @@ export async function promoteByHand(
     await waitUntilTrue(cluster, name, "NOT pg_is_in_recovery()");
     const isAtHistory = () =>
       titlesOfChildren(node.postmasterPid()).some((title) => /archiver +(archiving|last was) \w+\.history/.test(title));
-    await cluster.waitFor("the archiver to find the history file", () => isAtHistory() || "it has not", deadlineMs);
+    await waitFor("the archiver to find the history file", () => isAtHistory() || "it has not", deadlineMs);
   } finally {
     node.resumeAgent();
   }
   const isRewound = async () => /ready to start as a standby/.test(await log()) || "its log does not say so";
-  await cluster.waitFor(`${name} to be rewound`, isRewound, deadlineMs);
+  await waitFor(`${name} to be rewound`, isRewound, deadlineMs);
   await cluster.waitForHealthy(deadlineMs);
 }
 

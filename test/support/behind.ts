@@ -1,6 +1,8 @@
 // Standbys that lack what the primary goes on to acknowledge, and agents that know of it.
+
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { compareLsn, lsnDifference } from "../../src/control/index.js";
+import { waitFor } from "../harness/wait.js";
 import { ask, names } from "./checks.js";
 import { type FrozenReceivers, freezeReceivers } from "./freeze.js";
 import type { Load } from "./load.js";
@@ -22,10 +24,10 @@ export async function leaveBehind(
       to = await writtenBy(cluster, primary);
       return lsnDifference(to, from) > bytes || `it was at ${from} and is at ${to}`;
     };
-    await cluster.waitFor(`${primary} to write ${bytes} bytes`, isFar, 60_000);
+    await waitFor(`${primary} to write ${bytes} bytes`, isFar, 60_000);
     for (const name of standbys) {
       const isHeard = () => knowsOf(to, primary, cluster.node(name));
-      await cluster.waitFor(`${name} to hear how far the primary is`, isHeard, 60_000);
+      await waitFor(`${name} to hear how far the primary is`, isHeard, 60_000);
     }
   } catch (error) {
     receivers.end();

@@ -1,10 +1,12 @@
 // What must hold after every fault, judged from what the clients were told and from the tables of all nodes.
+
 import assert from "node:assert/strict";
 import type pg from "pg";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
 import { compareTokens, parseToken } from "../../src/control/index.js";
+import { waitFor } from "../harness/wait.js";
 import type { Load } from "./load.js";
 import type { Acknowledged } from "./session-writer.js";
 
@@ -143,7 +145,7 @@ export async function expectIdentical(cluster: DemoCluster, table: string): Prom
 /** All nodes answer the query alike, once each has replayed what the primary has. @returns that answer */
 export async function expectSameAnswer<T extends pg.QueryResultRow>(cluster: DemoCluster, query: string): Promise<T[]> {
   let answers: T[][] = [];
-  await cluster.waitFor(
+  await waitFor(
     "every standby to have replayed what the primary has, and all to answer",
     async () => {
       const behind = await standbysBehind(cluster);
@@ -181,7 +183,7 @@ function onStandbys<T extends pg.QueryResultRow>(
 
 /** By the servers' own word, not the agents'. */
 export async function expectStreaming(cluster: DemoCluster): Promise<void> {
-  await cluster.waitFor(
+  await waitFor(
     "every standby's receiver to stream from the primary on its timeline",
     async () => {
       const { primary, timeline } = await standing(cluster);

@@ -1,15 +1,13 @@
 // Two clusters that hold the same database, of which the second starts as the standby cluster of the first.
+
 import assert from "node:assert/strict";
 import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import {
-  createDemoCluster,
-  type DemoCluster,
-  type DemoNode,
-  type DemoOptions,
-} from "../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster, DemoNode, DemoOptions } from "../../src/cli/demo/demo-cluster.js";
 import { standbyLeaderOf } from "../../src/control/progress.js";
+import { createCluster } from "../harness/cluster.js";
+import { waitFor } from "../harness/wait.js";
 import { ask } from "./checks.js";
 import { pgReplica } from "./commands.js";
 
@@ -24,7 +22,7 @@ export function upstreamDsn(upstream: DemoCluster, follower: DemoCluster, user =
 /** Prepares a cluster whose clients use the same password as those of `upstream`. */
 export async function prepareSecondCluster(upstream: DemoCluster, options: Partial<DemoOptions>): Promise<DemoCluster> {
   const directory = options.directory ?? (await mkdtemp(join(tmpdir(), "pgr-")));
-  const cluster = await createDemoCluster({ ...options, directory, password: upstream.password });
+  const cluster = await createCluster({ ...options, directory, password: upstream.password });
   await cluster.makeFiles();
   return cluster;
 }
@@ -43,7 +41,7 @@ export async function startStandbyCluster(cluster: DemoCluster, upstreamOptions:
 /** Waits until one of `nodes` leads and follows the upstream, and the others stream from it. @returns the leader */
 export async function waitForStandbyCluster(cluster: DemoCluster, nodes = cluster.nodes): Promise<DemoNode> {
   let leaderName = "";
-  await cluster.waitFor(
+  await waitFor(
     "a standby leader that the other nodes follow",
     async () => {
       const view = await (nodes[0] as DemoNode).view();
@@ -78,7 +76,7 @@ export async function waitForValue(
       const [value] = Object.values((await ask(cluster, name, query))[0] ?? {});
       return value === expected || `found ${value}`;
     };
-    await cluster.waitFor(`${query} to return ${expected} on ${name}`, matches, deadlineMs);
+    await waitFor(`${query} to return ${expected} on ${name}`, matches, deadlineMs);
   }
 }
 

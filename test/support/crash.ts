@@ -1,7 +1,9 @@
 // Crashes of a primary's server on a healthy host. It is chosen again if only it has a commit.
+
 import { appendFile, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
+import { waitFor } from "../harness/wait.js";
 import { signal } from "../signal.js";
 import { ask, names, type PrimaryStatus, standbysBehind, standing } from "./checks.js";
 
@@ -21,11 +23,7 @@ export async function stopStreaming(cluster: DemoCluster): Promise<Scene> {
   const before = await standing(cluster);
   const table = `crash_${++tables}`;
   await ask(cluster, before.primary, `CREATE TABLE ${table} (id int) WITH (autovacuum_enabled = off)`);
-  await cluster.waitFor(
-    "the standbys to have the table",
-    async () => (await standbysBehind(cluster)) === "",
-    deadlineMs,
-  );
+  await waitFor("the standbys to have the table", async () => (await standbysBehind(cluster)) === "", deadlineMs);
   const rows = await ask<{ pid: number }>(cluster, before.primary, "SELECT pid FROM pg_stat_replication");
   for (const { pid } of rows) signal(pid, "SIGSTOP");
   const standbys = names(cluster).filter((name) => name !== before.primary);
@@ -48,7 +46,7 @@ export async function nextPrimary(
   among = names(cluster),
 ): Promise<PrimaryStatus> {
   const isNew = async () => (await standing(cluster, among)).token !== before.token;
-  await cluster.waitFor(`a token after ${before.token}`, isNew, deadlineMs);
+  await waitFor(`a token after ${before.token}`, isNew, deadlineMs);
   return standing(cluster, among);
 }
 
@@ -63,6 +61,6 @@ export async function crashForGood(scene: Scene): Promise<() => Promise<void>> {
 
 /** Kills the postmaster once the standbys have every commit, so that one of them takes over. No client may be writing. */
 export async function crashWhenReplicated(cluster: DemoCluster, primary: string): Promise<void> {
-  await cluster.waitFor("the standbys to have all WAL", async () => (await standbysBehind(cluster)) || true, 60_000);
+  await waitFor("the standbys to have all WAL", async () => (await standbysBehind(cluster)) || true, 60_000);
   cluster.node(primary).killPostmaster();
 }

@@ -1,8 +1,10 @@
 // The token that lets HTTP requests change a cluster.
+
 import { randomBytes } from "node:crypto";
 import { chmod, chown, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
+import { waitFor } from "../harness/wait.js";
 import { ask } from "./checks.js";
 
 export const tokenFile = "http-token";
@@ -19,7 +21,7 @@ export async function configureHttpToken(cluster: DemoCluster, name: string): Pr
   await chown(path, uid, gid);
   await ask(cluster, name, `ALTER SYSTEM SET pg_replica.http_token_file = '${tokenFile}'`);
   await ask(cluster, name, "SELECT pg_reload_conf()");
-  await cluster.waitFor(
+  await waitFor(
     "the agent to know of the token",
     async () => {
       const { status } = await fetch(`http://127.0.0.1:${httpPort}/pause`, { method: "POST" });

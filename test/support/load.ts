@@ -1,7 +1,9 @@
 // What clients do during a fault: one that knows all hosts, and on each server one that never leaves it.
+
 import { ClusterWriter, prepareTable } from "../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
+import { waitFor } from "../harness/wait.js";
 import { type Acknowledged, SessionWriter } from "./session-writer.js";
 
 /** Clients that write more often take processors from the servers and agents that are tested. */
@@ -66,7 +68,7 @@ export class Load {
   async waitForClient(sinceMs: number, notBy?: string, count = 5): Promise<void> {
     const found = () =>
       this.client.acknowledged.filter(({ sentMs, server }) => sentMs >= sinceMs && server !== notBy).length;
-    await this.cluster.waitFor(
+    await waitFor(
       `${count} acknowledgements for the client${notBy === undefined ? "" : ` elsewhere than on ${notBy}`}`,
       () => found() >= count || `${found()} found; ${this.client.describe()}`,
       60_000,
@@ -76,7 +78,7 @@ export class Load {
   async waitForSession(server: string, sinceMs: number, count = 5): Promise<void> {
     const { acknowledged, refused, breaks } = this.session(server);
     const found = () => acknowledged.filter(({ sentMs }) => sentMs >= sinceMs).length;
-    await this.cluster.waitFor(
+    await waitFor(
       `${count} acknowledgements by ${server} in a session of its own`,
       () => found() >= count || `${found()} found, ${breaks} breaks, refused last: ${refused.at(-1)?.message ?? "-"}`,
       60_000,
@@ -86,7 +88,7 @@ export class Load {
   /** Until `server` has refused a statement that was sent after `sinceMs`, for want of a lease. */
   async waitForRefusal(server: string, sinceMs: number, deadlineMs = 60_000): Promise<void> {
     const { refused, acknowledged } = this.session(server);
-    await this.cluster.waitFor(
+    await waitFor(
       `${server} to refuse a write with 25006`,
       () =>
         refused.some(({ sentMs, code }) => sentMs >= sinceMs && code === "25006") ||

@@ -1,8 +1,10 @@
 // Settings of running servers, changed as an operator does.
+
 import { constants } from "node:fs";
 import { appendFile, open } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
+import { waitFor } from "../harness/wait.js";
 import { signal } from "../signal.js";
 import { ask } from "./checks.js";
 
@@ -21,7 +23,7 @@ export async function configure(
 /** Until every node knows the tags of `node` as `wanted`. */
 export async function tag(cluster: DemoCluster, node: string, tags: string, wanted: object): Promise<void> {
   await configure(cluster, [node], { "pg_replica.tags": tags });
-  await cluster.waitFor(
+  await waitFor(
     `every node to know that the tags of ${node} are "${tags}"`,
     async () => {
       for (const { name } of cluster.nodes) {

@@ -1,7 +1,9 @@
 // Helpers for tests of users' replication slots.
+
 import assert from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
+import { waitFor } from "../harness/wait.js";
 import { ask, names, standing } from "./checks.js";
 import { pgReplica } from "./commands.js";
 
@@ -40,13 +42,13 @@ export async function switchOver(cluster: DemoCluster, to: string): Promise<void
   await cluster.waitForHealthy(deadlineMs);
 }
 
-export function waitUntilTrue(cluster: DemoCluster, node: string, condition: string): Promise<void> {
+export async function waitUntilTrue(cluster: DemoCluster, node: string, condition: string): Promise<void> {
   const holds = async () => (await ask(cluster, node, `SELECT WHERE ${condition}`)).length > 0;
-  return cluster.waitFor(`${condition} on ${node}`, holds, deadlineMs);
+  await waitFor(`${condition} on ${node}`, holds, deadlineMs);
 }
 
 /** Waits until every node has exactly these users' slots, in the same state. */
-export function waitForCopies(cluster: DemoCluster, slots: readonly string[]): Promise<void> {
+export async function waitForCopies(cluster: DemoCluster, slots: readonly string[]): Promise<void> {
   const sql = `SELECT slot_name, plugin, database, restart_lsn, confirmed_flush_lsn, catalog_xmin, to_jsonb(s) -> 'two_phase'
     FROM pg_replication_slots s WHERE slot_name !~ '^pg_' AND NOT temporary ORDER BY 1`;
   const areEqual = async () => {
@@ -57,5 +59,5 @@ export function waitForCopies(cluster: DemoCluster, slots: readonly string[]): P
     );
     return (isComplete && others.every((rows) => isDeepStrictEqual(rows, first))) || JSON.stringify([first, ...others]);
   };
-  return cluster.waitFor(`the slots [${slots}] on every node`, areEqual, deadlineMs);
+  await waitFor(`the slots [${slots}] on every node`, areEqual, deadlineMs);
 }

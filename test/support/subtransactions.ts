@@ -1,6 +1,8 @@
 // A transaction that keeps servers closed to everybody after a start: with more than 64 subtransactions, at a checkpoint.
+
 import type pg from "pg";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
+import { waitFor } from "../harness/wait.js";
 import { ask } from "./checks.js";
 
 /** A checkpoint on each of `nodes`, the primary first, while such a transaction is open in `client`. */
@@ -20,7 +22,7 @@ export async function checkpointWithSubtransactions(
   await ask(cluster, primary, "CHECKPOINT");
   const [end] = await ask<{ lsn: string }>(cluster, primary, "SELECT pg_current_wal_lsn() AS lsn");
   for (const name of standbys) {
-    await cluster.waitFor(
+    await waitFor(
       `${name} to have replayed the checkpoint`,
       async () => {
         const text = `SELECT pg_last_wal_replay_lsn() >= '${end?.lsn}'::pg_lsn AS done`;

@@ -1,9 +1,11 @@
 // Sequences of faults that put slots, subscriptions and the archive at risk.
+
 import assert from "node:assert/strict";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Random } from "../../../simulation/engine/random.js";
 import { missingAfter } from "../../../src/cli/client/wait-until.js";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
+import { waitFor } from "../../harness/wait.js";
 import { signal } from "../../signal.js";
 import { ask, expectStreaming, names } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
@@ -61,17 +63,13 @@ const faults: Record<StreamFaultName, (scene: Scene) => Promise<void>> = {
 
   // As the OOM killer would, when the primary has commits that no standby has.
   sendersKilled: async (scene) => {
-    const { cluster, primary, random, healMs } = scene;
+    const { primary, random, healMs } = scene;
     const senders = await sendersOf(scene);
     const postmaster = primary.postmasterPid();
     for (const { pid } of senders) freeze(pid);
     await delay(random.between(300, 1500));
     for (const { pid } of senders) signal(pid, "SIGKILL");
-    await cluster.waitFor(
-      `the server of ${primary.name} to exit`,
-      () => primary.postmasterPid() !== postmaster,
-      healMs,
-    );
+    await waitFor(`the server of ${primary.name} to exit`, () => primary.postmasterPid() !== postmaster, healMs);
   },
 
   // The primary knows that no standby is streaming.

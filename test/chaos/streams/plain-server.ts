@@ -1,4 +1,5 @@
 // A PostgreSQL server without pg_replica, outside the cluster.
+
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { closeSync, openSync, readFileSync, writeFileSync } from "node:fs";
@@ -8,6 +9,7 @@ import type pg from "pg";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import { type DemoCluster, serverAccount } from "../../../src/cli/demo/demo-cluster.js";
 import { freePorts } from "../../../src/cli/demo/free-ports.js";
+import { waitFor } from "../../harness/wait.js";
 
 const asServer = (cluster: DemoCluster) => ({
   cwd: cluster.directory,
@@ -68,7 +70,7 @@ export class PlainServer {
   /** @throws Error with the cause if the server exits first */
   async waitUntilReady(deadlineMs: number): Promise<void> {
     const isSettled = () => this.#hasExited || this.#log.includes("ready to accept connections");
-    await this.cluster.waitFor(`the server of ${this.logFile} to accept connections`, isSettled, deadlineMs);
+    await waitFor(`the server of ${this.logFile} to accept connections`, isSettled, deadlineMs);
     if (this.#hasExited) throw new Error(/(FATAL|PANIC): .*/.exec(this.#log)?.[0] ?? `see ${this.logFile}`);
   }
 

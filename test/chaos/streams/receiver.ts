@@ -1,6 +1,8 @@
 // The receiving end of a logical stream, and how it is brought level with its source.
+
 import { missingAfter } from "../../../src/cli/client/wait-until.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, names } from "../../support/checks.js";
 import { demandsResynchronization } from "./compare.js";
 import type { Ask, Table } from "./tables.js";
@@ -43,13 +45,13 @@ export async function catchUp(receiver: Receiver, deadlineMs: number): Promise<s
 export async function dropSlot(cluster: DemoCluster, source: Ask, slot: string, deadlineMs: number): Promise<void> {
   const drop = `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = '${slot}'`;
   const isGone = async () => (await source(drop)).length === 0 && (await holders(cluster, slot)).length === 0;
-  await cluster.waitFor(`slot "${slot}" to be dropped on every node`, isGone, deadlineMs);
+  await waitFor(`slot "${slot}" to be dropped on every node`, isGone, deadlineMs);
 }
 
 /** A slot that is created just before a crash is not carried. */
-export function waitForCopies(cluster: DemoCluster, slot: string, deadlineMs: number): Promise<void> {
+export async function waitForCopies(cluster: DemoCluster, slot: string, deadlineMs: number): Promise<void> {
   const isEverywhere = async () => (await holders(cluster, slot)).length === cluster.nodes.length;
-  return cluster.waitFor(`slot "${slot}" to exist on every node`, isEverywhere, deadlineMs);
+  await waitFor(`slot "${slot}" to exist on every node`, isEverywhere, deadlineMs);
 }
 
 async function holders(cluster: DemoCluster, slot: string): Promise<unknown[]> {

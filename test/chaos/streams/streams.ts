@@ -1,4 +1,5 @@
 // Everything that carries rows into or out of the cluster during a run with --streams.
+
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
@@ -6,6 +7,7 @@ import { Random } from "../../../simulation/engine/random.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { describeError } from "../../../src/control/errors.js";
 import { TestPooler } from "../../clients/pooler.js";
+import { waitFor } from "../../harness/wait.js";
 import { expectSameAnswer } from "../../support/checks.js";
 import type { ChaosOptions } from "../options.js";
 import type { Outcome } from "../promise.js";
@@ -210,7 +212,7 @@ export class Streams {
   }
 
   /** A node that has rejoined must fetch the WAL for its slots. Until then, it is not ready for the next round's failover. */
-  #waitUntilCarried(): Promise<void> {
+  async #waitUntilCarried(): Promise<void> {
     const isReady = async () => {
       const findings = await onPrimary(this.cluster)<{ text: string }>(
         "SELECT concat(node_id, ': ', problem) AS text FROM pg_replica.readiness() WHERE 'slots' = ANY (blocks)",
@@ -218,7 +220,7 @@ export class Streams {
       if (findings.length > 0) await delay(1000);
       return findings.length === 0 || findings.map(({ text }) => text).join("; ");
     };
-    return this.cluster.waitFor("every node to be able to carry the slots", isReady, this.options.healMs);
+    await waitFor("every node to be able to carry the slots", isReady, this.options.healMs);
   }
 
   async #compareRestore(totals: StreamTotals): Promise<string[]> {

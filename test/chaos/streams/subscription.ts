@@ -1,5 +1,7 @@
 // A PostgreSQL subscription between the cluster and the outside server, in either direction.
+
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { waitFor } from "../../harness/wait.js";
 import { NewLines } from "../new-lines.js";
 import type { PlainServer } from "./plain-server.js";
 import { dropSlot, primaryUri, type Receiver, waitForCopies } from "./receiver.js";
@@ -44,7 +46,7 @@ export class Subscription implements Receiver {
       await this.source("SELECT txid_current()");
       return (await subscriber("SELECT FROM pg_subscription_rel WHERE srsubstate <> 'r'")).length === 0;
     };
-    await cluster.waitFor(`subscription "${name}" to copy its table`, isCopied, deadlineMs);
+    await waitFor(`subscription "${name}" to copy its table`, isCopied, deadlineMs);
     if (name === "outbound") await waitForCopies(cluster, name, deadlineMs);
   }
 

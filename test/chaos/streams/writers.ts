@@ -1,8 +1,10 @@
 // The clients that feed the streams during one round.
+
 import { ClusterWriter, type WriterOptions } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import type { TestPooler } from "../../clients/pooler.js";
+import { waitFor } from "../../harness/wait.js";
 import { expectSameAnswer } from "../../support/checks.js";
 import type { Outcome } from "../promise.js";
 import type { PlainServer } from "./plain-server.js";
@@ -75,17 +77,17 @@ export class StreamWriters {
     await primary(shapesOf(this.#round).map(createShape).join(""));
     const first = this.#firstChange;
     first.start();
-    await cluster.waitFor("the schema to change", () => first.last !== undefined || first.describe(), deadlineMs);
+    await waitFor("the schema to change", () => first.last !== undefined || first.describe(), deadlineMs);
     await first.stop();
     for (const writer of [this.#pooled, this.#direct, this.#publisher]) writer.start();
     if (keepsChanging) for (const writer of [this.#laterChanges, this.#vacuums]) writer.start();
     await this.waitForPooler();
   }
 
-  waitForPooler(): Promise<void> {
+  async waitForPooler(): Promise<void> {
     const sinceMs = performance.now();
     const works = () => (this.#pooled.last?.sentMs ?? 0) >= sinceMs || this.#pooled.describe();
-    return this.#cluster.waitFor("a commit through the pooler", works, deadlineMs);
+    await waitFor("a commit through the pooler", works, deadlineMs);
   }
 
   /** Idempotent. */

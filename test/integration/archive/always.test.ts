@@ -31,9 +31,9 @@ scenario(
       "SELECT pg_walfile_name(pg_logical_emit_message(true, 'test', '')) AS name",
     );
     await switchOver(cluster, next);
-    await waitForFiles(cluster, archiveOf(cluster, primary), [last?.name]);
+    await waitForFiles(archiveOf(cluster, primary), [last?.name]);
     const files = [historyFile((await standing(cluster)).timeline), await fillSegment(cluster, next)];
-    for (const name of names(cluster)) await waitForFiles(cluster, archiveOf(cluster, name), files);
+    for (const name of names(cluster)) await waitForFiles(archiveOf(cluster, name), files);
   },
 );
 
@@ -44,7 +44,7 @@ scenario(
     const { timeline } = await standing(cluster);
     await promoteByHand(cluster, other);
     await fillSegment(cluster, primary);
-    await waitForFiles(cluster, archiveOf(cluster, other), [await fillSegment(cluster, primary)]);
+    await waitForFiles(archiveOf(cluster, other), [await fillSegment(cluster, primary)]);
     assert.deepEqual(filesOfTimeline(archiveOf(cluster, other), timeline + 1), []);
   },
 );

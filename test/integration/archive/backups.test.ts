@@ -1,4 +1,5 @@
 // Point-in-time recovery with pgBackRest, re-cloning from each kind of source, and declared slots throughout.
+
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { readdirSync, rmSync, writeFileSync } from "node:fs";
@@ -6,6 +7,7 @@ import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { freePort } from "../../../src/cli/demo/free-ports.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, names } from "../../support/checks.js";
 import { pgReplica, psql } from "../../support/commands.js";
 import { configure } from "../../support/settings.js";
@@ -90,7 +92,7 @@ scenario("pgBackRest restores to a point after two failovers during which the ar
     old.startHost();
     await cluster.waitForHealthy(deadlineMs);
     const isComplete = async () => !/lacks WAL/.test((await pgReplica(cluster, primary, "doctor")).out);
-    await cluster.waitFor("every node to have the unarchived WAL", isComplete, deadlineMs);
+    await waitFor("every node to have the unarchived WAL", isComplete, deadlineMs);
   }
   await insert(cluster, primary, 6);
   const [target] = await ask(cluster, primary, "SELECT clock_timestamp()::text AS time, pg_current_wal_lsn() AS lsn");
@@ -113,11 +115,7 @@ scenario("pgBackRest restores to a point after two failovers during which the ar
   );
   try {
     const value = async (sql: string) => (await psql(cluster, `host=127.0.0.1 port=${port} user=postgres`, sql)).out;
-    await cluster.waitFor(
-      "the end of recovery",
-      async () => (await value("SELECT pg_is_in_recovery()")) === "f",
-      deadlineMs,
-    );
+    await waitFor("the end of recovery", async () => (await value("SELECT pg_is_in_recovery()")) === "f", deadlineMs);
     assert.deepEqual((await value("TABLE changes ORDER BY n")).split("\n"), numbers(1, 6));
   } finally {
     shell(cluster, "pg_ctl -D restored -m immediate stop");

@@ -1,9 +1,11 @@
 // Only timelines that the cluster chose reach an archive that all nodes share.
+
 import assert from "node:assert/strict";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { placeholderHistory, readHistory } from "../../../src/postgres/wal/timeline-history.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import {
   copyTo,
   filesOfTimeline,
@@ -29,7 +31,7 @@ const { scenario } = useCluster({
 scenario("a standby that is promoted by hand archives nothing, before or after its restart", async (cluster) => {
   const { primary, other } = await roles(cluster);
   const { timeline } = await standing(cluster);
-  await waitForFiles(cluster, sharedArchive(cluster), [historyFile(timeline), await fillSegment(cluster, primary)]);
+  await waitForFiles(sharedArchive(cluster), [historyFile(timeline), await fillSegment(cluster, primary)]);
   await promoteByHand(cluster, other, "pg_ctl");
   assert.deepEqual(filesOfTimeline(sharedArchive(cluster), timeline + 1), []);
   assert.deepEqual(
@@ -48,7 +50,7 @@ scenario("the next primary archives without a failure, and leaves no gap in the 
   await switchOver(cluster, next);
   const { timeline } = await standing(cluster);
   const histories = [skipped, timeline].map(historyFile);
-  await waitForFiles(cluster, sharedArchive(cluster), [...histories, await fillSegment(cluster, next)]);
+  await waitForFiles(sharedArchive(cluster), [...histories, await fillSegment(cluster, next)]);
   assert.match(readFileSync(join(sharedArchive(cluster), histories[0] ?? ""), "utf8"), /FFFFFFFF\/FFFFFFFF/);
   const sql = "SELECT failed_count::int AS failed, current_setting('archive_command') AS command FROM pg_stat_archiver";
   assert.deepEqual(await ask(cluster, next, sql), [{ failed: 0, command }]);
@@ -61,7 +63,7 @@ scenario("doctor reports a higher timeline in the archive", async (cluster) => {
   const doctor = async () => (await pgReplica(cluster, primary, "doctor", "-f", "json")).out;
   assert.doesNotMatch(await doctor(), finding);
   writeFileSync(foreign, `${timeline}\t0/9000000\tno recovery target specified\n`, { mode: 0o644 });
-  await cluster.waitFor("the finding", async () => finding.test(await doctor()) || "doctor has none", 60_000);
+  await waitFor("the finding", async () => finding.test(await doctor()) || "doctor has none", 60_000);
   rmSync(foreign);
 });
 
@@ -76,7 +78,7 @@ scenario(
       await ask(cluster, name, "ALTER SYSTEM SET archive_library = 'basic_archive'");
     }
     await configureAll(cluster, { "basic_archive.archive_directory": sharedArchive(cluster) });
-    await waitForFiles(cluster, sharedArchive(cluster), [await fillSegment(cluster, primary)]);
+    await waitForFiles(sharedArchive(cluster), [await fillSegment(cluster, primary)]);
     await promoteByHand(cluster, other);
     assert.deepEqual(filesOfTimeline(sharedArchive(cluster), timeline + 1), []);
   },
@@ -92,7 +94,7 @@ scenario(
     await ask(cluster, before.primary, "SELECT pg_reload_conf()");
     const isRefused = async () =>
       /pg_replica cannot be used as "archive_library"/.test(await log()) || "no error is logged";
-    await cluster.waitFor("the archiver's error", isRefused, deadlineMs);
+    await waitFor("the archiver's error", isRefused, deadlineMs);
     assert.equal((await standing(cluster)).token, before.token);
   },
   needsModules,

@@ -1,9 +1,11 @@
 // The archive is out of space across changes of primary, while max_slot_wal_keep_size is exceeded.
+
 import assert from "node:assert/strict";
 import { existsSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { copyTo, fillSegment, sharedArchive, waitForFiles } from "../../support/archives.js";
 import { ask, names, standbysBehind } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
@@ -33,25 +35,25 @@ async function failToArchive(cluster: DemoCluster, primary: string): Promise<str
 async function exceedLimit(cluster: DemoCluster, primary: string): Promise<void> {
   for (let count = 0; count < 8; count++) {
     await fillSegment(cluster, primary);
-    await cluster.waitFor("the standbys", async () => (await standbysBehind(cluster)) || true, deadlineMs);
+    await waitFor("the standbys", async () => (await standbysBehind(cluster)) || true, deadlineMs);
   }
 }
 
 /** Makes checkpoints and restartpoints until the standby has removed the segment. */
-function waitForRemoval(cluster: DemoCluster, primary: string, standby: string, segment: string): Promise<void> {
+async function waitForRemoval(cluster: DemoCluster, primary: string, standby: string, segment: string): Promise<void> {
   const isRemoved = async () => {
     for (const name of [primary, standby]) await ask(cluster, name, "CHECKPOINT");
     return !existsSync(join(cluster.node(standby).pgdata, "pg_wal", segment)) || "it is still there";
   };
-  return cluster.waitFor(`${standby} to remove ${segment}`, isRemoved, deadlineMs);
+  await waitFor(`${standby} to remove ${segment}`, isRemoved, deadlineMs);
 }
 
-function waitForOutput(cluster: DemoCluster, node: string, command: string, pattern: RegExp): Promise<void> {
+async function waitForOutput(cluster: DemoCluster, node: string, command: string, pattern: RegExp): Promise<void> {
   const matches = async () => {
     const { out } = await pgReplica(cluster, node, command, "-f", "json");
     return pattern.test(out) || out;
   };
-  return cluster.waitFor(`${command} to show ${pattern}`, matches, deadlineMs);
+  await waitFor(`${command} to show ${pattern}`, matches, deadlineMs);
 }
 
 scenario(
@@ -68,7 +70,7 @@ scenario(
     await ask(cluster, next, "CHECKPOINT");
     assert.ok(existsSync(join(cluster.node(next).pgdata, "pg_wal", segment)));
     rmSync(fullFile(cluster));
-    await waitForFiles(cluster, sharedArchive(cluster), [segment, await fillSegment(cluster, next)]);
+    await waitForFiles(sharedArchive(cluster), [segment, await fillSegment(cluster, next)]);
   },
 );
 

@@ -1,10 +1,12 @@
 // An archive that all nodes share, as pgBackRest and others keep it: each new timeline's history is in it.
+
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { leaveBehind } from "../../support/behind.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 import { crashWhenReplicated } from "../../support/crash.js";
@@ -25,7 +27,7 @@ async function fillArchive(cluster: DemoCluster, primary: string): Promise<void>
     const last = await valueAt(cluster, primary, "SELECT last_archived_wal FROM pg_stat_archiver");
     return last === file || `the last one is ${last}`;
   };
-  await cluster.waitFor(`${file} to be archived`, isThere, 30_000);
+  await waitFor(`${file} to be archived`, isThere, 30_000);
 }
 
 /** Behind a partition a receiver hangs until its server gives up the old primary, and till then no archive is read. */
@@ -35,7 +37,7 @@ async function waitForPledges(cluster: DemoCluster, standbys: readonly string[],
       const now = await valueAt(cluster, name, "current_setting('restore_command')");
       return now.trim() !== command || "it still reads it";
     };
-    await cluster.waitFor(`${name} to leave the archive alone`, hasPledged, 30_000);
+    await waitFor(`${name} to leave the archive alone`, hasPledged, 30_000);
   }
 }
 
@@ -74,11 +76,7 @@ underLoad(
     );
     expectOnePromotion(before, after);
     const history = `${after.timeline.toString(16).toUpperCase().padStart(8, "0")}.history`;
-    await cluster.waitFor(
-      `${history} to be archived`,
-      () => existsSync(join(archive, history)) || "it is not there",
-      30_000,
-    );
+    await waitFor(`${history} to be archived`, () => existsSync(join(archive, history)) || "it is not there", 30_000);
     old.startHost();
     await settle(load, "unreplicated");
     for (const log of logs)

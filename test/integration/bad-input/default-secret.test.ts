@@ -1,11 +1,14 @@
 // Whoever says nothing about secrets gets a cluster that has one.
+
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { chownSync, copyFileSync, existsSync, mkdtempSync, readFileSync, renameSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { createDemoCluster, type DemoCluster, serverAccount } from "../../../src/cli/demo/demo-cluster.js";
+import { type DemoCluster, serverAccount } from "../../../src/cli/demo/demo-cluster.js";
+import { createCluster } from "../../harness/cluster.js";
+import { waitFor } from "../../harness/wait.js";
 import { BadNode } from "./node.js";
 
 let cluster: DemoCluster;
@@ -13,7 +16,7 @@ let first: BadNode;
 let second: BadNode;
 before(async () => {
   const directory = mkdtempSync(join(tmpdir(), "pg_replica-secret-"));
-  cluster = await createDemoCluster({ directory, names: ["unused"] });
+  cluster = await createCluster({ directory, names: ["unused"] });
   await cluster.makeFiles();
   [first, second] = [await BadNode.create(cluster, "first"), await BadNode.create(cluster, "second")];
 });
@@ -69,7 +72,7 @@ test("init creates the secret, join finds a copy of it, and no node joins withou
     said += data.toString();
   });
   const ended = once(waiting, "exit");
-  await cluster.waitFor("join to try again", () => /later.*; trying again/.test(said) || said, 30_000);
+  await waitFor("join to try again", () => /later.*; trying again/.test(said) || said, 30_000);
   copyOwned(secret, later);
   assert.deepEqual(await ended, [0, null], said);
 

@@ -1,4 +1,5 @@
 // Nodes that are not what the cluster takes them for: each is told what is wrong, and nothing of it changes.
+
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { chownSync, existsSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
@@ -9,6 +10,7 @@ import { after, before, describe, it } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { createTransport } from "../../../src/transport/index.js";
 import type { Transport } from "../../../src/transport/types.js";
+import { waitFor } from "../../harness/wait.js";
 import { BadNode, freePort, identityOf, listing, startCluster } from "./node.js";
 
 describe("bad input: node identity", () => {
@@ -83,7 +85,7 @@ describe("bad input: node identity", () => {
     node.set({ "pg_replica.node_id": "b" });
     node.start();
     await node.says(/registered with cluster [0-9a-f-]+ as member 2/);
-    await cluster.waitFor(
+    await waitFor(
       "b to stream",
       async () =>
         (await cluster.node("a").view()).members.some(({ name, state }) => name === "b" && state === "streaming"),
@@ -242,7 +244,7 @@ describe("bad input: node identity", () => {
     });
     low.start();
     await low.says(/created cluster/);
-    await cluster.waitFor("the new cluster's node to be open", () => asksFor(low, "writable: true"), 30_000);
+    await waitFor("the new cluster's node to be open", () => asksFor(low, "writable: true"), 30_000);
     const high = use(await BadNode.create(cluster, "high"));
     const joined = await high.pgReplica(
       ...[
@@ -260,7 +262,7 @@ describe("bad input: node identity", () => {
     assert.match(joined.text, /warning: pg_replica\.conf on node "low" sets max_worker_processes, but is not cloned/);
     high.set({ "pg_replica.peers": `low=127.0.0.1:${low.raftPort}` });
     high.start();
-    await cluster.waitFor("the joined node to stream", () => asksFor(high, "state: streaming"), 30_000);
+    await waitFor("the joined node to stream", () => asksFor(high, "state: streaming"), 30_000);
     await high.stop();
     await low.stop();
   });

@@ -1,4 +1,5 @@
 /** A server beside the cluster, made and started as an operator would, that something is wrong with. */
+
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { createHash } from "node:crypto";
 import { existsSync, lstatSync, readdirSync, readFileSync, readlinkSync } from "node:fs";
@@ -6,9 +7,11 @@ import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { createDemoCluster, type DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { freePort } from "../../../src/cli/demo/free-ports.js";
 import { writeNodeConfiguration } from "../../../src/postgres/config/settings.js";
+import { createCluster } from "../../harness/cluster.js";
+import { waitFor } from "../../harness/wait.js";
 import { signal } from "../../signal.js";
 
 export { freePort };
@@ -18,7 +21,7 @@ const asRoot = process.getuid?.() === 0;
 /** One running node, a, of a cluster that the tests bring their nodes to. */
 export async function startCluster(settings: Readonly<Record<string, string>> = {}): Promise<DemoCluster> {
   const directory = await mkdtemp(join(tmpdir(), "pg_replica-bad-"));
-  const cluster = await createDemoCluster({ directory, names: ["a"], settings });
+  const cluster = await createCluster({ directory, names: ["a"], settings });
   try {
     await cluster.start();
   } catch (error) {
@@ -140,14 +143,14 @@ export class BadNode {
 
   async stop(): Promise<void> {
     this.#supervisor?.kill("SIGTERM");
-    await this.cluster.waitFor(`the supervisor of ${this.name} to end`, () => this.#supervisor === null, 40_000);
+    await waitFor(`the supervisor of ${this.name} to end`, () => this.#supervisor === null, 40_000);
     const agents = [...this.log().matchAll(/agent started with PID (\d+)/g)].map(([, pid]) => Number(pid));
     const haveEnded = () => {
       // One that still votes, for others that have no majority without it, ends when it is told to.
       for (const pid of agents) if (runs(pid)) signal(pid, "SIGTERM");
       return agents.every((pid) => !runs(pid));
     };
-    await this.cluster.waitFor(`the agents of ${this.name} to end`, haveEnded, 20_000);
+    await waitFor(`the agents of ${this.name} to end`, haveEnded, 20_000);
   }
 
   log(): string {
@@ -157,7 +160,7 @@ export class BadNode {
   /** Until the server's log says it; gives what it says. */
   async says(pattern: RegExp, deadlineMs = 30_000): Promise<RegExpExecArray> {
     let found: RegExpExecArray | null = null;
-    await this.cluster.waitFor(
+    await waitFor(
       `${this.name}'s log to say ${pattern}`,
       () => {
         found = pattern.exec(this.log());

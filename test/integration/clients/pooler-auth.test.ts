@@ -1,4 +1,5 @@
 // Who gets through a generated PgBouncer, and what its lookup role can learn.
+
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { after } from "node:test";
@@ -11,6 +12,7 @@ import { poolerPaths, userList } from "../../../src/cli/routing/pgbouncer/files.
 import { poolerKeyDigest } from "../../../src/http/pooler.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 
@@ -127,9 +129,9 @@ scenario(
     for (const config of [pooler.config, { ...direct(cluster), user, password }])
       (await session(config)).on("end", () => ended++);
     assert.equal((await pgReplica(cluster, "b", "pgbouncer", "revoke", id)).code, 0);
-    await cluster.waitFor("the sessions to end", () => ended === 2, 30_000);
+    await waitFor("the sessions to end", () => ended === 2, 30_000);
     const isDropped = async () => (await sql(`SELECT FROM pg_roles WHERE rolname = '${user}'`)).length === 0;
-    await cluster.waitFor("the role to be dropped", isDropped, 30_000);
+    await waitFor("the role to be dropped", isDropped, 30_000);
     assert.doesNotMatch(read("primary"), /host=/);
     assert.doesNotMatch((await generate("app")).out, new RegExp(id));
     await pooler.kill("pgbouncer");
@@ -186,7 +188,7 @@ scenario("a pooler with the files of 0.3.0 keeps working, is reported, and can b
   await sql("ALTER ROLE app PASSWORD 'two'");
   assert.match((await generate("app")).err, /Stop the pooler/);
   process.kill(pooler.pid("pgbouncer"), "SIGHUP");
-  await cluster.waitFor("the reload", () => getsIn(pooler.config, "app", "two"), 30_000);
+  await waitFor("the reload", () => getsIn(pooler.config, "app", "two"), 30_000);
   await pooler.stop();
   const hba = `${cluster.node("a").pgdata}/pg_hba.conf`;
   const rules = readFileSync(hba, "utf8");
@@ -202,5 +204,5 @@ scenario("a pooler with the files of 0.3.0 keeps working, is reported, and can b
   assert.doesNotMatch(read("users"), /SCRAM/);
   await sql("ALTER ROLE app PASSWORD 'three'");
   assert(await getsIn(pooler.config, "app", "three"));
-  await cluster.waitFor("doctor to be content", async () => !/uses copies/.test(await doctor()), 30_000);
+  await waitFor("doctor to be content", async () => !/uses copies/.test(await doctor()), 30_000);
 });

@@ -1,10 +1,12 @@
 // A survivor of force-quorum cannot know which pooler keys the lost majority had revoked.
+
 import assert from "node:assert/strict";
 import { findAgent } from "../../../src/cli/client/agent-client.js";
 import { poolerKeyId, poolerRoleName } from "../../../src/control/pooler-keys.js";
 import { poolerKeyDigest } from "../../../src/http/pooler.js";
 import { scramVerifier } from "../../../src/postgres/bootstrap/replication-role.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
 import { command, pgReplica } from "../../support/commands.js";
 
@@ -20,7 +22,7 @@ scenario("--revoke-pooler-keys ends a key whose revocation the survivor missed",
     (await ask(cluster, "c", `SELECT FROM pg_roles WHERE rolname = '${poolerRoleName(digest)}'`)).length > 0;
   const survivor = cluster.node("c");
   await admit("c", true);
-  await cluster.waitFor("the role to be replicated", hasRole, 30_000);
+  await waitFor("the role to be replicated", hasRole, 30_000);
   await survivor.stopHost();
   assert.equal((await pgReplica(cluster, "a", "pgbouncer", "revoke", poolerKeyId(digest))).code, 0);
   await Promise.all(["a", "b"].map((name) => cluster.node(name).killHost()));
@@ -37,6 +39,6 @@ scenario("--revoke-pooler-keys ends a key whose revocation the survivor missed",
   );
   assert.match(forced.out, new RegExp(`will be revoked.*${poolerKeyId(digest)}`), forced.err);
   survivor.startHost();
-  await cluster.waitFor("the role to be dropped", async () => !(await hasRole().catch(() => true)), 60_000);
+  await waitFor("the role to be dropped", async () => !(await hasRole().catch(() => true)), 60_000);
   await assert.rejects(admit("c", false), { code: "revoked-key" });
 });

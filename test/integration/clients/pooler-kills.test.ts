@@ -1,4 +1,5 @@
 // Holds a switchover at each step, kills or cuts off one participant, and checks that the pooler does not stay paused.
+
 import assert from "node:assert/strict";
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,6 +9,7 @@ import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.j
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { useLabCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { isolation } from "../../lab/cuts.js";
 import { inLab } from "../../lab/in-lab.js";
 import { type Network, outside } from "../../lab/network.js";
@@ -67,8 +69,8 @@ const steps: Record<string, (scene: Scene) => Trap | Promise<Trap>> = {
   promotion: (scene) => hookTrap(scene, "promoting"),
 };
 
-const resumed = ({ cluster, pooler }: Scene) =>
-  cluster.waitFor("PgBouncer to resume by itself", () => !pooler.isPaused || pooler.log.slice(-2000), 20_000);
+const resumed = ({ pooler }: Scene) =>
+  waitFor("PgBouncer to resume by itself", () => !pooler.isPaused || pooler.log.slice(-2000), 20_000);
 
 const victims: Record<string, (scene: Scene) => unknown> = {
   "the follower dies": async (scene) => {
@@ -111,7 +113,7 @@ inLab("a pooler is never left paused", () => {
         try {
           // The requesting session ends at once, like a command that is killed.
           await ask(cluster, primary.name, `SELECT pg_replica.switchover('${candidate.name}', '1min')`);
-          await cluster.waitFor(`the ${step}`, trap.isReached, 30_000);
+          await waitFor(`the ${step}`, trap.isReached, 30_000);
           assert.equal(pooler.isPaused, step !== "checkpoint" && step !== "hook", pooler.log.slice(-2000));
           await strike(scene);
         } finally {

@@ -1,4 +1,5 @@
 // Switchovers that drain: through the generated PgBouncer, and without a pooler.
+
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -10,6 +11,7 @@ import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { Pgbench } from "../../clients/pgbench.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, names, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { crashWhenReplicated } from "../../support/crash.js";
@@ -46,11 +48,7 @@ scenario("without a pooler, a drain lets running transactions commit and holds b
   }, /terminating connection/);
   const operator = await session({ ...direct, host: cluster.socketDirectory }, "SELECT");
   const held = "SELECT FROM pg_stat_activity WHERE wait_event = 'Promote'";
-  await cluster.waitFor(
-    `${primary} to hold a transaction`,
-    async () => (await operator.query(held)).rowCount === 1,
-    30_000,
-  );
+  await waitFor(`${primary} to hold a transaction`, async () => (await operator.query(held)).rowCount === 1, 30_000);
   await assert.rejects(operator.query("CALL pg_replica.wait_for_switchover()"), /cannot wait .* on the primary/);
   await running.query("INSERT INTO drained VALUES (2); COMMIT");
   await Promise.all([outcome, ended]);
@@ -69,7 +67,7 @@ scenario("a slow checkpoint shows its progress, and can be canceled", async (clu
     const waiting = switchover();
     const shown = async () =>
       /in progress: writing a checkpoint: /.test((await pgReplica(cluster, standby, "list")).out);
-    await cluster.waitFor("list to show the checkpoint", shown, 30_000);
+    await waitFor("list to show the checkpoint", shown, 30_000);
     assert.equal((await switchover("--cancel")).code, 0);
     assert.match((await waiting).err, /writing a checkpoint.*canceled by an operator/s);
     await assert.rejects(ask(cluster, standby, "CALL pg_replica.wait_for_switchover()"), /canceled by an operator/);
@@ -84,7 +82,7 @@ scenario("a failing pre_switchover cancels the switchover, and on_role_change ca
   const hook = `echo $1 >> ${calls}; test $1 = primary; exit; :`;
   await configure(cluster, [primary], { "pg_replica.pre_switchover": hook, "pg_replica.on_role_change": hook });
   assert.match((await switchover()).err, /canceled: pg_replica.pre_switchover exited with 1/);
-  await cluster.waitFor("on_role_change", () => readFileSync(calls, "utf8") === "switchover\nprimary\n", 30_000);
+  await waitFor("on_role_change", () => readFileSync(calls, "utf8") === "switchover\nprimary\n", 30_000);
   await configure(cluster, [primary], { "pg_replica.pre_switchover": "", "pg_replica.on_role_change": "" });
 });
 
@@ -127,9 +125,9 @@ scenario("neither a session pooler nor a follower that dies while paused blocks 
   try {
     const running = await session(other.config, "BEGIN; INSERT INTO drained VALUES (4)");
     const switched = switchover("--drain-timeout", "60");
-    await cluster.waitFor("both poolers to pause", () => pooler.isPaused && other.isPaused, 30_000);
+    await waitFor("both poolers to pause", () => pooler.isPaused && other.isPaused, 30_000);
     await pooler.kill("follower");
-    await cluster.waitFor("the watchdog to resume PgBouncer", () => !pooler.isPaused, 30_000);
+    await waitFor("the watchdog to resume PgBouncer", () => !pooler.isPaused, 30_000);
     await running.query("COMMIT");
     assert.equal((await switched).code, 0);
     await other.ensureRunning();
@@ -151,5 +149,5 @@ scenario("the pooler requires TLS and a password, and the agents require a regis
   pooler.log = "";
   const id = /pooler key (\w+)/.exec((await generate(pooler.directory, cluster.user)).out)?.[1] ?? "";
   assert.equal((await pgReplica(cluster, primary, "pgbouncer", "revoke", id)).code, 0);
-  await cluster.waitFor("the follower to be rejected", () => /key is not registered/.test(pooler.log), 30_000);
+  await waitFor("the follower to be rejected", () => /key is not registered/.test(pooler.log), 30_000);
 });

@@ -1,4 +1,5 @@
 // Sessions through HAProxy and PgBouncer outlast an agent, but not a primary that has been replaced.
+
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -10,6 +11,7 @@ import { freePorts } from "../../../src/cli/demo/free-ports.js";
 import { poolerPaths, primaryIni } from "../../../src/cli/routing/pgbouncer/files.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { names, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { freezeHost } from "../../support/freeze.js";
@@ -101,7 +103,7 @@ scenario("a follower that learns of a move after PgBouncer spares the transactio
     writeFileSync(poolerPaths(pooler.directory).primary, primaryIni({ host: "127.0.0.1", port: 1 }));
     pooler.log = "";
     pooler.launch("follower");
-    await cluster.waitFor("the follower to resume PgBouncer", () => /serving node/.test(pooler.log), 30_000);
+    await waitFor("the follower to resume PgBouncer", () => /serving node/.test(pooler.log), 30_000);
     await client.query("COMMIT");
     await client.end();
   } finally {
@@ -128,13 +130,13 @@ scenario(
         names(cluster).filter((name) => name !== old.name),
         60_000,
       );
-      await cluster.waitFor("the sessions on the old primary to end", () => ended === busy.length + 1, 30_000);
+      await waitFor("the sessions on the old primary to end", () => ended === busy.length + 1, 30_000);
       // The timeout that ended them must not outlive them.
       await idle.query("SELECT pg_sleep(1)");
       assert.equal(await serverOf(idle), next.port);
       for (const route of [routes.primary, routes.sessionPooler]) {
         const isServed = async () => (await withClient(route, serverOf)) === next.port;
-        await cluster.waitFor("a new session on the new primary", isServed, 30_000);
+        await waitFor("a new session on the new primary", isServed, 30_000);
       }
     } finally {
       thaw();

@@ -1,4 +1,5 @@
 // Clients that know no node: HAProxy with a file as it is written for Patroni, and with the one that `haproxy` prints.
+
 import assert from "node:assert/strict";
 import { chmod, mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -7,6 +8,7 @@ import pg from "pg";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { freePorts } from "../../../src/cli/demo/free-ports.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, names, standing } from "../../support/checks.js";
 import { command, pgReplica } from "../../support/commands.js";
 import { crashWhenReplicated } from "../../support/crash.js";
@@ -97,7 +99,7 @@ scenario("HAProxy leads to the primary and the standbys, and over to the next pr
   ];
   try {
     const expectLeads = (port: number, wanted: readonly string[]) =>
-      cluster.waitFor(
+      waitFor(
         `port ${port} to lead to: ${wanted.join(" or ")}`,
         async () => {
           // In turn to whoever is taken for healthy, until the checks have noticed: one look might be luck.
@@ -138,7 +140,7 @@ scenario("pgbouncer behind HAProxy goes on with the next primary without being t
   const proxy = await startHaproxy(join(cluster.directory, "pooled.cfg"), printed.out);
   const pooler = await startPgbouncer(cluster, pooled, write);
   const expectWrites = (name: string, id: number) =>
-    cluster.waitFor(
+    waitFor(
       `pgbouncer to lead to ${name}`,
       async () => {
         const seen = await leadsTo(cluster, pooled);
@@ -193,7 +195,7 @@ esac
     return files.filter((_, index) => texts[index]?.trim() === "10.0.0.100/24").map(([name]) => name);
   };
   const expectHolder = (name: string) =>
-    cluster.waitFor(
+    waitFor(
       name === "" ? "nobody to have the address" : `the address to be on ${name} alone`,
       async () => {
         const found = (await holders()).join();

@@ -1,4 +1,5 @@
 // Work that is slow on a healthy primary has the same result on every generated route as on a plain connection.
+
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { existsSync } from "node:fs";
@@ -7,6 +8,7 @@ import { promisify } from "node:util";
 import { freePorts } from "../../../src/cli/demo/free-ports.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { startHaproxy } from "../../support/haproxy.js";
@@ -67,7 +69,7 @@ scenario("slow work succeeds through the URIs, HAProxy and PgBouncer", async (cl
     const lock = `${client} -c "BEGIN; ALTER DATABASE slow_login RENAME TO locked" -c "SELECT pg_sleep(${slow})"`;
     const locking = run(lock, routes.plain);
     const locks = "SELECT FROM pg_locks WHERE classid = 'pg_database'::regclass AND mode = 'AccessExclusiveLock'";
-    await cluster.waitFor("the lock", async () => (await ask(cluster, "a", locks)).length > 0, 30_000);
+    await waitFor("the lock", async () => (await ask(cluster, "a", locks)).length > 0, 30_000);
     const checks = Object.entries(routes).flatMap(([route, url]) => [
       ...Object.entries(workloads).map(([name, [script, output]]) => ({
         name: `${route}: ${name}`,

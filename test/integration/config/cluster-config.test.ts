@@ -1,4 +1,5 @@
 // The cluster configuration on real servers, through the CLI, SQL and HTTP.
+
 import assert from "node:assert/strict";
 import { appendFile, chown, readFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -6,6 +7,7 @@ import type { ChangeRequest, ChangeResult } from "../../../src/agent/config/mess
 import { findAgent } from "../../../src/cli/client/agent-client.js";
 import { freshFindings } from "../../../src/cli/inspect/doctor.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
 import { pgReplica, psql } from "../../support/commands.js";
 import { configureHttpToken } from "../../support/http-token.js";
@@ -29,8 +31,8 @@ async function cli(...args: string[]): Promise<string> {
   return `${code} ${out}\n${err}`;
 }
 
-function eventually(read: () => Promise<unknown>, pattern: RegExp): Promise<void> {
-  return running().waitFor(
+async function eventually(read: () => Promise<unknown>, pattern: RegExp): Promise<void> {
+  await waitFor(
     String(pattern),
     () =>
       read()

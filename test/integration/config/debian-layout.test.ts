@@ -1,9 +1,11 @@
 // The cluster configuration with Debian's file layout, a new node, a re-clone and a witness.
+
 import assert from "node:assert/strict";
 import { appendFile, chown, mkdir, readFile, rename, rm, stat, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { freePort } from "../../../src/cli/demo/free-ports.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
 import { command, pgReplica } from "../../support/commands.js";
 
@@ -52,7 +54,7 @@ scenario("a witness accepts changes, including that of the mode", async (cluster
     ...["--peers", peers, "--listen-addresses", "127.0.0.1", "--http-port", "0", ...secret],
   ]);
   const view = () => cluster.node("a").view();
-  await cluster.waitFor(
+  await waitFor(
     "the witness to vote",
     async () => (await view()).members[2]?.raftRole === "voter" || "not yet",
     deadlineMs,
@@ -69,7 +71,7 @@ scenario("a witness accepts changes, including that of the mode", async (cluster
       ...secret,
     );
     assert.match(out, /applied on a, b$/, err);
-    await cluster.waitFor(mode, async () => (await view()).synchronous === mode || "not yet", deadlineMs);
+    await waitFor(mode, async () => (await view()).synchronous === mode || "not yet", deadlineMs);
   }
 });
 
@@ -103,7 +105,7 @@ scenario(
     await writeFile(join(node.pgdata, "postmaster.opts"), `postgres "--config-file=${etc("postgresql.conf")}"\n`);
     node.startHost();
     const streams = async () => (await node.view()).self.state === "streaming" || "not yet";
-    await cluster.waitFor("b to stream", streams, deadlineMs);
+    await waitFor("b to stream", streams, deadlineMs);
     await run("config", "allow", "203.0.113.7");
     assert.match(await readFile(etc("pg_hba.conf"), "utf8"), /203.0.113.7\/32/);
 

@@ -1,7 +1,9 @@
 // Settings that are changed on a cluster that works, by ALTER SYSTEM and a reload.
+
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { failoverTimeoutMs, useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 
@@ -15,7 +17,7 @@ async function set(cluster: DemoCluster, node: string, setting: string): Promise
 }
 
 async function expectLease(cluster: DemoCluster, leaseMs: number): Promise<void> {
-  await cluster.waitFor(
+  await waitFor(
     `every node to count with a lease of ${leaseMs} ms`,
     async () => {
       const views = await Promise.all(cluster.nodes.map((node) => node.view()));
@@ -34,7 +36,7 @@ underLoad(
     const standby = names(cluster).find((name) => name !== before.primary) as string;
     await set(cluster, standby, "pg_replica.failover_timeout_ms = 6000");
     await expectLease(cluster, 6000);
-    await cluster.waitFor(
+    await waitFor(
       "the primary's lease to be longer than the old one was",
       async () => {
         const [row] = await ask<{ left: string }>(
@@ -81,7 +83,7 @@ underLoad(
   async (cluster, load) => {
     const before = await standing(cluster);
     for (const name of names(cluster)) await set(cluster, name, "max_connections = 120");
-    await cluster.waitFor(
+    await waitFor(
       "every server to wait for a restart",
       async () => {
         const { members } = await cluster.node(before.primary).view();
@@ -136,7 +138,7 @@ underLoad("tags are changed by a reload", async (cluster, load) => {
   const { primary } = await standing(cluster);
   const standby = names(cluster).find((name) => name !== primary) as string;
   const expectTag = (nofailover: boolean) =>
-    cluster.waitFor(
+    waitFor(
       `${primary} to know of the tag`,
       async () => {
         const [row] = await ask<{ tags: { nofailover: boolean } }>(
@@ -172,7 +174,7 @@ underLoad(
       const rows = await ask<{ limit: string }>(cluster, name, "SELECT current_setting('max_connections') AS limit");
       return rows[0]?.limit;
     };
-    await cluster.waitFor(
+    await waitFor(
       "every server to have as much as the primary",
       async () => {
         const limits = await Promise.all(names(cluster).map((name) => limitOf(name).catch(() => "none")));

@@ -1,4 +1,5 @@
 // A failover depends on no login, free connection, catalog lock or valid configuration file.
+
 import assert from "node:assert/strict";
 import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -6,6 +7,7 @@ import pg from "pg";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, standing } from "../../support/checks.js";
 
 const { scenario } = useCluster({ settings: { "pg_replica.synchronous": "quorum", max_connections: "12" } });
@@ -19,7 +21,7 @@ async function connect(cluster: DemoCluster, name: string): Promise<pg.Client> {
 
 async function untilQuorumIsInForce(cluster: DemoCluster, primary: string): Promise<void> {
   const sql = `SELECT FROM pg_stat_replication, pg_replica.status() s WHERE sync_state = 'quorum' AND s.synchronous = 'quorum'`;
-  await cluster.waitFor("two quorum standbys", async () => (await ask(cluster, primary, sql)).length === 2, 30_000);
+  await waitFor("two quorum standbys", async () => (await ask(cluster, primary, sql)).length === 2, 30_000);
 }
 
 scenario("fails over while catalogs are locked and the standbys have typos and no local login", async (cluster) => {
@@ -48,11 +50,7 @@ scenario("fails over while catalogs are locked and the standbys have typos and n
   await cluster.waitForHealthy();
   expectOnePromotion(before, await standing(cluster));
   const notices = "SELECT FROM pg_replica.history() WHERE kind = 'notice' AND description ~ 'disabled line'";
-  await cluster.waitFor(
-    "history to name each line",
-    async () => (await ask(cluster, primary, notices)).length === 4,
-    30_000,
-  );
+  await waitFor("history to name each line", async () => (await ask(cluster, primary, notices)).length === 4, 30_000);
 });
 
 scenario("fails over while the standbys have no free connection and their workers were terminated", async (cluster) => {

@@ -1,10 +1,12 @@
 // Only the agent is hurt, the server beside it is healthy: killed it costs nothing, frozen it costs the lease.
+
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { findAgent } from "../../../src/cli/client/agent-client.js";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 import { psql } from "../../support/commands.js";
 import type { Load } from "../../support/load.js";
@@ -26,7 +28,7 @@ async function reloadWithLease(cluster: DemoCluster, node: string, leaseMs: numb
 }
 
 async function waitForLease(cluster: DemoCluster, primary: string, leaseMs: number): Promise<void> {
-  await cluster.waitFor(
+  await waitFor(
     `a lease of ${leaseMs} ms`,
     async () => {
       const [lease] = await ask<{ left: string }>(
@@ -47,11 +49,11 @@ interface Replacement {
 }
 
 /** Ends it and waits until another one has taken its place. */
-async function replaceAgent(cluster: DemoCluster, node: DemoNode, how: Replacement = {}): Promise<void> {
+async function replaceAgent(node: DemoNode, how: Replacement = {}): Promise<void> {
   const { end = () => node.killAgent(), until = "it knows a leader" } = how;
   const old = node.agentPid();
   await end();
-  await cluster.waitFor(
+  await waitFor(
     `a new agent on ${node.name}`,
     async () => {
       const pid = node.agentPid();
@@ -76,11 +78,11 @@ underLoad(
   async (cluster, load) => {
     const before = await standing(cluster);
     const others = cluster.nodes.filter(({ name }) => name !== before.primary);
-    for (const node of [cluster.node(before.primary), ...others]) await replaceAgent(cluster, node);
+    for (const node of [cluster.node(before.primary), ...others]) await replaceAgent(node);
     // The worker that has started the agent is started again, too, and its agent takes the place of the one before.
     const primary = cluster.node(before.primary);
     const worker = /^PPid:\s+(\d+)/m.exec(readFileSync(`/proc/${primary.agentPid()}/status`, "utf8"))?.[1];
-    await replaceAgent(cluster, primary, { end: () => process.kill(Number(worker), "SIGTERM") });
+    await replaceAgent(primary, { end: () => process.kill(Number(worker), "SIGTERM") });
     await outlastLeases(load, before.primary);
     await settle(load, "none");
     assert.deepEqual(await standing(cluster), before);
@@ -94,7 +96,7 @@ scenario("an agent that has just started does not take a healthy primary for a l
   const agent = await findAgent({ socket: standby.socketPath });
   const at = new Date(Date.now() + 3_600_000).toISOString();
   for (let round = 0; round < 3; round++) {
-    await replaceAgent(cluster, standby, { until: "it answers" });
+    await replaceAgent(standby, { until: "it answers" });
     assert.match(String(await agent.call("schedule", { at })), /scheduled for/);
     await agent.call("unschedule");
   }
@@ -118,11 +120,7 @@ underLoad(
     for (const node of [late, other]) node.pauseAgent();
     try {
       primary.killPostmaster();
-      await cluster.waitFor(
-        "both to stream from the restarted server",
-        async () => (await slots()).length === 2,
-        60_000,
-      );
+      await waitFor("both to stream from the restarted server", async () => (await slots()).length === 2, 60_000);
       const old = await slots();
       other.resumeAgent();
       await load.waitForClient(performance.now());
@@ -153,7 +151,7 @@ scenario("a reload that no agent has seen changes the lease all the same", async
   try {
     await reloadWithLease(cluster, standby.name, otherMs);
   } finally {
-    await replaceAgent(cluster, standby);
+    await replaceAgent(standby);
   }
   await waitForLease(cluster, primary, otherMs);
 });
@@ -188,7 +186,7 @@ underLoad(
       const asked = await psql(cluster, cluster.connectionString(), "SELECT current_setting('port')");
       assert.equal(asked.out, String(cluster.node(after.primary).port), asked.err);
       // Frozen for three lease times in all.
-      await cluster.waitFor(
+      await waitFor(
         "three lease times to pass",
         () => performance.now() - pausedMs >= 3 * shortLeaseMs,
         4 * shortLeaseMs,
@@ -214,7 +212,7 @@ underLoad("killing the agent of a Raft leader that is not the primary costs noth
   await setLease(cluster, before.primary, 2 * failoverTimeoutMs);
   // A standby's agent leads only while the primary's is away: that one is kept away until it does.
   let leader: DemoNode | null = null;
-  await cluster.waitFor(
+  await waitFor(
     "a standby's agent to be the Raft leader",
     async () => {
       if (primary.agentPid() !== null) primary.killAgent();
@@ -232,7 +230,7 @@ underLoad("killing the agent of a Raft leader that is not the primary costs noth
     30_000,
   );
   assert(leader !== null);
-  await replaceAgent(cluster, leader);
+  await replaceAgent(leader);
   // Renewed in time, or writes would have been refused by now.
   await setLease(cluster, before.primary, failoverTimeoutMs);
   await outlastLeases(load, before.primary);

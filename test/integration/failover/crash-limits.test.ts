@@ -1,7 +1,9 @@
 // The slower ways in which a primary stops on a healthy host, and the ways in which the wait for it ends.
+
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, standing } from "../../support/checks.js";
 import { commitUnreplicated, crashForGood, killSenders, nextPrimary, type Scene } from "../../support/crash.js";
 import { freezeBackends } from "../../support/freeze.js";
@@ -21,7 +23,7 @@ async function waitUntilAwaited(cluster: DemoCluster, { old, standbys }: Scene):
     const { waitingFor } = await cluster.node(standbys[0] ?? "").view();
     return waitingFor?.includes(`waiting for ${old.name} to recover`) === true || `${waitingFor}`;
   };
-  await cluster.waitFor(`the leader to wait for ${old.name}`, isAwaited, deadlineMs);
+  await waitFor(`the leader to wait for ${old.name}`, isAwaited, deadlineMs);
 }
 
 const accidents: Record<string, (scene: Scene, cluster: DemoCluster) => unknown> = {

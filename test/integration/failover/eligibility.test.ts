@@ -1,9 +1,11 @@
 // Who is promoted and who is not: what operators say, lag, and standbys whose replay is held up.
+
 import assert from "node:assert/strict";
 import pg from "pg";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { leaveBehind } from "../../support/behind.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
@@ -24,7 +26,7 @@ async function roles(cluster: DemoCluster): Promise<[string, string, string]> {
 }
 
 async function waitUntil(cluster: DemoCluster, node: string, what: string, condition: string): Promise<void> {
-  await cluster.waitFor(
+  await waitFor(
     `${node}: ${what}`,
     async () => (await ask<{ holds: boolean }>(cluster, node, `SELECT ${condition} AS holds`))[0]?.holds === true,
     30_000,
@@ -123,7 +125,7 @@ underLoad(
     const why =
       /\d+ bytes behind the old primary's last known position .* more than pg_replica.maximum_lag_on_failover \(16384\) allows/;
     for (const name of standbys) {
-      await cluster.waitFor(
+      await waitFor(
         `${name} to say why nobody is promoted`,
         async () => {
           const [row] = await ask<{ waiting_for: string | null }>(

@@ -1,9 +1,11 @@
 // The primary's server does not die, it only stops doing its work, or is about to; its agent sees it and acts.
+
 import assert from "node:assert/strict";
 import { statfsSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 import { freeze, freezeBackends } from "../../support/freeze.js";
 import type { Load } from "../../support/load.js";
@@ -66,7 +68,7 @@ underLoad("a primary whose WAL volume runs full hands over before, and loses not
   await ask(cluster, node.name, `ALTER SYSTEM SET pg_replica.wal_space_reserve = '${reserveMb}MB'`);
   await ask(cluster, node.name, "SELECT pg_reload_conf()");
   try {
-    await cluster.waitFor(
+    await waitFor(
       "another primary",
       async () => (await cluster.waitForPrimary(names(cluster))).name !== before.primary || "it is the old one",
       60_000,

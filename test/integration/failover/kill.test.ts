@@ -1,8 +1,10 @@
 // The primary's server, its whole host, and a standby's host are killed or frozen under load.
+
 import assert from "node:assert/strict";
 import pg from "pg";
 import { runFailoverRounds, serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { failoverTimeoutMs, useCluster, watchLog } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { signal } from "../../signal.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 import { freezeHost } from "../../support/freeze.js";
@@ -29,11 +31,7 @@ scenario(
     const postmaster = old.postmasterPid();
     assert(postmaster !== null);
     signal(postmaster, "SIGTERM");
-    await cluster.waitFor(
-      "the agent to notice",
-      async () => /waiting for all clients to disconnect/.test(await log()),
-      30_000,
-    );
+    await waitFor("the agent to notice", async () => /waiting for all clients to disconnect/.test(await log()), 30_000);
     await client.query("CREATE TABLE late AS SELECT 1 AS id");
     // Nobody can connect any more: what the agent has left has to do.
     await client.query(
@@ -90,7 +88,7 @@ underLoad(
       const frozenMs = performance.now();
       await load.waitForClient(frozenMs, before.primary);
       expectOnePromotion(before, await standing(cluster, others));
-      await cluster.waitFor(
+      await waitFor(
         "three lease times to pass",
         () => performance.now() - frozenMs >= 3 * failoverTimeoutMs,
         4 * failoverTimeoutMs,
@@ -99,7 +97,7 @@ underLoad(
       thawedMs = performance.now();
       thaw();
     }
-    await cluster.waitFor(
+    await waitFor(
       `${before.primary} to be a standby`,
       async () => {
         const [row] = await ask<{ standby: boolean }>(cluster, before.primary, "SELECT pg_is_in_recovery() AS standby");
@@ -126,17 +124,13 @@ underLoad(
     let log = async () => "";
     try {
       cluster.node(before.primary).killPostmaster();
-      await cluster.waitFor(
-        "a promotion to be held up",
-        async () => (await trap.caught()) !== null || "none is",
-        30_000,
-      );
+      await waitFor("a promotion to be held up", async () => (await trap.caught()) !== null || "none is", 30_000);
       const caught = await trap.caught();
       const other = standbys.find((name) => name !== caught) as string;
       log = await watchLog(cluster, other);
       // Who is in a hurry does not make it last longer.
       await assert.rejects(ask(cluster, other, "SELECT pg_replica.failover()"), /a failover is already in progress/);
-      await cluster.waitFor(
+      await waitFor(
         `${other} to follow nobody`,
         async () => {
           const setting = "SELECT current_setting('primary_conninfo') AS upstream";
@@ -160,7 +154,7 @@ underLoad("a standby that somebody promotes by hand never takes a write, and fol
   const before = await standing(cluster);
   const [promoted = ""] = names(cluster).filter((name) => name !== before.primary);
   await ask(cluster, promoted, "SELECT pg_promote(false)");
-  await cluster.waitFor(
+  await waitFor(
     `${promoted} to be rewound`,
     async () => {
       const log = await cluster.node(promoted).logTail(2000);

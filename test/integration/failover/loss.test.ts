@@ -1,7 +1,9 @@
 // Asynchronous mode: what a failover loses is told when it happens, and exactly when the old primary is back.
+
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { leaveBehind } from "../../support/behind.js";
 import { ask, expectOnePromotion, expectSameAnswer, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
@@ -21,7 +23,7 @@ interface Told {
 
 async function lossOf(cluster: DemoCluster, kind: "promote" | "loss", token: string): Promise<Told> {
   let told: Told | undefined;
-  await cluster.waitFor(
+  await waitFor(
     `history to tell of the loss of ${token}`,
     async () => {
       const { primary } = await standing(cluster);

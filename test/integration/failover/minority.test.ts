@@ -1,14 +1,16 @@
 // Two of three hosts are gone: nobody writes, the one that is left says why, and one more is enough to go on.
+
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { failoverTimeoutMs, useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 
 const { underLoad } = useCluster();
 
 async function expectListSaysSo(cluster: DemoCluster, node: string): Promise<void> {
-  await cluster.waitFor(
+  await waitFor(
     `${node} to notice that it is alone`,
     async () => !(await cluster.node(node).view()).quorum || "it still counts on a majority",
     10 * failoverTimeoutMs,
@@ -54,7 +56,7 @@ underLoad(
     const aloneMs = performance.now();
     await expectListSaysSo(cluster, left);
     // It has had all the time that a failover takes, and more.
-    await cluster.waitFor(
+    await waitFor(
       "three lease times to pass",
       () => performance.now() - aloneMs >= 3 * failoverTimeoutMs,
       4 * failoverTimeoutMs,

@@ -1,9 +1,11 @@
 // Promotions that wait for a hook or a repair, and the role that a starting agent announces.
+
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { configure, tag } from "../../support/settings.js";
@@ -17,7 +19,7 @@ async function explained(cluster: DemoCluster, node: string, pattern: RegExp): P
     text = (await pgReplica(cluster, node, "explain")).out.replace(/\s+/g, " ");
     return pattern.test(text) || text;
   };
-  await cluster.waitFor(`explain to match ${pattern}`, matches, 60_000);
+  await waitFor(`explain to match ${pattern}`, matches, 60_000);
   return pattern.exec(text)?.[1] ?? "";
 }
 
@@ -33,7 +35,7 @@ scenario("a restarted agent announces its role, and a healthy primary is not ann
     if (role === "primary") await setLease(cluster, primary, 10_000);
     process.kill(cluster.node(name).agentPid() as number, "SIGTERM");
     const calls = () => readFile(file, "utf8").catch(() => "");
-    await cluster.waitFor(`the hook to run on ${name}`, async () => (await calls()) !== "" || "no call yet", 30_000);
+    await waitFor(`the hook to run on ${name}`, async () => (await calls()) !== "" || "no call yet", 30_000);
     assert.match(await calls(), new RegExp(`^${role} ${name} [1-9]`));
     await cluster.waitForHealthy();
   }
@@ -44,11 +46,7 @@ scenario("a restarted agent announces its role, and a healthy primary is not ann
 async function setLease(cluster: DemoCluster, primary: string, leaseMs: number): Promise<void> {
   await configure(cluster, [primary], { "pg_replica.failover_timeout_ms": String(leaseMs) });
   const sql = `SELECT FROM pg_replica.lease() WHERE remaining_ms BETWEEN ${leaseMs * 0.8} AND ${leaseMs}`;
-  await cluster.waitFor(
-    "the new lease",
-    async () => (await ask(cluster, primary, sql)).length > 0 || "not yet",
-    60_000,
-  );
+  await waitFor("the new lease", async () => (await ask(cluster, primary, sql)).length > 0 || "not yet", 60_000);
 }
 
 scenario("a pre_promote hook that outlasts the open timeout leads to one promotion", async (cluster) => {

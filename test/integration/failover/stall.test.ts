@@ -1,4 +1,5 @@
 // Storage stalls that outlast both the lease and pg_replica.unresponsive_timeout.
+
 import assert from "node:assert/strict";
 import { chmodSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -6,6 +7,7 @@ import { join } from "node:path";
 import { after } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { SlowDisk } from "../../lab/slow-disk.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 
@@ -40,7 +42,7 @@ async function expectLeaseKept(cluster: DemoCluster, stalled: readonly string[],
   let pause: Promise<unknown> | undefined;
   await whileStalled(stalled, async () => {
     pause = ask(cluster, standby, "SELECT pg_replica.pause()").catch(String);
-    await cluster.waitFor(
+    await waitFor(
       reason,
       async () => (await log()).includes(`within 4000 ms, and ${reason}`) || "the primary has not logged it",
       30_000,
@@ -51,7 +53,7 @@ async function expectLeaseKept(cluster: DemoCluster, stalled: readonly string[],
     }
   });
   await pause;
-  await cluster.waitFor("the recovery", async () => (await log()).includes("healthy again") || "not yet", 30_000);
+  await waitFor("the recovery", async () => (await log()).includes("healthy again") || "not yet", 30_000);
   assert.equal((await cluster.node(standby).view()).paused, true);
   await ask(cluster, standby, "SELECT pg_replica.resume()");
   assert.deepEqual((await standing(cluster)).token, before.token);

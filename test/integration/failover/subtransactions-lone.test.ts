@@ -1,8 +1,10 @@
 // A cluster of one has nobody to tell it what became of the transactions that were open at its last checkpoint.
+
 import assert from "node:assert/strict";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
 import { checkpointWithSubtransactions } from "../../support/subtransactions.js";
 
@@ -17,7 +19,7 @@ scenario(
       await checkpointWithSubtransactions(cluster, client, ["a"]);
       return node.killPostmaster();
     });
-    await cluster.waitFor(
+    await waitFor(
       "another postmaster to start",
       () => ![null, killed].includes(node.postmasterPid()) || "there is none",
       30_000,

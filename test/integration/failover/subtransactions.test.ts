@@ -1,10 +1,12 @@
 // PostgreSQL lets nobody in after a start while a transaction with more than 64 subtransactions was open at the last
 // checkpoint, until WAL comes that tells of it again.
+
 import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, standing } from "../../support/checks.js";
 import { freezeReceivers } from "../../support/freeze.js";
 import { checkpointWithSubtransactions } from "../../support/subtransactions.js";
@@ -19,7 +21,7 @@ scenario("a standby that starts while a transaction has many subtransactions fol
     await checkpointWithSubtransactions(cluster, client, [primary, standby.name]);
     await standby.stopHost();
     standby.startHost();
-    await cluster.waitFor(
+    await waitFor(
       `${standby.name} to stream from ${primary}`,
       async () => {
         const text = "SELECT count(*)::int AS streaming FROM pg_stat_replication WHERE state = 'streaming'";
@@ -32,7 +34,7 @@ scenario("a standby that starts while a transaction has many subtransactions fol
     const other = names(cluster).find((name) => name !== primary && name !== standby.name) ?? "";
     await cluster.node(other).stopHost();
     await cluster.node(other).wipe();
-    await cluster.waitFor(
+    await waitFor(
       `${other} to be given up, so that its name is free`,
       async () => {
         const { members } = await cluster.node(primary).view();
@@ -42,7 +44,7 @@ scenario("a standby that starts while a transaction has many subtransactions fol
     );
     const log = await watchLog(cluster, other);
     await cluster.join(other, primary);
-    await cluster.waitFor(
+    await waitFor(
       `${other} to stream as a new member`,
       async () => /started streaming WAL/.test(await log()) || "it does not",
       60_000,
@@ -62,7 +64,7 @@ scenario("a standby that rejects connections leaves a replaced primary and follo
     await checkpointWithSubtransactions(cluster, client, [old.name, standby.name]);
     await standby.stopHost();
     standby.startHost();
-    await cluster.waitFor(
+    await waitFor(
       `${standby.name} to follow ${old.name} again`,
       async () => /started streaming WAL/.test(await log()) || "it does not",
       30_000,
@@ -100,7 +102,7 @@ scenario("an old primary that is copied during such a transaction on the next on
   await withClient(serverConfig(cluster, cluster.node(primary)), async (client) => {
     await checkpointWithSubtransactions(cluster, client, [primary]);
     old.startHost();
-    await cluster.waitFor(
+    await waitFor(
       `${old.name} to be copied and to stream`,
       async () => /^rebuilt from .*started streaming WAL/ms.test(await log()) || "it does not",
       60_000,

@@ -1,4 +1,5 @@
 // Two servers and a witness: with either server gone the other two agree, in both modes.
+
 import assert from "node:assert/strict";
 import type { ChildProcess } from "node:child_process";
 import { readFile } from "node:fs/promises";
@@ -7,6 +8,7 @@ import { after } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { freePort } from "../../../src/cli/demo/free-ports.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 import { command, pgReplica } from "../../support/commands.js";
 
@@ -48,7 +50,7 @@ async function stopWitness(): Promise<number | null> {
 after(() => stopWitness());
 
 async function expectVoter(cluster: DemoCluster): Promise<void> {
-  await cluster.waitFor(
+  await waitFor(
     "the witness to vote",
     async () => {
       const { members } = await cluster.node("a").view();
@@ -63,7 +65,7 @@ async function expectVoter(cluster: DemoCluster): Promise<void> {
 
 /** In force and settled: until a larger set is settled, an election would need the primary's own position. */
 async function expectList(cluster: DemoCluster, primary: string, wanted: RegExp): Promise<void> {
-  await cluster.waitFor(
+  await waitFor(
     `the list of ${primary} to be ${wanted}`,
     async () => {
       const sql = `SELECT concat_ws(' ', synchronous, current_setting('synchronous_standby_names'),

@@ -1,4 +1,5 @@
 // Readiness checks on real servers: what they find, where it is shown, and which operations they refuse.
+
 import assert from "node:assert/strict";
 import { chmod, chown, mkdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -9,6 +10,7 @@ import type { Diagnosis } from "../../../src/control/diagnosis.js";
 import { LocalChecks } from "../../../src/postgres/checks/local-checks.js";
 import { Authority } from "../../certificates.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, standing } from "../../support/checks.js";
 import { command, pgReplica } from "../../support/commands.js";
 import { configureHttpToken } from "../../support/http-token.js";
@@ -52,8 +54,8 @@ async function doctor(cluster: DemoCluster, node: string, ...args: string[]) {
   return { code, ...(JSON.parse(out) as { failover_ready: boolean; findings: Diagnosis[] }) };
 }
 
-function eventually(read: () => Promise<string>, pattern: RegExp): Promise<void> {
-  return running().waitFor(String(pattern), () => read().then((text) => pattern.test(text) || text), 60_000);
+async function eventually(read: () => Promise<string>, pattern: RegExp): Promise<void> {
+  await waitFor(String(pattern), () => read().then((text) => pattern.test(text) || text), 60_000);
 }
 
 scenario("a healthy cluster passes, however its settings are spelled", async (cluster) => {

@@ -1,10 +1,12 @@
 // SQL, HTTP, command line and libpq's multi-host URL, on every node, before and after a failover.
+
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { appendFile, chmod, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { failoverTimeoutMs, useCluster, watchLog } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, type PrimaryStatus, settle, standing } from "../../support/checks.js";
 import { command, pgReplica, psql } from "../../support/commands.js";
 import { configureHttpToken, tokenFile } from "../../support/http-token.js";
@@ -43,7 +45,7 @@ scenario("HTTP changes the cluster only for callers with the token", async (clus
   assert.equal((await send("/pause", {}, null))[0], 401);
   assert.equal((await send("/pause", {}, `${token}0`))[0], 401);
   assert.deepEqual(await send("/pause", {}, token), [200, "automatic failover is paused"]);
-  await cluster.waitFor(
+  await waitFor(
     "the node that was asked to have applied it",
     async () => {
       const config = await fetch(`http://127.0.0.1:${cluster.node(standby).httpPort}/config`);
@@ -63,7 +65,7 @@ scenario("HTTP changes the cluster only for callers with the token", async (clus
   assert.equal(after.primary, standby);
   await chmod(join(cluster.node(standby).pgdata, tokenFile), 0o644);
   assert.equal((await send("/pause", {}, token))[0], 503, "others could have read the token");
-  await cluster.waitFor(
+  await waitFor(
     "the log to say why",
     async () => /http-token \(pg_replica\.http_token_file\) can be read/.test(await cluster.node(standby).logTail(500)),
     10_000,
@@ -82,7 +84,7 @@ scenario("a node is reloaded and re-cloned, and a scheduled switchover starts on
   };
   await appendFile(join(pgdata, "postgresql.conf"), "log_autovacuum_min_duration = 4711\n");
   assert.equal((await send("/reload", {}))[0], 202);
-  await cluster.waitFor(
+  await waitFor(
     "the setting to count",
     async () => {
       const [row] = await ask<{ value: string }>(
@@ -129,11 +131,7 @@ scenario("a node is reloaded and re-cloned, and a scheduled switchover starts on
     });
   assert.deepEqual(await order(3_600_000), [202, "Switchover scheduled"]);
   assert.equal((await order(3_600_000))[0], 409);
-  await cluster.waitFor(
-    "the order to be seen",
-    async () => (await seen()).scheduled_switchover?.to === standby,
-    10_000,
-  );
+  await waitFor("the order to be seen", async () => (await seen()).scheduled_switchover?.to === standby, 10_000);
   const flushed = await pgReplica(cluster, standby, "flush", "--yes");
   assert.equal(flushed.code, 0, flushed.err);
   assert.equal((await send("/switchover", {}, "DELETE"))[0], 404);
@@ -207,7 +205,7 @@ scenario("the event stream tells each decision once, and goes on when its node i
       );
     };
     // It begins with what is new: something has to happen until it is seen to listen.
-    await cluster.waitFor(
+    await waitFor(
       "a pause to be told",
       async () => {
         if (told().some(({ kind }) => kind === "pause")) return true;
@@ -218,7 +216,7 @@ scenario("the event stream tells each decision once, and goes on when its node i
     );
     const changed = await pgReplica(cluster, before.primary, "switchover", "--yes");
     assert.equal(changed.code, 0, changed.err);
-    await cluster.waitFor(
+    await waitFor(
       "the switchover to be told by the restarted node",
       () => told().some(({ kind, token }) => kind === "opened" && token !== before.token) || said,
       60_000,
@@ -278,7 +276,7 @@ scenario("a node that is left alone says so, and does not say it again and again
   const said = await watchLog(cluster, left);
   for (const name of others) await cluster.node(name).killHost();
   const sinceMs = performance.now();
-  await cluster.waitFor(
+  await waitFor(
     "the node to know that it has no majority, for some leases",
     async () => {
       const { quorum } = await cluster.node(left).view();
@@ -310,7 +308,7 @@ underLoad("a paused cluster does not fail over by itself, a resumed one does", a
   assert.deepEqual(await ask(cluster, standby, "SELECT pg_replica.pause()"), [
     { pause: "automatic failover is paused" },
   ]);
-  await cluster.waitFor(
+  await waitFor(
     "every node to know of the pause",
     async () => {
       const views = await Promise.all(cluster.nodes.map((node) => node.view()));
@@ -320,7 +318,7 @@ underLoad("a paused cluster does not fail over by itself, a resumed one does", a
   );
   const killedMs = performance.now();
   await cluster.node(before.primary).killHost();
-  await cluster.waitFor(
+  await waitFor(
     "three lease times to pass",
     () => performance.now() - killedMs >= 3 * failoverTimeoutMs,
     4 * failoverTimeoutMs,
@@ -341,7 +339,7 @@ underLoad("a paused cluster does not fail over by itself, a resumed one does", a
 
 /** What the agents hear of each other is a moment old and is waited for; what they say of themselves is not. */
 async function expectSurfaces(cluster: DemoCluster, at: PrimaryStatus): Promise<void> {
-  await cluster.waitFor(
+  await waitFor(
     "every node to know every member, the leader and the promotion as they are",
     async () => {
       for (const name of names(cluster)) {

@@ -1,10 +1,12 @@
 // Standby servers that run with pg_replica and belong to no cluster are added by SQL and by command; the primary is removed.
+
 import assert from "node:assert/strict";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { writeNodeConfiguration } from "../../../src/postgres/config/settings.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, expectOneWriterAtATime, expectRows } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 
@@ -32,13 +34,13 @@ async function startUnjoined(cluster: DemoCluster, name: string, nodeId = name):
   writeNodeConfiguration(node.pgdata, { "pg_replica.node_id": nodeId, "pg_replica.peers": peers });
   const said = await watchLog(cluster, name);
   node.startHost();
-  await cluster.waitFor(
+  await waitFor(
     `${name} to look for a cluster`,
     async () => /belongs to no cluster yet and no peer knows one/.test(await said()) || node.logTail(5),
     deadlineMs,
   );
   // Its agent looks earlier than its server lets anybody in.
-  await cluster.waitFor(
+  await waitFor(
     `the server of ${name} to let clients in`,
     async () => (await ask(cluster, name, "SELECT 1")).length === 1,
     deadlineMs,

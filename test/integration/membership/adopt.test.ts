@@ -7,7 +7,8 @@ import { appendFile, mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { createDemoCluster, type DemoCluster, type DemoNode } from "../../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
+import { createCluster } from "../../harness/cluster.js";
 import { failoverTimeoutMs } from "../../harness/scenario.js";
 import { ask, expectIdentical } from "../../support/checks.js";
 import { command } from "../../support/commands.js";
@@ -81,7 +82,7 @@ const unchanged = (node: DemoNode) => listing(node.pgdata, (path) => !/\.conf$|^
 
 test("a running database and its standby are adopted in place, and only after confirmation", async () => {
   const directory = await mkdtemp(join(tmpdir(), "pgr-"));
-  const cluster = await createDemoCluster({ directory, names: ["a", "b"], failoverTimeoutMs, replicationUser: role });
+  const cluster = await createCluster({ directory, names: ["a", "b"], failoverTimeoutMs, replicationUser: role });
   made = cluster;
   const [a, b] = [cluster.node("a"), cluster.node("b")];
   await plainServers(cluster, a, b);
@@ -226,7 +227,7 @@ function moveConfiguration(cluster: DemoCluster, node: DemoNode): string {
 
 test("with an external postgresql.conf, both the printed command and the systemd unit start the server", async () => {
   const directory = await mkdtemp(join(tmpdir(), "pgr-"));
-  const cluster = await createDemoCluster({ directory, names: ["a", "b"], failoverTimeoutMs });
+  const cluster = await createCluster({ directory, names: ["a", "b"], failoverTimeoutMs });
   elsewhere = cluster;
   const a = cluster.node("a");
   await cluster.makeFiles();

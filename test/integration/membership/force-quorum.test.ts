@@ -1,4 +1,5 @@
 // Two of three hosts are lost for good: the third goes on alone by an operator's word, and the others join it anew.
+
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
@@ -9,6 +10,7 @@ import { decodeState } from "../../../src/control/index.js";
 import { openRaftStorage, readMeta } from "../../../src/storage/index.js";
 import type { Meta } from "../../../src/storage/types.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { expectIdentical, expectOneWriterAtATime, expectRows, names, standing } from "../../support/checks.js";
 import { command } from "../../support/commands.js";
 
@@ -75,7 +77,7 @@ async function expectNewLog(pgdata: string, oldCluster: string, survivor: string
 
 /** Started as it is, it is told by the survivor, keeps that, and takes no part in anything. */
 async function expectTold(cluster: DemoCluster, name: string): Promise<void> {
-  await cluster.waitFor(
+  await waitFor(
     `${name} to be told that its cluster was given up, and to know it at its next start`,
     async () => {
       const log = await cluster.node(name).logTail(400);
@@ -127,7 +129,7 @@ underLoad(
     // Between its two moves, and started by somebody who does not know: it says what to do, and makes nothing of its own.
     killedAt(cluster, node.pgdata, "moved-away");
     node.startHost();
-    await cluster.waitFor(
+    await waitFor(
       "the half-made node to refuse",
       async () => /force-quorum was interrupted while updating .*run it again/.test(await node.logTail(60)),
       deadlineMs,

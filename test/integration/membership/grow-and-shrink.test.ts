@@ -1,9 +1,11 @@
 // From one server to five and back to one, under a load that never stops and whose every acknowledged row must be there.
+
 import assert from "node:assert/strict";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, expectOneWriterAtATime, expectRows, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import type { Load } from "../../support/load.js";
@@ -19,7 +21,7 @@ const deadlineMs = 60_000;
 /** Until commits of `primary` wait for k of n standbys, and the promise is in force. */
 async function expectSet(cluster: DemoCluster, primary: string, k: number, n: number): Promise<void> {
   const list = k === 0 ? "" : `ANY ${k} \\(${Array(n).fill("pg_replica_\\d+").join(", ")}\\)`;
-  await cluster.waitFor(
+  await waitFor(
     `commits of ${primary} to wait for ${k} of ${n} standbys`,
     async () => {
       const sql =
@@ -49,7 +51,7 @@ function expectNoFailure(load: Load, server: string): void {
 
 /** One that was told: it follows nobody, is no replica for a load balancer, and says what it is. */
 async function expectLeft(cluster: DemoCluster, name: string): Promise<void> {
-  await cluster.waitFor(
+  await waitFor(
     `${name} to follow no primary any more`,
     async () => {
       const sql =
@@ -60,7 +62,7 @@ async function expectLeft(cluster: DemoCluster, name: string): Promise<void> {
     },
     deadlineMs,
   );
-  await cluster.waitFor(
+  await waitFor(
     `${name} to say that it was removed`,
     async () => {
       const { self } = await cluster.node(name).view();

@@ -1,4 +1,5 @@
 // Nodes whose address, name or data are not what they were: found again, or told what to do.
+
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { rm } from "node:fs/promises";
@@ -7,6 +8,7 @@ import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { freePort } from "../../../src/cli/demo/free-ports.js";
 import { writeNodeConfiguration } from "../../../src/postgres/config/settings.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { run } from "../prepare/servers.js";
@@ -26,7 +28,7 @@ async function startAndRead(cluster: DemoCluster, name: string, wanted: RegExp):
   const said = await watchLog(cluster, name);
   cluster.node(name).startHost();
   let text = "";
-  await cluster.waitFor(
+  await waitFor(
     `${name}'s log to say ${wanted}`,
     async () => {
       text = await said();
@@ -134,7 +136,7 @@ scenario(
     });
     node.startHost();
     const sql = `SELECT host || ':' || port AS place FROM pg_replica.members() WHERE node_id = '${moved}'`;
-    await cluster.waitFor(
+    await waitFor(
       "the others to know where it is",
       async () => {
         const [row] = await ask<{ place: string }>(cluster, primary, sql);
@@ -151,7 +153,7 @@ scenario(
     assert.deepEqual(told.at(-1), { description: `Node ${moved} announced a new address, connection string or tags.` });
     const over = await pgReplica(cluster, primary, "switchover", "--candidate", moved, "--yes");
     assert.equal(over.code, 0, over.err);
-    await cluster.waitFor(
+    await waitFor(
       "the others to stream from it",
       async () => {
         const { members } = await cluster.node(primary).view();

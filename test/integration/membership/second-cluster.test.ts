@@ -1,9 +1,11 @@
 // The first node loses its disk, and its original commands are run again.
+
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
 import { command } from "../../support/commands.js";
 
@@ -40,7 +42,7 @@ scenario("a first node that lost its disk cannot keep a second cluster running",
   c.startHost();
   await cluster.waitForPrimary(["b", "c"]);
   const write = () => ask(cluster, "a", "CREATE TABLE IF NOT EXISTS stray(); INSERT INTO stray DEFAULT VALUES");
-  await cluster.waitFor(
+  await waitFor(
     "a to fence itself",
     async () => /created a second cluster while its peers were unreachable/.test(await a.logTail(500)),
     30_000,
@@ -50,7 +52,7 @@ scenario("a first node that lost its disk cannot keep a second cluster running",
       () => false,
       () => true,
     );
-  await cluster.waitFor("a to refuse writes", isRefused, 30_000);
+  await waitFor("a to refuse writes", isRefused, 30_000);
 
   await a.killHost();
   await a.wipe();

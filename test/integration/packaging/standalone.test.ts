@@ -1,4 +1,5 @@
 // The self-contained program, installed as on a host without Node.js: it is the command, the service and the agent.
+
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import {
@@ -14,7 +15,8 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { createDemoCluster, type DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { createCluster } from "../../harness/cluster.js";
 import { command } from "../../support/commands.js";
 import { crashWhenReplicated } from "../../support/crash.js";
 import { installed } from "../extension/server.js";
@@ -52,7 +54,7 @@ test("a cluster is created and fails over without Node.js", { skip }, async () =
   mkdirSync(tools);
   symlinkSync(execFileSync("sh", ["-c", "command -v flock"], { encoding: "utf8" }).trim(), join(tools, "flock"));
   const host = () => ({ address: "127.0.0.1", environment: { PATH: tools } });
-  cluster = await createDemoCluster({
+  cluster = await createCluster({
     directory: join(directory, "c"),
     bindir: installed("--bindir"),
     program: [program],

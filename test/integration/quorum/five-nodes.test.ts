@@ -1,7 +1,9 @@
 // Five nodes in quorum mode: each commit waits for two standbys, and any three nodes are enough to go on without loss.
+
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, names, settle, standing } from "../../support/checks.js";
 import { trapPromotion } from "../../support/promotion-trap.js";
 
@@ -18,7 +20,7 @@ const deadlineMs = 60_000;
 
 /** In force, and with everybody in it. */
 async function twoOfFour(cluster: DemoCluster): Promise<void> {
-  await cluster.waitFor(
+  await waitFor(
     "commits to wait for two of four standbys",
     async () => {
       const { primary } = await standing(cluster);
@@ -80,7 +82,7 @@ underLoad(
       await cluster.node(before.primary).killHost();
       const promoted = await markedBut(cluster, standbys, trap.caught);
       const markedMs = performance.now();
-      await cluster.waitFor(
+      await waitFor(
         `${promoted} to have stayed shut for a lease`,
         async () => {
           assert.deepEqual(
@@ -113,7 +115,7 @@ async function markedBut(
   caught: () => Promise<string | null>,
 ): Promise<string> {
   let promoted = "";
-  await cluster.waitFor(
+  await waitFor(
     "a promoted node to wait for its marker's acknowledgement",
     async () => {
       promoted = (await caught()) ?? "";

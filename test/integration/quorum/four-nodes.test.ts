@@ -1,8 +1,10 @@
 // Four nodes in quorum mode: each commit waits for one standby, and any three nodes are enough. One may be lost without a
 // loss; with two gone nothing is acknowledged, nothing is promoted, and nothing that was acknowledged is lost.
+
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { failoverTimeoutMs, useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 
 const { underLoad } = useCluster({
@@ -13,7 +15,7 @@ const { underLoad } = useCluster({
 const deadlineMs = 60_000;
 
 async function oneOfThree(cluster: DemoCluster): Promise<void> {
-  await cluster.waitFor(
+  await waitFor(
     "commits to wait for one of three standbys",
     async () => {
       const { primary } = await standing(cluster);
@@ -38,7 +40,7 @@ underLoad("one node lost costs no row, two cost the writes until one of them is 
   await cluster.node(second.primary).killHost();
   const goneMs = performance.now();
   const left = three.filter((name) => name !== second.primary);
-  await cluster.waitFor(
+  await waitFor(
     "both nodes that are left to know no leader, two lease times after the second death",
     async () => {
       const views = await Promise.all(left.map((name) => cluster.node(name).view()));

@@ -1,7 +1,9 @@
 // Quorum mode, and more is lost than it promises to survive: nobody is promoted by itself, it is said who is needed, and an
 // operator's word is the only way out.
+
 import assert from "node:assert/strict";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, names, settle, standing } from "../../support/checks.js";
 import { pgReplica, psql } from "../../support/commands.js";
 import { backendPid, freeze, freezeReceivers } from "../../support/freeze.js";
@@ -13,7 +15,7 @@ underLoad(
   async (cluster, load) => {
     const before = await standing(cluster);
     const [left, other] = names(cluster).filter((name) => name !== before.primary) as [string, string];
-    await cluster.waitFor(
+    await waitFor(
       "quorum mode",
       async () => (await cluster.node(left).view()).synchronous === "quorum" || "not yet",
       60_000,
@@ -31,7 +33,7 @@ underLoad(
       const why = new RegExp(
         `no new primary yet: need 1 more of ${[before.primary, `${other} \\(.*pledge.*\\)`].sort().join(", ")}, or ${before.primary} alone`,
       );
-      await cluster.waitFor(
+      await waitFor(
         `${left} to say whom it needs`,
         async () => {
           const [row] = await ask<{ waiting_for: string | null }>(
@@ -72,7 +74,7 @@ underLoad(
   async (cluster, load) => {
     const before = await standing(cluster);
     const others = names(cluster).filter((name) => name !== before.primary);
-    await cluster.waitFor(
+    await waitFor(
       "quorum mode",
       async () => (await cluster.node(before.primary).view()).synchronous === "quorum" || "not yet",
       60_000,
@@ -97,7 +99,7 @@ scenario("with two of three hosts gone an operator is told which to bring back",
   const { primary } = await standing(cluster);
   const [left, gone] = names(cluster).filter((name) => name !== primary) as [string, string];
   await Promise.all([primary, gone].map((name) => cluster.node(name).killHost()));
-  await cluster.waitFor(
+  await waitFor(
     `${left} to notice that it is alone`,
     async () => !(await cluster.node(left).view()).quorum || "it still counts on a majority",
     30_000,

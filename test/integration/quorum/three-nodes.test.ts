@@ -1,9 +1,11 @@
 // Quorum mode: what was acknowledged is there after every fault, and a dead standby costs no write.
+
 import assert from "node:assert/strict";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { failoverTimeoutMs, useCluster, watchLog } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { knowsOf, writtenBy } from "../../support/behind.js";
 import { ask, expectOnePromotion, expectSameAnswer, names, settle, standing } from "../../support/checks.js";
 import { freezeReceivers } from "../../support/freeze.js";
@@ -17,7 +19,7 @@ const deadlineMs = 60_000;
 
 /** Until the primary says so of mode and list. */
 async function expectMode(cluster: DemoCluster, what: string, wanted: RegExp): Promise<void> {
-  await cluster.waitFor(
+  await waitFor(
     what,
     async () => {
       const { primary } = await standing(cluster);
@@ -86,7 +88,7 @@ underLoad("nothing is acknowledged while no standby can have it", async (cluster
     for (const pid of receivers) process.kill(pid, "SIGSTOP");
     const frozenMs = performance.now();
     const waiting = "SELECT count(*)::int AS waiting FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
-    await cluster.waitFor(
+    await waitFor(
       "a commit to wait for a standby, for three lease times",
       async () => {
         const [row] = await ask<{ waiting: number }>(cluster, before.primary, waiting);
@@ -111,7 +113,7 @@ underLoad("the mode is switched under load, and ends only when no node asks for 
   const others = names(cluster).filter((name) => name !== before.primary);
   const log = await watchLog(cluster, before.primary);
   await configure(cluster, [before.primary], { "pg_replica.synchronous": "async" });
-  await cluster.waitFor(
+  await waitFor(
     "the primary to say that others ask for quorum mode",
     async () => /as long as another member's setting says "quorum"/.test(await log()) || "nothing yet",
     deadlineMs,
@@ -158,14 +160,14 @@ scenario(
       await ask(cluster, primary, "INSERT INTO public.kept SELECT generate_series(1, 1000)");
       const lsn = await writtenBy(cluster, primary);
       const isHeard = () => knowsOf(lsn, older, cluster.node(other));
-      await cluster.waitFor(`${other} to hear that ${older} has the rows`, isHeard, deadlineMs);
+      await waitFor(`${other} to hear that ${older} has the rows`, isHeard, deadlineMs);
       for (const name of [primary, older]) await cluster.node(name).killHost();
     } finally {
       receivers.end();
     }
     putBack();
     cluster.node(older).startHost();
-    await cluster.waitFor(
+    await waitFor(
       "the cluster to wait for a node that has them",
       async () => {
         const views = await Promise.all(

@@ -1,4 +1,5 @@
 // Nodes that are restored by a command of the operator instead of copied, and a whole cluster that is restored from a backup.
+
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -7,6 +8,7 @@ import { join } from "node:path";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { writeNodeConfiguration } from "../../../src/postgres/config/settings.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
 import { command, pgReplica, psql } from "../../support/commands.js";
 import { configure } from "../../support/settings.js";
@@ -47,7 +49,7 @@ async function moveOn(cluster: DemoCluster, backup: string, archive: string): Pr
   const start = /^START WAL LOCATION: \S+ \(file ([0-9A-F]{24})\)/.exec(label)?.[1];
   assert(start !== undefined, label);
   await configure(cluster, ["a"], { archive_command: `cp %p ${archive}/%f` });
-  await cluster.waitFor(
+  await waitFor(
     "the backup's WAL to be archived and removed",
     async () => {
       await ask(cluster, "a", "INSERT INTO kept SELECT count(*) + 1 FROM kept");
@@ -136,7 +138,7 @@ scenario("a node is restored by a command, whose result is judged before it is a
 
 async function expectRows(cluster: DemoCluster): Promise<void> {
   const [row] = await ask<{ n: string }>(cluster, "a", "SELECT count(*) AS n FROM kept");
-  await cluster.waitFor(
+  await waitFor(
     "b to have the rows",
     async () => {
       const [copy] = await ask<{ n: string }>(cluster, "b", "SELECT count(*) AS n FROM kept");
@@ -182,7 +184,7 @@ scenario("a backup that is restored beside its cluster is not overwritten by it"
     "pg_replica.advertise_dsn": cluster.nodeConnectionString("b"),
   });
   b.startHost();
-  await cluster.waitFor(
+  await waitFor(
     "b to stay out",
     async () => /joining it would overwrite the data\. To create/.test(await b.logTail(1000)),
     deadlineMs,

@@ -1,10 +1,12 @@
 // The WAL that a rejoin discards is kept.
+
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, standing } from "../../support/checks.js";
 import { freezeReceivers } from "../../support/freeze.js";
 import { deadlineMs, roles, succeed } from "../../support/slots.js";
@@ -45,11 +47,7 @@ scenario(
 
     const log = await watchLog(cluster, primary);
     await succeed(cluster, successor.name, "reinit", primary, "--yes");
-    await cluster.waitFor(
-      "the re-clone",
-      async () => /ready to start as a standby/.test(await log()) || "not yet",
-      deadlineMs,
-    );
+    await waitFor("the re-clone", async () => /ready to start as a standby/.test(await log()) || "not yet", deadlineMs);
     await cluster.waitForHealthy(deadlineMs);
     assert.match(commitsIn(cluster, path, timeline, lsn), commit);
 
@@ -71,11 +69,7 @@ scenario("a standby keeps its diverged WAL too, and logs where", async (cluster)
   const { timeline } = await standing(cluster);
   const log = await watchLog(cluster, other);
   await ask(cluster, other, "SELECT pg_promote(false)");
-  await cluster.waitFor(
-    "the rewind",
-    async () => /ready to start as a standby/.test(await log()) || "not yet",
-    deadlineMs,
-  );
+  await waitFor("the rewind", async () => /ready to start as a standby/.test(await log()) || "not yet", deadlineMs);
   const [, path = ""] = /keeps its WAL past \S+ in "(.*)"/.exec(await log()) ?? [];
   assert.ok(readdirSync(path).some((name) => name.length === 24 && Number.parseInt(name.slice(0, 8), 16) > timeline));
 });

@@ -1,10 +1,12 @@
 // A node stops for its rejoin, and the primary that it would rejoin from is lost at that moment. Two of three are left.
+
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { waitForQuorum } from "../../../src/cli/demo/demo-failover.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, names, settle, standing } from "../../support/checks.js";
 import { freezeReceivers } from "../../support/freeze.js";
 import { configure } from "../../support/settings.js";
@@ -20,7 +22,7 @@ async function loseTwoPrimaries(cluster: DemoCluster): Promise<string> {
   const first = cluster.node(before.primary);
   // It gets WAL that nobody else has.
   const receivers = await freezeReceivers(cluster, others);
-  await cluster.waitFor(
+  await waitFor(
     "a commit that no standby has received",
     async () => {
       const sql = "SELECT count(*)::int AS waiting FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
@@ -35,7 +37,7 @@ async function loseTwoPrimaries(cluster: DemoCluster): Promise<string> {
   const third = others.find((name) => name !== second.name) ?? "";
   const log = await watchLog(cluster, first.name);
   first.startHost();
-  await cluster.waitFor(
+  await waitFor(
     "the old primary to be asked to rejoin",
     () => existsSync(join(first.pgdata, "pg_replica", "rejoin.json")),
     deadlineMs,

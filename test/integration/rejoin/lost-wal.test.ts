@@ -1,8 +1,10 @@
 // A standby comes back after its primary has thrown away the WAL that it needs.
+
 import assert from "node:assert/strict";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, settle, standing } from "../../support/checks.js";
 
 const { underLoad } = useCluster({
@@ -22,7 +24,7 @@ underLoad(
     );
     await standby.killHost();
     await withClient(serverConfig(cluster, cluster.node(before.primary)), (client) =>
-      cluster.waitFor(
+      waitFor(
         `the slot ${slot?.name} to lose its WAL`,
         async () => {
           await client.query("SELECT pg_switch_wal()");

@@ -1,5 +1,6 @@
 // A node whose server is being copied anew, or does not start, goes on voting: its primary writes, whatever happens to the
 // third one.
+
 import assert from "node:assert/strict";
 import {
   appendFileSync,
@@ -16,6 +17,7 @@ import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { waitForQuorum } from "../../../src/cli/demo/demo-failover.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, names, type PrimaryStatus, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import type { Load } from "../../support/load.js";
@@ -54,13 +56,13 @@ async function copyAnew(cluster: DemoCluster, before: PrimaryStatus, standbys: r
     const asked = await pgReplica(cluster, before.primary, "reinit", name, "--yes");
     assert.equal(asked.code, 0, asked.err);
   }
-  await cluster.waitFor(
+  await waitFor(
     `${standbys.join(" and ")} to be copied`,
     () => standbys.every((name) => isCopying(cluster, name)) || "not begun",
     deadlineMs,
   );
   for (const name of standbys) {
-    await cluster.waitFor(`${name} to vote meanwhile`, () => votesMeanwhile(cluster, name), deadlineMs);
+    await waitFor(`${name} to vote meanwhile`, () => votesMeanwhile(cluster, name), deadlineMs);
   }
 }
 
@@ -74,7 +76,7 @@ async function waitForWrites(
   const { leaseMs } = await cluster.node(primary).view();
   const untilMs = performance.now() + leases * leaseMs;
   const { acknowledged } = load.session(primary);
-  await cluster.waitFor(
+  await waitFor(
     `${primary} to acknowledge a write that is sent ${leases} leases from now`,
     () => (acknowledged.at(-1)?.sentMs ?? 0) > untilMs || "not yet",
     deadlineMs,
@@ -163,8 +165,8 @@ underLoad(
     const first = voter();
     assert.notEqual(first, null);
     process.kill(pidOf(cluster, name, "prepare") ?? 0, "SIGKILL");
-    await cluster.waitFor("the voter to end", () => !existsSync(`/proc/${first}`), deadlineMs);
-    await cluster.waitFor("the next one", () => voter() !== null, deadlineMs);
+    await waitFor("the voter to end", () => !existsSync(`/proc/${first}`), deadlineMs);
+    await waitFor("the next one", () => voter() !== null, deadlineMs);
     await settle(load, "none");
     assert.equal(voter(), null);
     await expectCopied(cluster, [name]);
@@ -198,7 +200,7 @@ underLoad("no standby's server starts, for a new tablespace's sake, and the prim
   await create(location);
   const failures = (name: string) =>
     readFileSync(cluster.node(name).logFile, "utf8").split("exists but is not a directory").length - 1;
-  await cluster.waitFor(
+  await waitFor(
     "each standby to have ended and been started in vain",
     () => standbys.every((name) => failures(name) >= 2) || "not yet",
     deadlineMs,
@@ -228,7 +230,7 @@ underLoad(
       appendFileSync(join(pgdata, "postgresql.conf"), `${mistake}\n`);
       process.kill(Number(readFileSync(join(pgdata, "postmaster.pid"), "utf8").split("\n")[0]), "SIGINT");
     }
-    await cluster.waitFor(
+    await waitFor(
       "both to vote without a server",
       () => [...mistakes.keys()].every((name) => said(name).length > 1) || "not yet",
       deadlineMs,
@@ -264,7 +266,7 @@ underLoad(
     const count = acknowledged.length;
     const { leaseMs } = await primary.view();
     const untilMs = performance.now() + 1.5 * leaseMs;
-    await cluster.waitFor("more than a lease to pass", () => performance.now() > untilMs || "not yet", deadlineMs);
+    await waitFor("more than a lease to pass", () => performance.now() > untilMs || "not yet", deadlineMs);
     await waitForQuorum(cluster, primary);
     assert.equal(acknowledged.length, count, "acknowledged with one copy");
 
@@ -275,7 +277,7 @@ underLoad(
       "a copy ended before the promise",
     );
     for (const name of standbys) {
-      await cluster.waitFor(`${name} to be back`, () => !isCopying(cluster, name) || "still copied", deadlineMs);
+      await waitFor(`${name} to be back`, () => !isCopying(cluster, name) || "still copied", deadlineMs);
     }
     await settle(load, "none");
     assert.deepEqual(await standing(cluster), before);
@@ -290,6 +292,6 @@ underLoad("a node that is removed while it is copied has nobody any more who vot
 
   const removed = await pgReplica(cluster, before.primary, "remove", name, "--yes");
   assert.equal(removed.code, 0, removed.err);
-  await cluster.waitFor("that one to end", () => voter() === null, deadlineMs);
+  await waitFor("that one to end", () => voter() === null, deadlineMs);
   assert(isCopying(cluster, name), "it ended with the copy");
 });

@@ -1,4 +1,5 @@
 // Accidents around a restart in place, in quorum mode.
+
 import assert from "node:assert/strict";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -6,6 +7,7 @@ import pg from "pg";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, expectIdentical, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { fillUnlogged, unloggedRows } from "../../support/unlogged.js";
@@ -27,7 +29,7 @@ async function stopAndClaim(cluster: DemoCluster): Promise<{ node: DemoNode; not
   const readNote = () => readFileSync(stateFile(node, "restart.json"), "utf8");
   await ask(cluster, node.name, "SELECT pg_replica.pause()");
   await node.stopHost();
-  await cluster.waitFor("the shutdown to be recorded", () => readNote().includes("shutdownLsn"), deadlineMs);
+  await waitFor("the shutdown to be recorded", () => readNote().includes("shutdownLsn"), deadlineMs);
   const note = readNote();
   await cluster.run(["prepare", "-D", node.pgdata]);
   assert.ok(existsSync(stateFile(node, "primary-start")));
@@ -109,7 +111,7 @@ scenario("a server that starts outside recovery after a failover is stopped and 
   // The changed parameter makes the server write WAL at once.
   run("pg_ctl", ["-D", node.pgdata, "-w", "-l", `${node.pgdata}.plain.log`, "-o", "-N 30", "start"]);
   await assert.rejects(ask(cluster, node.name, "INSERT INTO kept VALUES (2)"));
-  await cluster.waitFor("the agent to stop the server", () => node.postmasterPid() === null, deadlineMs);
+  await waitFor("the agent to stop the server", () => node.postmasterPid() === null, deadlineMs);
   const log = await watchLog(cluster, node.name);
   node.startHost();
   await cluster.waitForHealthy(deadlineMs);

@@ -1,9 +1,11 @@
 // Reloads, restarts in place, scheduled restarts and stops for maintenance. Node a is the primary throughout.
+
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { configureHttpToken } from "../../support/http-token.js";
@@ -88,12 +90,12 @@ scenario("a restart is scheduled, shown, canceled and carried out", async (clust
   assert.deepEqual([await send("POST", { schedule }), await send("DELETE"), await send("DELETE")], [202, 200, 404]);
   const pid = node.postmasterPid();
   assert.equal(await send("POST", { schedule: new Date(Date.now() + 3000).toISOString(), role: "replica" }), 202);
-  await cluster.waitFor("b to restart", () => ![pid, null].includes(node.postmasterPid()), deadlineMs);
+  await waitFor("b to restart", () => ![pid, null].includes(node.postmasterPid()), deadlineMs);
 });
 
 scenario("the primary writes and restarts while both standbys are stopped for maintenance", async (cluster) => {
   const expectVoters = (wanted: string) =>
-    cluster.waitFor(
+    waitFor(
       `the voters to be ${wanted}`,
       async () => {
         const { members } = await cluster.node("a").view();

@@ -1,9 +1,11 @@
 // The whole cluster goes down, in good order or by a power cut, and comes up in different orders.
+
 import assert from "node:assert/strict";
 import { appendFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, names, type PrimaryStatus, settle, standing } from "../../support/checks.js";
 import { Load } from "../../support/load.js";
 import { configure } from "../../support/settings.js";
@@ -118,7 +120,7 @@ scenario("a primary that is restarted without pg_replica does not become a secon
   const { primary } = await standing(cluster);
   const node = cluster.node(primary);
   const isPlainStandby = () =>
-    cluster.waitFor(
+    waitFor(
       `${primary} to be a plain standby`,
       async () => {
         const text = "SELECT pg_is_in_recovery() AS standby, current_setting('pg_replica.enabled', true) AS managed";

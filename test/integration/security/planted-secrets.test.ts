@@ -1,4 +1,5 @@
 // Plants a distinct marker wherever a secret can be, and searches every output for all of them.
+
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { appendFile, chown, readFile, stat, writeFile } from "node:fs/promises";
@@ -6,6 +7,7 @@ import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { freePorts } from "../../../src/cli/demo/free-ports.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, names, standing } from "../../support/checks.js";
 import { command, pgReplica, type Ran } from "../../support/commands.js";
 
@@ -70,7 +72,7 @@ async function plantInClusterConfiguration(cluster: DemoCluster): Promise<void> 
   const failing = (name: string) => `${name}=false -u backup:${marker(name.replace(/\W|_/g, ""))}`;
   const loud = (name: string) => `pg_replica.${name}=echo ${marker(name.replaceAll("_", ""))}; false`;
   await configure(cluster, "set", "--yes", `archive_command=false ${marker("earlier")}`);
-  await cluster.waitFor("the archiver to fail", () => logged(cluster, "a", marker("earlier"), true), 60_000);
+  await waitFor("the archiver to fail", () => logged(cluster, "a", marker("earlier"), true), 60_000);
   const settings = [
     ...["archive_command", "archive_cleanup_command", "recovery_end_command", "pg_replica.clone_command"].map(failing),
     ...[loud("on_role_change"), loud("pre_switchover"), `app.jwt=${marker("custom")}`],
@@ -129,7 +131,7 @@ async function failOver(cluster: DemoCluster): Promise<void> {
   await configure(cluster, "unset", "--yes", "pg_replica.pre_switchover");
   await ask(cluster, "b", "CHECKPOINT");
   await ask(cluster, "a", "SELECT pg_replica.failover('c')");
-  await cluster.waitFor("the hook to refuse", () => logged(cluster, "c", marker("prepromote")), 60_000);
+  await waitFor("the hook to refuse", () => logged(cluster, "c", marker("prepromote")), 60_000);
   await cluster.waitForHealthy();
   for (const { pgdata } of cluster.nodes) {
     await appendFile(join(pgdata, "postgresql.conf"), `archive_command = put ${marker("repaired")} %p\n`);
@@ -137,9 +139,9 @@ async function failOver(cluster: DemoCluster): Promise<void> {
   const { primary } = await standing(cluster);
   await cluster.node(primary).killHost();
   const survivor = primary === "a" ? "b" : "a";
-  await cluster.waitFor("the repair", () => logged(cluster, survivor, "because it blocked a reload"), 60_000);
+  await waitFor("the repair", () => logged(cluster, survivor, "because it blocked a reload"), 60_000);
   const isOpen = async () => (await fetch(`http://127.0.0.1:${cluster.node(survivor).httpPort}/primary`)).ok;
-  await cluster.waitFor("a new primary", isOpen, 60_000);
+  await waitFor("a new primary", isOpen, 60_000);
 }
 
 async function readHttp(cluster: DemoCluster, name: string): Promise<void> {

@@ -1,4 +1,5 @@
 // The other nodes stream, copy and rewind as a role that is no superuser; its password and its name are changed under load.
+
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
@@ -7,6 +8,7 @@ import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { runFailoverRounds } from "../../../src/cli/demo/demo-failover.js";
 import { replicationRoleSql } from "../../../src/postgres/bootstrap/replication-role.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, expectStreaming, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 
@@ -21,7 +23,7 @@ async function streamingRoles(cluster: DemoCluster): Promise<string[]> {
 }
 
 async function expectRole(cluster: DemoCluster, wanted: string): Promise<void> {
-  await cluster.waitFor(
+  await waitFor(
     `both standbys to stream as ${wanted}`,
     async () => {
       const roles = await streamingRoles(cluster);
@@ -103,7 +105,7 @@ underLoad("its password is replaced, and then the role itself, while clients wri
   const { refused, indeterminate, breaks } = load.session(start.primary);
   assert.deepEqual({ refused, indeterminate, breaks }, { refused: [], indeterminate: [], breaks: 0 });
   cluster.node(start.primary).killPostmaster();
-  await cluster.waitFor(
+  await waitFor(
     `a token after ${start.token}`,
     async () => (await standing(cluster)).token !== start.token || "none yet",
     60_000,

@@ -1,10 +1,12 @@
 // Revocations on a running cluster. test/unit/agent/process/revocation.test.ts covers secrets and certificates.
+
 import assert from "node:assert/strict";
 import { chown, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 
@@ -23,7 +25,7 @@ scenario("a replaced token file ends its event streams, and a rollback does not 
     const settings = [`pg_replica.http_token_file=${file}`, "pg_replica.http_protect_reads=on", ...more];
     const { code, err } = await pgReplica(cluster, "a", "config", "set", "--yes", "--node", "a", ...settings);
     assert.equal(code, 0, err);
-    await cluster.waitFor(`the ${file} token`, async () => (await statuses()).join() === expected, 30_000);
+    await waitFor(`the ${file} token`, async () => (await statuses()).join() === expected, 30_000);
   };
   await use("old", "200,401");
   const stream = await get("/events", "old");
@@ -52,5 +54,5 @@ scenario("a removed node stops receiving WAL", async (cluster) => {
   const { code, err } = await pgReplica(cluster, "a", "remove", "c", "--yes");
   assert.equal(code, 0, err);
   const senders = () => ask(cluster, "a", "SELECT FROM pg_stat_replication");
-  await cluster.waitFor("its stream to end", async () => (await senders()).length === 1, 30_000);
+  await waitFor("its stream to end", async () => (await senders()).length === 1, 30_000);
 });

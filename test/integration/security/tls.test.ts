@@ -1,4 +1,5 @@
 // A cluster with mutual TLS, SCRAM and HTTP over TLS: the failovers of a plain one, attacks, floods, and new secrets.
+
 import assert from "node:assert/strict";
 import { type ChildProcess, fork, spawnSync } from "node:child_process";
 import { randomBytes, X509Certificate } from "node:crypto";
@@ -19,6 +20,7 @@ import { Dialer } from "../../../src/transport/handshake.js";
 import type { PeerIdentity } from "../../../src/transport/types.js";
 import { Authority } from "../../certificates.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, type PrimaryStatus, settle, standing } from "../../support/checks.js";
 import { command, pgReplica } from "../../support/commands.js";
 import { SecureFiles } from "./tls-files.js";
@@ -380,7 +382,7 @@ const attacks: ReadonlyArray<readonly [string, (attempt: Attempt) => Promise<voi
 
 /** Whoever it is: an old primary that is back before the others have decided may be the new one. */
 async function expectNewToken(cluster: DemoCluster, { token }: PrimaryStatus): Promise<void> {
-  await cluster.waitFor(
+  await waitFor(
     `a token after ${token}`,
     async () => {
       const now = await standing(cluster);
@@ -418,7 +420,7 @@ async function stateOf(cluster: DemoCluster): Promise<State> {
 /** A while after a failover the primary is handed Raft leadership, in a new term. */
 async function stateAtRest(cluster: DemoCluster): Promise<State> {
   const { primary } = await standing(cluster);
-  await cluster.waitFor(
+  await waitFor(
     `all to know ${primary} as the Raft leader`,
     async () => (await Promise.all(cluster.nodes.map((node) => node.view()))).every(({ leader }) => leader === primary),
     deadlineMs,
@@ -493,7 +495,7 @@ scenario(
       return came.length > 0;
     };
     const expectAccepted = (secret: string, accepted: boolean) =>
-      cluster.waitFor(
+      waitFor(
         `all agents to ${accepted ? "accept" : "refuse"} the ${secret === old ? "old" : "new"} secret`,
         async () =>
           (await Promise.all(cluster.nodes.map((node) => isAccepted(node, secret)))).every((one) => one === accepted),
@@ -517,7 +519,7 @@ scenario(
     }
     for (const name of nodeNames) files.issue(name);
     await reload();
-    await cluster.waitFor(
+    await waitFor(
       "all to show the new certificates over HTTP",
       async () => {
         const told = await Promise.all(cluster.nodes.map((node) => node.logTail(200)));
@@ -527,7 +529,7 @@ scenario(
     );
     chmodSync(files.path("b", "key.pem"), 0o644);
     await reload();
-    await cluster.waitFor(
+    await waitFor(
       "b to refuse a key that others can read, and to go on with the old one",
       async () =>
         /key\.pem .*can be read or written by others.*keeping the previous secret and certificates/.test(
@@ -541,7 +543,7 @@ scenario(
     files.write("passfile", `*:*:*:${cluster.user}:${password}\n`);
     spawnSync("cp", ["-p", files.path("passfile"), cluster.passfile]);
     newPassword = password;
-    await cluster.waitFor(
+    await waitFor(
       "the standbys to have replayed the new password",
       async () => (await Promise.all(nodeNames.map((name) => ask(cluster, name, "SELECT 1")))).length > 0,
       deadlineMs,
@@ -559,7 +561,7 @@ scenario("a certificate that ends soon is named in the log, by config check and 
   const day = new Date(endMs).toISOString().slice(0, 10);
   assert.equal((await pgReplica(cluster, "b", "reload", "b")).code, 0);
   const warned = async () => (await b.logTail(1000)).includes(`(pg_replica.tls_cert_file) expires on ${day}`);
-  await cluster.waitFor("the warning in the log of b", warned, deadlineMs);
+  await waitFor("the warning in the log of b", warned, deadlineMs);
   const checked = await command(cluster, "config", "check", "-D", b.pgdata, "--bindir", cluster.bindir, "-f", "json");
   assert.match(checked.out, new RegExp(`"pg_replica.tls_cert_file",\\s+"problem": ".*cert.pem expires on ${day}"`));
   const { text } = await askHttp(b, "/metrics", { headers: { Authorization: `Bearer ${files.token}` } });

@@ -1,7 +1,9 @@
 // One cluster across sites: quorum policies, the loss of a site, cascading and read replicas.
+
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { addWitness, siteArguments, siteOf, waitForSecondSite } from "../../lab/sites.js";
 import { ask, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
@@ -19,7 +21,7 @@ const set = (cluster: DemoCluster, ...rules: string[]) => pgReplica(cluster, "a"
 function streamsFrom(cluster: DemoCluster, node: string, upstream: string) {
   const query = "SELECT sender_port FROM pg_stat_wal_receiver WHERE status = 'streaming'";
   const isStreaming = async () => (await ask(cluster, node, query))[0]?.sender_port === cluster.node(upstream).port;
-  return cluster.waitFor(`${node} to stream from ${upstream}`, isStreaming, 60_000);
+  return waitFor(`${node} to stream from ${upstream}`, isStreaming, 60_000);
 }
 
 scenario(
@@ -59,7 +61,7 @@ scenario("a cascaded read replica neither votes nor confirms commits, and surviv
     const { out } = await pgReplica(cluster, primary, "topology");
     return /\| \+ a .*\n\| {3}\+ b +\| east .* Replica +\| streaming \| a .* learner/.test(out) || out;
   };
-  await cluster.waitFor("topology to show the cascade", isShown, 60_000);
+  await waitFor("topology to show the cascade", isShown, 60_000);
   const get = (path: string) => fetch(`http://127.0.0.1:${cluster.node("b").httpPort}${path}`);
   assert.equal((await get("/replica?tag_rack=r1&tag_site=east")).status, 200);
   assert.equal((await get("/replica?tag_rack=r2")).status, 503);

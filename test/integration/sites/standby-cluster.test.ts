@@ -1,8 +1,10 @@
 // A standby cluster: following, a planned swap, and a promotion after the loss of the other side.
+
 import assert from "node:assert/strict";
 import { after } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { failoverTimeoutMs, useCluster, withLogs } from "../../harness/scenario.js";
+import { failoverTimeoutMs, useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
 import {
   changeRole,
@@ -26,65 +28,63 @@ scenario(
   async (east) => {
     const west = await prepareSecondCluster(east, { names: ["x", "y"], failoverTimeoutMs });
     second = west;
-    await withLogs(west, async () => {
-      await ask(east, "a", "CREATE TABLE t AS SELECT '1' AS v");
-      await startStandbyCluster(west, ["--upstream", upstreamDsn(east, west)]);
-      await ask(east, "a", "INSERT INTO t VALUES ('2')");
-      await waitForValue(west, rows, "1 2");
-      await expectRoles(west);
+    await ask(east, "a", "CREATE TABLE t AS SELECT '1' AS v");
+    await startStandbyCluster(west, ["--upstream", upstreamDsn(east, west)]);
+    await ask(east, "a", "INSERT INTO t VALUES ('2')");
+    await waitForValue(west, rows, "1 2");
+    await expectRoles(west);
 
-      const early = await pgReplica(west, "x", "promote-cluster", "--yes", "--allow-data-loss");
-      assert.match(early.err, /the upstream still has a primary/);
-      const leaked = await pgReplica(
-        east,
-        "a",
-        "demote-cluster",
-        "--yes",
-        "--upstream",
-        "host=127.0.0.1 password=hunter2",
-      );
-      assert.match(leaked.err, /it contains a password/);
-      assert.doesNotMatch(leaked.err, /hunter2/);
-      const demote = ["demote-cluster", "--upstream", upstreamDsn(west, east)];
-      assert.equal((await changeRole(east, "a", ...demote, "--dry-run")).role, "primary");
-      await ask(east, "a", "INSERT INTO t VALUES ('3')");
-      assert.equal((await changeRole(east, "a", ...demote)).role, "standby");
-      // The only node that can prove the handover restarts, and its agent is then away for a moment.
-      await waitForValue(east, "SELECT pg_is_in_recovery() AND pg_replica.cluster_role() ->> 'role' = 'standby'", true);
-      const agentPid = east.node("a").agentPid();
-      if (agentPid) process.kill(agentPid, "SIGKILL");
-      const promoted = await changeRole(west, "y", "promote-cluster");
-      assert.deepEqual([promoted.role, promoted.lossless, promoted.node], ["primary", true, "x"]);
-      await ask(west, "x", "INSERT INTO t VALUES ('4')");
-      await west.waitForHealthy();
-      await waitForValue(east, rows, "1 2 3 4");
-      assert.deepEqual(
-        [await countRejoins(east), await countRejoins(west)],
-        [
-          { rewinds: 0, copies: 0 },
-          { rewinds: 0, copies: 0 },
-        ],
-      );
+    const early = await pgReplica(west, "x", "promote-cluster", "--yes", "--allow-data-loss");
+    assert.match(early.err, /the upstream still has a primary/);
+    const leaked = await pgReplica(
+      east,
+      "a",
+      "demote-cluster",
+      "--yes",
+      "--upstream",
+      "host=127.0.0.1 password=hunter2",
+    );
+    assert.match(leaked.err, /it contains a password/);
+    assert.doesNotMatch(leaked.err, /hunter2/);
+    const demote = ["demote-cluster", "--upstream", upstreamDsn(west, east)];
+    assert.equal((await changeRole(east, "a", ...demote, "--dry-run")).role, "primary");
+    await ask(east, "a", "INSERT INTO t VALUES ('3')");
+    assert.equal((await changeRole(east, "a", ...demote)).role, "standby");
+    // The only node that can prove the handover restarts, and its agent is then away for a moment.
+    await waitForValue(east, "SELECT pg_is_in_recovery() AND pg_replica.cluster_role() ->> 'role' = 'standby'", true);
+    const agentPid = east.node("a").agentPid();
+    if (agentPid) process.kill(agentPid, "SIGKILL");
+    const promoted = await changeRole(west, "y", "promote-cluster");
+    assert.deepEqual([promoted.role, promoted.lossless, promoted.node], ["primary", true, "x"]);
+    await ask(west, "x", "INSERT INTO t VALUES ('4')");
+    await west.waitForHealthy();
+    await waitForValue(east, rows, "1 2 3 4");
+    assert.deepEqual(
+      [await countRejoins(east), await countRejoins(west)],
+      [
+        { rewinds: 0, copies: 0 },
+        { rewinds: 0, copies: 0 },
+      ],
+    );
 
-      // West makes a commit that east never receives, and is then lost.
-      await east.node("a").stopHost();
-      await ask(west, "x", "INSERT INTO t VALUES ('lost')");
-      await Promise.all(west.nodes.map((node) => node.killHost()));
-      east.node("a").startHost();
-      await east.waitFor("a to run", async () => (await east.node("a").view()).self.role === "standby", 60_000);
-      assert.match((await pgReplica(east, "a", "promote-cluster", "--yes")).err, /the upstream cannot be asked/);
-      assert.equal((await changeRole(east, "a", "promote-cluster", "--allow-data-loss")).lossless, false);
-      await ask(east, "a", "INSERT INTO t VALUES ('5')");
+    // West makes a commit that east never receives, and is then lost.
+    await east.node("a").stopHost();
+    await ask(west, "x", "INSERT INTO t VALUES ('lost')");
+    await Promise.all(west.nodes.map((node) => node.killHost()));
+    east.node("a").startHost();
+    await waitFor("a to run", async () => (await east.node("a").view()).self.role === "standby", 60_000);
+    assert.match((await pgReplica(east, "a", "promote-cluster", "--yes")).err, /the upstream cannot be asked/);
+    assert.equal((await changeRole(east, "a", "promote-cluster", "--allow-data-loss")).lossless, false);
+    await ask(east, "a", "INSERT INTO t VALUES ('5')");
 
-      for (const node of west.nodes) node.startHost();
-      await west.waitForHealthy();
-      const follow = ["demote-cluster", "--upstream", upstreamDsn(east, west)];
-      assert.match((await pgReplica(west, "y", ...follow, "--yes")).err, /add --allow-data-loss/);
-      await changeRole(west, "y", ...follow, "--allow-data-loss");
-      await waitForValue(west, rows, "1 2 3 4 5");
-      await waitForStandbyCluster(west);
-      assert.deepEqual(await countRejoins(west), { rewinds: 2, copies: 0 });
-    });
+    for (const node of west.nodes) node.startHost();
+    await west.waitForHealthy();
+    const follow = ["demote-cluster", "--upstream", upstreamDsn(east, west)];
+    assert.match((await pgReplica(west, "y", ...follow, "--yes")).err, /add --allow-data-loss/);
+    await changeRole(west, "y", ...follow, "--allow-data-loss");
+    await waitForValue(west, rows, "1 2 3 4 5");
+    await waitForStandbyCluster(west);
+    assert.deepEqual(await countRejoins(west), { rewinds: 2, copies: 0 });
   },
 );
 

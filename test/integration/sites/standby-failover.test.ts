@@ -1,8 +1,10 @@
 // A standby cluster of three nodes through failovers on both sides.
+
 import assert from "node:assert/strict";
 import { after } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { failoverTimeoutMs, useCluster, withLogs } from "../../harness/scenario.js";
+import { failoverTimeoutMs, useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, standing } from "../../support/checks.js";
 import {
   changeRole,
@@ -26,7 +28,7 @@ const slotPosition = "SELECT restart_lsn::text FROM pg_replication_slots WHERE s
 function drill(name: string, body: (east: DemoCluster, primary: string) => Promise<void>): void {
   scenario(name, async (east) => {
     west ??= await prepareSecondCluster(east, { names: ["x", "y", "z"], failoverTimeoutMs, settings });
-    await withLogs(west, async () => body(east, (await standing(east)).primary));
+    await body(east, (await standing(east)).primary);
   });
 }
 
@@ -139,7 +141,7 @@ drill("set-upstream after a swap forgets the handover, and rewinds nothing", asy
   const [{ lsn = "" } = {}] = await ask<{ lsn: string }>(east, primary, "SELECT pg_current_wal_lsn()::text AS lsn");
   const advanced = `SELECT restart_lsn >= '${lsn}' FROM pg_replication_slots WHERE slot_name ~ '^standby_'`;
   await waitForValue(east, advanced, true, [east.node(primary)]);
-  await east.waitFor(
+  await waitFor(
     "every candidate to be able to carry the slot",
     async () => (await east.node(primary).view()).members.find(({ problem }) => problem)?.problem ?? true,
     60_000,

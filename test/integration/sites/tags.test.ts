@@ -1,6 +1,8 @@
 // A quorum rule that only tagged standbys can satisfy.
+
 import assert from "node:assert/strict";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { siteArguments, waitForSecondSite } from "../../lab/sites.js";
 import { ask } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
@@ -16,7 +18,7 @@ const { scenario } = useCluster({
 
 scenario("commits wait for a required second site whose only standby is tagged nosync", async (cluster) => {
   const waitsFor = (wanted: string) =>
-    cluster.waitFor(
+    waitFor(
       `the synchronous standbys to be "${wanted}"`,
       async () => {
         const { syncSet, members } = await cluster.node("a").view();
@@ -37,7 +39,7 @@ scenario("commits wait for a required second site whose only standby is tagged n
   await waitsFor("");
   await configure(cluster, ["c"], { "pg_replica.tags": "nosync" });
   const isTagged = async () => (await cluster.node("a").view()).members.some(({ tags }) => tags.nosync) || "no tag yet";
-  await cluster.waitFor("the tag to be committed", isTagged, 60_000);
+  await waitFor("the tag to be committed", isTagged, 60_000);
   await configure(cluster, names, { "pg_replica.synchronous": "quorum" });
   await waitsFor("c");
 

@@ -1,4 +1,5 @@
 // Copies of logical slots on a standby whose sessions are older than the copy, and with a large snapshot.
+
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
@@ -7,6 +8,7 @@ import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { consume, deadlineMs, numbers, roles, switchOver, waitForCopies, waitUntilTrue } from "../../support/slots.js";
@@ -66,7 +68,7 @@ async function restartAgent(cluster: DemoCluster, name: string): Promise<void> {
   node.killAgent();
   const isBack = async () =>
     ![null, pid].includes(node.agentPid()) && (await pgReplica(cluster, name, "doctor")).out !== "";
-  await cluster.waitFor("a new agent", isBack, deadlineMs);
+  await waitFor("a new agent", isBack, deadlineMs);
 }
 
 scenario("a transaction from after the copy survives a restart of the agent and a switchover", async (cluster) => {
@@ -80,7 +82,7 @@ scenario("a transaction from after the copy survives a restart of the agent and 
       const { code, out } = await pgReplica(cluster, next, "doctor");
       return code === 0 || out;
     };
-    await cluster.waitFor("doctor to pass", isReady, deadlineMs);
+    await waitFor("doctor to pass", isReady, deadlineMs);
     await switchOver(cluster, next);
     await session.query(forEachTable("late", "TABLE @"));
   });
@@ -111,9 +113,9 @@ scenario("a transaction from before the copy prevents a switchover, and a failov
   try {
     const why = /a transaction that began before it was copied/;
     const isReported = async () => why.test((await pgReplica(cluster, next, "doctor")).out);
-    await cluster.waitFor("doctor to name the transaction", isReported, deadlineMs);
+    await waitFor("doctor to name the transaction", isReported, deadlineMs);
     await restartAgent(cluster, next);
-    await cluster.waitFor("the new agent to name the transaction", isReported, deadlineMs);
+    await waitFor("the new agent to name the transaction", isReported, deadlineMs);
     const { code, err } = await pgReplica(cluster, next, "switchover", "--candidate", next, "--yes");
     assert.notEqual(code, 0);
     assert.match(err, why);

@@ -1,8 +1,10 @@
 // A cluster that both subscribes to and publishes for an outside server loses its primary's host while the standbys are behind.
+
 import assert from "node:assert/strict";
 import { after, before } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { deadlineMs, roles, waitForCopies, waitUntilTrue } from "../../support/slots.js";
@@ -17,16 +19,16 @@ before(async () => {
 });
 after(() => outside.destroy());
 
-function waitOutside(cluster: DemoCluster, condition: string): Promise<void> {
-  return cluster.waitFor(condition, async () => (await outside.value(`SELECT ${condition}`)) === true, deadlineMs);
+async function waitOutside(condition: string): Promise<void> {
+  await waitFor(condition, async () => (await outside.value(`SELECT ${condition}`)) === true, deadlineMs);
 }
 
-function waitForDoctor(cluster: DemoCluster, node: string, pattern: RegExp, isExpected = true): Promise<void> {
+async function waitForDoctor(cluster: DemoCluster, node: string, pattern: RegExp, isExpected = true): Promise<void> {
   const reports = async () => {
     const { out } = await pgReplica(cluster, node, "doctor");
     return pattern.test(out) === isExpected || out;
   };
-  return cluster.waitFor(`doctor's report of ${pattern}`, reports, deadlineMs);
+  await waitFor(`doctor's report of ${pattern}`, reports, deadlineMs);
 }
 
 scenario(
@@ -59,7 +61,7 @@ scenario(
       await waitUntilTrue(cluster, primary, "1 IN (TABLE inbound)");
       await ask(cluster, primary, "INSERT INTO outbound SELECT 1 FROM generate_series(1, 1000)");
       // The consumer does not wait for ever. The subscription's confirmation still does.
-      await waitOutside(cluster, "1 IN (TABLE outbound)");
+      await waitOutside("1 IN (TABLE outbound)");
       await waitForDoctor(cluster, primary, /no standby that can be promoted is keeping up/);
       await cluster.node(primary).killHost();
     } finally {
@@ -75,15 +77,15 @@ scenario(
     const refusal = /a failover discarded its position/;
     await waitForDoctor(cluster, name, refusal);
     const hint = /restart it at ([0-9A-F]+\/[0-9A-F]+)/;
-    await cluster.waitFor("the subscriber to log the error", () => hint.test(outside.log()), deadlineMs);
+    await waitFor("the subscriber to log the error", () => hint.test(outside.log()), deadlineMs);
 
     await outside.value("ALTER SUBSCRIPTION outbound DISABLE");
-    await waitOutside(cluster, "NOT EXISTS (SELECT FROM pg_stat_subscription WHERE pid IS NOT NULL)");
+    await waitOutside("NOT EXISTS (SELECT FROM pg_stat_subscription WHERE pid IS NOT NULL)");
     await outside.value(
       `SELECT pg_replication_origin_advance('pg_' || oid, '${hint.exec(outside.log())?.[1]}') FROM pg_subscription`,
     );
     await outside.value("ALTER SUBSCRIPTION outbound ENABLE");
-    await waitOutside(cluster, "2 IN (TABLE outbound)");
+    await waitOutside("2 IN (TABLE outbound)");
     await waitForDoctor(cluster, name, refusal, false);
   },
 );

@@ -1,4 +1,5 @@
 // Users' replication slots and unarchived WAL across changes of primary.
+
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { existsSync, rmSync, writeFileSync } from "node:fs";
@@ -7,6 +8,7 @@ import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, names, standing } from "../../support/checks.js";
 import { crashWhenReplicated } from "../../support/crash.js";
 import {
@@ -77,7 +79,7 @@ async function streamingSlots(cluster: DemoCluster, primary: string): Promise<st
 async function makeFailoverSlot(cluster: DemoCluster, primary: string): Promise<void> {
   await ask(cluster, primary, "SELECT pg_create_logical_replication_slot('sub', 'test_decoding', false, false, true)");
   const standbys = names(cluster).filter((name) => name !== primary);
-  await cluster.waitFor(
+  await waitFor(
     "the slot to be kept in step on every standby",
     async () => {
       // A standby takes it over when the primary's has moved past what the standby has.
@@ -102,12 +104,12 @@ async function checkFailoverSlot(cluster: DemoCluster): Promise<void> {
     const [wanted, have] = [await streamingSlots(cluster, node), await standbySlots(cluster, node)];
     return (wanted.split(", ").length === 2 && have === wanted) || `"${have}" is set, "${wanted}" stream`;
   };
-  await cluster.waitFor("both standbys to be waited for", () => bothStream(primary), deadlineMs);
+  await waitFor("both standbys to be waited for", () => bothStream(primary), deadlineMs);
 
   await insert(cluster, primary, 1, 10);
   assert.deepEqual(await consume(cluster, primary, "sub"), numbers(1, 10));
   const [{ confirmed } = { confirmed: "" }] = await slots(cluster, primary);
-  await cluster.waitFor(
+  await waitFor(
     "the standby's slot to be where the subscriber is",
     async () => {
       const [slot] = await slots(cluster, next);
@@ -119,7 +121,7 @@ async function checkFailoverSlot(cluster: DemoCluster): Promise<void> {
   // A standby that is gone stops no subscriber for long.
   await cluster.node(other).killHost();
   await insert(cluster, primary, 11, 15);
-  await cluster.waitFor(
+  await waitFor(
     "the dead standby to be left out",
     async () => (await standbySlots(cluster, primary)) === (await streamingSlots(cluster, primary)),
     deadlineMs,
@@ -130,13 +132,13 @@ async function checkFailoverSlot(cluster: DemoCluster): Promise<void> {
   await switchOver(cluster, next);
   await insert(cluster, next, 16, 20);
   assert.deepEqual(await consume(cluster, next, "sub"), numbers(11, 20), "nothing is missing and nothing comes twice");
-  await cluster.waitFor("the new primary to wait for both standbys", () => bothStream(next), deadlineMs);
-  await cluster.waitFor(
+  await waitFor("the new primary to wait for both standbys", () => bothStream(next), deadlineMs);
+  await waitFor(
     "the old primary to wait for nobody: on a standby it would only stop a subscriber",
     async () => (await standbySlots(cluster, primary)) === "",
     deadlineMs,
   );
-  await cluster.waitFor(
+  await waitFor(
     "the old primary to keep the new one's slot",
     async () => {
       await consume(cluster, next, "sub");
@@ -171,7 +173,7 @@ scenario("unread changes and unarchived WAL survive a rolling restart", async (c
   rmSync(away);
   const [own] = await ask(cluster, next, "SELECT pg_walfile_name(pg_switch_wal()) AS name");
   due.push(join(cluster.directory, own?.name));
-  await cluster.waitFor("the archive to be complete", () => due.every(existsSync), deadlineMs);
+  await waitFor("the archive to be complete", () => due.every(existsSync), deadlineMs);
   await waitForCopies(cluster, ["backup", "cdc"]);
 });
 
@@ -220,7 +222,7 @@ scenario("a consumer receives a commit only after a standby has it", async (clus
   });
   try {
     await insert(cluster, primary, 8);
-    await cluster.waitFor("the first row", () => output.includes("]:8"), deadlineMs);
+    await waitFor("the first row", () => output.includes("]:8"), deadlineMs);
     signalReceivers("SIGSTOP");
     await insert(cluster, primary, 9);
     await waitUntilTrue(
@@ -230,7 +232,7 @@ scenario("a consumer receives a commit only after a standby has it", async (clus
     );
     assert.doesNotMatch(output, /]:9/);
     signalReceivers("SIGCONT");
-    await cluster.waitFor("the second row", () => output.includes("]:9"), deadlineMs);
+    await waitFor("the second row", () => output.includes("]:9"), deadlineMs);
   } finally {
     signalReceivers("SIGCONT");
     consumer.kill("SIGKILL");

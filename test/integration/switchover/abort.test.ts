@@ -1,4 +1,5 @@
 // Switchovers in which something fails: before the primary has stopped they cost nothing, after that somebody opens.
+
 import assert from "node:assert/strict";
 import { rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -7,6 +8,7 @@ import pg from "pg";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 import { freeze, freezeReceivers } from "../../support/freeze.js";
 import { configure } from "../../support/settings.js";
@@ -35,7 +37,7 @@ async function givenUp(cluster: DemoCluster, primary: string, candidate: string)
   const [before] = await found();
   await ask(cluster, primary, `SELECT pg_replica.failover('${candidate}')`);
   let why = "";
-  await cluster.waitFor(
+  await waitFor(
     "the switchover to be given up",
     async () => {
       const [row] = await found();
@@ -116,7 +118,7 @@ underLoad("a candidate whose hook refuses is passed over, and writes go on", asy
   // The old primary takes writes until the candidate has caught up, so they do not show that the switchover has begun.
   const refusals =
     "SELECT FROM pg_replica.history() WHERE kind = 'release' AND description ~ 'pre_promote hook refused'";
-  await cluster.waitFor(
+  await waitFor(
     "the candidate to release its lease",
     async () => (await ask(cluster, bystander, refusals)).length > 0,
     60_000,
@@ -143,7 +145,7 @@ underLoad(
     const thaw = freeze(rows[0]?.pid as number);
     try {
       await ask(cluster, primary, `SELECT pg_replica.failover('${candidate}')`);
-      await cluster.waitFor(
+      await waitFor(
         "the primary to be shutting down",
         async () => /received fast shutdown request/.test(await log()) || "it is not",
         30_000,

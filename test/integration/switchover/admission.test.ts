@@ -1,9 +1,11 @@
 // A node that another one's pg_hba.conf keeps out is told so before a switchover locks it out.
+
 import assert from "node:assert/strict";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { command, pgReplica, psql } from "../../support/commands.js";
 
 const { scenario } = useCluster({ names: ["a", "b", "c"], startWith: 2 });
@@ -20,7 +22,7 @@ async function setFirstLine(cluster: DemoCluster, name: string, line: string | n
   const reloaded = await pgReplica(cluster, "a", "reload", name);
   assert.equal(reloaded.code, 0, reloaded.err);
   const isLoaded = async () => !["", before].includes(await loadedAt());
-  await cluster.waitFor(`${name} to load its pg_hba.conf`, isLoaded, 20_000);
+  await waitFor(`${name} to load its pg_hba.conf`, isLoaded, 20_000);
 }
 
 scenario("join and explain name the nodes that keep this one out, and the missing lines", async (cluster) => {
@@ -60,7 +62,7 @@ scenario("join and explain name the nodes that keep this one out, and the missin
     const { out } = await pgReplica(cluster, "c", "explain");
     return !out.includes("pg_hba.conf") || out;
   };
-  await cluster.waitFor("b to withdraw its report of drift", isForgotten, 30_000);
+  await waitFor("b to withdraw its report of drift", isForgotten, 30_000);
 });
 
 scenario("explain says how the last attempt to reach a node's agent ended", async (cluster) => {
@@ -70,5 +72,5 @@ scenario("explain says how the last attempt to reach a node's agent ended", asyn
     const { out } = await pgReplica(cluster, "a", "explain");
     return wanted.test(out) || out;
   };
-  await cluster.waitFor("a to name the refused connection", isTold, 30_000);
+  await waitFor("a to name the refused connection", isTold, 30_000);
 });

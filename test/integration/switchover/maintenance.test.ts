@@ -1,7 +1,9 @@
 // One node in an operator's hands: nobody promotes it, whatever happens to the others and to itself, until that is ended.
+
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { tag } from "../../support/settings.js";
@@ -26,11 +28,7 @@ underLoad("a node in maintenance is restarted, passed over in a failover, and pu
     taken.out,
     new RegExp(`^${out} is in maintenance and may be stopped\\. While ${out} is down, the loss of one`),
   );
-  await cluster.waitFor(
-    `${out} to leave the balancers`,
-    async () => (await replicaStatus(cluster, out)) === 503,
-    deadlineMs,
-  );
+  await waitFor(`${out} to leave the balancers`, async () => (await replicaStatus(cluster, out)) === 503, deadlineMs);
   assert.equal(await replicaStatus(cluster, other), 200);
 
   const node = cluster.node(out);
@@ -38,7 +36,7 @@ underLoad("a node in maintenance is restarted, passed over in a failover, and pu
   await load.waitForClient(performance.now());
   node.startHost();
   const since = `SELECT maintenance_since IS NOT NULL AS out FROM pg_replica.members() WHERE node_id = '${out}'`;
-  await cluster.waitFor(
+  await waitFor(
     `${out} to be back, still in maintenance`,
     async () => {
       const [row] = await ask<{ out: boolean }>(cluster, out, since);

@@ -10,6 +10,7 @@ import { describeError } from "../../../src/control/errors.js";
 import { serversIn, titleOf } from "../../../src/postgres/prepare/processes.js";
 import { isStopping } from "../../../src/postgres/server/postmaster.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, type PrimaryStatus, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { backendPid, freeze } from "../../support/freeze.js";
@@ -69,7 +70,7 @@ async function stopReceiving(cluster: DemoCluster, primary: string): Promise<Chi
   const args = ["-D", directory, "-d", cluster.nodeConnectionString(primary)];
   const receiver = spawn(join(cluster.bindir, "pg_receivewal"), args, { ...user, cwd: "/", stdio: "ignore" });
   const sql = "SELECT state FROM pg_stat_replication WHERE application_name = 'pg_receivewal'";
-  await cluster.waitFor(
+  await waitFor(
     "pg_receivewal to receive",
     async () => (await ask<{ state: string }>(cluster, primary, sql))[0]?.state === "streaming" || "it does not",
     30_000,
@@ -117,9 +118,9 @@ scenario("a client that tries all hosts once, while the next primary is promoted
   });
   const file = (name: string) => join(cluster.node(target).pgdata, name);
   await ask(cluster, before.primary, `SELECT pg_replica.failover('${target}')`);
-  await cluster.waitFor("the promotion to be under way", () => existsSync(file("begun")), 30_000);
+  await waitFor("the promotion to be under way", () => existsSync(file("begun")), 30_000);
   const writing = tryAllHostsOnce(cluster);
-  const waiting = cluster.waitFor("the client to wait", () => isWaitedFor(cluster, target), 30_000);
+  const waiting = waitFor("the client to wait", () => isWaitedFor(cluster, target), 30_000);
   await Promise.race([writing, waiting]).finally(() => writeFileSync(file("go-on"), ""));
   assert.equal(await writing, target);
   await configure(cluster, [target], { "pg_replica.pre_promote": "", recovery_end_command: "" });
@@ -146,7 +147,7 @@ scenario("so does one that comes while the old primary shuts down", async (clust
       });
       return false;
     };
-    await cluster.waitFor("a client to wait", tryUntilOneWaits, 30_000);
+    await waitFor("a client to wait", tryUntilOneWaits, 30_000);
     assert.ok(isStopping(cluster.node(before.primary).pgdata), "the old primary has not ended yet");
   } finally {
     thaw();

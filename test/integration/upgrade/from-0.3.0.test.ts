@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
+import { waitFor } from "../../harness/wait.js";
 import { ask, standing } from "../../support/checks.js";
 import { consume, deadlineMs, insert, numbers, waitForCopies } from "../../support/slots.js";
 import { testUpgradeFrom } from "./release-upgrade.js";
@@ -33,5 +34,5 @@ scenario("the upgraded primary archives its WAL", async (cluster) => {
   await insert(cluster, primary, 12);
   const [row] = await ask(cluster, primary, "SELECT pg_walfile_name(pg_switch_wal()) AS file");
   const isArchived = () => existsSync(join(cluster.directory, `archived-${row?.file}`));
-  await cluster.waitFor(`${row?.file} to be archived`, isArchived, deadlineMs);
+  await waitFor(`${row?.file} to be archived`, isArchived, deadlineMs);
 });

@@ -1,4 +1,5 @@
 // Agents of two releases in one cluster: builds that announce another version of the peer protocol, one node at a time.
+
 import assert from "node:assert/strict";
 import { chmod, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -6,6 +7,7 @@ import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { spokenProtocol } from "../../../src/transport/handshake.js";
 import type { ProtocolRange } from "../../../src/transport/types.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { configure } from "../../support/settings.js";
@@ -33,7 +35,7 @@ async function restartWith(cluster: DemoCluster, name: string, program: string):
   await node.stopHost();
   const said = await watchLog(cluster, name);
   node.startHost();
-  await cluster.waitFor(
+  await waitFor(
     `the agent of ${name} to be up`,
     async () => /agent \S+ of node \S+ .* is up on port/.test(await said()) || node.logTail(3),
     deadlineMs,
@@ -72,7 +74,7 @@ underLoad(
       /the peer at \S+ \(member \d\) speaks versions? 1 to \d of the peer protocol, but this node speaks versions 7 to 8: upgrade pg_replica on that node/,
       /the peer at \S+ (?:\(member \d\) )?speaks versions 7 to 8 of the peer protocol, but this node speaks versions? 1 to \d: upgrade pg_replica on this node, one release at a time/,
     ];
-    await cluster.waitFor(
+    await waitFor(
       `${far} and ${primary} to say why they do not talk`,
       async () => {
         const [own, theirs, third] = await Promise.all(said.map((read) => read()));

@@ -1,4 +1,5 @@
 // Upgrades a cluster created by an earlier release, one node at a time. Each test continues from the one before.
+
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { chmod, chown, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
@@ -8,6 +9,7 @@ import { after } from "node:test";
 import { type DemoCluster, serverAccount } from "../../../src/cli/demo/demo-cluster.js";
 import { guestRequest } from "../../../src/transport/index.js";
 import { type Scenarios, useCluster } from "../../harness/scenario.js";
+import { waitFor } from "../../harness/wait.js";
 import { ask, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { Load } from "../../support/load.js";
@@ -140,15 +142,15 @@ async function failOver(cluster: DemoCluster, from: string, to: string): Promise
   await tag(cluster, third, "", { nofailover: false });
 }
 
-function waitForQuorumMode(cluster: DemoCluster): Promise<void> {
+async function waitForQuorumMode(cluster: DemoCluster): Promise<void> {
   const isInForce = async () => (await (await cluster.primary())?.view())?.synchronous === "quorum";
-  return cluster.waitFor("quorum mode to be in force", isInForce, deadlineMs);
+  await waitFor("quorum mode to be in force", isInForce, deadlineMs);
 }
 
 /** Waits until members() on every node shows the new version for exactly these nodes. */
-function waitForUpgraded(cluster: DemoCluster, previous: Release, upgraded: readonly string[]): Promise<void> {
+async function waitForUpgraded(cluster: DemoCluster, previous: Release, upgraded: readonly string[]): Promise<void> {
   const expected = names(cluster).map((name) => ({ version: (upgraded.includes(name) ? current : previous).version }));
-  return cluster.waitFor(
+  await waitFor(
     `${upgraded.join(", ")} to run version ${current.version}`,
     async () => {
       for (const name of names(cluster)) {

@@ -1,0 +1,19 @@
+// The only way to create a pg_replica cluster in the tests, the chaos runs and the benchmarks.
+import { createDemoCluster, type DemoCluster, type DemoOptions } from "../../src/cli/demo/demo-cluster.js";
+import { bindir, temporaryDirectory } from "./installation.js";
+import { trackLog } from "./logs.js";
+
+export type ClusterOptions = Partial<DemoOptions>;
+
+/** Nothing runs until `start()`. By default the cluster has three nodes, in a directory that `destroy()` deletes. */
+export async function createCluster(options: ClusterOptions = {}): Promise<DemoCluster> {
+  const directory = options.directory ?? temporaryDirectory();
+  const cluster = await createDemoCluster({ ...options, directory, bindir: options.bindir ?? bindir });
+  const saveLogs = cluster.nodes.map((node) => trackLog(node.logFile));
+  const destroy = cluster.destroy.bind(cluster);
+  cluster.destroy = () => {
+    for (const save of saveLogs) save();
+    return destroy();
+  };
+  return cluster;
+}

@@ -1,0 +1,34 @@
+// The only polling loop of the tests, the chaos runs and the benchmarks.
+import { missingAfter } from "../../src/cli/client/wait-until.js";
+
+/** What a probe returns while its condition does not hold. A string describes what it found instead. */
+type NotYet = false | null | undefined | string;
+
+/** A probe throws this when its condition can no longer come true. */
+export class Hopeless extends Error {}
+
+/**
+ * Calls `probe` until it returns true or another value, and returns that. An exception counts as "not yet".
+ * @param what completes "waiting for"
+ * @throws Error that names the condition and what the probe last found
+ */
+export async function waitFor<T>(
+  what: string,
+  probe: () => T | Promise<T>,
+  timeoutMs = 60_000,
+  pollMs = 25,
+): Promise<Exclude<T, NotYet>> {
+  let found: T | Hopeless | undefined;
+  const missing = await missingAfter(timeoutMs, pollMs, async () => {
+    try {
+      found = await probe();
+    } catch (error) {
+      if (!(error instanceof Hopeless)) throw error;
+      found = error;
+    }
+    return typeof found === "string" ? found : found !== false && found !== null && found !== undefined;
+  });
+  if (found instanceof Hopeless) throw new Error(`gave up waiting for ${what}: ${found.message}`);
+  if (missing === null) return found as Exclude<T, NotYet>;
+  throw new Error(`timed out after ${timeoutMs} ms waiting for ${what}${missing && `; last seen: ${missing}`}`);
+}
