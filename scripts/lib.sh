@@ -5,19 +5,27 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
 source scripts/messages.sh
 source scripts/prerequisites.sh
 
-# Adds the programs that the integration tests run to the plan. prepare_everything installs them.
-need_test_programs() {
-  have google-chrome || plan_program chromium chromium fonts-dejavu-core
-  plan_program haproxy haproxy
-  plan_program pgbouncer pgbouncer
-  plan_program systemd-analyze systemd
+# Downloads that the tests keep. Root's home will not do, because the user postgres runs the servers.
+if [ "$(id -u)" = 0 ]; then test_cache=/var/cache/pg_replica-tests; else test_cache=${XDG_CACHE_HOME:-$HOME/.cache}/pg_replica/tests; fi
+test_cache=${PG_REPLICA_TEST_CACHE:-$test_cache}
+
+# These two add the programs that the tests run to the plan. prepare_everything installs them.
+need_quick_test_programs() {
   plan_program git git
   plan_program ip iproute2
   plan_program ps procps
   plan_program openssl openssl
   plan_program curl curl
-  plan_program rpmbuild rpm
   plan_program groff groff-base
+}
+
+need_test_programs() {
+  need_quick_test_programs
+  have google-chrome || plan_program chromium chromium fonts-dejavu-core
+  plan_program haproxy haproxy
+  plan_program pgbouncer pgbouncer
+  plan_program systemd-analyze systemd
+  plan_program rpmbuild rpm
 }
 
 need_node() {

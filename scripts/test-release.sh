@@ -1,0 +1,21 @@
+#!/usr/bin/env bash
+# The release tier of the tests: all that scripts/test.sh leaves out, on PostgreSQL 13 to 18. Installs what it needs.
+# Arguments are passed to "npm run tests", for example:
+#   scripts/test-release.sh test/integration/slots
+set -euo pipefail
+source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
+
+need_test_programs
+prepare_everything
+install_all FAULT_INJECTION=1
+say "dependencies: licences, SBOM, known vulnerabilities"
+scripts/audit.sh
+scripts/servers.sh
+for major in $(seq "$oldest_postgres" "$newest_postgres"); do
+  [ "$major" != "$pg_major" ] || continue
+  say "extension: regression tests on PostgreSQL $major"
+  make -s -C "build/servers/$major" PG_CONFIG="$(scripts/servers.sh --where "$major")" installcheck
+done
+say "tests of the release tier"
+npm run -s tests -- --tier release "$@"
+say "the release tier passed in $((SECONDS / 60)) min $((SECONDS % 60)) s"

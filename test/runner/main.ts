@@ -1,0 +1,116 @@
+// Runs test files, each on the PostgreSQL versions that plan.ts assigns to it. Nothing is retried.
+import { execFileSync } from "node:child_process";
+import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
+import { availableParallelism } from "node:os";
+import { join, relative } from "node:path";
+import { parseArgs } from "node:util";
+import { integer, runProgram, UsageError } from "../../simulation/runner/arguments.js";
+import { major as installed, pgConfigPath } from "../harness/installation.js";
+import { describeJob, type Job, jobsOf, majors, tiers } from "./plan.js";
+import type { Result } from "./reporter.js";
+import { runFile } from "./run-file.js";
+import { unexpectedSkips } from "./skips.js";
+
+const usage = `usage: npm run tests -- [options] [FILE or FOLDER]...
+  --tier NAME     only this tier: ${tiers.join(" or ")}
+  --postgres N    run each integration test once, on this major version
+  --jobs N        files at a time (default: one per core, and one more for integration tests)
+  --no-skips      fail if a test is skipped that test/runner/skips.ts does not list
+  --list          print what would run`;
+
+type Outcome = Result & { readonly file: string; readonly job: Job };
+
+function testFiles(path: string): string[] {
+  if (!existsSync(path)) throw new UsageError(`"${path}" does not exist; name a file or folder in test/`);
+  const inside = statSync(path).isDirectory() ? readdirSync(path, { recursive: true, encoding: "utf8" }) : [""];
+  return inside.map((name) => relative(".", join(path, name))).filter((file) => file.endsWith(".test.ts"));
+}
+
+function pgConfigOf(major: number): string {
+  if (major === installed) return pgConfigPath;
+  const path = execFileSync("scripts/servers.sh", ["--where", String(major)], { encoding: "utf8" }).trim();
+  if (!existsSync(path)) throw new UsageError(`PostgreSQL ${major} is not installed; run scripts/servers.sh`);
+  return path;
+}
+
+async function run(job: Job, pgConfig: string | undefined): Promise<Outcome[]> {
+  const name = job.file.replace(/\.test\.ts$/, "");
+  const logFile = `build/logs/${name}${job.major === null ? "" : `-${job.major}`}.log`;
+  const { results, output, seconds } = await runFile(`build/${name}.test.js`, logFile, pgConfig);
+  const failures = results.filter(({ status }) => status === "failed");
+  const verdict = failures.length === 0 ? "ok    " : "FAILED";
+  console.log(`${verdict} ${seconds.toFixed().padStart(4)} s  ${describeJob(job)} (${results.length})`);
+  for (const { test, detail } of failures) console.log(`\nnot ok: ${test}\n${detail}`);
+  if (failures.length > 0) console.log(`---- the end of ${logFile} ----\n${output.slice(-4000)}\n`);
+  return results.map((result) => ({ ...result, file: job.file, job }));
+}
+
+async function runAll(jobs: readonly Job[], concurrency: number | undefined): Promise<Outcome[]> {
+  const versions = new Set(jobs.flatMap(({ major }) => major ?? []));
+  const pgConfigs = new Map<number | null, string>([...versions].map((major) => [major, pgConfigOf(major)]));
+  const outcomes: Outcome[] = [];
+  const drain = (queue: Job[], width: number) => {
+    queue.sort((a, b) => Number(b.long) - Number(a.long));
+    const work = async () => {
+      for (let job = queue.shift(); job; job = queue.shift())
+        outcomes.push(...(await run(job, pgConfigs.get(job.major))));
+    };
+    return Promise.all(Array.from({ length: width }, work));
+  };
+  const cores = availableParallelism();
+  const sharing = (isUnit: boolean) => jobs.filter(({ major, alone }) => !alone && (major === null) === isUnit);
+  await drain(sharing(true), concurrency ?? cores);
+  await drain(
+    jobs.filter(({ alone }) => alone),
+    1,
+  );
+  // Integration tests spend much of their time waiting for elections and leases.
+  await drain(sharing(false), concurrency ?? cores + 1);
+  return outcomes;
+}
+
+/** Failures come last, with the start of their errors, because a CI log may be cut to its end. */
+function summarize(outcomes: readonly Outcome[], noSkips: boolean, seconds: number): boolean {
+  const withStatus = (wanted: Result["status"]) => outcomes.filter(({ status }) => status === wanted);
+  const [failed, skipped] = [withStatus("failed"), unexpectedSkips(outcomes)];
+  for (const { job, test, detail } of skipped) console.log(`skipped: ${describeJob(job)}: ${test} (${detail})`);
+  for (const { job, test, detail } of failed) {
+    console.log(`failed: ${describeJob(job)}: ${test}\n    ${detail.split("\n").slice(0, 12).join("\n    ")}`);
+  }
+  console.log(
+    `${withStatus("passed").length} passed, ${failed.length} failed, ${withStatus("skipped").length} skipped ` +
+      `(${skipped.length} unexpectedly) in ${(seconds / 60).toFixed(1)} minutes`,
+  );
+  return failed.length === 0 && !(noSkips && skipped.length > 0);
+}
+
+async function main(): Promise<boolean> {
+  const { values, positionals } = parseArgs({
+    allowPositionals: true,
+    options: {
+      tier: { type: "string" },
+      postgres: { type: "string" },
+      jobs: { type: "string" },
+      "no-skips": { type: "boolean", default: false },
+      list: { type: "boolean", default: false },
+    },
+  });
+  const paths = positionals.length > 0 ? positionals : ["test/unit", "test/integration"];
+  const only =
+    values.postgres === undefined ? null : integer("--postgres", values.postgres, majors[0] ?? 0, majors.at(-1));
+  const jobs = [...new Set(paths.flatMap(testFiles))].sort().flatMap((file) => {
+    const planned = jobsOf(file, readFileSync(file, "utf8"), installed);
+    const selected = planned.filter(({ tier }) => tier === (values.tier ?? tier));
+    return only === null ? selected : selected.slice(0, 1).map((job) => ({ ...job, major: job.major && only }));
+  });
+  if (jobs.length === 0) throw new UsageError("no test file matches; check the paths and --tier");
+  if (values.list) {
+    for (const job of jobs) console.log(`${job.tier.padEnd(8)}${describeJob(job)}`);
+    return true;
+  }
+  const startedMs = performance.now();
+  const outcomes = await runAll(jobs, values.jobs === undefined ? undefined : integer("--jobs", values.jobs, 1));
+  return summarize(outcomes, values["no-skips"], (performance.now() - startedMs) / 1000);
+}
+
+await runProgram(usage, main);

@@ -1,0 +1,61 @@
+// Decides in which tier, and on which PostgreSQL versions, each test file runs. Pure.
+import { createHash } from "node:crypto";
+
+export const tiers = ["quick", "release"] as const;
+export type Tier = (typeof tiers)[number];
+
+export const majors = [13, 14, 15, 16, 17, 18];
+
+/** One run of one file. */
+export interface Job {
+  /** The source file, from the top of the repository. */
+  readonly file: string;
+  readonly tier: Tier;
+  /** Null for a unit test. */
+  readonly major: number | null;
+  /** Start early, so that the run does not end with one long file on an idle machine. */
+  readonly long: boolean;
+  /** Nothing else may run meanwhile. */
+  readonly alone: boolean;
+}
+
+/**
+ * Reads the lines "// @NAME VALUE..." of a test file, which docs/contributing/testing.md describes.
+ * @param installed the major version of the machine's own server
+ * @throws Error if a line is not understood
+ */
+export function jobsOf(file: string, source: string, installed: number): Job[] {
+  const isUnit = file.startsWith("test/unit/");
+  let tier: Tier = isUnit ? "quick" : "release";
+  let listed: number[] = [];
+  const flags = { long: false, alone: false };
+  for (const [line, name, text = ""] of source.matchAll(/^\/\/ @(\S+)(.*)$/gm)) {
+    const values = text.split(" ").filter(Boolean);
+    const versions = values.map((value) => (value === "installed" ? installed : Number(value)));
+    const named = tiers.find((known) => known === text.trim());
+    if (name === "tier" && named !== undefined) tier = named;
+    else if ((name === "long" || name === "alone") && values.length === 0) flags[name] = true;
+    else if (name === "postgres" && !isUnit && values.length > 0 && versions.every((v) => majors.includes(v))) {
+      listed = [...new Set(versions)];
+    } else {
+      throw new Error(
+        `${file}: invalid line "${line}"; use @tier quick, @tier release, @long, @alone, or, in an integration test, ` +
+          `@postgres with some of: ${majors.join(" ")} installed`,
+      );
+    }
+  }
+  const job = (jobTier: Tier, major: number | null): Job => ({ file, tier: jobTier, major, ...flags });
+  if (isUnit) return [job(tier, null)];
+  if (tier === "release") return (listed.length > 0 ? listed : [assigned(file)]).map((major) => job(tier, major));
+  // The quick tier needs only the machine's own server.
+  return [job("quick", installed), ...listed.filter((major) => major !== installed).map((v) => job("release", v))];
+}
+
+/** Depends only on the file's path, so adding a file moves no other. */
+function assigned(file: string): number {
+  return majors[createHash("sha256").update(file).digest().readUInt32BE() % majors.length] as number;
+}
+
+export function describeJob({ file, major }: Job): string {
+  return major === null ? file : `${file} on PostgreSQL ${major}`;
+}

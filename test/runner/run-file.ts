@@ -1,0 +1,48 @@
+// Runs one test file in a process of its own, and reads its results.
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { closeSync, mkdirSync, openSync, readFileSync } from "node:fs";
+import { delimiter, dirname, join } from "node:path";
+import { type Result, resultPrefix } from "./reporter.js";
+
+/** Several times the slowest file. It turns a hang into a failure that has a name. */
+const limitMs = 15 * 60_000;
+const reporter = new URL("./reporter.js", import.meta.url).href;
+
+export interface FileRun {
+  readonly results: readonly Result[];
+  /** Whatever else the process printed. */
+  readonly output: string;
+  readonly seconds: number;
+}
+
+/** @param pgConfig selects the server; the file inherits the environment's if undefined */
+export async function runFile(program: string, logFile: string, pgConfig?: string): Promise<FileRun> {
+  const startedMs = performance.now();
+  // The first variable would make each of thousands of Node.js processes load all root certificates.
+  const { NODE_EXTRA_CA_CERTS, NODE_TEST_CONTEXT, ...env } = process.env;
+  if (pgConfig !== undefined) {
+    env.PG_CONFIG = pgConfig;
+    env.PATH = [dirname(pgConfig), env.PATH, "/usr/sbin"].join(delimiter);
+  }
+  mkdirSync(join(logFile, ".."), { recursive: true });
+  // A file, because a process that the test leaves behind would keep a pipe open.
+  const log = openSync(logFile, "w");
+  const child = spawn(process.execPath, ["--enable-source-maps", `--test-reporter=${reporter}`, program], {
+    env,
+    stdio: ["ignore", log, log],
+    timeout: limitMs,
+    killSignal: "SIGKILL",
+  });
+  closeSync(log);
+  const [code, signal] = await once(child, "exit");
+  const seconds = (performance.now() - startedMs) / 1000;
+  const lines = readFileSync(logFile, "utf8").split("\n");
+  const isResult = (line: string) => line.startsWith(resultPrefix);
+  const results = lines.filter(isResult).map((line) => JSON.parse(line.slice(resultPrefix.length)) as Result);
+  const fail = (detail: string) => results.push({ test: "the file", status: "failed", seconds, detail });
+  if (child.killed) fail(`it did not end within ${limitMs / 60_000} minutes`);
+  else if (code !== 0 && results.every(({ status }) => status !== "failed")) fail(`it exited with ${code ?? signal}`);
+  else if (!lines.some((line) => /^# tests [1-9]/.test(line))) fail("it ran no test, or exited before the last one");
+  return { results, seconds, output: lines.filter((line) => line !== "" && !isResult(line)).join("\n") };
+}

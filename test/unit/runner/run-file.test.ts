@@ -1,0 +1,55 @@
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { runFile } from "../../runner/run-file.js";
+
+const directory = mkdtempSync(join(tmpdir(), "pgr-"));
+after(() => rmSync(directory, { recursive: true }));
+
+async function run(body: string) {
+  const program = join(directory, "test.mjs");
+  writeFileSync(program, `import { after, before, describe, test } from "node:test";\n${body}`);
+  return (await runFile(program, join(directory, "log"))).results;
+}
+
+const statuses = async (body: string) => (await run(body)).map(({ test, status }) => `${test} ${status}`);
+
+test("passed, failed and skipped tests are reported, and so are skipped suites", async () => {
+  const body = `describe("s", () => { test("a", () => {}); test("b", () => { throw new Error(); }); });
+    test("c", (t) => t.skip()); test.todo("d"); describe("e", { skip: true }, () => test("f", () => {}));`;
+  assert.deepEqual(await statuses(body), ["a passed", "b failed", "c skipped", "d skipped", "e skipped"]);
+});
+
+for (const [what, body] of Object.entries({
+  "runs no test": "",
+  "cannot be loaded": "throw new Error();",
+  "exits in the middle": `test("a", () => {}); test("b", () => new Promise(() => setTimeout(process.exit, 50, 0)));`,
+  "throws after its tests": `test("a", () => { setTimeout(() => { throw new Error(); }, 20); });`,
+  "has a failing before hook": `before(() => { throw new Error(); }); test("a", () => {});`,
+  "has a failing after hook": `test("a", () => {}); after(() => { throw new Error(); });`,
+  "has a suite with a failing after hook": `describe("s", () => { test("a", () => {}); after(() => { throw new Error(); }); });`,
+})) {
+  test(`a file that ${what} fails`, async () => {
+    assert((await run(body)).some(({ status }) => status === "failed"));
+  });
+}
+
+test("a failure shows the condition and the end of a server's log, even of a deleted one", async () => {
+  const harness = new URL("../../harness/", import.meta.url);
+  const log = JSON.stringify(join(directory, "server.log"));
+  const [result] = await run(`import { rmSync, writeFileSync } from "node:fs";
+    import { trackLog } from "${harness}logs.js";
+    import { waitFor } from "${harness}wait.js";
+    test("a", async (t) => {
+      writeFileSync(${log}, "FATAL: out of disk\\n");
+      const save = trackLog(${log});
+      t.after(() => { save(); rmSync(${log}); });
+      await waitFor("a primary", () => "a is starting", 1);
+    });`);
+  assert.match(
+    result?.detail ?? "",
+    /waiting for a primary; last seen: a is starting.*server\.log ----\nFATAL: out of/s,
+  );
+});
