@@ -22,8 +22,7 @@ fetch_server() {
   local makefile
   makefile=$(dirname "$("$prefix/bin/pg_config" --pgxs)")/../Makefile.global
   for flag in $(grep '^CFLAGS =' "$makefile" | grep -oE ' -W[a-z][^ ,]+'); do
-    "${CC:-gcc}" -Werror "$flag" -fsyntax-only -x c - <<<'int n;' 2>&1 | grep -q 'unrecognized\|unknown' || continue
-    sed -i "s/ $flag\\b//g" "$makefile"
+    "${CC:-gcc}" "$flag" -fsyntax-only -x c - <<<'int n;' 2>/dev/null || sed -i "s/ $flag\\b//g" "$makefile"
   done
   [ -e /usr/include/xlocale.h ] || echo '#include <locale.h>' >"$prefix/include/xlocale.h"
   touch "$prefix/.ready"

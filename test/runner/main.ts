@@ -1,11 +1,11 @@
 // Runs test files, each on the PostgreSQL versions that plan.ts assigns to it. Nothing is retried.
 import { execFileSync } from "node:child_process";
-import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { join, relative } from "node:path";
 import { parseArgs } from "node:util";
 import { integer, runProgram, UsageError } from "../../simulation/runner/arguments.js";
-import { major as installed, pgConfigPath } from "../harness/installation.js";
+import { major as installed, pgConfigPath, temporaryDirectory } from "../harness/installation.js";
 import { describeJob, type Job, jobsOf, majors, tiers } from "./plan.js";
 import type { Result } from "./reporter.js";
 import { runFile } from "./run-file.js";
@@ -108,6 +108,9 @@ async function main(): Promise<boolean> {
     for (const job of jobs) console.log(`${job.tier.padEnd(8)}${describeJob(job)}`);
     return true;
   }
+  const templates = temporaryDirectory();
+  process.on("exit", () => rmSync(templates, { recursive: true, force: true }));
+  process.env.PG_REPLICA_TEST_TEMPLATES = templates;
   const startedMs = performance.now();
   const outcomes = await runAll(jobs, values.jobs === undefined ? undefined : integer("--jobs", values.jobs, 1));
   return summarize(outcomes, values["no-skips"], (performance.now() - startedMs) / 1000);
