@@ -81,7 +81,7 @@ export const realDisk: Disk = {
   syncDirectory: syncRealDirectory,
 };
 
-async function absentIsNull<T>(found: Promise<T>): Promise<T | null> {
+export async function absentIsNull<T>(found: Promise<T>): Promise<T | null> {
   try {
     return await found;
   } catch (error) {

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { divergedWalDirectory, type KeptWal } from "../../control/loss.js";
 import { parseLsn } from "../../control/lsn.js";
 import type { Lsn } from "../../control/types.js";
-import { isMissing } from "../../storage/durable-file.js";
+import { absentIsNull } from "../../storage/disk.js";
 import { isSegmentName, segmentOf, timelineName, timelineOf } from "../prepare/wal-chain.js";
 import { usableBytes } from "./wal-volume.js";
 
@@ -129,12 +129,12 @@ export class DivergedWal {
   /** Oldest first, including unfinished ones. */
   async #copies(): Promise<Array<{ readonly path: string; readonly bytes: number; readonly atMs: number }>> {
     const copies = [];
-    for (const entry of (await readdir(this.#root, { withFileTypes: true }).catch(nullIfMissing)) ?? []) {
+    for (const entry of (await absentIsNull(readdir(this.#root, { withFileTypes: true }))) ?? []) {
       if (!entry.isDirectory()) continue;
       const path = join(this.#root, entry.name);
-      const names = ((await readdir(path).catch(nullIfMissing)) ?? []).filter(isSegmentName);
+      const names = ((await absentIsNull(readdir(path))) ?? []).filter(isSegmentName);
       const [directory, segment] = await Promise.all(
-        [path, join(path, names[0] ?? "")].map((file) => stat(file).catch(nullIfMissing)),
+        [path, join(path, names[0] ?? "")].map((file) => absentIsNull(stat(file))),
       );
       if (directory) copies.push({ path, bytes: names.length * (segment?.size ?? 0), atMs: directory.mtimeMs });
     }
@@ -150,7 +150,7 @@ export class DivergedWal {
 export async function writtenSegments(walDirectory: string): Promise<Segment[]> {
   const segments: Segment[] = [];
   for (const name of (await readdir(walDirectory)).filter(isSegmentName).sort()) {
-    const file = await open(join(walDirectory, name)).catch(nullIfMissing);
+    const file = await absentIsNull(open(join(walDirectory, name)));
     if (file === null) continue;
     try {
       const { size } = await file.stat();
@@ -164,11 +164,6 @@ export async function writtenSegments(walDirectory: string): Promise<Segment[]> 
     }
   }
   return segments.sort((a, b) => Number(a.startLsn - b.startLsn));
-}
-
-function nullIfMissing(error: unknown): null {
-  if (isMissing(error)) return null;
-  throw error;
 }
 
 function remove(path: string): Promise<void> {

@@ -7,6 +7,7 @@ import { endianness } from "node:os";
 import { join } from "node:path";
 import { formatLsn, parseLsn } from "../../control/lsn.js";
 import type { Lsn } from "../../control/types.js";
+import { absentIsNull } from "../../storage/disk.js";
 import { ServerError } from "../errors.js";
 import { segmentName } from "../prepare/wal-chain.js";
 import { type ControlFileDetails, pollControlFile } from "../server/control-file.js";
@@ -147,10 +148,7 @@ class Pages {
 
   async #readChunk(address: bigint): Promise<Buffer<ArrayBuffer>> {
     const name = segmentName(this.#timeline, address / this.segmentBytes, this.segmentBytes);
-    const file = await open(join(this.#directory, name), "r").catch((error: NodeJS.ErrnoException) => {
-      if (error.code === "ENOENT") return null;
-      throw error;
-    });
+    const file = await absentIsNull(open(join(this.#directory, name), "r"));
     if (file === null) return Buffer.alloc(0);
     try {
       const bytes = Buffer.alloc(chunkBytes);
