@@ -1,15 +1,14 @@
 /** Runs the recorded seeds and then new schedules on all cores. Prints how to replay each violation. */
 import { randomInt } from "node:crypto";
-import { readFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
-import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { Worker } from "node:worker_threads";
 import { Marks } from "./engine/marks.js";
 import { integer, runProgram, UsageError } from "./runner/arguments.js";
+import { recordedSeeds } from "./runner/recorded-seeds.js";
 import { failing, failingScenario, gitCommit, replay, replayOptions, replayUsage } from "./runner/report.js";
 import { type Stack, stacks } from "./runner/stacks.js";
-import type { Failure, Progress, Schedule, WorkOrder } from "./runner/worker.js";
+import type { Failure, Progress, WorkOrder } from "./runner/worker.js";
 import { scenarios } from "./scenarios/index.js";
 import type { Scenario } from "./scenarios/script.js";
 
@@ -75,21 +74,6 @@ function scenarioNamed(name: string): Scenario {
   const scenario = scenarios.find((known) => known.name === name);
   if (scenario !== undefined) return scenario;
   throw new UsageError(`--scenario must be one of ${scenarios.map((known) => known.name).join(", ")}, not "${name}"`);
-}
-
-/** Lines of "seed nodes [stack] # why", "raft" when no stack is named; the file lies in the sources, beside this program's. */
-function recordedSeeds(): Schedule[] {
-  const path = fileURLToPath(new URL("../../simulation/seeds.txt", import.meta.url));
-  const lines = readFileSync(path, "utf8").split("\n");
-  const seeds: Schedule[] = [];
-  for (const [at, line] of lines.entries()) {
-    const text = line.replace(/#.*/, "").trim();
-    if (text === "") continue;
-    const match = /^(\d+)\s+(\d+)(?:\s+(\w+))?$/.exec(text);
-    if (match === null) throw new Error(`${path}:${at + 1}: expected "seed nodes [stack]", found "${text}"`);
-    seeds.push({ seed: Number(match[1]), nodes: Number(match[2]), stack: stackNamed(match[3] ?? "raft") });
-  }
-  return seeds;
 }
 
 function runWorker(order: WorkOrder, totals: Totals, marks: Marks): Promise<void> {

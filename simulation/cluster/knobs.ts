@@ -42,7 +42,8 @@ export type ClusterKnobs = Readonly<
 >;
 
 /** Draws the cluster's knobs and adapts the world's to them. Values in `options` take precedence. */
-export function drawAgentSchedule({ seed, set, clusterKnobs: given }: ScheduleOptions, drawn: Knobs) {
+export function drawAgentSchedule(options: ScheduleOptions, drawn: Knobs) {
+  const { seed, set, clusterKnobs: given } = options;
   const random = new Random(seed, 20);
   const profile = given?.profile ?? pickProfile(seed, random, given === undefined);
   const knobs: Knobs = {
@@ -56,10 +57,7 @@ export function drawAgentSchedule({ seed, set, clusterKnobs: given }: ScheduleOp
     duplicateChance: 0,
     ...set,
   };
-  const sites =
-    given?.sites ?? (Object.keys(given ?? {}).length === 0 && knobs.initialVoters >= 3 ? drawSites(seed) : null);
-  const swaps =
-    given?.swaps ?? (given === undefined && sites === null && !drawRetention(seed) ? drawSwaps(seed) : null);
+  const { sites, swaps, retention } = drawFeatures(options, knobs);
   const clusterKnobs: ClusterKnobs = {
     ...drawClusterKnobs(random, knobs.initialVoters, knobs.leaseMs),
     ...drawAgentKnobs(seed, knobs.leaseMs),
@@ -69,13 +67,12 @@ export function drawAgentSchedule({ seed, set, clusterKnobs: given }: ScheduleOp
     // The rules block writes by design once the nodes that they need are gone for good.
     ...(sites && { diskFaults: false, membershipEveryMs: never, changesConfig: false, changesMode: false }),
     // The model does not move slots along with a replaced or rolled-back data directory.
-    ...(given === undefined &&
-      drawRetention(seed) && {
-        retention: true,
-        diskFaults: false,
-        permitRollbackChance: 0,
-        faultsMs: Math.max(10_000, 8 * knobs.leaseMs),
-      }),
+    ...(retention && {
+      retention: true,
+      diskFaults: false,
+      permitRollbackChance: 0,
+      faultsMs: Math.max(10_000, 8 * knobs.leaseMs),
+    }),
     swaps,
     // The model of a new or replaced node copies only a primary of its own cluster.
     ...(swaps && {
@@ -86,10 +83,21 @@ export function drawAgentSchedule({ seed, set, clusterKnobs: given }: ScheduleOp
       drains: false,
       faultsMs: 15 * knobs.leaseMs,
     }),
+    ...(options.stack === "features" && { drains: true, changesConfig: true }),
     ...given,
     ...(set?.faultsMs === undefined ? {} : { faultsMs: set.faultsMs }),
   };
   return { knobs, clusterKnobs };
+}
+
+/** Most schedules of the agent stack have no feature, which keeps them fast. */
+function drawFeatures({ seed, stack, clusterKnobs: given }: ScheduleOptions, { initialVoters }: Knobs) {
+  const always = stack === "features";
+  const mayHaveSites = (always || Object.keys(given ?? {}).length === 0) && initialVoters >= 3;
+  const sites = given?.sites ?? (mayHaveSites ? drawSites(seed, always) : null);
+  const retention = always || (given === undefined && drawRetention(seed));
+  const maySwap = always || (given === undefined && sites === null && !retention);
+  return { sites, retention, swaps: given?.swaps ?? (maySwap ? drawSwaps(seed, always) : null) };
 }
 
 function drawClusterKnobs(random: Random, nodes: number, leaseMs: number) {

@@ -188,6 +188,7 @@ export class RetentionModel {
   committed(command: Command, before: ControlState, state: ControlState): void {
     this.#streams.committed(command, before);
     if (state.durability.inForce === null) this.#resumesAt.clear();
+    if (before.standby === undefined && state.standby !== undefined) this.#demoted();
     if (before.archive === undefined && state.archive)
       this.#protectedFrom = segmentAt(fromLsn(state.promotions.at(-1)?.forkLsn ?? state.archive.fromLsn));
     if (command.type !== "recordSlots") return;
@@ -202,9 +203,20 @@ export class RetentionModel {
     }
   }
 
+  /** A standby cluster carries no slots and archives nothing. */
+  #demoted(): void {
+    for (const name of this.#confirmed.keys()) this.#dropped.add(name);
+    this.#protectedFrom = Number.POSITIVE_INFINITY;
+    this.#recoveredAt = undefined;
+  }
+
   /** The archive must become complete, and every node must have the slots and release what they no longer need. */
   whyNotRecovered(): string | null {
     const { knobs, writable: primary, truth, servers } = this.#cluster;
+    if (knobs.retention && truth.standby !== undefined) {
+      const keeper = truth.members.find(({ id }) => servers[id]?.retained.slots.size);
+      return keeper === undefined ? null : `node ${keeper.id} of a standby cluster still has a slot`;
+    }
     if (!knobs.retention || primary === undefined) return null;
     this.#recoveredAt ??= segmentAt(primary.flushed);
     const target = this.#recoveredAt;

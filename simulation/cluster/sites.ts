@@ -25,9 +25,9 @@ const policies: readonly QuorumPolicy[] = [
   { acks: 2 },
 ];
 
-export function drawSites(seed: number): SiteKnobs | null {
+export function drawSites(seed: number, always = false): SiteKnobs | null {
   const random = new Random(seed, stream);
-  if (!random.chance(0.15)) return null;
+  if (!random.chance(0.15) && !always) return null;
   const sites = random.chance(0.5) && { sites: { preferred: random.pick(["east", "west"]) } };
   return { document: { ...sites, quorum: random.pick(policies) }, cascades: random.chance(0.4) };
 }

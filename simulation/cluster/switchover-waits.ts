@@ -96,6 +96,7 @@ export class SwitchoverWaits {
     if (truth.poolerKeys === undefined) return null;
     const { paused, primary } = this.#routes.goal(world.nowMs);
     if (paused) return "the pooler is paused";
+    if (truth.standby !== undefined) return null;
     return primary?.host === `n${currentHolder(truth)}` ? null : "the pooler does not point at the primary";
   }
 

@@ -6,12 +6,13 @@ import type { Layer } from "../engine/layer.js";
 import type { ScheduleOptions, World } from "../engine/world.js";
 import { RaftLayer } from "../raft/layer.js";
 
-export const stacks = ["agent", "raft"] as const;
+/** "features" is the agent with sites, a second cluster, slots, a pooler and configuration changes in every schedule. */
+export const stacks = ["agent", "features", "raft"] as const;
 export type Stack = (typeof stacks)[number];
 
 export function planSchedule(options: ScheduleOptions): { knobs: Knobs; createLayer(world: World): Layer } {
   const drawn = { ...drawKnobs(options.seed, options.nodes, options.set?.leaseMs), ...options.set };
-  if (options.stack !== "agent") return { knobs: drawn, createLayer: (world) => new RaftLayer(world) };
+  if ((options.stack ?? "raft") === "raft") return { knobs: drawn, createLayer: (world) => new RaftLayer(world) };
   const { knobs, clusterKnobs } = drawAgentSchedule(options, drawn);
   return { knobs, createLayer: (world) => new AgentLayer(world, clusterKnobs) };
 }

@@ -24,9 +24,9 @@ const slack = 20;
 /** How long the operator waits for a server that rejects connections. */
 const patienceMs = 20_000;
 
-export function drawSwaps(seed: number): SwapKnobs | null {
+export function drawSwaps(seed: number, always = false): SwapKnobs | null {
   const random = new Random(seed, stream);
-  if (!random.chance(0.1)) return null;
+  if (!random.chance(0.1) && !always) return null;
   return {
     startsAsStandby: random.chance(0.5),
     swapEvery: random.pick([0.5, 2, never]),

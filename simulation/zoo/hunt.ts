@@ -12,14 +12,17 @@ export interface Kill {
   readonly schedules: number;
 }
 
-export function runMutant(mutant: Mutant, options: ScheduleOptions): Promise<ScheduleResult> {
-  const { patches, stack = "raft", knobs, scenario } = mutant;
+/** Adds the knobs that make the mutant's bug likely to show. */
+export function scheduleFor(mutant: Mutant, options: ScheduleOptions): ScheduleOptions {
+  const { stack = "raft", knobs, scenario } = mutant;
   // Waiting out this limit is most of the cost of a liveness bug.
   const clusterKnobs = { recoveryLimitMs: 60_000, ...knobs };
   const set = { ...mutant.set, ...options.set };
-  return withPatches(patches, ({ simulate }) =>
-    simulate({ ...options, stack, clusterKnobs, set, ...(scenario && { scenario }) }),
-  );
+  return { ...options, stack, clusterKnobs, set, ...(scenario && { scenario }) };
+}
+
+export function runMutant(mutant: Mutant, options: ScheduleOptions): Promise<ScheduleResult> {
+  return withPatches(mutant.patches, ({ simulate }) => simulate(scheduleFor(mutant, options)));
 }
 
 export async function isKilledBy(mutant: Mutant, { seed, nodes, code }: Kill): Promise<boolean> {

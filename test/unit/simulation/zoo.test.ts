@@ -1,14 +1,14 @@
+// The simulator detects every known bug. recorded-seeds.test.ts runs the same schedules without the bugs.
+// @tier release
+// @long
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { hunt, isKilledBy, runMutant } from "../../../simulation/zoo/hunt.js";
+import { isKilledBy, runMutant } from "../../../simulation/zoo/hunt.js";
 import { mutants } from "../../../simulation/zoo/index.js";
 import { applyPatch, PatchError, patchedSources } from "../../../simulation/zoo/patched-tree.js";
 import { records } from "../../../simulation/zoo/records.js";
-
-/** If its seed is stale, a mutant is hunted again here only if no search for it has taken more schedules than this. */
-const quickSchedules = { agent: 3, raft: 50 };
 
 describe("a mutant is the product's own code with one change", () => {
   const patch = { file: "x.js", find: "if (a > b)", replace: "if (a >= b)" };
@@ -31,13 +31,11 @@ describe("a mutant is the product's own code with one change", () => {
 
 describe("the simulator detects", () => {
   for (const mutant of mutants) {
-    test(`${mutant.name}: ${mutant.text}`, async (t) => {
+    test(`${mutant.name}: ${mutant.text}`, async () => {
       const record = records[mutant.name];
       assert.ok(record, `no seed is recorded; run npm run zoo -- --refresh --only ${mutant.name}`);
-      if (await isKilledBy(mutant, record)) return;
-      const quick = quickSchedules[mutant.stack ?? "raft"];
-      if (record.schedules > quick) return t.skip("the seed is stale; run npm run zoo -- --refresh");
-      assert.ok(await hunt(mutant, record.seed + 1, 100 * quick), "the mutant survived");
+      const hint = `the recorded seed no longer kills it; run npm run zoo -- --refresh --only ${mutant.name}`;
+      assert.ok(await isKilledBy(mutant, record), hint);
     });
   }
 });

@@ -1,0 +1,16 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { simulate } from "../../../simulation/engine/world.js";
+import { failing, failureReport } from "../../../simulation/runner/report.js";
+
+const events = ["siteLoss", "remoteFailover", "command:recordSlots", "drain", "command:configure"];
+
+test("sites, a second cluster, slots, a pooler and configuration changes keep every guarantee together", async () => {
+  let allMet = 0;
+  for (let seed = 1; seed <= 16; seed++) {
+    const { violation, marks } = await simulate({ seed, nodes: 3, stack: "features" });
+    if (violation !== null) assert.fail(await failureReport(failing(seed, 3, "features")));
+    if (events.every((name) => marks.get(name) > 0)) allMet++;
+  }
+  assert(allMet > 0, `no schedule had all of these events: ${events.join(", ")}`);
+});
