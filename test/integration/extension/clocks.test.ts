@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { after, before, beforeEach, describe, it } from "node:test";
-import { allClocks, ShiftedClocks } from "./clock-shim.js";
+import { allClocks, ShiftedClocks } from "../../lab/clock-shim.js";
 import { Server } from "./server.js";
 import { eventually } from "./standby.js";
 

@@ -1,7 +1,7 @@
 /** Clocks of a server under test that jump when a test says so (clock-shim.c). */
 import { closeSync, openSync, writeSync } from "node:fs";
 import { join } from "node:path";
-import { compilePreload } from "../../preload.js";
+import { compilePreload } from "../preload.js";
 
 const clocks = ["boottime", "monotonic", "realtime"] as const;
 export type ClockName = (typeof clocks)[number];
@@ -27,7 +27,7 @@ export class ShiftedClocks {
   constructor(folder: string, beginNs: Record<ClockName, bigint> = startedNs) {
     this.#offsets = BigInt64Array.from([...clocks.map((name) => beginNs[name]), 0n]);
     this.#file = join(folder, "clock-offsets");
-    this.#library = compilePreload("integration/extension/clock-shim.c", folder);
+    this.#library = compilePreload("lab/clock-shim.c", folder);
     this.#write();
   }
 
