@@ -2,12 +2,12 @@
 
 import { execFileSync } from "node:child_process";
 import { chmodSync, cpSync, mkdirSync } from "node:fs";
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
-import { type DemoCluster, type DemoHost, serverAccount } from "../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster, DemoHost } from "../../src/cli/demo/demo-cluster.js";
 import { createCluster } from "../harness/cluster.js";
-import { ShiftedClocks, unshiftedNs } from "../integration/extension/clock-shim.js";
+import { account, temporaryDirectory } from "../harness/installation.js";
+import { ShiftedClocks, unshiftedNs } from "../lab/clock-shim.js";
 import { SmallDisk } from "../lab/disk.js";
 import { isInLab } from "../lab/enter.js";
 import { Network, outside } from "../lab/network.js";
@@ -43,7 +43,7 @@ export interface Stage {
 const smallDiskMb = 1500;
 
 export async function setStage(options: ChaosOptions): Promise<Stage> {
-  const directory = await mkdtemp(join(tmpdir(), "pgr-chaos-"));
+  const directory = temporaryDirectory();
   chmodSync(directory, 0o711);
   const lab = isInLab() ? await makeLab(directory, options.names) : null;
   const archive = options.streams ? new Archive(directory) : null;
@@ -90,7 +90,6 @@ export async function setStage(options: ChaosOptions): Promise<Stage> {
 
 async function makeLab(directory: string, names: readonly string[]): Promise<Lab> {
   const network = await Network.create(names);
-  const account = serverAccount();
   // Every second node: the others write to a disk that takes its time.
   const small = names.filter((_, index) => index % 2 === 1);
   const disks = new Map(

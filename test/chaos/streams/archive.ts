@@ -1,13 +1,16 @@
 // A shared WAL archive that fails much of the time, and a restore from it by plain PostgreSQL.
-import { chownSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+
+import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Random } from "../../../simulation/engine/random.js";
-import { missingAfter } from "../../../src/cli/client/wait-until.js";
-import { type DemoCluster, serverAccount } from "../../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { describeError } from "../../../src/control/errors.js";
 import { readFileIfThere } from "../../../src/storage/durable-file.js";
+import { own } from "../../harness/installation.js";
+import { waitFor } from "../../harness/wait.js";
 import { names, standing } from "../../support/checks.js";
 import { foreignFiles, historyFile, type Lineage, neededFiles, type Start, segmentOf } from "./archive-files.js";
-import { PlainServer, runTool } from "./plain-server.js";
+import { PlainServer, runClusterTool } from "./plain-server.js";
 import { type Ask, onPrimary } from "./tables.js";
 
 /** "full" accepts only small files. "unconfirmed" stores a file but reports a failure. */
@@ -43,8 +46,7 @@ export class Archive {
     this.#files = join(this.#home, "files");
     this.#base = join(this.#home, "base");
     mkdirSync(this.#files, { recursive: true });
-    const account = serverAccount();
-    if (account !== null) for (const path of [this.#home, this.#files]) chownSync(path, account.uid, account.gid);
+    for (const path of [this.#home, this.#files]) own(path);
     writeFileSync(join(this.#home, "store"), script);
     this.hold("working");
   }
@@ -68,7 +70,7 @@ export class Archive {
   async backUp(cluster: DemoCluster): Promise<void> {
     const { port } = await cluster.waitForPrimary(names(cluster));
     rmSync(this.#base, { recursive: true, force: true });
-    await runTool(cluster, "pg_basebackup", [
+    await runClusterTool(cluster, "pg_basebackup", [
       ...["-h", cluster.socketDirectory, "-p", String(port), "-U", cluster.user, "-D", this.#base],
       ...["--checkpoint=fast", "--wal-method=none", "--no-sync", "--no-password"],
     ]);
@@ -95,7 +97,7 @@ export class Archive {
     const last = await completeSegment(onPrimary(cluster));
     let wokenMs = performance.now();
     let missing: string[] | null = null;
-    const problem = await missingAfter(deadlineMs, 500, async () => {
+    const isSettled = async () => {
       const needed = neededFiles(await lineageOf(cluster), this.#baseStart, last);
       const files = readdirSync(this.#files);
       missing = needed.filter((name) => !files.includes(name));
@@ -104,17 +106,18 @@ export class Archive {
       await completeSegment(onPrimary(cluster));
       wokenMs = performance.now();
       return !missing.includes(needed.at(-1) ?? "") && (await givesUp());
-    });
-    if (missing === null) throw new Error(`could not read the cluster's timeline: ${problem}`);
+    };
+    const outcome = await waitFor("the archive to catch up", isSettled, deadlineMs, 500).catch(describeError);
+    if (missing === null) throw new Error(`could not read the cluster's timeline: ${outcome}`);
     return missing;
   }
 
-  /** Recovers the base backup in place, with the default target. */
+  /** Prepares the base backup for recovery in place, with the default target. */
   restore(cluster: DemoCluster): Promise<PlainServer> {
     for (const name of ["pg_replica", "standby.signal"])
       rmSync(join(this.#base, name), { recursive: true, force: true });
     writeFileSync(join(this.#base, "recovery.signal"), "");
-    return PlainServer.start(cluster, this.#base, "127.0.0.1", {
+    return PlainServer.adopt(cluster, this.#base, "127.0.0.1", {
       hot_standby: "off",
       max_logical_replication_workers: "0",
       restore_command: `cp ${this.#files}/%f %p`,

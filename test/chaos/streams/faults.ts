@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Random } from "../../../simulation/engine/random.js";
-import { missingAfter } from "../../../src/cli/client/wait-until.js";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
+import { describeError } from "../../../src/control/errors.js";
 import { waitFor } from "../../harness/wait.js";
 import { signal } from "../../signal.js";
 import { ask, expectStreaming, names } from "../../support/checks.js";
@@ -13,7 +13,7 @@ import { freeze } from "../../support/freeze.js";
 import type { ChaosOptions } from "../options.js";
 import { type Archive, completeSegment } from "./archive.js";
 import { segmentBytes } from "./archive-files.js";
-import { runTool } from "./plain-server.js";
+import { runClusterTool } from "./plain-server.js";
 import type { StreamFaultName } from "./plan.js";
 import { onPrimary } from "./tables.js";
 
@@ -97,7 +97,7 @@ const faults: Record<StreamFaultName, (scene: Scene) => Promise<void>> = {
   promotedByHand: async ({ cluster, standby, random }) => {
     const promotion = random.chance(0.5)
       ? ask(cluster, standby.name, "SELECT pg_promote(false)")
-      : runTool(cluster, "pg_ctl", ["promote", "--no-wait", "-D", standby.pgdata]);
+      : runClusterTool(cluster, "pg_ctl", ["promote", "--no-wait", "-D", standby.pgdata]);
     // Refusing the promotion is as good as undoing it.
     await promotion.catch(() => {});
     await delay(3000);
@@ -135,25 +135,27 @@ async function losePrimary({ cluster, primary, leaseMs }: Scene, onceLost: () =>
   await primary.killHost();
   onceLost();
   // The host returns in any case. The end of the round judges the recovery.
-  await missingAfter(10 * leaseMs, 250, async () => (await cluster.primary()) !== null);
+  await waitFor("a new primary", () => cluster.primary(), 10 * leaseMs, 250).catch(() => {});
   primary.startHost();
 }
 
 /** The switchover may be refused, because a slot that a node cannot carry must not be given up. */
 async function takeOver({ cluster, healMs }: Scene, { name }: DemoNode): Promise<void> {
   await cluster.waitForHealthy(healMs);
-  const refusal = await missingAfter(refusedMs, 2000, async () => {
+  const switchOver = async () => {
     if ((await cluster.primary())?.name === name) return true;
     const { code, err } = await pgReplica(cluster, name, "switchover", "--candidate", name, "--yes");
     return code === 0 || err;
-  });
-  if (refusal !== null) console.error(`  no switchover to ${name}: ${refusal.replace(/\s+/g, " ")}`);
+  };
+  await waitFor(`a switchover to ${name}`, switchOver, refusedMs, 2000).catch((error: unknown) =>
+    console.error(`  ${describeError(error).replace(/\s+/g, " ")}`),
+  );
 }
 
 /** Waits for consumers and standbys first, so that the limit takes nothing from them. */
 async function checkpointWithSlotLimit({ cluster, healMs }: Scene): Promise<void> {
   const primary = onPrimary(cluster);
-  const behind = await missingAfter(healMs / 2, 1500, async () => {
+  const haveAdvanced = async () => {
     await primary("CHECKPOINT");
     const slots = await primary<{ slot_name: string }>(
       `SELECT slot_name FROM pg_replication_slots
@@ -161,8 +163,9 @@ async function checkpointWithSlotLimit({ cluster, healMs }: Scene): Promise<void
           AND pg_current_wal_lsn() - restart_lsn > ${2 * segmentBytes}`,
     );
     return slots.length === 0 || slots.map(({ slot_name }) => slot_name).join(", ");
-  });
-  if (behind !== null) return console.error(`  max_slot_wal_keep_size is not lowered, because of: ${behind}`);
+  };
+  const outcome = await waitFor("the slots to advance", haveAdvanced, healMs / 2, 1500).catch(describeError);
+  if (outcome !== true) return console.error(`  max_slot_wal_keep_size is not lowered: ${outcome}`);
   const { name } = await cluster.waitForPrimary(names(cluster));
   const alter = async (change: string) => {
     await ask(cluster, name, `ALTER SYSTEM ${change}`);

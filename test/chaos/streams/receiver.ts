@@ -1,6 +1,5 @@
 // The receiving end of a logical stream, and how it is brought level with its source.
 
-import { missingAfter } from "../../../src/cli/client/wait-until.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, names } from "../../support/checks.js";
@@ -32,12 +31,14 @@ export async function catchUp(receiver: Receiver, deadlineMs: number): Promise<s
   await receiver.newErrors();
   const errors: string[] = [];
   let hasArrived = false;
-  await missingAfter(deadlineMs, pollMs, async () => {
+  const isSettled = async () => {
     await receiver.source(`INSERT INTO ${receiver.table} VALUES (${marker})`);
     hasArrived = await receiver.has(marker);
     errors.push(...(await receiver.newErrors()));
     return hasArrived || errors.filter(demandsResynchronization).length >= refusalsToGiveUp;
-  });
+  };
+  // The caller judges a marker that did not arrive.
+  await waitFor(`a marker to reach ${receiver.name}`, isSettled, deadlineMs, pollMs).catch(() => {});
   return hasArrived ? null : (errors.at(-1) ?? "");
 }
 

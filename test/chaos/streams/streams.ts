@@ -2,7 +2,6 @@
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { setTimeout as delay } from "node:timers/promises";
 import { Random } from "../../../simulation/engine/random.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { describeError } from "../../../src/control/errors.js";
@@ -23,7 +22,7 @@ import {
   type Verdict,
 } from "./compare.js";
 import { LaggingConsumer } from "./lagging-consumer.js";
-import { PlainServer, runTool } from "./plain-server.js";
+import { PlainServer, runClusterTool } from "./plain-server.js";
 import { type Pace, planPace, type StreamFaultName } from "./plan.js";
 import { Readers } from "./readers.js";
 import { catchUp, type Receiver } from "./receiver.js";
@@ -217,10 +216,9 @@ export class Streams {
       const findings = await onPrimary(this.cluster)<{ text: string }>(
         "SELECT concat(node_id, ': ', problem) AS text FROM pg_replica.readiness() WHERE 'slots' = ANY (blocks)",
       );
-      if (findings.length > 0) await delay(1000);
       return findings.length === 0 || findings.map(({ text }) => text).join("; ");
     };
-    await waitFor("every node to be able to carry the slots", isReady, this.options.healMs);
+    await waitFor("every node to be able to carry the slots", isReady, this.options.healMs, 1000);
   }
 
   async #compareRestore(totals: StreamTotals): Promise<string[]> {
@@ -233,8 +231,8 @@ export class Streams {
     // A base backup taken in the last comparison needs the WAL that followed it.
     if (totals.errors.length === 0) await archive.catchUp(cluster, this.options.resumeMs, async () => false);
     const server = await archive.restore(cluster);
-    this.#stops.push(() => server.stop());
-    await server.waitUntilReady(restoreMs);
+    this.#stops.push(() => server.destroy());
+    await server.startAndRecover(restoreMs);
     const received = [...(await idsIn(server.ask, "stream_rows")), ...(await idsIn(server.ask, "inbound_rows"))];
     totals.rows.restore = required.length;
     return describeDifference(compareRows({ required, existing, received }));
@@ -253,16 +251,16 @@ export class Streams {
     const { cluster } = this;
     const pgdata = join(cluster.directory, "outside");
     const password = ["--auth=scram-sha-256", "--pwfile", join(cluster.directory, "password")];
-    await runTool(cluster, "initdb", ["--no-sync", "--encoding=UTF8", "-U", cluster.user, ...password, pgdata]);
-    const server = await PlainServer.start(cluster, pgdata, this.outsideAddress, {
+    await runClusterTool(cluster, "initdb", ["--no-sync", "--encoding=UTF8", "-U", cluster.user, ...password, pgdata]);
+    const server = await PlainServer.adopt(cluster, pgdata, this.outsideAddress, {
       wal_level: "logical",
       // Notice a lost host, and reconnect, sooner than by default.
       wal_receiver_timeout: "15s",
       wal_sender_timeout: "15s",
       wal_retrieve_retry_interval: "1s",
     });
-    this.#stops.push(() => server.stop());
-    await server.waitUntilReady(this.options.healMs);
+    this.#stops.push(() => server.destroy());
+    await server.startAndRecover(this.options.healMs);
     return server;
   }
 

@@ -26,7 +26,7 @@ export class Subscription implements Receiver {
     this.table = isInbound ? "inbound_rows" : "stream_rows";
     this.source = isInbound ? outside.ask : onPrimary(cluster);
     this.#subscriber = isInbound ? onPrimary(cluster) : outside.ask;
-    this.#connection = isInbound ? outside.connectionString : primaryUri(cluster);
+    this.#connection = isInbound ? outside.dsn : primaryUri(cluster);
     this.#logFiles = (isInbound ? cluster.nodes : [outside]).map(({ logFile }) => logFile);
   }
 
