@@ -4,11 +4,11 @@
  */
 
 import assert from "node:assert/strict";
-import { missingAfter } from "../../src/cli/client/wait-until.js";
 import { ClusterWriter, prepareTable } from "../../src/cli/demo/cluster-writer.js";
 import { gapMs } from "../../test/clients/fleet.js";
 import { Pgbench } from "../../test/clients/pgbench.js";
 import { createCluster } from "../../test/harness/cluster.js";
+import { waitFor } from "../../test/harness/wait.js";
 import { BarePair } from "../failover/bare-pair.js";
 import { PatroniCluster } from "../failover/patroni-cluster.js";
 import { speeds } from "../failover/patroni-result.js";
@@ -80,9 +80,8 @@ async function runRounds(manager: Manager, cluster: Managed, options: Options): 
   const configOf = ({ name }: { readonly name: string }) =>
     servers.find((one) => one.name === name)?.config ?? assert.fail(`unknown server ${name}`);
   const probe = new ClusterWriter({ servers, table: "probe", pauseMs: 5, retryMs: 20, attemptTimeoutMs: 30_000 });
-  const waitFor = async (isMet: () => boolean) => {
-    if ((await missingAfter(60_000, 20, isMet)) !== null) throw new Error(`no commit: ${probe.describe()}`);
-  };
+  const waitForProbe = (what: string, isMet: () => boolean) =>
+    waitFor(what, () => isMet() || probe.describe(), 60_000, 20);
   const measure = async (profile: "idle" | "busy") => {
     const gaps: number[] = [];
     while (gaps.length < rounds) {
@@ -91,9 +90,9 @@ async function runRounds(manager: Manager, cluster: Managed, options: Options): 
       await load?.commitsFor(loadSeconds);
       probe.acknowledged.length = 0;
       probe.start();
-      await waitFor(() => probe.acknowledged.length > 5);
+      await waitForProbe("the first commits", () => probe.acknowledged.length > 5);
       await primary.switchOver();
-      await waitFor(() => gapMs(probe.acknowledged) !== null);
+      await waitForProbe("a commit on the new primary", () => gapMs(probe.acknowledged) !== null);
       await probe.stop();
       const ended = await load?.stop();
       if (ended?.transactions === 0) throw new Error(`pgbench did not run: ${ended.errors[0]}`);

@@ -1,8 +1,6 @@
 /** Counts the acknowledged rows that a subscriber and pg_recvlogical miss when primaries crash in quorum mode. */
 
 import { spawn } from "node:child_process";
-import { mkdtemp } from "node:fs/promises";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -37,8 +35,7 @@ const transactionMs = 40;
 const rowsPerRound = 100;
 
 export async function measureChangeStreams(options: ChangeStreamOptions): Promise<ChangeStreamResult> {
-  const create = async (more: Partial<DemoOptions>) =>
-    createCluster({ ...options, ...more, directory: await mkdtemp(join(tmpdir(), "pgr-")) });
+  const create = (more: Partial<DemoOptions>) => createCluster({ ...options, ...more });
   const source = await create({ settings: { wal_level: "logical", "pg_replica.synchronous": "quorum" } });
   const target = await create({ names: ["subscriber"], settings: { wal_retrieve_retry_interval: "500ms" } });
   const stop = new AbortController();

@@ -11,7 +11,6 @@ import { withClient } from "../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
 import { createCluster } from "../../test/harness/cluster.js";
-import { bindir } from "../../test/integration/prepare/servers.js";
 import { round, summarize } from "../lib/statistics.js";
 import { fill, numberFrom, plainCopy, timed } from "./copies.js";
 
@@ -130,7 +129,7 @@ async function main(): Promise<number> {
   const options = readOptions();
   const directory = mkdtempSync(join(options.dir, "pgr-add-"));
   const settings = { shared_buffers: "128MB", max_wal_size: "1GB" };
-  const cluster = await createCluster({ directory, bindir, names: ["a", "b"], startWith: 1, settings });
+  const cluster = await createCluster({ directory, names: ["a", "b"], startWith: 1, settings });
   try {
     const result = await measure(options, cluster);
     console.log(

@@ -1,7 +1,6 @@
 /** Creates large servers and copies them with plain pg_basebackup, the baseline for pg_replica's own copies. */
-import { execFileSync, spawnSync } from "node:child_process";
-import { join } from "node:path";
-import { bindir, user } from "../../test/integration/prepare/servers.js";
+import { execFileSync } from "node:child_process";
+import { runTool } from "../../test/harness/installation.js";
 
 /** Inserts rows of 1 kB, in batches small enough for checkpoints to keep up. */
 export async function fill(query: (sql: string) => Promise<unknown>, gigabytes: number): Promise<void> {
@@ -17,15 +16,10 @@ export async function fill(query: (sql: string) => Promise<unknown>, gigabytes: 
   await query("CHECKPOINT");
 }
 
-export function plainCopy(dsn: string, target: string): void {
+export async function plainCopy(dsn: string, target: string): Promise<void> {
   // The pg_basebackup options that pg_replica uses, except the name.
   const args = ["-d", dsn, "-D", target, "-c", "fast", "-X", "stream", "--no-manifest", "--no-password"];
-  const result = spawnSync(join(bindir, "pg_basebackup"), args, {
-    ...user,
-    cwd: "/",
-    stdio: ["ignore", "ignore", "pipe"],
-  });
-  if (result.status !== 0) throw new Error(`pg_basebackup: ${result.stderr}`);
+  await runTool("pg_basebackup", args);
 }
 
 /** Flush now, or the previous round's dirty pages would be written during this one. */

@@ -6,10 +6,13 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { loadavg, tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { caughtUp, diverge, makeStandby, own, Server, until } from "../../test/integration/prepare/servers.js";
+import { own } from "../../test/harness/installation.js";
+import { findPlace } from "../../test/harness/server.js";
+import { waitFor } from "../../test/harness/wait.js";
 import { round, summarize } from "../lib/statistics.js";
 import { ByteCounter } from "./byte-counter.js";
 import { fill, numberFrom, plainCopy, timed } from "./copies.js";
+import { dsnOf, RejoinServer } from "./rejoin-server.js";
 
 const floors = { rebuildSpeed: 0.9, rewindShare: 0.05 };
 
@@ -58,19 +61,30 @@ function readOptions(): Options {
 }
 
 /** Gives the standby as much WAL as a long-running server has. Plain pg_rewind would copy all of it. */
-async function writePast(primary: Server, standby: Server, gigabytes: number): Promise<void> {
+async function writePast(primary: RejoinServer, standby: RejoinServer, gigabytes: number): Promise<void> {
   const rows = Math.ceil((gigabytes * 2 ** 30) / 1024);
   await primary.query(`CREATE TABLE past AS SELECT n, repeat(md5(n::text), 30) FROM generate_series(1, ${rows}) n`);
   await primary.query("DROP TABLE past");
   await primary.query("CHECKPOINT");
-  await caughtUp(primary, standby);
+  await standby.waitForReplay(primary);
   await standby.query("CHECKPOINT");
 }
 
-async function rebuild(node: Server, source: Server): Promise<void> {
-  await node.ask(source, { method: "rebuild" });
-  const result = await node.prepare();
-  if (result.action !== "rebuilt") throw new Error(`not rebuilt: ${result.text}`);
+async function rebuild(node: RejoinServer, source: RejoinServer): Promise<void> {
+  await node.requestRejoin("rebuild", source);
+  await node.prepare("rebuilt");
+}
+
+/** Kills `old` when it has rows that `next` lacks. `next` is then promoted, and gets rows of its own. */
+async function diverge(old: RejoinServer, next: RejoinServer): Promise<void> {
+  await next.waitForReplay(old);
+  await next.stop();
+  await old.query("INSERT INTO spaced SELECT 1 FROM generate_series(1, 100)");
+  await old.query("INSERT INTO mark SELECT 'lost ' || n FROM generate_series(1, 200) n");
+  await old.killPostmaster();
+  await next.start();
+  await next.promote();
+  await next.query("INSERT INTO mark SELECT 'kept ' || n FROM generate_series(1, 200) n");
 }
 
 interface Rewound {
@@ -80,46 +94,42 @@ interface Rewound {
 }
 
 /** All traffic from the source passes through the counter until the node streams. */
-async function rewind(node: Server, source: Server, counter: ByteCounter): Promise<Rewound> {
-  await node.ask(source, { source: { node: source.name, dsn: dsnThrough(counter) } });
+async function rewind(node: RejoinServer, source: RejoinServer, counter: ByteCounter): Promise<Rewound> {
+  await node.requestRejoin("rewind", source, dsnOf(counter.port));
   const walBytes = Number(await source.value("SELECT sum(size)::bigint FROM pg_ls_waldir()"));
   const seconds = await timed(async () => {
-    const result = await node.prepare();
-    if (result.action !== "rewound") throw new Error(`not rewound: ${result.text}`);
-    node.follow({ dsn: dsnThrough(counter) });
-    node.start();
-    await until("the rewound node to stream", async () => {
-      const sql = "SELECT count(*)::int FROM pg_stat_wal_receiver WHERE status = 'streaming'";
-      return (await node.value(sql)) === 1;
-    });
+    await node.prepare("rewound");
+    await node.follow(dsnOf(counter.port));
+    const sql = "SELECT status = 'streaming' FROM pg_stat_wal_receiver";
+    await waitFor("the rewound node to stream", async () => (await node.value(sql)) === true, 30_000, 30);
   });
-  await caughtUp(source, node);
+  await node.waitForReplay(source);
   return { movedBytes: counter.receivedBytes, seconds, walBytes };
 }
 
-const dsnThrough = (counter: ByteCounter) => `host=127.0.0.1 port=${counter.port} user=postgres dbname=postgres`;
-
 async function measure(options: Options, directory: string): Promise<Record<string, unknown>> {
-  const a = await Server.create("a", directory, { checksums: true });
-  const b = await Server.create("b", directory, { checksums: true });
-  const settings = [
-    `wal_keep_size = '${options.walKeepSize}'`,
-    `max_wal_size = '${options.maxWalSize}'`,
-    "min_wal_size = '80MB'",
-    "shared_buffers = '128MB'",
-  ];
-  const text = `${settings.join("\n")}\n`;
+  const a = new RejoinServer(await findPlace({ name: "a", directory }));
+  const b = new RejoinServer(await findPlace({ name: "b", directory }));
+  const settings = {
+    listen_addresses: "127.0.0.1",
+    wal_retrieve_retry_interval: "100ms",
+    wal_keep_size: options.walKeepSize,
+    max_wal_size: options.maxWalSize,
+    min_wal_size: "80MB",
+    shared_buffers: "128MB",
+  };
   let counter: ByteCounter | null = null;
   try {
     note(`filling a server with ${options.gigabytes} GB`);
-    a.initialise(undefined, text);
-    a.start();
+    await a.initdb(["--data-checksums"], settings);
+    await a.start();
     await a.query("CREATE TABLE spaced (n int)");
     await a.query("CREATE TABLE mark (t text)");
     await fill((sql) => a.query(sql), options.gigabytes);
-    await a.mark(2, 5);
-    makeStandby(b, a, text);
-    b.stop();
+    await a.writeToken();
+    await b.initFromBackup(a, [], settings);
+    await b.follow(a.dsn);
+    await b.stop();
     const clusterBytes = Number(await a.value("SELECT sum(pg_database_size(oid))::bigint FROM pg_database"));
     const plain: number[] = [];
     const product: number[] = [];
@@ -132,11 +142,10 @@ async function measure(options: Options, directory: string): Promise<Record<stri
         `copy ${number} of ${options.rounds}: plain ${plain.at(-1)?.toFixed(1)} s, prepare ${product.at(-1)?.toFixed(1)} s`,
       );
     }
-    b.follow(a);
-    b.start();
+    await b.follow(a.dsn);
     await writePast(a, b, Math.min(0.75, options.gigabytes / 2));
     note("rewinding a killed primary");
-    await diverge(a, b, "bench");
+    await diverge(a, b);
     counter = await ByteCounter.start(b.port);
     const rewound = await rewind(a, b, counter);
     const [plainS, productS] = [summarize(plain), summarize(product)];
@@ -165,7 +174,7 @@ async function measure(options: Options, directory: string): Promise<Record<stri
     };
   } finally {
     counter?.stop();
-    for (const server of [a, b]) server.stop("immediate");
+    for (const server of [a, b]) await server.destroy();
   }
 }
 

@@ -6,13 +6,13 @@
 import { execFile } from "node:child_process";
 import { loadavg } from "node:os";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs, promisify } from "node:util";
 import pg from "pg";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
 import { describeError } from "../../src/control/errors.js";
 import { createCluster } from "../../test/harness/cluster.js";
+import { waitFor } from "../../test/harness/wait.js";
 import { inDirectory, note, unlessStopped, wholeNumber } from "../lib/run.js";
 import { round, summarize } from "../lib/statistics.js";
 
@@ -29,10 +29,9 @@ async function timeUntilInForce(
   const startMs = performance.now();
   const watch = async () => {
     for (const session of sessions) {
-      while ((await session.query("SELECT WHERE current_setting($1) = $2", [name, value])).rowCount === 0) {
-        if (performance.now() - startMs > giveUpMs) throw new Error(`${name} did not change within ${giveUpMs} ms`);
-        await sleep(pollMs);
-      }
+      const isInForce = async () =>
+        (await session.query("SELECT WHERE current_setting($1) = $2", [name, value])).rowCount !== 0;
+      await waitFor(`${name} to change`, isInForce, giveUpMs, pollMs);
     }
     return round(performance.now() - startMs);
   };

@@ -4,18 +4,17 @@
  * the same as for pg_replica; the extra hosts are read-only standbys. With synchronous commits, they stream from the
  * primary and are repointed as soon as its successor leaves recovery.
  */
-import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { closeSync, openSync } from "node:fs";
-import { appendFile, chown, mkdir, rm, writeFile } from "node:fs/promises";
+import { existsSync } from "node:fs";
+import { mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { setTimeout as delay } from "node:timers/promises";
-import { promisify } from "node:util";
 import pg from "pg";
 import { type ClusterWriter, withClient } from "../../src/cli/demo/cluster-writer.js";
-import { type Account, serverAccount } from "../../src/cli/demo/demo-cluster.js";
 import { freePorts } from "../../src/cli/demo/free-ports.js";
 import { waitForShutdownCheckpoint } from "../../src/postgres/server/postmaster.js";
+import { own, runTool } from "../../test/harness/installation.js";
+import { waitFor } from "../../test/harness/wait.js";
+import { StockServer } from "../lib/stock-server.js";
 
 export interface BarePairOptions {
   /** Empty or missing. */
@@ -29,14 +28,9 @@ export interface BarePairOptions {
   readonly acknowledgements: number;
 }
 
-interface BareServer {
-  readonly name: string;
-  readonly port: number;
-  readonly pgdata: string;
-  process: ChildProcess | null;
-}
-
 const deadlineMs = 30_000;
+/** Some of the waits are part of the measured time. */
+const pollMs = 1;
 /**
  * The promotion request is repeated, as in the product, because the startup process can sleep through one for a retry
  * interval.
@@ -45,22 +39,19 @@ const kickMs = 20;
 
 export class BarePair {
   readonly #options: BarePairOptions;
-  readonly #account: Account | null = serverAccount();
   readonly #password = randomBytes(18).toString("base64url");
   /** The pair. */
-  readonly #servers: readonly [BareServer, BareServer];
-  readonly #others: readonly BareServer[];
+  readonly #servers: readonly [StockServer, StockServer];
+  readonly #others: readonly StockServer[];
   #primary = 0;
-  #stopped = false;
+  /** The postmaster that a fault has signalled. */
+  #lostPid = 0;
 
   private constructor(options: BarePairOptions, ports: readonly number[]) {
     this.#options = options;
-    const server = (name: string, index: number): BareServer => ({
-      name,
-      port: ports[index] ?? 0,
-      pgdata: join(options.directory, name),
-      process: null,
-    });
+    const { directory, bindir } = options;
+    const server = (name: string, index: number) =>
+      new StockServer({ name, directory, port: ports[index] ?? 0 }, bindir);
     this.#servers = [server("bare1", 0), server("bare2", 1)];
     this.#others = ports.slice(2).map((_, at) => server(`bare${at + 3}`, at + 2));
   }
@@ -75,19 +66,19 @@ export class BarePair {
     await this.#make();
   }
 
-  get primary(): BareServer {
-    return this.#servers[this.#primary] as BareServer;
+  get primary(): StockServer {
+    return this.#servers[this.#primary] as StockServer;
   }
 
-  get standby(): BareServer {
-    return this.#servers[1 - this.#primary] as BareServer;
+  get standby(): StockServer {
+    return this.#servers[1 - this.#primary] as StockServer;
   }
 
-  get servers(): readonly BareServer[] {
+  get servers(): readonly StockServer[] {
     return [...this.#servers, ...this.#others];
   }
 
-  config(server: BareServer): pg.ClientConfig {
+  config(server: StockServer): pg.ClientConfig {
     return { host: "127.0.0.1", port: server.port, user: "postgres", password: this.#password, database: "postgres" };
   }
 
@@ -102,7 +93,7 @@ export class BarePair {
         writer.start();
       }
       const faultMs = performance.now();
-      this.primary.process?.kill("SIGKILL");
+      process.kill(this.#lostPid, "SIGKILL");
       await promoter.untilDone();
       return faultMs;
     });
@@ -113,7 +104,7 @@ export class BarePair {
     return this.#replacing(async (promoter) => {
       await withClient(this.config(this.primary), (client) => client.query("CHECKPOINT"));
       // Send the signal directly: pg_ctl polls only ten times a second, which would slow the baseline.
-      this.primary.process?.kill("SIGINT");
+      process.kill(this.#lostPid, "SIGINT");
       await promoter.untilReplayed(await waitForShutdownCheckpoint(this.primary.pgdata, deadlineMs));
       await promoter.untilDone();
     });
@@ -122,7 +113,7 @@ export class BarePair {
   /** Swaps the roles after a fault, and re-clones the old primary from the new one. */
   async swap(): Promise<void> {
     const lost = this.primary;
-    await this.#ended(lost);
+    await waitFor(`${lost.name} to exit`, () => !existsSync(`/proc/${this.#lostPid}`), deadlineMs);
     this.#primary = 1 - this.#primary;
     await rm(lost.pgdata, { recursive: true, force: true });
     await this.#clone(lost);
@@ -132,38 +123,44 @@ export class BarePair {
   async waitForStreaming(): Promise<void> {
     const streaming = 1 + this.#followers.length;
     await withClient(this.config(this.primary), async (client) => {
-      await waitUntil("the bare standbys to stream and to have replayed everything", async () => {
+      const isLevel = async () => {
         const { rows } = await client.query<{ done: boolean }>(
           "SELECT count(*) = $1 AS done FROM pg_stat_replication WHERE state = 'streaming' AND replay_lsn = pg_current_wal_lsn()",
           [streaming],
         );
         return rows[0]?.done === true;
-      });
+      };
+      await waitFor("the bare standbys to stream and to have replayed everything", isLevel, deadlineMs, pollMs);
     });
   }
 
   async stop(): Promise<void> {
-    this.#stopped = true;
-    for (const server of this.servers) server.process?.kill("SIGQUIT");
-    for (const server of this.servers) await this.#ended(server);
+    await Promise.all(this.servers.map((server) => server.destroy()));
   }
 
   /** The standbys outside the pair that stream from the primary. */
-  get #followers(): readonly BareServer[] {
+  get #followers(): readonly StockServer[] {
     return this.#options.acknowledgements > 0 ? this.#others : [];
   }
 
   async #make(): Promise<void> {
-    const { directory, settings, acknowledgements } = this.#options;
+    const { directory, bindir, settings, acknowledgements } = this.#options;
     await mkdir(directory, { recursive: true, mode: 0o700 });
     const password = join(directory, "password");
     await writeFile(password, `${this.#password}\n`, { mode: 0o600 });
     await writeFile(this.#passfile(), `*:*:*:postgres:${this.#password}\n`, { mode: 0o600 });
-    for (const path of [directory, password, this.#passfile()]) await this.#own(path);
+    for (const path of [directory, password, this.#passfile()]) own(path);
     const { pgdata } = this.primary;
     const auth = ["--username=postgres", "--auth=scram-sha-256", `--pwfile=${password}`];
-    await this.#tool("initdb", ["-D", pgdata, "--encoding=UTF8", "--locale=C.UTF-8", "--data-checksums", ...auth]);
-    const lines = Object.entries({
+    await runTool(join(bindir, "initdb"), [
+      "-D",
+      pgdata,
+      "--encoding=UTF8",
+      "--locale=C.UTF-8",
+      "--data-checksums",
+      ...auth,
+    ]);
+    this.primary.configure({
       listen_addresses: "127.0.0.1",
       unix_socket_directories: directory,
       wal_log_hints: "on",
@@ -171,43 +168,18 @@ export class BarePair {
       wal_retrieve_retry_interval: "500ms",
       synchronous_standby_names: acknowledgements > 0 ? `ANY ${acknowledgements} (*)` : "",
       ...settings,
-    }).map(([name, value]) => `${name} = '${value}'\n`);
-    await appendFile(join(pgdata, "postgresql.conf"), lines.join(""));
-    await this.#launch(this.primary);
+    });
+    await this.primary.launch();
     await this.#clone(this.standby);
     // A standby that confirms no commits has no upstream, so it need not be repointed.
-    const options = acknowledgements > 0 ? [] : ["-c", "primary_conninfo="];
-    for (const other of this.#others) await this.#clone(other, ...options);
+    const upstream = acknowledgements > 0 ? {} : { primary_conninfo: "" };
+    for (const other of this.#others) await this.#clone(other, upstream);
     await this.waitForStreaming();
   }
 
-  async #clone(server: BareServer, ...options: readonly string[]): Promise<void> {
-    const source = this.#conninfo(this.primary);
-    await this.#tool("pg_basebackup", ["-D", server.pgdata, "-d", source, "-c", "fast", "-X", "stream", "-R"]);
-    await this.#launch(server, ...options);
-  }
-
-  async #launch(server: BareServer, ...options: readonly string[]): Promise<void> {
-    if (this.#stopped) throw new Error("the servers have been stopped");
-    const log = openSync(join(this.#options.directory, `${server.name}.log`), "a", 0o600);
-    const args = ["-D", server.pgdata, "-p", String(server.port), ...options];
-    const child = spawn(join(this.#options.bindir, "postgres"), args, {
-      // Use a separate process group, so that Ctrl-C reaches only the benchmark, which stops the servers itself.
-      detached: true,
-      stdio: ["ignore", log, log],
-      ...(this.#account ?? {}),
-    });
-    closeSync(log);
-    server.process = child;
-    child.on("exit", () => {
-      if (server.process === child) server.process = null;
-    });
-    await waitUntil(`${server.name} to accept connections`, () =>
-      withClient(this.config(server), (client) => client.query("SELECT 1")).then(
-        () => true,
-        () => server.process === null && Promise.reject(new Error(`${server.name} did not start: see its log`)),
-      ),
-    );
+  async #clone(server: StockServer, settings: Readonly<Record<string, string>> = {}): Promise<void> {
+    await server.copy(this.#conninfo(this.primary), ["-R"]);
+    await server.launch(settings);
   }
 
   /**
@@ -216,13 +188,14 @@ export class BarePair {
    */
   async #replacing<T>(body: (promoter: Promoter) => Promise<T>): Promise<T> {
     const clients: pg.Client[] = [];
-    const connect = async (server: BareServer) => {
+    const connect = async (server: StockServer) => {
       const client = new pg.Client(this.config(server));
       await client.connect();
       clients.push(client);
       return client;
     };
     try {
+      this.#lostPid = this.primary.postmasterPid();
       const promoter = new Promoter(await connect(this.standby));
       const others = await Promise.all(this.#followers.map(connect));
       const result = await body(promoter);
@@ -239,26 +212,12 @@ export class BarePair {
     }
   }
 
-  #conninfo(server: BareServer): string {
+  #conninfo(server: StockServer): string {
     return `host=127.0.0.1 port=${server.port} user=postgres passfile=${this.#passfile()}`;
-  }
-
-  async #ended(server: BareServer): Promise<void> {
-    await waitUntil(`${server.name} to end`, () => server.process === null);
   }
 
   #passfile(): string {
     return join(this.#options.directory, "passfile");
-  }
-
-  async #own(path: string): Promise<void> {
-    if (this.#account !== null) await chown(path, this.#account.uid, this.#account.gid);
-  }
-
-  async #tool(name: string, args: readonly string[]): Promise<void> {
-    const env = { PATH: process.env.PATH, LANG: "C.UTF-8", HOME: this.#options.directory };
-    const cwd = this.#options.directory;
-    await promisify(execFile)(join(this.#options.bindir, name), args, { env, cwd, ...(this.#account ?? {}) });
   }
 }
 
@@ -267,34 +226,25 @@ class Promoter {
   constructor(readonly client: pg.Client) {}
 
   async untilReplayed(lsn: string): Promise<void> {
-    await waitUntil(`the bare standby to replay ${lsn}`, async () => {
+    const hasReplayed = async () => {
       const { rows } = await this.client.query<{ done: boolean }>(
         "SELECT pg_last_wal_replay_lsn() >= $1::pg_lsn AS done",
         [lsn],
       );
       return rows[0]?.done === true;
-    });
+    };
+    await waitFor(`the bare standby to replay ${lsn}`, hasReplayed, deadlineMs, pollMs);
   }
 
   async untilDone(): Promise<void> {
-    const untilMs = performance.now() + deadlineMs;
-    for (;;) {
+    const promote = async () => {
       await this.client.query("SELECT pg_promote(false)").catch((error: unknown) => {
         // The standby has already left recovery.
         if (!(error instanceof pg.DatabaseError) || error.code !== "55000") throw error;
       });
       const { rows } = await this.client.query<{ in_recovery: boolean }>("SELECT pg_is_in_recovery() AS in_recovery");
-      if (rows[0]?.in_recovery === false) return;
-      if (performance.now() > untilMs) throw new Error("the bare standby is still in recovery");
-      await delay(kickMs);
-    }
-  }
-}
-
-async function waitUntil(what: string, predicate: () => boolean | Promise<boolean>): Promise<void> {
-  const untilMs = performance.now() + deadlineMs;
-  while (!(await predicate())) {
-    if (performance.now() > untilMs) throw new Error(`timed out after ${deadlineMs} ms waiting for ${what}`);
-    await delay(1);
+      return rows[0]?.in_recovery === false;
+    };
+    await waitFor("the bare standby to leave recovery", promote, deadlineMs, kickMs);
   }
 }

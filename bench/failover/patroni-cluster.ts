@@ -6,14 +6,14 @@
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { accessSync, closeSync, constants, openSync } from "node:fs";
-import { chown, mkdir, writeFile } from "node:fs/promises";
+import { mkdir, writeFile } from "node:fs/promises";
 import { delimiter, join } from "node:path";
 import type pg from "pg";
-import { missingAfter, type Predicate } from "../../src/cli/client/wait-until.js";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
-import { type Account, serverAccount } from "../../src/cli/demo/demo-cluster.js";
 import { freePorts } from "../../src/cli/demo/free-ports.js";
 import { describeError } from "../../src/control/errors.js";
+import { account, own } from "../../test/harness/installation.js";
+import { waitFor } from "../../test/harness/wait.js";
 import { signal } from "../../test/signal.js";
 import { serverProcesses } from "../resources/processes.js";
 import type { PatroniTimes } from "./patroni-result.js";
@@ -30,6 +30,7 @@ export interface PatroniOptions {
 }
 
 const deadlineMs = 180_000;
+const pollMs = 50;
 
 /** @returns a description of the missing prerequisites, or null if Patroni can run here */
 export function patroniProblem(): string | null {
@@ -73,7 +74,6 @@ interface Member {
 
 export class PatroniCluster implements Subject {
   readonly #options: PatroniOptions;
-  readonly #account: Account | null = serverAccount();
   readonly #password = randomBytes(18).toString("base64url");
   readonly #nodes: readonly Node[];
   readonly #etcdPorts: readonly [number, number];
@@ -105,12 +105,12 @@ export class PatroniCluster implements Subject {
 
   async start(): Promise<void> {
     await mkdir(this.#options.directory, { recursive: true, mode: 0o700 });
-    await this.#own(this.#options.directory);
+    own(this.#options.directory);
     this.#startEtcd();
     for (const node of this.#nodes) {
       const file = this.#configFile(node);
       await writeFile(file, JSON.stringify(this.#configuration(node)), { mode: 0o600 });
-      await this.#own(file);
+      own(file);
       if (this.#options.debianLayout) await this.#makeConfigDirectory(node);
       this.#startNode(node);
     }
@@ -119,8 +119,7 @@ export class PatroniCluster implements Subject {
 
   /** Waits until both standbys have replayed everything and Patroni is idle. */
   async steady(): Promise<SubjectNode> {
-    let primary: Node | null = null;
-    await waitUntil("a primary and two standbys that have replayed everything", async () => {
+    const findPrimary = async () => {
       const members = await this.#members();
       const leader = members.find(({ role }) => role === "leader" || role === "master" || role === "primary");
       if (leader === undefined) return "Patroni knows no leader";
@@ -132,32 +131,31 @@ export class PatroniCluster implements Subject {
            WHERE state = 'streaming' AND replay_lsn = pg_current_wal_lsn()`,
         ),
       );
-      primary = this.#nodes.find(({ name }) => name === leader.name) ?? null;
-      return rows[0]?.done === true || "a standby is missing or behind";
-    });
-    if (primary === null) throw new Error("no primary");
-    return this.#asSubject(primary);
+      return rows[0]?.done ? this.#nodes.find(({ name }) => name === leader.name) : "a standby is missing or behind";
+    };
+    const what = "a primary and two standbys that have replayed everything";
+    return this.#asSubject(await waitFor(what, findPrimary, deadlineMs, pollMs));
   }
 
   /** Stops only the Patroni process, as Debian's unit does. */
   async stopPatroni(name: string): Promise<void> {
     this.#processes.get(name)?.kill("SIGTERM");
-    await waitUntil(`Patroni on ${name} to exit`, () => !this.#processes.has(name));
+    await waitFor(`Patroni on ${name} to exit`, () => !this.#processes.has(name), deadlineMs);
   }
 
   async #makeConfigDirectory({ pgdata }: Node): Promise<void> {
     await mkdir(`${pgdata}.etc`);
-    await this.#own(`${pgdata}.etc`);
+    own(`${pgdata}.etc`);
     for (const name of ["postgresql.conf", "pg_ident.conf"]) {
       await writeFile(join(`${pgdata}.etc`, name), name === "postgresql.conf" ? `data_directory = '${pgdata}'\n` : "");
-      await this.#own(join(`${pgdata}.etc`, name));
+      own(join(`${pgdata}.etc`, name));
     }
   }
 
   async stop(): Promise<void> {
     for (const node of this.#nodes) await this.#killHost(node);
     this.#processes.get("etcd")?.kill("SIGKILL");
-    await waitUntil("etcd to end", () => !this.#processes.has("etcd"));
+    await waitFor("etcd to exit", () => !this.#processes.has("etcd"));
   }
 
   #asSubject(node: Node): SubjectNode {
@@ -184,11 +182,12 @@ export class PatroniCluster implements Subject {
   async #killHost(node: Node): Promise<void> {
     const patroni = this.#processes.get(node.name);
     if (patroni?.pid !== undefined) signal(-patroni.pid, "SIGKILL");
-    await waitUntil(`every process of ${node.name} to be gone`, () => {
+    const isGone = () => {
       const left = serverProcesses(node.pgdata);
       for (const { pid } of left) signal(pid, "SIGKILL");
       return left.length === 0 && !this.#processes.has(node.name);
-    });
+    };
+    await waitFor(`every process of ${node.name} to be gone`, isGone, deadlineMs, pollMs);
   }
 
   async #switchOver({ name, apiPort }: Node): Promise<void> {
@@ -279,7 +278,7 @@ export class PatroniCluster implements Subject {
       detached: true,
       stdio: ["ignore", log, log],
       env: { PATH: process.env.PATH, LANG: "C.UTF-8", HOME: directory },
-      ...(this.#account ?? {}),
+      ...account,
     });
     closeSync(log);
     this.#processes.set(name, child);
@@ -288,13 +287,4 @@ export class PatroniCluster implements Subject {
     };
     child.on("exit", ended).on("error", ended);
   }
-
-  async #own(path: string): Promise<void> {
-    if (this.#account !== null) await chown(path, this.#account.uid, this.#account.gid);
-  }
-}
-
-async function waitUntil(what: string, predicate: Predicate): Promise<void> {
-  const missing = await missingAfter(deadlineMs, 50, predicate);
-  if (missing !== null) throw new Error(`timed out after ${deadlineMs} ms waiting for ${what}; last seen: ${missing}`);
 }

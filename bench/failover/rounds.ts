@@ -1,8 +1,9 @@
 /**
  * One round of each measurement: a client writes continuously, a fault is injected, and the client reports the outage.
  */
-import { setTimeout as delay } from "node:timers/promises";
+
 import { ClusterWriter, type WriterOptions, withClient } from "../../src/cli/demo/cluster-writer.js";
+import { waitFor } from "../../test/harness/wait.js";
 import type { SmallDisk } from "../../test/lab/disk.js";
 import type { BarePair } from "./bare-pair.js";
 import type { Subject, SubjectNode } from "./subject.js";
@@ -164,11 +165,11 @@ async function withWriter<T>(
   let free: (() => void) | undefined;
   writer.start();
   try {
-    await waitFor(writer, "the client to write", () => writer.acknowledged.length >= writesBefore);
+    await waitForWriter(writer, "the client to write", () => writer.acknowledged.length >= writesBefore);
     free = confine?.();
     // A write that was waiting during the preparation must not count as part of the gap.
     const written = writer.acknowledged.length;
-    await waitFor(writer, "the client to continue", () => writer.acknowledged.length > written);
+    await waitForWriter(writer, "the client to continue", () => writer.acknowledged.length > written);
     return await measure(writer, writer.last?.returned ?? "");
   } finally {
     free?.();
@@ -182,7 +183,7 @@ async function withWriter<T>(
  */
 async function firstElsewhere(writer: ClusterWriter, sinceMs: number, before: string): Promise<{ ackedMs: number }> {
   const find = () => writer.acknowledged.find(({ sentMs, returned }) => sentMs >= sinceMs && returned !== before);
-  await waitFor(writer, "the client to write on another server than before", () => find() !== undefined);
+  await waitForWriter(writer, "the client to write on another server than before", () => find() !== undefined);
   return find() as { ackedMs: number };
 }
 
@@ -197,13 +198,8 @@ async function writeGap(writer: ClusterWriter, sinceMs: number, before: string):
  * Polls until the condition holds. Times come from the client's own records, so the polling interval does not affect
  * them.
  */
-async function waitFor(writer: ClusterWriter, what: string, done: () => boolean): Promise<void> {
-  const untilMs = performance.now() + deadlineMs;
-  while (!done()) {
-    if (performance.now() > untilMs)
-      throw new Error(`timed out after ${deadlineMs} ms waiting for ${what}; ${writer.describe()}`);
-    await delay(10);
-  }
+async function waitForWriter(writer: ClusterWriter, what: string, done: () => boolean): Promise<void> {
+  await waitFor(what, () => done() || writer.describe(), deadlineMs, 10);
 }
 
 function pairClient({ pair, confine }: BareScene): Client {

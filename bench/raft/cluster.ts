@@ -1,4 +1,5 @@
 /** Starts, freezes, kills and queries a Raft group of local processes. */
+
 import { type ChildProcess, fork } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
@@ -7,6 +8,8 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { freePorts } from "../../src/cli/demo/free-ports.js";
+import { describeError } from "../../src/control/errors.js";
+import { Hopeless, waitFor } from "../../test/harness/wait.js";
 import type { FromNode, LoadRequest, LoadResult, NodeReport, ToNode } from "./protocol.js";
 
 export interface RaftClusterOptions {
@@ -219,15 +222,15 @@ export class RaftCluster {
    * Waits until one leader has committed in its term, and all nodes are connected and have applied everything.
    * @returns the leader
    */
-  async steady(): Promise<number> {
-    const untilMs = performance.now() + deadlineMs;
-    for (;;) {
-      const reports = await this.reports();
+  steady(): Promise<number> {
+    const findLeader = async () => {
+      const reports = await this.reports().catch((error: unknown) => {
+        throw new Hopeless(describeError(error));
+      });
       const { leader, why } = judge(reports, this.size);
-      if (leader !== null) return leader;
-      if (performance.now() > untilMs) throw new Error(`the group is not steady within ${deadlineMs} ms: ${why}`);
-      await delay(pollMs);
-    }
+      return leader ?? why;
+    };
+    return waitFor("the group to be steady", findLeader, deadlineMs, pollMs);
   }
 
   async reports(): Promise<ReadonlyMap<number, NodeReport>> {

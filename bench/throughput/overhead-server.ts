@@ -1,13 +1,12 @@
 /** One data directory, started with pg_replica (server, agent, lease) or without it (the server alone). */
 
-import { type ChildProcess, spawn } from "node:child_process";
-import { closeSync, openSync, rmSync } from "node:fs";
+import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
-import { type DemoCluster, type DemoNode, serverAccount } from "../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
 import { createCluster } from "../../test/harness/cluster.js";
-import { waitFor } from "../../test/harness/wait.js";
+import { StockServer } from "../lib/stock-server.js";
 import { makeTables, serverSettings } from "./pgbench.js";
 import type { Side } from "./turns.js";
 
@@ -20,20 +19,19 @@ export interface OverheadServerOptions {
   readonly fsync: "on" | "off";
 }
 
-const deadlineMs = 60_000;
-
 export class OverheadServer {
   readonly #options: OverheadServerOptions;
   readonly #cluster: DemoCluster;
   readonly #node: DemoNode;
   /** The server without pg_replica. */
-  #stock: ChildProcess | null = null;
+  readonly #stock: StockServer;
   #variant: Variant | null = null;
 
   private constructor(options: OverheadServerOptions, cluster: DemoCluster) {
     this.#options = options;
     this.#cluster = cluster;
     this.#node = cluster.node("a");
+    this.#stock = new StockServer({ name: "a", directory: cluster.directory, port: this.#node.port }, options.bindir);
   }
 
   /** Creates nothing until `prepare()`. */
@@ -52,8 +50,8 @@ export class OverheadServer {
   }
 
   async start(variant: Variant): Promise<Side> {
-    await (variant === "stock" ? this.#startStock() : this.#startManaged());
     this.#variant = variant;
+    await (variant === "stock" ? this.#startStock() : this.#startManaged());
     await this.#expectLibraries(variant);
     await this.#query("CHECKPOINT");
     const primary = { pgdata: this.#node.pgdata, postmaster: this.#postmaster };
@@ -61,7 +59,7 @@ export class OverheadServer {
   }
 
   async stop(): Promise<void> {
-    if (this.#variant === "stock") await this.#stopStock();
+    if (this.#variant === "stock") await this.#stock.stop();
     else await this.#node.stopHost();
     // An agent outlives its server until the next agent replaces it, and the stock server starts none.
     await this.#node.killHost();
@@ -69,7 +67,7 @@ export class OverheadServer {
   }
 
   async destroy(): Promise<void> {
-    await this.#stopStock();
+    if (this.#variant === "stock") await this.#stock.destroy();
     await this.#cluster.destroy();
   }
 
@@ -95,28 +93,7 @@ export class OverheadServer {
   async #startStock(): Promise<void> {
     // A node's data directory always starts as a standby, even without the library.
     rmSync(join(this.#node.pgdata, "standby.signal"), { force: true });
-    const log = openSync(this.#node.logFile, "a", 0o600);
-    const child = spawn(
-      join(this.#options.bindir, "postgres"),
-      ["-D", this.#node.pgdata, "-c", "shared_preload_libraries="],
-      // Use a separate process group, so that Ctrl-C reaches only the benchmark, which stops the server itself.
-      { detached: true, stdio: ["ignore", log, log], ...(serverAccount() ?? {}) },
-    );
-    closeSync(log);
-    this.#stock = child;
-    child.on("exit", () => {
-      this.#stock = null;
-    });
-    await waitFor(
-      "the stock server to accept connections",
-      async () => (await this.#query("SELECT 1")).length === 1,
-      deadlineMs,
-    );
-  }
-
-  async #stopStock(): Promise<void> {
-    this.#stock?.kill("SIGINT");
-    await waitFor("the stock server to stop", () => this.#stock === null, deadlineMs);
+    await this.#stock.launch({ shared_preload_libraries: "" });
   }
 
   async #query(sql: string): Promise<readonly unknown[]> {

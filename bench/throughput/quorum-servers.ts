@@ -1,15 +1,15 @@
 /** The two contenders of `bench/throughput/quorum.ts`: a cluster in quorum mode, and copies of its primary without pg_replica. */
 
-import { type ChildProcess, spawn } from "node:child_process";
-import { closeSync, openSync, rmSync } from "node:fs";
+import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
-import { type DemoCluster, type DemoNode, serverAccount } from "../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { waitForQuorum } from "../../src/cli/demo/demo-failover.js";
 import { freePorts } from "../../src/cli/demo/free-ports.js";
 import { toClientConfig } from "../../src/postgres/client/conninfo.js";
 import { waitFor } from "../../test/harness/wait.js";
-import { connectionTo, makeTables, runTool } from "./pgbench.js";
+import { StockServer } from "../lib/stock-server.js";
+import { connectionTo, makeTables } from "./pgbench.js";
 import type { RunningServer, Side } from "./turns.js";
 
 const deadlineMs = 60_000;
@@ -35,23 +35,15 @@ export async function fillTrio({ cluster, port }: Side, scale: number): Promise<
   await waitOn(cluster, port, `the standbys of port ${port} to replay the tables`, level);
 }
 
-interface StockServer {
-  readonly name: string;
-  readonly port: number;
-  readonly pgdata: string;
-}
-
 export class StockTrio {
   readonly #cluster: DemoCluster;
   readonly #servers: readonly [StockServer, ...StockServer[]];
-  readonly #processes = new Map<StockServer, ChildProcess>();
 
   private constructor(cluster: DemoCluster, prefix: string, ports: readonly number[]) {
     this.#cluster = cluster;
-    const server = (number: number): StockServer => {
-      const name = `${prefix}${number}`;
-      return { name, port: ports[number - 1] ?? 0, pgdata: join(cluster.directory, name) };
-    };
+    const { directory, bindir } = cluster;
+    const server = (number: number) =>
+      new StockServer({ name: `${prefix}${number}`, directory, port: ports[number - 1] ?? 0 }, bindir);
     this.#servers = [server(1), server(2), server(3)];
   }
 
@@ -63,11 +55,11 @@ export class StockTrio {
   /** Starts copies of `source`, which therefore have the same settings. */
   async start(source: Side): Promise<Side> {
     const [primary, ...standbys] = this.#servers;
-    await this.#copy(source.port, primary);
+    await primary.copy(connectionTo(this.#cluster, source.port));
     // A pg_replica primary also has this.
     rmSync(join(primary.pgdata, "standby.signal"));
     const names = standbys.map(({ name }) => name).join(", ");
-    this.#launch(primary, { synchronous_standby_names: `ANY 1 (${names})` });
+    await primary.launch({ shared_preload_libraries: "", synchronous_standby_names: `ANY 1 (${names})` });
     await waitOn(
       this.#cluster,
       primary.port,
@@ -76,9 +68,10 @@ export class StockTrio {
     );
     for (const standby of standbys) {
       // Give each standby a slot, as pg_replica does, because maintaining slots is work for the primary.
-      await this.#copy(primary.port, standby, ["-R", "-C", "-S", standby.name]);
+      await standby.copy(connectionTo(this.#cluster, primary.port), ["-R", "-C", "-S", standby.name]);
       const upstream = `${connectionTo(this.#cluster, primary.port)} application_name=${standby.name}`;
-      this.#launch(standby, {
+      await standby.launch({
+        shared_preload_libraries: "",
         primary_conninfo: upstream,
         primary_slot_name: standby.name,
         synchronous_standby_names: "",
@@ -96,35 +89,12 @@ export class StockTrio {
   }
 
   async stop(): Promise<void> {
-    for (const child of this.#processes.values()) child.kill("SIGQUIT");
-    await waitFor("the stock servers to end", () => this.#processes.size === 0, deadlineMs);
+    await Promise.all(this.#servers.map((server) => server.destroy()));
   }
 
   #running(server: StockServer): RunningServer {
-    const postmaster = this.#processes.get(server)?.pid;
-    if (postmaster === undefined) throw new Error(`${server.name} has exited: see its log`);
-    return { pgdata: server.pgdata, postmaster };
-  }
-
-  async #copy(port: number, { pgdata }: StockServer, more: readonly string[] = []): Promise<void> {
-    const source = connectionTo(this.#cluster, port);
-    const args = ["-D", pgdata, "-d", source, "-c", "fast", "-X", "stream", ...more];
-    await runTool(this.#cluster, "pg_basebackup", args);
-  }
-
-  #launch(server: StockServer, settings: Readonly<Record<string, string>>): void {
-    const log = openSync(join(this.#cluster.directory, `${server.name}.log`), "a", 0o600);
-    const all = { shared_preload_libraries: "", port: String(server.port), ...settings };
-    const args = Object.entries(all).flatMap(([name, value]) => ["-c", `${name}=${value}`]);
-    // Use a separate process group, so that Ctrl-C reaches only the benchmark, which stops the servers itself.
-    const child = spawn(join(this.#cluster.bindir, "postgres"), ["-D", server.pgdata, ...args], {
-      detached: true,
-      stdio: ["ignore", log, log],
-      ...(serverAccount() ?? {}),
-    });
-    closeSync(log);
-    this.#processes.set(server, child);
-    child.on("exit", () => this.#processes.delete(server));
+    if (!server.isRunning()) throw new Error(`${server.name} has exited: see its log`);
+    return { pgdata: server.pgdata, postmaster: server.postmasterPid() };
   }
 }
 
