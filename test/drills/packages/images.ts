@@ -1,4 +1,4 @@
-// The root file systems and packages that the drills share. Each is built once and kept in the cache.
+// The root file systems and packages that the package tests share. Each is built once and kept in the cache.
 import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -13,10 +13,14 @@ const tools = ["debootstrap", "eatmydata", "systemd-nspawn"];
 const canRun = process.getuid?.() === 0 && spawnSync("which", tools).status === 0;
 const selected = process.env.PG_REPLICA_DRILL_SUITE;
 
+/** Why containers cannot run on this machine, or false if they can. */
+export const containerProblem = !canRun && "needs root and the packages debootstrap, eatmydata and systemd-container";
+
 /** Test options that skip a drill which cannot run here, or which PG_REPLICA_DRILL_SUITE excludes. */
 export function on({ suite }: Release): { readonly skip: string | false } {
-  if (!canRun) return { skip: "needs root and the packages debootstrap, eatmydata and systemd-container" };
-  return { skip: selected !== undefined && selected !== suite && `only ${selected} was selected` };
+  return {
+    skip: containerProblem || (selected !== undefined && selected !== suite && `only ${selected} was selected`),
+  };
 }
 
 /** `create` makes the directory at the path that it is given. An interrupted run leaves no partial entry. */
@@ -40,10 +44,15 @@ export async function freshImage({ suite }: Release): Promise<Image> {
   return [await cached(suite, (path) => execute([...debootstrap, path]))];
 }
 
-async function derive(release: Release, kind: string, change: (machine: Machine) => Promise<unknown>): Promise<Image> {
+async function derive(
+  release: Release,
+  kind: string,
+  change: (machine: Machine) => Promise<unknown>,
+  mounts: Readonly<Record<string, string>> = {},
+): Promise<Image> {
   const base = await freshImage(release);
   const layer = await cached(`${release.suite}-${kind}`, async (path) => {
-    const machine = new Machine(base, { "/source": await sourceArchive() });
+    const machine = new Machine(base, mounts);
     try {
       await change(machine);
       renameSync(machine.files, path);
@@ -62,8 +71,10 @@ export function bootableImage(release: Release): Promise<Image> {
 }
 
 /** A machine on which scripts/install.sh has run, so that it has the build tools. */
-export function builderImage(release: Release): Promise<Image> {
-  return derive(release, "builder", (machine) => inSource(machine, "scripts/install.sh"));
+export async function builderImage(release: Release): Promise<Image> {
+  return derive(release, "builder", (machine) => inSource(machine, "scripts/install.sh"), {
+    "/source": await sourceArchive(),
+  });
 }
 
 /** Saves `builderImage` the work of repeating what `machine` has done. The machine cannot be used afterwards. */

@@ -4,9 +4,13 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { appendFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { missingAfter, type Predicate } from "../../../src/cli/client/wait-until.js";
+import { waitFor } from "../../harness/wait.js";
 
-export const cache = process.env.PG_REPLICA_DRILL_CACHE ?? "/var/cache/pg_replica-drills";
+export const cache = join(process.env.PG_REPLICA_TEST_CACHE || "/var/cache/pg_replica-tests", "containers");
+
+export const timeoutMs = 180_000;
+/** Each attempt starts several processes. */
+export const pollMs = 500;
 
 /** Read-only directories that form a root file system, the topmost first. */
 export type Image = readonly string[];
@@ -36,11 +40,6 @@ export async function execute([program = "", ...args]: readonly string[]): Promi
   const [status] = await once(child, "close");
   if (status === 0) return output.stdout.trim();
   throw new Error(`status ${status} from: ${args.at(-1)}\n${output.stderr.slice(-3000)}${output.stdout.slice(-2000)}`);
-}
-
-export async function waitFor(what: string, predicate: Predicate): Promise<void> {
-  const missing = await missingAfter(180_000, 1000, predicate);
-  assert.equal(missing, null, `timed out waiting for ${what}: ${missing}`);
 }
 
 export class Machine {
@@ -92,7 +91,8 @@ export class Machine {
     const [program = "", ...args] = this.#container(hostname);
     const options = [`--network-namespace-path=/proc/${holder.pid}/ns/net`, "--resolv-conf=off", "--console=passive"];
     this.#booted = spawn(program, [...args, ...options, "--boot"], { stdio: ["ignore", "ignore", "inherit"] });
-    await waitFor(`${hostname} to boot`, async () => (await this.run("systemctl is-active basic.target")) === "active");
+    const isUp = async () => (await this.run("systemctl is-active basic.target")) === "active";
+    await waitFor(`${hostname} to boot`, isUp, timeoutMs, pollMs);
   }
 
   /** Kills every process at once. */

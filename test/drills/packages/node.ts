@@ -1,8 +1,15 @@
 // Inspects the pg_replica node on a booted machine.
-import type { Machine } from "./machine.js";
+import { waitFor } from "../../harness/wait.js";
+import { type Machine, pollMs, timeoutMs } from "./machine.js";
 
 export const sql = (machine: Machine, statement: string) =>
   machine.run(`cd /; runuser -u postgres -- psql -wXAtq -v ON_ERROR_STOP=1 <<'SQL'\n${statement}\nSQL`);
+
+/** Repeats a statement until it returns exactly these rows. */
+export async function waitForRows(machine: Machine, statement: string, expected: string): Promise<void> {
+  const matches = () => sql(machine, statement).then((rows) => rows === expected || rows);
+  await waitFor(`"${statement}" to return "${expected}"`, matches, timeoutMs, pollMs);
+}
 
 export const mainPid = (machine: Machine, unit = "pg_replica") =>
   machine.run(`systemctl show --property MainPID --value ${unit}`);

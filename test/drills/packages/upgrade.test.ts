@@ -1,10 +1,12 @@
 // Upgrades the package of release 0.1.0 under a running server, and installs a second PostgreSQL version's beside it.
+
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { after, before, describe, it } from "node:test";
+import { waitFor } from "../../harness/wait.js";
 import { holdNamespace, ip } from "../../lab/namespaces.js";
 import { bootableImage, built, debian12, debian13, on, packages } from "./images.js";
-import { Machine, waitFor } from "./machine.js";
+import { Machine, pollMs, timeoutMs } from "./machine.js";
 import { agentProgram, killAgent, mainPid, sql } from "./node.js";
 
 const { version } = JSON.parse(readFileSync("package.json", "utf8")) as { version: string };
@@ -23,11 +25,12 @@ describe("upgrading the package of release 0.1.0", on(debian12), () => {
   let postmaster = "";
 
   async function waitForAgent(expectedVersion: string, program: string): Promise<void> {
-    await waitFor(`agent ${expectedVersion} to run on ${program} and allow writes`, async () => {
+    const isRunning = async () => {
       const seen = `${await agentProgram(machine)} ${await sql(machine, "SELECT version FROM pg_replica.members()")}`;
       await sql(machine, "CREATE TABLE t (); DROP TABLE t");
       return seen === `${program} ${expectedVersion}` || seen;
-    });
+    };
+    await waitFor(`agent ${expectedVersion} to run on ${program} and allow writes`, isRunning, timeoutMs, pollMs);
   }
 
   before(async () => {
