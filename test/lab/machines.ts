@@ -3,23 +3,19 @@
  * /tmp, /var/lib and /var/log in memory, so that default paths never touch the real machine. They have no systemd.
  */
 import assert from "node:assert/strict";
-import { type ChildProcess, execFileSync, spawn } from "node:child_process";
+import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { dirname } from "node:path";
 import { test } from "node:test";
-import { missingAfter, type Predicate } from "../../src/cli/client/wait-until.js";
+import { bindir, major } from "../harness/installation.js";
+import { trackLog } from "../harness/logs.js";
+import { waitFor } from "../harness/wait.js";
 import { inLab } from "./in-lab.js";
 import { keepNothing } from "./namespaces.js";
 import type { Network } from "./network.js";
 
-const pgConfig = (option: string) =>
-  execFileSync(process.env.PG_CONFIG ?? "pg_config", [option])
-    .toString()
-    .trim();
-export const bindir = pgConfig("--bindir");
-export const major = /\d+/.exec(pgConfig("--version"))?.[0] ?? "";
 /** True if Debian's tools can create a cluster of the version under test. */
 export const hasDebianTools =
   existsSync(`/usr/lib/postgresql/${major}/bin/initdb`) && existsSync("/usr/bin/pg_createcluster");
@@ -59,11 +55,6 @@ export function withMachines(what: string, declare: () => void): void {
   else test(what, { skip: "NOT TESTED: this test must run as root" });
 }
 
-export async function eventually(what: string, predicate: Predicate): Promise<void> {
-  const missing = await missingAfter(120_000, 500, predicate);
-  assert.equal(missing, null, `timed out waiting until ${what}: ${missing}`);
-}
-
 export function tokenIn(output: string): string {
   return /pgr1\.[\w-]+/.exec(output)?.[0] ?? assert.fail(`no token in:\n${output}`);
 }
@@ -71,12 +62,22 @@ export function tokenIn(output: string): string {
 /** What to type when the output ends with a prompt. */
 type Answers = ReadonlyArray<readonly [prompt: RegExp, answer: string]>;
 
+const timeoutMs = 120_000;
+/** Each attempt starts several processes. */
+const pollMs = 500;
+
 export class Machine {
+  readonly #logFile: string;
+  readonly #saveLog: () => void;
+
   private constructor(
     readonly name: string,
     readonly address: string,
     private readonly holder: ChildProcess,
-  ) {}
+  ) {
+    this.#logFile = `/proc/${holder.pid}/root/var/log/pg_replica.log`;
+    this.#saveLog = trackLog(this.#logFile);
+  }
 
   /** @param shared a directory that the machine shares with the test */
   static async boot(network: Network, name: string, shared = ""): Promise<Machine> {
@@ -128,12 +129,25 @@ export class Machine {
     return this.run(`runuser -u postgres -- psql -XAtq -v ON_ERROR_STOP=1 ${database} <<'END'\n${statement}\nEND`);
   }
 
+  /** Repeats a command until it succeeds and its output matches. */
+  async waitForCommand(command: string, expected = /^/): Promise<void> {
+    const matches = () => this.run(command).then((output) => expected.test(output) || output);
+    await waitFor(`"${command}" on ${this.name} to succeed and print ${expected}`, matches, timeoutMs, pollMs);
+  }
+
+  /** Repeats a statement until it returns exactly these rows. */
+  async waitForRows(statement: string, expected: string, database?: string): Promise<void> {
+    const matches = () => this.sql(statement, database).then((rows) => rows === expected || rows);
+    await waitFor(`"${statement}" on ${this.name} to return "${expected}"`, matches, timeoutMs, pollMs);
+  }
+
   log(): Promise<string> {
-    return readFile(`/proc/${this.holder.pid}/root/var/log/pg_replica.log`, "utf8").catch(() => "");
+    return readFile(this.#logFile, "utf8").catch(() => "");
   }
 
   /** Ends the machine's processes and discards its files. */
   destroy(): void {
+    this.#saveLog();
     this.holder.stdin?.end();
   }
 }

@@ -1,21 +1,18 @@
 // Network namespaces that processes hold open, and changes inside of them.
 import { type ChildProcess, spawn } from "node:child_process";
 import { readlinkSync } from "node:fs";
-import { setTimeout as delay } from "node:timers/promises";
-
-const deadlineMs = 10_000;
+import { Hopeless, waitFor } from "../harness/wait.js";
 
 /** A new namespace; it is there until the input of the process ends. */
 export async function holdNamespace(): Promise<ChildProcess> {
   const holder = spawn("unshare", ["--net", "cat"], { stdio: ["pipe", "ignore", "inherit"] });
   keepNothing(holder);
   const ours = readlinkSync("/proc/self/ns/net");
-  const untilMs = performance.now() + deadlineMs;
-  while (holder.pid === undefined || readlinkSync(`/proc/${holder.pid}/ns/net`) === ours) {
-    if (holder.exitCode !== null) throw new Error(`unshare --net ended with ${holder.exitCode}`);
-    if (performance.now() > untilMs) throw new Error(`unshare made no network namespace in ${deadlineMs} ms`);
-    await delay(2);
-  }
+  const isCreated = () => {
+    if (holder.exitCode !== null) throw new Hopeless(`unshare --net exited with ${holder.exitCode}`);
+    return readlinkSync(`/proc/${holder.pid}/ns/net`) !== ours;
+  };
+  await waitFor("a new network namespace", isCreated, 10_000, 2);
   return holder;
 }
 

@@ -1,13 +1,13 @@
-// Whoever says nothing about secrets gets a cluster that has one.
+// A cluster that is created without --secret-file still gets a secret.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { chownSync, copyFileSync, existsSync, mkdtempSync, readFileSync, renameSync, statSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { copyFileSync, existsSync, readFileSync, renameSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { type DemoCluster, serverAccount } from "../../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { createCluster } from "../../harness/cluster.js";
+import { own } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";
 import { BadNode } from "./node.js";
 
@@ -15,8 +15,7 @@ let cluster: DemoCluster;
 let first: BadNode;
 let second: BadNode;
 before(async () => {
-  const directory = mkdtempSync(join(tmpdir(), "pg_replica-secret-"));
-  cluster = await createCluster({ directory, names: ["unused"] });
+  cluster = await createCluster({ names: ["unused"] });
   await cluster.makeFiles();
   [first, second] = [await BadNode.create(cluster, "first"), await BadNode.create(cluster, "second")];
 });
@@ -25,15 +24,14 @@ after(async () => {
   await cluster?.destroy();
 });
 
-/** All at once, and the servers' user owns it. */
+/** Copies atomically, as the servers' user. */
 function copyOwned(from: string, to: string): void {
   copyFileSync(from, `${to}.new`);
-  const account = serverAccount();
-  if (account !== null) chownSync(`${to}.new`, account.uid, account.gid);
+  own(`${to}.new`);
   renameSync(`${to}.new`, to);
 }
 
-/** The options of a node, but for the secret. */
+/** The node's options without --secret-file. */
 function withoutSecret(node: BadNode): string[] {
   const options = node.options();
   options.splice(options.indexOf("--secret-file"), 2);
@@ -56,15 +54,15 @@ test("init creates the secret, join finds a copy of it, and no node joins withou
   assert.match(readFileSync(secret, "utf8"), /^[0-9a-f]{64}\n$/);
   assert.equal(statSync(secret).mode & 0o777, 0o600);
   assert(readFileSync(join(first.pgdata, "pg_replica.conf"), "utf8").includes(`pg_replica.secret_file = '${secret}'`));
-  first.start();
-  await first.says(/this server is the primary under token/);
+  first.startHost();
+  await first.waitForLog(/this server is the primary under token/);
 
   const stranger = await second.pgReplica(...joining());
   assert.equal(stranger.code, 1, stranger.text);
   assert.match(stranger.text, /closed the connection during the handshake/);
   assert(stranger.text.includes(`copy it to ${second.pgdata}.secret`), stranger.text);
 
-  // One that is told where the secret will be waits for it, as long as it may.
+  // With --wait, join waits for the secret file to appear.
   const later = join(cluster.directory, "later");
   const waiting = cluster.spawn(joining("--secret-file", later, "--wait", "60"), "pipe");
   let said = "";

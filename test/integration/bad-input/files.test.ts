@@ -1,5 +1,5 @@
-// Files and ports that are not as they must be: the agent says which, changes nothing, tries again, and
-// goes on by itself as soon as it can.
+// Unusable files and ports: the agent reports the problem, changes nothing, and retries until it has been fixed.
+// @long
 import assert from "node:assert/strict";
 import { chmodSync, chownSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { createServer, type Server } from "node:net";
@@ -13,7 +13,7 @@ const asRoot = process.getuid?.() === 0;
 
 describe("bad input: files and ports of a node", () => {
   let cluster: DemoCluster;
-  /** A cluster of its own, stopped at the begin of each test. */
+  /** A single-node cluster, which is stopped at the start of each test. */
   let node: BadNode;
   let blockers: Server[] = [];
 
@@ -21,8 +21,8 @@ describe("bad input: files and ports of a node", () => {
     cluster = await startCluster();
     node = await BadNode.create(cluster, "n");
     await node.init({ "pg_replica.bootstrap": "on", "pg_replica.peers": "" });
-    node.start();
-    await node.says(/is the primary under token/);
+    node.startHost();
+    await node.waitForLog(/is the primary under token/);
     await node.stop();
   });
   beforeEach(() => rmSync(node.logFile, { force: true }));
@@ -33,19 +33,18 @@ describe("bad input: files and ports of a node", () => {
   });
   after(() => cluster?.destroy());
 
-  /** Until it is to be tried again; `extension/supervisor.test.ts` has how often. */
-  async function startsInVain(pattern: RegExp): Promise<string> {
+  /** Starts the node, and waits until its agent has failed and a retry is scheduled. */
+  async function failsToStart(pattern: RegExp): Promise<string> {
     const before = identityOf(node);
-    node.start();
-    const [said] = await node.says(pattern);
-    await node.says(/starting it again in \d+ ms/);
+    node.startHost();
+    const [said] = await node.waitForLog(pattern);
+    await node.waitForLog(/starting it again in \d+ ms/);
     assert.deepEqual(identityOf(node), before);
     return said;
   }
 
-  /** Once what was wrong is mended. */
   async function comesUp(): Promise<void> {
-    await node.says(/agent \S+ of node n \(member 1\) is up on port/);
+    await node.waitForLog(/agent \S+ of node n \(member 1\) is up on port/);
   }
 
   function block(at: number | string): Promise<void> {
@@ -64,45 +63,45 @@ describe("bad input: files and ports of a node", () => {
     for (const blocker of blockers.splice(0)) await new Promise((resolve) => blocker.close(resolve));
   }
 
-  it("raft_port in use", async () => {
+  it("the agent starts once raft_port is no longer in use", async () => {
     await block(node.raftPort);
-    const said = await startsInVain(/the agent cannot start: .*/);
+    const said = await failsToStart(/the agent cannot start: .*/);
     assert.match(said, /port \d+ on "127\.0\.0\.1" \(pg_replica\.raft_port\) is in use by another process/);
     assert.match(said, /stop it, or set pg_replica\.raft_port to a free port/);
     await unblock();
     await comesUp();
   });
 
-  it("http_port in use", async () => {
+  it("the agent starts once http_port is no longer in use", async () => {
     await block(node.httpPort);
-    const said = await startsInVain(/the agent cannot start: .*/);
+    const said = await failsToStart(/the agent cannot start: .*/);
     assert.match(said, /port \d+ on "127\.0\.0\.1" \(pg_replica\.http_port\) is in use by another process/);
     assert.match(said, /set pg_replica\.http_port to a free port, or to 0 to turn HTTP off/);
     await unblock();
     await comesUp();
   });
 
-  it("local socket in use", async () => {
+  it("the agent starts once its Unix socket is no longer in use", async () => {
     // What the last agent left.
     rmSync(node.socketPath, { force: true });
     await block(node.socketPath);
-    const said = await startsInVain(/the agent cannot start: .*/);
+    const said = await failsToStart(/the agent cannot start: .*/);
     assert.match(said, /another agent is listening on \/\S+\.s\.pg_replica\.\d+\. Stop it, or use another port/);
     await unblock();
     await comesUp();
   });
 
-  it("a file in the place of the local socket is left alone", async () => {
+  it("a regular file at the socket's path is reported and not removed", async () => {
     rmSync(node.socketPath, { force: true });
     writeFileSync(node.socketPath, "somebody's");
-    const said = await startsInVain(/the agent cannot start: .*/);
+    const said = await failsToStart(/the agent cannot start: .*/);
     assert.match(said, /\.s\.pg_replica\.\d+" exists but is not a socket\. Move or remove/);
     assert.equal(readFileSync(node.socketPath, "utf8"), "somebody's");
     rmSync(node.socketPath);
     await comesUp();
   });
 
-  it("a state directory that may not be read stops the server before it changes anything", async () => {
+  it("an unreadable state directory stops the server before it changes anything", async () => {
     const before = listing(node.pgdata);
     const { mode } = statSync(node.stateDir);
     chmodSync(node.stateDir, 0);
@@ -123,12 +122,14 @@ describe("bad input: files and ports of a node", () => {
     assert.deepEqual(listing(node.pgdata), before);
   });
 
-  it("a state directory of another user", { skip: asRoot ? false : "needs root to give a file away" }, async () => {
+  it("a state directory that another user owns is reported", {
+    skip: asRoot ? false : "needs root to give a file away",
+  }, async () => {
     const { uid, gid } = statSync(node.stateDir);
     chownSync(node.stateDir, 0, 0);
     chmodSync(node.stateDir, 0o755);
     try {
-      const said = await startsInVain(/the agent cannot start: .*/);
+      const said = await failsToStart(/the agent cannot start: .*/);
       assert.match(said, /\/pg_replica: preparing the state directory failed: EPERM/);
       assert.match(said, /Make the state directory and its files owned by the server's operating system user/);
     } finally {
@@ -138,29 +139,30 @@ describe("bad input: files and ports of a node", () => {
     await comesUp();
   });
 
-  it("a file in the place of the state directory stops prepare and the agent", async () => {
+  it("a regular file at the state directory's path stops prepare and the agent", async () => {
     const aside = `${node.stateDir}.aside`;
     renameSync(node.stateDir, aside);
     writeFileSync(node.stateDir, "somebody's");
     try {
-      node.start();
-      await node.says(
+      node.startHost();
+      await node.waitForLog(
         /error: \S+\/pg_replica \(pg_replica\.state_dir\) is not a directory: move it elsewhere, or correct the setting/,
       );
-      await node.says(/prepare failed with an error that needs an operator/);
+      await node.waitForLog(/prepare failed with an error that needs an operator/);
       await assert.rejects(lockStateDir(node.stateDir, 0), /EEXIST.*The path is not a directory/);
       assert.equal(readFileSync(node.stateDir, "utf8"), "somebody's");
     } finally {
+      await node.stop();
       rmSync(node.stateDir);
       renameSync(aside, node.stateDir);
     }
-    node.start();
+    node.startHost();
     await comesUp();
   });
 
-  it("corrupt meta", async () => {
+  it("a corrupt meta file is reported", async () => {
     const mend = damage("meta", 20);
-    const said = await startsInVain(/the agent cannot start: .*/);
+    const said = await failsToStart(/the agent cannot start: .*/);
     assert.match(said, /\/pg_replica\/meta: the checksum is wrong: the file was edited or damaged/);
     assert.match(
       said,
@@ -170,9 +172,9 @@ describe("bad input: files and ports of a node", () => {
     await comesUp();
   });
 
-  it("corrupt raft-log", async () => {
+  it("a corrupt Raft log is reported", async () => {
     const mend = damage("raft-log", 100);
-    const said = await startsInVain(/the agent cannot start: .*/);
+    const said = await failsToStart(/the agent cannot start: .*/);
     assert.match(
       said,
       /\/pg_replica\/raft-log: the first batch is damaged, although it was flushed when the file was created/,
@@ -182,19 +184,19 @@ describe("bad input: files and ports of a node", () => {
     await comesUp();
   });
 
-  it("a lost raft-log is not taken for a new one", async () => {
+  it("a missing Raft log is reported and not recreated", async () => {
     const path = join(node.stateDir, "raft-log");
     renameSync(path, `${path}.aside`);
-    const said = await startsInVain(/the agent cannot start: .*/);
+    const said = await failsToStart(/the agent cannot start: .*/);
     assert.match(said, /raft-log: the Raft log is missing although meta exists/);
     renameSync(`${path}.aside`, path);
     await comesUp();
   });
 
-  it("a secret that others can read, and one that is not there", async () => {
+  it("a world-readable or missing secret file is reported", async () => {
     chmodSync(cluster.secretFile, 0o644);
     try {
-      const said = await startsInVain(/the agent cannot start: .*/);
+      const said = await failsToStart(/the agent cannot start: .*/);
       assert.match(said, /\/secret \(pg_replica\.secret_file\) can be read or written by others \(mode 644\)/);
       assert.match(said, /Run: chmod 600 \/\S+\/secret/);
     } finally {
@@ -204,18 +206,18 @@ describe("bad input: files and ports of a node", () => {
     await node.stop();
     rmSync(node.logFile);
     node.set({ "pg_replica.secret_file": "/nowhere/secret" });
-    const said = await startsInVain(/the agent cannot start: .*/);
+    const said = await failsToStart(/the agent cannot start: .*/);
     assert.match(said, /could not read file \/nowhere\/secret \(pg_replica\.secret_file\): ENOENT/);
     await node.stop();
     node.set({ "pg_replica.secret_file": cluster.secretFile });
   });
 
-  it("no Node.js where pg_replica.node_path says", async () => {
+  it("a pg_replica.node_path that does not exist is reported", async () => {
     node.set({ "pg_replica.node_path": "/nowhere/node" });
     try {
       const before = identityOf(node);
-      node.start();
-      await node.says(
+      node.startHost();
+      await node.waitForLog(
         /could not find the Node\.js program "\/nowhere\/node": set pg_replica\.node_path to its full path/,
       );
       assert.deepEqual(identityOf(node), before);
@@ -229,7 +231,7 @@ describe("bad input: files and ports of a node", () => {
     }
   });
 
-  it("prepare finds a state directory that is elsewhere, and supervise with it", async () => {
+  it("prepare and supervise find a state directory outside the data directory", async () => {
     const elsewhere = join(cluster.directory, "n-state");
     renameSync(node.stateDir, elsewhere);
     node.set({ "pg_replica.state_dir": elsewhere });
@@ -240,7 +242,7 @@ describe("bad input: files and ports of a node", () => {
       assert.notEqual(ran.code, 0, ran.text);
       assert.match(ran.text, /n-state\/rejoin\.json/);
       rmSync(intent);
-      node.start();
+      node.startHost();
       await comesUp();
     } finally {
       await node.stop();
@@ -250,7 +252,7 @@ describe("bad input: files and ports of a node", () => {
     }
   });
 
-  /** Turns one bit. @returns what turns it back, as the same file */
+  /** Flips one bit. @returns a function that repairs the file in place */
   function damage(name: string, at: number): () => void {
     const path = join(node.stateDir, name);
     const good = readFileSync(path);

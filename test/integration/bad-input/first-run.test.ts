@@ -1,29 +1,35 @@
-// The container's entry point, run as a container would run it: empty directories become a cluster.
+// Runs the container's entry point on empty directories, as a container would.
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, openSync, readFileSync, readlinkSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, it } from "node:test";
 import { findAgent, readView } from "../../../src/cli/client/agent-client.js";
+import { freePort } from "../../../src/cli/demo/free-ports.js";
 import { endAtOnce, runningPids } from "../../../src/postgres/prepare/processes.js";
-import { bindir, own, temporaryDirectory, user } from "../prepare/servers.js";
-import { freePort, until } from "./node.js";
+import { account, bindir, own, temporaryDirectory } from "../../harness/installation.js";
+import { trackLog } from "../../harness/logs.js";
+import { waitFor } from "../../harness/wait.js";
 
 const directory = temporaryDirectory();
 // Read before it is run as another user, who may not be able to read the repository.
 const script = readFileSync("packaging/container/entrypoint.sh", "utf8");
 const running = new Set<ChildProcess>();
 const names = ["a", "b", "c"];
+const saveLogs = names.map((name) => trackLog(join(directory, `${name}.log`)));
 
-after(() => stopAll().finally(() => rmSync(directory, { recursive: true, force: true })));
+after(() => {
+  for (const save of saveLogs) save();
+  return stopAll().finally(() => rmSync(directory, { recursive: true, force: true }));
+});
 
 /** A container's last processes end with it, whereas here an agent can outlive its supervisor. */
 async function stopAll(): Promise<void> {
   for (const child of running) child.kill("SIGTERM");
-  await until("the containers to stop", () => running.size === 0, 40_000);
+  await waitFor("the containers to stop", () => running.size === 0);
   const left = () => runningPids().filter(worksInDirectory);
   for (const pid of left()) endAtOnce(pid);
-  await until("their agents to stop", () => left().length === 0);
+  await waitFor("their agents to stop", () => left().length === 0);
 }
 
 function worksInDirectory(pid: number): boolean {
@@ -51,7 +57,7 @@ interface Container {
 function run({ name, environment }: Container): ChildProcess {
   const log = openSync(join(directory, `${name}.log`), "a");
   const child = spawn("sh", ["-c", script], {
-    ...user,
+    ...account,
     cwd: "/",
     stdio: ["ignore", log, log],
     env: { PATH: `${bindir}:${process.env.PATH ?? ""}`, HOME: directory, LANG: "C.UTF-8", ...environment },
@@ -61,25 +67,15 @@ function run({ name, environment }: Container): ChildProcess {
   return child;
 }
 
-/** Polls until the members that this container's node knows are as wanted. */
+/** Waits until the container's node sees voters with these roles and states. */
 async function waitForMembers({ name, port }: Container, wanted: readonly string[]): Promise<void> {
   const socket = join(directory, `.s.pg_replica.${port}`);
-  let last = "";
-  for (const untilMs = performance.now() + 60_000; ; ) {
-    try {
-      const view = await readView(await findAgent({ socket }));
-      const voters = view.members.filter(({ raftRole }) => raftRole === "leader" || raftRole === "voter");
-      last = JSON.stringify(voters.map((member) => `${member.role} ${member.state}`).sort());
-      if (last === JSON.stringify(wanted)) return;
-    } catch (error) {
-      last = String(error);
-    }
-    if (performance.now() > untilMs) {
-      const log = names.map((one) => readFileSync(join(directory, `${one}.log`), "utf8").slice(-3000)).join("\n----\n");
-      throw new Error(`${name} does not see members ${wanted.join(", ")} but ${last}\n${log}`);
-    }
-    await new Promise((resolve) => setTimeout(resolve, 100));
-  }
+  await waitFor(`${name} to see the voters ${wanted.join(", ")}`, async () => {
+    const { members } = await readView(await findAgent({ socket }));
+    const voters = members.filter(({ raftRole }) => raftRole === "leader" || raftRole === "voter");
+    const seen = voters.map(({ role, state }) => `${role} ${state}`).sort();
+    return seen.join() === wanted.join() || seen.join(", ");
+  });
 }
 
 it("the container's entry point creates a cluster once, and rejoins it after a restart or a lost volume", async () => {
@@ -129,7 +125,7 @@ it("the container's entry point creates a cluster once, and rejoins it after a r
   const log = join(directory, "a.log");
   for (const path of [join(directory, "a"), log]) rmSync(path, { recursive: true });
   run(first);
-  await until("the first node to wait", () => readFileSync(log, "utf8").includes("waiting for the other nodes"));
+  await waitFor("the first node to wait", () => readFileSync(log, "utf8").includes("waiting for the other nodes"));
   assert.equal(existsSync(join(directory, "a")), false);
   for (const container of others) run(container);
   await waitForMembers(first, healthy);

@@ -1,17 +1,20 @@
-// Nodes that are not what the cluster takes them for: each is told what is wrong, and nothing of it changes.
+// Nodes with the wrong name, database, version or secret get a specific error, and their files do not change.
+// @long
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
-import { chownSync, existsSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer as createHttp } from "node:http";
 import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { freePort } from "../../../src/cli/demo/free-ports.js";
 import { createTransport } from "../../../src/transport/index.js";
 import type { Transport } from "../../../src/transport/types.js";
+import { own } from "../../harness/installation.js";
 import { waitFor } from "../../harness/wait.js";
-import { BadNode, freePort, identityOf, listing, startCluster } from "./node.js";
+import { BadNode, identityOf, listing, startCluster } from "./node.js";
 
 describe("bad input: node identity", () => {
   let cluster: DemoCluster;
@@ -55,7 +58,7 @@ describe("bad input: node identity", () => {
     assert.deepEqual(listing(server.pgdata), before);
   });
 
-  it("join under the name of a node that is alive is refused before anything is made", async () => {
+  it("join refuses a running node's name before it creates any files", async () => {
     const node = await BadNode.create(cluster, "a");
     const before = await members();
     const twin = join(cluster.directory, "twin");
@@ -67,7 +70,7 @@ describe("bad input: node identity", () => {
     assert.deepEqual(await members(), before);
   });
 
-  it("a server that comes under the name of a living node is not registered; under its own name it is", async () => {
+  it("a server with a running node's name is registered only after it is renamed", async () => {
     const node = use(await BadNode.create(cluster, "b"));
     const joined = await node.join();
     assert.equal(joined.code, 0, joined.text);
@@ -75,16 +78,16 @@ describe("bad input: node identity", () => {
     rmSync(node.stateDir, { recursive: true });
     node.set({ "pg_replica.node_id": "a", "pg_replica.peers": `seed=127.0.0.1:${raftPortOfA()}` });
     const before = await members();
-    node.start();
-    await node.says(
+    node.startHost();
+    await node.waitForLog(
       /the cluster has not registered this node yet: 127\.0\.0\.1:\d+: node "a" is already running at 127\.0\.0\.1:\d+: give this node another pg_replica\.node_id/,
     );
     assert.deepEqual(await members(), before);
     await node.stop();
     rmSync(node.stateDir, { recursive: true });
     node.set({ "pg_replica.node_id": "b" });
-    node.start();
-    await node.says(/registered with cluster [0-9a-f-]+ as member 2/);
+    node.startHost();
+    await node.waitForLog(/registered with cluster [0-9a-f-]+ as member 2/);
     await waitFor(
       "b to stream",
       async () =>
@@ -94,34 +97,34 @@ describe("bad input: node identity", () => {
     // It stays: the cluster keeps its majority when one of the next nodes is stopped.
   });
 
-  it("a copied data directory that is started beside its original refuses the original's identity", async () => {
+  it("the agent refuses to start from a copy of another node's state directory", async () => {
     const original = use(await BadNode.create(cluster, "original"));
     const joined = await original.join();
     assert.equal(joined.code, 0, joined.text);
-    original.start();
-    await original.says(/registered with cluster/);
-    await original.says(/agent .* of node original .* is up/);
+    original.startHost();
+    await original.waitForLog(/registered with cluster/);
+    await original.waitForLog(/agent .* of node original .* is up/);
     await original.stop();
     const copy = use(await BadNode.copyOf(original, "copy", { "pg_replica.node_id": "original" }));
     rmSync(copy.logFile, { force: true });
-    original.start();
+    original.startHost();
     const before = identityOf(copy);
-    copy.start();
-    const [said] = await copy.says(/the agent cannot start: .*meta: this state directory is a copy.*/);
+    copy.startHost();
+    const [said] = await copy.waitForLog(/the agent cannot start: .*meta: this state directory is a copy.*/);
     assert.match(said, /the original was inode \d+.*, but this one is inode \d+/);
     assert.match(said, /create another node with "pg_replica join"/);
-    await copy.says(/starting it again in \d+ ms/);
+    await copy.waitForLog(/starting it again in \d+ ms/);
     await copy.stop();
     assert.deepEqual(identityOf(copy), before);
     await original.stop();
   });
 
-  it("a server of another database is told both system identifiers and is not registered", async () => {
+  it("a server with a different system identifier is not registered, and logs both identifiers", async () => {
     const node = use(await BadNode.copyOf(stranger, "other"));
     const before = identityOf(node);
     const known = await members();
-    node.start();
-    const [said] = await node.says(/the agent cannot start: this server has system identifier.*/);
+    node.startHost();
+    const [said] = await node.waitForLog(/the agent cannot start: this server has system identifier.*/);
     assert.match(
       said,
       /system identifier \d{19}, but the cluster has \d{19}: it is not a copy of the cluster's database/,
@@ -149,8 +152,8 @@ describe("bad input: node identity", () => {
     try {
       node.set({ "pg_replica.peers": `z=127.0.0.1:${port}`, "pg_replica.secret_file": "" });
       const before = identityOf(node);
-      node.start();
-      await node.says(
+      node.startHost();
+      await node.waitForLog(
         /the agent cannot start: this server is PostgreSQL \d+, but the cluster runs PostgreSQL 99\. Physical replication needs the same major version on all nodes/,
       );
       await node.stop();
@@ -169,15 +172,15 @@ describe("bad input: node identity", () => {
     }
   });
 
-  it("a peer that speaks HTTP is named, by the node that dials it and by join", async () => {
+  it("the agent and join report a peer address that belongs to an HTTP server", async () => {
     const http = createHttp((_request, response) => response.end("hello"));
     await new Promise<void>((resolve) => http.listen(0, "127.0.0.1", resolve));
     try {
       const { port } = http.address() as AddressInfo;
       const node = use(await BadNode.copyOf(stranger, "dials", { "pg_replica.peers": `z=127.0.0.1:${port}` }));
       const before = identityOf(node);
-      node.start();
-      await node.says(
+      node.startHost();
+      await node.waitForLog(
         /belongs to no cluster yet and no peer knows one \(the peer at 127\.0\.0\.1:\d+ speaks another protocol: this looks like HTTP/,
       );
       await node.stop();
@@ -194,26 +197,25 @@ describe("bad input: node identity", () => {
     }
   });
 
-  it("HTTP on the peer port is named once, however often it comes", async () => {
+  it("repeated HTTP requests to the Raft port are logged once", async () => {
     for (let round = 0; round < 5; round++) {
       await assert.rejects(fetch(`http://127.0.0.1:${raftPortOfA()}/primary`));
     }
+    const isLogged = async () => /this looks like HTTP/.test(await cluster.node("a").logTail(1000));
+    await waitFor("node a to log the request", isLogged);
     const log = await cluster.node("a").logTail(1000);
     const said = log.match(/the peer at \S+ speaks another protocol: this looks like HTTP/g);
     assert.equal(said?.length, 1, log);
   });
 
-  it("another secret is named on both sides, and the node stays outside", async () => {
+  it("a node with the wrong secret is rejected, and both sides log the cause", async () => {
     const secret = join(cluster.directory, "other-secret");
     writeFileSync(secret, "another secret of enough bytes\n", { mode: 0o600 });
-    if (process.getuid?.() === 0) {
-      const { uid, gid } = statSync(cluster.secretFile);
-      chownSync(secret, uid, gid);
-    }
+    own(secret);
     const node = use(await BadNode.copyOf(stranger, "keyless", { "pg_replica.secret_file": secret }));
     const before = identityOf(node);
-    node.start();
-    await node.says(
+    node.startHost();
+    await node.waitForLog(
       /127\.0\.0\.1:\d+ closed the connection during the handshake: it is not pg_replica, or has a different secret/,
     );
     await node.stop();
@@ -232,7 +234,7 @@ describe("bad input: node identity", () => {
     assert.match(without.text, /hint: Specify the cluster secret with --secret-file/);
   });
 
-  it("a node that does not name its limits takes the primary's, since lower ones would have no effect", async () => {
+  it("join uses the primary's value for a limit that is unset or lower", async () => {
     const low = use(await BadNode.create(cluster, "low"));
     // Below what initdb records: the first node has to start with them all the same.
     await low.init({
@@ -242,9 +244,9 @@ describe("bad input: node identity", () => {
       "pg_replica.bootstrap": "on",
       "pg_replica.peers": "",
     });
-    low.start();
-    await low.says(/created cluster/);
-    await waitFor("the new cluster's node to be open", () => asksFor(low, "writable: true"), 30_000);
+    low.startHost();
+    await low.waitForLog(/created cluster/);
+    await waitFor("the new cluster's node to be open", () => listIncludes(low, '"phase": "steady"'), 60_000, 250);
     const high = use(await BadNode.create(cluster, "high"));
     const joined = await high.pgReplica(
       ...[
@@ -261,21 +263,20 @@ describe("bad input: node identity", () => {
     assert.match(settings, /^max_wal_senders = '12'$/m, "more would stop the others' replay once it is the primary");
     assert.match(joined.text, /warning: pg_replica\.conf on node "low" sets max_worker_processes, but is not cloned/);
     high.set({ "pg_replica.peers": `low=127.0.0.1:${low.raftPort}` });
-    high.start();
-    await waitFor("the joined node to stream", () => asksFor(high, "state: streaming"), 30_000);
+    high.startHost();
+    await waitFor("the joined node to stream", () => listIncludes(high, '"state": "streaming"'), 60_000, 250);
     await high.stop();
     await low.stop();
   });
 });
 
-async function asksFor(node: BadNode, line: string): Promise<boolean | string> {
+async function listIncludes(node: BadNode, wanted: string): Promise<boolean | string> {
   const ran = await node.pgReplica("list", "--socket", node.socketPath, "--format", "json");
   if (ran.code !== 0) return ran.text;
-  const wanted = line === "writable: true" ? '"phase": "steady"' : '"state": "streaming"';
   return ran.text.includes(wanted) || ran.text;
 }
 
-/** Speaks the peers' protocol and says this of its cluster. */
+/** A peer that describes its cluster with `info`. */
 async function fakeCluster(info: object): Promise<{ readonly port: number; readonly transport: Transport }> {
   const port = await freePort();
   const transport = createTransport({

@@ -1,27 +1,23 @@
-/** A server beside the cluster, made and started as an operator would, that something is wrong with. */
+/** A misconfigured node outside the cluster, created and started as an operator would. */
 
-import { type ChildProcess, execFileSync, spawn } from "node:child_process";
+import { execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import { existsSync, lstatSync, readdirSync, readFileSync, readlinkSync } from "node:fs";
-import { mkdtemp } from "node:fs/promises";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
-import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { freePort } from "../../../src/cli/demo/free-ports.js";
+import { type DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
+import { freePorts } from "../../../src/cli/demo/free-ports.js";
 import { writeNodeConfiguration } from "../../../src/postgres/config/settings.js";
 import { createCluster } from "../../harness/cluster.js";
+import { tryTool } from "../../harness/installation.js";
+import { trackLog } from "../../harness/logs.js";
+import { processIsAlive } from "../../harness/server.js";
 import { waitFor } from "../../harness/wait.js";
 import { signal } from "../../signal.js";
+import { command } from "../../support/commands.js";
 
-export { freePort };
-
-const asRoot = process.getuid?.() === 0;
-
-/** One running node, a, of a cluster that the tests bring their nodes to. */
+/** Starts a cluster whose only node is "a". */
 export async function startCluster(settings: Readonly<Record<string, string>> = {}): Promise<DemoCluster> {
-  const directory = await mkdtemp(join(tmpdir(), "pg_replica-bad-"));
-  const cluster = await createCluster({ directory, names: ["a"], settings });
+  const cluster = await createCluster({ names: ["a"], settings });
   try {
     await cluster.start();
   } catch (error) {
@@ -37,28 +33,16 @@ export interface Ran {
   readonly text: string;
 }
 
-export class BadNode {
-  readonly pgdata: string;
-  readonly logFile: string;
-  #supervisor: ChildProcess | null = null;
-
-  private constructor(
-    readonly cluster: DemoCluster,
-    readonly name: string,
-    readonly port: number,
-    readonly raftPort: number,
-    readonly httpPort: number,
-  ) {
-    this.pgdata = join(cluster.directory, name);
-    this.logFile = `${this.pgdata}.log`;
-  }
-
-  /** Nothing is made yet. */
+export class BadNode extends DemoNode {
+  /** Creates no files. */
   static async create(cluster: DemoCluster, name: string): Promise<BadNode> {
-    return new BadNode(cluster, name, await freePort(), await freePort(), await freePort());
+    const [port = 0, raftPort = 0, httpPort = 0] = await freePorts(3);
+    const node = new BadNode(cluster, name, port, raftPort, httpPort, { address: "127.0.0.1" });
+    trackLog(node.logFile);
+    return node;
   }
 
-  /** With the data of a stopped node, under a name and ports of its own. */
+  /** Copies a stopped node's data directory, and gives the copy its own name and ports. */
   static async copyOf(original: BadNode, name: string, settings: Readonly<Record<string, string>> = {}) {
     const node = await BadNode.create(original.cluster, name);
     execFileSync("cp", ["-a", original.pgdata, node.pgdata]);
@@ -81,10 +65,6 @@ export class BadNode {
     return join(this.pgdata, "pg_replica");
   }
 
-  get socketPath(): string {
-    return join(this.cluster.socketDirectory, `.s.pg_replica.${this.port}`);
-  }
-
   /** The options of `init` and `join` for this node. */
   options(settings: Readonly<Record<string, string>> = {}): string[] {
     const { cluster, port } = this;
@@ -105,7 +85,7 @@ export class BadNode {
     ];
   }
 
-  /** A server with a database of its own that looks for a cluster and may not make one. */
+  /** Creates a separate database. By default, the node looks for a cluster and does not bootstrap one. */
   async init(settings: Readonly<Record<string, string>> = {}): Promise<void> {
     const all = { "pg_replica.bootstrap": "off", ...settings };
     const ran = await this.pgReplica("init", ...this.options(all), "--auth", "trust");
@@ -117,36 +97,22 @@ export class BadNode {
     return this.pgReplica("join", ...this.options(settings), "--from", `127.0.0.1:${first?.raftPort ?? 0}`);
   }
 
-  /** Runs one command of pg_replica to its end. */
-  pgReplica(...args: string[]): Promise<Ran> {
-    return collect(this.cluster.spawn(args, "pipe"));
+  async pgReplica(...args: string[]): Promise<Ran> {
+    const { code, out, err } = await command(this.cluster, ...args);
+    return { code, text: `${out}\n${err}` };
   }
 
-  /** Runs the server itself, which is expected to refuse and end. */
-  runServer(...args: string[]): Promise<Ran> {
-    const postgres = join(this.cluster.bindir, "postgres");
-    const command = asRoot ? ["runuser", "-u", "postgres", "--", postgres] : [postgres];
-    const [program = postgres, ...first] = command;
-    return collect(
-      spawn(program, [...first, "-D", this.pgdata, ...args], { cwd: "/", stdio: ["ignore", "pipe", "pipe"] }),
-    );
-  }
-
-  start(): void {
-    const { pgdata, logFile, cluster } = this;
-    const child = cluster.spawn(["supervise", "-D", pgdata, "--bindir", cluster.bindir, "--log", logFile]);
-    this.#supervisor = child;
-    child.on("exit", () => {
-      if (this.#supervisor === child) this.#supervisor = null;
-    });
+  /** Runs a server that is expected to refuse to start. */
+  async runServer(): Promise<Ran> {
+    const { code, stdout, stderr } = await tryTool("postgres", ["-D", this.pgdata]);
+    return { code, text: stdout + stderr };
   }
 
   async stop(): Promise<void> {
-    this.#supervisor?.kill("SIGTERM");
-    await waitFor(`the supervisor of ${this.name} to end`, () => this.#supervisor === null, 40_000);
+    await this.stopHost();
     const agents = [...this.log().matchAll(/agent started with PID (\d+)/g)].map(([, pid]) => Number(pid));
     const haveEnded = () => {
-      // One that still votes, for others that have no majority without it, ends when it is told to.
+      // An agent keeps running while the others need its vote for a majority.
       for (const pid of agents) if (runs(pid)) signal(pid, "SIGTERM");
       return agents.every((pid) => !runs(pid));
     };
@@ -157,46 +123,22 @@ export class BadNode {
     return existsSync(this.logFile) ? readFileSync(this.logFile, "utf8") : "";
   }
 
-  /** Until the server's log says it; gives what it says. */
-  async says(pattern: RegExp, deadlineMs = 30_000): Promise<RegExpExecArray> {
-    let found: RegExpExecArray | null = null;
-    await waitFor(
-      `${this.name}'s log to say ${pattern}`,
-      () => {
-        found = pattern.exec(this.log());
-        return found !== null || this.log().slice(-2500);
-      },
-      deadlineMs,
-    );
-    if (found === null) throw new Error(`the log does not say ${pattern}`);
-    return found;
+  /** Waits for a match in the server's log. */
+  waitForLog(pattern: RegExp): Promise<RegExpExecArray> {
+    return waitFor(`${pattern} in the log of ${this.name}`, () => pattern.exec(this.log()));
   }
-}
-
-function collect(child: ChildProcess): Promise<Ran> {
-  let text = "";
-  const take = (data: Buffer) => {
-    text += data.toString();
-  };
-  child.stdout?.on("data", take);
-  child.stderr?.on("data", take);
-  return new Promise((resolve, reject) => {
-    child.on("error", reject);
-    child.on("close", (code) => resolve({ code, text }));
-  });
 }
 
 function runs(pid: number): boolean {
   try {
-    // Its first thread may have ended before the others, which keep its ports taken.
-    if (readdirSync(`/proc/${pid}/task`).length > 1) return true;
-    return !/^\d+ \(.*\) [ZX]/s.test(readFileSync(`/proc/${pid}/stat`, "utf8"));
+    // The main thread can exit before the others, which keep the ports open.
+    return readdirSync(`/proc/${pid}/task`).length > 1 || processIsAlive(pid);
   } catch {
     return false;
   }
 }
 
-/** These say who looked last, and when; and the room that each start may use. */
+/** Every start changes these files. */
 const traces = ["lock", "last-start", "spare"];
 
 /** Every file with its mode, owner and contents; a missing directory has none. */
@@ -230,13 +172,4 @@ export function identityOf(node: BadNode): string[] {
     /system identifier:.*/.exec(control)?.[0] ?? "",
     /TimeLineID:.*/.exec(control)?.[0] ?? "",
   ];
-}
-
-/** Until `look` is true; for what is no cluster's. */
-export async function until(what: string, look: () => boolean, deadlineMs = 20_000): Promise<void> {
-  const untilMs = performance.now() + deadlineMs;
-  while (!look()) {
-    if (performance.now() > untilMs) throw new Error(`waited ${deadlineMs} ms in vain for ${what}`);
-    await sleep(20);
-  }
 }

@@ -1,11 +1,12 @@
 // init and join validate their options before they write anything, and a dry run validates the same things.
+// @postgres 14 18
 import assert from "node:assert/strict";
 import { appendFileSync, existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { readSetting } from "../../../src/postgres/config/settings.js";
-import { own, run } from "../prepare/servers.js";
+import { own, runTool } from "../../harness/installation.js";
 import { BadNode, startCluster } from "./node.js";
 
 let cluster: DemoCluster;
@@ -68,13 +69,13 @@ test("a clone into a directory made with mkdir starts, with the primary's librar
   assert.equal(await read("shared_preload_libraries"), "pg_stat_statements, pg_replica");
   assert.equal(await read("wal_level"), "logical");
   t.after(() => node.stop());
-  node.start();
-  await node.says(/registered with cluster/);
+  node.startHost();
+  await node.waitForLog(/registered with cluster/);
 });
 
 test("adoption handles a renamed configuration file with a missing optional include", async () => {
   const { pgdata } = await BadNode.create(cluster, "adopted");
-  run("initdb", ["-D", pgdata, "-A", "trust", "--no-sync"]);
+  await runTool("initdb", ["-D", pgdata, "-A", "trust", "--no-sync"]);
   const configFile = join(pgdata, "main.conf");
   renameSync(join(pgdata, "postgresql.conf"), configFile);
   appendFileSync(configFile, "include_if_exists 'absent.conf'\n");
@@ -87,6 +88,6 @@ test("--auth cert writes a pg_hba.conf that the server accepts", async (t) => {
   const node = await BadNode.create(cluster, "cert");
   await cluster.run(["init", ...node.options(), "--peers", "cert=127.0.0.1", "--auth", "CERT"]);
   t.after(() => node.stop());
-  node.start();
-  await node.says(/database system is ready/);
+  node.startHost();
+  await node.waitForLog(/database system is ready/);
 });

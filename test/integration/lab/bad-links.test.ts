@@ -1,4 +1,4 @@
-// Packets that are late or lost between two hosts of the lab.
+// Packet delay and packet loss between two hosts of the lab.
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -43,7 +43,7 @@ inLab("bad links", () => {
   const ways = isolation("a", [outside]);
   const text = Buffer.from("hello");
 
-  test("each packet takes the delay longer, there and back, and no longer when it is over", async () => {
+  test("a slow link delays packets in both directions", async () => {
     const heal = await network.worsen(ways, { loss: 0, delayMs: 150 });
     const sentMs = performance.now();
     assert.deepEqual(await send(text), text);
@@ -53,7 +53,7 @@ inLab("bad links", () => {
     assert.deepEqual(await send(text), text);
   });
 
-  test("what is sent over a link that loses packets arrives whole", async () => {
+  test("data arrives intact over a lossy link", async () => {
     const heal = await network.worsen(ways, { loss: 0.05, delayMs: 1 });
     const large = Buffer.from(Array.from({ length: 1 << 20 }, (_, index) => (index * 7) % 251));
     assert.ok((await send(large)).equals(large));

@@ -1,4 +1,4 @@
-// Enters the lab, starts something on a host there, says so, and stays: for the test that kills it.
+// Starts a process on a host in the lab, reports that it is ready, and runs until left-behind.test.ts kills it.
 import { spawn } from "node:child_process";
 import { enterLab } from "../../lab/enter.js";
 import { Network } from "../../lab/network.js";

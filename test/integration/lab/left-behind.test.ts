@@ -1,4 +1,5 @@
-// A program in the lab is killed: the kernel ends all that it had started there.
+// When a program in the lab is killed, the kernel ends every process that it started.
+
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -6,11 +7,9 @@ import { mkdtempSync, readdirSync, readlinkSync, realpathSync, rmdirSync } from 
 import { networkInterfaces, tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
+import { waitFor } from "../../harness/wait.js";
 import { needsNamespaces } from "../../lab/in-lab.js";
-
-const deadlineMs = 30_000;
 
 function processesIn(directory: string): string[] {
   return readdirSync("/proc").filter((entry) => {
@@ -22,7 +21,7 @@ function processesIn(directory: string): string[] {
   });
 }
 
-test("nothing of a lab is left when its program is killed", async (context) => {
+test("killing a program in the lab leaves no processes or interfaces behind", async (context) => {
   if (!needsNamespaces(context)) return;
   const before = Object.keys(networkInterfaces());
   const directory = realpathSync(mkdtempSync(join(tmpdir(), "pgr-lab-")));
@@ -33,10 +32,6 @@ test("nothing of a lab is left when its program is killed", async (context) => {
   assert.equal(processesIn(directory).length, 1);
   assert.deepEqual(Object.keys(networkInterfaces()), before, "its network is not this machine's");
   child.kill("SIGKILL");
-  const untilMs = performance.now() + deadlineMs;
-  while (processesIn(directory).length > 0) {
-    assert.ok(performance.now() < untilMs, `still there: ${processesIn(directory).join(", ")}`);
-    await delay(20);
-  }
+  await waitFor("its processes to exit", () => processesIn(directory).join(", ") || true);
   rmdirSync(directory);
 });

@@ -1,18 +1,20 @@
-// The lab's network does what the tests on it believe.
+// Partitions in the lab's network.
+
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { createServer } from "node:net";
 import { test } from "node:test";
+import { waitFor } from "../../harness/wait.js";
 import { deafness, muteness } from "../../lab/cuts.js";
 import { inLab } from "../../lab/in-lab.js";
 import { Network, outside } from "../../lab/network.js";
 
-/** A line of `from` to this process, which is outside: does it arrive, and is the connection made in the end? */
+/** A script that sends one line and keeps the connection open. */
 const send = (address: string, port: number) =>
   `exec 3<>/dev/tcp/${address}/${port} && echo line >&3 && read -t 600 <&3`;
 
 inLab("the network of the lab", () => {
-  test("packets vanish in the direction that is cut, and arrive again when every cut is over", async () => {
+  test("a cut drops packets in one direction until every overlapping cut is healed", async () => {
     const network = await Network.create(["a", "b"]);
     assert.throws(() => network.host("z"), /there is no host z/);
     const arrived: string[] = [];
@@ -32,9 +34,7 @@ inLab("the network of the lab", () => {
       ];
       return spawn(program, args, { stdio: ["pipe", "ignore", "inherit"] });
     };
-    const arrival = async (address: string | undefined) => {
-      while (!arrived.includes(address ?? "")) await new Promise((resolve) => setTimeout(resolve, 5));
-    };
+    const arrival = (address = "") => waitFor(`a line from ${address}`, () => arrived.includes(address));
     const [a, b] = clients.map(({ address }) => address);
     const first = await network.cut(muteness("a", [outside]));
     const second = await network.cut(muteness("a", [outside]));

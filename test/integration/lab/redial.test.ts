@@ -1,18 +1,20 @@
-// How a member dials another one whose packets vanish.
+// Reconnecting to a member whose packets are dropped.
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { waitFor } from "../../harness/wait.js";
 import { isolation } from "../../lab/cuts.js";
 import { inLab } from "../../lab/in-lab.js";
 import { Network, outside } from "../../lab/network.js";
-import { startNode, until } from "../../unit/transport/helpers.js";
+import { startNode } from "../../unit/transport/helpers.js";
 
 inLab("dialing into a partition", () => {
-  test("an unanswered attempt is replaced by a new one long before the handshake's deadline", async (t) => {
+  test("an unanswered connection attempt is retried long before the handshake times out", async (t) => {
     const network = await Network.create(["a"]);
     t.after(() => network.close());
     await network.cut(isolation("a", [outside]));
     let attempts = 0;
-    // Asked before each new one.
+    // Called before each retry.
     const random = () => {
       attempts++;
       return 0;
@@ -20,7 +22,7 @@ inLab("dialing into a partition", () => {
     const tuning = { connectTimeoutMs: 50, handshakeTimeoutMs: 3_600_000, random };
     const node = await startNode(t, 1, { tuning });
     node.transport.setPeers([{ id: 2, address: `${network.host("a").address}:7400` }]);
-    await until("a third attempt", () => attempts >= 2);
-    assert.deepEqual(node.problems, [], "a host that is not there is no problem to report");
+    await waitFor("a third attempt", () => attempts >= 2);
+    assert.deepEqual(node.problems, [], "an unreachable host is not reported as a problem");
   });
 });

@@ -1,4 +1,4 @@
-// A disk that is slow to flush, as a server and an agent feel it.
+// The library that simulates a disk with slow flushes.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
@@ -14,7 +14,7 @@ after(() => rmSync(folder, { recursive: true, force: true }));
 const flush = `const fs = require("node:fs"), fd = fs.openSync("${join(folder, "file")}", "a"), since = performance.now();
   fs.fdatasyncSync(fd); fs.fsyncSync(fd); console.log(performance.now() - since)`;
 
-test("each flush takes as much longer as the slowest of the faults says, until they are over", () => {
+test("each flush is delayed by the longest of the active delays", () => {
   const disk = new SlowDisk(folder);
   const environment = { ...process.env, ...disk.environment };
   const delayNs = () => new BigInt64Array(new Uint8Array(readFileSync(disk.environment.SLOW_DISK_FILE)).buffer)[0];

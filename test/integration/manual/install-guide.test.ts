@@ -1,11 +1,16 @@
 // Types the commands of docs/setup/install.md into terminals on three machines. Only TOKEN is substituted.
+// @postgres installed
+// @long
+
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { after, test } from "node:test";
 import { promisify } from "node:util";
 import { parseJoinToken } from "../../../src/transport/join-token.js";
-import { bindir, eventually, Machine, tokenIn, withMachines } from "../../lab/machines.js";
+import { bindir } from "../../harness/installation.js";
+import { waitFor } from "../../harness/wait.js";
+import { Machine, tokenIn, withMachines } from "../../lab/machines.js";
 import { Network } from "../../lab/network.js";
 
 const names = ["db1", "db2", "db3"];
@@ -41,9 +46,7 @@ withMachines("the installation guide", () => {
   async function expectEncryptedStandbys(primary: Machine): Promise<void> {
     const expected = names.flatMap((name) => (name === primary.name ? [] : [`streaming|t|/CN=${name}`])).join("\n");
     const query = "SELECT state, ssl, client_dn FROM pg_stat_replication LEFT JOIN pg_stat_ssl USING (pid) ORDER BY 3";
-    await eventually("both standbys stream over TLS", () =>
-      primary.sql(query).then((rows) => rows === expected || rows),
-    );
+    await primary.waitForRows(query, expected);
   }
 
   after(() => {
@@ -78,8 +81,7 @@ withMachines("the installation guide", () => {
     assert.match(await on("db2").run("pg_replica doctor --strict"), /All checks passed/);
     assert.match(await on("db3").run("runuser -u postgres -- pg_replica token list"), /used .* db2,db3/);
     assert.match(await on("db3").run(`pg_replica list --host ${on("db1").address}`), /streaming/);
-    const peers = () => on("db1").sql("SHOW pg_replica.peers");
-    await eventually("the first node lists its peers", async () => /db1=.*db2=.*db3=/.test(await peers()));
+    await on("db1").waitForRows("SELECT current_setting('pg_replica.peers') ~ 'db1=.*db2=.*db3='", "t");
     assert.equal(await on("db1").run("pg_replica config check -f json"), "[]");
   });
 
@@ -104,19 +106,17 @@ withMachines("the installation guide", () => {
     assert.notEqual(uri, "", "the cluster was not built");
     const db1 = on("db1");
     const key = await db1.run("sha256sum /var/lib/pg_replica/node.key");
-    for (const name of names) {
-      await eventually("the table is replicated", async () => (await on(name).sql("TABLE notes", "app")) === "before");
-    }
+    for (const name of names) await on(name).waitForRows("TABLE notes", "before", "app");
     const heal = await network.cut(["db2", "db3"].flatMap((name) => [["db1", name] as const, [name, "db1"] as const]));
     // Writes WAL that the others never get, whether or not the lease has expired yet.
     await db1.sql("CHECKPOINT");
-    let address = db1.address;
-    await eventually("another node is the primary", async () => {
-      address = await asApplication("SELECT host(inet_server_addr())");
-      return address !== db1.address;
-    });
+    const findSuccessor = async () => {
+      const address = await asApplication("SELECT host(inet_server_addr())");
+      return [on("db2"), on("db3")].find((machine) => machine.address === address);
+    };
+    const successor = await waitFor("the application to reach a new primary", findSuccessor, 120_000, 500);
     await heal();
-    await expectEncryptedStandbys(on(address === on("db2").address ? "db2" : "db3"));
+    await expectEncryptedStandbys(successor);
     assert.match(await db1.log(), /rewound/);
     await asApplication("INSERT INTO notes VALUES ('after')");
 

@@ -1,4 +1,6 @@
 // Migrates a running Patroni cluster with etcd by executing the commands in docs/setup/migration.md.
+// @postgres installed
+// @long
 import assert from "node:assert/strict";
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -8,17 +10,15 @@ import { test } from "node:test";
 import { promisify } from "node:util";
 import { PatroniCluster, patroniProblem } from "../../../bench/failover/patroni-cluster.js";
 import { findAgent, readView } from "../../../src/cli/client/agent-client.js";
-import { missingAfter, type Predicate } from "../../../src/cli/client/wait-until.js";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import { freePorts } from "../../../src/cli/demo/free-ports.js";
-import { bindir, temporaryDirectory, user } from "../prepare/servers.js";
+import { account, bindir, temporaryDirectory } from "../../harness/installation.js";
+import { trackLog } from "../../harness/logs.js";
+import { waitFor } from "../../harness/wait.js";
 
 const page = readFileSync("docs/setup/migration.md", "utf8");
-
-async function waitFor(what: string, predicate: Predicate): Promise<void> {
-  const missing = await missingAfter(120_000, 250, predicate);
-  assert.equal(missing, null, `timed out waiting for ${what}: ${missing}`);
-}
+const timeoutMs = 120_000;
+const pollMs = 250;
 
 /** One of the page's hosts. They all share this machine, so each gets its own ports, and `supervise` stands in for systemd. */
 class Host {
@@ -42,7 +42,7 @@ class Host {
       PGPORT: String(this.patroni.config(this.name).port),
       PGUSER: "postgres",
     };
-    return { ...user, cwd, env: { PATH: `${bindir}:${process.env.PATH}`, HOME: cwd, LANG: "C.UTF-8", ...server } };
+    return { ...account, cwd, env: { PATH: `${bindir}:${process.env.PATH}`, HOME: cwd, LANG: "C.UTF-8", ...server } };
   }
 
   /** Returns the command's standard error. */
@@ -82,11 +82,12 @@ class Host {
     return readView(await findAgent({ pgdata: this.pgdata }));
   }
 
-  waitUntilStreaming(): Promise<void> {
-    return waitFor(`${this.name} to stream and vote`, async () => {
+  async waitUntilStreaming(): Promise<void> {
+    const isStreaming = async () => {
       const { state, raftRole = "" } = (await this.view()).members.find(({ name }) => name === this.name) ?? {};
       return (state === "streaming" && ["voter", "leader"].includes(raftRole)) || `${state}, ${raftRole}`;
-    });
+    };
+    await waitFor(`${this.name} to stream and vote`, isStreaming, timeoutMs, pollMs);
   }
 
   async stop(): Promise<void> {
@@ -103,12 +104,12 @@ test("a Patroni cluster keeps its data, settings, slots and health checks", {
   const patroni = await PatroniCluster.prepare({ directory, bindir, times, settings, debianLayout: true });
   const ports = await freePorts(3);
   const hosts = patroni.servers.map(({ name }, index) => new Host(name, ports[index] ?? 0, directory, patroni));
-  let hasPassed = false;
+  const saveLogs = hosts.flatMap(({ pgdata }) => [trackLog(`${pgdata}.log`), trackLog(`${pgdata}.supervise.log`)]);
   t.after(async () => {
+    for (const save of saveLogs) save();
     await Promise.all(hosts.map((host) => host.stop()));
     await patroni.stop();
-    if (hasPassed) rmSync(directory, { recursive: true, force: true });
-    else t.diagnostic(`the logs are in ${directory}`);
+    rmSync(directory, { recursive: true, force: true });
   });
   await patroni.start();
   const leader = await patroni.steady();
@@ -120,7 +121,8 @@ test("a Patroni cluster keeps its data, settings, slots and health checks", {
   await primary.run(
     "patronictl -c a.yml edit-config --force -p work_mem=7MB -s synchronous_mode=true -s slots.backup.type=physical",
   );
-  await waitFor("a synchronous standby", async () => (await primary.value("SHOW synchronous_standby_names")) !== "");
+  const isSynchronous = async () => (await primary.value("SHOW synchronous_standby_names")) !== "";
+  await waitFor("a synchronous standby", isSynchronous, timeoutMs, pollMs);
   await primary.value("CREATE TABLE kept AS SELECT generate_series(1, 1000) AS id");
   const inodes = () => hosts.map(({ pgdata }) => statSync(join(pgdata, "base", "1", "PG_VERSION")).ino);
   const originalInodes = inodes();
@@ -150,7 +152,7 @@ test("a Patroni cluster keeps its data, settings, slots and health checks", {
   await primary.step(8);
   await primary.waitUntilStreaming();
 
-  await waitFor("quorum mode", async () => (await primary.view()).synchronous === "quorum");
+  await waitFor("quorum mode", async () => (await primary.view()).synchronous === "quorum", timeoutMs, pollMs);
   const successor = (await primary.view()).primary;
   assert.notEqual(successor, primary.name);
   assert.deepEqual(inodes(), originalInodes, "no node was cloned again");
@@ -159,10 +161,10 @@ test("a Patroni cluster keeps its data, settings, slots and health checks", {
     assert.equal(await host.value("SHOW work_mem"), "7MB");
     assert.match(String(await host.value("SHOW shared_preload_libraries")), /pg_stat_statements/);
     const slots = "SELECT string_agg(slot_name, ',') FROM pg_replication_slots WHERE slot_name !~ '^pg_replica'";
-    await waitFor(`only the permanent slot on ${host.name}`, async () => (await host.value(slots)) === "backup");
+    const hasSlot = async () => (await host.value(slots)) === "backup";
+    await waitFor(`only the permanent slot on ${host.name}`, hasSlot, timeoutMs, pollMs);
     const { restapi } = JSON.parse(readFileSync(`${host.pgdata}.json`, "utf8"));
     const { status } = await fetch(`http://${restapi.listen}/primary`, { method: "OPTIONS" });
     assert.equal(status, host.name === successor ? 200 : 503);
   }
-  hasPassed = true;
 });

@@ -1,9 +1,12 @@
 // Runs the manual's procedures as written, on a cluster that `setup` created. Only paths, the token and the time are substituted.
+// @long
+
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { after, test } from "node:test";
-import { bindir, eventually, Machine, tokenIn, withMachines } from "../../lab/machines.js";
+import { bindir } from "../../harness/installation.js";
+import { Machine, tokenIn, withMachines } from "../../lab/machines.js";
 import { Network } from "../../lab/network.js";
 
 /** The machines have no systemd, so this stops the background process that `setup` starts instead. */
@@ -34,8 +37,7 @@ withMachines("the manual's procedures", () => {
 
   const newToken = async (on: Machine) => tokenIn(await type(on, blocks("nodes", "Adding a node")[0]));
   const join = (on: Machine, token: string) => type(on, blocks("nodes", "Adding a node")[1]?.replace("TOKEN", token));
-  const expectReady = (on: Machine) =>
-    eventually("a failover would work", async () => /would work now/.test(await on.run("pg_replica doctor")));
+  const expectReady = (on: Machine) => on.waitForCommand("pg_replica doctor", /would work now/);
 
   after(() => {
     for (const machine of [db1, db2, db3, db4]) machine?.destroy();
@@ -58,7 +60,7 @@ withMachines("the manual's procedures", () => {
     await type(db3, blocks("parameters", "Changing a parameter")[0]?.replace("2GB", "64MB"));
     await type(db3, blocks("quorum-mode", "Enabling and disabling")[0]);
     assert.equal(await db1.sql("SHOW work_mem"), "64MB");
-    await eventually("quorum mode is in force", async () => /Quorum Standby/.test(await db1.run("pg_replica list")));
+    await db1.waitForCommand("pg_replica list", /Quorum Standby/);
   });
 
   test("switching over", async () => {
@@ -79,13 +81,13 @@ withMachines("the manual's procedures", () => {
     const [enable, script = ""] = blocks("backups", "Archiving WAL");
     writeFileSync(`${shared}/archive-wal`, script, { mode: 0o755 });
     await db2.run("pg_replica config set --node db4 pg_replica.tags=nofailover --yes");
-    await eventually("db1 and db4 stream", () => db2.run("pg_replica restart --rolling --dry-run").then(() => true));
+    await db2.waitForCommand("pg_replica restart --rolling --dry-run");
     await type(db2, enable);
     await type(db4, blocks("backups", "Taking a backup")[0], "postgres");
     await db1.sql("CREATE TABLE notes AS SELECT 'kept' AS note");
     const time = await db1.sql("SELECT now()");
     const segment = await db1.sql("DROP TABLE notes; SELECT pg_walfile_name(pg_switch_wal())");
-    await eventually("it is archived", () => db1.run(`test -e ${shared}/archive/${segment}`).then(() => true));
+    await db1.waitForCommand(`test -e ${shared}/archive/${segment}`);
 
     const [retire, restore = "", recover = "", detach, adopt] = blocks("backups", "Point-in-time recovery");
     for (const machine of [db4, db2, db1]) await type(machine, retire);

@@ -1,17 +1,21 @@
-// Runs the commands that the quick start shows.
+// Runs the commands of docs/quickstart.md. The first one rebuilds and reinstalls pg_replica.
+// @tier quick
+// @alone
 import assert from "node:assert/strict";
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
-import { readFileSync, rmSync } from "node:fs";
+import { appendFileSync, readFileSync, rmSync } from "node:fs";
 import { after, test } from "node:test";
-import { setTimeout as delay } from "node:timers/promises";
 import { freePorts } from "../../../src/cli/demo/free-ports.js";
-import { bindir, temporaryDirectory, user } from "../prepare/servers.js";
-
-const deadlineMs = 60_000;
+import { account, bindir, temporaryDirectory } from "../../harness/installation.js";
+import { trackLog } from "../../harness/logs.js";
+import { Hopeless, waitFor } from "../../harness/wait.js";
 
 const directory = temporaryDirectory();
+const transcript = `${directory}/terminal.log`;
+const saveTranscript = trackLog(transcript);
 const running: Shell[] = [];
 after(async () => {
+  saveTranscript();
   await Promise.all(running.map((shell) => shell.end()));
   rmSync(directory, { recursive: true, force: true });
 });
@@ -43,7 +47,9 @@ interface Answer {
   readonly said: string;
 }
 
-/** A shell that is told one command after the other, as a person does. */
+const describe = ({ code, said }: Answer) => `${said} (exit code ${code})`;
+
+/** A shell with job control that runs one command at a time. */
 class Shell {
   readonly #child: ChildProcess;
   #said = "";
@@ -51,7 +57,7 @@ class Shell {
 
   constructor() {
     this.#child = spawn("bash", ["--norc", "--noprofile", "-m"], {
-      ...user,
+      ...account,
       cwd: directory,
       detached: true,
       stdio: ["pipe", "pipe", "pipe"],
@@ -60,6 +66,7 @@ class Shell {
     for (const stream of [this.#child.stdout, this.#child.stderr]) {
       stream?.on("data", (data: Buffer) => {
         this.#said += data.toString();
+        appendFileSync(transcript, data);
       });
     }
     running.push(this);
@@ -70,29 +77,22 @@ class Shell {
     const end = `<<${this.#count}:`;
     const from = this.#said.length;
     this.#child.stdin?.write(`${command}\necho "${end}$?>>"\n`);
-    for (const untilMs = performance.now() + deadlineMs; ; await delay(20)) {
+    return waitFor(`"${command}" to finish`, () => {
       const said = this.#said.slice(from);
       const code = new RegExp(`${end}(\\d+)>>`).exec(said)?.[1];
       if (code !== undefined) return { code: Number(code), said: said.slice(0, said.indexOf(end)).trim() };
-      assert(this.#child.exitCode === null, `the shell ended at ${command}: ${said}`);
-      assert(performance.now() < untilMs, `no end of "${command}" within ${deadlineMs} ms: ${said}`);
-    }
+      if (this.#child.exitCode !== null) throw new Hopeless(`the shell exited: ${said}`);
+      return said;
+    });
   }
 
-  /** Again and again, as somebody who waits for it does. */
-  async until(command: string, wanted: (answer: Answer) => boolean): Promise<Answer> {
-    for (const untilMs = performance.now() + deadlineMs; ; await delay(100)) {
-      const answer = await this.run(command);
-      if (wanted(answer)) return answer;
-      assert(performance.now() < untilMs, `"${command}" still says, after ${deadlineMs} ms: ${this.describe(answer)}`);
-    }
+  /** Repeats a command, as the page tells its reader to while the cluster is not ready. */
+  repeat(command: string, isExpected: (answer: Answer) => boolean): Promise<Answer> {
+    const attempt = () => this.run(command).then((answer) => (isExpected(answer) ? answer : describe(answer)));
+    return waitFor(`the expected output of "${command}"`, attempt, 60_000, 250);
   }
 
-  describe({ code, said }: Answer): string {
-    return `${said} (exit code ${code})\nall that was said:\n${this.#said.slice(-6000)}`;
-  }
-
-  /** With all that it started. */
+  /** Also stops its background jobs. */
   async end(): Promise<void> {
     const { exitCode } = this.#child;
     if (exitCode !== null) return;
@@ -110,28 +110,33 @@ function states({ said }: Answer): string[] {
   });
 }
 
-test("the quick start's ten commands lead from nothing to a killed primary and back", async () => {
+test("the quick start's ten commands create a cluster that survives a crash of the primary", async () => {
   const commands = await elsewhere(readmeCommands("## Three nodes on one machine"));
   assert(commands.length <= 10, `${commands.length} commands`);
   const [install = "", environment = "", init = "", joinB = "", joinC = "", list = "", ...rest] = commands;
   const [create = "", kill = "", insert = "", listAgain = ""] = rest;
-  // Building is done in the repository, with what is there already; the rest as an ordinary user, who may not write there.
+  // The other commands run as an ordinary user, who may be unable to write to the repository.
   execFileSync("bash", ["-c", install], { stdio: ["ignore", "ignore", "inherit"] });
   const shell = new Shell();
   for (const command of [environment, init, joinB, joinC]) {
     const answer = await shell.run(command);
-    assert.equal(answer.code, 0, shell.describe(answer));
+    assert.equal(answer.code, 0, describe(answer));
   }
-  await shell.until(list, (answer) => {
+  await shell.repeat(list, (answer) => {
     const [a, ...others] = states(answer);
     return a === "Primary running" && others.every((state) => state === "Replica streaming");
   });
-  await shell.until(create, ({ code }) => code === 0);
+  const waitUntilTrue = (query: string) =>
+    shell.repeat(`psql "$(pg_replica uri -D $N/b -U postgres)" -XAtc "${query}"`, ({ said }) => /^t$/m.test(said));
+  await waitUntilTrue("SELECT count(*) = 3 FROM pg_replica.members() WHERE raft_role IN ('leader', 'voter')");
+  await shell.repeat(create, ({ code }) => code === 0);
+  // A crashed primary recovers in place if no standby has its last commit.
+  await waitUntilTrue("SELECT count(*) = 2 FROM pg_stat_replication WHERE replay_lsn >= pg_current_wal_flush_lsn()");
   const killed = await shell.run(kill);
-  assert.equal(killed.code, 0, shell.describe(killed));
-  const inserted = await shell.until(insert, ({ code }) => code === 0);
+  assert.equal(killed.code, 0, describe(killed));
+  const inserted = await shell.repeat(insert, ({ code }) => code === 0);
   assert.match(inserted.said, /INSERT 0 1/);
-  const back = await shell.until(listAgain, (answer) => {
+  const back = await shell.repeat(listAgain, (answer) => {
     const [a, ...others] = states(answer);
     return a === "Replica streaming" && others.sort().join() === "Primary running,Replica streaming";
   });

@@ -1,25 +1,22 @@
-// Checks the packages, the units and the container files. test/drills/packages installs and runs them.
+// Checks the packages, the units and the container files. installation.test.ts installs the .deb and runs it.
+// @postgres installed
 import assert from "node:assert/strict";
 import { type ExecFileSyncOptions, execFileSync, spawnSync } from "node:child_process";
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { Command } from "commander";
 import { manPage } from "../../../src/cli/install/man-page.js";
-import { installed } from "../extension/server.js";
+import { bindir, major, temporaryDirectory } from "../../harness/installation.js";
 
-const directory = mkdtempSync(join(tmpdir(), "pg_replica-packages-"));
+const directory = temporaryDirectory();
 after(() => rmSync(directory, { recursive: true, force: true }));
-
-const bindir = installed("--bindir");
 
 function run(program: string, args: readonly string[], options: ExecFileSyncOptions = {}): string {
   return String(execFileSync(program, args, { encoding: "utf8", stdio: ["ignore", "pipe", "pipe"], ...options }));
 }
 
 const { version } = JSON.parse(readFileSync("package.json", "utf8")) as { version: string };
-const major = /^PostgreSQL (\d+)/.exec(installed("--version"))?.[1];
 const root = join(directory, "root");
 const share = join(root, `usr/share/postgresql/${major}/pg_replica`);
 let [deb, rpm] = ["", ""];
@@ -88,7 +85,7 @@ test("the manual page displays roff's special characters literally", () => {
   for (const line of lines) assert(page.includes(line), line);
 });
 
-test("the installed command runs in a hook, and names a Node.js that is too old", () => {
+test("the installed command runs in a hook, and warns about a Node.js that is too old", () => {
   const pgReplica = (environment: NodeJS.ProcessEnv) =>
     spawnSync(join(bindir, "pg_replica"), ["--version"], { encoding: "utf8", env: { ...process.env, ...environment } });
   // Hooks and clone commands get the name of their node.
@@ -117,7 +114,7 @@ function unit(name: string, text: string): string {
 
 const systemd = (name: string) => readFileSync(join("packaging/systemd", name), "utf8");
 
-test("systemd understands the units and the drop-in, which prepare before each start", () => {
+test("the systemd units and the drop-in are valid, and run prepare before each start", () => {
   const whole = systemd("pg_replica.service").replaceAll("/usr/lib/postgresql/15/bin", bindir);
   assert.equal(verify(unit("pg_replica.service", whole)), "");
   const witness = systemd("pg_replica-witness.service").replaceAll("/usr/bin/pg_replica", `${bindir}/pg_replica`);
@@ -160,7 +157,7 @@ test("the Dockerfile copies existing files, pins its versions, and does not run 
   for (const script of ["packaging/container/entrypoint.sh", "packaging/hooks/vip"]) run("sh", ["-n", script]);
 });
 
-test("the compose file sets what the entry point needs, and nothing that it does not know", () => {
+test("the Compose file sets every variable that the entry point requires, and no unknown ones", () => {
   const compose = readFileSync("packaging/container/compose.yaml", "utf8");
   const entrypoint = readFileSync("packaging/container/entrypoint.sh", "utf8");
   const known = new Set(entrypoint.match(/\b(?:PG_REPLICA_\w+|PGDATA|PGPORT)\b/g));

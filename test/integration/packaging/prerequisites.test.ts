@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { after, test } from "node:test";
 import { pathToFileURL } from "node:url";
-import { installed } from "../extension/server.js";
+import { bindir } from "../../harness/installation.js";
 
 const directory = mkdtempSync(join(tmpdir(), "pg_replica prerequisites "));
 after(() => rmSync(directory, { recursive: true, force: true }));
@@ -107,7 +107,6 @@ test("install-extension names everything that is missing", () => {
   const { status, stderr } = install(script("bare/pg_config", "echo PostgreSQL 16.1"), { CC: "missing-cc" });
   assert.match(stderr, /PostgreSQL 16 without missing-cc, the server headers, the libpq headers\nhint: .*16/);
   assert.equal(status, 2);
-  const bindir = installed("--bindir");
   assert.match(install(join(bindir, "pg_config")).stdout, /^would do: install pg_replica/);
   assert.match(
     run(join(bindir, "pg_replica"), ["install-extension"]).stderr,

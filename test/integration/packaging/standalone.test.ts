@@ -1,29 +1,19 @@
-// The self-contained program, installed as on a host without Node.js: it is the command, the service and the agent.
-
+// The standalone executable on a host without Node.js, where it is the command, the service and the agent.
+// @postgres installed
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import {
-  chmodSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  readlinkSync,
-  rmSync,
-  symlinkSync,
-} from "node:fs";
-import { tmpdir } from "node:os";
+import { chmodSync, existsSync, mkdirSync, readFileSync, readlinkSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { createCluster } from "../../harness/cluster.js";
+import { bindir, pgConfig, temporaryDirectory } from "../../harness/installation.js";
 import { command } from "../../support/commands.js";
 import { crashWhenReplicated } from "../../support/crash.js";
-import { installed } from "../extension/server.js";
 
-const directory = mkdtempSync(join(tmpdir(), "pgr-"));
+const directory = temporaryDirectory();
 const root = join(directory, "root");
-const program = join(root, installed("--bindir"), "pg_replica");
+const program = join(root, bindir, "pg_replica");
 let cluster: DemoCluster | null = null;
 
 const isShared = "node_shared" in process.config.variables && process.config.variables.node_shared === true;
@@ -41,8 +31,8 @@ after(async () => {
 });
 
 test("install-standalone installs one program, and no script", { skip }, () => {
-  assert(!existsSync(join(root, installed("--sharedir"), "pg_replica")));
-  assert(existsSync(join(root, installed("--pkglibdir"), "pg_replica.so")));
+  assert(!existsSync(join(root, pgConfig("--sharedir"), "pg_replica")));
+  assert(existsSync(join(root, pgConfig("--pkglibdir"), "pg_replica.so")));
   const { version } = JSON.parse(readFileSync("package.json", "utf8")) as { version: string };
   const said = execFileSync(program, ["--version"], { encoding: "utf8", env: { PATH: "/nowhere" } });
   assert.equal(said.trim(), version);
@@ -56,7 +46,6 @@ test("a cluster is created and fails over without Node.js", { skip }, async () =
   const host = () => ({ address: "127.0.0.1", environment: { PATH: tools } });
   cluster = await createCluster({
     directory: join(directory, "c"),
-    bindir: installed("--bindir"),
     program: [program],
     host,
   });
@@ -64,7 +53,7 @@ test("a cluster is created and fails over without Node.js", { skip }, async () =
   assert.doesNotMatch(
     await cluster.node("a").logTail(5000),
     /ERROR|Warning/,
-    "a first start has nothing to complain of",
+    "the first start logs no errors or warnings",
   );
   for (const node of cluster.nodes) {
     const pid = node.agentPid();

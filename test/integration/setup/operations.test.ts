@@ -1,8 +1,9 @@
 // The manual's everyday commands on a cluster that `setup` created, where nodes log in with TLS and client certificates.
+// @long
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { after, test } from "node:test";
-import { eventually, Machine, tokenIn, withMachines } from "../../lab/machines.js";
+import { Machine, tokenIn, withMachines } from "../../lab/machines.js";
 import { Network } from "../../lab/network.js";
 
 const needs = (program: string) => ({
@@ -13,12 +14,9 @@ const asPostgres = "runuser -u postgres --";
 withMachines("operating a cluster created by setup", () => {
   let network: Network;
   let a: Machine, b: Machine, c: Machine;
-  const serverAt = (uri: string) => c.run(`PGPASSWORD=secret psql -XAt "${uri}" -c 'SELECT host(inet_server_addr())'`);
+  const askAddress = (uri: string) => `PGPASSWORD=secret psql -XAt "${uri}" -c 'SELECT host(inet_server_addr())'`;
   const expectRoute = (port: number, { address }: Machine) =>
-    eventually(
-      `port ${port} leads to ${address}`,
-      async () => (await serverAt(`postgresql://app@127.0.0.1:${port}/postgres`)) === address,
-    );
+    c.waitForCommand(askAddress(`postgresql://app@127.0.0.1:${port}/postgres`), new RegExp(`^${address}$`));
 
   after(() => {
     for (const machine of [a, b, c]) machine?.destroy();
@@ -38,21 +36,21 @@ withMachines("operating a cluster created by setup", () => {
     await b.run(`${dryRun} --set work_mem=1MB; test ! -e /var/lib/pg_replica`);
     await b.run(`pg_replica setup --yes --site west --join ${token}`);
     await c.run(`pg_replica setup --yes --join ${token}`);
-    assert.equal(await serverAt("$(pg_replica uri --user app)"), a.address);
+    assert.equal(await c.run(askAddress("$(pg_replica uri --user app)")), a.address);
   });
 
   test("a node does not inherit the primary's site", async () => {
     assert.deepEqual(await Promise.all([a, b, c].map((one) => one.sql("SHOW pg_replica.site"))), ["east", "west", ""]);
   });
 
-  test("config set and a restart in place", async () => {
+  test("a restart in place applies a new setting and keeps unlogged tables", async () => {
     await b.run("pg_replica config set work_mem=9MB shared_buffers=32MB --yes");
     await b.run("pg_replica restart a --in-place --yes");
     assert.equal(await a.sql("SHOW shared_buffers; TABLE cache"), "32MB\n42");
   });
 
-  test("reinit from a standby", async () => {
-    await eventually("b can be copied", () => a.run("pg_replica reinit c --source b --dry-run").then(() => true));
+  test("reinit clones from a standby", async () => {
+    await a.waitForCommand("pg_replica reinit c --source b --dry-run");
     await a.run("pg_replica reinit c --source b --wait --timeout 2min --yes");
     assert.equal(await c.sql("SHOW work_mem"), "9MB");
     assert.doesNotMatch(await c.log(), /(cannot|could not) copy/);

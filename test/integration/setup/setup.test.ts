@@ -1,11 +1,16 @@
 // `pg_replica setup` beyond the installation guide: adoption, own CAs, witnesses, bad tokens, interruptions and renewal.
+// @postgres installed
+// @long
+
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { after, before, describe, test } from "node:test";
 import { formatJoinToken, parseJoinToken } from "../../../src/transport/join-token.js";
 import { createAuthority, createRequest, generateKey, issueCertificate } from "../../../src/transport/pki.js";
-import { bindir, eventually, hasDebianTools, Machine, major, tokenIn, withMachines } from "../../lab/machines.js";
+import { bindir, major } from "../../harness/installation.js";
+import { waitFor } from "../../harness/wait.js";
+import { hasDebianTools, Machine, tokenIn, withMachines } from "../../lab/machines.js";
 import { Network } from "../../lab/network.js";
 
 const refused = { status: 2 };
@@ -105,7 +110,7 @@ withMachines("setup", () => {
       const expired = await a.run("pg_replica token create --ttl 1s");
       const revoked = await a.run("pg_replica token create");
       await a.run(`pg_replica token revoke ${revoked}`);
-      await eventually("the token expires", async () => /expired/.test(await a.run("pg_replica token list")));
+      await a.waitForCommand("pg_replica token list", /expired/);
       const cases: Array<[string, RegExp]> = [
         [token.slice(0, -3), /incomplete or mistyped/],
         [formatJoinToken({ ...contents, secret: "0".repeat(40) }), /not known to this cluster/],
@@ -143,21 +148,19 @@ withMachines("setup", () => {
 
     test("after the loss of the first node, certificates renew without a restart", async () => {
       a.destroy();
-      await eventually("b is writable", async () => (await b.sql("UPDATE orders SET id = 42")) === "");
+      await b.waitForRows("UPDATE orders SET id = 42 RETURNING id", "42");
       const identity = () => b.sql("SELECT pg_postmaster_start_time(), token FROM pg_replica.status()");
       const original = await identity();
       for (const machine of [b, w]) {
         await replaceCertificate(machine, 20);
         await machine.run("kill -HUP $(cat /run/pg_replica.pid)");
-        await eventually("it is renewed", async () => /renewed this node's certificate/.test(await machine.log()));
+        const isRenewed = async () => /renewed this node's certificate/.test(await machine.log());
+        await waitFor(`${machine.name} to renew its certificate`, isRenewed, 120_000);
         await machine.run(`openssl x509 -in /var/lib/pg_replica/node.crt -checkend ${300 * 86_400}`);
       }
       await b.run("pg_replica certificate renew");
       const served = `openssl s_client -starttls postgres -connect ${b.address}:5432 </dev/null 2>/dev/null | openssl x509`;
-      await eventually(
-        "it is served",
-        async () => (await b.run(`${served} | diff - /var/lib/pg_replica/node.crt`)) === "",
-      );
+      await b.waitForCommand(`${served} | diff - /var/lib/pg_replica/node.crt`, /^$/);
       assert.equal(await identity(), original);
     });
 
@@ -177,9 +180,7 @@ withMachines("setup", () => {
       await c.run(`${records}; do mv $directory $directory.lost; done`);
       assert.match(await c.run("pg_replica setup --yes", refused), /appears to be a member of a running cluster/);
       await c.run(`${records}; do rm -rf $directory; mv $directory.lost $directory; done`);
-      await eventually("it is missed", async () =>
-        /unreachable/.test(await b.run(`pg_replica list | grep -F ${c.address}`)),
-      );
+      await b.waitForCommand(`pg_replica list | grep -F ${c.address}`, /unreachable/);
       await c.run(`pg_replica setup --yes --join ${await b.run("pg_replica token create")}`);
       assert.equal(await asShop(w, c), "42\n7MB");
     });
@@ -202,7 +203,7 @@ withMachines("setup", () => {
         `cp ${shared}/new.crt ca.crt; ${reload}`,
       ];
       for (const step of steps) for (const machine of [b, c, w]) await machine.run(`cd /var/lib/pg_replica; ${step}`);
-      await eventually("all is well", async () => /All checks passed/.test(await w.run("pg_replica doctor --strict")));
+      await w.waitForCommand("pg_replica doctor --strict", /All checks passed/);
     });
   });
 
