@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the tests in test/drills, which are too long for scripts/test.sh.
+# Runs the distribution matrix in test/drills, which CI leaves out: every way to install, on Debian 12 and 13. Needs root.
 #   scripts/drills.sh            all of them
 #   scripts/drills.sh NAME...    files or folders of test/drills, without the extension
 set -euo pipefail
@@ -13,6 +13,11 @@ for name in "${@:-.}"; do
   mapfile -t -O ${#files[@]} files < <(find "$path" -name '*.test.ts' | sed 's|^|build/|; s|\.ts$|.js|' | sort)
 done
 
-need_test_programs
-prepare_everything
+[ "$(id -u)" = 0 ] || die "the drills must be run as root"
+plan_program git git
+plan_program ip iproute2
+plan_program debootstrap debootstrap
+plan_program eatmydata eatmydata
+plan_program systemd-nspawn systemd-container
+prepare_build
 exec node --test --enable-source-maps --test-concurrency="$(nproc)" "${files[@]}"

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Builds, tests and fails over pg_replica on each PostgreSQL major version that it supports, each in its own Debian root.
+# Builds, tests and fails over pg_replica with the compiler and PostgreSQL of four Debian releases, each in its own root.
+# scripts/test-release.sh runs all integration tests on 13 to 18, but with this machine's compiler and conda-forge's servers.
 #   scripts/matrix.sh                  13 (bullseye), 15 (bookworm), 17 (trixie), 18 (sid)
 #   scripts/matrix.sh --only 17        one of them; repeat it for more
-#   scripts/matrix.sh --full           every integration test, not just those of what differs between versions
 #   scripts/matrix.sh --keep           keeps the Debian roots and prints their location
 #   scripts/matrix.sh --dir DIR        creates or reuses them in DIR, and keeps them
 #   scripts/matrix.sh --mirror URL     uses this Debian mirror instead of the one configured in apt
@@ -15,7 +15,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 
 declare -A suites=([13]=bullseye [15]=bookworm [17]=trixie [18]=sid)
 majors=()
-keep=false full=false json=false directory="" mirror=""
+keep=false json=false directory="" mirror=""
 
 fail() { printf 'error: %s\n' "$*" >&2; exit 2; }
 note() { printf '   %s\n' "$*" >&2; }
@@ -25,7 +25,6 @@ parse_options() {
     case $1 in
       --only) [ -n "${suites[${2:-}]:-}" ] || fail "--only takes one of: 13 15 17 18"; majors+=("$2"); shift ;;
       --keep) keep=true ;;
-      --full) full=true ;;
       --json) json=true ;;
       --dir) [ -n "${2:-}" ] || fail "--dir needs a directory"; directory=$2; keep=true; shift ;;
       --mirror) [ -n "${2:-}" ] || fail "--mirror needs a URL"; mirror=$2; shift ;;
@@ -119,7 +118,6 @@ fence_tests() {
   # The C code, PostgreSQL's offline tools, and its logical slots.
   local major=$1 root=$2 all=build/test/integration
   local where="$all/extension $all/prepare $all/postgres/libpq.test.js $all/slots/logical-slots.test.js"
-  if "$full"; then where=$all; fi
   inside "$root" env PG_CONFIG="/usr/lib/postgresql/$major/bin/pg_config" bash -c "cd /pg_replica &&
     find $where -name '*.test.js' | sort |
     xargs node --test --enable-source-maps --test-concurrency=1 --test-reporter=spec"
@@ -153,7 +151,7 @@ run_version() {
   attempt "building on PostgreSQL $version" build "$major" "$root"
   built=$outcome
   if [ "$built" = FAILED ]; then return; fi
-  attempt "$("$full" && echo "integration" || echo "fence") tests" fence_tests "$major" "$root"
+  attempt "fence tests" fence_tests "$major" "$root"
   tested=$outcome
   tests=$(awk '$2 == "pass" { print $3 }' "$log" | tail -n 1)
   attempt "failover smoke" smoke "$major" "$root"
@@ -166,8 +164,8 @@ report() {
       "$major" "${suites[$major]}" "$version" "$built" "$tested" "${tests:-0}" "$smoked" "$1")")
     return
   fi
-  printf 'PostgreSQL %-6s %-9s build %-7s  %s tests %s (%s passed)  smoke %s  (%s s)\n' "$version" "${suites[$major]}" \
-    "$built" "$("$full" && echo all || echo fence)" "$tested" "${tests:-0}" "$smoked" "$1"
+  printf 'PostgreSQL %-6s %-9s build %-7s  fence tests %s (%s passed)  smoke %s  (%s s)\n' "$version" "${suites[$major]}" \
+    "$built" "$tested" "${tests:-0}" "$smoked" "$1"
 }
 
 clean_up() {

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the C tests with AddressSanitizer and UndefinedBehaviorSanitizer in the extension.
 #   scripts/sanitize.sh                 the regression tests and every integration test of the extension
-#   scripts/sanitize.sh FILE...         the regression tests and these files (build/test/integration/extension/*.test.js)
+#   scripts/sanitize.sh FILE...         the regression tests and these files (test/integration/extension/*.test.ts)
 #   scripts/sanitize.sh --keep          keeps its copy of PostgreSQL and prints the location
 # PostgreSQL itself is not rebuilt. A copy of the installed server preloads libasan, which checks all of the
 # extension's memory accesses. Leak detection is off, because memory contexts free in bulk. Exit code 0: nothing was
@@ -92,9 +92,9 @@ make -s -C "$root/extension" PG_CONFIG="$bindir/pg_config" installcheck || faile
 say "integration tests"
 # The extension version tests copy the server's executable, but here that is a wrapper script that runs the original.
 if [ ${#files[@]} -eq 0 ]; then
-  mapfile -t files < <(find build/test/integration/extension -name '*.test.js' ! -name versions.test.js | sort)
+  mapfile -t files < <(find test/integration/extension -name '*.test.ts' ! -name versions.test.ts | sort)
 fi
-PG_CONFIG=$bindir/pg_config node --test --enable-source-maps --test-concurrency=1 "${files[@]}" || failed=true
+PG_CONFIG=$bindir/pg_config npm run -s tests -- --postgres "$pg_major" --jobs 1 "${files[@]}" || failed=true
 
 if compgen -G "$root/found/*" >/dev/null; then
   say "the sanitizers reported errors"
