@@ -35,7 +35,7 @@ hostname "$1"
 install -d -o postgres -g postgres /var/lib/postgresql /var/log/postgresql /run/postgresql /etc/postgresql
 cat > /run/bin/apt-get <<END
 #!/bin/sh -e
-ln -s "$2"/pg_replica "$2"/postgres "$2"/psql "$2"/createuser "$2"/createdb /run/bin
+ln -s "$2"/pg_* "$2"/postgres "$2"/psql "$2"/createuser "$2"/createdb /run/bin
 ${hasDebianTools ? `pg_createcluster ${major} main --start > /dev/null` : ""}
 END
 chmod 755 /run/bin/apt-get
