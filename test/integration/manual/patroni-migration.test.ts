@@ -1,6 +1,5 @@
 // Migrates a running Patroni cluster with etcd by executing the commands in docs/setup/migration.md.
 // @postgres installed
-// @long
 import assert from "node:assert/strict";
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
