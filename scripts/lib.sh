@@ -26,6 +26,26 @@ need_test_programs() {
   plan_program pgbouncer pgbouncer
   plan_program systemd-analyze systemd
   plan_program rpmbuild rpm
+  plan_program debootstrap debootstrap
+  plan_program eatmydata eatmydata
+  plan_program systemd-nspawn systemd-container
+  plan_program etcd etcd-server
+  plan_program patroni patroni
+  plan_debian_packages python3-etcd
+}
+
+# Arguments are passed to "npm run tests". Where it can, it keeps the servers' files in memory, which saves disk I/O.
+run_tests() {
+  local directory status=0
+  if (($(awk '/^MemAvailable/ { print $2 }' /proc/meminfo) < 8 << 20)) || ! unshare --mount true 2>/dev/null; then
+    npm run -s tests -- "$@"
+    return
+  fi
+  directory=$(mktemp -d /tmp/t.XXX)
+  # shellcheck disable=SC2016
+  TMPDIR=$directory unshare --mount bash -c 'mount -t tmpfs none "$TMPDIR" && exec npm run -s tests -- "$@"' bash "$@" || status=$?
+  rmdir "$directory"
+  return "$status"
 }
 
 need_node() {

@@ -17,5 +17,5 @@ for major in $(seq "$oldest_postgres" "$newest_postgres"); do
   make -s -C "build/servers/$major" PG_CONFIG="$(scripts/servers.sh --where "$major")" installcheck
 done
 say "tests of the release tier"
-npm run -s tests -- --tier release "$@"
+run_tests --tier release "$@"
 say "the release tier passed in $((SECONDS / 60)) min $((SECONDS % 60)) s"

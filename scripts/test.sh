@@ -25,5 +25,5 @@ if "$servers"; then
   make -s PG_CONFIG="$PG_CONFIG" installcheck
 fi
 say "tests of the quick tier"
-npm run -s tests -- --tier quick "${options[@]}"
+run_tests --tier quick "${options[@]}"
 say "the quick tier passed in $((SECONDS / 60)) min $((SECONDS % 60)) s"
