@@ -112,7 +112,17 @@ export class Server {
   }
 
   isRunning(): boolean {
-    return this.has("postmaster.pid") && processIsAlive(this.postmasterPid());
+    return this.#runningPid() !== null;
+  }
+
+  #runningPid(): number | null {
+    try {
+      const pid = this.postmasterPid();
+      return processIsAlive(pid) ? pid : null;
+    } catch {
+      // An exiting server can remove postmaster.pid at any moment.
+      return null;
+    }
   }
 
   log(): string {
@@ -166,15 +176,29 @@ export class Server {
     return Object.values((await this.query(text))[0] ?? {})[0];
   }
 
-  /** Ends the server in whatever state it is, and deletes the directory if it is the server's own. */
-  async destroy(): Promise<void> {
-    if (this.isRunning()) {
-      const pid = this.postmasterPid();
+  /** @param condition an SQL expression */
+  async waitForTrue(condition: string): Promise<void> {
+    await waitFor(`${condition} on ${this.name}`, async () => (await this.value(`SELECT ${condition}`)) === true);
+  }
+
+  waitForStreaming(): Promise<void> {
+    return this.waitForTrue("EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')");
+  }
+
+  /** Shuts down in immediate mode, even if the server is frozen. Does nothing if it is not running. */
+  async terminate(): Promise<void> {
+    const pid = this.#runningPid();
+    if (pid !== null) {
       for (const stopped of [pid, ...childPids(pid)]) signal(stopped, "SIGCONT");
       signal(pid, "SIGQUIT");
       await waitFor(`server ${this.name} to exit`, () => !processIsAlive(pid));
     }
     await this.#disconnect();
+  }
+
+  /** Ends the server in whatever state it is, and deletes the directory if it is the server's own. */
+  async destroy(): Promise<void> {
+    await this.terminate();
     this.#saveLog();
     if (this.#ownsDirectory) rmSync(this.directory, { recursive: true, force: true });
   }
@@ -202,7 +226,7 @@ export function childPids(pid: number): number[] {
 
 async function initdb(pgdata: string, args: readonly string[]): Promise<void> {
   // PostgreSQL 18 enables checksums by default.
-  const checksums = major >= 18 ? ["--no-data-checksums"] : [];
+  const checksums = major >= 18 && !args.includes("--data-checksums") ? ["--no-data-checksums"] : [];
   const defaults = ["-U", "postgres", "-A", "trust", "--no-sync", "-E", "UTF8", "--locale=C.UTF-8", ...checksums];
   await runTool("initdb", ["-D", pgdata, ...defaults, ...args]);
 }
