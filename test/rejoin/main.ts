@@ -6,15 +6,14 @@
 import { existsSync, mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
+import { own, temporaryDirectory } from "../harness/installation.js";
 import {
   branchOff,
   diverge,
   makeStandby,
-  own,
   type Placing,
-  Server,
+  RejoinServer,
   startsAndStreams,
-  temporaryDirectory,
 } from "../integration/prepare/servers.js";
 
 const usage = `rejoin-kills [--kills N] [--seed N] [--json]
@@ -70,13 +69,13 @@ interface Tally {
 const count = (map: Map<string, number>, key: string) => map.set(key, (map.get(key) ?? 0) + 1);
 
 class Pair {
-  #primary: Server;
-  #standby: Server;
+  #primary: RejoinServer;
+  #standby: RejoinServer;
 
   private constructor(
     readonly directory: string,
-    primary: Server,
-    standby: Server,
+    primary: RejoinServer,
+    standby: RejoinServer,
   ) {
     this.#primary = primary;
     this.#standby = standby;
@@ -85,12 +84,12 @@ class Pair {
   static async make(layout: Layout): Promise<Pair> {
     const directory = temporaryDirectory();
     const [a, b] = [
-      await Server.create("a", directory, layout.placing),
-      await Server.create("b", directory, layout.placing),
+      await RejoinServer.create("a", directory, layout.placing),
+      await RejoinServer.create("b", directory, layout.placing),
     ];
     const pair = new Pair(directory, a, b);
-    a.initialise(layout.links ? join(directory, "wal-of-a") : undefined);
-    a.start();
+    await a.initialise(layout.links ? join(directory, "wal-of-a") : undefined);
+    await a.start();
     let space = "";
     if (layout.links) {
       const path = join(directory, "space-a");
@@ -103,12 +102,12 @@ class Pair {
     await a.query("CREATE TABLE mark (t text)");
     await a.query("INSERT INTO mark VALUES ('first')");
     await a.mark(2, 5);
-    makeStandby(b, a);
+    await makeStandby(b, a);
     return pair;
   }
 
-  destroy(): void {
-    for (const server of [this.#primary, this.#standby]) server.stop("immediate");
+  async destroy(): Promise<void> {
+    for (const server of [this.#primary, this.#standby]) await server.destroy();
     rmSync(this.directory, { recursive: true, force: true });
   }
 
@@ -176,7 +175,7 @@ async function main(): Promise<number> {
     } catch (error) {
       failure = `${layout.name}, round ${tally.rounds}, seed ${seed}: ${error instanceof Error ? error.stack : String(error)}`;
     } finally {
-      pair.destroy();
+      await pair.destroy();
     }
   }
   const result = {

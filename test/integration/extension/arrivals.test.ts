@@ -1,21 +1,23 @@
-/** New connections to a server that is about to open as primary wait for that. */
+// New connections to a server that is about to open as primary wait until it does.
+// @postgres 15 16
 import assert from "node:assert/strict";
 import { after, afterEach, before, describe, it } from "node:test";
 import pg from "pg";
 import { applicationName } from "../../../src/postgres/access/session-settings.js";
 import { serversIn, titleOf } from "../../../src/postgres/prepare/processes.js";
-import { Server, until } from "./server.js";
+import { waitFor } from "../../harness/wait.js";
+import { FakeAgentServer } from "./server.js";
 import { Attempt, reconfigure } from "./standby.js";
 
 const maxConnections = 100;
 const reserved = 95;
 
 describe("connections during a hold", () => {
-  let server: Server;
+  let server: FakeAgentServer;
   const clients: pg.Client[] = [];
 
   before(async () => {
-    server = await Server.create({
+    server = await FakeAgentServer.create({
       listen_addresses: "127.0.0.1",
       max_connections: String(maxConnections),
       superuser_reserved_connections: String(reserved),
@@ -44,15 +46,16 @@ describe("connections during a hold", () => {
     return { client, attempt: new Attempt(client.connect()) };
   }
 
-  const waiting = () => serversIn(server.data).filter((pid) => /waiting for the primary to open/.test(titleOf(pid)));
-  const untilIn = (attempt: Attempt) => until("the client is let in", () => attempt.outcome === "acknowledged");
+  const waiting = () => serversIn(server.pgdata).filter((pid) => /waiting for the primary to open/.test(titleOf(pid)));
+  const waitForAdmission = (attempt: Attempt) =>
+    waitFor("the client to be admitted", () => attempt.outcome === "acknowledged");
   const readOnly = async (client: pg.Client) =>
     (await client.query("SHOW transaction_read_only")).rows[0].transaction_read_only;
 
   async function arriveAndWait(): Promise<ReturnType<typeof arrive>> {
     const before = waiting().length;
     const arrival = arrive();
-    await until("the client waits", () => waiting().length > before);
+    await waitFor("the client to be held", () => waiting().length > before);
     return arrival;
   }
 
@@ -61,45 +64,45 @@ describe("connections during a hold", () => {
     const { client, attempt } = await arriveAndWait();
     assert.equal(attempt.outcome, "waiting");
     await say("admit");
-    await untilIn(attempt);
+    await waitForAdmission(attempt);
     assert.equal(await readOnly(client), "on");
   });
 
-  it("does not keep out what the opening may wait for: standbys, agents, rejoins, and programs on this host", async () => {
+  it("admits standbys, agents, rejoins and local clients, which the opening may depend on", async () => {
     await say("hold");
     const replication = { replication: "database" } as pg.ClientConfig;
     const own = [applicationName, "pg_replica prepare"].map((name) => ({ application_name: name }));
-    for (const config of [replication, ...own, { host: server.folder }]) {
-      await untilIn(arrive(config).attempt);
+    for (const config of [replication, ...own, { host: server.directory }]) {
+      await waitForAdmission(arrive(config).attempt);
     }
   });
 
-  it("holds no client on a reserved connection", async () => {
-    await until(
-      "earlier sessions have ended",
-      () => !serversIn(server.data).some((pid) => /postgres postgres/.test(titleOf(pid))),
+  it("does not hold a client that uses a reserved connection", async () => {
+    await waitFor(
+      "earlier sessions to end",
+      () => !serversIn(server.pgdata).some((pid) => /postgres postgres/.test(titleOf(pid))),
     );
     await say("hold");
     for (let count = 1; count < maxConnections - reserved; count++) await arriveAndWait();
-    await untilIn(arrive().attempt);
+    await waitForAdmission(arrive().attempt);
   });
 
-  it("ends by itself, should the agent say no more", async () => {
+  it("ends after connection_wait if the agent sends nothing more", async () => {
     await reconfigure(server, { "pg_replica.connection_wait": "50ms" });
     await server.message("config", ({ config }) => (config as { connectionWaitMs: number }).connectionWaitMs === 50);
     await say("hold");
-    await untilIn(arrive().attempt);
+    await waitForAdmission(arrive().attempt);
     const told = server.messages("config").length;
     await reconfigure(server, { "pg_replica.connection_wait": "1min" });
-    await until("the supervisor has read it", () => server.messages("config").length > told);
+    await waitFor("the supervisor to reload", () => server.messages("config").length > told);
     // This one would wait for a minute, if only each connection's own wait had an end.
-    await untilIn(arrive().attempt);
+    await waitForAdmission(arrive().attempt);
   });
 
-  it("holds no client until authentication_timeout closes the connection", async () => {
+  it("admits a client before authentication_timeout expires", async () => {
     await reconfigure(server, { authentication_timeout: "2s" });
     await say("hold");
-    await untilIn(arrive().attempt);
+    await waitForAdmission(arrive().attempt);
     await reconfigure(server, { authentication_timeout: "10min" });
   });
 
@@ -112,10 +115,10 @@ describe("connections during a hold", () => {
     await server.ask({ type: "open", token: "9.9" });
     assert.equal(waiting().length, 1, "an opening that is refused lets nobody in");
     await server.ask({ type: "open", token: "1.1" });
-    await untilIn(attempt);
+    await waitForAdmission(attempt);
     assert.equal(await readOnly(client), "off");
     await client.query("CREATE TABLE t ()");
-    await untilIn(arrive().attempt);
+    await waitForAdmission(arrive().attempt);
   });
 
   it("retains no old rows for a waiting client, which would delay replay and the promotion", async () => {
@@ -126,12 +129,12 @@ describe("connections during a hold", () => {
     assert.ok(Number(await server.value("SELECT relfrozenxid FROM pg_class WHERE relname = 'pg_authid'")) > later);
   });
 
-  it("does not keep the server from stopping", async () => {
+  it("does not block a shutdown", async () => {
     await say("hold");
     const { attempt } = await arriveAndWait();
     await server.stop();
     await attempt.failed();
     await server.start();
-    await until("the next fake agent", () => server.messages("started").length === 2);
+    await waitFor("the next fake agent", () => server.messages("started").length === 2);
   });
 });

@@ -4,13 +4,15 @@ import { execFileSync } from "node:child_process";
 import { join } from "node:path";
 import { after, before, beforeEach, describe, it } from "node:test";
 import { fileURLToPath } from "node:url";
-import { installed, Server } from "./server.js";
-import { Attempt, backendPid, createPair, eventually, insert, row, type Standby, waitsForStandby } from "./standby.js";
+import { pgConfig } from "../../harness/installation.js";
+import { waitFor } from "../../harness/wait.js";
+import { FakeAgentServer } from "./server.js";
+import { Attempt, backendPid, createPair, insert, row, type Standby, waitsForStandby } from "./standby.js";
 
 const readOnly = { code: "25006" };
 
 describe("repairs in quorum mode", () => {
-  let server: Server;
+  let server: FakeAgentServer;
   let standby: Standby;
   let index = 1;
   const token = () => `1.${index}`;
@@ -35,7 +37,7 @@ describe("repairs in quorum mode", () => {
     await server.ask({ type: "stamp" });
   });
   after(async () => {
-    await standby.stop();
+    await standby.destroy();
     await server.destroy();
   });
 
@@ -45,7 +47,7 @@ describe("repairs in quorum mode", () => {
     const pid = await backendPid(client);
     const attempt = new Attempt(client.query(sql));
     const waits = `SELECT wait_event = 'Extension' AND backend_xmin IS NULL FROM pg_stat_activity WHERE pid = ${pid}`;
-    await eventually("the session waits", async () => (await server.value(waits)) === true);
+    await waitFor("the session to wait for the opening", async () => (await server.value(waits)) === true);
     return { attempt, pid };
   }
 
@@ -54,7 +56,7 @@ describe("repairs in quorum mode", () => {
     for (const sql of [insert("x"), "VACUUM FULL t", "VACUUM ANALYZE t", "ANALYZE t", "DROP TABLE t", "NOTIFY x"]) {
       await assert.rejects(server.value(sql), readOnly, sql);
     }
-    const app = await server.connect("app");
+    const app = await server.connect({ user: "app" });
     await assert.rejects(app.query("ROLLBACK PREPARED 'kept'"), { ...readOnly, hint: /A superuser can run/ });
   });
 
@@ -91,14 +93,14 @@ describe("repairs in quorum mode", () => {
 });
 
 describe("another extension's background worker", () => {
-  let server: Server;
+  let server: FakeAgentServer;
 
   before(async () => {
-    server = await Server.create({ shared_preload_libraries: "pg_replica, startup-worker" });
+    server = await FakeAgentServer.create({ shared_preload_libraries: "pg_replica, startup-worker" });
     const source = fileURLToPath(new URL("../../../../test/integration/extension/startup-worker.c", import.meta.url));
-    const flags = ["-shared", "-fPIC", "-D_GNU_SOURCE", "-Wall", "-Werror", `-I${installed("--includedir-server")}`];
-    execFileSync("cc", [...flags, "-o", join(server.folder, "startup-worker.so"), source]);
-    server.configure("dynamic_library_path", `$libdir:${server.folder}`);
+    const flags = ["-shared", "-fPIC", "-D_GNU_SOURCE", "-Wall", "-Werror", `-I${pgConfig("--includedir-server")}`];
+    execFileSync("cc", [...flags, "-o", join(server.directory, "startup-worker.so"), source]);
+    server.configure({ dynamic_library_path: `$libdir:${server.directory}` });
   });
   after(() => server.destroy());
 
@@ -106,9 +108,9 @@ describe("another extension's background worker", () => {
   async function promoteUntilWorkerWaits(): Promise<void> {
     const agents = server.messages("serving").length;
     await (await server.start()).promote();
-    await eventually("the agent listens", async () => server.messages("serving").length > agents);
-    await eventually(
-      "the worker waits",
+    await waitFor("the agent to listen", async () => server.messages("serving").length > agents);
+    await waitFor(
+      "the worker to wait for the opening",
       async () => (await server.value(`SELECT wait_event ${worker}`)) === "Extension",
     );
   }
@@ -127,8 +129,8 @@ describe("another extension's background worker", () => {
     await server.ask({ type: "token", token: "1.1" });
     await server.renew("1.1", 60_000);
     await server.ask({ type: "open", token: "1.1" });
-    await eventually(
-      "the table exists",
+    await waitFor(
+      "the worker's table",
       async () => (await server.value("SELECT to_regclass('written_by_worker')")) !== null,
     );
   });

@@ -1,38 +1,26 @@
-/** The lease by the clocks: the holder counts whichever clock has gone furthest since the stamp. */
+// The lease expires by whichever clock has advanced most since the stamp.
 import assert from "node:assert/strict";
-import { readdirSync, readFileSync } from "node:fs";
 import { after, before, beforeEach, describe, it } from "node:test";
+import { childPids } from "../../harness/server.js";
+import { waitFor } from "../../harness/wait.js";
+import { signal } from "../../signal.js";
 import { allClocks, ShiftedClocks } from "./clock-shim.js";
-import { Server } from "./server.js";
-import { eventually } from "./standby.js";
+import { FakeAgentServer } from "./server.js";
 
 const fenced = { code: "25006" };
 
 /** A process and everything that descends from it. */
 function family(pid: number): number[] {
-  const parents = readdirSync("/proc")
-    .filter((name) => /^\d+$/.test(name))
-    .flatMap((name) => {
-      try {
-        const stat = readFileSync(`/proc/${name}/stat`, "utf8");
-        const parent = Number(stat.slice(stat.lastIndexOf(")") + 2).split(" ")[1]);
-        return [{ pid: Number(name), parent }];
-      } catch {
-        return [];
-      }
-    });
-  const all = [pid];
-  for (const ancestor of all) all.push(...parents.filter((one) => one.parent === ancestor).map((one) => one.pid));
-  return all;
+  return [pid, ...childPids(pid).flatMap(family)];
 }
 
-describe("clocks of the lease", () => {
-  let server: Server;
+describe("lease clocks", () => {
+  let server: FakeAgentServer;
   let clocks: ShiftedClocks;
 
   before(async () => {
-    server = await Server.create();
-    clocks = new ShiftedClocks(server.folder);
+    server = await FakeAgentServer.create();
+    clocks = new ShiftedClocks(server.directory);
     await server.start([], clocks.environment);
     await server.makeWritable();
     await server.value("CREATE TABLE t (a int)");
@@ -51,7 +39,7 @@ describe("clocks of the lease", () => {
   const remaining = async () => Number(await server.value("SELECT remaining_ms FROM pg_replica.lease()"));
 
   for (const clock of allClocks) {
-    it(`ends by ${clock} alone, and a renewal that counts from a later stamp brings it back`, async () => {
+    it(`expires by ${clock} alone, and is restored by a renewal with a later stamp`, async () => {
       clocks.move(59, clock);
       assert.ok((await remaining()) <= 1000, "what is left is what is left by the fastest clock");
       clocks.move(1, clock);
@@ -62,7 +50,7 @@ describe("clocks of the lease", () => {
       await insert();
     });
 
-    it(`is not lengthened by ${clock} being set back while the others go on`, async () => {
+    it(`is not extended by setting ${clock} back`, async () => {
       clocks.move(-3600, clock);
       assert.ok((await remaining()) <= 60_000);
       await insert();
@@ -80,7 +68,7 @@ describe("clocks of the lease", () => {
     });
   }
 
-  it("forgets the deadline of before once the wall clock was set back and the lease renewed", async () => {
+  it("discards the old deadline when renewed after the wall clock was set back", async () => {
     clocks.move(-3600, "realtime");
     await server.renew("1.1", 60_000);
     clocks.move(60, "realtime");
@@ -91,7 +79,7 @@ describe("clocks of the lease", () => {
   /** Not only its commit. */
   const refusedAtStart = { ...fenced, message: /^cannot execute INSERT/ };
 
-  it("refuses the next statement of a busy session, also when the wall clock was set back since its last one", async () => {
+  it("refuses a busy session's next statement even if the wall clock was set back", async () => {
     const client = await server.connect();
     await client.query("BEGIN; INSERT INTO t VALUES (1)");
     clocks.move(-3600, "realtime");
@@ -100,7 +88,7 @@ describe("clocks of the lease", () => {
     await client.end();
   });
 
-  it("refuses a statement that comes a millisecond after the last one, when the lease has changed in between", async (t) => {
+  it("notices a lease change between two statements a millisecond apart", async (t) => {
     t.after(() => clocks.pinServerTime(0));
     const client = await server.connect();
     const nowMs = Date.now();
@@ -114,39 +102,39 @@ describe("clocks of the lease", () => {
     await client.end();
   });
 
-  it("refuses a statement inside of one that was received under the lease", async () => {
+  it("refuses a nested statement if the lease expired after the outer one began", async () => {
     const [holder, client] = [await server.connect(), await server.connect()];
     await holder.query("SELECT pg_advisory_lock(1)");
     const running = client.query("DO $$ BEGIN PERFORM pg_advisory_lock(1); INSERT INTO t VALUES (1); END $$");
     const refused = assert.rejects(running, refusedAtStart);
     const waits = "SELECT count(*) = 1 FROM pg_locks WHERE NOT granted";
-    await eventually("it waits for the lock", async () => (await server.value(waits)) === true);
+    await waitFor("the statement to wait for the lock", async () => (await server.value(waits)) === true);
     clocks.move(60, ...allClocks);
     await holder.end();
     await refused;
     await client.end();
   });
 
-  it("keeps the lease while no clock has reached its end", async () => {
+  it("stays valid until some clock reaches the deadline", async () => {
     clocks.move(30, ...allClocks);
     await insert();
     clocks.move(-20, "realtime");
     await insert();
   });
 
-  it("refuses what was under way when the whole server was frozen past its lease", async () => {
+  it("refuses an open transaction's commit after the whole server was frozen past the deadline", async () => {
     const before = await server.value("SELECT count(*) FROM t");
     const client = await server.connect();
     await client.query("BEGIN");
     await client.query("INSERT INTO t VALUES (2)");
     const processes = family(server.postmasterPid());
-    for (const pid of processes) process.kill(pid, "SIGSTOP");
+    for (const pid of processes) signal(pid, "SIGSTOP");
     const commit = client.query("COMMIT").then(
       () => "acknowledged",
       () => "refused",
     );
     clocks.move(3600, ...allClocks);
-    for (const pid of processes) process.kill(pid, "SIGCONT");
+    for (const pid of processes) signal(pid, "SIGCONT");
     assert.equal(await commit, "refused");
     await assert.rejects(insert(), fenced);
     await server.renew("1.1", 60_000);

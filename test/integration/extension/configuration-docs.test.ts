@@ -1,10 +1,10 @@
-// docs/reference/configuration.md says of every setting what the extension says of it. PG_REPLICA_WRITE_DOCS=1 writes it.
+// Checks docs/reference/configuration.md against the extension's settings. PG_REPLICA_WRITE_DOCS=1 regenerates it.
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { after, before, it } from "node:test";
 import { fileURLToPath } from "node:url";
 import { writeBetween } from "../../../bench/report/document.js";
-import { Server } from "./server.js";
+import { FakeAgentServer } from "./server.js";
 
 const path = fileURLToPath(new URL("../../../../docs/reference/configuration.md", import.meta.url));
 const begin = "<!-- settings: written by `npm run configuration-docs` -->";
@@ -23,13 +23,13 @@ interface Setting {
   readonly context: string;
 }
 
-let server: Server;
+let server: FakeAgentServer;
 before(async () => {
-  server = await (await Server.create()).start();
+  server = await (await FakeAgentServer.create()).start();
 });
 after(() => server.destroy());
 
-it("docs/reference/configuration.md has every setting as the extension describes it", async () => {
+it("docs/reference/configuration.md matches the extension's settings", async () => {
   const json = await server.value(
     "SELECT json_agg(to_json(s) ORDER BY name) FROM (SELECT name, short_desc, extra_desc, vartype, unit, min_val, max_val, " +
       "enumvals, boot_val, context FROM pg_settings WHERE name LIKE 'pg\\_replica.%') s",

@@ -1,16 +1,19 @@
 // What the consumers of a node's logical slots receive, before and after a timeline switch.
+// @postgres 14 18
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
-import { installed, Server, until } from "./server.js";
-import { Attempt, backendPid, eventually } from "./standby.js";
-import { addStandby, catchUp, nameSuccessors, reopen, untilHeld, untilTrue } from "./successors.js";
+import { bindir } from "../../harness/installation.js";
+import { waitFor } from "../../harness/wait.js";
+import { FakeAgentServer } from "./server.js";
+import { Attempt, backendPid } from "./standby.js";
+import { addStandby, catchUp, nameSuccessors, reopen, waitForHold } from "./successors.js";
 
-let server: Server;
+let server: FakeAgentServer;
 before(async () => {
-  server = await (await Server.create({ wal_level: "logical", autovacuum: "off" })).start();
+  server = await (await FakeAgentServer.create({ wal_level: "logical", autovacuum: "off" })).start();
   await server.makeWritable();
   await reopen(server);
   await server.value("CREATE TABLE t (n int)");
@@ -38,9 +41,23 @@ class Consumer {
     readonly slot: string,
     startLsn = "0/0",
   ) {
-    const target = `host=${server.folder} port=${server.port} user=postgres dbname=postgres`;
-    const args = ["-d", target, "-S", slot, "--start", "-I", startLsn, "--no-loop", "-s", "0", "-F", "0", "-f", "-"];
-    this.#process = spawn(join(installed("--bindir"), "pg_recvlogical"), args);
+    const args = [
+      "-d",
+      server.dsn,
+      "-S",
+      slot,
+      "--start",
+      "-I",
+      startLsn,
+      "--no-loop",
+      "-s",
+      "0",
+      "-F",
+      "0",
+      "-f",
+      "-",
+    ];
+    this.#process = spawn(join(bindir, "pg_recvlogical"), args);
     this.#process.stdout.on("data", (data) => {
       this.output += data;
     });
@@ -52,7 +69,7 @@ class Consumer {
 
   /** Disconnects after this row, and returns all rows received. */
   async readUpTo(n: number): Promise<number[]> {
-    await until(`row ${n}`, () => valuesIn(this.output).includes(n) || this.#process.exitCode !== null);
+    await waitFor(`row ${n}`, () => valuesIn(this.output).includes(n) || this.#process.exitCode !== null);
     await this.disconnect();
     assert.equal(this.errors, "");
     return valuesIn(this.output);
@@ -61,7 +78,7 @@ class Consumer {
   async disconnect(): Promise<void> {
     this.#process.kill("SIGKILL");
     await this.ended;
-    await untilTrue(server, `(SELECT NOT active FROM pg_replication_slots WHERE slot_name = '${this.slot}')`);
+    await server.waitForTrue(`(SELECT NOT active FROM pg_replication_slots WHERE slot_name = '${this.slot}')`);
   }
 }
 
@@ -71,7 +88,7 @@ describe("a consumer after a timeline switch", () => {
     const agents = server.messages("serving").length;
     await server.stop();
     await server.start();
-    await until("the next agent", () => server.messages("serving").length > agents);
+    await waitFor("the next agent", () => server.messages("serving").length > agents);
     await server.makeWritable();
     await reopen(server);
     const timeline = await server.value("SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)");
@@ -80,7 +97,7 @@ describe("a consumer after a timeline switch", () => {
 
   async function assertRefused(slot: string, requestedLsn: string, switchLsn: string): Promise<void> {
     const consumer = new Consumer(slot, requestedLsn);
-    await until("the consumer's error", () => consumer.errors.includes("HINT"));
+    await waitFor("the consumer's error", () => consumer.errors.includes("HINT"));
     await consumer.ended;
     assert.match(consumer.errors, new RegExp(`cannot resume replication slot "${slot}" at ${requestedLsn}`));
     assert.match(consumer.errors, new RegExp(`restart it at ${switchLsn}\\.`));
@@ -119,7 +136,7 @@ describe("a consumer after a timeline switch", () => {
     assert.deepEqual(await new Consumer("adds_one", lsn).readUpTo(3), [2, 3]);
   });
 
-  it("is judged by the switch that it missed after a second failover", async () => {
+  it("is checked against the first switch that it missed after a second failover", async () => {
     second = await failOver();
     const afterFour = await insert(4);
     assert.equal(
@@ -150,10 +167,10 @@ describe("a consumer after a timeline switch", () => {
     update.write("r");
     update.writeBigUInt64BE(1n << 32n, 9);
     connection.sendCopyFromChunk(update);
-    await untilTrue(server, "'1/0' IN (SELECT flush_lsn FROM pg_stat_replication)");
+    await server.waitForTrue("'1/0' IN (SELECT flush_lsn FROM pg_stat_replication)");
     await client.end();
     await stream.ended;
-    await untilTrue(server, "(SELECT NOT active FROM pg_replication_slots WHERE slot_name = 'behind')");
+    await server.waitForTrue("(SELECT NOT active FROM pg_replication_slots WHERE slot_name = 'behind')");
     await insert(5);
     assert.equal((await new Consumer("behind").readUpTo(5)).at(-1), 5);
   });
@@ -169,7 +186,7 @@ describe("a consumer while a standby is behind", () => {
   });
 
   async function replicateUntil(isDone: () => boolean): Promise<void> {
-    await eventually("the consumer is released", async () => {
+    await waitFor("the consumer to be released", async () => {
       await catchUp(server, 2);
       return isDone();
     });
@@ -180,7 +197,7 @@ describe("a consumer while a standby is behind", () => {
     const consumer = new Consumer("streamed");
     await replicateUntil(() => valuesIn(consumer.output).includes(10));
     await insert(11);
-    await untilHeld(server, "backend_type = 'walsender'");
+    await waitForHold(server, "backend_type = 'walsender'");
     assert.deepEqual(valuesIn(consumer.output), [10]);
     await nameSuccessors(server, [2], 0, 1);
     assert.deepEqual(await consumer.readUpTo(11), [10, 11]);
@@ -190,7 +207,7 @@ describe("a consumer while a standby is behind", () => {
   it("frees its slot by disconnecting", async () => {
     await server.value("SELECT pg_copy_logical_replication_slot('streamed', 'left')");
     const consumer = new Consumer("left");
-    await untilHeld(server, "backend_type = 'walsender'");
+    await waitForHold(server, "backend_type = 'walsender'");
     await consumer.disconnect();
     await server.value("SELECT pg_drop_replication_slot('left')");
   });
@@ -198,7 +215,7 @@ describe("a consumer while a standby is behind", () => {
   it("gets a new slot's snapshot when the standby has it", async () => {
     const client = await server.walsender("postgres", "creates", "database");
     const creation = new Attempt(client.query("CREATE_REPLICATION_SLOT created TEMPORARY LOGICAL test_decoding"));
-    await untilHeld(server, "application_name = 'creates'");
+    await waitForHold(server, "application_name = 'creates'");
     await replicateUntil(() => creation.outcome !== "waiting");
     await creation.acknowledged();
     await client.end();
@@ -209,7 +226,7 @@ describe("a consumer while a standby is behind", () => {
     const client = await server.connect();
     const pid = await backendPid(client);
     const call = new Attempt(client.query(changes));
-    await untilHeld(server, `pid = ${pid}`);
+    await waitForHold(server, `pid = ${pid}`);
     await server.value(`SELECT pg_cancel_backend(${pid})`);
     assert.equal((await call.failed()).code, "57014");
     await server.ask({ type: "expire" });
@@ -228,13 +245,13 @@ describe("a consumer while a standby is behind", () => {
     const warning = once(client, "notice");
     await blocker.query("SELECT pg_advisory_lock(1)");
     const result = client.query(changes.replace("'polled'", "('polled' || pg_advisory_lock(1)::text)::name"));
-    await eventually("the call has begun", async () => {
+    await waitFor("the call to begin", async () => {
       await catchUp(server, 2);
       return (await server.value(`SELECT wait_event FROM pg_stat_activity WHERE pid = ${pid}`)) === "advisory";
     });
     await insert(13);
     await blocker.query("SELECT pg_advisory_unlock(1)");
-    await untilHeld(server, `pid = ${pid}`);
+    await waitForHold(server, `pid = ${pid}`);
     await server.value(`SELECT pg_cancel_backend(${pid})`);
     assert.deepEqual(valuesIn((await result).rows[0].data), [13]);
     assert.match((await warning)[0].message, /have not confirmed/);

@@ -1,9 +1,9 @@
 /** Holds a server's processes at the named points of the fault-injection build (extension/fault_points.h). */
-import { execFileSync } from "node:child_process";
 import { chmodSync, existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type pg from "pg";
-import { installed, type Server } from "./server.js";
+import { own, pgConfig } from "../../harness/installation.js";
+import { type FakeAgentServer, waitForMessage } from "./server.js";
 
 export type FaultPoint =
   | "statement_checked"
@@ -17,7 +17,7 @@ const DIRECTORY = "pg_replica_fault_injection";
 
 /** Settings that make a server load the fault-injection build in place of the library that is shipped. */
 export function withFaultPoints(): Record<string, string> {
-  const library = join(installed("--pkglibdir"), DIRECTORY, "pg_replica.so");
+  const library = join(pgConfig("--pkglibdir"), DIRECTORY, "pg_replica.so");
   if (!existsSync(library)) {
     throw new Error(`${library} is not there: run "make FAULT_INJECTION=1 install" (and make install) first`);
   }
@@ -28,7 +28,7 @@ export function withFaultPoints(): Record<string, string> {
  * The functions of the extension name their library as $libdir/pg_replica, which would be a second copy without the
  * shared memory. Call after CREATE EXTENSION, while the server may write.
  */
-export async function useLoadedLibrary(server: Server): Promise<void> {
+export async function useLoadedLibrary(server: FakeAgentServer): Promise<void> {
   await server.value("UPDATE pg_proc SET probin = 'pg_replica' WHERE probin = '$libdir/pg_replica'");
 }
 
@@ -41,14 +41,14 @@ export class FaultPoints {
 
   /** `observer` looks for the held processes; it must not be held itself. */
   constructor(
-    server: Server,
+    server: FakeAgentServer,
     private readonly observer: pg.Client,
   ) {
-    const state = join(server.data, "pg_replica");
+    const state = join(server.pgdata, "pg_replica");
     this.directory = join(state, "fault_points");
     mkdirSync(this.directory, { recursive: true });
     chmodSync(state, 0o700);
-    if (process.getuid?.() === 0) execFileSync("chown", ["-R", "postgres", state]);
+    for (const path of [state, this.directory]) own(path);
   }
 
   private path(point: FaultPoint, pid: number | undefined): string {
@@ -80,11 +80,12 @@ export class FaultPoints {
       over = true;
     };
     gone.then(end, end);
-    for (;;) {
-      // Looked at before the question: an answer that came since then is not mistaken for "never held".
+    const { isHeld } = await waitForMessage(`process ${pid} to reach ${point} or to finish`, async () => {
+      // Read before the query, so that a statement that ends meanwhile is not taken for one that was never held.
       const wasOver = over;
-      if (await this.isHeld(point, pid)) return true;
-      if (wasOver) return false;
-    }
+      const isHeld = await this.isHeld(point, pid);
+      return (isHeld || wasOver) && { isHeld };
+    });
+    return isHeld;
   }
 }

@@ -1,32 +1,36 @@
-// What a node's subscriptions and foreign tables tell another server.
+// What a node's subscriptions confirm to their publishers, and what its foreign tables commit remotely.
+// @postgres 13 16
 import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
-import { Server, serverMajor } from "./server.js";
-import { Attempt, createPair, eventually, reconfigure, type Standby } from "./standby.js";
-import { addStandby, catchUp, nameSuccessors, reopen, untilHeld, untilTrue } from "./successors.js";
+import { major } from "../../harness/installation.js";
+import { findPlace, Server } from "../../harness/server.js";
+import { waitFor } from "../../harness/wait.js";
+import { FakeAgentServer } from "./server.js";
+import { Attempt, createPair, reconfigure, type Standby } from "./standby.js";
+import { addStandby, catchUp, nameSuccessors, reopen, waitForHold } from "./successors.js";
 
 let publisher: Server;
 before(async () => {
-  const settings = { shared_preload_libraries: null, wal_level: "logical", logical_decoding_work_mem: "64kB" };
-  publisher = await (await Server.create(settings)).start();
+  publisher = new Server(await findPlace({ name: "publisher" }));
+  await publisher.init({ wal_level: "logical", logical_decoding_work_mem: "64kB", max_prepared_transactions: "5" });
+  await publisher.start();
 });
 after(() => publisher.destroy());
 
-const twoPhase = serverMajor() >= 15;
-const source = () => `host=${publisher.folder} port=${publisher.port} user=postgres`;
+const twoPhase = major >= 15;
 
 /** The table, the publication, the subscription and its slot all have this name. */
-async function subscribe(server: Server, name: string): Promise<void> {
+async function subscribe(server: FakeAgentServer, name: string): Promise<void> {
   await publish(`CREATE TABLE ${name} (n int); CREATE PUBLICATION ${name} FOR TABLE ${name}`);
   await server.value(`CREATE TABLE ${name} (n int)`);
   // With local commits flushed at once, the update that reports a change as applied would also confirm it.
   const options = [
     "copy_data = false, synchronous_commit = local",
     ...(twoPhase ? ["two_phase"] : []),
-    ...(serverMajor() >= 16 ? ["streaming = parallel"] : []),
+    ...(major >= 16 ? ["streaming = parallel"] : []),
   ];
   await server.value(
-    `CREATE SUBSCRIPTION ${name} CONNECTION '${source()}' PUBLICATION ${name} WITH (${options.join(", ")})`,
+    `CREATE SUBSCRIPTION ${name} CONNECTION '${publisher.dsn}' PUBLICATION ${name} WITH (${options.join(", ")})`,
   );
 }
 
@@ -40,18 +44,17 @@ async function publish(statement: string): Promise<string> {
 
 /** Waits until the worker has reported `lsn` as applied. */
 async function assertHeld(name: string, lsn: string): Promise<void> {
-  await untilTrue(
-    publisher,
+  await publisher.waitForTrue(
     `(SELECT replay_lsn >= '${lsn}' FROM pg_stat_replication WHERE application_name = '${name}')`,
   );
   assert.equal(await publisher.value(`SELECT ${confirmed(name, lsn)}`), false);
 }
 
-async function restartWorker(server: Server, name: string): Promise<void> {
+async function restartWorker(server: FakeAgentServer, name: string): Promise<void> {
   const sender = `(SELECT active_pid FROM pg_replication_slots WHERE slot_name = '${name}')`;
   const before = await publisher.value(`SELECT ${sender}`);
   await server.value(`SELECT pg_terminate_backend(pid) FROM pg_stat_subscription WHERE subname = '${name}'`);
-  await untilTrue(publisher, `${sender} <> ${before}`);
+  await publisher.waitForTrue(`${sender} <> ${before}`);
 }
 
 function changes(name: string): string[] {
@@ -64,9 +67,9 @@ function changes(name: string): string[] {
 }
 
 describe("a subscription in asynchronous mode", () => {
-  let server: Server;
+  let server: FakeAgentServer;
   before(async () => {
-    server = await (await Server.create({ autovacuum: "off" })).start();
+    server = await (await FakeAgentServer.create({ autovacuum: "off" })).start();
     await server.makeWritable();
     await reopen(server);
     await subscribe(server, "a");
@@ -74,14 +77,14 @@ describe("a subscription in asynchronous mode", () => {
   after(() => server.destroy());
 
   async function replicateUntil(condition: string): Promise<void> {
-    await eventually(condition, async () => {
+    await waitFor(condition, async () => {
       await catchUp(server, 2);
       return (await publisher.value(`SELECT ${condition}`)) === true;
     });
   }
 
   it("confirms at once in a cluster without standbys", async () => {
-    await untilTrue(publisher, confirmed("a", await publish("INSERT INTO a VALUES (0)")));
+    await publisher.waitForTrue(confirmed("a", await publish("INSERT INTO a VALUES (0)")));
   });
 
   it("applies each kind of transaction at once, and confirms it when a standby has it", async () => {
@@ -111,7 +114,7 @@ describe("a subscription in asynchronous mode", () => {
     await assertHeld("a", await publish("INSERT INTO unpublished DEFAULT VALUES"));
     assert.equal(await publisher.value(`SELECT ${confirmed("a", lsn)}`), false);
     await nameSuccessors(server, [], 0);
-    await untilTrue(publisher, confirmed("a", lsn));
+    await publisher.waitForTrue(confirmed("a", lsn));
   });
 
   it("confirms nothing while the node is fenced", async () => {
@@ -127,16 +130,15 @@ describe("a subscription in asynchronous mode", () => {
   });
 
   // PostgreSQL 13 synchronizes a table in one transaction, with a temporary slot.
-  it("keeps a table synchronization's slot until a standby has the copy", { skip: serverMajor() < 14 }, async () => {
+  it("keeps a table synchronization's slot until a standby has the copy", { skip: major < 14 }, async () => {
     await publish("CREATE TABLE added AS SELECT 1 AS n; CREATE PUBLICATION b FOR TABLE added");
     await server.value("CREATE TABLE added (n int)");
-    await server.value(`CREATE SUBSCRIPTION b CONNECTION '${source()}' PUBLICATION b`);
-    await untilHeld(server, "pid IN (SELECT pid FROM pg_stat_subscription WHERE relid IS NOT NULL)");
+    await server.value(`CREATE SUBSCRIPTION b CONNECTION '${publisher.dsn}' PUBLICATION b`);
+    await waitForHold(server, "pid IN (SELECT pid FROM pg_stat_subscription WHERE relid IS NOT NULL)");
     const hasSlot = "EXISTS (SELECT FROM pg_replication_slots WHERE slot_name ~ '_sync_')";
     assert.equal(await publisher.value(`SELECT ${hasSlot}`), true);
     await replicateUntil(`NOT ${hasSlot}`);
-    await untilTrue(
-      server,
+    await server.waitForTrue(
       "(SELECT srsubstate IN ('r', 's') FROM pg_subscription_rel WHERE srrelid = 'added'::regclass)",
     );
     await server.value("DROP SUBSCRIPTION b");
@@ -145,8 +147,8 @@ describe("a subscription in asynchronous mode", () => {
   it("releases a synchronous publisher's commit when a standby has it", async () => {
     await reconfigure(publisher, { synchronous_standby_names: "a" });
     const commit = new Attempt((await publisher.connect()).query("INSERT INTO a VALUES (6)"));
-    await untilTrue(server, "6 IN (TABLE a)");
-    await untilTrue(publisher, "'SyncRep' IN (SELECT wait_event FROM pg_stat_activity)");
+    await server.waitForTrue("6 IN (TABLE a)");
+    await publisher.waitForTrue("'SyncRep' IN (SELECT wait_event FROM pg_stat_activity)");
     await replicateUntil("NOT EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep')");
     await commit.acknowledged();
     await reconfigure(publisher, { synchronous_standby_names: "" });
@@ -155,7 +157,7 @@ describe("a subscription in asynchronous mode", () => {
   it("lets the publisher shut down", async () => {
     await assertHeld("a", await publish("INSERT INTO a VALUES (7)"));
     const stop = new Attempt(publisher.stop("fast"));
-    await eventually("the publisher has stopped", async () => {
+    await waitFor("the publisher to stop", async () => {
       await catchUp(server, 2);
       return stop.outcome !== "waiting";
     });
@@ -167,7 +169,7 @@ describe("a subscription in asynchronous mode", () => {
     const lsn = await publish("INSERT INTO a VALUES (8)");
     await assertHeld("a", lsn);
     const stop = new Attempt(publisher.stop("fast"));
-    await eventually("the publisher has stopped", async () => stop.outcome !== "waiting", 60_000);
+    await waitFor("the publisher to stop", async () => stop.outcome !== "waiting");
     await stop.acknowledged();
     await publisher.start();
     await assertHeld("a", lsn);
@@ -176,14 +178,14 @@ describe("a subscription in asynchronous mode", () => {
 });
 
 describe("a subscription in quorum mode", () => {
-  let server: Server;
+  let server: FakeAgentServer;
   let standby: Standby;
   before(async () => {
     ({ server, standby } = await createPair());
     await subscribe(server, "q");
   });
   after(async () => {
-    await standby.stop();
+    await standby.destroy();
     await server.destroy();
   });
 
@@ -197,20 +199,20 @@ describe("a subscription in quorum mode", () => {
       await restartWorker(server, "q");
       await assertHeld("q", lsn);
       standby.thaw();
-      await untilTrue(publisher, confirmed("q", lsn));
+      await publisher.waitForTrue(confirmed("q", lsn));
     }
   });
 });
 
 describe("a transaction that writes through postgres_fdw", () => {
-  let server: Server;
+  let server: FakeAgentServer;
   before(async () => {
-    server = await (await Server.create()).start();
+    server = await (await FakeAgentServer.create()).start();
     await server.makeWritable();
     await reopen(server);
     await publisher.value("CREATE TABLE remote (n int)");
     await (await server.connect()).query(`CREATE EXTENSION postgres_fdw;
-      CREATE SERVER other FOREIGN DATA WRAPPER postgres_fdw OPTIONS (host '${publisher.folder}', port '${publisher.port}');
+      CREATE SERVER other FOREIGN DATA WRAPPER postgres_fdw OPTIONS (host '${publisher.directory}', port '${publisher.port}');
       CREATE USER MAPPING FOR postgres SERVER other;
       CREATE TABLE local (n int);
       CREATE TABLE routed (n int) PARTITION BY LIST (n);
@@ -232,7 +234,7 @@ describe("a transaction that writes through postgres_fdw", () => {
     await blocker.query("SELECT pg_advisory_lock(1)");
     const statement = "WITH l AS (INSERT INTO local VALUES (2) RETURNING n) INSERT INTO remote SELECT n FROM l";
     const write = new Attempt(client.query(`${statement} RETURNING pg_advisory_lock(1)`));
-    await untilTrue(server, "'advisory' IN (SELECT wait_event FROM pg_stat_activity)");
+    await server.waitForTrue("'advisory' IN (SELECT wait_event FROM pg_stat_activity)");
     await server.ask({ type: "expire" });
     await blocker.query("SELECT pg_advisory_unlock(1)");
     assert.equal((await write.failed()).code, "25006");

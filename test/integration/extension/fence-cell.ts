@@ -1,11 +1,11 @@
 /** One cell of the table of docs/internals/fence.md: a class of statements, with its lease ending at one moment. */
 import assert from "node:assert/strict";
-import pg from "pg";
+import type pg from "pg";
+import { waitFor } from "../../harness/wait.js";
 import { backendPid, type FaultPoint, type FaultPoints } from "./fault-points.js";
 import type { Outcome, SessionKind, Situation, StatementClass } from "./fence-classes.js";
 import { RawClient } from "./raw-client.js";
-import { type Server, until } from "./server.js";
-import { eventually } from "./standby.js";
+import type { FakeAgentServer } from "./server.js";
 
 const LO_CREATE = 715;
 
@@ -31,21 +31,7 @@ function driverSession(client: pg.Client, query: (sql: string) => Promise<unknow
   return { pid: backendPid(client), run: (sql) => fate(query(sql)), end: () => client.end() };
 }
 
-/** A replication connection that runs SQL. */
-export async function walsender(server: Server): Promise<pg.Client> {
-  const client = new pg.Client({
-    host: server.folder,
-    port: server.port,
-    user: "postgres",
-    database: "postgres",
-    replication: "database",
-  } as pg.ClientConfig);
-  client.on("error", () => undefined);
-  await client.connect();
-  return client;
-}
-
-async function rawSession(server: Server, send: (client: RawClient, sql: string) => void): Promise<Session> {
+async function rawSession(server: FakeAgentServer, send: (client: RawClient, sql: string) => void): Promise<Session> {
   const client = await RawClient.connect(server);
   const run = (sql: string): Promise<string> => {
     send(client, sql);
@@ -54,12 +40,12 @@ async function rawSession(server: Server, send: (client: RawClient, sql: string)
   return { pid: client.pid, run, end: () => client.end() };
 }
 
-async function copySession(server: Server): Promise<Session> {
+async function copySession(server: FakeAgentServer): Promise<Session> {
   const client = await RawClient.connect(server);
   const begin = async (sql: string) => {
     client.query(sql);
-    await until(
-      "the server waits for data, or refuses",
+    await waitFor(
+      "the server to start or refuse the COPY",
       () => client.received.includes("G") || client.received.includes("Z"),
     );
     client.copy("2\n");
@@ -73,7 +59,7 @@ async function copySession(server: Server): Promise<Session> {
   return { pid: client.pid, run, begin, end: () => client.end() };
 }
 
-async function connect(server: Server, kind: SessionKind, cell: number): Promise<Session> {
+async function connect(server: FakeAgentServer, kind: SessionKind, cell: number): Promise<Session> {
   switch (kind) {
     case "plain":
     case "marker": {
@@ -86,7 +72,7 @@ async function connect(server: Server, kind: SessionKind, cell: number): Promise
       return driverSession(client, (sql) => client.query({ name: sql, text: sql, values: [] }));
     }
     case "walsender": {
-      const client = await walsender(server);
+      const client = await server.walsender("postgres", "", "database");
       return driverSession(client, (sql) => client.query(sql));
     }
     case "pipeline":
@@ -103,7 +89,7 @@ export class FenceCells {
 
   /** `observer` is a session that is never held. */
   constructor(
-    private readonly server: Server,
+    private readonly server: FakeAgentServer,
     private readonly points: FaultPoints,
     private readonly observer: pg.Client,
   ) {}
@@ -182,7 +168,7 @@ export class FenceCells {
     const other = await this.server.connect();
     await other.query(`BEGIN; ${blocker}`);
     const running = session.run(statement);
-    await eventually(`the wait for "${blocker}"`, async () => {
+    await waitFor(`the wait for "${blocker}"`, async () => {
       // Or one of its parallel workers.
       const waits = "SELECT FROM pg_stat_activity WHERE $1 IN (pid, leader_pid) AND wait_event_type = 'Lock'";
       return (await this.observer.query(waits, [session.pid])).rowCount !== 0;

@@ -1,3 +1,4 @@
+// The fence, with a backend held at each fault point of a commit.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
@@ -5,15 +6,16 @@ import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import { fileURLToPath } from "node:url";
 import type pg from "pg";
+import { pgConfig } from "../../harness/installation.js";
 import { backendPid, FaultPoints, withFaultPoints } from "./fault-points.js";
-import { installed, Server } from "./server.js";
+import { FakeAgentServer } from "./server.js";
 
 describe("fault injection: the two builds", () => {
-  const shipped = join(installed("--pkglibdir"), "pg_replica.so");
-  const injected = join(installed("--pkglibdir"), "pg_replica_fault_injection", "pg_replica.so");
+  const shipped = join(pgConfig("--pkglibdir"), "pg_replica.so");
+  const injected = join(pgConfig("--pkglibdir"), "pg_replica_fault_injection", "pg_replica.so");
   const symbols = (library: string): string => execFileSync("nm", ["-D", "--defined-only", library]).toString();
 
-  it("keeps the fault points out of the library that is shipped", () => {
+  it("the release library has no fault points", () => {
     assert.doesNotMatch(symbols(shipped), /fault_point/);
     assert.doesNotMatch(execFileSync("nm", ["-a", shipped]).toString(), /fault_point/);
     const bytes = readFileSync(shipped, "latin1");
@@ -22,7 +24,7 @@ describe("fault injection: the two builds", () => {
     }
   });
 
-  it("has them in the other one, so that the test above can see them", () => {
+  it("the fault-injection library has fault points", () => {
     assert.match(symbols(injected), /pg_replica_fault_point/);
     const bytes = readFileSync(injected, "latin1");
     for (const text of ["fault_points", "held at %s", "after_check", "after_commit", "fault-injection"]) {
@@ -35,18 +37,18 @@ describe("fault injection: the two builds", () => {
 function lateWriter(folder: string): string {
   const library = join(folder, "late-writer.so");
   const source = fileURLToPath(new URL("../../../../test/integration/extension/late-writer.c", import.meta.url));
-  const headers = `-I${installed("--includedir-server")}`;
+  const headers = `-I${pgConfig("--includedir-server")}`;
   execFileSync("cc", ["-shared", "-fPIC", "-O1", "-Wall", "-Werror", headers, "-o", library, source]);
   return library;
 }
 
-describe("fence: held in the windows of a commit", () => {
-  let server: Server;
+describe("fence: a backend held during its commit", () => {
+  let server: FakeAgentServer;
   let points: FaultPoints;
 
   before(async () => {
-    server = await Server.create(withFaultPoints());
-    server.configure("shared_preload_libraries", `${lateWriter(server.folder)}, pg_replica`);
+    server = await FakeAgentServer.create(withFaultPoints());
+    server.configure({ shared_preload_libraries: `${lateWriter(server.directory)}, pg_replica` });
     await server.start();
     await server.makeWritable();
     await server.value("CREATE TABLE t (a int)");
@@ -95,7 +97,7 @@ describe("fence: held in the windows of a commit", () => {
     assert.match(server.log(), /the lease expired during a commit/);
   });
 
-  it("closes the connection when another library has written in the commit, after the check, without a lease", async () => {
+  it("closes the connection if another library writes after the check and the lease has ended", async () => {
     await writable();
     const client = await server.connect();
     const lateCommit = async (): Promise<string> => {

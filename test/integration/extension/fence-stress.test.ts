@@ -1,5 +1,5 @@
 /**
- * Sixteen writers while the lease is taken away two hundred times: every acknowledged row was committed inside a lease.
+ * Sixteen clients write while the lease ends repeatedly. Every acknowledged row must have been committed within a lease.
  *
  * What is provable. The fence looks at the lease before a commit (p) and after it (q); PostgreSQL takes the commit's
  * timestamp (c) between them: p <= c <= q. A row is acknowledged only if both looks found a lease. No lease is given
@@ -17,8 +17,9 @@ import { after, before, describe, it } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import type pg from "pg";
 import { Random } from "../../../simulation/engine/random.js";
+import { Hopeless } from "../../harness/wait.js";
 import { type FaultPoint, FaultPoints, withFaultPoints } from "./fault-points.js";
-import { Server, until } from "./server.js";
+import { FakeAgentServer, waitForMessage } from "./server.js";
 import { StressWriter } from "./stress-writer.js";
 
 const rounds = 80;
@@ -31,18 +32,18 @@ interface Interval {
   readonly endMs: number;
 }
 
-describe("fence: the lease taken away at random", () => {
+describe("fence: random lease expiry", () => {
   const random = new Random(seed, 0);
   const leases: Interval[] = [];
   const writers: StressWriter[] = [];
-  let server: Server;
+  let server: FakeAgentServer;
   let points: FaultPoints;
   let observer: pg.Client;
   let failure: unknown;
   let heldAtTheEnd = 0;
 
   before(async () => {
-    server = await (await Server.create({ ...withFaultPoints(), track_commit_timestamp: "on" })).start();
+    server = await (await FakeAgentServer.create({ ...withFaultPoints(), track_commit_timestamp: "on" })).start();
     await server.makeWritable();
     await server.value("CREATE TABLE written (writer int, n int)");
     await server.value(
@@ -94,13 +95,13 @@ describe("fence: the lease taken away at random", () => {
     const marks = writers.map((writer) => ({ writer, fenced: writer.fenced, rows: writer.rows }));
     const standing = hold === null ? [] : await held(hold);
     if (hold !== null) points.release(hold);
-    await until("each writer feels the fence", () => {
-      if (failure !== undefined) throw failure;
-      return marks.every(({ writer, fenced, rows }) => {
+    await waitForMessage("every writer to be fenced", () => {
+      if (failure !== undefined) throw new Hopeless(`a writer failed: ${failure}`);
+      for (const { writer, rows } of marks) {
         const late = writer.acknowledged.at(-1) ?? 0;
-        assert.ok(late <= rows, `row ${late}, begun after the end of the lease, was acknowledged`);
-        return writer.fenced > fenced;
-      });
+        if (late > rows) throw new Hopeless(`row ${late}, begun after the end of the lease, was acknowledged`);
+      }
+      return marks.every(({ writer, fenced }) => writer.fenced > fenced);
     });
     for (const { writer, row } of standing) {
       assert.ok(!writer.acknowledged.includes(row), `acknowledged, though the lease ended while it stood at ${hold}`);
@@ -108,7 +109,7 @@ describe("fence: the lease taken away at random", () => {
     heldAtTheEnd += standing.length;
   }
 
-  it(`acknowledges no row outside of a lease: 16 writers, ${rounds} ends of the lease, seed ${seed}`, async (context) => {
+  it(`acknowledges no row outside a lease: 16 writers, ${rounds} leases, seed ${seed}`, async (context) => {
     for (let id = 0; id < 16; id++) writers.push(new StressWriter(server, id));
     const running = writers.map((writer) =>
       writer.run().catch((error: unknown) => {

@@ -1,9 +1,8 @@
-/**
- * What can write when: every class of statements with its lease ending at every moment, on a real server whose processes
- * are held there. What is measured is the table of docs/internals/fence.md.
- */
+// Ends the lease at every stage of every class of statement. The results are the table in docs/internals/fence.md.
+// @postgres 14 18
 import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
+import { major } from "../../harness/installation.js";
 import { FaultPoints, withFaultPoints } from "./fault-points.js";
 import { FenceCells } from "./fence-cell.js";
 import {
@@ -18,7 +17,7 @@ import {
 } from "./fence-classes.js";
 import { type MeasuredRow, readPage, withTable, writePage } from "./fence-docs.js";
 import { AutovacuumCells, SubscriptionCells } from "./fence-workers.js";
-import { Server, serverMajor } from "./server.js";
+import { FakeAgentServer } from "./server.js";
 
 const settings = {
   ...withFaultPoints(),
@@ -28,14 +27,14 @@ const settings = {
   max_replication_slots: "20",
 };
 
-describe("what can write when", () => {
+describe("fence: outcome by statement class", () => {
   const measured: MeasuredRow[] = [];
-  let server: Server;
+  let server: FakeAgentServer;
   let points: FaultPoints;
   let cells: FenceCells;
 
   before(async () => {
-    server = await (await Server.create(settings)).start();
+    server = await (await FakeAgentServer.create(settings)).start();
     await server.makeWritable();
     const observer = await server.connect();
     points = new FaultPoints(server, observer);
@@ -56,7 +55,7 @@ describe("what can write when", () => {
   }
 
   for (const one of classes) {
-    if ((one.since ?? 0) <= serverMajor()) it(one.name, () => row(one, (key) => cells.measure(one, key)));
+    if ((one.since ?? 0) <= major) it(one.name, () => row(one, (key) => cells.measure(one, key)));
   }
 
   describe("a subscription's worker", () => {
@@ -66,11 +65,12 @@ describe("what can write when", () => {
     });
 
     it(subscription.name, () => row(subscription, (key) => own.measure(key)));
-    if (serverMajor() >= preparedSubscription.since) {
+    if (major >= preparedSubscription.since) {
       it(preparedSubscription.name, () => row(preparedSubscription, (key) => own.measure(key, true)));
     }
-    if (serverMajor() >= 16) {
-      it("does not confirm what its parallel worker has prepared when the lease ended", () => own.prepareInParallel());
+    if (major >= 16) {
+      it("does not confirm a transaction that its parallel worker prepared as the lease ended", () =>
+        own.prepareInParallel());
     }
   });
 
@@ -79,10 +79,10 @@ describe("what can write when", () => {
     await row(autovacuum, (key) => own.measure(key));
   });
 
-  it("is what docs/internals/fence.md says", () => {
+  it("matches the table in docs/internals/fence.md", () => {
     if (process.env.PG_REPLICA_WRITE_DOCS !== undefined) writePage(measured);
     const absent = [...classes, preparedSubscription]
-      .filter(({ since }) => (since ?? 0) > serverMajor())
+      .filter(({ since }) => (since ?? 0) > major)
       .map(({ name }) => name);
     const page = readPage(absent);
     assert.equal(page, withTable(page, measured), "run `npm run fence-table`");

@@ -1,11 +1,14 @@
 /** The rows of docs/internals/fence.md that no client runs: a subscription's worker and autovacuum. */
 import assert from "node:assert/strict";
 import type pg from "pg";
+import { major } from "../../harness/installation.js";
+import { processIsAlive } from "../../harness/server.js";
+import { waitFor } from "../../harness/wait.js";
 import type { FaultPoint, FaultPoints } from "./fault-points.js";
 import type { FenceCells } from "./fence-cell.js";
 import type { Outcome, Situation } from "./fence-classes.js";
-import { processIsAlive, type Server, serverMajor } from "./server.js";
-import { eventually, freeze } from "./standby.js";
+import type { FakeAgentServer } from "./server.js";
+import { freeze } from "./standby.js";
 
 const pointOf: Partial<Record<Situation, FaultPoint>> = {
   during: "before_check",
@@ -23,25 +26,25 @@ export class SubscriptionCells {
   private row = 0;
 
   private constructor(
-    private readonly server: Server,
+    private readonly server: FakeAgentServer,
     private readonly points: FaultPoints,
     private readonly cells: FenceCells,
     private readonly publisher: pg.Client,
     private readonly subscriber: pg.Client,
   ) {}
 
-  static async create(server: Server, points: FaultPoints, cells: FenceCells): Promise<SubscriptionCells> {
+  static async create(server: FakeAgentServer, points: FaultPoints, cells: FenceCells): Promise<SubscriptionCells> {
     const publisher = await server.connect();
     await publisher.query("CREATE DATABASE subscriber");
     await publisher.query("CREATE TABLE published (a int PRIMARY KEY); CREATE PUBLICATION p FOR TABLE published");
-    const twoPhase = serverMajor() >= 15;
+    const twoPhase = major >= 15;
     await publisher.query(
       `SELECT pg_create_logical_replication_slot('s', 'pgoutput'${twoPhase ? ", false, true" : ""})`,
     );
-    const subscriber = await server.connect("postgres", "subscriber");
+    const subscriber = await server.connect({ database: "subscriber" });
     await subscriber.query("CREATE TABLE published (a int PRIMARY KEY)");
     await subscriber.query(
-      `CREATE SUBSCRIPTION s CONNECTION 'host=${server.folder} port=${server.port} user=postgres dbname=postgres'
+      `CREATE SUBSCRIPTION s CONNECTION 'host=${server.directory} port=${server.port} user=postgres dbname=postgres'
          PUBLICATION p WITH (create_slot = false, slot_name = 's', copy_data = false${twoPhase ? ", two_phase" : ""})`,
     );
     return new SubscriptionCells(server, points, cells, publisher, subscriber);
@@ -50,7 +53,7 @@ export class SubscriptionCells {
   /** `prepared`: the worker has the row already, and is to commit it. */
   async measure(situation: Situation, prepared = false): Promise<Outcome> {
     if (situation === "transaction") return "-";
-    await eventually("the subscription streams", () =>
+    await waitFor("the subscription to stream", () =>
       isTrue(this.publisher, "SELECT active FROM pg_replication_slots WHERE slot_name = 's'"),
     );
     const pid = await this.worker();
@@ -62,57 +65,50 @@ export class SubscriptionCells {
     if (outcome !== "done") await this.waitsForLease(lsn);
     if (outcome === "25006") assert.equal(await this.isApplied(), false);
     await this.cells.open();
-    await eventually("it is applied and confirmed under the next lease", () => this.isConfirmed(lsn));
+    await waitFor("the change to be confirmed under the next lease", () => this.isConfirmed(lsn));
     assert.equal(await this.isApplied(), true);
     return outcome;
   }
 
   /** A large transaction that is streamed to a parallel worker, and prepared there while the lease ends. */
   async prepareInParallel(): Promise<void> {
-    this.server.configure("logical_decoding_work_mem", "64kB");
+    this.server.configure({ logical_decoding_work_mem: "64kB" });
     // The worker takes its time to end, so that its leader would go on before it notices.
-    this.server.configure("backtrace_functions", "ProcessInterrupts");
+    this.server.configure({ backtrace_functions: "ProcessInterrupts" });
     await this.publisher.query("SELECT pg_reload_conf()");
     await this.subscriber.query("ALTER SUBSCRIPTION s SET (streaming = parallel)");
     const large = await this.server.connect();
     await large.query("BEGIN; INSERT INTO published SELECT generate_series(100000, 105000)");
-    let pid: number | undefined;
-    await eventually("a parallel worker of the subscription", async () => {
+    const worker = await waitFor("a parallel worker of the subscription", async () => {
       // Any commit brings the WAL of others to disk, from where it is sent.
       await this.publisher.query("SELECT txid_current()");
       const sql = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'logical replication parallel worker'";
-      pid = (await this.publisher.query<{ pid: number }>(sql)).rows[0]?.pid;
-      return pid !== undefined;
+      return (await this.publisher.query<{ pid: number }>(sql)).rows[0]?.pid;
     });
-    const worker = pid as number;
     this.points.arm("after_check", worker);
     await large.query("PREPARE TRANSACTION 'large'");
     const lsn = await this.written();
-    await eventually("the parallel worker stands at after_check", () => this.points.isHeld("after_check", worker));
+    await waitFor("the parallel worker to reach after_check", () => this.points.isHeld("after_check", worker));
     await this.cells.expire();
     this.points.release("after_check", worker);
     await this.waitsForLease(lsn);
     await this.cells.open();
     await this.publisher.query("COMMIT PREPARED 'large'");
-    await eventually("it is applied under the next lease", () =>
+    await waitFor("the change to be applied under the next lease", () =>
       isTrue(this.subscriber, "SELECT count(*) = 5001 FROM published WHERE a >= 100000"),
     );
   }
 
-  private async worker(): Promise<number> {
+  private worker(): Promise<number> {
     const sql = "SELECT pid FROM pg_stat_subscription WHERE subname = 's' AND pid IS NOT NULL";
-    let found: number | undefined;
-    await eventually("a worker of the subscription", async () => {
-      found = (await this.publisher.query<{ pid: number }>(sql)).rows[0]?.pid;
-      return found !== undefined;
-    });
-    return found as number;
+    const pid = async () => (await this.publisher.query<{ pid: number }>(sql)).rows[0]?.pid;
+    return waitFor("a worker of the subscription", pid);
   }
 
   private async prepare(insert: string): Promise<void> {
     await this.publisher.query(`BEGIN; ${insert}; PREPARE TRANSACTION 'published'`);
     const lsn = await this.written();
-    await eventually("the prepared transaction is confirmed", () => this.isConfirmed(lsn));
+    await waitFor("the prepared transaction to be confirmed", () => this.isConfirmed(lsn));
   }
 
   /** Under a lease that ends before the worker is done with it. Gives the position that tells of it. */
@@ -123,13 +119,13 @@ export class SubscriptionCells {
     await this.publisher.query(statement);
     const lsn = await this.written();
     if (point !== undefined) {
-      await eventually(`the worker stands at ${point}`, () => this.points.isHeld(point, pid));
+      await waitFor(`the worker to reach ${point}`, () => this.points.isHeld(point, pid));
       await this.cells.expire();
       this.points.release(point, pid);
     }
     if (situation === "before") {
       // The publisher is the same server, and sends nothing new once it is fenced.
-      await eventually("the change is sent", () =>
+      await waitFor("the change to be sent", () =>
         isTrue(this.publisher, `SELECT sent_lsn >= '${lsn}' FROM pg_stat_replication WHERE application_name = 's'`),
       );
       await this.cells.expire();
@@ -144,7 +140,7 @@ export class SubscriptionCells {
   }
 
   private async outcome(pid: number, lsn: string, refusals: number): Promise<Outcome> {
-    await eventually("the row is confirmed, or the worker has ended", async () => {
+    await waitFor("the row to be confirmed or the worker to exit", async () => {
       return !processIsAlive(pid) || (await this.isConfirmed(lsn));
     });
     if (await this.isConfirmed(lsn)) return "done";
@@ -155,7 +151,7 @@ export class SubscriptionCells {
   private async waitsForLease(lsn: string): Promise<void> {
     const waits = `SELECT count(*) = 1 FROM pg_stat_activity JOIN pg_stat_subscription USING (pid)
       WHERE subname = 's' AND wait_event = 'Extension'`;
-    await eventually("the next worker waits for a lease", () => isTrue(this.publisher, waits));
+    await waitFor("the next worker to wait for a lease", () => isTrue(this.publisher, waits));
     assert.equal(await this.isConfirmed(lsn), false);
   }
 
@@ -182,13 +178,13 @@ export class AutovacuumCells {
     private readonly client: pg.Client,
   ) {}
 
-  static async create(server: Server, cells: FenceCells): Promise<AutovacuumCells> {
+  static async create(server: FakeAgentServer, cells: FenceCells): Promise<AutovacuumCells> {
     const client = await server.connect();
     await client.query(
       "CREATE TABLE dusty (a int) WITH (autovacuum_vacuum_threshold = 0, autovacuum_vacuum_scale_factor = 0)",
     );
-    server.configure("autovacuum_naptime", "1s");
-    server.configure("autovacuum", "on");
+    server.configure({ autovacuum_naptime: "1s" });
+    server.configure({ autovacuum: "on" });
     await client.query("SELECT pg_reload_conf()");
     return new AutovacuumCells(cells, client);
   }
@@ -198,7 +194,7 @@ export class AutovacuumCells {
     const done = await this.count();
     await this.client.query("INSERT INTO dusty VALUES (1); DELETE FROM dusty");
     if (situation === "before") await this.cells.expire();
-    await eventually("autovacuum has seen to the table", async () => (await this.count()) > done);
+    await waitFor("autovacuum to process the table", async () => (await this.count()) > done);
     await this.cells.open();
     return "done";
   }

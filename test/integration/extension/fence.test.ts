@@ -1,7 +1,11 @@
+// What a promoted server refuses without an open lease.
+// @tier quick
+// @postgres 13 14 installed 16 17 18
 import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
 import type pg from "pg";
-import { Server, until } from "./server.js";
+import { waitFor } from "../../harness/wait.js";
+import { FakeAgentServer } from "./server.js";
 
 const readOnly = { code: "25006" };
 
@@ -11,11 +15,11 @@ async function show(client: pg.Client, name: string): Promise<unknown> {
 }
 
 describe("fence: a promoted server without a lease", () => {
-  let server: Server;
+  let server: FakeAgentServer;
   let client: pg.Client;
 
   before(async () => {
-    server = await (await Server.create()).start();
+    server = await (await FakeAgentServer.create()).start();
     await server.makeWritable();
     await server.value("CREATE TABLE t (a int)");
     await server.value("CREATE SEQUENCE s");
@@ -83,7 +87,7 @@ describe("fence: a promoted server without a lease", () => {
     "ALTER SYSTEM SET work_mem = '5MB'",
     "LISTEN channel",
   ]) {
-    it(`allows what is invisible to other sessions or changes nothing: ${statement}`, async () => {
+    it(`allows a session-local or harmless statement: ${statement}`, async () => {
       await client.query(statement);
     });
   }
@@ -97,7 +101,7 @@ describe("fence: a promoted server without a lease", () => {
     await client.query("ROLLBACK");
   });
 
-  it("refuses a statement that changes a temporary and an unlogged table at its start, whichever comes first", async () => {
+  it("refuses a statement that writes to a temporary and an unlogged table, in either order", async () => {
     for (const [first, second] of [
       ["mine", "unlogged"],
       ["unlogged", "mine"],
@@ -107,7 +111,7 @@ describe("fence: a promoted server without a lease", () => {
     }
   });
 
-  it("says why in DETAIL and where to go in HINT", async () => {
+  it("gives the reason in DETAIL and points to the primary in HINT", async () => {
     await assert.rejects(client.query("INSERT INTO t VALUES (2)"), {
       code: "25006",
       detail: /does not hold a valid primary lease/,
@@ -115,7 +119,7 @@ describe("fence: a promoted server without a lease", () => {
     });
   });
 
-  it("answers reads", async () => {
+  it("allows reads", async () => {
     const { rows } = await client.query("SELECT a FROM t");
     assert.deepEqual(rows, [{ a: 1 }]);
   });
@@ -131,7 +135,7 @@ describe("fence: a promoted server without a lease", () => {
     assert.deepEqual(rows, [{ token: "1.1", remaining_ms: "0", open: false, fenced: true }]);
   });
 
-  it("still refuses after a renewal until the lease is opened, and names that state", async () => {
+  it("refuses writes after a renewal until the lease is opened, with a distinct DETAIL", async () => {
     await server.renew("1.1", 60_000);
     await assert.rejects(client.query("INSERT INTO t VALUES (2)"), {
       code: "25006",
@@ -158,7 +162,7 @@ describe("fence: a promoted server without a lease", () => {
     await client.query("INSERT INTO t VALUES (5)");
   });
 
-  it("refuses the commit of a transaction whose lease ended in the middle", async () => {
+  it("refuses to commit a transaction during which the lease ended", async () => {
     const before = await server.value("SELECT count(*) FROM t");
     await client.query("BEGIN");
     await client.query("INSERT INTO t VALUES (6)");
@@ -181,7 +185,7 @@ describe("fence: a promoted server without a lease", () => {
     await server.ask({ type: "expire" });
   });
 
-  it("closes the marker session at the deadline as well", async () => {
+  it("fences the marker session too when the lease ends", async () => {
     const marker = await server.connect();
     await marker.query(`SET pg_replica.marker_key = '${await server.markerKey()}'`);
     await assert.rejects(marker.query("INSERT INTO t VALUES (102)"), readOnly);
@@ -223,10 +227,10 @@ function parentOf(stat: unknown): string {
   return text.slice(text.lastIndexOf(")") + 2).split(" ")[1] ?? "";
 }
 
-describe("fence: between a commit and its answer", () => {
-  let server: Server;
+describe("fence: between a commit and its acknowledgment", () => {
+  let server: FakeAgentServer;
   before(async () => {
-    server = await (await Server.create()).start();
+    server = await (await FakeAgentServer.create()).start();
     await server.makeWritable();
     await server.value("CREATE TABLE t (a int)");
     for (const name of ["p", "q"]) {
@@ -236,7 +240,9 @@ describe("fence: between a commit and its answer", () => {
     // A synchronous standby that does not exist keeps a commit between its check and its answer.
     await server.value("ALTER SYSTEM SET synchronous_standby_names = 'nobody'");
     await server.value("SELECT pg_reload_conf()");
-    await until("synchronous_standby_names in force", () => server.log().includes("nobody"));
+    await waitFor("synchronous_standby_names in force", () => server.log().includes("nobody"));
+    // Commits wait only after the checkpointer has reloaded, which it does before its next checkpoint.
+    await server.value("CHECKPOINT");
   });
   after(() => server.destroy());
 
@@ -248,7 +254,7 @@ describe("fence: between a commit and its answer", () => {
     "COMMIT PREPARED 'p'",
     "ROLLBACK PREPARED 'q'",
   ]) {
-    it(`closes the connection when the lease ends there, instead of saying success: ${statement}`, async () => {
+    it(`closes the connection without an acknowledgment if the lease ends: ${statement}`, async () => {
       await server.renew("1.1", 60_000);
       await server.ask({ type: "open", token: "1.1" });
       const client = await server.connect();
@@ -258,20 +264,22 @@ describe("fence: between a commit and its answer", () => {
         (error: Error & { code?: string }) => error.code ?? "closed",
       );
       const waiting = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
-      while ((await observer.query(waiting)).rows.length === 0);
+      await server.waitForTrue(`EXISTS (${waiting})`);
       await server.ask({ type: "expire" });
       await observer.query(`SELECT pg_cancel_backend(pid) FROM (${waiting}) AS w`);
       const complaints = (): number => (server.log().match(/the lease expired during a commit/g) ?? []).length;
       assert.equal(await answer, "closed");
       // Written after the connection was closed.
-      await until("the server's log says why", () => complaints() > 0);
+      await waitFor("the reason in the server log", () => complaints() > 0);
     });
   }
 });
 
-describe("fence: switched off", () => {
+describe("fence: disabled", () => {
   it("enabled = off leaves plain PostgreSQL: no fence, no worker, no forced settings", async () => {
-    const server = await (await Server.create({ "pg_replica.enabled": "off", "pg_replica.node_id": null })).start();
+    const server = await (
+      await FakeAgentServer.create({ "pg_replica.enabled": "off", "pg_replica.node_id": null })
+    ).start();
     try {
       await server.value("CREATE TABLE t (a int)");
       assert.equal(await server.value("SHOW restart_after_crash"), "on");

@@ -1,10 +1,12 @@
+// The supervisor's relay of the agent's log messages.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { Server, until } from "./server.js";
+import { waitFor } from "../../harness/wait.js";
+import { FakeAgentServer } from "./server.js";
 
 test("the supervisor renews the lease while the server log is blocked, and logs the backlog afterwards", async (t) => {
-  const server = await Server.create({ logging_collector: "on", log_filename: "collected.log" });
+  const server = await FakeAgentServer.create({ logging_collector: "on", log_filename: "collected.log" });
   t.after(() => server.destroy());
   await server.start();
   await server.makeWritable();
@@ -21,5 +23,5 @@ test("the supervisor renews the lease while the server log is blocked, and logs 
   } finally {
     process.kill(collector, "SIGCONT");
   }
-  await until("the backlog", () => messages.every((message) => server.read("log/collected.log").includes(message)));
+  await waitFor("the backlog", () => messages.every((message) => server.read("log/collected.log").includes(message)));
 });

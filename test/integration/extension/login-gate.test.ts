@@ -1,16 +1,18 @@
-/** Nobody but the agent's marker session writes before the agent has opened the lease, whatever the server went through. */
+// Only the agent's marker session can write until the agent opens the lease.
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, describe, it } from "node:test";
-import { processIsAlive, Server, until } from "./server.js";
+import { processIsAlive } from "../../harness/server.js";
+import { waitFor } from "../../harness/wait.js";
+import { FakeAgentServer } from "./server.js";
 
 const fenced = { code: "25006" };
 const minute = 60_000;
 
-describe("the gate before the first write", () => {
-  let server: Server;
+describe("the write gate", () => {
+  let server: FakeAgentServer;
 
   beforeEach(async () => {
-    server = await (await Server.create()).start();
+    server = await (await FakeAgentServer.create()).start();
   });
   afterEach(() => server.destroy());
 
@@ -33,7 +35,7 @@ describe("the gate before the first write", () => {
     }
   }
 
-  it("stays shut through a promotion that had the lease before, until the agent opens it after its marker", async () => {
+  it("stays closed through a promotion under a lease, until the agent opens it", async () => {
     const early = await server.connect();
     await grant("1.1");
     await server.renew("1.1", minute);
@@ -78,14 +80,14 @@ describe("the gate before the first write", () => {
   });
 
   for (const mode of ["fast", "immediate"] as const) {
-    it(`is shut again after a restart (${mode}), though the lease had a minute to run`, async () => {
+    it(`is closed after a restart (${mode}), although the lease had not expired`, async () => {
       await server.makeWritable("2.7");
       await write();
       const { boottimeNs } = await server.ask({ type: "stamp" });
       const begun = server.messages("started").length;
       await server.stop(mode);
       await server.start();
-      await until("an agent of the new start", () => server.messages("started").length > begun);
+      await waitFor("an agent of the new start", () => server.messages("started").length > begun);
       assert.deepEqual(await word(), { token: "0.0", open: false, live: false });
       assert.equal(await server.value("SELECT pg_is_in_recovery()"), true);
       await server.promote();
@@ -102,7 +104,7 @@ describe("the gate before the first write", () => {
     });
   }
 
-  it("shuts with a newer token, and the older one opens it no more", async () => {
+  it("is closed by a newer token, and cannot be opened with the older one", async () => {
     await server.makeWritable("1.1");
     await write();
     await grant("1.2");
@@ -118,9 +120,9 @@ describe("the gate before the first write", () => {
     const agents = () => server.messages("started").map(({ pid }) => pid as number);
     const [first = 0] = agents();
     process.kill(first, "SIGKILL");
-    await until("a second agent", () => agents().length === 2);
+    await waitFor("a second agent", () => agents().length === 2);
     await write();
     assert.deepEqual(await word(), { token: "1.1", open: true, live: true });
-    await until("the end of the first agent", () => !processIsAlive(first));
+    await waitFor("the end of the first agent", () => !processIsAlive(first));
   });
 });

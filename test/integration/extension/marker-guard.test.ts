@@ -1,16 +1,18 @@
-/** Nobody but the agent takes the marker away: a node without it counts as older than all others in a failover. */
+// Only the agent can change or remove the marker. In a failover, a node without it counts as older than all others.
+// @postgres 14 17
 import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
-import { Server, serverMajor } from "./server.js";
+import { major } from "../../harness/installation.js";
+import { FakeAgentServer } from "./server.js";
 
 /** ALTER SYSTEM, from PostgreSQL 17 on. */
-const canForbid = serverMajor() >= 17;
+const canForbid = major >= 17;
 
 describe("the marker of a managed server", () => {
-  let server: Server;
+  let server: FakeAgentServer;
 
   before(async () => {
-    server = await (await Server.create(canForbid ? { allow_alter_system: "off" } : {})).start();
+    server = await (await FakeAgentServer.create(canForbid ? { allow_alter_system: "off" } : {})).start();
     await server.makeWritable();
     await server.value("CREATE EXTENSION pg_replica");
   });
@@ -26,7 +28,7 @@ describe("the marker of a managed server", () => {
     }
   }
 
-  it("can be dropped with the extension where it was never written", async () => {
+  it("can be dropped with the extension if it was never written", async () => {
     await server.value("DROP EXTENSION pg_replica");
     await server.value("CREATE EXTENSION pg_replica");
   });
@@ -46,9 +48,9 @@ describe("the marker of a managed server", () => {
     assert.equal(await server.value("SELECT term::int FROM pg_replica.token"), 1);
   });
 
-  it("keeps its database, and no other", async () => {
+  it("protects its database, and no other", async () => {
     await server.value("CREATE DATABASE other");
-    const client = await server.connect("postgres", "other");
+    const client = await server.connect({ database: "other" });
     try {
       const refusal = (what: string) => ({
         code: "55006",
@@ -66,9 +68,9 @@ describe("the marker of a managed server", () => {
     await server.value("DROP DATABASE other");
   });
 
-  it("keeps the role whose session has written it, and no other", async () => {
+  it("protects the role that wrote it, and no other", async () => {
     await server.value("CREATE ROLE admin SUPERUSER LOGIN");
-    const client = await server.connect("admin");
+    const client = await server.connect({ user: "admin" });
     try {
       for (const [statement, what] of [
         ["DROP ROLE postgres", "drop"],
@@ -87,7 +89,7 @@ describe("the marker of a managed server", () => {
     }
   });
 
-  it("stays, whichever way it would be dropped", async () => {
+  it("cannot be dropped by any statement once written", async () => {
     await assert.rejects(server.value("DROP EXTENSION pg_replica"), { code: "55006", hint: /PG_REPLICA_DISABLE=1/ });
     const mark = "FUNCTION pg_replica._mark(text)";
     for (const statement of [
@@ -102,7 +104,7 @@ describe("the marker of a managed server", () => {
     assert.equal(await server.value("SELECT term::int FROM pg_replica.token"), 1);
   });
 
-  it("belongs to an agent that configures the server where nobody else may", { skip: !canForbid }, async () => {
+  it("lets the agent run ALTER SYSTEM when allow_alter_system is off", { skip: !canForbid }, async () => {
     const alter = "ALTER SYSTEM SET primary_slot_name = 'other'";
     await assert.rejects(server.value(alter), /not allowed in this environment/);
     await asAgent(alter);

@@ -1,14 +1,14 @@
-// A role for backups can not stream as a member of the cluster, whose confirmations let commits be acknowledged.
+// A backup role cannot stream under a member's name, because a member's confirmations release commits.
 import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
-import { Server } from "./server.js";
+import { FakeAgentServer } from "./server.js";
 
 const denied = { code: "42501", message: /may not replicate as/ };
 
-describe("the names of members in replication", () => {
-  let server: Server;
+describe("member names on replication connections", () => {
+  let server: FakeAgentServer;
   before(async () => {
-    server = await (await Server.create({ "pg_replica.replication_user": "replicator" })).start();
+    server = await (await FakeAgentServer.create({ "pg_replica.replication_user": "replicator" })).start();
     await server.makeWritable();
     await server.value("CREATE ROLE replicator LOGIN REPLICATION");
     await server.value("CREATE ROLE backup LOGIN REPLICATION");
@@ -16,7 +16,7 @@ describe("the names of members in replication", () => {
   after(() => server.destroy());
 
   for (const replication of ["true", "database"]) {
-    it(`are for superusers and the role of the members (replication=${replication})`, async () => {
+    it(`are reserved for superusers and the replication role (replication=${replication})`, async () => {
       for (const name of ["pg_replica_2", "PG_Replica_2"]) {
         await assert.rejects(server.walsender("backup", name, replication), denied);
       }
@@ -31,7 +31,7 @@ describe("the names of members in replication", () => {
     });
   }
 
-  it("cannot be taken later by a session that began under another name", async () => {
+  it("cannot be set later in a session", async () => {
     for (const change of [
       "SET application_name = 'pg_replica_2'",
       "SELECT set_config('application_name', 'pg_replica_2', false)",
@@ -44,8 +44,8 @@ describe("the names of members in replication", () => {
     }
   });
 
-  it("are no matter for sessions that do not replicate", async () => {
-    const client = await server.connect("backup");
+  it("are not restricted in ordinary sessions", async () => {
+    const client = await server.connect({ user: "backup" });
     await client.query("SET application_name = 'pg_replica_2'");
   });
 });

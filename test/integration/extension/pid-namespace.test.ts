@@ -1,8 +1,9 @@
-/** In a container: postgres, or an init, is process 1, and inherits every process whose parent has ended. */
+// A server in a container, where postgres or an init is PID 1 and inherits orphaned processes.
 import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
+import { major } from "../../harness/installation.js";
+import { waitFor } from "../../harness/wait.js";
 import { NamespacedServer } from "./pid-namespace.js";
-import { serverMajor, until } from "./server.js";
 
 /** What PostgreSQL says of a process that it takes for a crashed backend. */
 const crash = /terminating any other active server processes|\(PID \d+\) was terminated by signal/;
@@ -12,8 +13,11 @@ const zombies = (container: NamespacedServer) => container.processes().filter(({
 async function nextAgent(container: NamespacedServer, end: (pid: number) => void): Promise<void> {
   const old = container.agent();
   end(old.pid);
-  await until("another agent", () => container.server.messages("serving").length > 0 && newAgent(container, old.inner));
-  await until("the end of the old one, reaped", () => !container.processes().some(({ pid }) => pid === old.pid));
+  await waitFor(
+    "another agent",
+    () => container.server.messages("serving").length > 0 && newAgent(container, old.inner),
+  );
+  await waitFor("the old agent to be reaped", () => !container.processes().some(({ pid }) => pid === old.pid));
 }
 
 function newAgent(container: NamespacedServer, before: number): boolean {
@@ -26,7 +30,7 @@ function endWorker(container: NamespacedServer): void {
   process.kill(worker.pid, "SIGTERM");
 }
 
-describe("postgres as process 1", () => {
+describe("postgres as PID 1", () => {
   let container: NamespacedServer;
   before(async () => {
     container = await NamespacedServer.create("postgres");
@@ -34,29 +38,29 @@ describe("postgres as process 1", () => {
   });
   after(() => container.destroy());
 
-  it("is process 1, and has its agent", () => {
+  it("runs as PID 1 and starts the agent", () => {
     assert.equal(container.postmaster().inner, 1);
     assert.match(container.postmaster().command, /postgres/);
     assert.ok(container.agent().inner > 1);
   });
 
-  it("has its files synced one by one after a crash: PostgreSQL would miss a volume that is mounted on pg_wal", async () => {
+  it("keeps recovery_init_sync_method = fsync when a volume is mounted on pg_wal", async () => {
     const look = "SELECT setting FROM pg_settings WHERE name = 'recovery_init_sync_method'";
-    assert.equal(await container.server.value(look), serverMajor() >= 14 ? "fsync" : undefined);
+    assert.equal(await container.server.value(look), major >= 14 ? "fsync" : undefined);
   });
 
-  it("does not take a killed agent for a crashed backend", async () => {
+  it("does not treat a killed agent as a crashed backend", async () => {
     await nextAgent(container, (pid) => process.kill(pid, "SIGKILL"));
     assert.doesNotMatch(container.server.log(), crash);
   });
 
-  it("inherits the agent of a worker that ended alone, and reaps it without a crash", async () => {
+  it("reaps the orphaned agent of a terminated supervisor without a crash", async () => {
     await nextAgent(container, () => endWorker(container));
     assert.doesNotMatch(container.server.log(), crash);
     assert.deepEqual(zombies(container), []);
   });
 
-  it("stops fast with a frozen agent, and leaves no process behind", async () => {
+  it("leaves no process after a fast shutdown with a frozen agent", async () => {
     process.kill(container.agent().pid, "SIGSTOP");
     process.kill(container.postmaster().pid, "SIGINT");
     assert.equal(await container.end(), 0);
@@ -66,7 +70,7 @@ describe("postgres as process 1", () => {
   });
 });
 
-describe("a tiny init as process 1", () => {
+describe("a minimal init as PID 1", () => {
   let container: NamespacedServer;
   before(async () => {
     container = await NamespacedServer.create("init");
@@ -74,13 +78,13 @@ describe("a tiny init as process 1", () => {
   });
   after(() => container.destroy());
 
-  it("reaps the agent of a worker that ended alone", async () => {
+  it("reaps the orphaned agent of a terminated supervisor", async () => {
     await nextAgent(container, () => endWorker(container));
     assert.doesNotMatch(container.server.log(), crash);
     assert.deepEqual(zombies(container), []);
   });
 
-  it("sees every process end by itself after the postmaster's SIGKILL, the agent last, with all that it has to know", async () => {
+  it("all processes exit after the postmaster is killed, and the agent learns that the lease is released", async () => {
     process.kill(container.postmaster().pid, "SIGKILL");
     const released = await container.server.message("released");
     assert.equal(released.gone, true);

@@ -3,9 +3,11 @@ import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { closeSync, openSync, readdirSync, readFileSync, readlinkSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { installed, Server, until } from "./server.js";
+import { account, bindir } from "../../harness/installation.js";
+import { Hopeless, waitFor } from "../../harness/wait.js";
+import { FakeAgentServer } from "./server.js";
 
-const isRoot = process.getuid?.() === 0;
+const isRoot = account !== null;
 
 /**
  * Mounts a /proc of the namespace, and a volume on pg_wal, the first argument, and runs the others as process 1. It refuses to mount
@@ -32,14 +34,14 @@ export class NamespacedServer {
   #ended: number | null = null;
 
   private constructor(
-    readonly server: Server,
+    readonly server: FakeAgentServer,
     readonly init: string | null,
   ) {}
 
   static async create(processOne: "postgres" | "init"): Promise<NamespacedServer> {
-    const server = await Server.create();
+    const server = await FakeAgentServer.create();
     if (processOne === "postgres") return new NamespacedServer(server, null);
-    const init = join(server.folder, "tiny-init");
+    const init = join(server.directory, "tiny-init");
     const source = fileURLToPath(new URL("../../../../test/integration/extension/tiny-init.c", import.meta.url));
     execFileSync("cc", ["-O1", "-Wall", "-Werror", "-o", init, source]);
     return new NamespacedServer(server, init);
@@ -51,30 +53,30 @@ export class NamespacedServer {
     const namespaces = ["--mount", "--propagation", "unchanged", "--pid", "--fork", "--kill-child"];
     if (!isRoot) namespaces.push("--user", "--map-current-user");
     const asUser = isRoot ? ["setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups", "--"] : [];
-    const program = [...(this.init === null ? [] : [this.init]), join(installed("--bindir"), "postgres")];
-    const log = openSync(join(server.folder, "log"), "a");
+    const program = [...(this.init === null ? [] : [this.init]), join(bindir, "postgres")];
+    const log = openSync(server.logFile, "a");
     const args = [
       ...namespaces,
       "/bin/sh",
       "-c",
       enter,
       "sh",
-      join(server.data, "pg_wal"),
+      join(server.pgdata, "pg_wal"),
       ...asUser,
       ...program,
       "-D",
-      server.data,
+      server.pgdata,
     ];
     this.#outside = spawn("unshare", args, { stdio: ["ignore", log, log], cwd: "/" });
     closeSync(log);
     this.#outside.on("exit", (code) => {
       this.#ended = code ?? -1;
     });
-    await until("the start of the agent in the namespace", () => {
-      if (this.#ended !== null) throw new Error(`the namespace ended with ${this.#ended}:\n${server.log()}`);
+    await waitFor("the start of the agent in the namespace", () => {
+      if (this.#ended !== null) throw new Hopeless(`the namespace ended with ${this.#ended}:\n${server.log()}`);
       return server.messages("serving").length > 0;
     });
-    await until(
+    await waitFor(
       "the server to take connections",
       () =>
         server.log().includes("ready to accept read-only connections") ||
@@ -111,15 +113,14 @@ export class NamespacedServer {
 
   /** Until nothing of the namespace is left. @returns the exit code of its process 1 */
   async end(): Promise<number> {
-    return until("the end of the namespace", () => this.#ended ?? undefined);
+    return waitFor("the end of the namespace", () => this.#ended ?? undefined);
   }
 
   async destroy(): Promise<void> {
     this.#outside?.kill("SIGKILL");
     await this.end();
-    // Their numbers mean other processes out here.
-    rmSync(join(this.server.data, "postmaster.pid"), { force: true });
-    rmSync(join(this.server.folder, "log"), { force: true });
+    // Its PID belongs to another process outside the namespace.
+    rmSync(join(this.server.pgdata, "postmaster.pid"), { force: true });
     await this.server.destroy();
   }
 

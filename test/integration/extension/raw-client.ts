@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import net from "node:net";
 import { join } from "node:path";
-import { type Server, until } from "./server.js";
+import { type FakeAgentServer, waitForMessage } from "./server.js";
 
 function message(type: string, ...parts: ReadonlyArray<Buffer | string>): Buffer {
   const body = Buffer.concat(parts.map((part) => (typeof part === "string" ? Buffer.from(`${part}\0`) : part)));
@@ -32,12 +32,12 @@ export class RawClient {
     });
   }
 
-  static async connect(server: Server): Promise<RawClient> {
-    const socket = net.connect(join(server.folder, `.s.PGSQL.${server.port}`));
+  static async connect(server: FakeAgentServer): Promise<RawClient> {
+    const socket = net.connect(join(server.directory, `.s.PGSQL.${server.port}`));
     await once(socket, "connect");
     const client = new RawClient(socket);
     socket.write(message("", int32(196608), "user", "postgres", "database", "postgres", Buffer.alloc(1)));
-    await client.until("Z");
+    await client.waitForType("Z");
     return client;
   }
 
@@ -54,17 +54,17 @@ export class RawClient {
   }
 
   /** Until a message of this type has come. */
-  async until(type: string): Promise<void> {
-    await until(`the message ${type}`, () => this.received.includes(type));
+  async waitForType(type: string): Promise<void> {
+    await waitForMessage(`the message ${type}`, () => this.received.includes(type));
   }
 
-  async untilClosed(): Promise<void> {
-    await until("the end of the connection", () => this.closed);
+  async waitForClose(): Promise<void> {
+    await waitForMessage("the end of the connection", () => this.closed);
   }
 
   /** How what was sent last ended: at the server's readiness for more, which tells of the commit, or at its end. */
   async outcome(): Promise<"done" | "closed" | string> {
-    await until("an answer, or the end of the connection", () => this.closed || this.received.includes("Z"));
+    await waitForMessage("an answer, or the end of the connection", () => this.closed || this.received.includes("Z"));
     return this.errorCode ?? (this.received.includes("Z") ? "done" : "closed");
   }
 

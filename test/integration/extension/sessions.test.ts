@@ -1,9 +1,11 @@
-/** What clients see of a server that is not to be written to, and what becomes of those that have written. */
+// How a fenced server appears to clients, and what happens to sessions that have written.
+// @postgres 13 14
 import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
-import type pg from "pg";
-import { walsender } from "./fence-cell.js";
-import { asPostgres, Server, serverMajor, until } from "./server.js";
+import pg from "pg";
+import { major, tryTool } from "../../harness/installation.js";
+import { waitFor } from "../../harness/wait.js";
+import { FakeAgentServer } from "./server.js";
 
 async function show(client: pg.Client, name: string): Promise<unknown> {
   const result = await client.query({ text: `SHOW ${name}`, rowMode: "array" });
@@ -11,19 +13,23 @@ async function show(client: pg.Client, name: string): Promise<unknown> {
 }
 
 /** What the server has reported to this client by itself, as libpq and JDBC keep it. */
-async function connectListening(server: Server): Promise<{ client: pg.Client; reported: Map<string, string> }> {
+async function connectListening(
+  server: FakeAgentServer,
+): Promise<{ client: pg.Client; reported: Map<string, string> }> {
   const reported = new Map<string, string>();
-  const client = await server.connect("postgres", "postgres", (fresh) => {
-    const { connection } = fresh as unknown as { connection: NodeJS.EventEmitter };
-    connection.on("parameterStatus", (message: { parameterName: string; parameterValue: string }) =>
-      reported.set(message.parameterName, message.parameterValue),
-    );
-  });
+  const client = new pg.Client(server.config);
+  // The connection ends with the server.
+  client.on("error", () => undefined);
+  const { connection } = client as unknown as { connection: NodeJS.EventEmitter };
+  connection.on("parameterStatus", (message: { parameterName: string; parameterValue: string }) =>
+    reported.set(message.parameterName, message.parameterValue),
+  );
+  await client.connect();
   return { client, reported };
 }
 
 /** Version 14 is the first that tells clients of these two by itself; libpq 13 asks for transaction_read_only. */
-const reportsItself = serverMajor() >= 14;
+const reportsItself = major >= 14;
 const readOnlySettings = [
   "default_transaction_read_only",
   "transaction_read_only",
@@ -40,8 +46,8 @@ function expectReported(reported: ReadonlyMap<string, string>, value: "on" | "of
 
 describe("sessions of a fenced server", () => {
   /** The one that is fenced, and another primary beside it that is not. */
-  let server: Server;
-  let other: Server;
+  let server: FakeAgentServer;
+  let other: FakeAgentServer;
 
   const expire = () => server.ask({ type: "expire" });
   const open = async () => {
@@ -50,8 +56,8 @@ describe("sessions of a fenced server", () => {
   };
 
   before(async () => {
-    server = await (await Server.create()).start();
-    other = await (await Server.create()).start();
+    server = await (await FakeAgentServer.create()).start();
+    other = await (await FakeAgentServer.create()).start();
     await server.makeWritable();
     await other.makeWritable();
     await server.value("CREATE TABLE t (a int)");
@@ -64,17 +70,17 @@ describe("sessions of a fenced server", () => {
   /** The port that psql ends up on when the fenced server stands first in the list. */
   async function psql(targetSessionAttrs: string): Promise<{ port: number | null; stderr: string }> {
     const conninfo = [
-      `host=${server.folder},${other.folder}`,
+      `host=${server.directory},${other.directory}`,
       `port=${server.port},${other.port}`,
       "user=postgres dbname=postgres",
       `target_session_attrs=${targetSessionAttrs}`,
     ].join(" ");
-    const done = await asPostgres("psql", ["-XAtqc", "SELECT current_setting('port')", "-d", conninfo]);
+    const done = await tryTool("psql", ["-XAtqc", "SELECT current_setting('port')", "-d", conninfo]);
     return { port: done.code === 0 ? Number(done.stdout) : null, stderr: done.stderr };
   }
 
   for (const attrs of writableAttributes) {
-    it(`target_session_attrs=${attrs}: libpq goes on to the next host, and comes back once the server is open`, async () => {
+    it(`target_session_attrs=${attrs}: libpq skips the server until it is open`, async () => {
       await expire();
       assert.deepEqual(await psql(attrs), { port: other.port, stderr: "" });
       await server.renew("1.1", 60_000);
@@ -85,14 +91,14 @@ describe("sessions of a fenced server", () => {
   }
 
   for (const attrs of readableAttributes) {
-    it(`target_session_attrs=${attrs}: reads are still served there`, async () => {
+    it(`target_session_attrs=${attrs}: libpq connects to the fenced server`, async () => {
       await expire();
       assert.deepEqual(await psql(attrs), { port: server.port, stderr: "" });
       await open();
     });
   }
 
-  it("says so in every place where clients look, at the start of a session", async () => {
+  it("a new session reports read-only in every setting that clients check", async () => {
     await expire();
     const { client, reported } = await connectListening(server);
     for (const name of readOnlySettings) assert.equal(await show(client, name), "on", name);
@@ -104,7 +110,7 @@ describe("sessions of a fenced server", () => {
     expectReported(reported, "off");
   });
 
-  it("leaves nothing behind in a session that was read-only for a while", async () => {
+  it("a session's settings are restored after the fence is lifted", async () => {
     const client = await server.connect();
     await client.query("BEGIN; SET LOCAL default_transaction_read_only = on");
     await expire();
@@ -127,7 +133,7 @@ describe("sessions of a fenced server", () => {
     await client.query("ROLLBACK");
   });
 
-  it("says so to sessions that stay, with their next statement, and takes it back", async () => {
+  it("an existing session reports each change at its next statement", async () => {
     const { client, reported } = await connectListening(server);
     expectReported(reported, "off");
     for (let round = 0; round < 2; round++) {
@@ -144,7 +150,7 @@ describe("sessions of a fenced server", () => {
     }
   });
 
-  it("is not undone or kept by the ROLLBACK of the transaction in which it was seen", async () => {
+  it("a rollback does not affect the reported state", async () => {
     await expire();
     const { client, reported } = await connectListening(server);
     await open();
@@ -158,7 +164,7 @@ describe("sessions of a fenced server", () => {
     await open();
   });
 
-  it("leaves a session its own default_transaction_read_only, and where it came from", async () => {
+  it("a session keeps its own default_transaction_read_only and the setting's source", async () => {
     const mine = await server.connect();
     await mine.query("SET default_transaction_read_only = on");
     const plain = await server.connect();
@@ -176,13 +182,13 @@ describe("sessions of a fenced server", () => {
     assert.deepEqual(rows, [{ setting: "off", source: "default" }]);
   });
 
-  it("tells the truth about recovery, which the agent needs", async () => {
+  it("pg_is_in_recovery() stays false", async () => {
     await expire();
     assert.equal(await server.value("SELECT pg_is_in_recovery()"), false);
     await open();
   });
 
-  it("lets the marker session see that it may write before the others", async () => {
+  it("the marker session reports read-write before the others", async () => {
     await expire();
     await server.renew("1.1", 60_000);
     const marker = await server.connect();
@@ -194,14 +200,14 @@ describe("sessions of a fenced server", () => {
   });
 });
 
-describe("sessions that stay through a promotion", () => {
-  let server: Server;
+describe("sessions that stay connected through a promotion", () => {
+  let server: FakeAgentServer;
   before(async () => {
-    server = await (await Server.create()).start();
+    server = await (await FakeAgentServer.create()).start();
   });
   after(() => server.destroy());
 
-  it("are told standby, then fenced, then primary", async () => {
+  it("report standby, then fenced, then primary", async () => {
     const { client, reported } = await connectListening(server);
     const states: unknown[] = [];
     const note = async () => {
@@ -231,7 +237,7 @@ describe("sessions that stay through a promotion", () => {
 });
 
 describe("sessions that have written when the lease ends", () => {
-  let server: Server;
+  let server: FakeAgentServer;
   let clients: Record<
     "written" | "replicating" | "prepared" | "temporary" | "idle" | "reading" | "listening",
     pg.Client
@@ -239,7 +245,7 @@ describe("sessions that have written when the lease ends", () => {
   const ended: string[] = [];
 
   before(async () => {
-    server = await (await Server.create({ "pg_replica.failover_timeout_ms": "500ms" })).start();
+    server = await (await FakeAgentServer.create({ "pg_replica.failover_timeout_ms": "500ms" })).start();
     await server.makeWritable();
     await server.value("CREATE TABLE t (a int)");
     const begin = async (client: pg.Client, name: string, ...statements: string[]) => {
@@ -250,7 +256,12 @@ describe("sessions that have written when the lease ends", () => {
     const connect = async (name: string, ...statements: string[]) => begin(await server.connect(), name, ...statements);
     clients = {
       written: await connect("written", "BEGIN", "INSERT INTO t VALUES (1)"),
-      replicating: await begin(await walsender(server), "replicating", "BEGIN", "INSERT INTO t VALUES (0)"),
+      replicating: await begin(
+        await server.walsender("postgres", "", "database"),
+        "replicating",
+        "BEGIN",
+        "INSERT INTO t VALUES (0)",
+      ),
       prepared: await connect("prepared", "BEGIN", "INSERT INTO t VALUES (2)", "PREPARE TRANSACTION 'p'"),
       temporary: await connect("temporary", "CREATE TEMP TABLE mine (a int)"),
       idle: await connect("idle", "INSERT INTO t VALUES (3)"),
@@ -260,11 +271,11 @@ describe("sessions that have written when the lease ends", () => {
   });
   after(() => server.destroy());
 
-  it("are ended, also when they only wait; the others stay and read", async () => {
+  it("are terminated even if idle, while other sessions can still read", async () => {
     await server.ask({ type: "expire" });
     const written = ["replicating", "written"];
-    await until("the end of the sessions that have written", () => written.every((name) => ended.includes(name)));
-    await until("the line in the log", () =>
+    await waitFor("the end of the sessions that have written", () => written.every((name) => ended.includes(name)));
+    await waitFor("the line in the log", () =>
       server.log().includes("terminating 2 sessions whose transactions have written"),
     );
     for (const [name, client] of Object.entries(clients)) {
@@ -284,12 +295,13 @@ describe("sessions that have written when the lease ends", () => {
     assert.equal(await server.value("SELECT count(*) FROM t"), "2");
   });
 
-  it("are ended when the lease runs out by itself, with the agent frozen, and while a statement runs", async () => {
+  it("are terminated during a statement when the lease expires with the agent frozen", async () => {
     const agent = server.messages("started").at(-1)?.pid as number;
-    await server.ask({ type: "expire" });
-    await server.renew("1.1", 1000);
-    await server.ask({ type: "open", token: "1.1" });
     const client = await server.connect();
+    await server.ask({ type: "expire" });
+    // The two statements below must run within this lease.
+    await server.renew("1.1", 4000);
+    await server.ask({ type: "open", token: "1.1" });
     client.on("end", () => ended.push("running"));
     await client.query("BEGIN");
     await client.query("INSERT INTO t VALUES (5)");
@@ -305,10 +317,10 @@ describe("sessions that have written when the lease ends", () => {
     }
   });
 
-  it("stay when the next renewal comes before a tenth of the lease is over", async () => {
+  it("survive if the lease is renewed within a tenth of the failover timeout", async () => {
     await server.renew("1.1", 60_000);
     await server.ask({ type: "open", token: "1.1" });
-    server.configure("pg_replica.failover_timeout_ms", "10min");
+    server.configure({ "pg_replica.failover_timeout_ms": "10min" });
     await server.value("SELECT pg_reload_conf()");
     await server.message("config", (message) => {
       return (message.config as { failoverTimeoutMs: number }).failoverTimeoutMs === 600_000;

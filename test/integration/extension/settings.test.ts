@@ -1,11 +1,16 @@
+// Validation of the extension's settings.
+// @postgres 14 17
 import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
-import { Server, until } from "./server.js";
+import { waitFor } from "../../harness/wait.js";
+import { FakeAgentServer } from "./server.js";
 
 describe("settings", () => {
-  let server: Server;
+  let server: FakeAgentServer;
   before(async () => {
-    server = await (await Server.create({ logging_collector: "on", log_directory: "..", log_filename: "log" })).start();
+    server = await (
+      await FakeAgentServer.create({ logging_collector: "on", log_directory: "..", log_filename: "data.log" })
+    ).start();
   });
   after(() => server.destroy());
 
@@ -24,7 +29,7 @@ describe("settings", () => {
     ["tags", "failover_priority=high", /needs a non-negative integer/],
     ["tags", "nosync=maybe", /must be true or false/],
   ] as const) {
-    it(`${name} = '${value}' is refused with what is wrong and what to write`, async () => {
+    it(`${name} = '${value}' is refused with a DETAIL and a HINT`, async () => {
       await assert.rejects(server.value(`ALTER SYSTEM SET pg_replica.${name} = '${value}'`), {
         code: "22023",
         detail,
@@ -69,7 +74,7 @@ describe("settings", () => {
     });
   }
 
-  it("ALTER SYSTEM leaves pg_replica among the libraries", async () => {
+  it("ALTER SYSTEM cannot remove pg_replica from shared_preload_libraries", async () => {
     const set = (value: string) => server.value(`ALTER SYSTEM SET shared_preload_libraries = ${value}`);
     const refusal = { code: "55P02", hint: /= 'pg_replica', 'pg_stat_statements'/ };
     await assert.rejects(set("'pg_stat_statements'"), refusal);
@@ -80,13 +85,13 @@ describe("settings", () => {
     await server.value("ALTER SYSTEM RESET shared_preload_libraries");
   });
 
-  it("a bad value written by hand is logged at reload and the old one kept", async () => {
-    server.configure("pg_replica.tags", "whatever");
+  it("an invalid value in postgresql.conf is logged at reload, and the old value is kept", async () => {
+    server.configure({ "pg_replica.tags": "whatever" });
     await server.value("SELECT pg_reload_conf()");
-    await until("the complaint", () => /invalid value for parameter "pg_replica.tags"/.test(server.log()));
+    await waitFor("the error in the log", () => /invalid value for parameter "pg_replica.tags"/.test(server.log()));
   });
 
-  it("every setting has a description, and file names and commands are for superusers", async () => {
+  it("every setting has a description, and secret ones need a superuser", async () => {
     const client = await server.connect();
     const { rows } = await client.query(
       "SELECT name FROM pg_settings WHERE name LIKE 'pg\\_replica.%' AND short_desc <> '' ORDER BY name",
@@ -137,21 +142,21 @@ describe("settings", () => {
     );
     await server.makeWritable();
     await server.value("CREATE ROLE plain LOGIN");
-    const plain = await server.connect("plain");
+    const plain = await server.connect({ user: "plain" });
     await assert.rejects(plain.query("SHOW pg_replica.secret_file"), { code: "42501" });
     await assert.rejects(plain.query("SHOW pg_replica.marker_key"), { code: "42501" });
     await assert.rejects(plain.query("SET pg_replica.marker_key = 'x'"), { code: "42501" });
   });
 
-  it("are read by the system logger too, which has no shared memory", async () => {
+  it("a reload does not crash the logging collector, which has no shared memory", async () => {
     const next = () => (server.has("../next") ? server.read("../next") : "");
-    server.configure("pg_replica.required_standbys", "0");
-    server.configure("log_filename", "next");
+    server.configure({ "pg_replica.required_standbys": "0" });
+    server.configure({ log_filename: "next" });
     await server.value("SELECT pg_reload_conf()");
-    await until("the logger to have read them", () => server.has("../next"));
+    await waitFor("the logging collector to reload", () => server.has("../next"));
     // The postmaster has told of the logger's end, if any, before it lets somebody in.
     await server.value("DO $$ BEGIN RAISE LOG 'after the reload'; END $$");
-    await until("the line", () => /after the reload/.test(next()));
+    await waitFor("the line", () => /after the reload/.test(next()));
     assert.equal(/.*terminated by signal.*/.exec(next())?.[0], undefined);
   });
 });

@@ -1,18 +1,20 @@
+// The SQL functions that pass a request to the agent.
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { chmodSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
-import { Server, until } from "./server.js";
+import { waitFor } from "../../harness/wait.js";
+import { FakeAgentServer } from "./server.js";
 
 describe("SQL functions through the agent", () => {
-  let server: Server;
+  let server: FakeAgentServer;
   const reply = (answer: unknown): void =>
-    writeFileSync(join(server.folder, "reply.json"), `${JSON.stringify(answer)}\n`);
-  const raw = (text: string): void => writeFileSync(join(server.folder, "reply.json"), text);
+    writeFileSync(join(server.directory, "reply.json"), `${JSON.stringify(answer)}\n`);
+  const raw = (text: string): void => writeFileSync(join(server.directory, "reply.json"), text);
 
   before(async () => {
-    server = await (await Server.create()).start();
+    server = await (await FakeAgentServer.create()).start();
     await server.makeWritable();
     await server.value("CREATE EXTENSION pg_replica");
     await server.value("CREATE ROLE watcher LOGIN IN ROLE pg_monitor");
@@ -20,7 +22,7 @@ describe("SQL functions through the agent", () => {
   });
   after(() => server.destroy());
 
-  it("status() gives one typed row, for pg_monitor too", async () => {
+  it("status() returns one typed row, also to pg_monitor", async () => {
     reply({
       ok: true,
       result: {
@@ -43,7 +45,7 @@ describe("SQL functions through the agent", () => {
         version: "0.1.0 é",
       },
     });
-    const watcher = await server.connect("watcher");
+    const watcher = await server.connect({ user: "watcher" });
     const { rows } = await watcher.query("SELECT * FROM pg_replica.status()");
     assert.equal(rows.length, 1);
     assert.equal(rows[0].primary, "a");
@@ -53,7 +55,7 @@ describe("SQL functions through the agent", () => {
     assert.deepEqual(server.messages("request").at(-1)?.request, { command: "status", args: {} });
   });
 
-  it("members() and history() give a row for each element", async () => {
+  it("members() and history() return a row for each element", async () => {
     const one = {
       node_id: "a",
       host: "h",
@@ -76,7 +78,7 @@ describe("SQL functions through the agent", () => {
     assert.deepEqual(history.rows, [{ index: "12", kind: "begin", token: null, description: "why" }]);
   });
 
-  it("failover() passes its arguments on and gives the agent's sentence", async () => {
+  it("failover() passes its arguments and returns the agent's message", async () => {
     reply({ ok: true, result: "switched over to b" });
     assert.equal(await server.value("SELECT pg_replica.failover('b', allow_data_loss => true)"), "switched over to b");
     assert.deepEqual(server.messages("request").at(-1)?.request, {
@@ -93,7 +95,7 @@ describe("SQL functions through the agent", () => {
     assert.deepEqual(server.messages("request").at(-1)?.request, { command: "resume", args: {} });
   });
 
-  it("an error of the agent becomes one of the server with its SQLSTATE, DETAIL and HINT", async () => {
+  it("an agent error is raised with its SQLSTATE, DETAIL and HINT", async () => {
     const error = {
       code: "no_target",
       message: "no such node",
@@ -112,7 +114,7 @@ describe("SQL functions through the agent", () => {
     await assert.rejects(server.value("SELECT pg_replica.pause()"), { code: "XX000", message: "odd" });
   });
 
-  it("an answer that is not understood is an error, not a crash", async () => {
+  it("a malformed reply raises an error without a crash", async () => {
     for (const text of ["[]\n", '{"ok":1}\n', '{"ok":false}\n', "{\n"]) {
       raw(text);
       await assert.rejects(server.value("SELECT pg_replica.pause()"), /agent|invalid/, text);
@@ -120,21 +122,21 @@ describe("SQL functions through the agent", () => {
     assert.equal(await server.value("SELECT 1"), 1);
   });
 
-  it("changes need a grant, and pg_monitor cannot make the raw call", async () => {
-    const nobody = await server.connect("nobody");
+  it("commands need a grant, and pg_monitor cannot execute _call()", async () => {
+    const nobody = await server.connect({ user: "nobody" });
     await assert.rejects(nobody.query("SELECT * FROM pg_replica.status()"), { code: "42501" });
-    const watcher = await server.connect("watcher");
+    const watcher = await server.connect({ user: "watcher" });
     await assert.rejects(watcher.query("SELECT pg_replica.failover()"), { code: "42501" });
     await assert.rejects(watcher.query("SELECT pg_replica._call('pause', '{}')"), { code: "42501" });
     assert.deepEqual((await watcher.query("SELECT * FROM pg_replica.token")).rows, []);
   });
 
-  it("a socket that another user has put in the agent's place is not asked", {
+  it("no request is sent to a socket that another user owns", {
     skip: process.getuid?.() !== 0,
   }, async () => {
-    const path = join(server.folder, `.s.pg_replica.${server.port}`);
+    const path = join(server.directory, `.s.pg_replica.${server.port}`);
     // As in /tmp, where everybody may make files.
-    chmodSync(server.folder, 0o1777);
+    chmodSync(server.directory, 0o1777);
     renameSync(path, `${path}.agent`);
     const program = `process.umask(0); require("node:net").createServer((s) => s.on("data", (asked) => {
       console.log(String(asked)); s.write('{"ok":true,"result":"trust me"}\\n'); })).listen(process.argv[1], () => console.log("ready"))`;
@@ -144,7 +146,7 @@ describe("SQL functions through the agent", () => {
       heard += data.toString();
     });
     try {
-      await until("the other user to listen", () => heard.includes("ready"));
+      await waitFor("the other user to listen", () => heard.includes("ready"));
       await assert.rejects(server.value("SELECT pg_replica.add_node('host=b password=secret')"), {
         code: "08006",
         detail: /Another operating system user \(65534\) listens/,
@@ -153,13 +155,13 @@ describe("SQL functions through the agent", () => {
     } finally {
       thief.kill("SIGKILL");
       renameSync(`${path}.agent`, path);
-      chmodSync(server.folder, 0o700);
+      chmodSync(server.directory, 0o700);
     }
     reply({ ok: true, result: "paused" });
     assert.equal(await server.value("SELECT pg_replica.pause()"), "paused");
   });
 
-  it("a wait for an agent that does not answer can be cancelled", async () => {
+  it("a wait for an unresponsive agent can be canceled", async () => {
     raw("");
     const client = await server.connect();
     await client.query("SET statement_timeout = 200");
@@ -170,9 +172,9 @@ describe("SQL functions through the agent", () => {
     await server.value("ALTER SYSTEM SET pg_replica.node_path = '/bin/false'");
     await server.value("SELECT pg_reload_conf()");
     const configs = server.messages("config").length;
-    await until("the reload", () => server.messages("config").length > configs || server.log().includes("node_path"));
+    await waitFor("the reload", () => server.messages("config").length > configs || server.log().includes("node_path"));
     process.kill(server.messages("started").at(-1)?.pid as number, "SIGKILL");
-    await until("the end of the agent", () => server.log().includes("terminated by signal 9"));
+    await waitFor("the end of the agent", () => server.log().includes("terminated by signal 9"));
     await assert.rejects(server.value("SELECT * FROM pg_replica.status()"), {
       code: "08006",
       hint: /see the server log/,

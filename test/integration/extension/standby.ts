@@ -1,19 +1,10 @@
-/** A plain streaming standby of a `Server`, whose receiver can be frozen so that commits wait, and those commits. */
+// A plain streaming standby whose WAL receiver can be frozen, and helpers for the commits that then wait.
 import assert from "node:assert/strict";
-import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
-import pg from "pg";
-import { freePort } from "../../../src/cli/demo/free-ports.js";
-import { asPostgres, processIsAlive, Server, until } from "./server.js";
-
-/** Polls a condition that has to ask a server. */
-export async function eventually(what: string, holds: () => Promise<boolean>, deadlineMs = 20_000): Promise<void> {
-  const deadline = performance.now() + deadlineMs;
-  while (!(await holds())) {
-    if (performance.now() > deadline) throw new Error(`not seen within ${deadlineMs} ms: ${what}`);
-    await new Promise((resolve) => setTimeout(resolve, 10));
-  }
-}
+import { readFileSync } from "node:fs";
+import type pg from "pg";
+import { findPlace, processIsAlive, Server } from "../../harness/server.js";
+import { waitFor } from "../../harness/wait.js";
+import { FakeAgentServer } from "./server.js";
 
 function statusOf(pid: number, field: string): string {
   const line = readFileSync(`/proc/${pid}/status`, "utf8")
@@ -32,50 +23,27 @@ export function isFrozen(pid: number): boolean {
   return statusOf(pid, "State").startsWith("T");
 }
 
-/** SIGSTOP, and it does stand still. */
+/** Sends SIGSTOP and waits for it to take effect. */
 export async function freeze(pid: number): Promise<void> {
   process.kill(pid, "SIGSTOP");
-  await until(`process ${pid} stands still`, () => isFrozen(pid));
+  await waitFor(`process ${pid} to stop`, () => isFrozen(pid));
 }
 
-export class Standby {
+export class Standby extends Server {
   private frozen: number | undefined;
 
-  private constructor(
-    readonly folder: string,
-    readonly data: string,
-    readonly port: number,
-  ) {}
-
-  /** Cloned and streaming under this application_name; without the extension, which would forget its upstream. */
-  static async of(primary: Server, name: string): Promise<Standby> {
-    const data = join(primary.folder, name);
-    const source = `host=${primary.folder} port=${primary.port} user=postgres`;
-    const cloned = await asPostgres("pg_basebackup", ["-D", data, "-d", source, "-c", "fast", "-X", "stream"]);
-    if (cloned.code !== 0) throw new Error(`pg_basebackup failed: ${cloned.stderr}`);
-    const standby = new Standby(primary.folder, data, await freePort());
-    appendFileSync(
-      join(data, "postgresql.auto.conf"),
-      `shared_preload_libraries = ''\nport = ${standby.port}\nwal_receiver_timeout = 0\nwal_retrieve_retry_interval = 100\n` +
-        `primary_conninfo = '${source} application_name=${name}'\nsynchronous_standby_names = ''\n`,
-    );
-    writeFileSync(join(data, "standby.signal"), "");
-    const log = join(primary.folder, `${name}.log`);
-    const started = await asPostgres("pg_ctl", ["-D", data, "-l", log, "-w", "-t", "30", "start"]);
-    if (started.code !== 0) throw new Error(`the standby did not start:\n${readFileSync(log, "utf8")}`);
-    await eventually(`${name} streams`, async () => (await standby.receiver()) !== undefined);
+  /** Streams with `name` as its application_name. It runs without the extension, which would clear primary_conninfo. */
+  static async of(primary: FakeAgentServer, name: string): Promise<Standby> {
+    const standby = new Standby(await findPlace({ name }));
+    await standby.initFromBackup({ dsn: `${primary.dsn} application_name=${name}` }, ["-R"], {
+      shared_preload_libraries: "",
+      synchronous_standby_names: "",
+      wal_receiver_timeout: "0",
+      wal_retrieve_retry_interval: "100",
+    });
+    await standby.start();
+    await standby.waitForStreaming();
     return standby;
-  }
-
-  async value(sql: string): Promise<unknown> {
-    const client = new pg.Client({ host: this.folder, port: this.port, user: "postgres", database: "postgres" });
-    await client.connect();
-    try {
-      const result = await client.query({ text: sql, rowMode: "array" });
-      return result.rows[0]?.[0];
-    } finally {
-      await client.end();
-    }
   }
 
   private async receiver(): Promise<number | undefined> {
@@ -94,11 +62,6 @@ export class Standby {
   thaw(): void {
     if (this.frozen !== undefined && processIsAlive(this.frozen)) process.kill(this.frozen, "SIGCONT");
     this.frozen = undefined;
-  }
-
-  async stop(): Promise<void> {
-    this.thaw();
-    await asPostgres("pg_ctl", ["-D", this.data, "-w", "-m", "immediate", "stop"]);
   }
 }
 
@@ -137,15 +100,15 @@ export async function backendPid(client: pg.Client): Promise<number> {
 }
 
 /** Until the backend waits for a standby. */
-export async function waitsForStandby(server: Server, pid: number, more = "true"): Promise<void> {
+export async function waitsForStandby(server: FakeAgentServer, pid: number, more = "true"): Promise<void> {
   const sql = `SELECT count(*) FROM pg_stat_activity WHERE pid = ${pid} AND wait_event = 'SyncRep' AND ${more}`;
-  await eventually(`backend ${pid} waits for a standby`, async () => (await server.value(sql)) === "1");
+  await waitFor(`backend ${pid} to wait for a standby`, async () => (await server.value(sql)) === "1");
 }
 
 /** The signal has arrived, and changed nothing. */
-export async function cancelWhileWaiting(server: Server, pid: number): Promise<void> {
+export async function cancelWhileWaiting(server: FakeAgentServer, pid: number): Promise<void> {
   assert.equal(await server.value(`SELECT pg_cancel_backend(${pid})`), true);
-  await until("the cancel has arrived", () => cancelIsPending(pid));
+  await waitFor("the cancel to arrive", () => cancelIsPending(pid));
   await waitsForStandby(server, pid);
 }
 
@@ -159,25 +122,26 @@ export const quorum = {
 export async function createPair(
   settings: Record<string, string> = quorum,
   more: Record<string, string> = {},
-): Promise<{ server: Server; standby: Standby }> {
-  const server = await (await Server.create({ autovacuum: "off", ...more })).start();
+): Promise<{ server: FakeAgentServer; standby: Standby }> {
+  const server = await (await FakeAgentServer.create({ autovacuum: "off", ...more })).start();
   await server.makeWritable();
-  await server.renew("1.1", 600_000);
   await server.value("CREATE TABLE t (way text)");
   await server.value(
     "CREATE PROCEDURE writes(name text) LANGUAGE plpgsql AS $$ BEGIN INSERT INTO t VALUES (name); COMMIT; END $$",
   );
   const standby = await Standby.of(server, "b");
   await reconfigure(server, settings);
+  // Commits wait for standbys only after the checkpointer has reloaded, which it does before its next checkpoint.
+  await server.value("CHECKPOINT");
   return { server, standby };
 }
 
-/** As an administrator would: into the file, and a reload that has arrived in the checkpointer and in new sessions. */
+/** Appends to postgresql.conf, reloads, and waits until new sessions see the values. */
 export async function reconfigure(server: Server, settings: Record<string, string>): Promise<void> {
-  for (const [name, value] of Object.entries(settings)) server.configure(name, value);
+  server.configure(settings);
   await server.value("SELECT pg_reload_conf()");
   for (const [name, value] of Object.entries(settings)) {
-    await eventually(`${name} is read`, async () => (await server.value(`SHOW ${name}`)) === value);
+    await waitFor(`${name} to be reloaded`, async () => (await server.value(`SHOW ${name}`)) === value);
   }
 }
 
@@ -185,7 +149,7 @@ export const insert = (name: string) => `INSERT INTO t VALUES ('${name}')`;
 export const row = (name: string) => `SELECT count(*) > 0 FROM t WHERE way = '${name}'`;
 
 /** The agent's own kind of session. */
-export async function markerSession(server: Server): Promise<pg.Client> {
+export async function markerSession(server: FakeAgentServer): Promise<pg.Client> {
   const client = await server.connect();
   await client.query(`SET pg_replica.marker_key = '${await server.markerKey()}'`);
   return client;

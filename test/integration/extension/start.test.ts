@@ -1,8 +1,12 @@
+// What the extension enforces when the server starts.
+// @postgres 13 18
 import assert from "node:assert/strict";
 import { appendFileSync, cpSync, existsSync, readFileSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { describe, it } from "node:test";
-import { asPostgres, installed, Server, serverMajor, until } from "./server.js";
+import { bindir, major, pgConfig, tryTool } from "../../harness/installation.js";
+import { waitFor } from "../../harness/wait.js";
+import { FakeAgentServer } from "./server.js";
 
 /** The third is taken with the fourth only: some set both before a bulk load. */
 const overruled = {
@@ -14,8 +18,8 @@ const overruled = {
 };
 
 /** Runs `body` on a fresh server that is not started yet. */
-async function withServer(settings: Record<string, string | null>, body: (server: Server) => Promise<void>) {
-  const server = await Server.create(settings);
+async function withServer(settings: Record<string, string | null>, body: (server: FakeAgentServer) => Promise<void>) {
+  const server = await FakeAgentServer.create(settings);
   try {
     await body(server);
   } finally {
@@ -23,7 +27,7 @@ async function withServer(settings: Record<string, string | null>, body: (server
   }
 }
 
-describe("start: every start is a standby start", () => {
+describe("start: always in standby mode", () => {
   it("forces recovery, and again after a promotion", () =>
     withServer({}, async (server) => {
       await server.start();
@@ -41,7 +45,7 @@ describe("start: every start is a standby start", () => {
       await server.start(["-c", "wal_retrieve_retry_interval=5s", "-c", "wal_log_hints=off"]);
       await server.value("ALTER SYSTEM SET restart_after_crash = on");
       await server.value("SELECT pg_reload_conf()");
-      await until("the reload", () => server.log().includes("reloading configuration files"));
+      await waitFor("the reload", () => server.log().includes("reloading configuration files"));
       for (const [name, value] of [
         ["restart_after_crash", "off"],
         ["hot_standby", "on"],
@@ -49,21 +53,21 @@ describe("start: every start is a standby start", () => {
         ["wal_retrieve_retry_interval", "500ms"],
         ["wal_level", "replica"],
         // Later versions tell what a process waits for in any case.
-        ...(serverMajor() < 14 ? [["track_activities", "on"] as const] : []),
+        ...(major < 14 ? [["track_activities", "on"] as const] : []),
       ] as const) {
         assert.equal(await server.value(`SHOW ${name}`), value, name);
         assert.equal(await server.value(`SELECT source FROM pg_settings WHERE name = '${name}'`), "override", name);
       }
     }));
 
-  it("ignores the targets of a recovery that is over, and refuses one that is not", () =>
+  it("ignores leftover recovery targets, and refuses to start during point-in-time recovery", () =>
     withServer({ recovery_target_time: "2020-01-01 00:00:00+00", recovery_target_timeline: "1" }, async (server) => {
       server.write("recovery.signal", "");
       assert.notEqual(await server.tryStart(), 0);
       assert.match(server.log(), /FATAL: .*is configured for point-in-time recovery and would replay past the target/);
       assert.match(server.log(), /"recovery\.signal" exists, .* sets recovery_target_time, recovery_target_timeline\./);
       assert.equal(server.has("standby.signal"), false, "the recovery can go on as it was meant");
-      rmSync(join(server.data, "recovery.signal"));
+      rmSync(join(server.pgdata, "recovery.signal"));
 
       await server.start();
       assert.match(
@@ -76,7 +80,7 @@ describe("start: every start is a standby start", () => {
       assert.equal(await server.value("SELECT pg_is_in_recovery()"), false);
     }));
 
-  it("starts with the limits that pg_control records where lower ones are configured", () =>
+  it("raises limits that are below those in pg_control", () =>
     withServer(
       { max_connections: "90", max_worker_processes: "3", max_locks_per_transaction: "50" },
       async (server) => {
@@ -93,9 +97,9 @@ describe("start: every start is a standby start", () => {
       },
     ));
 
-  it("has a crashed server's files synced at once, unless the operator prefers the other way", async () => {
+  it("defaults recovery_init_sync_method to syncfs, unless it is configured", async () => {
     // PostgreSQL 13 knows only one way.
-    const isKnown = serverMajor() >= 14;
+    const isKnown = major >= 14;
     for (const chosen of isKnown ? [null, "fsync"] : [null]) {
       await withServer({ recovery_init_sync_method: chosen }, async (server) => {
         await server.start();
@@ -105,13 +109,13 @@ describe("start: every start is a standby start", () => {
     }
   });
 
-  it("ends the server after a crash of a backend, instead of restarting it writable", () =>
+  it("shuts down after a backend crash instead of restarting writable", () =>
     withServer({}, async (server) => {
       await (await server.start()).promote();
       const postmaster = server.postmasterPid();
       const checkpointer = await server.value("SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'");
       process.kill(checkpointer as number, "SIGKILL");
-      await until("the end of the postmaster", () => !existsSync(`/proc/${postmaster}`));
+      await waitFor("the end of the postmaster", () => !existsSync(`/proc/${postmaster}`));
     }));
 
   it("starts without an upstream, keeps the rest of postgresql.auto.conf, and takes a new one by reload", () =>
@@ -141,44 +145,47 @@ describe("start: every start is a standby start", () => {
       await server.value("ALTER SYSTEM SET primary_slot_name = 'new'");
       await server.value("SELECT pg_reload_conf()");
       // The startup process takes it too: a receiver tries to connect there.
-      await until("a connection attempt to the new upstream", () => server.log().includes("/nowhere/"));
+      await waitFor("a connection attempt to the new upstream", () => server.log().includes("/nowhere/"));
       assert.equal(await server.value("SHOW primary_conninfo"), "host=/nowhere");
       assert.equal(await server.value("SHOW primary_slot_name"), "new");
-      const major = Number(await server.value("SHOW server_version_num")) / 10_000;
       if (major >= 14) assert.equal(await server.value("SHOW restore_command"), "false");
     }));
 
-  it("starts a new copy also when the archive has the timeline of a server that was promoted by hand", () =>
+  it("starts a base backup although the archive has a manually promoted timeline", () =>
     withServer({}, async (server) => {
-      const copy = join(server.folder, "copy");
+      const copy = join(server.directory, "copy");
       server.write("../archive/00000003.history", "2\t0/100\tpromoted by hand\n");
-      server.configure("restore_command", `cp ${server.folder}/archive/%f %p`);
+      server.configure({ restore_command: `cp ${server.directory}/archive/%f %p` });
       await (await server.start()).promote();
-      const from = ["-h", server.folder, "-p", String(server.port), "-U", "postgres"];
-      const done = await asPostgres("pg_basebackup", [...from, "-D", copy, "-c", "fast", "-X", "fetch"]);
+      const from = ["-h", server.directory, "-p", String(server.port), "-U", "postgres"];
+      const done = await tryTool("pg_basebackup", [...from, "-D", copy, "-c", "fast", "-X", "fetch"]);
       assert.equal(done.code, 0, done.stderr);
       await server.stop("immediate");
-      rmSync(server.data, { recursive: true });
-      renameSync(copy, server.data);
+      rmSync(server.pgdata, { recursive: true });
+      renameSync(copy, server.pgdata);
       await server.start();
       assert.equal(await server.value("SELECT pg_is_in_recovery()"), true);
     }));
 
-  it("does not fill the log while there is no upstream", () =>
+  it("does not flood the log while the upstream is unreachable", () =>
     withServer({}, async (server) => {
       await server.start();
       await server.value("ALTER SYSTEM SET primary_conninfo = 'host=/nowhere'");
       await server.value("SELECT pg_reload_conf()");
       const attempts = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'RecoveryRetrieveRetryInterval'";
-      await until("a connection attempt", () => server.log().includes("/nowhere/"));
+      await waitFor("a connection attempt", () => server.log().includes("/nowhere/"));
       // Many turns of the loop are seen to have begun a wait; each would have written its line.
       const client = await server.connect();
       let waits = 0;
-      for (let waiting = false; waits < 10; ) {
-        const now = (await client.query(attempts)).rows[0].count === "1";
-        if (now && !waiting) waits++;
-        waiting = now;
-      }
+      let wasWaiting = false;
+      const sample = async () => {
+        const isWaiting = (await client.query(attempts)).rows[0].count === "1";
+        if (isWaiting && !wasWaiting) waits++;
+        wasWaiting = isWaiting;
+        return waits >= 10 || `${waits} retries`;
+      };
+      // The gap between two waits lasts only a few milliseconds.
+      await waitFor("ten connection retries", sample, 120_000, 0);
       assert.ok((server.log().match(/\/nowhere\//g) ?? []).length <= 3);
       assert.ok((server.log().match(/waiting for WAL to become available/g) ?? []).length <= 3);
     }));
@@ -194,20 +201,14 @@ describe("start: every start is a standby start", () => {
       assert.equal(await server.value(generation), 0);
       await server.value("ALTER SYSTEM SET pg_replica.reload_generation = 41");
       await server.value("SELECT pg_reload_conf()");
-      const client = await server.connect();
-      const deadline = performance.now() + 20_000;
-      let seen: unknown;
-      while (seen !== 41 && performance.now() < deadline) {
-        seen = (await client.query({ text: generation, rowMode: "array" })).rows[0]?.[0];
-      }
-      assert.equal(seen, 41);
+      await server.waitForTrue("pg_replica.startup_generation() = 41");
       assert.doesNotMatch(server.log(), /removed from configuration file/);
     }));
 });
 
 describe("start: refused", () => {
   for (const name of ["rejoin.json", "rejoin.phase"]) {
-    it(`while ${name} says that a rejoin is pending, naming the command to run`, () =>
+    it(`while ${name} marks a pending rejoin, with the command to run`, () =>
       withServer({}, async (server) => {
         server.write(`pg_replica/${name}`, "{}");
         assert.notEqual(await server.tryStart(), 0);
@@ -232,12 +233,12 @@ describe("start: refused", () => {
 
   it("with the socket directory inside the data directory", () =>
     withServer({}, async (server) => {
-      server.configure("unix_socket_directories", server.data);
+      server.configure({ unix_socket_directories: server.pgdata });
       assert.notEqual(await server.tryStart(), 0);
       assert.match(server.log(), /FATAL: .*no usable directory for the agent's local socket/);
     }));
 
-  it("with a bad value in postgresql.conf, instead of taking the default", () =>
+  it("with an invalid value in postgresql.conf", () =>
     withServer({ "pg_replica.peers": "a=h:1,a=h:2" }, async (server) => {
       assert.notEqual(await server.tryStart(), 0);
       assert.match(server.log(), /FATAL: .*invalid value for parameter "pg_replica.peers"/);
@@ -251,14 +252,14 @@ describe("start: refused", () => {
     }));
 });
 
-describe("start: whatever is not a server start is left alone", () => {
+describe("start: other modes are unaffected", () => {
   it("postgres -C, also for a setting computed at run time", () =>
     withServer({ primary_conninfo: "host=x" }, async (server) => {
       const conf = server.read("postgresql.auto.conf");
       // Version 15 is the first with settings that -C computes.
-      const asked = serverMajor() >= 15 ? "shared_memory_size" : "max_connections";
+      const asked = major >= 15 ? "shared_memory_size" : "max_connections";
       for (const args of [["-C", asked], [`-C${asked}`], ["-C", "primary_conninfo"]]) {
-        const done = await asPostgres("postgres", ["-D", server.data, ...args]);
+        const done = await tryTool("postgres", ["-D", server.pgdata, ...args]);
         assert.equal(done.code, 0, done.stderr);
         assert.match(done.stdout, /^(\d+|host=x)$/m);
       }
@@ -268,9 +269,9 @@ describe("start: whatever is not a server start is left alone", () => {
 
   it("postgres --single", () =>
     withServer({ "pg_replica.node_id": null }, async (server) => {
-      const postgres = join(installed("--bindir"), "postgres");
+      const postgres = join(bindir, "postgres");
       const script = 'echo "CREATE TABLE t (a int)" | "$0" --single -D "$1" postgres';
-      const done = await asPostgres("/bin/sh", ["-c", script, postgres, server.data]);
+      const done = await tryTool("/bin/sh", ["-c", script, postgres, server.pgdata]);
       assert.equal(done.code, 0, done.stderr);
       assert.doesNotMatch(done.stderr + done.stdout, /ERROR|FATAL/);
       assert.equal(server.has("standby.signal"), false);
@@ -278,17 +279,17 @@ describe("start: whatever is not a server start is left alone", () => {
 
   it("initdb with the library preloaded by its settings", () =>
     withServer({}, async (server) => {
-      const target = join(server.folder, "fresh");
-      const share = join(server.folder, "share");
-      cpSync(installed("--sharedir"), share, { recursive: true, dereference: true });
+      const target = join(server.directory, "fresh");
+      const share = join(server.directory, "share");
+      cpSync(pgConfig("--sharedir"), share, { recursive: true, dereference: true });
       appendFileSync(join(share, "postgresql.conf.sample"), "shared_preload_libraries = 'pg_replica'\n");
-      const done = await asPostgres("initdb", ["-L", share, "-D", target, "-N"]);
+      const done = await tryTool("initdb", ["-L", share, "-D", target, "-N"]);
       assert.equal(done.code, 0, done.stderr);
       assert.match(readFileSync(join(target, "postgresql.conf"), "utf8"), /'pg_replica'/);
       assert.equal(existsSync(join(target, "standby.signal")), false);
     }));
 
-  it("a member that is switched off in its configuration does not start as a second primary", () =>
+  it("a member with pg_replica.enabled = off does not start as a second primary", () =>
     withServer({ "pg_replica.enabled": "off" }, async (server) => {
       await server.start();
       await server.stop();
@@ -299,12 +300,12 @@ describe("start: whatever is not a server start is left alone", () => {
       await server.start();
       assert.equal(await server.value("SELECT pg_is_in_recovery()"), true, "as a standby it harms nobody");
       await server.stop();
-      rmSync(join(server.data, "standby.signal"));
+      rmSync(join(server.pgdata, "standby.signal"));
       await server.start([], { PG_REPLICA_DISABLE: "1" });
       assert.equal(await server.value("SELECT pg_is_in_recovery()"), false, "said where no file says it by accident");
     }));
 
-  it("PG_REPLICA_DISABLE=1 in the environment does what enabled = off does on a server of its own", () =>
+  it("PG_REPLICA_DISABLE=1 acts like pg_replica.enabled = off", () =>
     withServer({}, async (server) => {
       await server.start([], { PG_REPLICA_DISABLE: "1" });
       assert.equal(await server.value("SHOW pg_replica.enabled"), "off");

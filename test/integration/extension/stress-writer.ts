@@ -1,7 +1,7 @@
 /** A client that writes as fast as it is let, and keeps account of what it was told. */
 import type pg from "pg";
 import { backendPid } from "./fault-points.js";
-import type { Server } from "./server.js";
+import type { FakeAgentServer } from "./server.js";
 
 /** How a row is written; `row` is its number. */
 const ways: ReadonlyArray<(client: pg.Client, writer: number, row: number) => Promise<unknown>> = [
@@ -28,7 +28,7 @@ export class StressWriter {
   private client: pg.Client | undefined;
 
   constructor(
-    private readonly server: Server,
+    private readonly server: FakeAgentServer,
     private readonly id: number,
   ) {}
 

@@ -1,15 +1,19 @@
+// The background worker that starts the agent and holds the lease.
+// @postgres 13 14 15 16 17 18
 import assert from "node:assert/strict";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
-import { agentPid, type Message, processIsAlive, Server, until, workerOf } from "./server.js";
+import { processIsAlive } from "../../harness/server.js";
+import { waitFor } from "../../harness/wait.js";
+import { agentPid, FakeAgentServer, type Message, workerOf } from "./server.js";
 
-async function started(settings: Record<string, string | null> = {}): Promise<Server> {
-  return (await Server.create(settings)).start();
+async function started(settings: Record<string, string | null> = {}): Promise<FakeAgentServer> {
+  return (await FakeAgentServer.create(settings)).start();
 }
 
-describe("supervisor: the conversation on fd 3", () => {
-  let server: Server;
+describe("supervisor: the protocol on fd 3", () => {
+  let server: FakeAgentServer;
   before(async () => {
     server = await started({
       "pg_replica.peers": "a=127.0.0.1:7400,b=[::1]:7401",
@@ -23,7 +27,7 @@ describe("supervisor: the conversation on fd 3", () => {
   it("starts NODE BUNDLE agent in PGDATA and sends the settings as AgentConfig", async () => {
     const { config } = (await server.message("config")) as Message & { config: Record<string, unknown> };
     const begun = await server.message("started");
-    assert.equal(begun.cwd, server.data);
+    assert.equal(begun.cwd, server.pgdata);
     const [bundle, command] = begun.argv as string[];
     assert.match(bundle ?? "", /\/pg_replica\/pg_replica\.mjs$/);
     assert.equal(command, "agent");
@@ -43,7 +47,7 @@ describe("supervisor: the conversation on fd 3", () => {
       failoverTimeoutMs: 3000,
       advertiseDsn: 'host=x "quoted" \\back',
       replicationUser: "",
-      stateDir: join(server.data, "pg_replica"),
+      stateDir: join(server.pgdata, "pg_replica"),
       tags: { nofailover: false, failoverPriority: 7, nosync: true, noloadbalance: false },
       secretFile: "",
       tlsCertFile: "",
@@ -74,16 +78,16 @@ describe("supervisor: the conversation on fd 3", () => {
     assert.equal(String(versionNum), await server.value("SHOW server_version_num"));
     assert.equal(systemIdentifier, await server.value("SELECT system_identifier::text FROM pg_control_system()"));
     assert.deepEqual(rest, {
-      pgdata: server.data,
+      pgdata: server.pgdata,
       port: server.port,
-      socketDirectory: server.folder,
+      socketDirectory: server.directory,
       postmasterPid: server.postmasterPid(),
       dataChecksums: false,
-      configFile: join(server.data, "postgresql.conf"),
+      configFile: join(server.pgdata, "postgresql.conf"),
     });
   });
 
-  it("gives the agent fds 3 and 4, none of the server's own, a session of its own, and no secret in its environment", async () => {
+  it("starts the agent in its own session, with fds 3 and 4, no server files and no secret in its environment", async () => {
     const stat = readFileSync(`/proc/${agentPid(server)}/stat`, "utf8");
     const session = Number(stat.slice(stat.lastIndexOf(")") + 2).split(" ")[3]);
     assert.equal(session, agentPid(server));
@@ -93,7 +97,7 @@ describe("supervisor: the conversation on fd 3", () => {
     assert.match(given.get(3) ?? "", /^socket:/);
     assert.match(given.get(4) ?? "", /^pipe:/);
     assert.deepEqual(
-      files.filter(([fd, target]) => fd > 4 && (target.startsWith("socket:") || target.startsWith(server.data))),
+      files.filter(([fd, target]) => fd > 4 && (target.startsWith("socket:") || target.startsWith(server.pgdata))),
       [],
     );
     const environment = readFileSync(`/proc/${agentPid(server)}/environ`, "utf8");
@@ -109,12 +113,12 @@ describe("supervisor: the conversation on fd 3", () => {
     );
   });
 
-  it("keeps its settings when the configuration files lose them, or are another node's", async () => {
+  it("keeps its settings if the configuration files lose node_id or name another node", async () => {
     const configured = server.read("postgresql.conf");
     const reloaded = async () => {
       const count = server.messages("config").length;
       await server.value("SELECT pg_reload_conf()");
-      await until("the reload", () => server.messages("config").length > count);
+      await waitFor("the reload", () => server.messages("config").length > count);
       return server.messages("config").at(-1)?.config as { tags: { nosync: boolean } };
     };
     const withoutTags = configured.replace(/^pg_replica\.tags.*$/m, "");
@@ -138,14 +142,14 @@ describe("supervisor: the conversation on fd 3", () => {
       { type: "log", level: "debug", message: "line of debug" },
       { type: "log", level: "info", message: "last line" },
     );
-    await until("the last line", () => server.log().includes("last line"));
+    await waitFor("the last line", () => server.log().includes("last line"));
     assert.match(server.log(), /LOG: {2}pg_replica: line of info é/);
     assert.match(server.log(), /WARNING: {2}pg_replica: line of warning/);
     assert.match(server.log(), /WARNING: {2}pg_replica: error: line of error %s/);
     assert.doesNotMatch(server.log(), /line of debug/);
   });
 
-  it("logs and ignores what it does not understand", async () => {
+  it("logs and ignores invalid messages", async () => {
     for (const line of [
       "nonsense",
       '{"type":"unknown","id":1}',
@@ -167,7 +171,7 @@ describe("supervisor: the conversation on fd 3", () => {
     );
   });
 
-  it("gives a token only when it is newer, expired and closed", async () => {
+  it("accepts only a newer token, which starts expired and closed", async () => {
     const first = await server.ask({ type: "token", token: "3.7" });
     assert.deepEqual([first.token, first.deadlineNs, first.open, first.remainingMs], ["3.7", "0", false, 0]);
     for (const token of ["3.7", "3.6", "2.9"]) {
@@ -177,7 +181,7 @@ describe("supervisor: the conversation on fd 3", () => {
     assert.match(server.log(), /refused the agent's request "token"/);
   });
 
-  it("renews from the stamp, only for the word's token, a stamp it gave, and at most 10 minutes", async () => {
+  it("renews only for the current token, from a stamp that it issued, and for at most 10 minutes", async () => {
     const { boottimeNs } = await server.ask({ type: "stamp" });
     const stampNs = boottimeNs as string;
     const good = { type: "renew", token: "4.1", stampNs, durationMs: 30_000 };
@@ -197,7 +201,7 @@ describe("supervisor: the conversation on fd 3", () => {
     assert.equal(shorter.deadlineNs, renewed.deadlineNs, "a renewal never moves the deadline back");
   });
 
-  it("opens only for the word's token, and expire closes and keeps the token", async () => {
+  it("opens only for the current token; expire closes the lease and keeps the token", async () => {
     await server.promote();
     await server.renew("4.1", 30_000);
     assert.equal((await server.ask({ type: "open", token: "4.0" })).open, false);
@@ -206,13 +210,13 @@ describe("supervisor: the conversation on fd 3", () => {
     assert.deepEqual([expired.token, expired.deadlineNs, expired.open], ["4.1", "0", false]);
   });
 
-  it("starts a killed agent again; the server and the lease word are untouched", async () => {
+  it("restarts a killed agent without affecting the server or the lease", async () => {
     const stamp = await server.ask({ type: "stamp" });
     await server.ask({ type: "renew", token: "4.1", stampNs: stamp.boottimeNs, durationMs: 60_000 });
     const client = await server.connect();
     const first = agentPid(server);
     process.kill(first, "SIGKILL");
-    await until("a second agent", () => agentPid(server) !== first);
+    await waitFor("a second agent", () => agentPid(server) !== first);
     assert.equal((await client.query("SELECT 1 AS one")).rows[0].one, 1);
     assert.match(server.log(), /agent was terminated by signal 9/);
     const old = await server.ask({
@@ -226,8 +230,8 @@ describe("supervisor: the conversation on fd 3", () => {
   });
 });
 
-describe("supervisor: ends", () => {
-  it("crashed, it ends the server like any crashed backend, and the agent sees both go", async () => {
+describe("supervisor: process exits", () => {
+  it("a crash of the supervisor stops the server, and the agent sees both exit", async () => {
     const server = await started();
     try {
       await server.makeWritable("2.5");
@@ -236,8 +240,8 @@ describe("supervisor: ends", () => {
       process.kill(workerOf(agent), "SIGKILL");
       await server.message("eof", (message) => message.name === "supervisor");
       await server.message("eof", (message) => message.name === "postmaster");
-      await until("the end of the postmaster", () => !processIsAlive(postmaster));
-      await until("the end of the agent", () => !processIsAlive(agent));
+      await waitFor("the end of the postmaster", () => !processIsAlive(postmaster));
+      await waitFor("the end of the agent", () => !processIsAlive(agent));
       assert.match(server.log(), /terminating any other active server processes/);
       assert.deepEqual(server.messages("released"), [], "nobody has seen all backends end");
     } finally {
@@ -245,14 +249,14 @@ describe("supervisor: ends", () => {
     }
   });
 
-  it("ended alone, it is started again by the postmaster and finds the lease word as it was", async () => {
+  it("a terminated supervisor is restarted and keeps the lease word", async () => {
     const server = await started();
     try {
       await server.message("config");
       await server.ask({ type: "token", token: "4.1" });
       const first = agentPid(server);
       process.kill(workerOf(first), "SIGTERM");
-      await until("another agent", () => agentPid(server) !== first);
+      await waitFor("another agent", () => agentPid(server) !== first);
       assert.equal(processIsAlive(server.postmasterPid()), true);
       const word = await server.ask({ type: "token", token: "3.9" });
       assert.equal(word.token, "4.1", "an older token is refused");
@@ -267,7 +271,7 @@ describe("supervisor: ends", () => {
     }
   });
 
-  it("a fast stop sends shutdown, ends fd 3, and does not wait for a frozen agent", async () => {
+  it("a fast shutdown notifies the agent, closes fd 3, and does not wait for a frozen agent", async () => {
     const server = await started();
     try {
       await server.message("config");
@@ -288,14 +292,14 @@ describe("supervisor: ends", () => {
     try {
       const postmaster = server.postmasterPid();
       await server.say({ type: "stop", mode: "fast" });
-      await until("the end of the postmaster", () => !processIsAlive(postmaster));
+      await waitFor("the end of the postmaster", () => !processIsAlive(postmaster));
       assert.match(server.log(), /received fast shutdown request/);
     } finally {
       await server.destroy();
     }
   });
 
-  it("a killed postmaster: lease expired, orphan backends ended, and the agent told so", async () => {
+  it("after the postmaster is killed, it expires the lease, kills orphaned backends and notifies the agent", async () => {
     const server = await started();
     try {
       await server.makeWritable("2.5");
@@ -305,9 +309,8 @@ describe("supervisor: ends", () => {
         () => "success",
         () => "broken",
       );
-      const observer = await server.connect();
       const busy = `SELECT 1 FROM pg_stat_activity WHERE pid = ${backend} AND state = 'active' AND query LIKE 'DO%'`;
-      while ((await observer.query(busy)).rows.length === 0);
+      await server.waitForTrue(`EXISTS (${busy})`);
       process.kill(server.postmasterPid(), "SIGKILL");
       const released = await server.message("released");
       assert.equal(released.token, "2.5");
@@ -322,20 +325,26 @@ describe("supervisor: ends", () => {
     }
   });
 
-  it("says when the Node.js program is not there, and goes on trying", async () => {
+  it("reports a missing Node.js program and keeps retrying", async () => {
     const server = await started({ "pg_replica.node_path": "/nowhere/node" });
     try {
-      await until("two attempts", () => (server.log().match(/could not find the Node\.js program/g) ?? []).length >= 2);
+      await waitFor(
+        "two attempts",
+        () => (server.log().match(/could not find the Node\.js program/g) ?? []).length >= 2,
+      );
       assert.match(server.log(), /"\/nowhere\/node": set pg_replica\.node_path/);
     } finally {
       await server.destroy();
     }
   });
 
-  it("backs off from an agent that ends at once", async () => {
+  it("backs off if the agent exits immediately", async () => {
     const server = await started({ "pg_replica.node_path": "/bin/false" });
     try {
-      await until("four ends", () => (server.log().match(/the agent exited with exit code 1/g) ?? []).length >= 4);
+      await waitFor(
+        "four exits of the agent",
+        () => (server.log().match(/the agent exited with exit code 1/g) ?? []).length >= 4,
+      );
       const delays = [...server.log().matchAll(/starting it again in (\d+) ms/g)].map((match) => Number(match[1]));
       assert.deepEqual(delays.slice(0, 4), [100, 200, 400, 800]);
       // An old Node.js, or half of a program, says nothing that names its cause.

@@ -1,8 +1,9 @@
+// Quorum commits, with the backend held just before it waits for a standby.
 import assert from "node:assert/strict";
 import { after, afterEach, before, describe, it } from "node:test";
 import type pg from "pg";
 import { backendPid, FaultPoints, withFaultPoints } from "./fault-points.js";
-import type { Server } from "./server.js";
+import type { FakeAgentServer } from "./server.js";
 import {
   Attempt,
   createPair,
@@ -15,8 +16,8 @@ import {
   waitsForStandby,
 } from "./standby.js";
 
-describe("waiting for a standby: held in the windows before the wait", () => {
-  let server: Server;
+describe("quorum commit: a backend held before its wait", () => {
+  let server: FakeAgentServer;
   let standby: Standby;
   let points: FaultPoints;
   before(async () => {
@@ -25,7 +26,7 @@ describe("waiting for a standby: held in the windows before the wait", () => {
   });
   afterEach(() => standby.thaw());
   after(async () => {
-    await standby.stop();
+    await standby.destroy();
     await server.destroy();
   });
 
@@ -58,7 +59,7 @@ describe("waiting for a standby: held in the windows before the wait", () => {
     return { client, pid, attempt };
   }
 
-  it("lets a cancel that comes before the last check end the transaction", async () => {
+  it("a cancel before the last check aborts the transaction", async () => {
     const { client, pid, attempt } = await holdAt("statement_checked", {
       prepare: `BEGIN; ${insert("cancelled")}`,
       commit: "COMMIT",
@@ -71,7 +72,7 @@ describe("waiting for a standby: held in the windows before the wait", () => {
   });
 
   for (const [name, statement] of Object.entries(statements)) {
-    it(`holds a cancel that comes after the last check until the standby confirms: ${name}`, async () => {
+    it(`a cancel after the last check is deferred until the standby confirms: ${name}`, async () => {
       const { pid, attempt } = await holdAt("cancel_held", statement);
       await server.value(`SELECT pg_cancel_backend(${pid})`);
       points.release("cancel_held", pid);
@@ -83,7 +84,7 @@ describe("waiting for a standby: held in the windows before the wait", () => {
       if (name === "PREPARE TRANSACTION") await server.value("COMMIT PREPARED 'held'");
     });
 
-    it(`does not acknowledge what never waited because the list was emptied: ${name}`, async () => {
+    it(`a commit that skipped the wait because the list was emptied is not acknowledged: ${name}`, async () => {
       const { pid, attempt } = await holdAt("cancel_held", statement);
       await reconfigure(server, { synchronous_standby_names: "" });
       // The agent's commits are PostgreSQL's own: this one waits until the checkpointer has read that there is no list.

@@ -1,14 +1,15 @@
+// No setting lets a commit skip the standbys in quorum mode.
 import assert from "node:assert/strict";
 import { after, afterEach, before, describe, it } from "node:test";
-import pg from "pg";
+import type pg from "pg";
+import { waitFor } from "../../harness/wait.js";
 import { FaultPoints, withFaultPoints } from "./fault-points.js";
-import type { Server } from "./server.js";
+import type { FakeAgentServer } from "./server.js";
 import {
   Attempt,
   backendPid,
   cancelWhileWaiting,
   createPair,
-  eventually,
   freeze,
   insert,
   markerSession,
@@ -25,7 +26,7 @@ async function showLevel(client: pg.Client): Promise<string> {
 }
 
 describe("synchronous_commit in quorum mode", () => {
-  let server: Server;
+  let server: FakeAgentServer;
   let standby: Standby;
   before(async () => {
     ({ server, standby } = await createPair(quorum, { wal_level: "logical" }));
@@ -36,12 +37,12 @@ describe("synchronous_commit in quorum mode", () => {
     await server.value(
       "CREATE FUNCTION lowers() RETURNS void LANGUAGE sql AS $$ SELECT set_config('synchronous_commit', 'off', true) $$",
     );
-    const hasty = await server.connect("postgres", "hasty");
+    const hasty = await server.connect({ database: "hasty" });
     await hasty.query("CREATE TABLE t (way text)");
   });
   afterEach(() => standby.thaw());
   after(async () => {
-    await standby.stop();
+    await standby.destroy();
     await server.destroy();
   });
 
@@ -63,18 +64,7 @@ describe("synchronous_commit in quorum mode", () => {
     commit: insert(level),
   });
 
-  const withOptions = async () => {
-    const options = "-c synchronous_commit=off";
-    const client = new pg.Client({
-      host: server.folder,
-      port: server.port,
-      user: "postgres",
-      database: "postgres",
-      options,
-    });
-    await client.connect();
-    return client;
-  };
+  const withOptions = () => server.connect({ options: "-c synchronous_commit=off" });
 
   const off = "SET synchronous_commit = off";
   const ways: readonly Lowered[] = [
@@ -89,7 +79,7 @@ describe("synchronous_commit in quorum mode", () => {
       commit: "COMMIT",
     },
     {
-      name: "SET inside of the transaction",
+      name: "SET inside the transaction",
       level: "off",
       connect: plain,
       prepare: `BEGIN; ${off}; ${insert("inner set")}`,
@@ -101,14 +91,14 @@ describe("synchronous_commit in quorum mode", () => {
       connect: plain,
       commit: `WITH x AS (${insert("function")} RETURNING way) SELECT lowers() FROM x`,
     },
-    { name: "ALTER ROLE", level: "off", connect: () => server.connect("careless"), commit: insert("role") },
+    { name: "ALTER ROLE", level: "off", connect: () => server.connect({ user: "careless" }), commit: insert("role") },
     {
       name: "ALTER DATABASE",
       level: "local",
-      connect: () => server.connect("postgres", "hasty"),
+      connect: () => server.connect({ database: "hasty" }),
       commit: insert("database"),
     },
-    { name: "an option of the connection", level: "off", connect: withOptions, commit: insert("option") },
+    { name: "a connection option", level: "off", connect: withOptions, commit: insert("option") },
     {
       name: "COMMIT in a procedure",
       level: "off",
@@ -158,19 +148,19 @@ describe("synchronous_commit in quorum mode", () => {
     }
   }
 
-  for (const way of ways) it(`waits all the same: ${way.name}`, () => waits(way));
+  for (const way of ways) it(`waits despite a lower level: ${way.name}`, () => waits(way));
 
-  it("waits all the same: ALTER SYSTEM", async () => {
+  it("waits despite a lower level: ALTER SYSTEM", async () => {
     await server.value("ALTER SYSTEM SET synchronous_commit = off");
     await server.value("SELECT pg_reload_conf()");
-    await eventually("it is read", async () => (await server.value("SHOW synchronous_commit")) === "off");
+    await waitFor("the reload", async () => (await server.value("SHOW synchronous_commit")) === "off");
     await waits({ name: "", level: "off", connect: plain, commit: insert("system") });
     await server.value("ALTER SYSTEM RESET synchronous_commit");
     await server.value("SELECT pg_reload_conf()");
-    await eventually("it is read", async () => (await server.value("SHOW synchronous_commit")) === "on");
+    await waitFor("the reload", async () => (await server.value("SHOW synchronous_commit")) === "on");
   });
 
-  it("says so in the log, once a session", async () => {
+  it("logs the override once per session", async () => {
     const client = await server.connect();
     await client.query("SET application_name = 'remote writer'");
     await client.query("SET synchronous_commit = remote_write");
@@ -181,7 +171,7 @@ describe("synchronous_commit in quorum mode", () => {
     assert.equal(lines(), before + 1);
   });
 
-  it("keeps remote_apply, which asks for more", async () => {
+  it("keeps the stronger remote_apply", async () => {
     const client = await server.connect();
     await client.query("SET synchronous_commit = remote_apply");
     await client.query(insert("applied"));
@@ -199,7 +189,7 @@ describe("synchronous_commit in quorum mode", () => {
     await client.query(`BEGIN; ${insert("never")}; ROLLBACK`);
   });
 
-  it("leaves the agent's sessions alone: they work while a standby is missing", async () => {
+  it("exempts the agent's sessions, so that they work without a standby", async () => {
     const client = await markerSession(server);
     await client.query("SET synchronous_commit = local");
     await standby.freeze();
@@ -209,8 +199,8 @@ describe("synchronous_commit in quorum mode", () => {
   });
 });
 
-describe("the list of standbys in quorum mode", () => {
-  let server: Server;
+describe("synchronous_standby_names in quorum mode", () => {
+  let server: FakeAgentServer;
   let standby: Standby;
   before(async () => {
     ({ server, standby } = await createPair(quorum, withFaultPoints()));
@@ -220,7 +210,7 @@ describe("the list of standbys in quorum mode", () => {
     await reconfigure(server, quorum);
   });
   after(async () => {
-    await standby.stop();
+    await standby.destroy();
     await server.destroy();
   });
 
@@ -231,7 +221,7 @@ describe("the list of standbys in quorum mode", () => {
     "ALTER SYSTEM SET pg_replica.required_standbys = 0",
     "ALTER SYSTEM RESET ALL",
   ]) {
-    it(`is the agent's to change: ${statement}`, async () => {
+    it(`can be changed only by the agent: ${statement}`, async () => {
       const client = await server.connect();
       await assert.rejects(client.query(statement), { code: "55P02" });
       const agent = await markerSession(server);
@@ -261,7 +251,7 @@ describe("the list of standbys in quorum mode", () => {
     },
   };
   for (const [name, { prepare, commit, seen }] of Object.entries(statements)) {
-    it(`does not acknowledge a waiting commit when it is emptied by hand: ${name}`, async () => {
+    it(`does not acknowledge a waiting commit if it is emptied manually: ${name}`, async () => {
       const client = await server.connect();
       const notices: string[] = [];
       client.on("notice", (notice) => notices.push(notice.message ?? ""));
@@ -279,9 +269,12 @@ describe("the list of standbys in quorum mode", () => {
 
   for (const [what, settings] of Object.entries({
     empty: { synchronous_standby_names: "" },
-    "shorter than the promise": { "pg_replica.required_standbys": "2" },
+    "shorter than required_standbys": { "pg_replica.required_standbys": "2" },
     // -1 is what it is when no file names it.
-    "gone from the files, the promise with it": { "pg_replica.required_standbys": "-1", synchronous_standby_names: "" },
+    "removed from the files along with required_standbys": {
+      "pg_replica.required_standbys": "-1",
+      synchronous_standby_names: "",
+    },
   })) {
     it(`refuses commits when it is ${what}`, async () => {
       const client = await server.connect();
@@ -316,7 +309,7 @@ describe("the list of standbys in quorum mode", () => {
     await agent.query("ALTER SYSTEM RESET pg_replica.required_standbys");
   });
 
-  it("counts for a statement that began before it was set", async () => {
+  it("applies to a statement that began before it was set", async () => {
     await reconfigure(server, { "pg_replica.required_standbys": "0", synchronous_standby_names: "" });
     const gate = await server.connect();
     await gate.query("SELECT pg_advisory_lock(1)");
@@ -324,12 +317,12 @@ describe("the list of standbys in quorum mode", () => {
     const pid = await backendPid(early);
     await early.query("SET synchronous_commit = off");
     const attempt = new Attempt(early.query("INSERT INTO t SELECT 'early' FROM pg_advisory_lock(1)"));
-    await eventually("it runs", async () => {
+    await waitFor("the statement to wait for the lock", async () => {
       return (await server.value(`SELECT wait_event FROM pg_stat_activity WHERE pid = ${pid}`)) === "advisory";
     });
     await reconfigure(server, quorum);
     // Waits once the checkpointer has read the list, and is closed before that.
-    await eventually("commits wait", async () => {
+    await waitFor("commits to wait for the standby", async () => {
       const probe = new Attempt((await server.connect()).query(insert("probe")));
       await probe.ended;
       return probe.outcome === "acknowledged";
@@ -343,7 +336,7 @@ describe("the list of standbys in quorum mode", () => {
     await attempt.acknowledged();
   });
 
-  it("counts for a commit that was under way when it was set", async () => {
+  it("applies to a commit that was in progress when it was set", async () => {
     await reconfigure(server, { "pg_replica.required_standbys": "0", synchronous_standby_names: "" });
     const points = new FaultPoints(server, await server.connect());
     const early = await server.connect();
@@ -359,7 +352,7 @@ describe("the list of standbys in quorum mode", () => {
     assert.notEqual(attempt.outcome, "acknowledged");
   });
 
-  it("is not needed for the guard once the operator wants quorum mode", async () => {
+  it("is enforced with pg_replica.synchronous = quorum even if required_standbys is 0", async () => {
     await reconfigure(server, { "pg_replica.required_standbys": "0", "pg_replica.synchronous": "quorum" });
     const client = await server.connect();
     const pid = await backendPid(client);
@@ -375,7 +368,7 @@ describe("the list of standbys in quorum mode", () => {
     await reconfigure(server, { "pg_replica.synchronous": "async" });
   });
 
-  it("counts from the session's own reload on, also while the checkpointer, which makes waiting begin, hangs", async () => {
+  it("applies from the session's reload even if the checkpointer hangs", async () => {
     await reconfigure(server, { "pg_replica.required_standbys": "0", synchronous_standby_names: "" });
     const flag = new Attempt((await server.connect()).query(insert("asynchronous")));
     await flag.acknowledged();
@@ -393,7 +386,7 @@ describe("the list of standbys in quorum mode", () => {
     }
   });
 
-  it("costs no commit while the checkpointer is only a little later than the session", async () => {
+  it("fails no commit if the checkpointer reloads slightly after the session", async () => {
     await reconfigure(server, { "pg_replica.required_standbys": "0", synchronous_standby_names: "" });
     const flag = new Attempt((await server.connect()).query(insert("before the promise")));
     await flag.acknowledged();
@@ -408,7 +401,7 @@ describe("the list of standbys in quorum mode", () => {
       await reconfigure(server, quorum);
       attempt = new Attempt(client.query(insert("early")));
       // It waits for what the frozen checkpointer has to begin.
-      await eventually("it is committed", async () => (await server.value(row("early"))) === true);
+      await waitFor("the local commit", async () => (await server.value(row("early"))) === true);
     } finally {
       process.kill(checkpointer, "SIGCONT");
     }
@@ -417,19 +410,19 @@ describe("the list of standbys in quorum mode", () => {
   });
 });
 
-describe("asynchronous mode with a list of standbys of the administrator's own", () => {
-  let server: Server;
+describe("asynchronous mode with the administrator's own synchronous_standby_names", () => {
+  let server: FakeAgentServer;
   let standby: Standby;
   before(async () => {
     ({ server, standby } = await createPair({ ...quorum, "pg_replica.required_standbys": "0" }));
   });
   afterEach(() => standby.thaw());
   after(async () => {
-    await standby.stop();
+    await standby.destroy();
     await server.destroy();
   });
 
-  it("is as PostgreSQL has it: a cancel ends the wait with a warning and success", async () => {
+  it("behaves as in PostgreSQL: a cancel ends the wait with a warning and success", async () => {
     const client = await server.connect();
     const notices: string[] = [];
     client.on("notice", (notice) => notices.push(notice.message ?? ""));
@@ -442,7 +435,7 @@ describe("asynchronous mode with a list of standbys of the administrator's own",
     assert.deepEqual(notices, ["canceling wait for synchronous replication due to user request"]);
   });
 
-  it("is as PostgreSQL has it: synchronous_commit = local does not wait", async () => {
+  it("behaves as in PostgreSQL: synchronous_commit = local does not wait", async () => {
     const client = await server.connect();
     await client.query("SET synchronous_commit = local");
     await standby.freeze();

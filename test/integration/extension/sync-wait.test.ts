@@ -1,14 +1,17 @@
+// In quorum mode, nothing but a standby's confirmation leads to the acknowledgment of a commit.
+// @postgres 16 18
 import assert from "node:assert/strict";
 import { after, afterEach, before, describe, it } from "node:test";
 import type pg from "pg";
+import { processIsAlive } from "../../harness/server.js";
+import { waitFor } from "../../harness/wait.js";
 import { RawClient } from "./raw-client.js";
-import { processIsAlive, type Server, until } from "./server.js";
+import type { FakeAgentServer } from "./server.js";
 import {
   Attempt,
   backendPid,
   cancelWhileWaiting,
   createPair,
-  eventually,
   insert,
   row,
   type Standby,
@@ -95,14 +98,14 @@ function waysToCommit(tag: string): readonly Way[] {
 }
 
 describe("waiting for a standby in quorum mode", () => {
-  let server: Server;
+  let server: FakeAgentServer;
   let standby: Standby;
   before(async () => {
     ({ server, standby } = await createPair());
   });
   afterEach(() => standby.thaw());
   after(async () => {
-    await standby.stop();
+    await standby.destroy();
     await server.destroy();
   });
 
@@ -119,11 +122,11 @@ describe("waiting for a standby in quorum mode", () => {
   }
 
   async function replicated(sql: string): Promise<void> {
-    await eventually(`on the standby: ${sql}`, async () => (await standby.value(sql)) === true);
+    await waitFor(`on the standby: ${sql}`, async () => (await standby.value(sql)) === true);
   }
 
   for (const way of waysToCommit("cancel")) {
-    it(`goes on after a cancel: ${way.name}`, async () => {
+    it(`continues after a cancel: ${way.name}`, async () => {
       const { client, pid, attempt, notices } = await start(way);
       await cancelWhileWaiting(server, pid);
       assert.equal(attempt.outcome, "waiting");
@@ -138,7 +141,7 @@ describe("waiting for a standby in quorum mode", () => {
       // The cancel is used up, and the next one works.
       await client.query("SELECT 1");
       const sleep = new Attempt(client.query("SELECT pg_sleep(600)"));
-      await eventually("it sleeps", async () => {
+      await waitFor("the statement to sleep", async () => {
         const sql = `SELECT wait_event FROM pg_stat_activity WHERE pid = ${pid}`;
         return (await server.value(sql)) === "PgSleep";
       });
@@ -148,7 +151,7 @@ describe("waiting for a standby in quorum mode", () => {
   }
 
   for (const way of waysToCommit("terminate")) {
-    it(`is closed without an answer by pg_terminate_backend: ${way.name}`, async () => {
+    it(`ends without an acknowledgment on pg_terminate_backend: ${way.name}`, async () => {
       const { pid, attempt } = await start(way);
       await server.value(`SELECT pg_terminate_backend(${pid})`);
       const error = await attempt.failed();
@@ -157,7 +160,7 @@ describe("waiting for a standby in quorum mode", () => {
     });
   }
 
-  it("includes what a statement has found, and for which it changes nothing", async () => {
+  it("also applies to a write that finds an unconfirmed row and changes nothing", async () => {
     const again = "INSERT INTO t SELECT 'found' WHERE NOT EXISTS (SELECT FROM t WHERE way = 'found')";
     const clients = [await server.connect(), await server.connect()] as const;
     for (const client of clients) await client.query("CREATE TEMP TABLE mine (way text)");
@@ -174,10 +177,11 @@ describe("waiting for a standby in quorum mode", () => {
     }
     standby.thaw();
     for (const attempt of attempts) await attempt.acknowledged();
+    await replicated(row("found"));
     assert.equal(await standby.value("SELECT count(*)::int FROM t WHERE way = 'found'"), 1);
   });
 
-  it("goes on past every timeout of the session", async () => {
+  it("continues past every session timeout", async () => {
     const client = await server.connect();
     const pid = await backendPid(client);
     await client.query(`BEGIN; ${insert("timeouts")}`);
@@ -197,13 +201,13 @@ describe("waiting for a standby in quorum mode", () => {
     await replicated(row("timeouts"));
   });
 
-  it("lets a session with temporary tables end without a standby: no signal would end that wait", async () => {
+  it("does not apply to dropping temporary tables at session exit, where no signal could end it", async () => {
     const client = await server.connect();
     const pid = await backendPid(client);
     await client.query("CREATE TEMP TABLE own ()");
     await standby.freeze();
     await server.value(`SELECT pg_terminate_backend(${pid})`);
-    await until("the end of its process", () => !processIsAlive(pid));
+    await waitFor("the end of its process", () => !processIsAlive(pid));
     assert.equal(await server.value("SELECT count(*) FROM pg_class WHERE relname = 'own'"), "0");
   });
 
@@ -221,7 +225,7 @@ describe("waiting for a standby in quorum mode", () => {
     await replicated(row("procedure timeout"));
   });
 
-  it("is closed without an answer by pg_terminate_backend: COMMIT in a procedure", async () => {
+  it("ends without an acknowledgment on pg_terminate_backend: COMMIT in a procedure", async () => {
     const client = await server.connect();
     const pid = await backendPid(client);
     await standby.freeze();
@@ -239,31 +243,31 @@ describe("waiting for a standby in quorum mode", () => {
     return client;
   }
 
-  it("goes on after a cancel: the implicit transaction of a pipeline", async () => {
+  it("continues after a cancel: the implicit transaction of a pipeline", async () => {
     const client = await pipeline("pipeline_cancel");
     await cancelWhileWaiting(server, client.pid);
     assert.doesNotMatch(client.received, /Z/);
     standby.thaw();
-    await client.until("Z");
+    await client.waitForType("Z");
     assert.equal(client.received, "12C12CNZ");
     await replicated(row("pipeline_cancel"));
     client.end();
   });
 
-  it("is closed without an answer by pg_terminate_backend: the implicit transaction of a pipeline", async () => {
+  it("ends without an acknowledgment on pg_terminate_backend: the implicit transaction of a pipeline", async () => {
     const client = await pipeline("pipeline_terminate");
     await server.value(`SELECT pg_terminate_backend(${client.pid})`);
-    await client.untilClosed();
+    await client.waitForClose();
     // The statements are answered before the commit, as PostgreSQL does; what tells of the commit is Z.
     assert.doesNotMatch(client.received, /Z/);
   });
 });
 
-describe("waiting for a standby when the server ends", () => {
-  let server: Server;
+describe("waiting for a standby when the server stops", () => {
+  let server: FakeAgentServer;
   let standby: Standby;
   afterEach(async () => {
-    await standby.stop();
+    await standby.destroy();
     await server.destroy();
   });
 
@@ -295,10 +299,12 @@ describe("waiting for a standby when the server ends", () => {
       assert.match((await attempt.failed()).message, message, name);
   }
 
-  it("is closed without an answer by a fast shutdown: every kind of commit", () =>
+  it("ends without an acknowledgment on a fast shutdown, for every kind of commit", () =>
     closedBy("SIGINT", /terminated|terminating/));
 
-  it("is closed without an answer by an immediate shutdown: every kind of commit", () => closedBy("SIGQUIT", /./));
+  it("ends without an acknowledgment on an immediate shutdown, for every kind of commit", () =>
+    closedBy("SIGQUIT", /./));
 
-  it("is closed without an answer by the postmaster's death: every kind of commit", () => closedBy("SIGKILL", /./));
+  it("ends without an acknowledgment when the postmaster is killed, for every kind of commit", () =>
+    closedBy("SIGKILL", /./));
 });

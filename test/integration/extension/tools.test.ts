@@ -1,12 +1,14 @@
-/** PostgreSQL's own programs on data directories whose configuration preloads the library and manages the server. */
+// PostgreSQL's own programs, run on the data directories of managed servers.
+// @postgres 14 18
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { describe, it } from "node:test";
-import { asPostgres, installed, Server, serverMajor } from "./server.js";
+import { bindir, major, tryTool } from "../../harness/installation.js";
+import { FakeAgentServer } from "./server.js";
 
 /** A server that was primary of its cluster, holds a row, and was shut down in good order. */
-async function stoppedPrimary(): Promise<Server> {
-  const server = await (await Server.create()).start();
+async function stoppedPrimary(): Promise<FakeAgentServer> {
+  const server = await (await FakeAgentServer.create()).start();
   await server.makeWritable();
   await server.value("CREATE EXTENSION pg_replica");
   await server.value("CREATE TABLE kept AS SELECT 7 AS a");
@@ -15,11 +17,11 @@ async function stoppedPrimary(): Promise<Server> {
 }
 
 /** What a start of the library would have changed. */
-function traces(server: Server): unknown {
+function traces(server: FakeAgentServer): unknown {
   return { isStandby: server.has("standby.signal"), settings: server.read("postgresql.auto.conf") };
 }
 
-async function withServers(servers: readonly Server[], body: () => Promise<void>): Promise<void> {
+async function withServers(servers: readonly FakeAgentServer[], body: () => Promise<void>): Promise<void> {
   try {
     await body();
   } finally {
@@ -29,23 +31,23 @@ async function withServers(servers: readonly Server[], body: () => Promise<void>
 
 /** @returns everything that it said */
 async function succeeds(program: string, args: readonly string[], environment: Record<string, string> = {}) {
-  const done = await asPostgres(program, args, environment);
+  const done = await tryTool(program, args, environment);
   assert.equal(done.code, 0, `${program}: ${done.stdout}${done.stderr}`);
   return done.stdout + done.stderr;
 }
 
 const off = { PG_REPLICA_DISABLE: "1" };
 
-describe("PostgreSQL's programs are unharmed by the preloaded library", () => {
+describe("PostgreSQL's programs work with the library preloaded", () => {
   it("pg_controldata, pg_checksums, pg_resetwal, postgres --describe-config", async () => {
     const server = await stoppedPrimary();
     await withServers([server], async () => {
       const before = traces(server);
-      assert.match(await succeeds("pg_controldata", ["-D", server.data]), /Database cluster state: +shut down/);
-      assert.match(await succeeds("pg_checksums", ["--enable", "-D", server.data]), /Checksums enabled/);
-      assert.match(await succeeds("pg_checksums", ["--check", "-D", server.data]), /Bad checksums: +0/);
-      await succeeds("pg_resetwal", ["-f", "-D", server.data]);
-      assert.match(await succeeds("postgres", ["--describe-config"], { PGDATA: server.data }), /shared_buffers/);
+      assert.match(await succeeds("pg_controldata", ["-D", server.pgdata]), /Database cluster state: +shut down/);
+      assert.match(await succeeds("pg_checksums", ["--enable", "-D", server.pgdata]), /Checksums enabled/);
+      assert.match(await succeeds("pg_checksums", ["--check", "-D", server.pgdata]), /Bad checksums: +0/);
+      await succeeds("pg_resetwal", ["-f", "-D", server.pgdata]);
+      assert.match(await succeeds("postgres", ["--describe-config"], { PGDATA: server.pgdata }), /shared_buffers/);
       assert.deepEqual(traces(server), before);
       await server.start([], off);
       assert.equal(await server.value("SELECT a FROM kept"), 7);
@@ -59,18 +61,17 @@ describe("PostgreSQL's programs are unharmed by the preloaded library", () => {
 
   it("pg_upgrade --link from and to a managed server, once the extension is dropped", async () => {
     const old = await stoppedPrimary();
-    const fresh = await Server.create();
+    const fresh = await FakeAgentServer.create();
     await withServers([old, fresh], async () => {
       // Its schema has a name that pg_dump keeps for PostgreSQL's own.
       await old.start([], off);
       await old.value("DROP EXTENSION pg_replica");
       await old.stop();
       const before = [traces(old), traces(fresh)];
-      const bindir = installed("--bindir");
       const ports = ["-p", String(old.port), "-P", String(fresh.port)];
-      const directories = ["-b", bindir, "-B", bindir, "-d", old.data, "-D", fresh.data];
+      const directories = ["-b", bindir, "-B", bindir, "-d", old.pgdata, "-D", fresh.pgdata];
       // Up to version 14 it writes where it is called.
-      const inFolder = ["-c", 'cd "$0" && exec "$@"', fresh.folder];
+      const inFolder = ["-c", 'cd "$0" && exec "$@"', fresh.directory];
       const command = [join(bindir, "pg_upgrade"), "--link", "-U", "postgres", ...ports, ...directories];
       assert.match(await succeeds("/bin/sh", [...inFolder, ...command]), /Upgrade Complete/);
       assert.deepEqual([traces(old), traces(fresh)], before);
@@ -84,8 +85,8 @@ describe("PostgreSQL's programs are unharmed by the preloaded library", () => {
   });
 
   it("pg_basebackup -R, whose copy is a plain standby while the library is off", async () => {
-    const primary = await (await Server.create()).start([], off);
-    const copy = await Server.create();
+    const primary = await (await FakeAgentServer.create()).start([], off);
+    const copy = await FakeAgentServer.create();
     await withServers([primary, copy], async () => {
       await primary.value("CREATE TABLE kept AS SELECT 7 AS a");
       await clone(primary, copy);
@@ -95,38 +96,32 @@ describe("PostgreSQL's programs are unharmed by the preloaded library", () => {
     });
   });
 
-  if (serverMajor() >= 17) {
+  if (major >= 17) {
     it("pg_createsubscriber, with the library off by PG_REPLICA_DISABLE=1", async () => {
-      const primary = await (await Server.create({ wal_level: "logical" })).start([], off);
-      const copy = await Server.create({ wal_level: "logical" });
+      const primary = await (await FakeAgentServer.create({ wal_level: "logical" })).start([], off);
+      const copy = await FakeAgentServer.create({ wal_level: "logical" });
       await withServers([primary, copy], async () => {
         await primary.value("CREATE TABLE kept (a int PRIMARY KEY)");
         await primary.value("INSERT INTO kept VALUES (7)");
         await clone(primary, copy);
-        const publisher = `host=${primary.folder} port=${primary.port} user=postgres dbname=postgres`;
-        const subscriber = ["-D", copy.data, "-s", copy.folder, "-p", String(copy.port), "-U", "postgres"];
+        const publisher = primary.dsn;
+        const subscriber = ["-D", copy.pgdata, "-s", copy.directory, "-p", String(copy.port), "-U", "postgres"];
         await succeeds("pg_createsubscriber", [...subscriber, "-P", publisher, "-d", "postgres"], off);
         await copy.start([], off);
         assert.equal(await copy.value("SELECT pg_is_in_recovery()"), false);
         assert.equal(await copy.value("SELECT a FROM kept"), 7);
         await primary.value("INSERT INTO kept VALUES (8)");
-        const client = await copy.connect();
-        const deadline = performance.now() + 20_000;
-        let rows: unknown[] = [];
-        while (rows.length < 2 && performance.now() < deadline) {
-          rows = (await client.query({ text: "SELECT a FROM kept ORDER BY a", rowMode: "array" })).rows;
-        }
-        assert.deepEqual(rows, [[7], [8]], "what the publisher wrote afterwards arrives");
+        await copy.waitForTrue("ARRAY(SELECT a FROM kept ORDER BY a) = '{7,8}'");
       });
     });
   }
 });
 
 /** `copy` becomes a standby of `primary` that keeps its own settings. */
-async function clone(primary: Server, copy: Server): Promise<void> {
+async function clone(primary: FakeAgentServer, copy: FakeAgentServer): Promise<void> {
   const settings = copy.read("postgresql.conf");
-  await succeeds("/bin/sh", ["-c", 'rm -rf "$0"/*', copy.data]);
-  const source = `host=${primary.folder} port=${primary.port} user=postgres`;
-  await succeeds("pg_basebackup", ["-D", copy.data, "-R", "-c", "fast", "-d", source]);
+  await succeeds("/bin/sh", ["-c", 'rm -rf "$0"/*', copy.pgdata]);
+  const source = `host=${primary.directory} port=${primary.port} user=postgres`;
+  await succeeds("pg_basebackup", ["-D", copy.pgdata, "-R", "-c", "fast", "-d", source]);
   copy.write("postgresql.conf", settings);
 }

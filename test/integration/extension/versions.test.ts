@@ -1,21 +1,12 @@
-/** ALTER EXTENSION pg_replica UPDATE: from every version that there is, and on to one that is made here. */
+// ALTER EXTENSION pg_replica UPDATE from every version, and to a generated future one. Needs a relocatable server.
+// @postgres installed
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
-import {
-  chmodSync,
-  copyFileSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from "node:fs";
-import { tmpdir } from "node:os";
+import { copyFileSync, mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { installed, Server } from "./server.js";
+import { bindir, pgConfig, temporaryDirectory } from "../../harness/installation.js";
+import { FakeAgentServer } from "./server.js";
 
 const folder = "extension/sql";
 const scripts = new Map(readdirSync(folder).map((name) => [name, readFileSync(join(folder, name), "utf8")]));
@@ -56,23 +47,22 @@ function installationWith(root: string, files: Readonly<Record<string, string>>)
     mkdirSync(join(root, from), { recursive: true });
     for (const name of readdirSync(from)) if (name !== except) symlinkSync(join(from, name), join(root, from, name));
   };
-  const share = installed("--sharedir");
+  const share = pgConfig("--sharedir");
   linkAll(share, "extension");
   linkAll(join(share, "extension"), "");
   for (const [name, text] of Object.entries(files)) writeFileSync(join(root, share, "extension", name), text);
-  linkAll(installed("--pkglibdir"), "");
-  const program = join(installed("--bindir"), "postgres");
-  mkdirSync(join(root, installed("--bindir")), { recursive: true });
+  linkAll(pgConfig("--pkglibdir"), "");
+  const program = join(bindir, "postgres");
+  mkdirSync(join(root, bindir), { recursive: true });
   copyFileSync(program, join(root, program));
   return join(root, program);
 }
 
-const root = mkdtempSync(join(tmpdir(), "pg_replica_versions_"));
-let server: Server | null = null;
+const root = temporaryDirectory();
+let server: FakeAgentServer | null = null;
 
 before(async () => {
-  chmodSync(root, 0o755);
-  server = await Server.create();
+  server = await FakeAgentServer.create();
   server.program = installationWith(root, nextVersion());
   await server.start();
   await server.makeWritable();
@@ -111,7 +101,7 @@ interface Described {
 async function objectsAfter(...statements: readonly string[]): Promise<Described[]> {
   assert(server !== null);
   await server.value("CREATE DATABASE versions TEMPLATE template0");
-  const client = await server.connect("postgres", "versions");
+  const client = await server.connect({ database: "versions" });
   try {
     for (const statement of statements) await client.query(statement);
     return (await client.query<Described>(objectsSql)).rows;
@@ -125,7 +115,7 @@ const fresh = (version: string) => objectsAfter(`CREATE EXTENSION pg_replica VER
 const updated = (from: string, to: string) =>
   objectsAfter(`CREATE EXTENSION pg_replica VERSION '${from}'`, `ALTER EXTENSION pg_replica UPDATE TO '${to}'`);
 
-test("every version updates to the current one, and that to the next, with the result of a fresh installation", async () => {
+test("every version updates to the current and the next one, with the same result as a fresh installation", async () => {
   assert(versions.includes(current), `there is a script of version ${current}`);
   const targets = [current, "next"];
   for (const to of targets) {
@@ -149,7 +139,7 @@ test("the update from 0.1.0 keeps users' grants and views", async () => {
   );
 });
 
-test("an update that leaves a privilege behind is seen", async () => {
+test("the comparison detects a privilege that an update leaves behind", async () => {
   const wanted = await fresh("careless");
   const found = await updated(current, "careless");
   const differing = found.filter((object, index) => JSON.stringify(object) !== JSON.stringify(wanted[index]));
@@ -181,7 +171,7 @@ function releaseProblems(changelog: string, files: ReadonlyMap<string, string>):
   return [...missing, ...changed];
 }
 
-test("scripts that were released stay as they are", () => {
+test("released scripts are unchanged", () => {
   assert.deepEqual(releaseProblems(readFileSync("CHANGELOG.md", "utf8"), scripts), []);
   const changelog = "# Changelog\n\n## 2 (unreleased)\n\n## 1.1\n\n## 1.0\n";
   const sum = createHash("sha256").update("SELECT 1;").digest("hex");

@@ -1,20 +1,24 @@
+// The collation library versions that the agent observes.
+// @postgres 14 18
 import assert from "node:assert/strict";
 import { after, it } from "node:test";
-import { TestCluster, until } from "./servers.js";
+import { major } from "../../harness/installation.js";
+import { waitFor } from "../../harness/wait.js";
+import { ServerGroup } from "./servers.js";
 
-const cluster = new TestCluster();
+const cluster = new ServerGroup();
 after(() => cluster.close());
 
-it("a server tells the version of the library that its databases sort text with", async () => {
+it("a server reports the version of the collation library that its databases use", async () => {
   const server = await cluster.primary();
   const local = server.local();
   assert.deepEqual((await local.observe()).collations, {}, "with C alone nothing depends on a library");
-  if (Number(await server.value("SHOW server_version_num")) < 150_000) return;
-  await server.sql("CREATE DATABASE icu TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'en' LOCALE 'C'");
-  const version = await server.value(
+  if (major < 15) return;
+  await server.query("CREATE DATABASE icu TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'en' LOCALE 'C'");
+  const version = await server.text(
     "SELECT pg_database_collation_actual_version(oid) FROM pg_database WHERE datname = 'icu'",
   );
-  await server.sql("SELECT pg_reload_conf()");
-  await until("the agent's look tells of it", async () => "ICU" in (await local.observe()).collations);
+  await server.query("SELECT pg_reload_conf()");
+  await waitFor("the agent to observe ICU", async () => "ICU" in (await local.observe()).collations);
   assert.deepEqual((await local.observe()).collations, { ICU: version });
 });

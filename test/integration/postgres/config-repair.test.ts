@@ -1,4 +1,5 @@
 // A repair of rejected configuration changes no other value, before or after a restart, and exposes none.
+// @postgres 14 16
 import assert from "node:assert/strict";
 import {
   appendFileSync,
@@ -20,15 +21,17 @@ import { createWorkerAccess } from "../../../src/postgres/access/worker-access.j
 import { Configurator } from "../../../src/postgres/config/configure.js";
 import { checkPastRepairs } from "../../../src/postgres/config/past-repairs.js";
 import type { DisabledLine } from "../../../src/postgres/config/rejected-lines.js";
+import { bindir } from "../../harness/installation.js";
+import { waitFor } from "../../harness/wait.js";
 import { withLibrary } from "./library.js";
-import { bindir, TestCluster, type TestServer, until } from "./servers.js";
+import { type ControlledServer, ServerGroup } from "./servers.js";
 
-const cluster = new TestCluster();
+const cluster = new ServerGroup();
 const deadlines = { connectMs: 10_000, queryMs: 10_000, probeMs: 10_000, checkpointMs: 30_000 };
 const secret = "tulip-4711";
 const etc = join(cluster.directory, "etc");
 const at = (name: string) => join(etc, name);
-let server: TestServer;
+let server: ControlledServer;
 let configFile: string;
 let reloads = 0;
 
@@ -55,8 +58,8 @@ function replace(name: string, from: string, to: string): void {
 }
 
 async function restart(): Promise<void> {
-  await server.stop();
-  await server.start(withLibrary("b", cluster));
+  await server.terminate();
+  await server.startWith(withLibrary("b", cluster));
 }
 
 /** Each kind of include, nested, with settings that need a restart and with later lines overriding earlier ones. */
@@ -77,7 +80,7 @@ async function startWithLayout(): Promise<void> {
 }
 
 async function values(): Promise<Record<string, string>> {
-  const rows = await server.sql<{ name: string; value: string }>(
+  const rows = await server.query<{ name: string; value: string }>(
     `SELECT name, reset_val AS value FROM pg_settings WHERE name <> 'deadlock_timeout'
      UNION SELECT name, current_setting(name, true) FROM unnest('{app.key,app.token}'::text[]) name`,
   );
@@ -101,7 +104,7 @@ async function reloadWithRepair(kind = "workers"): Promise<DisabledLine[]> {
   } finally {
     access.close();
   }
-  await until("the reload is applied", async () => (await server.value("SHOW deadlock_timeout")) === `${reloads}ms`);
+  await waitFor("the reload", async () => (await server.text("SHOW deadlock_timeout")) === `${reloads}ms`);
   return disabled;
 }
 

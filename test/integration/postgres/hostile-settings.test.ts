@@ -1,28 +1,28 @@
-// What the owner of a database, who is no superuser, sets for all who come into it does not reach the agents' sessions.
+// Settings that a database owner makes with ALTER DATABASE do not affect the agent's sessions.
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
-import pg from "pg";
 import { LoginSession } from "../../../src/postgres/access/login-session.js";
 import { withConnection } from "../../../src/postgres/client/connection.js";
 import { createLocalServer } from "../../../src/postgres/local-server.js";
-import { bindir, osUser, TestCluster, type TestServer, until } from "./servers.js";
+import { bindir } from "../../harness/installation.js";
+import { waitFor } from "../../harness/wait.js";
+import { type ControlledServer, ServerGroup } from "./servers.js";
 
 const question = `SELECT current_user::text AS name, current_setting('is_superuser') AS super,
   current_setting('search_path') AS path, current_setting('statement_timeout') AS timeout,
   current_setting('transaction_isolation') AS isolation`;
-const wanted = { name: osUser, super: "on", path: "pg_catalog", timeout: "0", isolation: "read committed" };
+const wanted = { name: "postgres", super: "on", path: "pg_catalog", timeout: "0", isolation: "read committed" };
 
 const limited = "SELECT name FROM pg_settings WHERE name ~ '^(idle_session|transaction)_timeout$' AND setting <> '0'";
 
-const cluster = new TestCluster();
-let server: TestServer;
+const cluster = new ServerGroup();
+let server: ControlledServer;
 before(async () => {
   server = await cluster.primary();
-  await server.sql("CREATE ROLE low");
-  await server.sql("CREATE ROLE owner LOGIN");
-  await server.sql("ALTER DATABASE postgres OWNER TO owner");
-  const owner = new pg.Client({ host: server.directory, port: server.port, user: "owner", database: "postgres" });
-  await owner.connect();
+  await server.query("CREATE ROLE low");
+  await server.query("CREATE ROLE owner LOGIN");
+  await server.query("ALTER DATABASE postgres OWNER TO owner");
+  const owner = await server.connect({ user: "owner" });
   for (const setting of [
     "role = low",
     "search_path = public, pg_catalog",
@@ -38,14 +38,14 @@ before(async () => {
     await owner.query(`ALTER DATABASE postgres SET ${setting}`);
   }
   await owner.end();
-  await assert.rejects(server.client(), /could not access file/);
+  await assert.rejects(server.connect(), /could not access file/);
 });
 after(() => cluster.close());
 
 /** Those that end sessions, as far as this PostgreSQL has them. */
 async function timeouts(): Promise<string[]> {
   const names = "'idle_session_timeout', 'transaction_timeout'";
-  const rows = await server.sql(`SELECT name FROM pg_settings WHERE name IN (${names})`);
+  const rows = await server.query(`SELECT name FROM pg_settings WHERE name IN (${names})`);
   return rows.map(({ name }) => `${name} = '1 h'`);
 }
 
@@ -61,7 +61,7 @@ function agentSession(): LoginSession {
   });
 }
 
-test("the agent's session with its own server", async () => {
+test("the agent's local session ignores the database's settings", async () => {
   const session = agentSession();
   try {
     assert.deepEqual(await session.query(question), [wanted]);
@@ -71,16 +71,16 @@ test("the agent's session with its own server", async () => {
     // Keys and verifiers are parameters.
     await assert.rejects(session.query("SELECT 1 / length($1::text) - length($1::text) / 0", ["the-marker-key"]));
     // What belongs to the error is written with it, the statement last.
-    await until("the log tells of the error", () => /ERROR: +division by zero/.test(server.logLines.join("")));
+    await waitFor("the error in the log", () => /ERROR: +division by zero/.test(server.log()));
     await session.query("DO $$ BEGIN RAISE LOG 'after the error'; END $$");
-    await until("the log goes on", () => /after the error/.test(server.logLines.join("")));
-    assert.doesNotMatch(server.logLines.join(""), /the-marker-key|STATEMENT: +SELECT 1 \//);
+    await waitFor("the next log line", () => /after the error/.test(server.log()));
+    assert.doesNotMatch(server.log(), /the-marker-key|STATEMENT: +SELECT 1 \//);
   } finally {
     session.close();
   }
 });
 
-test("the agent gets in where a library that is to be loaded for its role is missing", async () => {
+test("the agent connects although its role's session_preload_libraries is missing", async () => {
   const [before, after] = [agentSession(), agentSession()];
   try {
     await before.query("ALTER ROLE current_user SET session_preload_libraries = 'not there'");
@@ -93,14 +93,14 @@ test("the agent gets in where a library that is to be loaded for its role is mis
   }
 });
 
-test("a look at another node's server", async () => {
+test("a connection to another node ignores the database's settings", async () => {
   await withConnection(server.dsn, {}, async (client) => {
     assert.deepEqual((await client.query(question)).rows, [wanted]);
     assert.deepEqual((await client.query(limited)).rows, []);
   });
 });
 
-test("the agent comes as another role as soon as its connection string names one, and the old one can go", async () => {
+test("the agent switches roles when its connection string changes, so the old role can be dropped", async () => {
   const admin = agentSession();
   const options = {
     ...{ socketDirectory: server.directory, port: server.port, pgdata: server.pgdata, bindir, markerKey: "" },

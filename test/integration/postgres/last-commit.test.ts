@@ -1,12 +1,14 @@
+// Finding the last commit record in the WAL files.
+// @postgres 13 18
 import assert from "node:assert/strict";
 import { after, before, it } from "node:test";
 import { compareLsn, formatLsn, parseLsn } from "../../../src/control/lsn.js";
 import { readControlFile } from "../../../src/postgres/server/control-file.js";
 import { lastCommitEnd } from "../../../src/postgres/wal/last-commit.js";
-import { TestCluster, type TestServer } from "./servers.js";
+import { type ControlledServer, ServerGroup } from "./servers.js";
 
-const cluster = new TestCluster();
-let server: TestServer;
+const cluster = new ServerGroup();
+let server: ControlledServer;
 before(async () => {
   server = await cluster.primary([
     "autovacuum=off",
@@ -14,14 +16,14 @@ before(async () => {
     "wal_keep_size=0",
     "max_wal_size=1GB",
   ]);
-  await server.sql("CREATE TABLE t (pad text)");
+  await server.query("CREATE TABLE t (pad text)");
 });
 after(() => cluster.close());
 
 /** Commits, and returns the end of a record that is on disk. */
 async function flushed(): Promise<string> {
-  await server.sql("INSERT INTO t VALUES ('')");
-  return server.value("SELECT pg_current_wal_flush_lsn()");
+  await server.query("INSERT INTO t VALUES ('')");
+  return server.text("SELECT pg_current_wal_flush_lsn()");
 }
 
 function scan(from: string): Promise<string> {
@@ -30,7 +32,7 @@ function scan(from: string): Promise<string> {
 
 /** Runs `work` and then `end` in a transaction, and expects the scan to find the record that `end` wrote. */
 async function expectFound(from: string, work: string, end = "COMMIT"): Promise<string> {
-  const client = await server.client();
+  const client = await server.connect();
   const lsn = async (name: string) => (await client.query(`SELECT ${name}() AS lsn`)).rows[0].lsn as string;
   await client.query(`BEGIN; ${work}`);
   const low = await lsn("pg_current_wal_insert_lsn");
@@ -53,7 +55,7 @@ function leaveInPage(room: number): string {
 it("finds the end of a commit, from the end of any record before it", async () => {
   const from = await flushed();
   const emit = "pg_logical_emit_message(false, 'p', repeat('x', 101 * n))";
-  const ends = await server.value(`SELECT string_agg(${emit}::text, ' ') FROM generate_series(1, 200) n`);
+  const ends = await server.text(`SELECT string_agg(${emit}::text, ' ') FROM generate_series(1, 200) n`);
   const end = await expectFound(from, "INSERT INTO t SELECT 'x' FROM generate_series(1, 1000)");
   for (const at of ends.split(" ")) assert.equal(await scan(at), end);
   assert.equal(await scan(end), end);
@@ -68,13 +70,13 @@ it("finds a commit whose header or body crosses a page boundary", async () => {
 it("finds a commit after a segment switch whose record crosses a page boundary", async () => {
   for (const room of [8, 16, 24]) {
     const from = await flushed();
-    await server.sql(`${leaveInPage(room)}; SELECT pg_switch_wal()`);
+    await server.query(`${leaveInPage(room)}; SELECT pg_switch_wal()`);
     await expectFound(from, "INSERT INTO t VALUES ('y')");
   }
 });
 
 it("follows a record that spans segments, and refuses to start inside it", async () => {
-  const client = await server.client();
+  const client = await server.connect();
   try {
     const from = await flushed();
     // More than wal_buffers, so that its beginning is written at once.
@@ -90,22 +92,22 @@ it("follows a record that spans segments, and refuses to start inside it", async
 
 it("finds a commit after a segment switch, and a prepared transaction", async () => {
   const from = await flushed();
-  await server.sql("SELECT pg_switch_wal()");
+  await server.query("SELECT pg_switch_wal()");
   await expectFound(from, "INSERT INTO t VALUES ('y')");
   const prepared = await expectFound(from, "INSERT INTO t VALUES ('z')", "PREPARE TRANSACTION 'p'");
-  await server.sql("COMMIT PREPARED 'p'");
+  await server.query("COMMIT PREPARED 'p'");
   assert(compareLsn(await scan(from), prepared) > 0);
 });
 
 it("ignores uncommitted and aborted work, and the old contents of a recycled segment", async () => {
   for (let round = 0; round < 3; round++) {
-    await server.sql("INSERT INTO t SELECT 'x' FROM generate_series(1, 2000); SELECT pg_switch_wal()");
-    await server.sql("CHECKPOINT");
+    await server.query("INSERT INTO t SELECT 'x' FROM generate_series(1, 2000); SELECT pg_switch_wal()");
+    await server.query("CHECKPOINT");
   }
   const from = await flushed();
   const end = await expectFound(from, "INSERT INTO t VALUES ('kept')");
-  await server.sql("BEGIN; INSERT INTO t SELECT 'x' FROM generate_series(1, 500); ROLLBACK");
-  await server.sql("CHECKPOINT");
+  await server.query("BEGIN; INSERT INTO t SELECT 'x' FROM generate_series(1, 500); ROLLBACK");
+  await server.query("CHECKPOINT");
   assert.equal(await scan(from), end);
 });
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { execFile, execFileSync } from "node:child_process";
 import { once } from "node:events";
-import { chmodSync, chownSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { dirname, join } from "node:path";
 import { after, afterEach, before, test } from "node:test";
@@ -16,15 +16,18 @@ import { useLibpqOf } from "../../../src/postgres/client/libpq.js";
 import { LoginError } from "../../../src/postgres/client/login-error.js";
 import { checkPeerLogin } from "../../../src/postgres/client/peer-login.js";
 import { RewindRelay } from "../../../src/postgres/prepare/rewind-relay.js";
-import { bindir, childPids, osUser, TestCluster, type TestServer, until } from "./servers.js";
+import { bindir, major, osUser, own } from "../../harness/installation.js";
+import { childPids } from "../../harness/server.js";
+import { waitFor } from "../../harness/wait.js";
+import { signal } from "../../signal.js";
+import { type ControlledServer, ServerGroup } from "./servers.js";
 
-const cluster = new TestCluster();
+const cluster = new ServerGroup();
 const path = (name: string) => join(cluster.directory, name);
 const home = path("home");
 const environment = { PATH: process.env.PATH, HOME: home };
 const password = "s3cret";
-let server: TestServer;
-let major: number;
+let server: ControlledServer;
 let closedPort: number;
 /** Accepts connections and never answers. */
 const silentServer = createServer((socket) => socket.on("error", () => undefined).resume());
@@ -53,7 +56,7 @@ before(async () => {
   makeCertificate("client", "by_cert");
   const encrypt = ["-aes128", "-passout", `pass:${password}`, "-out", path("locked.key")];
   execFileSync("openssl", ["pkey", "-in", path("client.key"), ...encrypt]);
-  chownSync(path("server.key"), statSync(cluster.directory).uid, -1);
+  own(path("server.key"));
   server = await cluster.primary([
     ...["listen_addresses=127.0.0.1", "ssl=on", "password_encryption=scram-sha-256"],
     ...[
@@ -62,9 +65,8 @@ before(async () => {
       `ssl_ca_file=${path("client.crt")}`,
     ],
   ]);
-  major = Number(await server.value("SELECT current_setting('server_version_num')::int / 10000"));
   for (const name of ["anyway", "tls_only", "clear_only", "by_password", "by_cert", "unlisted"]) {
-    await server.sql(replicationRoleSql({ name, password, major }).join(";"));
+    await server.query(replicationRoleSql({ name, password, major }).join(";"));
   }
   const rules = [
     "local all,replication all trust",
@@ -75,8 +77,8 @@ before(async () => {
     "hostssl all,replication by_cert 127.0.0.1/32 cert",
   ];
   writeFileSync(join(server.pgdata, "pg_hba.conf"), `${rules.join("\n")}\n`);
-  server.signal("SIGHUP");
-  await until("pg_hba.conf is reloaded", async () => (await psqlSession(tcp("user=unlisted"))) === "rejected");
+  signal(server.postmasterPid(), "SIGHUP");
+  await waitFor("pg_hba.conf to be reloaded", async () => (await psqlSession(tcp("user=unlisted"))) === "rejected");
   closedPort = await freePort();
   await once(silentServer.listen(0, "127.0.0.1"), "listening");
   resetClientEnvironment();
@@ -191,8 +193,7 @@ test("default files act as in psql", async (context) => {
 
 test("a password reaches libpq neither as an argument nor in the environment", async () => {
   await withConnection(tcp(`user=by_password password=${password}`), {}, async () => {
-    const children = childPids(process.pid).filter((pid) => pid !== server.postmasterPid);
-    const newest = children.at(-1);
+    const newest = childPids(process.pid).at(-1);
     const visible = ["cmdline", "environ"].map((name) => readFileSync(`/proc/${newest}/${name}`, "utf8")).join();
     assert.match(visible, /pg_replica_libpq/);
     assert.ok(!visible.includes(password));
@@ -216,7 +217,7 @@ test("role settings and the environment do not change what SQL means", async () 
     ...["array_nulls = off", "quote_all_identifiers = on", "exit_on_error = on", "default_transaction_read_only = on"],
     ...["statement_timeout = 1", ...(major >= 14 ? ["idle_session_timeout = 1"] : [])],
   ];
-  await server.sql(`CREATE ROLE odd LOGIN; ${settings.map((setting) => `ALTER ROLE odd SET ${setting}`).join(";")}`);
+  await server.query(`CREATE ROLE odd LOGIN; ${settings.map((setting) => `ALTER ROLE odd SET ${setting}`).join(";")}`);
   Object.assign(process.env, { PGTZ: "Asia/Tokyo", PGDATESTYLE: "SQL", PGTARGETSESSIONATTRS: "standby" });
   await withConnection(`${server.dsn} user=odd options='-c search_path=public'`, {}, async (client) => {
     await assert.rejects(client.query("SELECT 1 / $1", [0]), { code: "22012" });
@@ -236,7 +237,7 @@ test("a terminated session fails its queries", async () => {
 });
 
 async function whileLocked(table: string, use: (waiting: () => Promise<number>) => Promise<void>): Promise<void> {
-  const holder = await server.client();
+  const holder = await server.connect();
   const waiting = async () => (await oneRow(holder, "SELECT count(*)::int FROM pg_locks WHERE NOT granted")).count;
   await holder.query(`BEGIN; LOCK ${table}`);
   await use(waiting).finally(() => holder.end());
@@ -249,12 +250,12 @@ test("a query that times out or is abandoned stops waiting for its lock", async 
       withConnection(server.dsn, { query_timeout: 100 }, (client) => client.query(sql)),
       /timeout/,
     );
-    await until("no backend waits", async () => (await waiting()) === 0);
+    await waitFor("no backend to wait", async () => (await waiting()) === 0);
     await withConnection(server.dsn, {}, async (client) => {
       client.query(sql).catch(() => undefined);
-      await until("the backend waits", async () => (await waiting()) === 1);
+      await waitFor("the backend to wait", async () => (await waiting()) === 1);
     });
-    await until("no backend waits", async () => (await waiting()) === 0);
+    await waitFor("no backend to wait", async () => (await waiting()) === 0);
   });
 });
 
@@ -267,9 +268,9 @@ test("retries do not pile up behind a lock that blocks logins", async () => {
         { reason: "unreachable" },
       );
     }
-    await until("exactly two backends wait", async () => (await waiting()) === 2);
+    await waitFor("exactly two backends to wait", async () => (await waiting()) === 2);
   });
-  await until("logins work again", async () => (await ourSession(dsn)) !== "rejected");
+  await waitFor("logins to work again", async () => (await ourSession(dsn)) !== "rejected");
 });
 
 async function problemsOf(parameters: string): Promise<string> {
@@ -306,10 +307,10 @@ test("checkPeerLogin gives the cause and the fix of each failure", async () => {
 });
 
 test("the statements that checkPeerLogin suggests grant the missing privileges", async () => {
-  await server.sql("CREATE ROLE weak LOGIN");
+  await server.query("CREATE ROLE weak LOGIN");
   const problems = await problemsOf("user=weak");
   assert.match(problems, /^replication refused: .*REPLICATION attribute.\nrewind refused: .*pg_read_binary_file/);
-  await server.sql(`ALTER ROLE weak REPLICATION; ${problems.slice(problems.indexOf("GRANT"))}`);
+  await server.query(`ALTER ROLE weak REPLICATION; ${problems.slice(problems.indexOf("GRANT"))}`);
   assert.equal(await problemsOf("user=weak"), "");
 });
 

@@ -2,10 +2,11 @@
 import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { type TestCluster, until } from "./servers.js";
+import { waitFor } from "../../harness/wait.js";
+import type { ServerGroup } from "./servers.js";
 
 /** Settings of a server with the library whose agent is `lease-agent.ts`. */
-export function withLibrary(nodeId: string, cluster: TestCluster): string[] {
+export function withLibrary(nodeId: string, cluster: ServerGroup): string[] {
   const script = join(cluster.directory, "lease-agent.mjs");
   copyFileSync(fileURLToPath(new URL("./lease-agent.js", import.meta.url)), script);
   const wrapper = join(cluster.directory, "node");
@@ -13,16 +14,11 @@ export function withLibrary(nodeId: string, cluster: TestCluster): string[] {
   return ["shared_preload_libraries=pg_replica", `pg_replica.node_id=${nodeId}`, `pg_replica.node_path=${wrapper}`];
 }
 
-export async function markerKeyOf(cluster: TestCluster): Promise<string> {
+export async function markerKeyOf(cluster: ServerGroup): Promise<string> {
   const path = join(cluster.directory, "marker-key");
-  let key = "";
-  await until("the supervisor has handed over the marker key", () => {
-    try {
-      key = readFileSync(path, "utf8");
-    } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
-    }
-    return key !== "";
+  const { key } = await waitFor("the marker key from the supervisor", () => {
+    const key = readFileSync(path, "utf8");
+    return key !== "" && { key };
   });
   return key;
 }

@@ -1,17 +1,19 @@
+// The marker that the agent writes after a promotion.
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import type { LocalServer } from "../../../src/postgres/types.js";
 import { realDisk } from "../../../src/storage/disk.js";
+import { waitFor } from "../../harness/wait.js";
 import { markerKeyOf, withLibrary } from "./library.js";
-import { caughtUp, TestCluster, type TestServer, until } from "./servers.js";
+import { type ControlledServer, caughtUp, ServerGroup } from "./servers.js";
 
 const marker = { parent: null, node: "a" };
 
-describe("marker of a promotion", () => {
-  const cluster = new TestCluster();
-  let server: TestServer;
+describe("the promotion marker", () => {
+  const cluster = new ServerGroup();
+  let server: ControlledServer;
   let local: LocalServer;
   let key: string;
 
@@ -26,21 +28,21 @@ describe("marker of a promotion", () => {
     assert.equal((await local.observe()).inRecovery, true, "every start is a standby start");
     assert.equal((await local.pledge({ waitLsn: null, waitMs: 0, deadlineMs: 10_000 })).markerToken, null);
     await local.promote(10_000);
-    const agent = await server.client();
+    const agent = await server.connect();
     await agent.query(`SET pg_replica.marker_key = '${key}'`);
     await agent.query(`CREATE FUNCTION no_ddl() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''no''; END'`);
     await agent.query("CREATE EVENT TRIGGER no_ddl ON ddl_command_start EXECUTE FUNCTION no_ddl()");
     await assert.rejects(agent.query("CREATE SCHEMA s"), /no/);
-    const lsn = await server.value("SELECT pg_current_wal_insert_lsn()");
+    const lsn = await server.text("SELECT pg_current_wal_insert_lsn()");
     await local.writeMarker({ ...marker, token: { term: 1, index: 1 }, markerKey: key });
-    assert.equal(await server.value(`SELECT pg_current_wal_flush_lsn() > '${lsn}'`), "true");
+    assert.equal(await server.text(`SELECT pg_current_wal_flush_lsn() > '${lsn}'`), "true");
     assert.deepEqual((await local.observe()).markerToken, { term: 1, index: 1 });
-    await assert.rejects(server.sql("CREATE TABLE t (i int)"), { code: "25006" });
-    assert.equal(await server.value("SELECT node FROM pg_replica.token"), "a");
+    await assert.rejects(server.query("CREATE TABLE t (i int)"), { code: "25006" });
+    assert.equal(await server.text("SELECT node FROM pg_replica.token"), "a");
     await agent.query("DROP EVENT TRIGGER no_ddl");
   });
 
-  it("does not count as written, so that nothing opens, unless standby.signal is on the disk as well", async (t) => {
+  it("does not count as written until standby.signal is durable", async (t) => {
     const first = { ...marker, token: { term: 1, index: 1 }, markerKey: key };
     const sync = t.mock.method(realDisk, "syncDirectory", () => Promise.reject(new Error("the disk failed")));
     await local.promote(10_000);
@@ -55,7 +57,7 @@ describe("marker of a promotion", () => {
     const parent = { term: 1, index: 1 };
     await local.writeMarker({ ...marker, parent, token: { term: 2, index: 7 }, markerKey: key });
     await local.writeMarker({ ...marker, parent, token: { term: 2, index: 7 }, markerKey: key });
-    assert.equal(await server.value("SELECT parent_term || '.' || parent_index FROM pg_replica.token"), "1.1");
+    assert.equal(await server.text("SELECT parent_term || '.' || parent_index FROM pg_replica.token"), "1.1");
     const older = local.writeMarker({ ...marker, token: { term: 2, index: 6 }, markerKey: key });
     await assert.rejects(older, { code: "MARKER_OUTDATED" });
     assert.deepEqual((await local.observe()).markerToken, { term: 2, index: 7 });
@@ -76,12 +78,12 @@ describe("marker of a promotion", () => {
     local = server.local({}, key);
   });
 
-  it("keeps the key out of statements that others can see", async () => {
-    const seen = await server.value(
+  it("keeps the key out of pg_stat_activity and the log", async () => {
+    const seen = await server.text(
       `SELECT count(*) FROM pg_stat_activity WHERE query LIKE '%${key}%' AND pid <> pg_backend_pid()`,
     );
     assert.equal(seen, "0");
-    assert.ok(!server.logLines.join("").includes(key));
+    assert.ok(!(server.log() + server.agentLog).includes(key));
   });
 
   it("reaches a standby, which reports it in its pledge", async () => {
@@ -93,17 +95,17 @@ describe("marker of a promotion", () => {
     assert.equal(result.timeline, 2);
   });
 
-  it("lets the commit probe through once the server is open, and not past the lease", async () => {
+  it("allows the commit probe until the lease ends", async () => {
     await local.probeCommit(key);
     writeFileSync(join(cluster.directory, "open"), "");
-    await until("ordinary sessions may write", () =>
-      server.sql("CREATE TABLE IF NOT EXISTS t (i int)").then(
+    await waitFor("ordinary sessions to be writable", () =>
+      server.query("CREATE TABLE IF NOT EXISTS t (i int)").then(
         () => true,
         () => false,
       ),
     );
     writeFileSync(join(cluster.directory, "expire"), "");
-    await until("the lease has ended", () =>
+    await waitFor("the lease to end", () =>
       local.probeCommit(key).then(
         () => false,
         (error: { sqlState?: string }) => error.sqlState === "25006",

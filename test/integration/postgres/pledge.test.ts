@@ -1,49 +1,50 @@
+// A standby's pledge: it stops receiving WAL and reports its final position.
+// @postgres 13 18
 import assert from "node:assert/strict";
 import { mkdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import { titleOf } from "../../../src/postgres/prepare/processes.js";
 import type { LocalServer } from "../../../src/postgres/types.js";
+import { childPids } from "../../harness/server.js";
+import { waitFor } from "../../harness/wait.js";
 import { withLibrary } from "./library.js";
-import { caughtUp, childPids, TestCluster, type TestServer, until } from "./servers.js";
+import { type ControlledServer, caughtUp, ServerGroup } from "./servers.js";
 
 const request = { waitLsn: null, waitMs: 0, deadlineMs: 10_000 };
 
-async function receivers(server: TestServer): Promise<string> {
-  return server.value("SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'walreceiver'");
+async function receivers(server: ControlledServer): Promise<string> {
+  return server.text("SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'walreceiver'");
 }
 
 /** What was not received by the time of the pledge is lost to this standby, so the test waits for it first. */
-async function received(standby: TestServer, lsn: string): Promise<void> {
-  await until(
-    `the standby has received ${lsn}`,
-    async () => (await standby.value(`SELECT pg_last_wal_receive_lsn() >= '${lsn}'`)) === "true",
-  );
+async function received(standby: ControlledServer, lsn: string): Promise<void> {
+  await standby.waitForTrue(`pg_last_wal_receive_lsn() >= '${lsn}'`);
 }
 
 /** Writes on the primary and sees that the pledged standby gets none of it. */
-async function assertStaysStill(primary: TestServer, standby: TestServer, lsn: string): Promise<void> {
-  await primary.sql("INSERT INTO t SELECT generate_series(1, 1000)");
+async function assertStaysStill(primary: ControlledServer, standby: ControlledServer, lsn: string): Promise<void> {
+  await primary.query("INSERT INTO t SELECT generate_series(1, 1000)");
   for (let look = 0; look < 30; look += 1) {
     assert.equal(await receivers(standby), "0", "the receiver came back");
-    assert.equal(await standby.value("SELECT pg_last_wal_replay_lsn()"), lsn, "the position moved after the pledge");
-    await standby.sql("SELECT pg_sleep(0.01)");
+    assert.equal(await standby.text("SELECT pg_last_wal_replay_lsn()"), lsn, "the position moved after the pledge");
+    await standby.query("SELECT pg_sleep(0.01)");
   }
 }
 
 for (const kind of ["plain server", "server with workers", "server with the library but no workers"] as const) {
   describe(`pledge on a ${kind}`, () => {
-    const cluster = new TestCluster();
-    let primary: TestServer;
-    let standby: TestServer;
+    const cluster = new ServerGroup();
+    let primary: ControlledServer;
+    let standby: ControlledServer;
     let local: LocalServer;
     const settings = kind === "plain server" ? [] : withLibrary("b", cluster);
 
     before(async () => {
       primary = await cluster.primary();
-      await primary.sql("CREATE TABLE t (i int)");
-      if (kind !== "plain server") await primary.sql("CREATE EXTENSION pg_replica");
-      await primary.sql("SELECT pg_create_physical_replication_slot('pg_replica_2_1_1', true)");
+      await primary.query("CREATE TABLE t (i int)");
+      if (kind !== "plain server") await primary.query("CREATE EXTENSION pg_replica");
+      await primary.query("SELECT pg_create_physical_replication_slot('pg_replica_2_1_1', true)");
       standby = await cluster.standby("standby", primary, settings);
       if (kind !== "server with workers") standby.workers = undefined;
       local = standby.local();
@@ -65,8 +66,8 @@ for (const kind of ["plain server", "server with workers", "server with the libr
     /** Brings the standby back to streaming, through `follow` as the agent does. */
     async function follow(): Promise<void> {
       await local.follow(target());
-      await until("the standby streams", async () => (await local.observe()).receiver?.status === "streaming");
-      await primary.sql("INSERT INTO t VALUES (0)");
+      await waitFor("the standby to stream", async () => (await local.observe()).receiver?.status === "streaming");
+      await primary.query("INSERT INTO t VALUES (0)");
       await caughtUp(primary, standby);
     }
 
@@ -91,99 +92,105 @@ for (const kind of ["plain server", "server with workers", "server with the libr
       assert.equal(second.lsn, first.lsn);
     });
 
-    it("waits for a position first, and goes on when it does not come", async () => {
+    it("waits for a position first, and proceeds after a timeout", async () => {
       await follow();
-      await primary.sql("INSERT INTO t SELECT generate_series(1, 20000)");
-      const lsn = await primary.value("SELECT pg_current_wal_flush_lsn()");
+      await primary.query("INSERT INTO t SELECT generate_series(1, 20000)");
+      const lsn = await primary.text("SELECT pg_current_wal_flush_lsn()");
       const result = await local.pledge({ ...request, waitLsn: lsn, waitMs: 10_000 });
-      assert.equal(await standby.value(`SELECT '${result.lsn}'::pg_lsn >= '${lsn}'`), "true");
+      assert.equal(await standby.text(`SELECT '${result.lsn}'::pg_lsn >= '${lsn}'`), "true");
       const late = await local.pledge({ ...request, waitLsn: "FFFF/0", waitMs: 50 });
       assert.equal(late.lsn, result.lsn);
     });
 
-    itOnce("follows a new primary only as long as nothing more comes from the old one", async () => {
+    itOnce("follows a new primary only if nothing more was received from the old one", async () => {
       await follow();
       const { receiveLsn: receivedLsn } = await local.observe();
       const next = { ...target(), dsn: `${primary.dsn} connect_timeout=3` };
       await assert.rejects(local.follow({ ...next, receivedLsn }), { code: "NOT_POINTED" }, "it still streams");
-      await until("the receiver is gone", async () => (await receivers(standby)) === "0");
+      await waitFor("the WAL receiver to exit", async () => (await receivers(standby)) === "0");
       assert.equal((await local.observe()).primaryConninfo, "");
       await assert.rejects(local.follow({ ...next, receivedLsn: "0/100" }), { code: "NOT_POINTED" }, "it has more");
       await local.follow({ ...next, receivedLsn: (await local.observe()).receiveLsn });
-      await until("the standby streams", async () => (await local.observe()).receiver?.status === "streaming");
+      await waitFor("the standby to stream", async () => (await local.observe()).receiver?.status === "streaming");
     });
 
     itOnce("resumes paused replay and reports everything that was received", async () => {
       await follow();
-      await standby.sql("SELECT pg_wal_replay_pause()");
+      await standby.query("SELECT pg_wal_replay_pause()");
       assert.equal((await local.observe()).replayPaused, true);
-      await primary.sql("INSERT INTO t SELECT generate_series(1, 5000)");
-      const lsn = await primary.value("SELECT pg_current_wal_flush_lsn()");
+      await primary.query("INSERT INTO t SELECT generate_series(1, 5000)");
+      const lsn = await primary.text("SELECT pg_current_wal_flush_lsn()");
       await received(standby, lsn);
       const result = await local.pledge(request);
-      assert.equal(await standby.value(`SELECT '${result.lsn}'::pg_lsn >= '${lsn}'`), "true");
+      assert.equal(await standby.text(`SELECT '${result.lsn}'::pg_lsn >= '${lsn}'`), "true");
       await assertStaysStill(primary, standby, result.lsn);
     });
 
-    itOnce("ends readers that block replay, and nobody else", async () => {
+    itOnce("terminates only the readers that block replay", async () => {
       await follow();
-      const idle = await standby.client();
+      const idle = await standby.connect();
       await idle.query("SELECT 1");
       // So that the agent has each of its sessions open.
       await local.observe();
       await local.maintainSlots({ token: { term: 1, index: 1 }, members: [] });
-      await primary.sql("CREATE TABLE IF NOT EXISTS gone (i int); INSERT INTO gone SELECT generate_series(1, 1000)");
+      await primary.query("CREATE TABLE IF NOT EXISTS gone (i int); INSERT INTO gone SELECT generate_series(1, 1000)");
       await caughtUp(primary, standby);
-      const reader = await standby.client();
+      const reader = await standby.connect();
       await reader.query("BEGIN ISOLATION LEVEL REPEATABLE READ");
       await reader.query("SELECT count(*) FROM gone");
-      await primary.sql("DELETE FROM gone");
-      await primary.sql("VACUUM gone");
+      await primary.query("DELETE FROM gone");
+      await primary.query("VACUUM gone");
       // What VACUUM leaves flushed may end inside a record, which no standby can replay; a commit ends a record.
-      await primary.sql("INSERT INTO t VALUES (2)");
-      const lsn = await primary.value("SELECT pg_current_wal_flush_lsn()");
+      await primary.query("INSERT INTO t VALUES (2)");
+      const lsn = await primary.text("SELECT pg_current_wal_flush_lsn()");
       await received(standby, lsn);
-      await until("replay is blocked", async () =>
+      await waitFor("replay to be blocked", async () =>
         /^RecoveryConflict|^relation$/.test(
-          await standby.value("SELECT wait_event FROM pg_stat_activity WHERE backend_type = 'startup'"),
+          await standby.text("SELECT wait_event FROM pg_stat_activity WHERE backend_type = 'startup'"),
         ),
       );
       const result = await local.pledge(request);
-      assert.equal(await standby.value(`SELECT '${result.lsn}'::pg_lsn >= '${lsn}'`), "true");
+      assert.equal(await standby.text(`SELECT '${result.lsn}'::pg_lsn >= '${lsn}'`), "true");
       await assert.rejects(reader.query("SELECT 1"));
       await idle.query("SELECT 1");
       await assertStaysStill(primary, standby, result.lsn);
     });
 
-    it("does not wait out an apply delay, and leaves the operator's setting as it was", async () => {
+    it("bypasses an apply delay, and restores the setting", async () => {
       await follow();
-      await standby.sql("ALTER SYSTEM SET recovery_min_apply_delay = '5min'");
-      await standby.sql("SELECT pg_reload_conf()");
-      await until("the delay is read", async () => (await standby.value("SHOW recovery_min_apply_delay")) === "5min");
-      await primary.sql("INSERT INTO t VALUES (1)");
-      const lsn = await primary.value("SELECT pg_current_wal_flush_lsn()");
+      await standby.query("ALTER SYSTEM SET recovery_min_apply_delay = '5min'");
+      await standby.query("SELECT pg_reload_conf()");
+      await waitFor(
+        "the delay to be reloaded",
+        async () => (await standby.text("SHOW recovery_min_apply_delay")) === "5min",
+      );
+      await primary.query("INSERT INTO t VALUES (1)");
+      const lsn = await primary.text("SELECT pg_current_wal_flush_lsn()");
       await received(standby, lsn);
-      await until(
-        "the commit waits for the delay",
+      await waitFor(
+        "replay to wait for the delay",
         async () =>
-          (await standby.value("SELECT wait_event FROM pg_stat_activity WHERE backend_type = 'startup'")) ===
+          (await standby.text("SELECT wait_event FROM pg_stat_activity WHERE backend_type = 'startup'")) ===
           "RecoveryApplyDelay",
       );
       const spare = await local.pledge({ ...request, keepsDelay: true });
-      assert.equal(await standby.value(`SELECT '${spare.lsn}'::pg_lsn < '${lsn}'`), "true", "nobody counts on it");
-      assert.equal(await standby.value("SHOW recovery_min_apply_delay"), "5min");
-      assert.equal(await standby.value("SELECT count(*) FROM pg_stat_wal_receiver"), "0");
+      assert.equal(await standby.text(`SELECT '${spare.lsn}'::pg_lsn < '${lsn}'`), "true", "nobody counts on it");
+      assert.equal(await standby.text("SHOW recovery_min_apply_delay"), "5min");
+      assert.equal(await standby.text("SELECT count(*) FROM pg_stat_wal_receiver"), "0");
       const result = await local.pledge(request);
-      assert.equal(await standby.value(`SELECT '${result.lsn}'::pg_lsn >= '${lsn}'`), "true");
-      await until("the delay is back", async () => (await standby.value("SHOW recovery_min_apply_delay")) === "5min");
-      await standby.sql("ALTER SYSTEM RESET recovery_min_apply_delay");
-      await standby.sql("SELECT pg_reload_conf()");
+      assert.equal(await standby.text(`SELECT '${result.lsn}'::pg_lsn >= '${lsn}'`), "true");
+      await waitFor(
+        "the delay to be restored",
+        async () => (await standby.text("SHOW recovery_min_apply_delay")) === "5min",
+      );
+      await standby.query("ALTER SYSTEM RESET recovery_min_apply_delay");
+      await standby.query("SELECT pg_reload_conf()");
     });
 
-    itOnce("counts when the received WAL ends inside a record", async () => {
+    itOnce("succeeds when the received WAL ends inside a record", async () => {
       await follow();
       // The end of a record that is longer than what a receiver writes at once may be missing for ever.
-      const writer = await primary.client();
+      const writer = await primary.connect();
       const writing = writer.query(
         "DO $$ BEGIN FOR n IN 1..40 LOOP PERFORM pg_logical_emit_message(false, 'x', repeat('y', 900000)); END LOOP; END $$",
       );
@@ -192,8 +199,8 @@ for (const kind of ["plain server", "server with workers", "server with the libr
       await assertStaysStill(primary, standby, result.lsn);
     });
 
-    itOnce("leaves the archive also where the operator's command can not be kept in the configuration", async () => {
-      await standby.sql("ALTER SYSTEM SET restore_command = 'false'");
+    itOnce("clears restore_command even if it cannot be saved in the configuration", async () => {
+      await standby.query("ALTER SYSTEM SET restore_command = 'false'");
       // As in a directory of root's: the file can not be replaced.
       const obstacle = join(standby.pgdata, ".pg_replica.conf.tmp");
       mkdirSync(obstacle);
@@ -202,14 +209,14 @@ for (const kind of ["plain server", "server with workers", "server with the libr
       } finally {
         rmSync(obstacle, { recursive: true });
       }
-      assert.equal(await standby.value("SHOW restore_command"), "");
-      const [, saved = ""] = /add the line in "(.*)" to it/.exec(standby.logLines.join("")) ?? [];
+      assert.equal(await standby.text("SHOW restore_command"), "");
+      const [, saved = ""] = /add the line in "(.*)" to it/.exec(standby.agentLog) ?? [];
       assert.equal(readFileSync(saved, "utf8"), "restore_command = 'false'\n");
     });
 
-    it("fails with what is missing when the startup process does not answer", async () => {
+    it("fails with the reason if the startup process does not respond", async () => {
       await follow();
-      const startup = await standby.value("SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'");
+      const startup = await standby.text("SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'");
       process.kill(Number(startup), "SIGSTOP");
       try {
         await assert.rejects(local.pledge({ ...request, deadlineMs: 600 }), (error: Error & { code?: string }) => {
@@ -223,7 +230,7 @@ for (const kind of ["plain server", "server with workers", "server with the libr
       } finally {
         process.kill(Number(startup), "SIGCONT");
       }
-      assert.ok(childPids(standby.postmasterPid).length > 0);
+      assert.ok(childPids(standby.postmasterPid()).length > 0);
       await local.pledge(request);
     });
 
@@ -232,7 +239,7 @@ for (const kind of ["plain server", "server with workers", "server with the libr
         await local.close();
         local = standby.local({ queryMs: 1000 });
         await local.pledge(request);
-        const worker = childPids(standby.postmasterPid).find((pid) => titleOf(pid).includes("control worker"));
+        const worker = childPids(standby.postmasterPid()).find((pid) => titleOf(pid).includes("control worker"));
         assert.ok(worker);
         process.kill(worker, "SIGSTOP");
         try {
@@ -242,24 +249,24 @@ for (const kind of ["plain server", "server with workers", "server with the libr
           process.kill(worker, "SIGCONT");
         }
         // The worker first runs the queued requests, which can take longer than this client's short deadline.
-        await until("the worker answers again", () =>
+        await waitFor("the worker to answer again", () =>
           local.observe().then(
             ({ reachable }) => reachable,
             () => false,
           ),
         );
         const { lsn } = await local.pledge(request);
-        await standby.sql("SELECT pg_reload_conf()");
+        await standby.query("SELECT pg_reload_conf()");
         await assertStaysStill(primary, standby, lsn);
       });
     else
-      itOnce("proves nothing while a session that was given up may still carry out an older order", async () => {
+      itOnce("fails while an abandoned session could still run an older request", async () => {
         const impatient = standby.local({ queryMs: 2000 });
-        const since = await standby.value("SELECT clock_timestamp()::text");
+        const since = await standby.text("SELECT clock_timestamp()::text");
         await impatient.observe();
         // The session of the looks is its first one.
         const hung = Number(
-          await standby.value(
+          await standby.text(
             `SELECT pid FROM pg_stat_activity WHERE application_name = 'pg_replica agent'
             AND backend_type = 'client backend' AND backend_start > '${since}' ORDER BY backend_start LIMIT 1`,
           ),
@@ -275,7 +282,7 @@ for (const kind of ["plain server", "server with workers", "server with the libr
           process.kill(hung, "SIGCONT");
         }
         await impatient.pledge(request);
-        assert.equal(await standby.value(`SELECT count(*) FROM pg_stat_activity WHERE pid = ${hung}`), "0");
+        assert.equal(await standby.text(`SELECT count(*) FROM pg_stat_activity WHERE pid = ${hung}`), "0");
       });
 
     it("is refused on a primary", async () => {

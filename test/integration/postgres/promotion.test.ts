@@ -1,3 +1,6 @@
+// Promotion, timeline selection, and the shutdown that precedes a switchover.
+// @tier quick
+// @postgres 13 installed 18
 import assert from "node:assert/strict";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -5,7 +8,8 @@ import { after, before, describe, it } from "node:test";
 import { memberSlotName } from "../../../src/postgres/replication/slots.js";
 import { stopServer, waitForShutdownCheckpoint } from "../../../src/postgres/server/postmaster.js";
 import { filesToArchive } from "../../../src/postgres/wal/archive-status.js";
-import { caughtUp, TestCluster, type TestServer, until } from "./servers.js";
+import { waitFor } from "../../harness/wait.js";
+import { type ControlledServer, caughtUp, ServerGroup } from "./servers.js";
 
 const member = (dsn: string, id: number) => ({
   token: { term: 1, index: id },
@@ -15,24 +19,24 @@ const member = (dsn: string, id: number) => ({
 });
 const request = { waitLsn: null, waitMs: 0, deadlineMs: 10_000 };
 
-describe("promotion after the death of the primary", () => {
-  const cluster = new TestCluster();
-  let primary: TestServer;
-  let next: TestServer;
-  let third: TestServer;
+describe("promotion after the primary fails", () => {
+  const cluster = new ServerGroup();
+  let primary: ControlledServer;
+  let next: ControlledServer;
+  let third: ControlledServer;
   before(async () => {
     primary = await cluster.primary();
-    await primary.sql("CREATE TABLE t (i int)");
+    await primary.query("CREATE TABLE t (i int)");
     next = await cluster.standby("next", primary);
     third = await cluster.standby("third", primary, ["archive_mode=always"]);
   });
   after(() => cluster.close());
 
-  it("is known to be one or not to an agent that it does not let in", async () => {
+  it("an agent whose login is refused can still recognize a primary", async () => {
     const locals = [primary.local(), next.local()];
-    const client = await primary.client();
+    const client = await primary.connect();
     await client.query("ALTER ROLE current_user NOLOGIN");
-    await until("the standby refuses as well", async () => (await locals[1]?.observe())?.refusing === true);
+    await waitFor("the standby to refuse the login", async () => (await locals[1]?.observe())?.refusing === true);
     const seen = await Promise.all(locals.map((local) => local.observe()));
     assert.deepEqual(
       seen.map(({ reachable, refusing, inRecovery }) => [reachable, refusing, inRecovery]),
@@ -42,13 +46,13 @@ describe("promotion after the death of the primary", () => {
       ],
     );
     await client.query("ALTER ROLE current_user LOGIN");
-    await until("the standby lets in again", async () => (await locals[1]?.observe())?.reachable === true);
+    await waitFor("the standby to accept the login", async () => (await locals[1]?.observe())?.reachable === true);
   });
 
-  it("promotes at once, tells timeline and fork, and the other follows with a slot that was kept", async () => {
+  it("promotes, reports the timeline and switch point, and the other standby follows through a retained slot", async () => {
     const [nextLocal, thirdLocal] = [next.local(), third.local()];
     await nextLocal.maintainSlots({ token: { term: 1, index: 3 }, members: [{ id: 3, confirmedLsn: null }] });
-    await primary.sql("INSERT INTO t SELECT generate_series(1, 100)");
+    await primary.query("INSERT INTO t SELECT generate_series(1, 100)");
     await caughtUp(primary, next);
     await caughtUp(primary, third);
     await primary.killAll();
@@ -69,13 +73,10 @@ describe("promotion after the death of the primary", () => {
 
     const pledged = await thirdLocal.pledge(request);
     assert.equal(pledged.timeline, 1);
-    assert.equal(await next.value(`SELECT '${pledged.lsn}'::pg_lsn <= '${promotion.forkLsn}'`), "true");
-    await next.sql("INSERT INTO t VALUES (101)");
+    assert.equal(await next.text(`SELECT '${pledged.lsn}'::pg_lsn <= '${promotion.forkLsn}'`), "true");
+    await next.query("INSERT INTO t VALUES (101)");
     await thirdLocal.follow(member(next.dsn, 3));
-    await until(
-      "the row of the new timeline arrives",
-      async () => (await third.value("SELECT count(*) FROM t")) === "101",
-    );
+    await waitFor("the row from the new timeline", async () => (await third.text("SELECT count(*) FROM t")) === "101");
     const follower = await thirdLocal.observe();
     assert.equal(follower.timeline, 4, "the timeline that is replayed");
     assert.equal(follower.receiver?.status, "streaming");
@@ -86,42 +87,42 @@ describe("promotion after the death of the primary", () => {
       ["00000004.history"],
       "the archive may have real ones of the numbers that were left out",
     );
-    await until("the primary knows the standby", async () =>
+    await waitFor("the primary to list the standby", async () =>
       (await nextLocal.observe()).standbys.some((s) => s.slotName === "pg_replica_3_1_3"),
     );
     assert.equal((await thirdLocal.pledge(request)).timeline, 4);
   });
 
-  it("does not configure again what is in force", async () => {
+  it("does not rewrite settings that are already in effect", async () => {
     const local = third.local();
     await local.follow(member(next.dsn, 3));
-    await until("it streams", async () => (await local.observe()).receiver?.status === "streaming");
-    const before = await third.value("SELECT modification FROM pg_stat_file('postgresql.auto.conf')");
+    await waitFor("the standby to stream", async () => (await local.observe()).receiver?.status === "streaming");
+    const before = await third.text("SELECT modification FROM pg_stat_file('postgresql.auto.conf')");
     await local.follow(member(next.dsn, 3));
-    assert.equal(await third.value("SELECT modification FROM pg_stat_file('postgresql.auto.conf')"), before);
+    assert.equal(await third.text("SELECT modification FROM pg_stat_file('postgresql.auto.conf')"), before);
   });
 
   let pledgedLsn = "";
 
-  it("pledges although it has heard of a timeline that it never came to", async () => {
+  it("pledges although it has the history file of a timeline that it never reached", async () => {
     const { forkLsn } = await next.local().promote(10_000);
     const history = `1\t${forkLsn}\tno\n\n4\tF/0\tof a primary that ended before this standby had caught up with its fork\n`;
     writeFileSync(join(third.pgdata, "pg_wal", "00000005.history"), history, { mode: 0o644 });
     pledgedLsn = (await third.local().pledge(request)).lsn;
-    await until("the server means to go there", () => third.logLines.some((line) => /target timeline is 5/.test(line)));
+    await waitFor("the new target timeline", () => third.log().includes("target timeline is 5"));
   });
 
-  it("gives up at its deadline if the server cannot leave recovery, and sleeps until then", async () => {
-    const startup = Number(await third.value("SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'"));
+  it("sleeps until its deadline and then fails if the server cannot leave recovery", async () => {
+    const startup = Number(await third.text("SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'"));
     process.kill(startup, "SIGSTOP");
     try {
       const local = third.local();
       let waiting: Promise<void> | null = null;
-      await until("the session that waits sleeps, and leaves the processor to the promotion", async () => {
+      await waitFor("the waiting session to sleep", async () => {
         waiting ??= assert.rejects(local.promote(200), { code: "PROMOTION_NOT_DONE" }).then(() => {
           waiting = null;
         });
-        return (await third.value("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'")) === "1";
+        return (await third.text("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'")) === "1";
       });
       await waiting;
     } finally {
@@ -129,9 +130,9 @@ describe("promotion after the death of the primary", () => {
     }
   });
 
-  it("tells where it has left the timeline that it was on, and so does its history", async () => {
+  it("reports the actual switch point and records it in the history file", async () => {
     assert.deepEqual(await third.local().promote(10_000, 4), { timeline: 6, forkLsn: pledgedLsn });
-    const history = await third.value("SELECT pg_read_file('pg_wal/00000006.history')");
+    const history = await third.text("SELECT pg_read_file('pg_wal/00000006.history')");
     assert.deepEqual(
       history.split("\n").flatMap((line) => (line === "" ? [] : [line.split("\t")[0]])),
       ["1", "4"],
@@ -141,14 +142,14 @@ describe("promotion after the death of the primary", () => {
 });
 
 describe("shutdown for a switchover", () => {
-  const cluster = new TestCluster();
+  const cluster = new ServerGroup();
   after(() => cluster.close());
 
-  it("gives exactly the position that a standby shows when it has replayed the shutdown checkpoint", async () => {
+  it("reports the position at which a standby has replayed the shutdown checkpoint", async () => {
     const primary = await cluster.primary();
     const standby = await cluster.standby("standby", primary);
     await primary.local().checkpoint();
-    await primary.sql("CREATE TABLE t AS SELECT generate_series(1, 1000)");
+    await primary.query("CREATE TABLE t AS SELECT generate_series(1, 1000)");
     assert.equal(await stopServer(primary.pgdata, "fast"), true);
     const lsn = await waitForShutdownCheckpoint(primary.pgdata, 10_000);
     const result = await standby.local().pledge({ waitLsn: lsn, waitMs: 10_000, deadlineMs: 10_000 });
@@ -158,36 +159,36 @@ describe("shutdown for a switchover", () => {
     assert.equal(promotion.forkLsn, lsn);
   });
 
-  it("says in which state the server is when the shutdown does not come", async () => {
+  it("reports the server's state if it does not shut down", async () => {
     const [, standby] = cluster.servers;
     assert.ok(standby);
     await assert.rejects(waitForShutdownCheckpoint(standby.pgdata, 20), /not shut down as a primary.*state is "in/);
   });
 
-  it("stops only the server that it means", async () => {
+  it("stops a server only if its PID matches", async () => {
     const [primary, standby] = cluster.servers;
     assert.ok(primary && standby);
     await assert.rejects(stopServer(standby.pgdata, "immediate", 1), { code: "SERVER_PROCESS" });
-    await until("the old primary is gone", async () => (await stopServer(primary.pgdata, "fast")) === false);
-    assert.equal(await stopServer(standby.pgdata, "immediate", standby.postmasterPid), true);
+    await waitFor("the old primary to exit", async () => (await stopServer(primary.pgdata, "fast")) === false);
+    assert.equal(await stopServer(standby.pgdata, "immediate", standby.postmasterPid()), true);
   });
 });
 
-describe("promotion after a primary that ended inside a record which goes on in the next segment", () => {
-  const cluster = new TestCluster();
+describe("promotion after the primary failed inside a record that spans segments", () => {
+  const cluster = new ServerGroup();
   after(() => cluster.close());
 
-  it("is followed by a standby that had all of that segment, too", async () => {
+  it("is followed by a standby that also received the whole first segment", async () => {
     const primary = await cluster.primary(["wal_keep_size=1GB"]);
     const next = await cluster.standby("next", primary);
     const third = await cluster.standby("third", primary);
-    for (const standby of [next, third]) await standby.stop();
-    const emit = (bytes: number) => primary.sql(`SELECT pg_logical_emit_message(true, '', repeat('x', ${bytes}))`);
+    for (const standby of [next, third]) await standby.terminate();
+    const emit = (bytes: number) => primary.query(`SELECT pg_logical_emit_message(true, '', repeat('x', ${bytes}))`);
     const size = 16 << 20;
-    const left = async () => size - Number(await primary.value(`SELECT (pg_current_wal_lsn() - '0/0') % ${size}`));
+    const left = async () => size - Number(await primary.text(`SELECT (pg_current_wal_lsn() - '0/0') % ${size}`));
     // Page headers take a part of it.
     for (let bytes = await left(); bytes > 200_000; bytes = await left()) await emit(Math.floor(bytes * 0.99));
-    const segment = await primary.value("SELECT pg_walfile_name(pg_current_wal_lsn())");
+    const segment = await primary.text("SELECT pg_walfile_name(pg_current_wal_lsn())");
     await emit(300_000);
     await primary.killAll();
     for (const standby of [next, third]) {
@@ -198,19 +199,19 @@ describe("promotion after a primary that ended inside a record which goes on in 
     const nextLocal = next.local();
     const thirdLocal = third.local();
     for (const local of [nextLocal, thirdLocal]) {
-      await until("all of it is replayed", async () => (await local.observe()).replayDone);
+      await waitFor("replay to finish", async () => (await local.observe()).replayDone);
     }
     await nextLocal.maintainSlots({ token: { term: 1, index: 3 }, members: [{ id: 3, confirmedLsn: null }] });
     const { forkLsn: lsn, timeline: to } = await nextLocal.promote(10_000, 1);
-    await next.sql("CREATE TABLE after_fork AS SELECT 1 AS i");
-    const { postmasterPid } = third;
+    await next.query("CREATE TABLE after_fork AS SELECT 1 AS i");
+    const postmasterPid = third.postmasterPid();
     // The record was to end in a segment that the new primary has not come to.
     await thirdLocal.follow({ ...member(next.dsn, 3), forks: [{ lsn, from: 1, to }] });
-    await next.sql("INSERT INTO after_fork VALUES (2)");
+    await next.query("INSERT INTO after_fork VALUES (2)");
     // PostgreSQL 13 goes on only when a whole page of the next segment is there.
-    await next.sql("SELECT pg_logical_emit_message(true, '', repeat('x', 8192))");
+    await next.query("SELECT pg_logical_emit_message(true, '', repeat('x', 8192))");
     await caughtUp(next, third);
-    assert.equal(await third.value("SELECT count(*) FROM after_fork"), "2");
-    assert.equal(third.postmasterPid, postmasterPid);
+    assert.equal(await third.text("SELECT count(*) FROM after_fork"), "2");
+    assert.equal(third.postmasterPid(), postmasterPid);
   });
 });

@@ -1,4 +1,5 @@
 // What the agent reads from the WAL and writes into slots, through the workers of a real server.
+// @postgres 13 18
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { writeFileSync } from "node:fs";
@@ -8,12 +9,13 @@ import { parseLsn } from "../../../src/control/lsn.js";
 import type { SlotAccess } from "../../../src/postgres/replication/slot-access-types.js";
 import { memberSlotName } from "../../../src/postgres/replication/slots.js";
 import type { LocalServer } from "../../../src/postgres/types.js";
+import { waitFor } from "../../harness/wait.js";
 import { markerKeyOf, withLibrary } from "./library.js";
-import { TestCluster, type TestServer, until } from "./servers.js";
+import { type ControlledServer, ServerGroup } from "./servers.js";
 
-const cluster = new TestCluster();
+const cluster = new ServerGroup();
 const token = { term: 1, index: 1 };
-let server: TestServer;
+let server: ControlledServer;
 let local: LocalServer;
 let access: SlotAccess;
 /** A position on the timeline before the promotion. */
@@ -22,35 +24,38 @@ let firstLsn: string;
 before(async () => {
   server = await cluster.primary([...withLibrary("a", cluster), "wal_level=logical", "wal_keep_size=256MB"]);
   const markerKey = await markerKeyOf(cluster);
-  firstLsn = await server.value("SELECT redo_lsn FROM pg_control_checkpoint()");
+  firstLsn = await server.text("SELECT redo_lsn FROM pg_control_checkpoint()");
   local = server.local({ connectMs: 10_000, queryMs: 10_000 }, markerKey);
   assert(local.slotAccess);
   access = local.slotAccess;
   await local.promote(10_000);
   await local.writeMarker({ token, parent: null, node: "a", markerKey });
   writeFileSync(join(cluster.directory, "open"), "");
-  await until("the server is open", async () => (await server.value("SELECT open FROM pg_replica.lease()")) === "true");
+  await waitFor(
+    "the server to open",
+    async () => (await server.text("SELECT open FROM pg_replica.lease()")) === "true",
+  );
 });
 after(() => cluster.close());
 
 test("a search across a timeline switch finds removed catalog rows, and ignores those of other tables", async () => {
-  const database = Number(await server.value("SELECT oid FROM pg_database WHERE datname = current_database()"));
+  const database = Number(await server.text("SELECT oid FROM pg_database WHERE datname = current_database()"));
   const search = async (doneLsn = firstLsn) => {
-    await server.sql("SELECT pg_switch_wal()");
-    await server.sql("CHECKPOINT");
+    await server.query("SELECT pg_switch_wal()");
+    await server.query("CHECKPOINT");
     const removals = await access.removedCatalogRows(await access.list(), firstLsn, doneLsn);
     const own = removals.filter((one) => one.database === database && parseLsn(one.lsn) >= parseLsn(doneLsn));
     return Math.max(0, ...own.map(({ xid }) => xid));
   };
   const xidOf = async (statement: string) =>
-    Number(await server.value(`WITH done AS (${statement} RETURNING 1) SELECT txid_current() FROM done`));
-  await server.sql("CREATE TABLE t AS SELECT 1 AS i; COMMENT ON TABLE t IS 'old'");
+    Number(await server.text(`WITH done AS (${statement} RETURNING 1) SELECT txid_current() FROM done`));
+  await server.query("CREATE TABLE t AS SELECT 1 AS i; COMMENT ON TABLE t IS 'old'");
   const deleter = await xidOf("DELETE FROM t");
-  await server.sql("VACUUM t");
+  await server.query("VACUUM t");
   assert((await search()) < deleter);
   const { lsn } = await access.list();
   const updater = await xidOf("UPDATE pg_description SET description = 'new' WHERE objoid = 't'::regclass");
-  await server.sql("VACUUM pg_description");
+  await server.query("VACUUM pg_description");
   assert.deepEqual([await search(), await search(lsn)], [updater, updater]);
 });
 
@@ -70,20 +75,20 @@ test("snapshots are read back from the WAL, also across segments, and other cont
 
 test("an absent member's slot releases its rows after a checkpoint too, and keeps its WAL", async () => {
   const name = memberSlotName(2, token);
-  const slot = (what: string) => server.value(`SELECT ${what} FROM pg_replication_slots WHERE slot_name = '${name}'`);
+  const slot = (what: string) => server.text(`SELECT ${what} FROM pg_replication_slots WHERE slot_name = '${name}'`);
   const maintain = (wish: object) => local.maintainSlots({ token, members: [{ id: 2, confirmedLsn: null, ...wish }] });
   await maintain({});
   const standby = await cluster.standby("standby", server, [`primary_slot_name=${name}`, "hot_standby_feedback=on"]);
-  await until("the slot keeps rows", async () => (await slot("xmin IS NOT NULL")) === "true");
-  await standby.stop();
-  await until("the standby is gone", async () => (await slot("active")) === "false");
-  await server.sql("INSERT INTO t VALUES (2)");
-  await server.sql("CHECKPOINT");
+  await waitFor("the slot to have an xmin", async () => (await slot("xmin IS NOT NULL")) === "true");
+  await standby.terminate();
+  await waitFor("the slot to be inactive", async () => (await slot("active")) === "false");
+  await server.query("INSERT INTO t VALUES (2)");
+  await server.query("CHECKPOINT");
   const restartLsn = await slot("restart_lsn");
   await maintain({ hasNoReaders: true });
   assert.deepEqual([await slot("xmin"), await slot("restart_lsn")], ["null", restartLsn]);
 
-  const catalogXmin = Number(await server.value("SELECT txid_current()"));
+  const catalogXmin = Number(await server.text("SELECT txid_current()"));
   await access.write({ name, restartLsn, catalogXmin });
   await maintain({ hasNoReaders: true });
   const { decodesOnStandby } = await access.list();
@@ -93,12 +98,12 @@ test("an absent member's slot releases its rows after a checkpoint too, and keep
 });
 
 test("if the library cannot list old readers, all sessions are terminated, including the SQL worker's", async () => {
-  const client = await server.client();
+  const client = await server.connect();
   await local.maintainSlots({ token, members: [] });
-  const pids = await server.value("SELECT array_agg(pid)::text FROM pg_stat_activity WHERE datid IS NOT NULL");
+  const pids = await server.text("SELECT array_agg(pid)::text FROM pg_stat_activity WHERE datid IS NOT NULL");
   assert(pids.split(",").length >= 3);
   const { oldReaders: _unknown, ...listing } = await access.list();
   await access.endOldReaders(listing);
   await assert.rejects(client.query("SELECT"));
-  assert.equal(await server.value(`SELECT count(*) FROM pg_stat_activity WHERE pid = ANY ('${pids}')`), "0");
+  assert.equal(await server.text(`SELECT count(*) FROM pg_stat_activity WHERE pid = ANY ('${pids}')`), "0");
 });

@@ -1,9 +1,12 @@
+// The physical replication slots that each node keeps for the other members.
+// @postgres 13 17
 import assert from "node:assert/strict";
 import { rmSync } from "node:fs";
 import { after, before, describe, it } from "node:test";
 import { memberSlotName } from "../../../src/postgres/replication/slots.js";
 import type { LocalServer } from "../../../src/postgres/types.js";
-import { caughtUp, runTool, TestCluster, type TestServer, until } from "./servers.js";
+import { waitFor } from "../../harness/wait.js";
+import { type ControlledServer, caughtUp, ServerGroup } from "./servers.js";
 
 const slotsSql = "SELECT slot_name, restart_lsn::text AS lsn, wal_status FROM pg_replication_slots ORDER BY 1";
 interface SlotRow {
@@ -18,26 +21,26 @@ const wish = (members: Readonly<Record<number, string | null>>, of = token) => (
   token: of,
   members: Object.entries(members).map(([id, confirmedLsn]) => ({ id: Number(id), confirmedLsn })),
 });
-const slotsOf = async (server: TestServer) => (await server.sql<SlotRow>(slotsSql)).map((row) => row.slot_name);
+const slotsOf = async (server: ControlledServer) => (await server.query<SlotRow>(slotsSql)).map((row) => row.slot_name);
 
 describe("member slots", () => {
-  const cluster = new TestCluster();
-  let primary: TestServer;
-  let standby: TestServer;
+  const cluster = new ServerGroup();
+  let primary: ControlledServer;
+  let standby: ControlledServer;
   let onPrimary: LocalServer;
   let onStandby: LocalServer;
   before(async () => {
     primary = await cluster.primary(["max_slot_wal_keep_size=32MB"]);
-    await primary.sql("CREATE TABLE t (i int)");
+    await primary.query("CREATE TABLE t (i int)");
     standby = await cluster.standby("standby", primary);
     onPrimary = primary.local();
     onStandby = standby.local();
   });
   after(() => cluster.close());
 
-  it("are made with their WAL reserved, on a standby too", async () => {
+  it("are created with WAL reserved, also on a standby", async () => {
     await onStandby.maintainSlots(wish({ 1: null, 3: null }));
-    const rows = await standby.sql<SlotRow>(slotsSql);
+    const rows = await standby.query<SlotRow>(slotsSql);
     assert.deepEqual(
       rows.map((row) => row.slot_name),
       ["pg_replica_1_4_81", "pg_replica_3_4_81"],
@@ -45,127 +48,126 @@ describe("member slots", () => {
     assert.ok(rows.every((row) => row.lsn !== null && row.wal_status === "reserved"));
   });
 
-  it("advance to what the member confirmed, not beyond own replay, never backwards", async () => {
-    await primary.sql("INSERT INTO t SELECT generate_series(1, 1000)");
+  it("advance to the member's confirmed position, never past local replay and never backwards", async () => {
+    await primary.query("INSERT INTO t SELECT generate_series(1, 1000)");
     await caughtUp(primary, standby);
-    const replay = await standby.value("SELECT pg_last_wal_replay_lsn()");
+    const replay = await standby.text("SELECT pg_last_wal_replay_lsn()");
     await onStandby.maintainSlots(wish({ 1: "0/2000100", 3: "FFFF/0" }));
-    const advanced = await standby.sql<SlotRow>(slotsSql);
+    const advanced = await standby.query<SlotRow>(slotsSql);
     assert.equal(advanced[1]?.lsn, replay);
     // For idle_replication_slot_timeout. Before PostgreSQL 17 nobody counts that.
     const unusedSince = `SELECT coalesce(to_jsonb(s) ->> 'inactive_since', clock_timestamp()::text)
       FROM pg_replication_slots s WHERE slot_name = 'pg_replica_3_4_81'`;
-    const since = await standby.value(unusedSince);
+    const since = await standby.text(unusedSince);
     await onStandby.maintainSlots(wish({ 1: null, 3: "FFFF/0" }));
-    assert.notEqual(await standby.value(unusedSince), since, "one that stays where it is counts as used");
+    assert.notEqual(await standby.text(unusedSince), since, "one that stays where it is counts as used");
     await onStandby.maintainSlots(wish({ 1: null, 3: "0/2000100" }));
-    assert.deepEqual(await standby.sql<SlotRow>(slotsSql), advanced);
+    assert.deepEqual(await standby.query<SlotRow>(slotsSql), advanced);
   });
 
-  it("take the name of the next promotion, and hold what they held", async () => {
-    const before = await standby.sql<SlotRow>(slotsSql);
+  it("are renamed for the next promotion and keep their positions", async () => {
+    const before = await standby.query<SlotRow>(slotsSql);
     await onStandby.maintainSlots(wish({ 1: null, 3: null }, { term: 5, index: 1 }));
     assert.deepEqual(await slotsOf(standby), ["pg_replica_1_5_1", "pg_replica_3_5_1"]);
     await onStandby.maintainSlots(wish({ 1: null, 3: null }));
-    assert.deepEqual(await standby.sql<SlotRow>(slotsSql), before);
+    assert.deepEqual(await standby.query<SlotRow>(slotsSql), before);
   });
 
-  it("are dropped with their member, other slots are left alone", async () => {
-    await standby.sql("SELECT pg_create_physical_replication_slot('backup_tool', true)");
+  it("are dropped with their member, while other slots are kept", async () => {
+    await standby.query("SELECT pg_create_physical_replication_slot('backup_tool', true)");
     await onStandby.maintainSlots(wish({ 3: null }));
     assert.deepEqual(await slotsOf(standby), ["backup_tool", "pg_replica_3_4_81"]);
   });
 
-  it("in use are neither dropped nor advanced", async () => {
+  it("are neither dropped nor advanced while active", async () => {
     await onPrimary.maintainSlots(wish({ 2: null }));
     const name = memberSlotName(2, token);
     await onStandby.follow({ token, dsn: primary.dsn, applicationName: "b", slotName: name });
-    await until(
-      "the slot is in use",
+    await waitFor(
+      "the slot to be active",
       async () =>
-        (await primary.value(`SELECT active FROM pg_replication_slots WHERE slot_name = '${name}'`)) === "true",
+        (await primary.text(`SELECT active FROM pg_replication_slots WHERE slot_name = '${name}'`)) === "true",
     );
     await onPrimary.maintainSlots(wish({ 2: "0/1000000" }));
     const asked = "SELECT count(*) FROM pg_stat_activity WHERE query ~ '^\\s*SELECT pg_replication_slot_advance'";
-    assert.equal(await primary.value(asked), "0", "the server is not even asked to");
+    assert.equal(await primary.text(asked), "0", "the server is not even asked to");
     await onPrimary.maintainSlots(wish({}));
     assert.deepEqual(await slotsOf(primary), [name]);
     await onPrimary.maintainSlots(wish({ 2: null }, { term: 5, index: 1 }));
     assert.deepEqual(await slotsOf(primary), [name, "pg_replica_2_5_1"], "its successor is made beside it");
   });
 
-  it("that a lost connection of their member holds are freed for its next one", async () => {
+  it("are released from a member's stale connection", async () => {
     const name = memberSlotName(2, token);
-    const holder = () => primary.value(`SELECT active_pid FROM pg_replication_slots WHERE slot_name = '${name}'`);
+    const holder = () => primary.text(`SELECT active_pid FROM pg_replication_slots WHERE slot_name = '${name}'`);
     const before = await holder();
     const free = (noReceiverForMs: number) =>
       onPrimary.maintainSlots({ token, members: [{ id: 2, confirmedLsn: null, noReceiverForMs }] });
     await free(3_600_000);
     assert.equal(await holder(), before, "it is back already, and has not said so yet");
     await free(0);
-    await until("the walsender is gone", async () => (await holder()) !== before);
+    await waitFor("the WAL sender to exit", async () => (await holder()) !== before);
   });
 
-  it("take the name of the next promotion on a server without a slot to spare, and advance all the same", async () => {
+  it("are renamed and advanced even if max_replication_slots is exhausted", async () => {
     await onStandby.maintainSlots(wish({ 1: null, 3: null }));
     const spare = "current_setting('max_replication_slots')::int - (SELECT count(*) FROM pg_replication_slots)";
-    await standby.sql(`SELECT pg_create_physical_replication_slot('own_' || i) FROM generate_series(1, ${spare}) i`);
+    await standby.query(`SELECT pg_create_physical_replication_slot('own_' || i) FROM generate_series(1, ${spare}) i`);
     const next = { term: 6, index: 1 };
     await onStandby.maintainSlots(wish({ 1: null, 3: null }, next));
     const isMembers = (name: string) => name.startsWith("pg_replica_");
     assert.deepEqual((await slotsOf(standby)).filter(isMembers), ["pg_replica_1_6_1", "pg_replica_3_6_1"]);
 
-    await primary.sql("INSERT INTO t SELECT generate_series(1, 1000)");
+    await primary.query("INSERT INTO t SELECT generate_series(1, 1000)");
     await caughtUp(primary, standby);
     await assert.rejects(onStandby.maintainSlots(wish({ 1: "FFFF/0", 2: null, 3: "FFFF/0" }, next)), /in use/);
     const held =
       "SELECT count(*) FROM pg_replication_slots WHERE slot_name LIKE 'pg_replica_%' AND restart_lsn < pg_last_wal_replay_lsn()";
-    assert.equal(await standby.value(held), "0", "one that can not be made keeps no other from moving on");
+    assert.equal(await standby.text(held), "0", "one that can not be made keeps no other from moving on");
   });
 
-  it("that lost their WAL are re-created", async () => {
+  it("are re-created after losing their WAL", async () => {
     await onPrimary.maintainSlots(wish({ 9: null }));
     for (let round = 0; round < 8; round += 1) {
-      await primary.sql("INSERT INTO t SELECT generate_series(1, 1000)");
-      await primary.sql("SELECT pg_switch_wal()");
+      await primary.query("INSERT INTO t SELECT generate_series(1, 1000)");
+      await primary.query("SELECT pg_switch_wal()");
     }
     // A standby that is behind would lose its slot by the same checkpoint.
-    const isLevel = `SELECT restart_lsn >= '${await primary.value("SELECT pg_current_wal_flush_lsn()")}'
+    const isLevel = `SELECT restart_lsn >= '${await primary.text("SELECT pg_current_wal_flush_lsn()")}'
       FROM pg_replication_slots WHERE slot_name = '${memberSlotName(2, token)}'`;
-    await until("the standby's own slot has moved on", async () => (await primary.value(isLevel)) === "true");
-    await primary.sql("CHECKPOINT");
+    await waitFor("the standby's slot to advance", async () => (await primary.text(isLevel)) === "true");
+    await primary.query("CHECKPOINT");
     const status = "SELECT wal_status FROM pg_replication_slots WHERE slot_name LIKE 'pg_replica_9_%'";
-    assert.equal(await primary.value(status), "lost");
+    assert.equal(await primary.text(status), "lost");
     await onPrimary.maintainSlots(wish({ 9: null }));
-    assert.equal(await primary.value(status), "reserved");
+    assert.equal(await primary.text(status), "reserved");
   });
 
-  it("of members that are away let go of their WAL when the volume runs full, and not before", async () => {
+  it("release an absent member's WAL only when the volume is nearly full", async () => {
     await caughtUp(primary, standby);
     // A slot begins where the last checkpoint does.
-    await standby.sql("CHECKPOINT");
+    await standby.query("CHECKPOINT");
     const away = wish({ 1: null, 3: null }, { term: 6, index: 1 });
     const kept = "SELECT min(restart_lsn) FROM pg_replication_slots WHERE slot_name LIKE 'pg_replica_%_6_1'";
-    const before = await standby.value(kept);
+    const before = await standby.text(kept);
     await onStandby.maintainSlots(away);
-    assert.equal(await standby.value(kept), before);
+    assert.equal(await standby.text(kept), before);
     const full = { ...away, members: away.members.map((member) => ({ ...member, letGo: true })) };
     await onStandby.maintainSlots(full);
-    const after = await standby.value(kept);
-    assert.equal(await standby.value(`SELECT '${after}'::pg_lsn - '${before}' > 64 * 1024 * 1024`), "true");
+    const after = await standby.text(kept);
+    assert.equal(await standby.text(`SELECT '${after}'::pg_lsn - '${before}' > 64 * 1024 * 1024`), "true");
     await onStandby.maintainSlots(full);
-    assert.equal(await standby.value(kept), after, "what they hold now is no more than the server has anyway");
+    assert.equal(await standby.text(kept), after, "what they hold now is no more than the server has anyway");
   });
 
-  it("keep no row from VACUUM for a standby that has no readers there any more, and its WAL all the same", async () => {
+  it("release an absent standby's xmin but keep its WAL", async () => {
     const name = memberSlotName(2, token);
-    const slot = (what: string) =>
-      primary.value(`SELECT ${what} FROM pg_replication_slots WHERE slot_name = '${name}'`);
-    await standby.sql("ALTER SYSTEM SET hot_standby_feedback = on");
-    await standby.sql("SELECT pg_reload_conf()");
-    await until("the slot keeps rows", async () => (await slot("xmin IS NOT NULL")) === "true");
-    await standby.stop();
-    await until("the standby is gone", async () => (await slot("active")) === "false");
+    const slot = (what: string) => primary.text(`SELECT ${what} FROM pg_replication_slots WHERE slot_name = '${name}'`);
+    await standby.query("ALTER SYSTEM SET hot_standby_feedback = on");
+    await standby.query("SELECT pg_reload_conf()");
+    await waitFor("the slot to have an xmin", async () => (await slot("xmin IS NOT NULL")) === "true");
+    await standby.terminate();
+    await waitFor("the slot to be inactive", async () => (await slot("active")) === "false");
     await onPrimary.maintainSlots(wish({ 2: null }));
     assert.equal(await slot("xmin IS NOT NULL"), "true", "it may be back in a moment");
     const held = await slot("restart_lsn");
@@ -177,15 +179,15 @@ describe("member slots", () => {
   });
 });
 
-describe("a standby without its agent whose upstream was rebuilt on another branch of the same timeline number", () => {
-  const cluster = new TestCluster();
+describe("a standby without an agent, whose upstream was rebuilt on another branch with the same timeline ID", () => {
+  const cluster = new ServerGroup();
   after(() => cluster.close());
   const first = { term: 2, index: 1 };
   const deadlineMs = 10_000;
 
-  it("gets no slot there, and so none of the other branch's WAL", async () => {
+  it("finds no slot there, and so receives no WAL from that branch", async () => {
     const old = await cluster.primary();
-    await old.sql("CREATE TABLE t (branch text)");
+    await old.query("CREATE TABLE t (branch text)");
     const [a, b, c] = [
       await cluster.standby("a", old),
       await cluster.standby("b", old),
@@ -198,29 +200,28 @@ describe("a standby without its agent whose upstream was rebuilt on another bran
     await a.local().maintainSlots(wish({ 2: null }, first));
     const slotName = memberSlotName(2, first);
     await b.local().follow({ token: first, dsn: a.dsn, applicationName: "pg_replica_2", slotName });
-    await a.sql("INSERT INTO t VALUES ('a')");
+    await a.query("INSERT INTO t VALUES ('a')");
     await caughtUp(a, b);
 
     assert.equal((await c.local().promote(deadlineMs)).timeline, 2, "the same number");
-    await c.sql("INSERT INTO t SELECT 'c' FROM generate_series(1, 1000)");
-    await a.stop();
+    await c.query("INSERT INTO t SELECT 'c' FROM generate_series(1, 1000)");
+    await a.terminate();
     rmSync(a.pgdata, { recursive: true });
-    a.logLines.length = 0;
-    runTool("pg_basebackup", ["-D", a.pgdata, "-d", c.dsn, "-c", "fast", "-X", "stream", "-R"]);
+    const logStart = a.log().length;
+    await a.initFromBackup(c, ["-R"]);
     await a.start();
     // Its agent: the marker in its data is that of the promotion of c.
     await a.local().maintainSlots(wish({ 2: null }, { term: 3, index: 1 }));
 
-    const before = await b.value("SELECT pg_last_wal_replay_lsn()");
-    await until("b is refused", () => a.logLines.join("").includes(`replication slot "${slotName}" does not exist`));
-    assert.equal(await b.value("SELECT pg_last_wal_replay_lsn()"), before);
-    assert.equal(await b.value("SELECT string_agg(DISTINCT branch, '') FROM t"), "a");
+    const before = await b.text("SELECT pg_last_wal_replay_lsn()");
+    await waitFor("b to be refused", () =>
+      a.log().slice(logStart).includes(`replication slot "${slotName}" does not exist`),
+    );
+    assert.equal(await b.text("SELECT pg_last_wal_replay_lsn()"), before);
+    assert.equal(await b.text("SELECT string_agg(DISTINCT branch, '') FROM t"), "a");
 
     // PostgreSQL itself would let it in: both say timeline 2.
-    await a.sql(`SELECT pg_create_physical_replication_slot('${slotName}', true)`);
-    await until(
-      "b streams the other branch",
-      async () => (await b.value("SELECT count(*) FROM pg_stat_wal_receiver WHERE status = 'streaming'")) === "1",
-    );
+    await a.query(`SELECT pg_create_physical_replication_slot('${slotName}', true)`);
+    await b.waitForStreaming();
   });
 });

@@ -1,18 +1,20 @@
+// Changing synchronous_standby_names, and verifying that the change has taken effect.
 import assert from "node:assert/strict";
 import { appendFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import { memberSlotName } from "../../../src/postgres/replication/slots.js";
 import type { LocalServer } from "../../../src/postgres/types.js";
+import { waitFor } from "../../harness/wait.js";
 import { markerKeyOf, withLibrary } from "./library.js";
-import { osUser, TestCluster, type TestServer, until } from "./servers.js";
+import { type ControlledServer, ServerGroup } from "./servers.js";
 
 const both = { members: [2, 3], acks: 1 };
 const deadlineMs = 10_000;
 
 describe("the list of synchronous standbys", () => {
-  const cluster = new TestCluster();
-  let primary: TestServer;
+  const cluster = new ServerGroup();
+  let primary: ControlledServer;
   let local: LocalServer;
   let key: string;
 
@@ -32,9 +34,9 @@ describe("the list of synchronous standbys", () => {
   after(() => cluster.close());
 
   /** Streams as member `id` does. */
-  async function standby(id: number): Promise<TestServer> {
+  async function standby(id: number): Promise<ControlledServer> {
     const name = `pg_replica_${id}`;
-    const conninfo = `host=${cluster.directory} port=${primary.port} user=${osUser} application_name=${name}`;
+    const conninfo = `${primary.dsn} application_name=${name}`;
     return cluster.standby(name, primary, [
       `primary_conninfo=${conninfo}`,
       `primary_slot_name=${memberSlotName(id, { term: 1, index: 1 })}`,
@@ -43,7 +45,7 @@ describe("the list of synchronous standbys", () => {
 
   function pidOf(what: string): Promise<number> {
     return primary
-      .value(`SELECT pid FROM pg_stat_activity WHERE backend_type = '${what}' ORDER BY application_name LIMIT 1`)
+      .text(`SELECT pid FROM pg_stat_activity WHERE backend_type = '${what}' ORDER BY application_name LIMIT 1`)
       .then(Number);
   }
 
@@ -58,21 +60,20 @@ describe("the list of synchronous standbys", () => {
 
   /** A commit of a session that the fence lets through. */
   async function commit(): Promise<void> {
-    const client = await primary.client();
+    const client = await primary.connect();
     await client.query("SELECT set_config('pg_replica.marker_key', $1, false)", [key]);
     await client.query("SELECT pg_logical_emit_message(true, 'test', '')");
     await client.end();
   }
 
-  const waiting = () =>
-    primary.value("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'").then(Number);
+  const waiting = () => primary.text("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'").then(Number);
 
-  it("is in force once reported, so no unreplicated commit is acknowledged", async () => {
+  it("is in effect once reported, so no unreplicated commit is acknowledged", async () => {
     await local.setSyncList(both, deadlineMs);
     assert.equal((await local.observe()).synchronousStandbyNames, "ANY 1 (pg_replica_2, pg_replica_3)");
     const lsn = await local.writeRecord();
-    await until("a standby has the record", () => local.isFlushedBy(both, lsn));
-    const senders = await primary.sql<{ pid: number }>("SELECT pid FROM pg_stat_replication");
+    await waitFor("a standby to flush the record", () => local.isFlushedBy(both, lsn));
+    const senders = await primary.query<{ pid: number }>("SELECT pid FROM pg_stat_replication");
     let acknowledged = false;
     const { running } = await frozen(
       senders.map(({ pid }) => pid),
@@ -80,7 +81,7 @@ describe("the list of synchronous standbys", () => {
         const running = commit().then(() => {
           acknowledged = true;
         });
-        await until("the commit waits", async () => (await waiting()) === 1);
+        await waitFor("the commit to wait", async () => (await waiting()) === 1);
         // The agent's own records do not wait, and nobody is said to have them.
         const later = await local.writeRecord();
         assert.equal(await local.isFlushedBy(both, later), false);
@@ -91,23 +92,23 @@ describe("the list of synchronous standbys", () => {
     await running;
   });
 
-  it("counts as many standbys as it asks for", async () => {
+  it("requires the configured number of standbys", async () => {
     const lsn = await local.writeRecord();
     const two = { members: [2, 3], acks: 2 };
-    await until("both have the record", () => local.isFlushedBy(two, lsn));
-    const [first] = await primary.sql<{ pid: number }>(
+    await waitFor("both standbys to flush the record", () => local.isFlushedBy(two, lsn));
+    const [first] = await primary.query<{ pid: number }>(
       "SELECT pid FROM pg_stat_replication WHERE application_name = 'pg_replica_2'",
     );
     await frozen([first?.pid ?? 0], async () => {
       const later = await local.writeRecord();
-      await until("one has the record", () => local.isFlushedBy(both, later));
+      await waitFor("one standby to flush the record", () => local.isFlushedBy(both, later));
       assert.equal(await local.isFlushedBy(two, later), false);
       assert.equal(await local.isFlushedBy({ members: [2], acks: 1 }, later), false);
     });
   });
 
   for (const who of ["checkpointer", "walsender"]) {
-    it(`is not said to be in force while the ${who} has not read it`, async () => {
+    it(`is not reported in effect until the ${who} has reloaded`, async () => {
       const pid = await pidOf(who);
       await frozen([pid], () =>
         assert.rejects(local.setSyncList({ members: [3], acks: 1 }, 500), {
@@ -119,13 +120,13 @@ describe("the list of synchronous standbys", () => {
     });
   }
 
-  it("takes a walsender that was started after the last reload for one that has read nothing", async () => {
-    const generation = () => primary.value("SELECT pg_replica.sync_list_generation()").then(Number);
+  it("treats a WAL sender started after the last reload as not having reloaded", async () => {
+    const generation = () => primary.text("SELECT pg_replica.sync_list_generation()").then(Number);
     assert.ok((await generation()) > 0);
     const pid = await pidOf("walsender");
-    await primary.sql(`SELECT pg_terminate_backend(${pid})`);
-    await until("the standby streams through another one", async () => {
-      const [row] = await primary.sql<{ others: number }>(
+    await primary.query(`SELECT pg_terminate_backend(${pid})`);
+    await waitFor("the standby to reconnect", async () => {
+      const [row] = await primary.query<{ others: number }>(
         `SELECT count(*)::int AS others FROM pg_stat_replication WHERE pid <> ${pid} AND state = 'streaming'`,
       );
       return row?.others === 2;
@@ -135,11 +136,11 @@ describe("the list of synchronous standbys", () => {
     assert.ok((await generation()) > 0);
   });
 
-  it("without members leaves the operator's configuration in place", async () => {
+  it("restores the operator's setting when it has no members", async () => {
     appendFileSync(join(primary.pgdata, "postgresql.conf"), "synchronous_standby_names = 'FIRST 1 (archive)'\n");
     await local.setSyncList({ members: [], acks: 0 }, deadlineMs);
-    await until(
-      "the operator's list is back",
+    await waitFor(
+      "the operator's list to be restored",
       async () => (await local.observe()).synchronousStandbyNames === "FIRST 1 (archive)",
     );
     // The marker and the proof wait for nobody, whatever the list says.
@@ -148,8 +149,8 @@ describe("the list of synchronous standbys", () => {
   });
 });
 
-it("a list that the server's command line overrides is not said to be in force", async () => {
-  const cluster = new TestCluster();
+it("a list that the server's command line overrides is not reported in effect", async () => {
+  const cluster = new ServerGroup();
   try {
     const server = await cluster.primary([...withLibrary("a", cluster), "synchronous_standby_names=other"]);
     const key = await markerKeyOf(cluster);

@@ -1,4 +1,5 @@
-// The agent's access through background workers: what it must not depend on, and that it agrees with SQL.
+// The agent's access to its server through background workers, compared with access by login.
+// @postgres 13 17
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
@@ -11,13 +12,14 @@ import { createWorkerAccess } from "../../../src/postgres/access/worker-access.j
 import { Configurator } from "../../../src/postgres/config/configure.js";
 import type { DisabledLine } from "../../../src/postgres/config/rejected-lines.js";
 import { titleOf } from "../../../src/postgres/prepare/processes.js";
+import { waitFor } from "../../harness/wait.js";
 import { markerKeyOf, withLibrary } from "./library.js";
-import { caughtUp, TestCluster, type TestServer, until } from "./servers.js";
+import { type ControlledServer, caughtUp, ServerGroup } from "./servers.js";
 
-const cluster = new TestCluster();
+const cluster = new ServerGroup();
 const deadlines = { connectMs: 10_000, queryMs: 10_000, probeMs: 10_000, checkpointMs: 30_000 };
 const token = { term: 1, index: 1 };
-let server: TestServer;
+let server: ControlledServer;
 let key: string;
 
 before(async () => {
@@ -28,11 +30,14 @@ before(async () => {
   await local.writeMarker({ token, parent: null, node: "a", markerKey: key });
   await local.close();
   writeFileSync(join(cluster.directory, "open"), "");
-  await until("the server is open", async () => (await server.value("SELECT open FROM pg_replica.lease()")) === "true");
+  await waitFor(
+    "the server to open",
+    async () => (await server.text("SELECT open FROM pg_replica.lease()")) === "true",
+  );
 });
 after(() => cluster.close());
 
-function accessTo(t: { after(run: () => void): void }, target: TestServer, kind = "workers"): ServerAccess {
+function accessTo(t: { after(run: () => void): void }, target: ControlledServer, kind = "workers"): ServerAccess {
   const options = { dsn: () => target.dsn, markerKey: key, deadlines };
   assert.ok(target.workers);
   const access =
@@ -45,32 +50,23 @@ function accessTo(t: { after(run: () => void): void }, target: TestServer, kind 
 
 test("shared memory and SQL report the same status on a primary and on a standby", async (t) => {
   const standby = await cluster.standby("standby", server, withLibrary("b", cluster));
-  await standby.sql(`ALTER SYSTEM SET primary_conninfo = '${server.dsn}'`);
-  await standby.sql("SELECT pg_reload_conf()");
-  await server.sql("CREATE TABLE t (i int)");
+  await standby.query(`ALTER SYSTEM SET primary_conninfo = '${server.dsn}'`);
+  await standby.query("SELECT pg_reload_conf()");
+  await server.query("CREATE TABLE t (i int)");
   await caughtUp(server, standby);
   const ignored = { reloadedAtUs: 0, startupGeneration: 0, syncListGeneration: 0 };
   for (const target of [server, standby]) {
     const [workers, login] = [accessTo(t, target), accessTo(t, target, "login")];
-    let difference = "";
-    await until(
-      () => `the two agree: ${difference}`,
-      async () => {
-        try {
-          assert.deepEqual({ ...(await workers.status()), ...ignored }, { ...(await login.status()), ...ignored });
-          return true;
-        } catch (error) {
-          difference = String(error);
-          return false;
-        }
-      },
-    );
+    await waitFor(`both statuses of ${target.name} to agree`, async () => {
+      assert.deepEqual({ ...(await workers.status()), ...ignored }, { ...(await login.status()), ...ignored });
+      return true;
+    });
   }
-  await standby.stop();
+  await standby.terminate();
 });
 
 test("parameters reach the SQL worker unchanged, whatever the database's settings", async (t) => {
-  const admin = await server.client();
+  const admin = await server.connect();
   await admin.query("CREATE ROLE low");
   for (const setting of [
     "standard_conforming_strings = off",
@@ -100,7 +96,7 @@ test("parameters reach the SQL worker unchanged, whatever the database's setting
 });
 
 test("a lock on every catalog blocks no observation or probe, and leaves nothing waiting", async () => {
-  const locker = await server.client();
+  const locker = await server.connect();
   const { rows } = await locker.query("SELECT relname FROM pg_class WHERE relkind = 'r' AND relname ~ '^pg_'");
   await locker.query(`BEGIN; LOCK ${rows.map(({ relname }) => relname).join(", ")}`);
   const local = server.local(deadlines, key);
@@ -128,14 +124,14 @@ test("a lock on every catalog blocks no observation or probe, and leaves nothing
 
 test("the health probe uses no transaction ID and leaves the server idle", async (t) => {
   const access = accessTo(t, server);
-  const nextXid = () => server.value("SELECT txid_snapshot_xmax(txid_current_snapshot())");
+  const nextXid = () => server.text("SELECT txid_snapshot_xmax(txid_current_snapshot())");
   const xid = await nextXid();
   await access.checkpoint();
   const { flushLsn } = await access.status();
   assert.notEqual(await access.flushRecord(), flushLsn);
   assert.equal(await access.isIdle(), true);
   assert.equal(await nextXid(), xid);
-  await server.sql("INSERT INTO t VALUES (1)");
+  await server.query("INSERT INTO t VALUES (1)");
   assert.equal(await access.isIdle(), false);
 });
 
@@ -156,7 +152,7 @@ for (const kind of ["workers", "login"]) {
     const configurator = new Configurator(accessTo(t, server, kind), (line) => disabled.push(line));
     appendFileSync(path, "archive_command = 'true'\nvacuum_cost_limit = 321\n");
     await configurator.apply({ deadlock_timeout: "2s" });
-    await until("the settings are loaded", async () => (await server.value("SHOW deadlock_timeout")) === "2s");
+    await waitFor("the settings to be loaded", async () => (await server.text("SHOW deadlock_timeout")) === "2s");
 
     const good = "# caf\xe9\r\nSORT_MEM = 5MB\nsome.placeholder = 1\ntemp_buffers = 'invalid but not fatal'\n";
     const bad = ["archive_command = cp a b", "vacuum_cost_limt = 1", "include 'missing.conf'"];
@@ -164,9 +160,9 @@ for (const kind of ["workers", "login"]) {
     writeFileSync(path, broken, "latin1");
     await configurator.apply({ deadlock_timeout: "3s" });
 
-    await until("the reload takes effect", async () => (await server.value("SHOW deadlock_timeout")) === "3s");
-    assert.equal(await server.value("SELECT reset_val FROM pg_settings WHERE name = 'archive_command'"), "true");
-    assert.equal(await server.value("SHOW vacuum_cost_limit"), "321");
+    await waitFor("the reload", async () => (await server.text("SHOW deadlock_timeout")) === "3s");
+    assert.equal(await server.text("SELECT reset_val FROM pg_settings WHERE name = 'archive_command'"), "true");
+    assert.equal(await server.text("SHOW vacuum_cost_limit"), "321");
     assert.deepEqual(disabled.map(({ line }) => broken.split("\n")[line - 1]).sort(), [...bad, "geqo ="].sort());
     for (const { backup } of disabled) assert.equal(readFileSync(backup, "latin1"), broken);
     const undone = readFileSync(path, "latin1").replace(/# disabled by pg_replica: |.*# kept by pg_replica\n/g, "");
@@ -175,7 +171,7 @@ for (const kind of ["workers", "login"]) {
 }
 
 test("with too few worker slots the server starts, and the agent logs in", async () => {
-  const small = new TestCluster();
+  const small = new ServerGroup();
   try {
     const plain = await small.primary(["max_worker_processes=3"]);
     const standby = await small.standby("standby", plain, [...withLibrary("b", small), "max_worker_processes=3"]);

@@ -1,4 +1,5 @@
 // Accidents that must neither destroy a node nor make a rejoin copy everything. The tests swap the roles of two servers.
+// @postgres 14 17
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import {
@@ -16,40 +17,30 @@ import { after, before, it } from "node:test";
 import { withConnection } from "../../../src/postgres/client/connection.js";
 import { runTrialBackup, whyNotCopyable } from "../../../src/postgres/prepare/copy-check.js";
 import { readControlFile } from "../../../src/postgres/server/control-file.js";
+import { bindir, major, own, runTool, temporaryDirectory } from "../../harness/installation.js";
+import { waitFor } from "../../harness/wait.js";
 import { signal } from "../../signal.js";
-import {
-  bindir,
-  caughtUp,
-  diverge,
-  majorOf,
-  makeStandby,
-  own,
-  run,
-  Server,
-  startsAndStreams,
-  temporaryDirectory,
-  until,
-} from "./servers.js";
+import { caughtUp, diverge, makeStandby, RejoinServer, startsAndStreams } from "./servers.js";
 
 let directory: string;
-let primary: Server;
-let standby: Server;
+let primary: RejoinServer;
+let standby: RejoinServer;
 
 before(async () => {
   directory = temporaryDirectory();
-  primary = await Server.create("a", directory);
-  standby = await Server.create("b", directory);
-  primary.initialise(join(directory, "wal-of-a"));
+  primary = await RejoinServer.create("a", directory);
+  standby = await RejoinServer.create("b", directory);
+  await primary.initialise(join(directory, "wal-of-a"));
   rmSync(join(primary.pgdata, "pg_wal"));
   symlinkSync("../wal-of-a", join(primary.pgdata, "pg_wal"));
-  primary.start();
+  await primary.start();
   await primary.createContent();
   await primary.mark(2, 5);
-  makeStandby(standby, primary);
+  await makeStandby(standby, primary);
 });
 
-after(() => {
-  for (const server of [primary, standby]) server.stop("immediate");
+after(async () => {
+  for (const server of [primary, standby]) await server.destroy();
   rmSync(directory, { recursive: true, force: true });
 });
 
@@ -77,11 +68,11 @@ async function expectDataKept(cause: RegExp): Promise<void> {
   assert.ok(existsSync(join(standby.pgdata, "base/1/1259")));
 }
 
-const timelineOf = async (server: Server) =>
+const timelineOf = async (server: RejoinServer) =>
   Number(await server.value("SELECT timeline_id FROM pg_control_checkpoint()"));
 
 /** Returns the paths of the new files. They belong to root if the tests run as root. */
-function addStrays({ pgdata, name }: Server): string[] {
+function addStrays({ pgdata, name }: RejoinServer): string[] {
   const places = [".", "base", "base/1", "global", "pg_wal", `../space-${name}`].map((place) => join(pgdata, place));
   return places.flatMap((place) => {
     const at = (entry: string) => join(place, entry);
@@ -111,18 +102,18 @@ it("keeps stray files and the node's data through a rewind, a refused copy and a
   expectStraysKept();
   assert.equal(readFileSync(join(standby.pgdata, extensionFile), "utf8"), "needed");
 
-  standby.stop();
+  await standby.stop();
   await standby.ask(primary, { method: "rebuild" });
   await expectDataKept(/could not copy b.*Permission denied/s);
   await standby.ask(primary, { method: "rebuild" });
   await expectDataKept(/it cannot be copied: its server cannot read "/);
-  await assert.rejects(runTrialBackup({ bindir }, primary.dsn, majorOf(bindir), 0), /Permission denied/);
+  await assert.rejects(runTrialBackup({ bindir }, primary.dsn, major, 0), /Permission denied/);
   await startsAndStreams(standby, primary);
 
   for (const path of onSource.filter((path) => !/(notes|pipe)$/.test(path))) rmSync(path, { recursive: true });
   assert.equal(await whyNotCopyable(primary.dsn, { isStopped: false, files: true }), null);
-  await runTrialBackup({ bindir }, primary.dsn, majorOf(bindir), 1_000_000);
-  standby.stop();
+  await runTrialBackup({ bindir }, primary.dsn, major, 1_000_000);
+  await standby.stop();
   await standby.ask(primary, { method: "rebuild" });
   await expectRejoin("rebuilt");
   expectStraysKept();
@@ -130,7 +121,7 @@ it("keeps stray files and the node's data through a rewind, a refused copy and a
 });
 
 it("deletes nothing while the source refuses the replication login or has no free slot", async () => {
-  standby.stop();
+  await standby.stop();
   await primary.query(
     "CREATE ROLE monitor LOGIN IN ROLE pg_monitor; GRANT USAGE ON SCHEMA pg_replica TO monitor; GRANT SELECT ON pg_replica.token TO monitor",
   );
@@ -150,11 +141,11 @@ it("rewinds after a lock on the source and a mistake in the node's own configura
     await expectDataKept(/lock timeout/);
   });
   await standby.ask(primary);
-  standby.configure("work_mem = 'misspelled'\n");
+  standby.writeConfiguration("work_mem = 'misspelled'\n");
   const { status, text } = await standby.prepare();
   assert.equal(status, 1, text);
   assert.match(text, /misspelled/);
-  standby.configure("wal_keep_size = '128MB'\n");
+  standby.writeConfiguration("wal_keep_size = '128MB'\n");
   await expectRejoin("rewound");
 });
 
@@ -168,7 +159,7 @@ it("repeats an interrupted rewind, and fetches again what a power failure may ha
   await standby.promote();
   await primary.query("DELETE FROM shrunk WHERE n > 1000");
   await primary.query("VACUUM shrunk");
-  primary.stop();
+  await primary.stop();
   await swapRoles();
   const shortSize = statSync(join(standby.pgdata, file)).size;
   assert.equal((await standby.prepare({ killAt: "rewound" })).status, null);
@@ -176,24 +167,24 @@ it("repeats an interrupted rewind, and fetches again what a power failure may ha
   const fullSize = statSync(staged).size;
   assert.ok(fullSize > shortSize);
   for (const size of [shortSize, fullSize]) truncateSync(staged, size);
-  primary.stop();
+  await primary.stop();
   assert.match((await standby.prepare({ sourceDeadlineMs: 0 })).text, /PREPARE_SOURCE_NOT_READY/);
-  primary.start();
+  await primary.start();
   await expectRejoin("rewound");
   assert.equal(await standby.value("SELECT count(*)::int FROM shrunk"), 20_000);
 });
 
 it("rewinds a primary that crashed before its first checkpoint", async () => {
-  primary.stop();
+  await primary.stop();
   [primary, standby] = [standby, primary];
   const sql = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'";
   const checkpointer = Number(await primary.value(sql));
   signal(checkpointer, "SIGSTOP");
   try {
-    run("pg_ctl", ["-D", primary.pgdata, "-w", "-s", "promote"]);
+    await runTool("pg_ctl", ["-D", primary.pgdata, "-w", "-s", "promote"]);
     standby.standAlone();
     standby.follow(primary);
-    standby.start();
+    await standby.start();
     await primary.query("SELECT pg_switch_wal(); INSERT INTO mark VALUES ('on the new timeline')");
     await diverge(primary, standby, "no checkpoint");
   } finally {
@@ -202,12 +193,12 @@ it("rewinds a primary that crashed before its first checkpoint", async () => {
   // A member always restarts as a standby before it rejoins.
   await primary.prepare();
   primary.standAlone();
-  primary.start();
-  await until(
+  await primary.start();
+  await waitFor(
     "replay of the lost rows",
     async () => (await primary.value("SELECT count(*) > 0 FROM mark WHERE t LIKE 'lost%'")) === true,
   );
-  primary.stop();
+  await primary.stop();
   const control = readControlFile(primary.pgdata);
   assert.ok(control.timeline < control.minRecoveryPointTimeline);
   await swapRoles();
@@ -216,14 +207,14 @@ it("rewinds a primary that crashed before its first checkpoint", async () => {
 
 it("rewinds across two promotions that took the same timeline number at the same position", async () => {
   const sharedTimeline = await timelineOf(primary);
-  primary.stop();
+  await primary.stop();
   await standby.promote();
   primary.standAlone();
-  primary.start();
+  await primary.start();
   await primary.promote();
   assert.equal(await timelineOf(primary), await timelineOf(standby));
   for (const server of [primary, standby]) await server.query(`INSERT INTO mark VALUES ('only on ${server.name}')`);
-  standby.stop();
+  await standby.stop();
   await standby.ask(primary, { sharedTimeline });
   await expectRejoin("rewound");
 });
@@ -231,7 +222,7 @@ it("rewinds across two promotions that took the same timeline number at the same
 it("rewinds a standby that was promoted manually to a timeline above the primary's", async () => {
   await standby.promote();
   await standby.query("INSERT INTO mark VALUES ('split brain')");
-  standby.stop();
+  await standby.stop();
   await standby.ask(primary, { sharedTimeline: await timelineOf(primary) });
   await expectRejoin("rewound");
 });

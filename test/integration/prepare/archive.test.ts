@@ -1,30 +1,21 @@
-// An archive that does not answer while the primary changes.
+// How `prepare` handles unarchived WAL when the archive fails around a failover.
+// @postgres 14 16
 import assert from "node:assert/strict";
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import { startTimeOf } from "../../../src/postgres/prepare/processes.js";
 import { filesToArchive } from "../../../src/postgres/wal/archive-status.js";
-import {
-  bindir,
-  caughtUp,
-  diverge,
-  majorOf,
-  makeStandby,
-  own,
-  Server,
-  segmentsToArchiveAgain,
-  startsAndStreams,
-  temporaryDirectory,
-  until,
-} from "./servers.js";
+import { major, own, temporaryDirectory } from "../../harness/installation.js";
+import { waitFor } from "../../harness/wait.js";
+import { caughtUp, diverge, makeStandby, RejoinServer, segmentsToArchiveAgain, startsAndStreams } from "./servers.js";
 
 let directory: string;
 let archive: string;
 /** As long as it is there, the archive takes nothing. */
 let unreachable: string;
-let a: Server;
-let b: Server;
+let a: RejoinServer;
+let b: RejoinServer;
 
 const settings = () =>
   `wal_keep_size = '128MB'
@@ -38,35 +29,35 @@ before(async () => {
   mkdirSync(archive);
   own(archive);
   unreachable = join(directory, "unreachable");
-  a = await Server.create("a", directory);
-  b = await Server.create("b", directory);
-  a.initialise(undefined, settings());
-  a.start();
+  a = await RejoinServer.create("a", directory);
+  b = await RejoinServer.create("b", directory);
+  await a.initialise(undefined, settings());
+  await a.start();
   await a.createContent();
   await a.mark(2, 5);
-  makeStandby(b, a, settings());
+  await makeStandby(b, a, settings());
 });
 
-after(() => {
-  for (const server of [a, b]) server.stop("immediate");
+after(async () => {
+  for (const server of [a, b]) await server.destroy();
   rmSync(directory, { recursive: true, force: true });
 });
 
 const isArchived = (name: string) => existsSync(join(archive, name));
 
-async function fillSegments(server: Server, count: number): Promise<void> {
+async function fillSegments(server: RejoinServer, count: number): Promise<void> {
   for (let n = 0; n < count; n += 1) {
     await server.query("INSERT INTO mark VALUES ('filled')");
     await server.query("SELECT pg_switch_wal()");
   }
 }
 
-describe("what a primary has not archived", () => {
-  it("is nothing after a clean stop, as long as the archive answers", async () => {
+describe("a primary's unarchived WAL", () => {
+  it("is fully archived by a clean shutdown if the archive works", async () => {
     await fillSegments(a, 2);
-    a.stop();
+    await a.stop();
     assert.deepEqual(filesToArchive(a.pgdata), []);
-    a.start();
+    await a.start();
   });
 
   it("is archived before it follows the next primary, in order", async () => {
@@ -74,7 +65,7 @@ describe("what a primary has not archived", () => {
     await fillSegments(a, 3);
     await caughtUp(a, b);
     // PostgreSQL tries three times and gives up.
-    a.stop();
+    await a.stop();
     const waiting = filesToArchive(a.pgdata);
     assert.ok(waiting.length >= 3, waiting.join());
     await b.promote();
@@ -94,13 +85,13 @@ describe("what a primary has not archived", () => {
     const [first = ""] = waiting;
     writeFileSync(join(archive, first), "");
     own(join(archive, first));
-    a.configure(settings().replace("cp", `test ! -f ${archive}/%f && cp`));
+    a.writeConfiguration(settings().replace("cp", `test ! -f ${archive}/%f && cp`));
     assert.match(
       (await a.prepare()).text,
       new RegExp(`lacks 1 WAL file \\(${first}\\).* possibly because the file is already archived`),
     );
     assert.deepEqual(filesToArchive(a.pgdata), [first]);
-    a.configure(settings());
+    a.writeConfiguration(settings());
     const { text } = await a.prepare();
     assert.doesNotMatch(text, /warning/);
     assert.deepEqual(
@@ -135,29 +126,31 @@ describe("what a primary has not archived", () => {
 describe("WAL that came with a full copy", () => {
   it("is not archived again when the node is primary", async () => {
     await b.ask(a, { method: "rebuild" });
-    b.stop();
+    await b.stop();
     const { action, text } = await b.prepare();
     assert.equal(action, "rebuilt", text);
     // As in PostgreSQL's manual: what is there is refused.
-    b.configure(settings().replace("128MB", "0").replace("cp", `test ! -f ${archive}/%f && cp`));
+    b.writeConfiguration(settings().replace("128MB", "0").replace("cp", `test ! -f ${archive}/%f && cp`));
     await startsAndStreams(b, a);
-    a.stop();
+    await a.stop();
     await b.promote();
     // PostgreSQL looks at old segments when it wants to remove them.
     await fillSegments(b, 2);
     await b.query("CHECKPOINT");
     await fillSegments(b, 1);
-    await until("the archive to have all", async () => filesToArchive(b.pgdata).length === 0);
+    await waitFor("all WAL to be archived", async () => filesToArchive(b.pgdata).length === 0);
     assert.equal(await b.value("SELECT failed_count::int FROM pg_stat_archiver"), 0);
   });
 });
 
-describe("what the archive does not take", () => {
-  it("does not keep the node away when the archive hangs", async () => {
+describe("WAL that cannot be archived", () => {
+  it("does not block the rejoin if archive_command hangs", async () => {
     const pidFile = join(directory, "hanging");
-    b.stop();
-    b.configure(settings().replace(/archive_command.*/, `archive_command = 'sleep 600 & echo $! >> ${pidFile}; wait'`));
-    b.start();
+    await b.stop();
+    b.writeConfiguration(
+      settings().replace(/archive_command.*/, `archive_command = 'sleep 600 & echo $! >> ${pidFile}; wait'`),
+    );
+    await b.start();
     await fillSegments(b, 1);
     await b.killPostmaster();
     const { action, text } = await b.prepare({ archiveLimitMs: 3000 });
@@ -166,10 +159,10 @@ describe("what the archive does not take", () => {
     // Of the dead server's archiver, and of this run.
     const pids = readFileSync(pidFile, "utf8").trim().split("\n").map(Number);
     assert.equal(pids.length, 2);
-    await until("what the command has started to be gone", async () => pids.every((pid) => startTimeOf(pid) === null));
+    await waitFor("the command's children to exit", async () => pids.every((pid) => startTimeOf(pid) === null));
   });
 
-  it("is given up when there is more of it than the archive takes in time", async () => {
+  it("is abandoned at the time limit", async () => {
     const files = Array.from({ length: 9 }, (_, n) => `0000000100000FFF0000000${n}`);
     for (const name of files) {
       for (const path of [name, `archive_status/${name}.ready`]) {
@@ -177,14 +170,14 @@ describe("what the archive does not take", () => {
         own(join(b.pgdata, "pg_wal", path));
       }
     }
-    b.configure(settings().replace(/archive_command.*/, "archive_command = 'sleep 1'"));
+    b.writeConfiguration(settings().replace(/archive_command.*/, "archive_command = 'sleep 1'"));
     const { action, text } = await b.prepare({ archiveLimitMs: 9000 });
     assert.equal(action, "none", text);
     assert.match(text, /lacks \d+ WAL files \(.*\).* archiving did not finish within 9 s/);
   });
 
-  it("is named when only a running server could archive it", { skip: majorOf(bindir) < 15 }, async () => {
-    b.configure(settings().replace(/archive_command.*/, "archive_library = 'basic_archive'"));
+  it("is reported if archive_library is in use", { skip: major < 15 }, async () => {
+    b.writeConfiguration(settings().replace(/archive_command.*/, "archive_library = 'basic_archive'"));
     const { action, text } = await b.prepare();
     assert.equal(action, "none", text);
     assert.match(text, /the archive lacks .* archive_library can only be used by a running server/);

@@ -1,4 +1,4 @@
-// What a rejoin meets besides a killed primary, with everything that can be outside of the data directory outside of it.
+// Less common rejoins, with the configuration and the state directory outside the data directory.
 import assert from "node:assert/strict";
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,51 +8,42 @@ import { isMountPoint } from "../../../src/postgres/prepare/mounts.js";
 import { readRejoinNote } from "../../../src/postgres/prepare/state.js";
 import { forkOf, segmentName, startOfBackupLabel } from "../../../src/postgres/prepare/wal-chain.js";
 import { readControlFile } from "../../../src/postgres/server/control-file.js";
-import {
-  branchOff,
-  caughtUp,
-  diverge,
-  makeStandby,
-  own,
-  type Run,
-  Server,
-  startsAndStreams,
-  temporaryDirectory,
-  until,
-} from "./servers.js";
+import { own, temporaryDirectory } from "../../harness/installation.js";
+import { waitFor } from "../../harness/wait.js";
+import { branchOff, caughtUp, diverge, makeStandby, RejoinServer, type Run, startsAndStreams } from "./servers.js";
 import { fillDisk, mountOver, type SmallDisk, smallDisk } from "./small-disk.js";
 
 let directory: string;
 let disk: SmallDisk | null = null;
 const mounted: SmallDisk[] = [];
-let a: Server;
-let b: Server;
-let c: Server;
+let a: RejoinServer;
+let b: RejoinServer;
+let c: RejoinServer;
 
 before(async () => {
   directory = temporaryDirectory();
-  a = await Server.create("a", directory, { configOutside: true, stateOutside: true, checksums: true });
-  b = await Server.create("b", directory, { configOutside: true, checksums: true });
-  c = await Server.create("c", directory, { checksums: true });
-  a.initialise();
-  a.start();
+  a = await RejoinServer.create("a", directory, { configOutside: true, stateOutside: true, checksums: true });
+  b = await RejoinServer.create("b", directory, { configOutside: true, checksums: true });
+  c = await RejoinServer.create("c", directory, { checksums: true });
+  await a.initialise();
+  await a.start();
   await a.query("CREATE TABLE spaced (n int)");
   await a.query("CREATE TABLE mark (t text)");
   await a.query("INSERT INTO mark VALUES ('first')");
   await a.mark(2, 5);
-  makeStandby(b, a);
+  await makeStandby(b, a);
 });
 
-after(() => {
-  for (const server of [a, b, c]) server.stop("immediate");
+after(async () => {
+  for (const server of [a, b, c]) await server.destroy();
   for (const volume of [...mounted, ...(disk === null ? [] : [disk])]) volume.remove();
   rmSync(directory, { recursive: true, force: true });
 });
 
-const countLost = (server: Server, round: string) =>
+const countLost = (server: RejoinServer, round: string) =>
   server.value(`SELECT count(*)::int FROM mark WHERE t LIKE 'lost ${round} %'`);
 /** The source has more: segments that it keeps, and recycled ones. */
-function expectNeededWalOnly(node: Server): void {
+function expectNeededWalOnly(node: RejoinServer): void {
   const { minRecoveryPoint, walSegmentBytes } = readControlFile(node.pgdata);
   const size = BigInt(walSegmentBytes);
   const start = startOfBackupLabel(readFileSync(join(node.pgdata, "backup_label"), "utf8"));
@@ -66,7 +57,7 @@ function expectNeededWalOnly(node: Server): void {
 }
 
 /** As a checkpoint behind the fork does: what this server has of before its fork from `next` begins in the fork's own segment. */
-async function removeWalBeforeFork(node: Server, next: Server): Promise<void> {
+async function removeWalBeforeFork(node: RejoinServer, next: RejoinServer): Promise<void> {
   const { history } = (await next.query("SELECT pg_read_file('pg_wal/00000002.history') AS history"))[0] ?? {};
   const fork = forkOf(String(history), 1) ?? 0n;
   const size = BigInt(readControlFile(node.pgdata).walSegmentBytes);
@@ -79,7 +70,7 @@ async function removeWalBeforeFork(node: Server, next: Server): Promise<void> {
 }
 
 /** The primary that the tests before have left. */
-async function present(): Promise<Server> {
+async function present(): Promise<RejoinServer> {
   for (const server of [a, b, c]) {
     if (server.isRunning() && (await server.value("SELECT pg_is_in_recovery()")) === false) return server;
   }
@@ -87,20 +78,20 @@ async function present(): Promise<Server> {
 }
 
 /** In good order, so that nothing has to be rewound. */
-async function switchOver(from: Server, to: Server): Promise<void> {
+async function switchOver(from: RejoinServer, to: RejoinServer): Promise<void> {
   await caughtUp(from, to);
-  from.stop();
+  await from.stop();
   await to.promote();
   from.standAlone();
   from.follow(to);
-  from.start();
+  await from.start();
   await caughtUp(to, from);
 }
 
-const candidate = (server: Server) => ({ node: server.name, dsn: server.dsn });
+const candidate = (server: RejoinServer) => ({ node: server.name, dsn: server.dsn });
 
 describe("prepare", () => {
-  it("rewinds a primary that was shut down cleanly past the fork, and has no WAL of before it any more", async () => {
+  it("rewinds a primary that shut down cleanly past the fork and has no WAL from before it", async () => {
     await a.query("SELECT pg_switch_wal()");
     await diverge(a, b, "clean", "stop");
     await removeWalBeforeFork(a, b);
@@ -117,25 +108,25 @@ describe("prepare", () => {
     assert.equal(await countLost(a, "clean"), 0);
   });
 
-  it("gives up when its source is lost before the rewind began, and the server has all that it had", async () => {
+  it("restores all data and gives up if the source is lost before the rewind begins", async () => {
     await diverge(b, a, "given up");
     await b.ask(a);
     for (const killAt of ["phase:recover", "move-out:global", "phase:ready"]) {
       assert.equal((await b.prepare({ killAt })).status, null);
     }
     assert.ok(!existsSync(join(b.pgdata, "PG_VERSION")));
-    a.stop();
+    await a.stop();
     // Killed while it moves back, it goes on to do so.
     assert.equal((await b.prepare({ sourceDeadlineMs: 300, killAt: "move-in:base" })).status, null);
     assert.ok(b.refusesToStart());
     const result = await b.prepare({ sourceDeadlineMs: 300 });
     assert.equal(result.action, "given-up", result.text);
     assert.equal(readRejoinNote(b.stateDir)?.token, "2.5");
-    b.start();
+    await b.start();
     assert.equal(await b.value("SELECT pg_is_in_recovery()"), true);
     assert.equal(await countLost(b, "given up"), 200);
-    b.stop();
-    a.start();
+    await b.stop();
+    await a.start();
     await b.ask(a);
     assert.equal((await b.prepare()).action, "rewound");
     await startsAndStreams(b, a);
@@ -152,7 +143,7 @@ describe("prepare", () => {
     await switchOver(b, a);
   });
 
-  it("rebuilds before any start when the source has thrown away WAL that the rewound node needs", async () => {
+  it("rebuilds without starting the server if the source has removed WAL that the rewound node needs", async () => {
     await diverge(a, b, "recycled");
     await b.query("ALTER SYSTEM SET wal_keep_size = 0");
     await b.query("SELECT pg_reload_conf()");
@@ -174,20 +165,21 @@ describe("prepare", () => {
     await startsAndStreams(b, a);
   });
 
-  it("waits for the next primary when its source dies during the rewind, and is rewound from that one", async () => {
-    makeStandby(c, a);
+  it("rewinds from the next primary if the source dies during the rewind", async () => {
+    await makeStandby(c, a);
     // Not to receive what only a is to have.
-    c.stop();
+    await c.stop();
     await diverge(a, b, "source lost");
     c.follow(b);
-    c.start();
+    await c.start();
     await caughtUp(b, c);
     await a.ask(b, { candidates: [candidate(c)] });
-    const result = await a.prepare({ killInRewind: b.postmasterPid(), sourceDeadlineMs: 300 });
+    const sourcePid = b.postmasterPid();
+    const result = await a.prepare({ killInRewind: sourcePid, sourceDeadlineMs: 300 });
     assert.equal(result.status, 1, result.text);
     assert.match(result.text, /PREPARE_SOURCE_NOT_READY/);
     assert.ok(a.refusesToStart(), "half a rewind is no database");
-    await until("b's postmaster to be reaped", async () => !b.isRunning());
+    await waitFor("b's postmaster to be reaped", () => !existsSync(`/proc/${sourcePid}`));
     await c.promote();
     assert.equal((await a.prepare()).action, "rewound");
     await startsAndStreams(a, c);
@@ -197,11 +189,11 @@ describe("prepare", () => {
     await startsAndStreams(b, c);
   });
 
-  it("copies the next primary in the same run when the one that it copied is replaced", async () => {
-    b.stop();
+  it("copies the next primary in the same run if the source is replaced", async () => {
+    await b.stop();
     await b.ask(c, { method: "rebuild", candidates: [candidate(a)] });
     const run = b.prepare({ killInCopy: c.postmasterPid() });
-    await until("c to be lost", async () => !c.isRunning());
+    await waitFor("c to be lost", async () => !c.isRunning());
     await a.promote();
     const result = await run;
     assert.equal(result.action, "rebuilt", result.text);
@@ -212,25 +204,25 @@ describe("prepare", () => {
   it("leaves volumes that are mounted in the data directory in place, whether it rewinds or copies", async () => {
     const old = await present();
     const next = old === a ? b : a;
-    old.stop();
+    await old.stop();
     const state = join(old.pgdata, "pg_replica");
     mkdirSync(state, { recursive: true });
     own(state);
     for (const name of ["pg_wal", "pg_stat_tmp", "pg_replica"]) mounted.push(mountOver(join(old.pgdata, name)));
-    old.start();
+    await old.start();
     await diverge(old, next, "mounted");
     await old.ask(next);
     const rewound = await old.prepare();
     assert.equal(rewound.action, "rewound", rewound.text);
     await startsAndStreams(old, next);
-    old.stop();
+    await old.stop();
     await old.ask(next, { method: "rebuild" });
     const rebuilt = await old.prepare();
     assert.equal(rebuilt.action, "rebuilt", rebuilt.text);
     await startsAndStreams(old, next);
     assert.ok(mounted.every(({ path }) => isMountPoint(path)));
     // A database may not be half moved when the rest can not be.
-    old.stop();
+    await old.stop();
     mounted.push(mountOver(join(old.pgdata, "pg_xact")));
     await old.ask(next);
     const refused = await old.prepare();
@@ -238,12 +230,12 @@ describe("prepare", () => {
     assert.deepEqual(refused.steps, []);
   });
 
-  it("ends with the tool's words when the disk is full during a full copy, and goes on when there is room", async () => {
+  it("reports pg_basebackup's error if the disk fills during a full copy, and succeeds once there is space", async () => {
     disk = smallDisk(join(directory, "d-disk"), 90);
-    const d = await Server.create("d", disk.path, { checksums: true });
+    const d = await RejoinServer.create("d", disk.path, { checksums: true });
     const source = await present();
-    makeStandby(d, source);
-    d.stop();
+    await makeStandby(d, source);
+    await d.stop();
     await source.query("CREATE TABLE ballast AS SELECT repeat(md5(n::text), 30) AS t FROM generate_series(1, 90000) n");
     await d.ask(source, { method: "rebuild" });
     // Two copies do not fit, so a trial backup has to find the unreadable file.
@@ -269,7 +261,7 @@ describe("prepare", () => {
       await startsAndStreams(d, source);
       assert.ok(statSync(d.pgdata).isDirectory());
     } finally {
-      d.stop("immediate");
+      await d.destroy();
     }
   });
 });

@@ -1,19 +1,21 @@
+// Creating a data directory with initdb or by cloning, including interrupted clones.
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import { fileURLToPath } from "node:url";
-import { bindir, caughtUp, own, Server, segmentsToArchiveAgain, temporaryDirectory, user } from "./servers.js";
+import { account, bindir, own, temporaryDirectory } from "../../harness/installation.js";
+import { caughtUp, RejoinServer, segmentsToArchiveAgain } from "./servers.js";
 
 let directory: string;
-let a: Server;
-let b: Server;
+let a: RejoinServer;
+let b: RejoinServer;
 
 const driver = join(dirname(fileURLToPath(import.meta.url)), "clone-driver.js");
 
 function runDriver(input: Record<string, unknown>): Promise<{ status: number | null; text: string; out: string }> {
-  const child = spawn(process.execPath, [driver, JSON.stringify({ bindir, user, ...input })], {
+  const child = spawn(process.execPath, [driver, JSON.stringify({ bindir, user: account, ...input })], {
     detached: true,
     cwd: "/",
   });
@@ -30,30 +32,30 @@ function runDriver(input: Record<string, unknown>): Promise<{ status: number | n
 
 before(async () => {
   directory = temporaryDirectory();
-  a = await Server.create("a", directory);
-  b = await Server.create("b", directory);
+  a = await RejoinServer.create("a", directory);
+  b = await RejoinServer.create("b", directory);
   const made = await runDriver({ action: "init", pgdata: a.pgdata });
   assert.equal(made.status, 0, made.text);
-  a.configure();
+  a.writeConfiguration();
   writeFileSync(join(a.pgdata, "pg_replica.conf"), "cluster_name = 'a'\n");
   own(join(a.pgdata, "pg_replica.conf"));
-  a.start();
+  await a.start();
   await a.query("CREATE TABLE mark (t text)");
 });
 
-after(() => {
-  for (const server of [a, b]) server.stop("immediate");
+after(async () => {
+  for (const server of [a, b]) await server.destroy();
   rmSync(directory, { recursive: true, force: true });
 });
 
 describe("init", () => {
-  it("makes a cluster with checksums, UTF8 and C.UTF-8", async () => {
+  it("creates a cluster with checksums, UTF8 and C.UTF-8", async () => {
     assert.equal(await a.value("SHOW data_checksums"), "on");
     assert.equal(await a.value("SHOW server_encoding"), "UTF8");
     assert.equal(await a.value("SELECT datcollate FROM pg_database WHERE datname = 'postgres'"), "C.UTF-8");
   });
 
-  it("says what initdb says about a directory that is not empty", async () => {
+  it("reports initdb's error for a directory that is not empty", async () => {
     const { status, text } = await runDriver({ action: "init", pgdata: a.pgdata });
     assert.equal(status, 1);
     assert.match(text, /TOOL_FAILED.*\n(.*\n)*.*not empty/);
@@ -61,7 +63,7 @@ describe("init", () => {
 });
 
 describe("clone", () => {
-  it("refuses a directory that holds something else, and changes nothing", async () => {
+  it("refuses a directory with other contents, and changes nothing", async () => {
     const foreign = join(directory, "foreign");
     mkdirSync(foreign);
     writeFileSync(join(foreign, "letter"), "x");
@@ -72,7 +74,7 @@ describe("clone", () => {
     assert.deepEqual(readdirSync(foreign), ["letter"]);
   });
 
-  it("is made again or finished after a kill at each step, and then streams", async () => {
+  it("is repeated or completed after a kill at each step, and then streams", async () => {
     for (const killAt of [
       "phase:copy",
       "progress",
@@ -96,9 +98,9 @@ describe("clone", () => {
     assert.match(readFileSync(join(b.pgdata, "postgresql.auto.conf"), "utf8"), /^primary_conninfo = ''$/m);
     assert.equal(statSync(b.pgdata).mode & 0o777, 0o700);
     assert.deepEqual(segmentsToArchiveAgain(b.pgdata), []);
-    b.configure();
+    b.writeConfiguration();
     b.follow(a);
-    b.start();
+    await b.start();
     await a.query("INSERT INTO mark VALUES ('x')");
     await caughtUp(a, b);
     assert.equal(await b.value("SELECT t FROM mark"), "x");

@@ -1,25 +1,28 @@
 // A rewind and the older WAL that the source retains for slots and the archive.
+// @tier quick
+// @postgres 13 14 installed 16 17 18
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { walGuard } from "../../../src/control/retention/slot-rules.js";
 import { isSegmentName } from "../../../src/postgres/prepare/wal-chain.js";
-import { caughtUp, diverge, makeStandby, Server, segmentsToArchiveAgain, temporaryDirectory } from "./servers.js";
+import { temporaryDirectory } from "../../harness/installation.js";
+import { caughtUp, diverge, makeStandby, RejoinServer, segmentsToArchiveAgain } from "./servers.js";
 
 test("a rewound node keeps its own guarded segments, back to the first gap", async (t) => {
   const directory = temporaryDirectory();
-  const a = await Server.create("a", directory, { checksums: true });
-  const b = await Server.create("b", directory, { checksums: true });
-  t.after(() => {
-    for (const server of [a, b]) server.stop("immediate");
+  const a = await RejoinServer.create("a", directory, { checksums: true });
+  const b = await RejoinServer.create("b", directory, { checksums: true });
+  t.after(async () => {
+    for (const server of [a, b]) await server.destroy();
     rmSync(directory, { recursive: true, force: true });
   });
-  a.initialise();
-  a.start();
+  await a.initialise();
+  await a.start();
   await a.query("CREATE TABLE spaced (n int); CREATE TABLE mark (t text)");
   await a.mark(2, 5);
-  makeStandby(b, a);
+  await makeStandby(b, a);
   await b.query(`SELECT pg_create_physical_replication_slot('${walGuard}', true)`);
   const segments: string[] = [];
   for (let round = 0; round < 4; round += 1) {
@@ -28,7 +31,7 @@ test("a rewound node keeps its own guarded segments, back to the first gap", asy
   }
   await a.query("CHECKPOINT");
   await diverge(a, b, "guarded");
-  const path = (server: Server, name = "") => join(server.pgdata, "pg_wal", name);
+  const path = (server: RejoinServer, name = "") => join(server.pgdata, "pg_wal", name);
   rmSync(path(a, segments[1]));
 
   await a.ask(b);
@@ -38,7 +41,7 @@ test("a rewound node keeps its own guarded segments, back to the first gap", asy
   assert.deepEqual(older.sort(), segments.slice(2));
   assert.deepEqual(segmentsToArchiveAgain(a.pgdata), []);
   a.follow(b);
-  a.start();
+  await a.start();
   await caughtUp(b, a);
   for (const name of older) assert(readFileSync(path(a, name)).equals(readFileSync(path(b, name))), name);
 });

@@ -1,3 +1,5 @@
+// Rewinding and rebuilding a node with `prepare`, including runs that are killed.
+// @postgres 13 18
 import assert from "node:assert/strict";
 import { existsSync, lstatSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
@@ -7,45 +9,38 @@ import { forgetRejoinNote, readRejoinNote } from "../../../src/postgres/prepare/
 import { timelineName } from "../../../src/postgres/prepare/wal-chain.js";
 import { readControlFile } from "../../../src/postgres/server/control-file.js";
 import { correctHistory, reserveTimelines } from "../../../src/postgres/wal/timeline-history.js";
+import { own, runTool, temporaryDirectory } from "../../harness/installation.js";
+import { childPids } from "../../harness/server.js";
+import { waitFor } from "../../harness/wait.js";
 import { signal } from "../../signal.js";
-import {
-  caughtUp,
-  diverge,
-  makeStandby,
-  own,
-  run,
-  Server,
-  startsAndStreams,
-  temporaryDirectory,
-  until,
-} from "./servers.js";
+import { caughtUp, diverge, makeStandby, RejoinServer, startsAndStreams } from "./servers.js";
 
 let directory: string;
-let a: Server;
-let b: Server;
+let a: RejoinServer;
+let b: RejoinServer;
 
 before(async () => {
   directory = temporaryDirectory();
-  a = await Server.create("a", directory);
-  b = await Server.create("b", directory);
+  a = await RejoinServer.create("a", directory);
+  b = await RejoinServer.create("b", directory);
   const wal = join(directory, "wal-of-a");
-  a.initialise(wal);
-  a.start();
+  await a.initialise(wal);
+  await a.start();
   await a.createContent();
   await a.query("INSERT INTO mark VALUES ('first')");
   await a.mark(2, 5);
-  makeStandby(b, a);
+  await makeStandby(b, a);
 });
 
-after(() => {
-  for (const server of [a, b]) server.stop("immediate");
+after(async () => {
+  for (const server of [a, b]) await server.destroy();
   rmSync(directory, { recursive: true, force: true });
 });
 
-describe("the reader of pg_control", () => {
-  it("agrees with pg_controldata", () => {
+describe("the pg_control reader", () => {
+  it("agrees with pg_controldata", async () => {
     const fields = new Map(
-      run("pg_controldata", [b.pgdata])
+      (await runTool("pg_controldata", [b.pgdata], { LC_ALL: "C" }))
         .split("\n")
         .map((line) => [line.split(":")[0] ?? "", line.slice(line.indexOf(":") + 1).trim()]),
     );
@@ -65,7 +60,7 @@ describe("the reader of pg_control", () => {
 });
 
 describe("prepare", () => {
-  it("does nothing when nothing is asked for, even on a running server", async () => {
+  it("does nothing without a rejoin request, even on a running server", async () => {
     const result = await a.prepare();
     assert.equal(result.action, "none", result.text);
     assert.deepEqual(result.steps, []);
@@ -73,27 +68,27 @@ describe("prepare", () => {
 
   it("gives up while the source is in recovery, changes nothing, and leaves a note for the agent", async () => {
     await a.ask(b, { timeline: 1, unfinished: "1.3" });
-    a.stop();
+    await a.stop();
     const result = await a.prepare({ sourceDeadlineMs: 300 });
     assert.equal(result.action, "given-up", result.text);
     assert.match(result.text, /postponing the rejoin.*\n.*in recovery/);
     assert.deepEqual(result.steps, ["given-up"]);
     assert.deepEqual(readRejoinNote(a.stateDir), { ending: "given-up", token: "2.5", unfinished: "1.3" });
     forgetRejoinNote(a.stateDir);
-    a.start();
+    await a.start();
   });
 
   it("refuses a source of another cluster", async () => {
     await b.ask(a, { systemIdentifier: "4711" });
-    b.stop();
+    await b.stop();
     const result = await b.prepare({ sourceDeadlineMs: 300 });
     assert.match(result.text, /another cluster/);
     assert.deepEqual(result.steps, ["given-up"]);
     forgetRejoinNote(b.stateDir);
-    b.start();
+    await b.start();
   });
 
-  it("refuses to touch a directory that a server uses", async () => {
+  it("refuses a data directory that a server is using", async () => {
     await b.ask(a);
     const { text } = await b.prepare({ serverDeadlineMs: 300 });
     assert.match(text, /PREPARE_SERVER_RUNNING/);
@@ -102,24 +97,21 @@ describe("prepare", () => {
 
   it("kills a child that a dead postmaster was forking, which would block every later start", async () => {
     const postmaster = b.postmasterPid();
-    const children = () => readFileSync(`/proc/${postmaster}/task/${postmaster}/children`, "utf8").trim().split(" ");
-    const before = children();
+    const before = childPids(postmaster);
     // A backend that knows neither user nor database yet is in no list of the server's processes.
     const client = connect(b.port, "127.0.0.1");
     client.on("error", () => {});
-    let pid: string | undefined;
-    await until("a backend for the connection", async () => {
-      pid = children().find((child) => !before.includes(child));
-      return pid !== undefined;
-    });
-    signal(Number(pid), "SIGSTOP");
+    const pid = await waitFor("a backend for the connection", () =>
+      childPids(postmaster).find((child) => !before.includes(child)),
+    );
+    signal(pid, "SIGSTOP");
     await b.killPostmaster();
     assert.ok(b.refusesToStart(), "it has the old shared memory");
     const { action, text } = await b.prepare();
     assert.equal(action, "none", text);
     // Stopped in the middle of its start, it may have something that others of the server wait for.
     assert.match(text, new RegExp(`terminating processes left behind by a crashed server in .* \\(pid .*\\b${pid}\\b`));
-    b.start();
+    await b.start();
     client.destroy();
   });
 
@@ -161,7 +153,7 @@ describe("prepare", () => {
     assert.ok(lstatSync(join(a.pgdata, "pg_wal")).isSymbolicLink());
   });
 
-  it("copies tablespaces beside what else is in their directories, and into none that another server uses", async () => {
+  it("copies tablespaces beside other files, but never into a directory that another server uses", async () => {
     const spaces = ["shared", "new"].map((name) => join(directory, `space-${name}`));
     for (const path of spaces) {
       mkdirSync(path);
@@ -170,7 +162,7 @@ describe("prepare", () => {
     // On one machine the standby gets the primary's directory.
     await b.query(`CREATE TABLESPACE shared LOCATION '${spaces[0]}'`);
     await caughtUp(b, a);
-    a.stop();
+    await a.stop();
     // As on the root of a volume.
     mkdirSync(join(directory, "space-a", "lost+found"));
     await b.query(`CREATE TABLESPACE new LOCATION '${spaces[1]}'`);
@@ -181,8 +173,8 @@ describe("prepare", () => {
     const result = await a.prepare();
     assert.equal(result.action, "rebuilt", result.text);
     await startsAndStreams(a, b);
-    b.stop();
-    b.start();
+    await b.stop();
+    await b.start();
     for (const server of [a, b]) {
       assert.equal(await server.value("SELECT count(*)::int FROM in_shared JOIN in_new USING (id)"), 1000, server.name);
     }
@@ -190,7 +182,7 @@ describe("prepare", () => {
     for (const space of ["shared", "new"]) await b.query(`DROP TABLESPACE ${space}`);
   });
 
-  it("takes no copy of a server out of recovery that lacks the marker of the promotion it was asked for under", async () => {
+  it("does not copy a primary that lacks the requested promotion's marker", async () => {
     await diverge(b, a, "stranded");
     const gone = { node: "c", dsn: "host=127.0.0.1 port=1 user=postgres dbname=postgres" };
     await b.ask(a, { token: "3.1", source: gone, candidates: [{ node: "a", dsn: a.dsn }] });
@@ -212,7 +204,7 @@ describe("prepare", () => {
     await startsAndStreams(a, b);
   });
 
-  it("lets only one run at a time", async () => {
+  it("allows only one run at a time", async () => {
     await diverge(b, a, "lock");
     await b.ask(a);
     const [one, two] = await Promise.all([b.prepare(), b.prepare()]);
@@ -227,18 +219,18 @@ describe("prepare", () => {
 });
 
 describe("a standby that is behind the fork", () => {
-  const newTimeline = async (server: Server) => {
-    server.stop();
+  const newTimeline = async (server: RejoinServer) => {
+    await server.stop();
     server.standAlone();
-    server.start();
+    await server.start();
     await server.promote();
   };
   const roles = async () =>
-    ((await a.value("SELECT pg_is_in_recovery()")) === true ? [b, a] : [a, b]) as [Server, Server];
+    ((await a.value("SELECT pg_is_in_recovery()")) === true ? [b, a] : [a, b]) as [RejoinServer, RejoinServer];
 
-  it("is left as it is when it was stopped cleanly", async () => {
+  it("is left unchanged if it shut down cleanly", async () => {
     const [primary, standby] = await roles();
-    standby.stop();
+    await standby.stop();
     await newTimeline(primary);
     await standby.ask(primary);
     const result = await standby.prepare();
@@ -265,11 +257,11 @@ describe("a standby that is behind the fork", () => {
     await startsAndStreams(standby, primary);
   });
 
-  it("is rewound when its promotion came about, even if nothing more was heard of it", async () => {
+  it("is rewound if its promotion succeeded but was never reported", async () => {
     const [primary, standby] = await roles();
     const unpromotedOn = Number(await standby.value("SELECT received_tli FROM pg_stat_wal_receiver"));
     await standby.promote();
-    standby.stop();
+    await standby.stop();
     await newTimeline(primary);
     // Two promotions of one parent take the same number: the third one tells them apart.
     await newTimeline(primary);
@@ -279,7 +271,7 @@ describe("a standby that is behind the fork", () => {
     await startsAndStreams(standby, primary);
   });
 
-  it("is rewound when it was promoted by hand, and stopped before a checkpoint could tell", async () => {
+  it("is rewound if it was promoted manually and stopped before its first checkpoint", async () => {
     const [primary, standby] = await roles();
     const checkpointer = Number(
       await standby.value("SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'"),
@@ -287,12 +279,12 @@ describe("a standby that is behind the fork", () => {
     signal(checkpointer, "SIGSTOP");
     // No number is taken twice in a cluster.
     reserveTimelines(standby.pgdata, 50);
-    run("pg_ctl", ["-D", standby.pgdata, "-w", "-s", "promote"]);
+    await runTool("pg_ctl", ["-D", standby.pgdata, "-w", "-s", "promote"]);
     await standby.killPostmaster();
     signal(checkpointer, "SIGKILL");
     standby.standAlone();
-    standby.start();
-    standby.stop();
+    await standby.start();
+    await standby.stop();
     await primary.query("INSERT INTO mark VALUES ('past that fork')");
     reserveTimelines(primary.pgdata, 51);
     await newTimeline(primary);
@@ -303,15 +295,15 @@ describe("a standby that is behind the fork", () => {
     await startsAndStreams(standby, primary);
   });
 
-  it("has all that it had when it ended while it received the fork's segment again, on the new timeline", async () => {
+  it("loses no data if it crashed while receiving the fork's segment on the new timeline", async () => {
     const [primary, standby] = await roles();
     await primary.query("DROP TABLE IF EXISTS kept; CREATE TABLE kept AS SELECT generate_series(1, 5000) AS id");
     // In this order the standby has everything up to the fork.
-    primary.stop();
+    await primary.stop();
     await standby.killPostmaster();
     await newTimeline(primary);
     const segment = String(await primary.value("SELECT pg_walfile_name(pg_current_wal_lsn())"));
-    const wal = (server: Server, name: string) => join(server.pgdata, "pg_wal", name);
+    const wal = (server: RejoinServer, name: string) => join(server.pgdata, "pg_wal", name);
     const history = `${segment.slice(0, 8)}.history`;
     // As PostgreSQL leaves it when a timeline was heard of that was never come to.
     const [fork, ...earlier] = readFileSync(wal(primary, history), "latin1").trim().split("\n").reverse();
@@ -328,13 +320,13 @@ describe("a standby that is behind the fork", () => {
     assert.equal(readFileSync(wal(standby, history), "latin1").trim().split("\n").at(-1), fork);
     assert.match(result.text, new RegExp(`repaired ${segment}`));
     standby.standAlone();
-    standby.start();
+    await standby.start();
     assert.equal(await standby.value("SELECT count(*)::int FROM kept"), 5000);
-    standby.stop();
+    await standby.stop();
     await startsAndStreams(standby, primary);
   });
 
-  it("is restarted as a standby when it was killed: crash recovery would write WAL that pg_rewind takes for the primary's", async () => {
+  it("is restarted as a standby after a kill, because pg_rewind would misread WAL from crash recovery", async () => {
     const [primary, standby] = await roles();
     await standby.killPostmaster();
     await newTimeline(primary);
@@ -342,8 +334,8 @@ describe("a standby that is behind the fork", () => {
     const result = await standby.prepare();
     assert.equal(result.action, "given-up", result.text);
     assert.match(result.text, /did not stop cleanly/);
-    standby.start();
-    standby.stop();
+    await standby.start();
+    await standby.stop();
     await standby.ask(primary);
     assert.equal((await standby.prepare()).action, "unchanged");
     await startsAndStreams(standby, primary);
@@ -351,7 +343,7 @@ describe("a standby that is behind the fork", () => {
 });
 
 describe("a killed prepare", () => {
-  it("ends well when it is killed after every single step", async () => {
+  it("completes after being killed at every step", async () => {
     await diverge(a, b, "steps");
     await a.ask(b);
     const killed = new Set<string>();
@@ -375,7 +367,7 @@ describe("a killed prepare", () => {
   });
 
   it("finishes a full copy that is killed after each of its steps", async () => {
-    a.stop();
+    await a.stop();
     await a.ask(b, { method: "rebuild" });
     for (const killAt of ["copied", "phase:rebuild", "deleted", "phase:move-in"]) {
       assert.equal((await a.prepare({ killAt })).status, null, killAt);
@@ -384,7 +376,7 @@ describe("a killed prepare", () => {
     await startsAndStreams(a, b);
   });
 
-  it("ends well when its process group is killed at random moments", async () => {
+  it("completes after its process group is killed at random moments", async () => {
     let [old, next] = [b, a];
     let kills = 0;
     for (let round = 0; round < 2; round += 1) {

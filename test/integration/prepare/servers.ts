@@ -1,62 +1,14 @@
-// Real PostgreSQL servers for the tests of the offline tools: as root they run as the user postgres.
-import { execFileSync, spawn, spawnSync } from "node:child_process";
-import {
-  chownSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  writeFileSync,
-} from "node:fs";
-import { tmpdir } from "node:os";
+// Servers without the extension, on which the tests run `prepare` to rewind or rebuild them.
+import { spawn, spawnSync } from "node:child_process";
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import pg from "pg";
-import { freePort } from "../../../src/cli/demo/free-ports.js";
+import type pg from "pg";
 import type { RejoinIntent } from "../../../src/postgres/types.js";
+import { account, bindir, own, runTool } from "../../harness/installation.js";
+import { findPlace, type Place, Server } from "../../harness/server.js";
+import { signal } from "../../signal.js";
 import type { DriverInput } from "./driver.js";
-
-/** Directory of PostgreSQL's programs: that of PG_CONFIG when it is set. */
-export const bindir = execFileSync(process.env.PG_CONFIG ?? "pg_config", ["--bindir"])
-  .toString()
-  .trim();
-
-const id = (flag: string) => Number(execFileSync("id", [flag, "postgres"]).toString());
-export const user = process.getuid?.() === 0 ? { uid: id("-u"), gid: id("-g") } : null;
-
-export function temporaryDirectory(): string {
-  const path = mkdtempSync(join(tmpdir(), "pg_replica-prepare-"));
-  own(path);
-  return path;
-}
-
-export function own(path: string): void {
-  if (user !== null) chownSync(path, user.uid, user.gid);
-}
-
-export function run(program: string, args: readonly string[]): string {
-  const result = spawnSync(join(bindir, program), args, { ...user, cwd: "/", env: { ...process.env, LC_ALL: "C" } });
-  if (result.status !== 0) throw new Error(`${program} ${args.join(" ")}: ${result.stderr}${result.stdout}`);
-  return result.stdout.toString();
-}
-
-export async function until<T>(what: string, look: () => Promise<T | null | false>, timeoutMs = 30_000): Promise<T> {
-  const deadline = performance.now() + timeoutMs;
-  for (;;) {
-    let last: unknown = "not yet";
-    try {
-      const value = await look();
-      if (value !== null && value !== false) return value;
-    } catch (error) {
-      last = error;
-    }
-    if (performance.now() > deadline) throw new Error(`${what}: ${String(last)}`);
-    await sleep(30);
-  }
-}
 
 export interface Run {
   readonly status: number | null;
@@ -75,40 +27,41 @@ export interface Placing {
   readonly checksums?: boolean;
 }
 
-export class Server {
-  readonly pgdata: string;
+export class RejoinServer extends Server {
   readonly stateDir: string;
   readonly configDir: string;
 
   private constructor(
-    readonly name: string,
-    readonly directory: string,
-    readonly port: number,
+    place: Place,
     readonly placing: Placing,
   ) {
-    this.pgdata = join(directory, name);
+    super(place);
+    const { name, directory } = place;
     this.stateDir = placing.stateOutside ? join(directory, `state-${name}`) : join(this.pgdata, "pg_replica");
     this.configDir = placing.configOutside ? join(directory, `etc-${name}`) : this.pgdata;
   }
 
-  static async create(name: string, directory: string, placing: Placing = {}): Promise<Server> {
-    return new Server(name, directory, await freePort(), placing);
+  static async create(name: string, directory: string, placing: Placing = {}): Promise<RejoinServer> {
+    return new RejoinServer(await findPlace({ name, directory }), placing);
   }
 
-  get dsn(): string {
+  override get dsn(): string {
     return `host=127.0.0.1 port=${this.port} user=postgres dbname=postgres`;
   }
 
-  initialise(walDirectory?: string, more = "wal_keep_size = '128MB'\n"): void {
-    const args = ["-D", this.pgdata, "-U", "postgres", "-A", "trust", "--no-sync", "-E", "UTF8", "--locale=C.UTF-8"];
-    if (this.placing.checksums) args.push("--data-checksums");
-    // Version 18 turns them on by itself.
-    else if (majorOf(bindir) >= 18) args.push("--no-data-checksums");
-    run("initdb", walDirectory === undefined ? args : [...args, `--waldir=${walDirectory}`]);
-    this.configure(more);
+  override get config(): pg.ClientConfig {
+    return { ...super.config, host: "127.0.0.1" };
   }
 
-  configure(more = ""): void {
+  async initialise(walDirectory?: string, more = "wal_keep_size = '128MB'\n"): Promise<void> {
+    const args = this.placing.checksums ? ["--data-checksums"] : [];
+    if (walDirectory !== undefined) args.push(`--waldir=${walDirectory}`);
+    await (args.length === 0 ? this.init() : this.initdb(args));
+    this.writeConfiguration(more);
+  }
+
+  /** Replaces postgresql.conf and the node's own files. */
+  writeConfiguration(more = ""): void {
     const settings = [
       `port = ${this.port}`,
       `unix_socket_directories = '${this.directory}'`,
@@ -151,64 +104,17 @@ export class Server {
   }
 
   follow(source: { readonly dsn: string }): void {
-    writeFileSync(join(this.pgdata, "postgresql.auto.conf"), `primary_conninfo = '${source.dsn}'\n`);
-    own(join(this.pgdata, "postgresql.auto.conf"));
+    this.write("postgresql.auto.conf", `primary_conninfo = '${source.dsn}'\n`);
   }
 
-  start(): void {
-    const log = join(this.directory, `${this.name}.log`);
-    try {
-      const where = this.configDir === this.pgdata ? [] : ["-o", `-c config_file=${this.configDir}/postgresql.conf`];
-      run("pg_ctl", ["-D", this.pgdata, "-w", "-s", "-l", log, ...where, "start"]);
-    } catch (error) {
-      const tail = readFileSync(log, "utf8").split("\n").slice(-20).join("\n");
-      throw new Error(`${error instanceof Error ? error.message : String(error)}\n${tail}`);
-    }
+  override start(): Promise<this> {
+    return super.start(this.configDir === this.pgdata ? [] : [`-c config_file=${this.configDir}/postgresql.conf`]);
   }
 
-  stop(mode = "fast"): void {
-    if (this.isRunning()) run("pg_ctl", ["-D", this.pgdata, "-w", "-s", "-m", mode, "stop"]);
-  }
-
-  isRunning(): boolean {
-    return spawnSync(join(bindir, "pg_ctl"), ["-D", this.pgdata, "status"], { ...user, cwd: "/" }).status === 0;
-  }
-
-  postmasterPid(): number {
-    return Number(readFileSync(join(this.pgdata, "postmaster.pid"), "utf8").split("\n")[0]);
-  }
-
-  /** A standby of nobody at its next start. */
+  /** The next start is as a standby without an upstream. */
   standAlone(): void {
-    writeFileSync(join(this.pgdata, "standby.signal"), "");
-    own(join(this.pgdata, "standby.signal"));
-    writeFileSync(join(this.pgdata, "postgresql.auto.conf"), "");
-  }
-
-  /** Until init has reaped it: as long as its process id is there, it keeps the lock of its socket. */
-  async killPostmaster(): Promise<void> {
-    const pid = this.postmasterPid();
-    process.kill(pid, "SIGKILL");
-    await until(
-      `process ${pid} of the killed server ${this.name} to be reaped`,
-      async () => !existsSync(`/proc/${pid}`),
-    );
-  }
-
-  async query(sql: string): Promise<Array<Record<string, unknown>>> {
-    const client = new pg.Client({ host: "127.0.0.1", port: this.port, user: "postgres", database: "postgres" });
-    client.on("error", () => {});
-    await client.connect();
-    try {
-      const result = await client.query(sql);
-      return Array.isArray(result) ? [] : result.rows;
-    } finally {
-      await client.end();
-    }
-  }
-
-  async value(sql: string): Promise<unknown> {
-    return Object.values((await this.query(sql))[0] ?? {})[0];
+    this.write("standby.signal", "");
+    this.write("postgresql.auto.conf", "");
   }
 
   /** What `startsAndStreams` compares, part of it in a tablespace. */
@@ -229,11 +135,11 @@ export class Server {
   }
 
   async promote(): Promise<void> {
-    run("pg_ctl", ["-D", this.pgdata, "-w", "-s", "promote"]);
+    await runTool("pg_ctl", ["-D", this.pgdata, "-w", "-s", "promote"]);
     await this.query("CHECKPOINT");
   }
 
-  async ask(source: Server, more: Partial<RejoinIntent> = {}): Promise<void> {
+  async ask(source: RejoinServer, more: Partial<RejoinIntent> = {}): Promise<void> {
     const intent: RejoinIntent = {
       format: 1,
       token: "2.5",
@@ -264,7 +170,7 @@ export class Server {
       pgdata: this.pgdata,
       stateDir: this.stateDir,
       bindir,
-      user,
+      user: account,
     };
     const driver = join(dirname(fileURLToPath(import.meta.url)), "driver.js");
     const child = spawn(process.execPath, [driver, JSON.stringify(input)], { detached: true, cwd: "/" });
@@ -274,7 +180,7 @@ export class Server {
     child.stderr.on("data", (data) => {
       // From its first word on: before, it has done nothing yet, and how long that takes says more about the machine.
       if (text === "" && options.killAfterMs !== undefined) {
-        timer = setTimeout(() => child.pid !== undefined && process.kill(-child.pid, "SIGKILL"), options.killAfterMs);
+        timer = setTimeout(() => child.pid !== undefined && signal(-child.pid, "SIGKILL"), options.killAfterMs);
       }
       text += String(data);
     });
@@ -294,21 +200,24 @@ export class Server {
 
   /** Whether PostgreSQL itself refuses to start here. */
   refusesToStart(): boolean {
-    const result = spawnSync(join(bindir, "postgres"), ["-D", this.configDir], { ...user, cwd: "/", timeout: 10_000 });
+    const result = spawnSync(join(bindir, "postgres"), ["-D", this.configDir], {
+      ...account,
+      cwd: "/",
+      timeout: 10_000,
+    });
     return result.status !== null && result.status !== 0;
   }
 }
 
-/** `b` is made a standby of the running `a`, and started. */
-export function makeStandby(b: Server, a: Server, more = "wal_keep_size = '128MB'\n"): void {
+/** Makes `b` a standby of the running `a`, and starts it. */
+export async function makeStandby(b: RejoinServer, a: RejoinServer, more = "wal_keep_size = '128MB'\n"): Promise<void> {
   const mapping = `${join(a.directory, `space-${a.name}`)}=${join(b.directory, `space-${b.name}`)}`;
-  run("pg_basebackup", ["-d", a.dsn, "-D", b.pgdata, "-c", "fast", "--no-sync", "-T", mapping]);
+  await b.initFromBackup(a, ["-T", mapping]);
   rmSync(join(b.pgdata, "pg_replica"), { recursive: true, force: true });
-  b.configure(more);
+  b.writeConfiguration(more);
   b.follow(a);
-  writeFileSync(join(b.pgdata, "standby.signal"), "");
-  own(join(b.pgdata, "standby.signal"));
-  b.start();
+  b.write("standby.signal", "");
+  await b.start();
 }
 
 /** What was copied from another server and would go to the archive a second time when this one is primary. */
@@ -318,51 +227,51 @@ export function segmentsToArchiveAgain(pgdata: string): string[] {
   return readdirSync(wal).filter((name) => /^[0-9A-F]{24}$/.test(name) && !noted.has(`${name}.done`));
 }
 
-export function majorOf(directory: string): number {
-  return Number(/\) (\d+)/.exec(execFileSync(join(directory, "postgres"), ["--version"]).toString())?.[1]);
-}
-
 /** Ends with `old` dead by SIGKILL, or stopped, with rows that `next` never got, and `next` promoted with rows of its own. */
-export async function diverge(old: Server, next: Server, round: string, how: "kill" | "stop" = "kill"): Promise<void> {
+export async function diverge(
+  old: RejoinServer,
+  next: RejoinServer,
+  round: string,
+  how: "kill" | "stop" = "kill",
+): Promise<void> {
   await caughtUp(old, next);
-  next.stop();
+  await next.stop();
   await old.query("INSERT INTO spaced SELECT 1 FROM generate_series(1, 100)");
   await old.query(`INSERT INTO mark SELECT 'lost ${round} ' || n FROM generate_series(1, 200) n`);
   if (how === "kill") await old.killPostmaster();
-  else old.stop();
-  next.start();
+  else await old.stop();
+  await next.start();
   await next.promote();
   await next.query(`INSERT INTO mark SELECT 'kept ${round} ' || n FROM generate_series(1, 200) n`);
 }
 
 /** Ends with `old` stopped and `next` primary, each on a timeline of its own that has the same number. */
-export async function branchOff(old: Server, next: Server, round: string): Promise<void> {
+export async function branchOff(old: RejoinServer, next: RejoinServer, round: string): Promise<void> {
   await caughtUp(old, next);
-  next.stop();
-  old.stop();
+  await next.stop();
+  await old.stop();
   for (const server of [old, next]) {
     server.standAlone();
-    server.start();
+    await server.start();
     await server.promote();
     await server.query(
       `INSERT INTO mark SELECT 'branch ${round} of ${server.name} ' || n FROM generate_series(1, 200) n`,
     );
   }
-  old.stop();
+  await old.stop();
 }
 
-export async function caughtUp(primary: Server, standby: Server): Promise<void> {
+export async function caughtUp(primary: RejoinServer, standby: RejoinServer): Promise<void> {
   const lsn = await primary.value("SELECT pg_current_wal_lsn()::text");
-  await until("the standby has replayed everything", async () => {
-    const sql = `SELECT pg_last_wal_replay_lsn() >= '${lsn}' FROM pg_stat_wal_receiver WHERE status = 'streaming'`;
-    return (await standby.value(sql)) === true;
-  });
+  await standby.waitForTrue(
+    `pg_last_wal_replay_lsn() >= '${lsn}' FROM pg_stat_wal_receiver WHERE status = 'streaming'`,
+  );
 }
 
 const content = `SELECT count(*) || ' ' || md5(string_agg(t, ',' ORDER BY t)) || (SELECT count(*) FROM spaced) FROM mark`;
 
 /** Starts the prepared node as a standby of `source` and compares rows written before and after. */
-export async function startsAndStreams(node: Server, source: Server): Promise<void> {
+export async function startsAndStreams(node: RejoinServer, source: RejoinServer): Promise<void> {
   for (const leftOver of [
     "staging",
     "staging.new",
@@ -381,7 +290,7 @@ export async function startsAndStreams(node: Server, source: Server): Promise<vo
     if (readFileSync(path, "utf8") !== text) throw new Error(`${path} is not the node's own any more`);
   }
   node.follow(source);
-  node.start();
+  await node.start();
   await source.query("INSERT INTO mark VALUES ('after')");
   await caughtUp(source, node);
   const space = await node.value("SELECT pg_tablespace_location(oid) FROM pg_tablespace WHERE spcname = 'space'");

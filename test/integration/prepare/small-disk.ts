@@ -2,7 +2,7 @@
 import { execFileSync } from "node:child_process";
 import { closeSync, mkdirSync, openSync, renameSync, rmSync, writeSync } from "node:fs";
 import { dirname } from "node:path";
-import { user } from "./servers.js";
+import { account } from "../../harness/installation.js";
 
 export interface SmallDisk {
   readonly path: string;
@@ -12,7 +12,7 @@ export interface SmallDisk {
 
 /** @throws Error when neither this user nor sudo may mount */
 export function smallDisk(path: string, megabytes: number): SmallDisk {
-  const owner = user ?? { uid: process.getuid?.() ?? 0, gid: process.getgid?.() ?? 0 };
+  const owner = account ?? { uid: process.getuid?.() ?? 0, gid: process.getgid?.() ?? 0 };
   const asRoot = (program: string, ...args: string[]) => {
     const [first = program, ...rest] = process.getuid?.() === 0 ? [program, ...args] : ["sudo", "-n", program, ...args];
     execFileSync(first, rest, { stdio: ["ignore", "ignore", "pipe"] });
@@ -31,7 +31,7 @@ export function mountOver(path: string): SmallDisk {
   const before = `${path}.before`;
   renameSync(path, before);
   const disk = smallDisk(path, 400);
-  execFileSync("cp", ["-a", `${before}/.`, path], { ...user });
+  execFileSync("cp", ["-a", `${before}/.`, path], { ...account });
   rmSync(before, { recursive: true });
   return disk;
 }
