@@ -6,7 +6,9 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { loadavg, tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { caughtUp, diverge, makeStandby, own, Server, until } from "../../test/integration/prepare/servers.js";
+import { own } from "../../test/harness/installation.js";
+import { waitFor } from "../../test/harness/wait.js";
+import { caughtUp, diverge, makeStandby, RejoinServer } from "../../test/integration/prepare/servers.js";
 import { round, summarize } from "../lib/statistics.js";
 import { ByteCounter } from "./byte-counter.js";
 import { fill, numberFrom, plainCopy, timed } from "./copies.js";
@@ -58,7 +60,7 @@ function readOptions(): Options {
 }
 
 /** Gives the standby as much WAL as a long-running server has. Plain pg_rewind would copy all of it. */
-async function writePast(primary: Server, standby: Server, gigabytes: number): Promise<void> {
+async function writePast(primary: RejoinServer, standby: RejoinServer, gigabytes: number): Promise<void> {
   const rows = Math.ceil((gigabytes * 2 ** 30) / 1024);
   await primary.query(`CREATE TABLE past AS SELECT n, repeat(md5(n::text), 30) FROM generate_series(1, ${rows}) n`);
   await primary.query("DROP TABLE past");
@@ -67,7 +69,7 @@ async function writePast(primary: Server, standby: Server, gigabytes: number): P
   await standby.query("CHECKPOINT");
 }
 
-async function rebuild(node: Server, source: Server): Promise<void> {
+async function rebuild(node: RejoinServer, source: RejoinServer): Promise<void> {
   await node.ask(source, { method: "rebuild" });
   const result = await node.prepare();
   if (result.action !== "rebuilt") throw new Error(`not rebuilt: ${result.text}`);
@@ -80,15 +82,15 @@ interface Rewound {
 }
 
 /** All traffic from the source passes through the counter until the node streams. */
-async function rewind(node: Server, source: Server, counter: ByteCounter): Promise<Rewound> {
+async function rewind(node: RejoinServer, source: RejoinServer, counter: ByteCounter): Promise<Rewound> {
   await node.ask(source, { source: { node: source.name, dsn: dsnThrough(counter) } });
   const walBytes = Number(await source.value("SELECT sum(size)::bigint FROM pg_ls_waldir()"));
   const seconds = await timed(async () => {
     const result = await node.prepare();
     if (result.action !== "rewound") throw new Error(`not rewound: ${result.text}`);
     node.follow({ dsn: dsnThrough(counter) });
-    node.start();
-    await until("the rewound node to stream", async () => {
+    await node.start();
+    await waitFor("the rewound node to stream", async () => {
       const sql = "SELECT count(*)::int FROM pg_stat_wal_receiver WHERE status = 'streaming'";
       return (await node.value(sql)) === 1;
     });
@@ -100,8 +102,8 @@ async function rewind(node: Server, source: Server, counter: ByteCounter): Promi
 const dsnThrough = (counter: ByteCounter) => `host=127.0.0.1 port=${counter.port} user=postgres dbname=postgres`;
 
 async function measure(options: Options, directory: string): Promise<Record<string, unknown>> {
-  const a = await Server.create("a", directory, { checksums: true });
-  const b = await Server.create("b", directory, { checksums: true });
+  const a = await RejoinServer.create("a", directory, { checksums: true });
+  const b = await RejoinServer.create("b", directory, { checksums: true });
   const settings = [
     `wal_keep_size = '${options.walKeepSize}'`,
     `max_wal_size = '${options.maxWalSize}'`,
@@ -112,14 +114,14 @@ async function measure(options: Options, directory: string): Promise<Record<stri
   let counter: ByteCounter | null = null;
   try {
     note(`filling a server with ${options.gigabytes} GB`);
-    a.initialise(undefined, text);
-    a.start();
+    await a.initialise(undefined, text);
+    await a.start();
     await a.query("CREATE TABLE spaced (n int)");
     await a.query("CREATE TABLE mark (t text)");
     await fill((sql) => a.query(sql), options.gigabytes);
     await a.mark(2, 5);
-    makeStandby(b, a, text);
-    b.stop();
+    await makeStandby(b, a, text);
+    await b.stop();
     const clusterBytes = Number(await a.value("SELECT sum(pg_database_size(oid))::bigint FROM pg_database"));
     const plain: number[] = [];
     const product: number[] = [];
@@ -133,7 +135,7 @@ async function measure(options: Options, directory: string): Promise<Record<stri
       );
     }
     b.follow(a);
-    b.start();
+    await b.start();
     await writePast(a, b, Math.min(0.75, options.gigabytes / 2));
     note("rewinding a killed primary");
     await diverge(a, b, "bench");
@@ -165,7 +167,7 @@ async function measure(options: Options, directory: string): Promise<Record<stri
     };
   } finally {
     counter?.stop();
-    for (const server of [a, b]) server.stop("immediate");
+    for (const server of [a, b]) await server.destroy();
   }
 }
 
