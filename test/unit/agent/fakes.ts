@@ -12,6 +12,7 @@ import { tokensEqual, ZERO_TOKEN } from "../../../src/control/token.js";
 import type { AgentConfig, Command, CommandBody, ControlState, Outcome, Token } from "../../../src/control/types.js";
 import { createRaftNode } from "../../../src/raft/index.js";
 import type { Configuration, Message, NodeId, PersistentState } from "../../../src/raft/types.js";
+import { waitFor } from "../../harness/wait.js";
 import { createMemoryStorage, type MemoryStorage } from "../storage/memory-storage.js";
 
 /** Collects the log; fails on nothing. */
@@ -24,14 +25,8 @@ export class LogLines {
   }
 }
 
-/** Waits until `condition` holds; the message says what was missing. */
-export async function until(condition: () => boolean, what: string, patienceMs = 10_000): Promise<void> {
-  const deadline = performance.now() + patienceMs;
-  while (!condition()) {
-    if (performance.now() > deadline) throw new Error(`not within ${patienceMs / 1000} s: ${what}`);
-    await new Promise((resolve) => setTimeout(resolve, 1));
-  }
-}
+/** Polls every millisecond, because the agent's loops pass through some states within a few ticks. */
+export const waitForAgent = (what: string, condition: () => boolean) => waitFor(what, condition, 10_000, 1);
 
 /** Lets everything that is already resolved run. */
 export async function settle(): Promise<void> {

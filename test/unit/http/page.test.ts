@@ -4,6 +4,7 @@ import { createApp } from "../../../src/http/app.js";
 import { EventStream } from "../../../src/http/event-stream.js";
 import { memberOrigin, pageState } from "../../../src/http/page-model.js";
 import { headline, layOut, memberTone, pill } from "../../../src/page/layout.js";
+import { waitFor } from "../../harness/wait.js";
 import { fakeMember, primaryView, standbyView } from "./fake-view.js";
 
 const holder = globalThis as { PG_REPLICA_PAGE?: unknown };
@@ -78,9 +79,7 @@ test("readers of /events are counted, limited, and cut off when they do not keep
   const [first, ...others] = open;
   for (const response of others) await response.body?.cancel();
   assert.equal(stream.readers, 1);
-  const untilMs = performance.now() + 10_000;
-  while (stream.readers > 0 && performance.now() < untilMs) await new Promise((resolve) => setTimeout(resolve, 20));
-  assert.equal(stream.readers, 0, "a reader that takes nothing is let go");
+  await waitFor("the stalled reader to be dropped", () => stream.readers === 0);
   await assert.rejects(async () => {
     const reader = first?.body?.getReader();
     for (;;) if ((await reader?.read())?.done !== false) return;

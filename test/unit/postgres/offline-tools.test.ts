@@ -5,7 +5,6 @@ import { chmodSync, closeSync, copyFileSync, mkdirSync, mkdtempSync, openSync, r
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, describe, it } from "node:test";
-import { setTimeout } from "node:timers/promises";
 import { readOwnSetting } from "../../../src/postgres/config/settings.js";
 import { acquireToolLock } from "../../../src/postgres/prepare/lock.js";
 import { mountPointsOf } from "../../../src/postgres/prepare/mounts.js";
@@ -19,6 +18,7 @@ import {
   toolConnection,
 } from "../../../src/postgres/server/tools.js";
 import { crc32c } from "../../../src/storage/crc32c.js";
+import { waitFor } from "../../harness/wait.js";
 
 const directory = mkdtempSync(join(tmpdir(), "pg_replica-tools-"));
 after(() => rmSync(directory, { recursive: true, force: true }));
@@ -84,13 +84,8 @@ describe("the reader of pg_control", () => {
     await once(left, "spawn");
     try {
       const startup = new StartupProcess(directory);
-      const endAt = async (lsn: string) => {
-        for (const untilMs = performance.now() + 20_000; ; await setTimeout(50)) {
-          const end = await startup.end(async () => ({ lsn, timeline: 2, atEnd: true }));
-          if (end !== null) return end;
-          assert(performance.now() < untilMs, "the startup process was not seen to rest within 20 s");
-        }
-      };
+      const endAt = (lsn: string) =>
+        waitFor("the startup process to be idle", () => startup.end(async () => ({ lsn, timeline: 2, atEnd: true })));
       assert.deepEqual(await endAt("1/100"), { inRecovery: true, replayDone: true, replayLsn: "1/100", timeline: 2 });
       assert.deepEqual(await endAt("1/FF"), { inRecovery: null, replayDone: true, replayLsn: null, timeline: null });
     } finally {

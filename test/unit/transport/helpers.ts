@@ -1,7 +1,6 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import type { TestContext } from "node:test";
-import { setTimeout as delay } from "node:timers/promises";
 import { freePort } from "../../../src/cli/demo/free-ports.js";
 import type { Message } from "../../../src/raft/types.js";
 import { createTransport, type PeerCredentials, type Tuning } from "../../../src/transport/index.js";
@@ -14,15 +13,12 @@ import type {
   Transport,
   TransportOptions,
 } from "../../../src/transport/types.js";
+import { waitFor } from "../../harness/wait.js";
 
 export { freePort };
 
-/** Waits for a condition; the deadline only bounds a failing test. */
-export async function until(what: string, condition: () => boolean): Promise<void> {
-  for (const deadline = performance.now() + 10_000; !condition(); await delay(5)) {
-    if (performance.now() > deadline) throw new Error(`never happened: ${what}`);
-  }
-}
+/** Polls more often than the default, because the tests' heartbeats and reconnections take only milliseconds. */
+export const waitForTransport = (what: string, condition: () => boolean) => waitFor(what, condition, undefined, 5);
 
 export interface TestNode {
   readonly port: number;
@@ -90,7 +86,10 @@ export async function startNode(t: TestContext, id: number, settings: NodeSettin
 export async function connectPair(a: TestNode, b: TestNode, aId = 1, bId = 2): Promise<void> {
   a.transport.setPeers([{ id: bId, address: `127.0.0.1:${b.port}` }]);
   b.transport.setPeers([{ id: aId, address: `127.0.0.1:${a.port}` }]);
-  await until("both links up", () => a.transport.connected().includes(bId) && b.transport.connected().includes(aId));
+  await waitForTransport(
+    "both links",
+    () => a.transport.connected().includes(bId) && b.transport.connected().includes(aId),
+  );
 }
 
 /** A raw connection; `closed` resolves when the other side ends it. */

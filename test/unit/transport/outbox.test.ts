@@ -4,7 +4,7 @@ import { connect, createServer, type Socket } from "node:net";
 import { it } from "node:test";
 import { Connection } from "../../../src/transport/connection.js";
 import { encodeFrame, FrameError, FrameReader } from "../../../src/transport/frames.js";
-import { freePort, until } from "./helpers.js";
+import { freePort, waitForTransport } from "./helpers.js";
 
 it("what waits for a peer that does not read is bounded; old appends go first, the newest heartbeat stays", async (t) => {
   let accepted: Socket | null = null;
@@ -28,7 +28,7 @@ it("what waits for a peer that does not read is bounded; old appends go first, t
   for (let n = 400; n < 500; n++) connection.send({ n, filler: "x".repeat(100_000) }, true);
   connection.send({ heartbeat: true });
   assert.ok(connection.waitingBytes <= limit, `${connection.waitingBytes}`);
-  await until("accepted", () => accepted !== null);
+  await waitForTransport("the connection", () => accepted !== null);
   const reader = new FrameReader();
   reader.limitBytes = 16 * 1024 * 1024;
   const seen: Array<Record<string, unknown>> = [];
@@ -39,7 +39,7 @@ it("what waits for a peer that does not read is bounded; old appends go first, t
     }
   });
   accepted!.resume();
-  await until("the heartbeat arrived", () => seen.at(-1)?.heartbeat === true);
+  await waitForTransport("the heartbeat", () => seen.at(-1)?.heartbeat === true);
   assert.ok(seen.some((frame) => frame.vote === true));
   assert.ok(seen.length < 503);
   const numbers = seen.flatMap((frame) => (typeof frame.n === "number" ? [frame.n] : []));
@@ -73,11 +73,11 @@ it("what is said in one turn leaves in one piece, also what promises have to say
   Promise.resolve()
     .then(() => connection.send({ n: 2 }))
     .then(() => connection.send({ n: 3 }));
-  await until("all arrived", () => seen.length === 3);
+  await waitForTransport("all messages", () => seen.length === 3);
   assert.equal(write.mock.callCount(), 1);
   connection.send({ n: 4 });
   connection.close({ n: 5 });
-  await until("the last ones arrived", () => seen.length === 5);
+  await waitForTransport("the last messages", () => seen.length === 5);
   assert.deepEqual(seen, [{ n: 1 }, { n: 2 }, { n: 3 }, { n: 4 }, { n: 5 }]);
 });
 

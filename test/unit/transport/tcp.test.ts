@@ -7,7 +7,7 @@ import { encodeFrame } from "../../../src/transport/frames.js";
 import { Acceptor, Dialer } from "../../../src/transport/handshake.js";
 import { createTransport, guestRequest } from "../../../src/transport/index.js";
 import { listen } from "../../../src/transport/listener.js";
-import { connectPair, freePort, identity, startNode, stranger, type TestNode, until } from "./helpers.js";
+import { connectPair, freePort, identity, startNode, stranger, type TestNode, waitForTransport } from "./helpers.js";
 
 const secret = Buffer.from("correct horse battery staple");
 const heartbeat = (round: number): Message => ({ type: "Heartbeat", from: 1, to: 2, term: 1, commit: 0, round });
@@ -31,7 +31,7 @@ it("Raft and other messages arrive complete, in order, with binary data", async 
   a.transport.sendRaft(append);
   for (let round = 1; round <= 500; round++) a.transport.sendRaft(heartbeat(round));
   a.transport.sendApp(2, { kind: "renew", token: { term: 1, index: 2 }, stampNs: "12345678901234567890" });
-  await until("all arrived", () => b.raft.length === 501 && b.app.length === 1);
+  await waitForTransport("all messages", () => b.raft.length === 501 && b.app.length === 1);
   assert.deepEqual(b.raft[0], append);
   assert.deepEqual(
     b.raft.slice(1).map((message) => (message.type === "Heartbeat" ? message.round : 0)),
@@ -47,7 +47,10 @@ it("a member whose name does not resolve is dialed at the address it connected f
   const [a, b] = [await startNode(t, 1), await startNode(t, 2)];
   a.transport.setPeers([{ id: 2, address: `b.invalid:${b.port}` }]);
   b.transport.setPeers([{ id: 1, address: `127.0.0.1:${a.port}` }]);
-  await until("both links up", () => a.transport.connected().includes(2) && b.transport.connected().includes(1));
+  await waitForTransport(
+    "both links",
+    () => a.transport.connected().includes(2) && b.transport.connected().includes(1),
+  );
 });
 
 it("a large snapshot crosses in one piece", async (t) => {
@@ -62,7 +65,7 @@ it("a large snapshot crosses in one piece", async (t) => {
     term: 3,
     snapshot: { index: 5, term: 2, config, data },
   });
-  await until("arrived", () => b.raft.length === 1);
+  await waitForTransport("the message", () => b.raft.length === 1);
   const [message] = b.raft;
   assert.ok(message?.type === "InstallSnapshot" && Buffer.from(message.snapshot.data).equals(data));
 });
@@ -75,12 +78,12 @@ it("only a matching secret connects, and a rejected peer learns nothing", async 
   for (const other of [Buffer.from("wrong"), null]) {
     const c = await startNode(t, 3, { secret: other });
     c.transport.setPeers([{ id: 1, address: `127.0.0.1:${a.port}` }]);
-    await until("said on the dialing side", () => c.problems.length > 0);
+    await waitForTransport("the dialing side's report", () => c.problems.length > 0);
     assert.deepEqual(c.transport.connected(), []);
     assert.match(c.problems[0]!, /127\.0\.0\.1:.*secret/);
     assert.match(c.transport.failure(1) ?? "", /secret/);
   }
-  await until("said on the accepting side", () => a.problems.length > 0);
+  await waitForTransport("the accepting side's report", () => a.problems.length > 0);
   assert.equal(a.problems.length, 1);
   assert.match(a.problems[0]!, /127\.0\.0\.1 .*"n3".*does not know the cluster secret/);
 });
@@ -107,7 +110,7 @@ it("a member that is unreachable at its address is dialed at its alternative add
   const b = await startNode(t, 2);
   const a = await startNode(t, 1, { otherAddress: (id) => (id === 2 ? `127.0.0.1:${b.port}` : null) });
   a.transport.setPeers([{ id: 2, address: `127.0.0.1:${await freePort()}` }]);
-  await until("connected", () => a.transport.connected().includes(2));
+  await waitForTransport("the connection", () => a.transport.connected().includes(2));
 });
 
 it("another cluster, another id and an unknown member are refused with a reason on both sides", async (t) => {
@@ -122,7 +125,7 @@ it("another cluster, another id and an unknown member are refused with a reason 
   for (const { self, to, pattern } of cases) {
     const b = await startNode(t, self.id, { self });
     b.transport.setPeers([{ id: to, address: `127.0.0.1:${a.port}` }]);
-    await until(`refused: ${pattern}`, () => b.problems.some((text) => pattern.test(text)));
+    await waitForTransport(`the refusal ${pattern}`, () => b.problems.some((text) => pattern.test(text)));
     assert.ok(a.problems.some((text) => pattern.test(text)));
     assert.deepEqual(b.transport.connected(), []);
     await b.transport.stop();
@@ -184,7 +187,7 @@ it("the dialer reports a peer that stays silent or uses another protocol", async
   });
   const a = await startNode(t, 1, { tuning: { handshakeTimeoutMs: 100 } });
   a.transport.setPeers([{ id: 2, address: `127.0.0.1:${port}` }]);
-  await until("both said", () => a.problems.length >= 2);
+  await waitForTransport("both reports", () => a.problems.length >= 2);
   assert.match(a.problems[0]!, /did not complete the handshake/);
   assert.match(a.problems[1]!, /looks like SSH/);
   assert.deepEqual(a.disconnects, []);
@@ -196,7 +199,7 @@ it("onDisconnect comes once when a connected peer dies, not for failed dials, an
   await connectPair(a, b);
   for (let round = 1; round <= 2; round++) {
     await b.transport.stop();
-    await until("disconnect told", () => a.disconnects.length === round);
+    await waitForTransport("the disconnection", () => a.disconnects.length === round);
     assert.deepEqual(a.transport.connected(), []);
     b = await startNode(t, 2, { port: b.port });
     await connectPair(a, b);
@@ -205,7 +208,7 @@ it("onDisconnect comes once when a connected peer dies, not for failed dials, an
   assert.deepEqual(a.connects, [2, 2, 2], "and onConnect for each of its lives");
   assert.deepEqual(a.problems, []);
   a.transport.sendRaft(heartbeat(7));
-  await until("messages flow again", () => b.raft.length === 1);
+  await waitForTransport("messages to flow again", () => b.raft.length === 1);
 });
 
 /** Member 2 as far as the handshake goes, on a port of its own; what comes after it is up to `onFrame`. */
@@ -259,7 +262,7 @@ it("a copy of a member's machine is refused with a reason while the member is co
   assert.match(a.problems.join(), /is connected from both 127\.0\.0\.1 and/);
   assert.deepEqual(a.transport.connected(), [2]);
   await b.transport.stop();
-  await until("its end is seen", () => a.disconnects.length > 0);
+  await waitForTransport("the disconnection", () => a.disconnects.length > 0);
   assert.equal(await copyOfB(), "", "nothing tells it from the member that has moved");
 });
 
@@ -268,7 +271,7 @@ it("a frozen peer is disconnected after unanswered pings", async (t) => {
   // Its socket stays open.
   const port = await fakeMember(t, () => undefined);
   a.transport.setPeers([{ id: 2, address: `127.0.0.1:${port}` }]);
-  await until("given up", () => a.disconnects.length > 0);
+  await waitForTransport("the connection to be dropped", () => a.disconnects.length > 0);
   assert.equal(a.disconnects[0], 2);
 });
 
@@ -288,18 +291,18 @@ it("an active peer is pinged occasionally, and a silent one on every tick", asyn
   const word = { t: "raft", message: { type: "Heartbeat", from: 2, to: 1, term: 1, commit: 0, round: 1 } };
   const talk = linkOfMember(t, a, word);
   a.transport.setPeers([{ id: 2, address: `127.0.0.1:${port}` }]);
-  await until("connected", () => a.transport.connected().length === 1);
+  await waitForTransport("the connection", () => a.transport.connected().length === 1);
 
   for (let turn = 1; turn <= 8; turn++) {
     if (turn > 1) talk.write(encodeFrame(word));
-    await until("it is heard", () => a.raft.length === turn);
+    await waitForTransport("the message", () => a.raft.length === turn);
     beat();
-    await until("the pings of every fourth beat are there", () => pings === Math.floor(turn / 4));
+    await waitForTransport("a ping for every fourth beat", () => pings === Math.floor(turn / 4));
   }
   // The beat above has counted it as heard; from now on it says nothing.
   for (let turn = 1; turn <= 3; turn++) {
     beat();
-    await until("it is pinged", () => pings === 2 + turn);
+    await waitForTransport("the ping", () => pings === 2 + turn);
   }
 });
 
@@ -314,8 +317,8 @@ it("a malformed frame of a member closes its link with a reason and never reache
   const a = await startNode(t, 1);
   for (const [frame, pattern] of bad) {
     const socket = linkOfMember(t, a, frame);
-    await until(`refused: ${pattern}`, () => a.problems.some((text) => pattern.test(text)));
-    await until("closed", () => socket.destroyed);
+    await waitForTransport(`the refusal ${pattern}`, () => a.problems.some((text) => pattern.test(text)));
+    await waitForTransport("the socket to close", () => socket.destroyed);
   }
   assert.deepEqual([a.raft, a.app], [[], []]);
 });
@@ -408,7 +411,7 @@ it("removed members are disconnected without an event", async (t) => {
   const [a, b] = [await startNode(t, 1), await startNode(t, 2)];
   await connectPair(a, b);
   a.transport.setPeers([]);
-  await until("b sees it", () => b.disconnects.length === 1);
+  await waitForTransport("b to see the disconnection", () => b.disconnects.length === 1);
   assert.deepEqual(a.disconnects, []);
   assert.deepEqual(a.transport.connected(), []);
 });
@@ -455,7 +458,7 @@ it("a command to join arrives with every field", async (t) => {
     member,
   };
   a.transport.sendApp(2, { kind: "propose", requestId: 1, command });
-  await until("arrived", () => b.app.length === 1);
+  await waitForTransport("the message", () => b.app.length === 1);
   assert.deepEqual(b.app[0]?.message, { kind: "propose", requestId: 1, command });
 });
 
@@ -463,12 +466,12 @@ it("R38: a non-member gets its responses on the connection that it opened", asyn
   const a = await startNode(t, 1);
   const b = await startNode(t, 2);
   b.transport.setPeers([{ id: 1, address: `127.0.0.1:${a.port}` }]);
-  await until("the stranger is connected", () => b.transport.connected().length === 1);
+  await waitForTransport("the stranger to connect", () => b.transport.connected().length === 1);
   b.transport.sendRaft({ type: "PreVote", from: 2, to: 1, term: 2, lastIndex: 1, lastTerm: 1 });
-  await until("its question came", () => a.raft.length === 1);
+  await waitForTransport("the request", () => a.raft.length === 1);
   const answer: Message = { type: "PreVoteResponse", from: 1, to: 2, term: 1, granted: false, removedAt: 9 };
   a.transport.sendRaft(answer);
-  await until("its answer came", () => b.raft.length === 1);
+  await waitForTransport("the answer", () => b.raft.length === 1);
   assert.deepEqual(b.raft, [answer]);
   assert.deepEqual([a.problems, b.problems], [[], []]);
 });

@@ -3,7 +3,7 @@ import { it, type TestContext } from "node:test";
 import { connect as connectTls } from "node:tls";
 import { guestRequest, type PeerCredentials, type TlsFiles } from "../../../src/transport/index.js";
 import { Authority } from "../../certificates.js";
-import { connectPair, identity, startNode, until } from "./helpers.js";
+import { connectPair, identity, startNode, waitForTransport } from "./helpers.js";
 
 function authority(t: TestContext): Authority {
   const made = new Authority();
@@ -17,7 +17,7 @@ it("members with certificates of the cluster's CA connect, others and plain ones
   const b = await startNode(t, 2, { tls: ours.issue("DNS:n2", "DNS:host.example") });
   await connectPair(a, b);
   a.transport.sendRaft({ type: "Heartbeat", from: 1, to: 2, term: 1, commit: 0, round: 1 });
-  await until("arrived", () => b.raft.length === 1);
+  await waitForTransport("the message", () => b.raft.length === 1);
 
   const at = { host: "127.0.0.1", port: a.port, secret: null, timeoutMs: 5000 };
   assert.equal((await guestRequest({ ...at, tls: ours.issue() }, { kind: "clusterInfo" })).ok, true);
@@ -35,7 +35,10 @@ it("members with certificates of the cluster's CA connect, others and plain ones
   plain.transport.setPeers([{ id: 1, address: `127.0.0.1:${a.port}` }]);
   const stranger = await startNode(t, 4, { tls: foreign });
   stranger.transport.setPeers([{ id: 1, address: `127.0.0.1:${a.port}` }]);
-  await until("both say why", () => plain.problems.length > 0 && stranger.problems.length > 0);
+  await waitForTransport(
+    "both nodes to report the reason",
+    () => plain.problems.length > 0 && stranger.problems.length > 0,
+  );
   assert.deepEqual([...plain.transport.connected(), ...stranger.transport.connected()], []);
 });
 
@@ -46,13 +49,17 @@ it("a certificate of the CA speaks for the node that it names and for no other, 
     const known = a.problems.length;
     const impostor = await startNode(t, 2, { tls: ours.issue(...names) });
     impostor.transport.setPeers([{ id: 1, address: `127.0.0.1:${a.port}` }]);
-    await until(`${names} is told`, () => impostor.problems.some((text) => /not issued for its name/.test(text)));
+    await waitForTransport(`the report for ${names}`, () =>
+      impostor.problems.some((text) => /not issued for its name/.test(text)),
+    );
     assert.ok(known > 0 || a.problems.some((text) => /"n2" \(id 2\)\) has a certificate/.test(text)));
     assert.deepEqual(impostor.transport.connected(), []);
     // Nor does a dialer take it for the node that it wanted.
     if (known === 0) {
       a.transport.setPeers([{ id: 2, address: `127.0.0.1:${impostor.port}` }]);
-      await until("the dialer says so", () => a.problems.some((text) => /and its certificate was not/.test(text)));
+      await waitForTransport("the dialer's report", () =>
+        a.problems.some((text) => /and its certificate was not/.test(text)),
+      );
       a.transport.setPeers([]);
     }
     await impostor.transport.stop();
@@ -66,7 +73,7 @@ it("a name that begins with a dot matches no certificate", async (t) => {
   const self = { ...identity(2), name: ".evil" };
   const impostor = await startNode(t, 2, { self, tls: ours.issue("DNS:x.evil", "DNS:.evil") });
   impostor.transport.setPeers([{ id: 1, address: `127.0.0.1:${a.port}` }]);
-  await until("refused", () => impostor.problems.some((text) => /not issued for its name/.test(text)));
+  await waitForTransport("the refusal", () => impostor.problems.some((text) => /not issued for its name/.test(text)));
 });
 
 it("a joining node's certificate is compared with the name that it wants to have", async (t) => {
@@ -113,7 +120,7 @@ it("the secret is replaced while the nodes talk, and the old one counts for noth
     round += 1;
     const wanted = round;
     const heard = () => b.raft.some((message) => message.type === "Heartbeat" && message.round === wanted);
-    await until(`heartbeat ${wanted} arrives`, () => {
+    await waitForTransport(`heartbeat ${wanted} to arrive`, () => {
       a.transport.sendRaft({ type: "Heartbeat", from: 1, to: 2, term: 1, commit: 0, round: wanted });
       return heard();
     });
@@ -131,7 +138,10 @@ it("the secret is replaced while the nodes talk, and the old one counts for noth
       await talk();
     }
   }
-  await until("both links are up", () => a.transport.connected().length === 1 && b.transport.connected().length === 1);
+  await waitForTransport(
+    "both links",
+    () => a.transport.connected().length === 1 && b.transport.connected().length === 1,
+  );
   const at = { host: "127.0.0.1", port: a.port, tls: null, timeoutMs: 5000 };
   await assert.rejects(guestRequest({ ...at, secret: old }, { kind: "clusterInfo" }), { code: "TRANSPORT_DENIED" });
   assert.equal((await guestRequest({ ...at, secret: next }, { kind: "clusterInfo" })).ok, true);
@@ -164,7 +174,7 @@ it("certificates and the CA are replaced while the nodes talk, and the old CA co
     ] as const) {
       set(id, from, ca);
       node.transport.credentialsChanged();
-      await until("both links are up", () => {
+      await waitForTransport("both links", () => {
         return a.transport.connected().includes(2) && b.transport.connected().includes(1);
       });
     }

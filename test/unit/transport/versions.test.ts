@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { it, test } from "node:test";
 import { Acceptor, Dialer, HandshakeError, PeerRefusal, protocolMismatch } from "../../../src/transport/handshake.js";
 import { createTransport, guestRequest } from "../../../src/transport/index.js";
-import { connectPair, freePort, identity, startNode, until } from "./helpers.js";
+import { connectPair, freePort, identity, startNode, waitForTransport } from "./helpers.js";
 
 test("overlapping ranges are compatible, and a mismatch names the node to upgrade", () => {
   const own = { oldest: 2, newest: 3 };
@@ -25,7 +25,7 @@ it("adjacent releases connect; more distant ones exchange nothing and both name 
   await connectPair(b, c, 2, 3);
   c.transport.setPeers([{ id: 1, address: `127.0.0.1:${a.port}` }]);
   const said = (node: typeof a, pattern: RegExp) => node.problems.some((text) => pattern.test(text));
-  await until("both to say it", () => {
+  await waitForTransport("both to say it", () => {
     const onC =
       /speaks version 1 of the peer protocol, but this node speaks versions 2 to 3: upgrade pg_replica on that node/;
     const onA =
@@ -46,7 +46,7 @@ it("each node learns a member's newest version in either direction and keeps it 
   const a = await startNode(t, 1, { protocol: { oldest: 1, newest: 2 } });
   const b = await startNode(t, 2, { protocol: { oldest: 1, newest: 3 } });
   a.transport.setPeers([{ id: 2, address: `127.0.0.1:${b.port}` }]);
-  await until("both to know", () => a.transport.spoken().has(2) && b.transport.spoken().has(1));
+  await waitForTransport("both to know", () => a.transport.spoken().has(2) && b.transport.spoken().has(1));
   assert.deepEqual(
     [...a.transport.spoken(), ...b.transport.spoken()],
     [
@@ -55,11 +55,11 @@ it("each node learns a member's newest version in either direction and keeps it 
     ],
   );
   await b.transport.stop();
-  await until("a to lose b", () => a.transport.connected().length === 0);
+  await waitForTransport("a to lose b", () => a.transport.connected().length === 0);
   assert.equal(a.transport.spoken().get(2), 3);
   // Back with the release before.
   await startNode(t, 2, { protocol: { oldest: 1, newest: 2 }, port: b.port });
-  await until("a to hear it", () => a.transport.spoken().get(2) === 2);
+  await waitForTransport("a to hear it", () => a.transport.spoken().get(2) === 2);
 });
 
 test("an intermediary cannot downgrade the protocol version", () => {
@@ -148,7 +148,7 @@ it("a node of a superseded cluster is notified", async (t) => {
   await old.start();
   t.after(() => old.stop());
   old.setPeers([{ id: 1, address: `127.0.0.1:${survivor.port}` }]);
-  await until("told", () => told.length > 0);
+  await waitForTransport("the report", () => told.length > 0);
   assert.match(
     told[0] ?? "",
     /^the peer at 127\.0\.0\.1:\d+ says that \(node "n2" \(id 2\)\) belongs to cluster "old", which an operator replaced with cluster "new" using force-quorum$/,
@@ -161,7 +161,7 @@ it("a node that has moved receives messages over its own connection until it can
   // The leader has its old address.
   a.transport.setPeers([{ id: 2, address: `127.0.0.1:${await freePort()}` }]);
   b.transport.setPeers([{ id: 1, address: `127.0.0.1:${a.port}` }]);
-  await until("b to be connected", () => b.transport.connected().includes(1));
+  await waitForTransport("b to be connected", () => b.transport.connected().includes(1));
   const message = {
     type: "AppendEntries",
     from: 1,
@@ -173,7 +173,7 @@ it("a node that has moved receives messages over its own connection until it can
     entries: [],
     commit: 0,
   } as const;
-  await until("b to get it", () => {
+  await waitForTransport("b to get it", () => {
     a.transport.sendRaft(message);
     return b.raft.length > 0;
   });

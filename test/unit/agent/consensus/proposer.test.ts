@@ -5,7 +5,7 @@ import type { RaftDriver } from "../../../../src/agent/consensus/raft-driver.js"
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import type { Command, CommandBody, Outcome } from "../../../../src/control/types.js";
 import type { AppMessage } from "../../../../src/transport/types.js";
-import { accepted, settle, until } from "../fakes.js";
+import { accepted, settle, waitForAgent } from "../fakes.js";
 
 const release: CommandBody = { type: "release", token: { term: 2, index: 7 }, shutdownLsn: null, text: "t" };
 const tooNew: Outcome = { ok: false, code: "old-member", message: "b does not know it" };
@@ -55,7 +55,7 @@ test("a command waits for a leader to be elected, and goes to it", async () => {
   await settle();
   assert.deepEqual(sent, []);
   status.leader = 2;
-  await until(() => sent.length === 1, "it is sent to the new leader");
+  await waitForAgent("the command to reach the new leader", () => sent.length === 1);
   const { to, message } = sent[0] as unknown as {
     to: number;
     message: Extract<AppMessage, { kind: "propose" }>;
@@ -84,7 +84,7 @@ test("a forwarded release is repeated for the next leader, but an operator's com
   const operator = made.submit({ type: "removeMember", id: 4 });
   const outcome = made.submit(release);
   Object.assign(status, { leader: 3, term: 2 });
-  await until(() => sent.length > 2, "the release is sent again");
+  await waitForAgent("the release to be sent again", () => sent.length > 2);
   answer(2);
   assert.deepEqual(await outcome, accepted);
   assert.deepEqual(

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { afterEach, test } from "node:test";
 import type { Command, Outcome } from "../../../../src/control/types.js";
 import type { Message } from "../../../../src/raft/types.js";
-import { settle, type TestDriver, testDriver, until, votersOf } from "../fakes.js";
+import { settle, type TestDriver, testDriver, votersOf, waitForAgent } from "../fakes.js";
 
 const running: TestDriver[] = [];
 afterEach(async () => {
@@ -16,7 +16,7 @@ async function leaderOfOne(more: Parameters<typeof testDriver>[2] = {}): Promise
   running.push(made);
   made.driver.start();
   made.driver.campaign();
-  await until(() => made.driver.status().termCommitted, "the only voter leads");
+  await waitForAgent("the only voter to lead", () => made.driver.status().termCommitted);
   return made;
 }
 
@@ -27,11 +27,11 @@ async function leaderOfThree(more: Parameters<typeof testDriver>[2] = {}): Promi
   const { driver } = made;
   driver.start();
   driver.campaign();
-  await until(() => made.sent.some(({ type }) => type === "PreVote"), "it asks for pre-votes");
+  await waitForAgent("the node to ask for pre-votes", () => made.sent.some(({ type }) => type === "PreVote"));
   driver.step({ type: "PreVoteResponse", from: 2, to: 1, term: 2, granted: true });
-  await until(() => made.sent.some(({ type }) => type === "RequestVote"), "it asks for votes");
+  await waitForAgent("the node to ask for votes", () => made.sent.some(({ type }) => type === "RequestVote"));
   driver.step({ type: "RequestVoteResponse", from: 2, to: 1, term: 2, granted: true, elapsedMs: 0 });
-  await until(() => driver.status().role === "leader", "node 1 leads");
+  await waitForAgent("node 1 to lead", () => driver.status().role === "leader");
   return made;
 }
 
@@ -83,7 +83,7 @@ test("a proposal truncated by a new leader fails even if no entry takes its inde
     commit: noop,
   };
   driver.step(append);
-  await until(() => proposals.every(({ value }) => value !== null), "each proposal has an outcome");
+  await waitForAgent("every proposal to be decided", () => proposals.every(({ value }) => value !== null));
   for (const { value } of proposals) assert.equal(value?.ok === false ? value.code : "accepted", "lost");
   assert.equal(driver.status().lastIndex, noop);
 });
@@ -113,7 +113,7 @@ test("proposals that come while a write is under way share the next one", async 
     return persist(batch);
   };
   const first = driver.propose(pause);
-  await until(() => written.length === 1, "the first is being written");
+  await waitForAgent("the first write", () => written.length === 1);
   const others = Array.from({ length: 10 }, () => driver.propose(pause));
   letGo();
   await Promise.all([first, ...others]);
@@ -145,15 +145,15 @@ test("R28: a leader whose storage write never ends sends heartbeats until the ot
   const proposal = outcomeOf(driver.propose(pause));
   await settle();
   const before = sent.length;
-  await until(() => {
+  await waitForAgent("a heartbeat to overtake the write", () => {
     driver.step({ type: "HeartbeatResponse", from: 2, to: 1, term: 2, round: 0 });
     return sent.slice(before).some(({ type }) => type === "Heartbeat");
-  }, "a heartbeat overtakes the write");
+  });
   const success = { type: "AppendEntriesResponse", to: 1, term: 2, success: true } as const;
-  await until(() => {
+  await waitForAgent("the node to step down by itself", () => {
     for (const from of [2, 3]) driver.step({ ...success, from, matchIndex: driver.status().lastIndex });
     return driver.status().role !== "leader";
-  }, "it steps down by itself");
+  });
   assert.ok(sent.some(({ type }) => type === "TimeoutNow"));
   assert.equal(proposal.value, null, "its entry may still be committed by another leader");
   const refused = await driver.propose(pause);
@@ -172,10 +172,10 @@ test("an idle follower ticks with its leader's heartbeats, and looks for another
   for (let round = 1; round <= 20; round++) {
     driver.step({ type: "Heartbeat", from: 2, to: 1, term: 2, commit: 0, round });
     const before = ticks;
-    await until(() => ticks > before || round % 2 === 0, "it ticks again");
+    await waitForAgent("the node to tick again", () => ticks > before || round % 2 === 0);
   }
   assert.equal(driver.status().leader, 2);
-  await until(() => sent.some(({ type }) => type === "PreVote"), "it asks for pre-votes");
+  await waitForAgent("the node to ask for pre-votes", () => sent.some(({ type }) => type === "PreVote"));
 });
 
 test("an idle leader sends the heartbeats of the round that is near, and no others beside them", async () => {
@@ -184,13 +184,13 @@ test("an idle leader sends the heartbeats of the round that is near, and no othe
   // With each tick a heartbeat is due.
   const idle = { leadingMs: 30, followingMs: 60_000, isRoundNear: true };
   const { driver, sent } = await leaderOfThree({ idle: () => (isIdle ? idle : null), onTick: () => ticks++ });
-  await until(() => sent.some(({ type }) => type === "Heartbeat"), "it sends heartbeats");
+  await waitForAgent("the node to send heartbeats", () => sent.some(({ type }) => type === "Heartbeat"));
   isIdle = true;
   const before = ticks;
-  await until(() => ticks > before, "the first idle tick");
+  await waitForAgent("the first idle tick", () => ticks > before);
   await settle();
   sent.length = 0;
-  await until(() => ticks > before + 3, "it ticks on");
+  await waitForAgent("the node to tick on", () => ticks > before + 3);
   assert.deepEqual(sent, []);
   driver.readIndex();
   await settle();
@@ -218,6 +218,6 @@ test("what happens wakes an idle node", async () => {
   for (const [what, happen] of happenings) {
     const before = ticks;
     happen();
-    await until(() => ticks > before, `${what} makes it tick`);
+    await waitForAgent(`${what} to cause a tick`, () => ticks > before);
   }
 });

@@ -14,7 +14,7 @@ import type { LocalServer, RejoinIntent, ServerObservation } from "../../../../s
 import { emptyNodeState } from "../../../../src/storage/node-state.js";
 import type { NodeState } from "../../../../src/storage/types.js";
 import { beginSet, type Cluster, gossip, newCluster, quorumCluster, steadyCluster } from "../../control/fixtures.js";
-import { bodyOfType, configOf, FakeSupervisor, LogLines, live, nodeContext, settle, until } from "../fakes.js";
+import { bodyOfType, configOf, FakeSupervisor, LogLines, live, nodeContext, settle, waitForAgent } from "../fakes.js";
 
 /** Long, so that nothing runs out by itself. */
 const leaseMs = 60_000;
@@ -233,7 +233,7 @@ class Node {
       postmaster: {
         stop: (mode) => this.stops.push(mode),
         waitForShutdownCheckpoint: async () => {
-          await until(() => !this.isHeldUp, "everybody has all WAL");
+          await waitForAgent("all receivers to have the WAL", () => !this.isHeldUp);
           return "0/300";
         },
         endBackends: (pids) => {
@@ -279,9 +279,9 @@ async function primary(): Promise<{ node: Node; token: Token; text: string }> {
   const { node } = made;
   node.seen.markerToken = made.token;
   node.reconciler.kick();
-  await until(() => node.renewals.length > 0, "it renews");
+  await waitForAgent("the node to renew", () => node.renewals.length > 0);
   node.confirmAll();
-  await until(() => bodyOfType(node.submitted, "opened") !== undefined, "it opens");
+  await waitForAgent("the node to open", () => bodyOfType(node.submitted, "opened") !== undefined);
   assert.ok(node.supervisor.writable);
   node.apply((cluster) => cluster.opened(2, "0/100"));
   await settle();
@@ -292,7 +292,7 @@ async function primary(): Promise<{ node: Node; token: Token; text: string }> {
 test("a granted node writes and opens only with a live lease, after recording its promotion durably", async () => {
   const { node, text } = granted();
   node.reconciler.kick();
-  await until(() => node.renewals.length > 0, "it renews");
+  await waitForAgent("the node to renew", () => node.renewals.length > 0);
   await settle();
   assert.deepEqual(
     node.events,
@@ -300,7 +300,7 @@ test("a granted node writes and opens only with a live lease, after recording it
     "no more than the end of recovery before a renewal is confirmed",
   );
   node.confirmAll();
-  await until(() => node.submitted.length > 0, "it opens");
+  await waitForAgent("the node to open", () => node.submitted.length > 0);
   assert.deepEqual(node.events, [`saved ${text} 0.0 ${text}`, "promote", "marker", "opened"]);
   assert.deepEqual(node.holds, [node.state.current], "clients waited for it");
   node.lease.forget();
@@ -323,12 +323,12 @@ test("a chosen node requests its lease without waiting for its pledge to reach d
     cluster.grant();
   });
   node.reconciler.kick();
-  await until(() => node.renewals.length > 0, "it renews");
+  await waitForAgent("the node to renew", () => node.renewals.length > 0);
   assert.equal(node.events.length, 0, "and is not promoted before it is durable");
   assert.equal(node.reports.length, 0, "nor is a position told that a pledge on disk does not stand behind");
   onDisk();
   node.confirmAll();
-  await until(() => node.events.includes("opened"), "it opens");
+  await waitForAgent("the node to open", () => node.events.includes("opened"));
   assert.ok(node.events.findIndex((event) => event.startsWith("saved")) < node.events.indexOf("promote"));
   node.lease.forget();
 });
@@ -338,7 +338,7 @@ test("a standby reports its final position even if an older poll completes in be
   const first = cluster.failover(1, null, 2, "0/100");
   const node = new Node(cluster, 2, {}, { markerToken: first, receiveLsn: "0/300" });
   node.reconciler.kick();
-  await until(() => node.reconciler.observation !== null, "it has looked");
+  await waitForAgent("the node to observe its server", () => node.reconciler.observation !== null);
   const look = node.server.observe;
   let answer = (): void => undefined;
   node.server.observe = () =>
@@ -386,9 +386,9 @@ test("a promotion that takes longer than a lease is waited for, and not taken fo
     return promote(deadlineMs, parentTimeline);
   };
   node.reconciler.kick();
-  await until(() => node.renewals.length > 0, "it renews");
+  await waitForAgent("the node to renew", () => node.renewals.length > 0);
   node.confirmAll();
-  await until(() => node.submitted.length > 0, "it opens");
+  await waitForAgent("the node to open", () => node.submitted.length > 0);
   assert.deepEqual(
     node.submitted.map(({ type }) => type),
     ["opened"],
@@ -412,9 +412,9 @@ test("a promotion uses the switch point from the parent's timeline and an ID abo
     return { timeline: 9, forkLsn: "0/100" };
   };
   node.reconciler.kick();
-  await until(() => node.renewals.length > 0, "it renews");
+  await waitForAgent("the node to renew", () => node.renewals.length > 0);
   node.confirmAll();
-  await until(() => node.submitted.length > 0, "it opens");
+  await waitForAgent("the node to open", () => node.submitted.length > 0);
   assert.deepEqual(asked, [7, 8]);
   node.lease.forget();
 });
@@ -425,7 +425,7 @@ test("the timeline ID of a manual promotion is recorded and not reused", async (
   const standby = new Node(cluster, 2, { pointedAt: formatToken(parent) }, { markerToken: parent });
   standby.heardTimeline = 8;
   standby.reconciler.kick();
-  await until(() => standby.saved.newestTimeline === 8, "it writes it down");
+  await waitForAgent("the node to write it down", () => standby.saved.newestTimeline === 8);
   cluster.begin();
   cluster.promote(2, parent);
   cluster.grant();
@@ -437,7 +437,7 @@ test("the timeline ID of a manual promotion is recorded and not reused", async (
     return { timeline: 9, forkLsn: "0/100" };
   };
   restarted.reconciler.kick();
-  await until(() => above !== undefined, "it promotes");
+  await waitForAgent("the node to promote", () => above !== undefined);
   assert.equal(above, 8);
   restarted.lease.forget();
 });
@@ -469,7 +469,7 @@ for (const [name, holder, slots, expected] of [
       return { timeline: 8, forkLsn: "0/100" };
     };
     node.reconciler.kick();
-    await until(() => steps.includes("promote"), "it promotes");
+    await waitForAgent("the node to promote", () => steps.includes("promote"));
     node.lease.forget();
     assert.deepEqual(steps, expected);
   });
@@ -483,7 +483,7 @@ test("a standby keeps working if a full disk prevents recording a timeline", asy
   node.disk = Promise.reject(new Error("no space left on device"));
   node.disk.catch(() => undefined);
   node.reconciler.kick();
-  await until(() => node.events.includes("follow"), "it is pointed at its primary");
+  await waitForAgent("the node to be pointed at its primary", () => node.events.includes("follow"));
   assert.ok(node.log.has("could not record timeline 8: no space left on device"));
 });
 
@@ -495,9 +495,9 @@ test("a promotion that loses its lease before opening still reports its switch p
     return writeMarker(marker);
   };
   node.reconciler.kick();
-  await until(() => node.renewals.length > 0, "it renews");
+  await waitForAgent("the node to renew", () => node.renewals.length > 0);
   node.confirmAll();
-  await until(() => node.submitted.length > 0, "it tells");
+  await waitForAgent("the node to tell", () => node.submitted.length > 0);
   assert.deepEqual(
     node.submitted.map(({ type }) => type),
     ["marked"],
@@ -509,11 +509,11 @@ test("a veto forgets the token, is recorded, and expires the lease before releas
   const { node, text } = granted();
   node.veto = "no";
   node.reconciler.kick();
-  await until(() => node.renewals.length > 0, "it renews");
+  await waitForAgent("the node to renew", () => node.renewals.length > 0);
   node.confirmAll();
   // A confirmation that comes in while the word is being expired.
   const late = node.renewals.at(-1) ?? { token: node.state.current as Token, stampNs: "1000000000" };
-  await until(() => node.events.includes("release"), "it releases");
+  await waitForAgent("the node to release", () => node.events.includes("release"));
   node.lease.confirmed(late.token, late.stampNs);
   await settle();
   assert.deepEqual(node.events, [`saved 0.0 0.0 ${text}`, "expired", "release"]);
@@ -526,16 +526,19 @@ test("a node whose release may still commit never holds the token again, even af
   node.veto = "no";
   node.outcome = { ok: false, code: "timeout", message: "it may still be committed" };
   node.reconciler.kick();
-  await until(() => node.renewals.length > 0, "it renews");
+  await waitForAgent("the node to renew", () => node.renewals.length > 0);
   node.confirmAll();
-  await until(() => node.events.includes("release"), "it releases");
+  await waitForAgent("the node to release", () => node.events.includes("release"));
   node.veto = null;
   node.reconciler.kick();
-  await until(() => node.events.filter((event) => event === "release").length === 2, "it releases again");
+  await waitForAgent(
+    "the node to release again",
+    () => node.events.filter((event) => event === "release").length === 2,
+  );
   assert.equal(node.lease.token, null);
   const next = new Node(node.cluster, 2, node.saved);
   next.reconciler.kick();
-  await until(() => next.events.includes("release"), "the next life releases, too");
+  await waitForAgent("the restarted agent to release", () => next.events.includes("release"));
   assert.equal(next.supervisor.names().includes("token"), false, "and does not even take the token");
   assert.equal(next.saved.promotedUnder, text);
 });
@@ -547,7 +550,7 @@ test("a server that dies between grant and promotion renounces the token durably
   assert.equal(node.saved.promotedUnder, text);
   const next = new Node(node.cluster, 2, node.saved);
   next.reconciler.kick();
-  await until(() => next.submitted.length > 0, "the next life acts");
+  await waitForAgent("the restarted agent to act", () => next.submitted.length > 0);
   assert.equal(next.submitted[0]?.type, "release");
   assert.equal(next.lease.token, null);
 });
@@ -559,7 +562,7 @@ test("a pledged node knows its branch after a restart, even if its server reject
   // It was copied from a primary that had been promoted anew since the copy was asked for.
   const node = new Node(cluster, 2, { pointedAt: formatToken(cluster.first) }, { markerToken: second, timeline: 3 });
   node.reconciler.kick();
-  await until(() => node.reports.length > 0, "it has pledged");
+  await waitForAgent("the pledge", () => node.reports.length > 0);
   assert.equal(node.saved.pointedAt, formatToken(second));
 });
 
@@ -569,7 +572,7 @@ test("concurrent updates of the node's durable state are both kept", async () =>
   node.reconciler.kick();
   await settle();
   await node.reconciler.record.renounce(token);
-  await until(() => node.reports.length > 0, "it has pledged");
+  await waitForAgent("the pledge", () => node.reports.length > 0);
   const current = node.state.current as Token;
   assert.equal(node.saved.pledge, `${current.term}.${current.index}`);
   assert.equal(node.saved.promotedUnder, text);
@@ -605,12 +608,12 @@ test("a blocked holder stops reporting its wait when its own server fails", asyn
 });
 
 async function retryUntil(node: Node, condition: () => boolean): Promise<void> {
-  await until(() => {
+  await waitForAgent(String(condition), () => {
     if (condition()) return true;
     node.confirmAll();
     node.reconciler.kick();
     return false;
-  }, String(condition));
+  });
 }
 
 test("a failover that begins while the pre_promote hook runs leaves the server in recovery", async () => {
@@ -620,9 +623,9 @@ test("a failover that begins while the pre_promote hook runs leaves the server i
     node.lease.forget();
   };
   node.reconciler.kick();
-  await until(() => node.renewals.length > 0, "it renews");
+  await waitForAgent("the node to renew", () => node.renewals.length > 0);
   node.confirmAll();
-  await until(() => node.state.phase.kind === "recruit", "the hook ran");
+  await waitForAgent("the hook to run", () => node.state.phase.kind === "recruit");
   await settle();
   assert.equal(node.events.includes("promote"), false);
   assert.notEqual(node.saved.promotedUnder, `${token.term}.${token.index}`);
@@ -633,7 +636,7 @@ test("a primary is stopped even if its supervisor does not answer", async () => 
   node.apply((cluster) => cluster.failover(1, null, 3, "0/400"));
   node.supervisor.failNext.set("expire", new Error("the supervisor did not answer"));
   node.reconciler.kick();
-  await until(() => node.stops.length > 0, "the server is stopped");
+  await waitForAgent("the server to stop", () => node.stops.length > 0);
   assert.deepEqual(node.stops, ["immediate"]);
   assert.equal(node.lease.token, null);
 });
@@ -644,7 +647,7 @@ test("a switchover with an unresponsive supervisor stops the server and proposes
   node.apply((cluster) => cluster.apply({ type: "handover", from: token, target: 1 }));
   node.supervisor.failNext.set("expire", new Error("the supervisor did not answer"));
   node.reconciler.kick();
-  await until(() => node.stops.length > 0, "the server is stopped");
+  await waitForAgent("the server to stop", () => node.stops.length > 0);
   await settle();
   assert.deepEqual(node.stops, ["fast"]);
   assert.equal(bodyOfType(node.submitted, "release"), undefined);
@@ -655,7 +658,7 @@ test("a switchover forgets the token and expires the lease before the shutdown a
   node.hear(1, "0/280");
   node.apply((cluster) => cluster.apply({ type: "handover", from: token, target: 1 }));
   node.reconciler.kick();
-  await until(() => node.events.includes("release"), "it releases");
+  await waitForAgent("the node to release", () => node.events.includes("release"));
   assert.deepEqual(node.events, ["expired", "release"]);
   assert.deepEqual(node.ends, ["0/300"], "the standbys are told how far to replay");
   assert.deepEqual(node.stops, ["fast"]);
@@ -673,7 +676,7 @@ test("a switchover canceled during the checkpoint does not stop the primary", as
     return "0/280";
   };
   node.reconciler.kick();
-  await until(() => node.log.has("was canceled before"), "it notices");
+  await waitForAgent("the node to notice", () => node.log.has("was canceled before"));
   await settle();
   assert.deepEqual(node.stops, []);
   assert.ok(node.supervisor.writable, "it goes on as primary");
@@ -689,10 +692,10 @@ test("a primary stops waiting for a slow checkpoint when the switchover is cance
     return new Promise(() => undefined);
   };
   node.reconciler.kick();
-  await until(() => isWriting, "it writes its checkpoint");
+  await waitForAgent("the node to write its checkpoint", () => isWriting);
   node.apply((cluster) => cluster.apply({ type: "cancelHandover", from: token, text: "given up" }));
   node.reconciler.stateChanged();
-  await until(() => node.log.has("was canceled before"), "it notices");
+  await waitForAgent("the node to notice", () => node.log.has("was canceled before"));
   assert.deepEqual(node.stops, []);
   node.lease.forget();
 });
@@ -707,7 +710,7 @@ test("a primary closes its agent's sessions before fencing itself, and notices a
     node.reconciler.stateChanged();
   };
   node.reconciler.kick();
-  await until(() => node.log.has("was canceled before"), "it notices");
+  await waitForAgent("the node to notice", () => node.log.has("was canceled before"));
   await settle();
   assert.deepEqual(node.stops, []);
   assert.ok(node.supervisor.writable, "it goes on as primary");
@@ -725,11 +728,11 @@ test("a stalled subscriber does not block a switchover, and member standbys stay
   node.apply((cluster) => cluster.apply({ type: "handover", from: token, target: 1 }));
   const { now } = performance;
   node.reconciler.kick();
-  await until(() => node.stops.length > 0, "it stops");
+  await waitForAgent("the node to stop", () => node.stops.length > 0);
   try {
     const base = now.call(performance);
     performance.now = () => base + 3000;
-    await until(() => bodyOfType(node.submitted, "release") !== undefined, "it is shut down");
+    await waitForAgent("the node to be shut down", () => bodyOfType(node.submitted, "release") !== undefined);
   } finally {
     performance.now = now;
   }
@@ -751,7 +754,7 @@ test("a primary does not stop for a candidate that has not replayed its checkpoi
     assert.deepEqual(node.submitted.slice(1), [], "it waits a while");
     aheadMs = 6000;
     node.hear(1, "0/27F");
-    await until(() => bodyOfType(node.submitted, "cancelHandover") !== undefined, "it gives up");
+    await waitForAgent("the node to give up", () => bodyOfType(node.submitted, "cancelHandover") !== undefined);
   } finally {
     performance.now = now;
   }
@@ -774,7 +777,7 @@ test("a standby reports having followed even if the replaced promotion never bec
   const begin = () => {
     node.apply(() => cluster.begin());
     node.reconciler.kick();
-    return until(() => node.reports.length > 0, "it has pledged").then(() => node.reports.splice(0)[0]);
+    return waitForAgent("the pledge", () => node.reports.length > 0).then(() => node.reports.splice(0)[0]);
   };
   const followed = (report: Report | undefined) => report?.kind === "position" && report.followedSinceStart;
   assert.equal(followed(await begin()), true);
@@ -798,15 +801,17 @@ test("a server that is found hung between its promotion and its opening is not o
     return { timeline: 2, forkLsn: "0/100" };
   };
   node.reconciler.kick();
-  await until(() => node.renewals.length > 0, "it renews");
+  await waitForAgent("the node to renew", () => node.renewals.length > 0);
   node.confirmAll();
-  await until(() => node.log.has("not opening this server as primary: no new connection"), "it says why");
+  await waitForAgent("the node to log the reason", () =>
+    node.log.has("not opening this server as primary: no new connection"),
+  );
   assert.equal(node.supervisor.open, false);
   node.seen.markerToken = parseToken(text);
   node.server.promote = promote;
   node.unhealthy = null;
   node.reconciler.kick();
-  await until(() => bodyOfType(node.submitted, "opened") !== undefined, "it opens");
+  await waitForAgent("the node to open", () => bodyOfType(node.submitted, "opened") !== undefined);
   node.lease.forget();
 });
 
@@ -848,7 +853,7 @@ test("a standby reports its position as soon as it has replayed all WAL from the
     { replayLsn: "0/200", receiveLsn: "0/200" },
   );
   node.reconciler.kick();
-  await until(() => node.reports.length > 0, "it reports");
+  await waitForAgent("the node to report", () => node.reports.length > 0);
   assert.deepEqual(reportedLsns(node), ["0/200"]);
   assert.deepEqual(node.events, [`saved ${text} 0.0 0.0`], "durable first, and its receiver is left as it is");
 });
@@ -866,9 +871,9 @@ test("a standby is re-evaluated if it receives more WAL from the old primary whi
     throw new ServerError("NOT_POINTED", "more came");
   };
   node.reconciler.kick();
-  await until(() => node.log.has("more came"), "it does not follow");
+  await waitForAgent("the node to decline to follow", () => node.log.has("more came"));
   node.reconciler.kick();
-  await until(() => node.reconciler.rejoining, "it is rewound");
+  await waitForAgent("the node to be rewound", () => node.reconciler.rejoining);
   assert.equal(node.saved.pointedAt, pointedAt);
   assert.ok(node.log.has("past 0/100 where"));
 });
@@ -886,12 +891,12 @@ test("a standby that still uses the old primary's slot after a failed reload is 
     node.reconciler.kick();
     return node.seen.primarySlotName !== from;
   };
-  await until(changesSlot(""), "it follows the first primary");
+  await waitForAgent("the node to follow the first primary", changesSlot(""));
   cluster.apply({ type: "release", token: first, shutdownLsn: null, text: "" });
   cluster.failover(1, first, 3, "0/100");
   node.state = cluster.state;
   failures = 1;
-  await until(changesSlot(node.seen.primarySlotName), "it uses the slot of the new promotion");
+  await waitForAgent("the node to use the slot of the new promotion", changesSlot(node.seen.primarySlotName));
   assert.ok(node.log.has("the reload was rejected"));
 });
 
@@ -911,7 +916,7 @@ test("a standby is given all switch points on its path, unless the primary has r
       told = forks?.map(({ lsn, from, to }) => `${from} to ${to} at ${lsn}`);
     };
     node.reconciler.kick();
-    await until(() => told !== undefined, "it follows");
+    await waitForAgent("the node to follow", () => told !== undefined);
     assert.deepEqual(told, expected);
   }
 });
@@ -919,7 +924,7 @@ test("a standby is given all switch points on its path, unless the primary has r
 test("a standby with stalled replay proceeds to the pledge, which unblocks it", async () => {
   const { node } = orphaned(null, { replayLsn: "0/100", receiveLsn: "0/200", replayDone: false });
   node.reconciler.kick();
-  await until(() => node.reports.length > 0, "it reports");
+  await waitForAgent("the node to report", () => node.reports.length > 0);
   assert.deepEqual(reportedLsns(node), ["0/300"]);
 });
 
@@ -927,14 +932,14 @@ test("a standby that has replayed the old primary's shutdown checkpoint waits fo
   const receiver = { status: "streaming", latestEndLsn: null };
   const { node } = orphaned("0/200", { replayLsn: "0/200", receiveLsn: "0/280", receiver });
   node.reconciler.kick();
-  await until(() => node.reports.length > 0, "it reports");
+  await waitForAgent("the node to report", () => node.reports.length > 0);
   assert.deepEqual(reportedLsns(node), ["0/200"]);
 });
 
 test("if the WAL ends inside a record, the receiver is stopped and the pledge's proof decides", async () => {
   const { node, text } = orphaned(null, { replayLsn: "0/100", receiveLsn: "0/200", replayDone: true });
   node.reconciler.kick();
-  await until(() => node.reports.length > 0, "it reports");
+  await waitForAgent("the node to report", () => node.reports.length > 0);
   assert.deepEqual(reportedLsns(node), ["0/300"]);
   assert.ok(node.events.includes(`saved ${text} 0.0 0.0`) && node.events.includes("receiver ended"));
 });
@@ -946,7 +951,7 @@ test("an unproven pledge is reported so that the leader does not wait forever", 
   const node = new Node(cluster, 2);
   node.server.pledge = () => Promise.reject(new ServerError("PLEDGE_NOT_PROVEN", "the receiver did not end"));
   node.reconciler.kick();
-  await until(() => node.reports.length > 0, "it reports");
+  await waitForAgent("the node to report", () => node.reports.length > 0);
   const [report] = node.reports;
   assert.equal(report?.kind, "unable");
   assert.match(report?.kind === "unable" ? report.why : "", /receiver did not end/);
@@ -959,14 +964,14 @@ test("a manually promoted server reports the position at which it diverged", asy
   const node = new Node(cluster, 2, { pointedAt: `${first.term}.${first.index}` }, { markerToken: first });
   node.server.pledge = async () => ({ lsn: "0/900", timeline: 3, markerToken: first, lastPrimaryLsn: null });
   node.reconciler.kick();
-  await until(() => node.reports.length > 0, "it reports");
+  await waitForAgent("the node to report", () => node.reports.length > 0);
   const [report] = node.reports;
   assert.match(report?.kind === "unable" ? report.why : "", /on timeline 3, .* promoted by hand/, "it can not be told");
   const told = new Node(cluster, 2, { pointedAt: formatToken(first) }, { markerToken: first });
   Object.assign(told.server, { pledge: node.server.pledge });
   told.server.leftTimelineAt = (timeline, earlier) => (timeline === 3 && earlier === 2 ? "0/800" : null);
   told.reconciler.kick();
-  await until(() => told.reports.length > 0, "it reports its position");
+  await waitForAgent("the node to report its position", () => told.reports.length > 0);
   const [position] = told.reports;
   assert.deepEqual(position?.kind === "position" && [position.lsn, position.timeline], ["0/800", 2]);
 });
@@ -993,10 +998,10 @@ test("a server that left recovery after it was seen in it is looked at again, an
   node.seen.inRecovery = false;
   node.server.pledge = () => Promise.reject(new ServerError("SERVER_STATE", "the server is not in recovery"));
   node.reconciler.kick();
-  await until(() => node.reports.length > 0, "it reports");
+  await waitForAgent("the node to report", () => node.reports.length > 0);
   await settle();
   node.reconciler.kick();
-  await until(() => node.stops.length > 0, "it stops the server");
+  await waitForAgent("the node to stop the server", () => node.stops.length > 0);
   assert.deepEqual(node.stops, ["immediate"]);
 });
 
@@ -1006,7 +1011,7 @@ test("the agent of a dead server does not repeat the position that it reported b
   cluster.begin();
   const node = new Node(cluster, 2);
   node.reconciler.kick();
-  await until(() => node.reports.length > 0, "it reports");
+  await waitForAgent("the node to report", () => node.reports.length > 0);
   node.reconciler.serverDied();
   await settle();
   node.reconciler.pledger.repeatReport();
@@ -1022,7 +1027,7 @@ test("an agent that restarts beside a healthy primary only resumes the renewals"
   const again = new Node(node.cluster, 2, node.saved, { inRecovery: false, timeline: 2 });
   Object.assign(again.supervisor, { token, deadlineMs: 61_000, open: true });
   again.reconciler.kick();
-  await until(() => again.renewals.length > 0, "it renews");
+  await waitForAgent("the node to renew", () => again.renewals.length > 0);
   await settle();
   assert.deepEqual(again.events, []);
   assert.deepEqual(again.stops, []);
@@ -1046,9 +1051,9 @@ async function quorumGranted() {
     return observe();
   };
   node.reconciler.kick();
-  await until(() => node.renewals.length > 0, "it renews");
+  await waitForAgent("the node to renew", () => node.renewals.length > 0);
   node.confirmAll();
-  await until(() => bodyOfType(node.submitted, "marked") !== undefined, "it tells its fork");
+  await waitForAgent("the node to tell its fork", () => bodyOfType(node.submitted, "marked") !== undefined);
   return { node, token, first, looksAfter, text: `${token.term}.${token.index}` };
 }
 
@@ -1067,13 +1072,13 @@ test("in quorum mode a server opens only when the standbys have a record that wa
   node.seen.markerToken = token;
   node.events.length = 0;
   node.reconciler.kick();
-  await until(() => node.events.includes("record"), "it writes a record");
+  await waitForAgent("the node to write a record", () => node.events.includes("record"));
   await settle();
   assert.deepEqual(node.events, ["record"]);
   assert.equal(node.supervisor.writable, false);
   node.flushed = true;
   node.reconciler.kick();
-  await until(() => bodyOfType(node.submitted, "opened") !== undefined, "it opens");
+  await waitForAgent("the node to open", () => bodyOfType(node.submitted, "opened") !== undefined);
   assert.deepEqual(node.events, ["record", "opened"], "one record is enough");
   assert.ok(node.supervisor.writable);
   node.apply((cluster) => cluster.opened(3, "0/100"));
@@ -1086,7 +1091,7 @@ test("in quorum mode a server opens only when the standbys have a record that wa
       node.reconciler.kick();
       await settle();
     }
-    await until(() => node.events.length > 0, "it sets its list again");
+    await waitForAgent("the node to set its list again", () => node.events.length > 0);
     assert.deepEqual(node.events, ["list 1 of 1 3"]);
   }
   node.lease.forget();
@@ -1102,11 +1107,11 @@ test("the server opens right after its proof, but is polled again before a retry
     return true;
   };
   node.reconciler.kick();
-  await until(() => node.log.has("not opening this server"), "it tries to open");
+  await waitForAgent("the node to try to open", () => node.log.has("not opening this server"));
   assert.ok(!looksAfter.includes("proven"));
   node.unhealthy = null;
   node.reconciler.kick();
-  await until(() => bodyOfType(node.submitted, "opened") !== undefined, "it opens");
+  await waitForAgent("the node to open", () => bodyOfType(node.submitted, "opened") !== undefined);
   assert.ok(looksAfter.includes("proven"));
   node.lease.forget();
 });
@@ -1119,9 +1124,11 @@ test("a list that could not be proven promotes nothing", async () => {
   const node = new Node(cluster, 2, {}, { markerToken: cluster.first });
   node.server.setSyncList = () => Promise.reject(new ServerError("SYNC_LIST_NOT_PROVEN", "the checkpointer is frozen"));
   node.reconciler.kick();
-  await until(() => node.renewals.length > 0, "it renews");
+  await waitForAgent("the node to renew", () => node.renewals.length > 0);
   node.confirmAll();
-  await until(() => node.log.lines.some((line) => line.includes("the checkpointer is frozen")), "it says why");
+  await waitForAgent("the node to log the reason", () =>
+    node.log.lines.some((line) => line.includes("the checkpointer is frozen")),
+  );
   assert.deepEqual(node.events, []);
   node.lease.forget();
 });
@@ -1138,11 +1145,11 @@ test("in quorum mode a server whose extension was dropped is promoted before its
     await setSyncList(list, deadlineMs);
   };
   node.reconciler.kick();
-  await until(() => node.renewals.length > 0, "it renews");
+  await waitForAgent("the node to renew", () => node.renewals.length > 0);
   node.confirmAll();
-  await until(() => node.events.includes("list 1 of 1 3"), "it sets its list");
+  await waitForAgent("the node to set its list", () => node.events.includes("list 1 of 1 3"));
   assert.ok(node.events.indexOf("promote") < node.events.indexOf("list 1 of 1 3"), node.events.join(", "));
-  await until(() => node.events.includes("marked"), "it tells its fork");
+  await waitForAgent("the node to tell its fork", () => node.events.includes("marked"));
   assert.ok(node.events.indexOf("list 1 of 1 3") < node.events.indexOf("marker"), node.events.join(", "));
   node.lease.forget();
 });
@@ -1153,14 +1160,14 @@ test("a set change is settled with the position of a record that the new set has
   node.apply((cluster) => cluster.apply({ type: "marked", token, timeline: 3, forkLsn: "0/100" }));
   node.seen.markerToken = token;
   node.reconciler.kick();
-  await until(() => bodyOfType(node.submitted, "opened") !== undefined, "it opens");
+  await waitForAgent("the node to open", () => bodyOfType(node.submitted, "opened") !== undefined);
   node.apply((cluster) => {
     cluster.opened(3, "0/100");
     beginSet(cluster, [2, 3], 1);
   });
   node.events.length = 0;
   node.reconciler.kick();
-  await until(() => bodyOfType(node.submitted, "settleSetChange") !== undefined, "it settles");
+  await waitForAgent("the node to settle", () => bodyOfType(node.submitted, "settleSetChange") !== undefined);
   assert.deepEqual(node.events.slice(0, 3), ["list 1 of 3", "record", "settleSetChange"]);
   const { version, lsn } = bodyOfType(node.submitted, "settleSetChange") ?? {};
   assert.deepEqual({ version, lsn }, { version: node.state.durability.version, lsn: "0/250" });
@@ -1172,7 +1179,7 @@ test("a list that is left over in asynchronous mode is taken out by the primary"
     const { node } = await primary();
     Object.assign(node.seen, left);
     node.reconciler.kick();
-    await until(() => node.events.length > 0, "it acts");
+    await waitForAgent("the node to act", () => node.events.length > 0);
     assert.deepEqual(node.events, ["list 0 of "]);
     node.lease.forget();
   }
@@ -1184,12 +1191,12 @@ test("a node whose rejoin is not complete says so instead of its position", asyn
   const rejoin = `${current.term}.${current.index - 1}`;
   const older = new Node(cluster, 3, { rejoin }, { markerToken: cluster.first });
   older.reconciler.kick();
-  await until(() => older.reports.length > 0, "it reports");
+  await waitForAgent("the node to report", () => older.reports.length > 0);
   assert.deepEqual(older.reports, [{ kind: "rejoining" }]);
   const { first } = cluster;
   const complete = new Node(cluster, 3, { rejoin: `${first.term}.${first.index}` }, { markerToken: first });
   complete.reconciler.kick();
-  await until(() => complete.reports.length > 0, "it reports");
+  await waitForAgent("the node to report", () => complete.reports.length > 0);
   assert.equal(complete.reports[0]?.kind, "position");
   assert.equal(complete.saved.rejoin, "0.0", "written down for a time when its server can not be asked");
 });
@@ -1202,12 +1209,12 @@ test("a node that rejects connections reports the end of its WAL once no more ca
   const closed = { reachable: false, rejecting: true, why: "starting", ...rests };
   const node = new Node(cluster, 2, { pointedAt }, { ...closed, primaryConninfo: "host=a" });
   node.reconciler.kick();
-  await until(() => node.reports.length > 0, "it answers");
+  await waitForAgent("the node to answer", () => node.reports.length > 0);
   assert.deepEqual([node.events, node.reports[0]?.kind], [["follow nobody by file"], "unable"]);
   node.seen.primaryConninfo = "";
   await settle();
   node.reconciler.kick();
-  await until(() => node.reports.length > 1, "it answers again");
+  await waitForAgent("the node to answer again", () => node.reports.length > 1);
   const [, report] = node.reports;
   assert.ok(report?.kind === "position");
   assert.deepEqual([report.token, report.lsn, report.timeline], [cluster.first, "0/150", 2]);
@@ -1234,7 +1241,7 @@ test("a standby whose receiver is stuck at the switch point is restarted", async
   node.seen.replayLsn = "0/180";
   await look(4000);
   await look(7001);
-  await until(() => node.stops.length > 0, "it stops its server");
+  await waitForAgent("the node to stop its server", () => node.stops.length > 0);
   assert.deepEqual([node.intents[0]?.method, node.intents[0]?.unpromotedOn], ["rewind", 1]);
 });
 
@@ -1252,7 +1259,7 @@ test("a standby that has passed the fork of its primary, and stays there, is sto
   node.reconciler.kick();
   await settle();
   t.mock.restoreAll();
-  await until(() => node.stops.length > 0, "it stops its server");
+  await waitForAgent("the node to stop its server", () => node.stops.length > 0);
   assert.equal(node.intents[0]?.method, "rewind");
 });
 
@@ -1282,7 +1289,7 @@ test("a standby whose primary lacks the WAL that it needs is not copied as long 
   node.seen.replayDone = true;
   await lookAt("0/500");
   t.mock.restoreAll();
-  await until(() => node.stops.length > 0, "it stops its server");
+  await waitForAgent("the node to stop its server", () => node.stops.length > 0);
   assert.equal(node.intents[0]?.method, "rebuild");
 });
 
@@ -1291,7 +1298,7 @@ test("a server that fails at every start is re-cloned on request before the next
   const node = new Node(cluster, 2, { pointedAt: formatToken(cluster.first) });
   node.reconciler.serverDied();
   node.reconciler.rebuildServer();
-  await until(() => node.intents.length > 0, "it asks for the copy");
+  await waitForAgent("the node to ask for the copy", () => node.intents.length > 0);
   assert.equal(node.intents[0]?.method, "rebuild");
   assert.equal(node.reconciler.rejoining, true);
 });
@@ -1318,7 +1325,7 @@ test("a vote-only agent reports no position during a clone and changes nothing",
   for (const kick of [() => node.reconciler.kick(), () => node.reconciler.regularKick()]) {
     node.reports.length = 0;
     kick();
-    await until(() => node.reports.length > 0, "it answers");
+    await waitForAgent("the node to answer", () => node.reports.length > 0);
     assert.deepEqual(node.reports, [{ kind: "rejoining" }]);
   }
   assert.deepEqual([node.events, node.stops, node.log.lines], [[], [], []]);
@@ -1337,11 +1344,11 @@ test("a new identity beside a server that streams as the old one leaves that ups
     return { lsn: "0/100", timeline: 2, markerToken: first, lastPrimaryLsn: null };
   };
   node.reconciler.kick();
-  await until(() => node.events.includes("pledge"), "it leaves");
+  await waitForAgent("the node to leave", () => node.events.includes("pledge"));
   assert.ok(!node.events.includes("follow"));
   await settle();
   node.reconciler.kick();
-  await until(() => node.events.includes("follow"), "it follows");
+  await waitForAgent("the node to follow", () => node.events.includes("follow"));
 });
 
 test("a standby that rejects connections is attached and detached through its configuration file", async () => {
@@ -1354,10 +1361,10 @@ test("a standby that rejects connections is attached and detached through its co
     { ...closed, primaryConninfo: "host=a" },
   );
   node.reconciler.kick();
-  await until(() => node.events.length > 0, "it is pointed at the primary");
+  await waitForAgent("the node to be pointed at the primary", () => node.events.length > 0);
   node.apply((one) => one.begin());
   node.reconciler.kick();
-  await until(() => node.reports.length > 0, "it answers the recruit");
+  await waitForAgent("the node to answer the recruit", () => node.reports.length > 0);
   const { term, index } = cluster.first;
   assert.deepEqual(node.events, [`follow pg_replica_2_${term}_${index} by file`, "follow nobody by file"]);
   assert.deepEqual(node.reports, [{ kind: "unable", why: closed.why }]);
@@ -1506,7 +1513,7 @@ test("a rejoin records an unfinished earlier one, so that abandoning it does not
       { replayLsn: "0/200", timeline: 2, markerToken },
     );
     node.reconciler.kick();
-    await until(() => node.stops.length > 0, "it stops for the rejoin");
+    await waitForAgent("the node to stop for the rejoin", () => node.stops.length > 0);
     assert.equal(node.intents[0]?.token, text);
     assert.equal(node.intents[0]?.unfinished, unfinished, before);
     assert.equal(node.saved.rejoin, text);
@@ -1524,10 +1531,10 @@ test("a node that is counting lost commits keeps its server running to answer th
     return new Promise(() => undefined);
   };
   node.reconciler.kick();
-  await until(() => isCounting, "it counts");
+  await waitForAgent("the node to count", () => isCounting);
   node.apply(() => cluster.begin());
   node.reconciler.stateChanged();
-  await until(() => node.reports.length > 0, "it answers");
+  await waitForAgent("the node to answer", () => node.reports.length > 0);
   assert.deepEqual([node.reports[0]?.kind, node.stops], ["position", []]);
 });
 
@@ -1540,7 +1547,7 @@ test("a node that may not have been promoted lets its stopped server tell", asyn
   const seen = { replayLsn: "0/150", timeline: 2, markerToken: cluster.first };
   const node = new Node(cluster, 2, { promotedUnder: formatToken(chosen), pledge }, seen);
   node.reconciler.kick();
-  await until(() => node.stops.length > 0, "it stops for the rejoin");
+  await waitForAgent("the node to stop for the rejoin", () => node.stops.length > 0);
   assert.equal(node.intents[0]?.unpromotedOn, 2);
 });
 
@@ -1569,7 +1576,7 @@ test("an abandoned rejoin is not retried immediately", async () => {
   const seen = { replayLsn: "0/200", timeline: 2, markerToken: { term: 1, index: 3 } };
   const node = new Node(cluster, 1, { pledge: text }, seen, text);
   node.reconciler.kick();
-  await until(() => node.log.has("waiting before the next"), "it waits");
+  await waitForAgent("the node to wait", () => node.log.has("waiting before the next"));
   assert.deepEqual(node.stops, []);
   assert.equal(node.saved.rejoin, "0.0", "its position counts");
 });
@@ -1580,7 +1587,7 @@ test("a server is not stopped for a rejoin before there is a primary to rejoin f
   const node = new Node(cluster, 1, { pledge: text }, seen);
   node.whyNoPrimary = "connection refused";
   node.reconciler.kick();
-  await until(() => node.log.has('cannot rejoin from node "b" yet: connection refused'), "it waits");
+  await waitForAgent("the node to wait", () => node.log.has('cannot rejoin from node "b" yet: connection refused'));
   assert.deepEqual([node.stops, node.saved.rejoin], [[], "0.0"]);
   await settle();
   node.reconciler.regularKick();
@@ -1588,7 +1595,7 @@ test("a server is not stopped for a rejoin before there is a primary to rejoin f
   assert.equal(node.timesAskedForPrimary, 1, "not with each look");
   node.whyNoPrimary = null;
   node.reconciler.kick();
-  await until(() => node.stops.length > 0, "it stops for the rejoin");
+  await waitForAgent("the node to stop for the rejoin", () => node.stops.length > 0);
 });
 
 test("an idle primary is polled less often, and at once when it loses its lease", async () => {
@@ -1608,13 +1615,13 @@ test("an idle primary is polled less often, and at once when it loses its lease"
     return looks;
   };
   node.reconciler.kick();
-  await until(() => looks > 0 && node.reconciler.action === "none", "it has nothing to do");
+  await waitForAgent("the node to be idle", () => looks > 0 && node.reconciler.action === "none");
   await settle();
   assert.equal(await regular(10), 5);
   node.lease.forget();
   node.renewals.length = 0;
   node.reconciler.regularKick();
-  await until(() => node.renewals.length > 0, "it takes its lease up again");
+  await waitForAgent("the node to take its lease up again", () => node.renewals.length > 0);
   node.lease.forget();
 });
 
@@ -1681,5 +1688,5 @@ test("a state change does not poll an idle server that was just observed", async
   const before = looks;
   assert.ok(before > 1);
   await change(() => cluster.begin());
-  await until(() => node.reports.length > 0, "it does what it has to do now");
+  await waitForAgent("the node to act", () => node.reports.length > 0);
 });

@@ -18,7 +18,7 @@ import type { AgentConfig, Token } from "../../../../src/control/types.js";
 import { formatStateDir, readMeta, writeMeta } from "../../../../src/storage/index.js";
 import { guestRequest } from "../../../../src/transport/index.js";
 import { freePort, startNode } from "../../transport/helpers.js";
-import { LogLines, until } from "../fakes.js";
+import { LogLines, waitForAgent } from "../fakes.js";
 
 async function stateDir(t: TestContext): Promise<string> {
   const dir = await mkdtemp(join(tmpdir(), "pg_replica-identity-"));
@@ -122,7 +122,7 @@ test("bootstrap creates no second cluster from a member's data, even if no peer 
     log: log.logger,
     ownMarker: async () => marker,
   });
-  await until(() => log.has("no peer knows one"), "it waits for a peer");
+  await waitForAgent("the node to wait for a peer", () => log.has("no peer knows one"));
   assert.ok(log.has("already belongs to a cluster (token 1.4)"));
   assert.equal(await readMeta(dir), null, "nothing is written");
   // The peer comes back: this node joins the cluster that its data belong to.
@@ -157,7 +157,9 @@ test("bootstrap does not join a peer's cluster, which would overwrite the local 
   const server = { ...config(dir, peer.port).server, systemIdentifier: "8" };
   await assert.rejects(start({ server }), { code: "wrong-system" });
   void start();
-  await until(() => log.has("cluster c1; joining it would overwrite the data"), "it says why it stays out");
+  await waitForAgent("the node to log why it stays out", () =>
+    log.has("cluster c1; joining it would overwrite the data"),
+  );
   assert.deepEqual(asked, ["clusterInfo", "clusterInfo"], "it does not register");
   assert.equal(await readMeta(dir), null, "nothing is written");
 });

@@ -26,8 +26,9 @@ import { Dialer } from "../../../../src/transport/handshake.js";
 import { guestRequest, type PeerCredentials } from "../../../../src/transport/index.js";
 import { generateTokenSecret, predatesCredentials } from "../../../../src/transport/join-token.js";
 import { Authority } from "../../../certificates.js";
+import { waitFor } from "../../../harness/wait.js";
 import { primaryView } from "../../http/fake-view.js";
-import { freePort, identity, startNode, until } from "../../transport/helpers.js";
+import { freePort, identity, startNode } from "../../transport/helpers.js";
 
 const directory = mkdtempSync(join(tmpdir(), "pg_replica-revocation-"));
 const [oldCa, newCa] = [new Authority(), new Authority()];
@@ -84,7 +85,7 @@ test("a guest that is waiting for its answer is disconnected when its secret or 
     let credentials: PeerCredentials = both;
     const node = await startNode(t, 1, { credentials: () => credentials, answer: () => new Promise(ignore) });
     const waiting = guestRequest({ ...guest, port: node.port, timeoutMs: 20_000 }, { kind: "clusterInfo" });
-    await until("the request has arrived", () => node.guests.length === 1);
+    await waitFor("the request", () => node.guests.length === 1);
     credentials = { ...both, ...revoked };
     node.transport.credentialsChanged();
     await assert.rejects(waiting, /closed the connection before it answered/);

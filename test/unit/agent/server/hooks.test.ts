@@ -6,6 +6,7 @@ import { after, before, test } from "node:test";
 import { runHook } from "../../../../src/agent/process/run-hook.js";
 import { Logger } from "../../../../src/agent/runtime/logger.js";
 import { Hooks, type ServerCondition } from "../../../../src/agent/server/hooks.js";
+import { waitFor } from "../../../harness/wait.js";
 import { configOf, nodeContext } from "../fakes.js";
 
 const token = { term: 4, index: 81 };
@@ -30,14 +31,6 @@ function hooks(commands: { prePromote?: string; preSwitchover?: string; onRoleCh
     roleChangeTimeoutMs: deadlineMs,
   });
   return { hooks: made, warnings };
-}
-
-async function until(what: string, isSo: () => Promise<boolean> | boolean): Promise<void> {
-  const untilMs = performance.now() + 20_000;
-  while (!(await isSo())) {
-    assert(performance.now() < untilMs, `waited in vain for ${what}`);
-    await new Promise((resolve) => setTimeout(resolve, 10));
-  }
 }
 
 const textOf = (path: string) => readFile(path, "utf8").catch(() => "");
@@ -88,7 +81,7 @@ test("a hook that cannot be spawned counts as failed", async () => {
   const { hooks: made, warnings } = hooks({ prePromote: command, onRoleChange: command });
   assert.match(await refusal(made), /could not be run.*E2BIG/);
   made.roleChanged("primary", token);
-  await until("the warning", () => warnings.length === 1);
+  await waitFor("the warning", () => warnings.length === 1);
   assert.match(warnings.join(), /on_role_change could not be run.*E2BIG/);
 });
 
@@ -98,7 +91,7 @@ test("pre_promote that times out refuses, and its children are killed", async ()
   assert.match(await refusal(made), /timed out after 3000 ms/);
   const pid = Number(await textOf(pidFile));
   assert(pid > 0);
-  await until("the hook's own child to be gone", async () => {
+  await waitFor("the hook's own child to be gone", async () => {
     const state = await textOf(`/proc/${pid}/stat`);
     return state === "" || state.includes(") Z ");
   });
@@ -117,9 +110,9 @@ test("a hook that cannot be killed, such as one run through sudo, is abandoned",
     assert.match(await refusal(made), /timed out after 100 ms and could not be killed.*EPERM/);
     made.roleChanged("primary", token);
     made.roleChanged("standby", token);
-    await until("both changes to be logged", () => warnings.length === 2);
+    await waitFor("both changes to be logged", () => warnings.length === 2);
   } finally {
-    await until("all three to have started", async () => (await started()).length === 3);
+    await waitFor("all three to have started", async () => (await started()).length === 3);
     for (const pid of await started()) kill(Number(pid), "SIGKILL");
   }
 });
@@ -136,7 +129,7 @@ test("on_role_change receives the role, node and token of each change, in order"
   });
   made.roleChanged("primary", token);
   made.roleChanged("standby", { term: 5, index: 90 });
-  await until("both to be told", async () => (await textOf(file)).split("\n").length > 2);
+  await waitFor("both to be told", async () => (await textOf(file)).split("\n").length > 2);
   assert.equal(await textOf(file), "primary b 4.81 primary\nstandby b 5.90 standby\n");
   assert.deepEqual(warnings, []);
 });
@@ -147,7 +140,7 @@ test("a hanging or failing on_role_change is logged and does not block the next 
   const { hooks: made, warnings } = hooks({ onRoleChange: hook }, hangMs);
   made.roleChanged("primary", token);
   made.roleChanged("standby", token);
-  await until("both to be logged", () => warnings.length === 2);
+  await waitFor("both to be logged", () => warnings.length === 2);
   assert.match(warnings[0] ?? "", /on_role_change timed out/);
   assert.match(warnings[1] ?? "", /on_role_change exited with 2/);
   assert.equal(await textOf(file), "told\n");
@@ -159,7 +152,7 @@ test("on_role_change runs once when a primary stops accepting writes and once wh
   for (const now of [null, token, token, null, null, token, null])
     made.observe({ ...unknown, lease: now && { token: now, open: true } });
   made.roleChanged("standby", { term: 5, index: 90 });
-  await until("the last to be told", async () => (await textOf(file)).includes("standby"));
+  await waitFor("the last to be told", async () => (await textOf(file)).includes("standby"));
   assert.equal(await textOf(file), `${"primary b 4.81\nfenced b 4.81\n".repeat(2)}standby b 5.90\n`);
 });
 
@@ -182,7 +175,7 @@ for (const [index, [server, conditions, roles]] of starts.entries()) {
     const { hooks: made } = hooks({ onRoleChange: `echo >> ${file}` });
     for (const condition of [{}, ...conditions]) made.observe({ ...unknown, ...condition });
     made.roleChanged("standby", { term: 9, index: 99 });
-    await until("the last call", async () => (await textOf(file)).includes("9.99"));
+    await waitFor("the last call", async () => (await textOf(file)).includes("9.99"));
     assert.deepEqual(
       (await textOf(file)).split("\n").slice(0, -2),
       roles.split(" ").map((role) => `${role} b 4.81`),

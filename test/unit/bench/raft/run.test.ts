@@ -6,6 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { waitFor } from "../../../harness/wait.js";
 
 const program = fileURLToPath(new URL("../../../../bench/raft/main.js", import.meta.url));
 
@@ -51,14 +52,6 @@ function textOf(stream: NodeJS.ReadableStream | null): { text: string } {
   return box;
 }
 
-/** Waits for a condition; the deadline only bounds a failing test. */
-async function until(condition: () => boolean, what: string): Promise<void> {
-  for (const deadline = performance.now() + 60_000; !condition(); ) {
-    if (performance.now() > deadline) throw new Error(`never happened: ${what}`);
-    await new Promise((resolve) => setTimeout(resolve, 20));
-  }
-}
-
 test("a quick run measures everything, prints one JSON object last and leaves nothing behind", async () => {
   const run = bench("--quick", "--json");
   const [out, err] = [textOf(run.stdout), textOf(run.stderr)];
@@ -89,7 +82,7 @@ test("a quick run measures everything, prints one JSON object last and leaves no
 test("a bench that is stopped in the middle ends its nodes and removes their logs", async () => {
   const run = bench("--quick", "--proposals", "100000000");
   const err = textOf(run.stderr);
-  await until(() => err.text.includes("one client"), "the load is on its way");
+  await waitFor("the load to start", () => err.text.includes("one client"));
   assert.equal(marked().length, 4);
   run.kill("SIGTERM");
   const [code] = await once(run, "close");
@@ -102,19 +95,19 @@ test("a bench that is stopped in the middle ends its nodes and removes their log
 test("a bench whose reader goes away ends its nodes and removes their logs", async () => {
   const run = bench("--quick");
   const err = textOf(run.stderr);
-  await until(() => err.text.includes("one client"), "it tells something");
+  await waitFor("the first output", () => err.text.includes("one client"));
   run.stderr?.destroy();
   run.stdout?.destroy();
   await once(run, "exit");
   assert.deepEqual(readdirSync(directory), []);
-  await until(() => marked().length === 0, "its nodes are gone");
+  await waitFor("the nodes to exit", () => marked().length === 0);
 });
 
 test("the nodes of a bench that is killed end by themselves", async () => {
   const run = bench("--quick", "--proposals", "100000000");
-  await until(() => marked().length === 4, "three nodes are there");
+  await waitFor("three nodes", () => marked().length === 4);
   run.kill("SIGKILL");
-  await until(() => marked().length === 0, "they are gone");
+  await waitFor("the nodes to exit", () => marked().length === 0);
 });
 
 test("wrong arguments end with code 2 and say what is wrong", async () => {

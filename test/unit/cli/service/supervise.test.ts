@@ -3,9 +3,9 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "no
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { missingAfter } from "../../../../src/cli/client/wait-until.js";
 import { restartDelay, supervise } from "../../../../src/cli/service/supervise.js";
 import { holderWaitMs } from "../../../../src/control/sufficiency.js";
+import { waitFor } from "../../../harness/wait.js";
 
 test("the server is restarted even if the log volume is full", async () => {
   const directory = mkdtempSync(join(tmpdir(), "pgr-"));
@@ -33,8 +33,7 @@ test("a slow fast shutdown becomes immediate only on SIGQUIT", async (t) => {
     echo started; while [ -e "$0" ]; do sleep 0.02; done`;
   writeFileSync(join(directory, "postgres"), server, { mode: 0o755 });
   const log = () => readFileSync(logFile, "utf8");
-  const logged = async (text: string) =>
-    assert.equal(await missingAfter(20_000, 10, () => log().includes(text) || log()), null);
+  const logged = (text: string) => waitFor(`"${text}" in the log`, () => log().includes(text) || log());
   const exited = supervise({ pgdata: directory, bindir: directory, restartDelayMs: 1, logFile, self: ["true"] });
   await logged("started");
 

@@ -13,7 +13,7 @@ import { VoteOnlyAgent, voteWhileMissed } from "../../../../src/cli/service/vote
 import { witnessConfig } from "../../../../src/cli/service/witness.js";
 import { encodeState } from "../../../../src/control/index.js";
 import { formatStateDir, openRaftStorage } from "../../../../src/storage/index.js";
-import { until } from "../../agent/fakes.js";
+import { waitFor } from "../../../harness/wait.js";
 import { newCluster } from "../../control/fixtures.js";
 import { votersOf } from "../../raft/network.js";
 
@@ -50,7 +50,7 @@ test("the agent has exited when end() resolves, even if it is unresponsive", asy
     'process.on("SIGTERM", () => {}); setInterval(() => {}, 1000)',
   ]) {
     const { standIn, warnings, pids } = start(t, script);
-    await until(() => pids().length === 1, "it runs");
+    await waitFor("the process to run", () => pids().length === 1);
     await standIn.end();
     assert.deepEqual([pids().map(isGone), warnings], [[true], []]);
   }
@@ -65,7 +65,7 @@ test("the agent and its replacement receive the progress of the copy", async (t)
   const told = () => (existsSync(join(directory, "told")) ? readFileSync(join(directory, "told"), "utf8") : "");
   standIn.tell({ doneBytes: 429, totalBytes: 1000 });
   standIn.tell({ doneBytes: 421, totalBytes: 1000 });
-  await until(() => told() === "42\n42\n", "both to be told once");
+  await waitFor("both to be told once", () => told() === "42\n42\n");
   await standIn.end();
 });
 
@@ -74,19 +74,19 @@ test("the agent is notified of a reload", async (t) => {
     process.on("SIGHUP", () => say("reloaded")); setInterval(() => {}, 1000); say("runs ");`;
   const { standIn, directory } = start(t, script);
   const said = () => (existsSync(join(directory, "said")) ? readFileSync(join(directory, "said"), "utf8") : "");
-  await until(() => said() === "runs ", "it runs");
+  await waitFor("the process to run", () => said() === "runs ");
   process.emit("SIGHUP", "SIGHUP");
-  await until(() => said() === "runs reloaded", "the reload");
+  await waitFor("the reload", () => said() === "runs reloaded");
   await standIn.end();
 });
 
 test("a failed agent is restarted, unless it can never run", async (t) => {
   const failing = start(t, "process.exit(1)");
-  await until(() => failing.pids().length === 2, "a second attempt");
+  await waitFor("a second attempt", () => failing.pids().length === 2);
   assert.match(failing.warnings[0] ?? "", /^the vote-only agent exited with 1; trying again/);
   await failing.standIn.end();
   const refusing = start(t, "process.exit(2)");
-  await until(() => refusing.pids().length === 1 && refusing.pids().every(isGone), "it to end");
+  await waitFor("the process to exit", () => refusing.pids().length === 1 && refusing.pids().every(isGone));
   await refusing.standIn.end();
   assert.deepEqual(refusing.warnings, []);
 });
@@ -110,7 +110,7 @@ test("a program that cannot be started causes a warning", async () => {
   const warnings: string[] = [];
   await new VoteOnlyAgent({ stateDir: "/", program, warn: () => assert.fail("it was ended before") }).end();
   const standIn = new VoteOnlyAgent({ stateDir: "/", program, warn: (text) => warnings.push(text) });
-  await until(() => warnings.length === 1, "the warning");
+  await waitFor("the warning", () => warnings.length === 1);
   assert.match(warnings[0] ?? "", /could not be started: .*ENOENT/);
   await standIn.end();
 });
@@ -129,12 +129,12 @@ test("the agent's input closes when its parent exits for any reason", async (t) 
      new VoteOnlyAgent({ stateDir: "/", program: [process.execPath, "-e", ${JSON.stringify(script)}], warn: () => {} });`,
   ]);
   t.after(() => parent.kill("SIGKILL"));
-  await until(() => existsSync(file) && readFileSync(file, "utf8") !== "", "it runs");
+  await waitFor("the process to run", () => existsSync(file) && readFileSync(file, "utf8") !== "");
   const pid = Number(readFileSync(file, "utf8"));
   const exit = once(parent, "exit");
   parent.kill("SIGKILL");
   await exit;
-  await until(() => isGone(pid), "it to end");
+  await waitFor("the process to exit", () => isGone(pid));
 });
 
 test("an unconfigured or non-member node does not vote, and this is reported once", async (t) => {
@@ -185,5 +185,5 @@ test("members that have all moved at once find each other by pg_replica.peers", 
     });
   }
   // Three programs are started for it.
-  await until(() => /is the Raft leader of term/.test(said), "a leader", 60_000);
+  await waitFor("a leader", () => /is the Raft leader of term/.test(said));
 });

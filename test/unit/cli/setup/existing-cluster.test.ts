@@ -7,7 +7,8 @@ import { realTerminal } from "../../../../src/cli/output/terminal.js";
 import { runDiscover } from "../../../../src/cli/setup/discover.js";
 import { askPeers, refuseSecondCluster } from "../../../../src/cli/setup/existing-cluster.js";
 import { Authority } from "../../../certificates.js";
-import { freePort, startNode, until } from "../../transport/helpers.js";
+import { waitFor } from "../../../harness/wait.js";
+import { freePort, startNode } from "../../transport/helpers.js";
 
 const host = "127.0.0.1";
 const secret = Buffer.from("0123456789abcdef0123456789abcdef");
@@ -55,14 +56,16 @@ test("discover lets the first node create a cluster only when every other node i
     return run;
   };
   const [a, b] = [start("a"), start("b")];
-  await until("a to wait for c alone", () => /cluster\n {2}c: nothing is listening[^\n]*$/.test(a.notes.at(-1) ?? ""));
+  await waitFor("a to wait for c alone", () =>
+    /cluster\n {2}c: nothing is listening[^\n]*$/.test(a.notes.at(-1) ?? ""),
+  );
   assert.equal(a.isDone, false);
   const c = start("c");
-  await until("a to finish", () => a.isDone);
+  await waitFor("a to finish", () => a.isDone);
   assert.deepEqual([a.printed, b.isDone, c.isDone], [[], false, false]);
 
   await startNode(t, 1, { port: ports.a });
-  await until("b and c to find the cluster", () => b.isDone && c.isDone);
+  await waitFor("b and c to find the cluster", () => b.isDone && c.isDone);
   assert.deepEqual([b.printed, c.printed], [[`${host}:${ports.a}`], [`${host}:${ports.a}`]]);
 });
 
