@@ -11,7 +11,7 @@ import { withClient } from "../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
 import { createCluster } from "../../test/harness/cluster.js";
-import { bindir } from "../../test/integration/prepare/servers.js";
+import { bindir } from "../../test/harness/installation.js";
 import { round, summarize } from "../lib/statistics.js";
 import { fill, numberFrom, plainCopy, timed } from "./copies.js";
 

@@ -1,7 +1,7 @@
 /** Creates large servers and copies them with plain pg_basebackup, the baseline for pg_replica's own copies. */
 import { execFileSync, spawnSync } from "node:child_process";
 import { join } from "node:path";
-import { bindir, user } from "../../test/integration/prepare/servers.js";
+import { bindir, account as user } from "../../test/harness/installation.js";
 
 /** Inserts rows of 1 kB, in batches small enough for checkpoints to keep up. */
 export async function fill(query: (sql: string) => Promise<unknown>, gigabytes: number): Promise<void> {

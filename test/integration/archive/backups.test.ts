@@ -6,6 +6,7 @@ import { readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { freePort } from "../../../src/cli/demo/free-ports.js";
+import { account as user } from "../../harness/installation.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, names } from "../../support/checks.js";
@@ -22,7 +23,6 @@ import {
   waitForCopies,
   waitUntilTrue,
 } from "../../support/slots.js";
-import { user } from "../prepare/servers.js";
 
 // With wal_keep_size = 0, only slots retain WAL.
 const { scenario } = useCluster({

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { placeholderHistory, readHistory } from "../../../src/postgres/wal/timeline-history.js";
+import { major } from "../../harness/installation.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import {
@@ -19,9 +20,8 @@ import { ask, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { configureAll } from "../../support/settings.js";
 import { deadlineMs, roles, switchOver } from "../../support/slots.js";
-import { serverMajor } from "../extension/server.js";
 
-const needsModules = { skip: serverMajor() < 15 && "PostgreSQL 13 and 14 have no archive modules" };
+const needsModules = { skip: major < 15 && "PostgreSQL 13 and 14 have no archive modules" };
 const command = copyTo("../archive");
 const { scenario } = useCluster({
   failoverTimeoutMs: 6000,

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { after, it } from "node:test";
 import { findAgent, readView } from "../../../src/cli/client/agent-client.js";
 import { endAtOnce, runningPids } from "../../../src/postgres/prepare/processes.js";
-import { bindir, own, temporaryDirectory, user } from "../prepare/servers.js";
+import { bindir, own, temporaryDirectory, account as user } from "../../harness/installation.js";
 import { freePort, until } from "./node.js";
 
 const directory = temporaryDirectory();

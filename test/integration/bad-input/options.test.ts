@@ -5,7 +5,8 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { readSetting } from "../../../src/postgres/config/settings.js";
-import { own, run } from "../prepare/servers.js";
+import { own } from "../../harness/installation.js";
+import { run } from "../prepare/run-sync.js";
 import { BadNode, startCluster } from "./node.js";
 
 let cluster: DemoCluster;

@@ -11,7 +11,7 @@ import { findAgent, readView } from "../../../src/cli/client/agent-client.js";
 import { missingAfter, type Predicate } from "../../../src/cli/client/wait-until.js";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import { freePorts } from "../../../src/cli/demo/free-ports.js";
-import { bindir, temporaryDirectory, user } from "../prepare/servers.js";
+import { bindir, temporaryDirectory, account as user } from "../../harness/installation.js";
 
 const page = readFileSync("docs/setup/migration.md", "utf8");
 

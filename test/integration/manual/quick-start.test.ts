@@ -5,7 +5,7 @@ import { readFileSync, rmSync } from "node:fs";
 import { after, test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import { freePorts } from "../../../src/cli/demo/free-ports.js";
-import { bindir, temporaryDirectory, user } from "../prepare/servers.js";
+import { bindir, temporaryDirectory, account as user } from "../../harness/installation.js";
 
 const deadlineMs = 60_000;
 

@@ -9,12 +9,13 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { createCluster } from "../../harness/cluster.js";
+import { own } from "../../harness/installation.js";
 import { failoverTimeoutMs } from "../../harness/scenario.js";
 import { ask, expectIdentical } from "../../support/checks.js";
 import { command } from "../../support/commands.js";
 import { fillUnlogged, unloggedRows } from "../../support/unlogged.js";
 import { listing } from "../bad-input/node.js";
-import { own, run } from "../prepare/servers.js";
+import { run } from "../prepare/run-sync.js";
 
 const role = "replicator";
 let made: DemoCluster | null = null;

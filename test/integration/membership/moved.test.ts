@@ -11,7 +11,7 @@ import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
-import { run } from "../prepare/servers.js";
+import { run } from "../prepare/run-sync.js";
 
 const { scenario } = useCluster({ failoverTimeoutMs: 4000 });
 

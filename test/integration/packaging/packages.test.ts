@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { Command } from "commander";
 import { manPage } from "../../../src/cli/install/man-page.js";
-import { installed } from "../extension/server.js";
+import { pgConfig as installed } from "../../harness/installation.js";
 
 const directory = mkdtempSync(join(tmpdir(), "pg_replica-packages-"));
 after(() => rmSync(directory, { recursive: true, force: true }));

@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { after, test } from "node:test";
 import { pathToFileURL } from "node:url";
-import { installed } from "../extension/server.js";
+import { pgConfig as installed } from "../../harness/installation.js";
 
 const directory = mkdtempSync(join(tmpdir(), "pg_replica prerequisites "));
 after(() => rmSync(directory, { recursive: true, force: true }));

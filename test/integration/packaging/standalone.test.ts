@@ -17,9 +17,9 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { createCluster } from "../../harness/cluster.js";
+import { pgConfig as installed } from "../../harness/installation.js";
 import { command } from "../../support/commands.js";
 import { crashWhenReplicated } from "../../support/crash.js";
-import { installed } from "../extension/server.js";
 
 const directory = mkdtempSync(join(tmpdir(), "pgr-"));
 const root = join(directory, "root");

@@ -7,12 +7,13 @@ import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { writeNodeConfiguration } from "../../../src/postgres/config/settings.js";
+import { account as user } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
 import { command, pgReplica, psql } from "../../support/commands.js";
 import { configure } from "../../support/settings.js";
-import { run, user } from "../prepare/servers.js";
+import { run } from "../prepare/run-sync.js";
 
 const { scenario } = useCluster({
   names: ["a", "b"],

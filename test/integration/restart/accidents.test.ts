@@ -11,7 +11,7 @@ import { waitFor } from "../../harness/wait.js";
 import { ask, expectIdentical, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { fillUnlogged, unloggedRows } from "../../support/unlogged.js";
-import { run } from "../prepare/servers.js";
+import { run } from "../prepare/run-sync.js";
 
 const { scenario, underLoad } = useCluster({
   failoverTimeoutMs: 3000,

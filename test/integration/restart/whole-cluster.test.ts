@@ -9,7 +9,7 @@ import { waitFor } from "../../harness/wait.js";
 import { ask, names, type PrimaryStatus, settle, standing } from "../../support/checks.js";
 import { Load } from "../../support/load.js";
 import { configure } from "../../support/settings.js";
-import { run } from "../prepare/servers.js";
+import { run } from "../prepare/run-sync.js";
 
 const { scenario } = useCluster();
 

@@ -8,7 +8,7 @@ import { waitFor } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { deadlineMs, roles, waitForCopies, waitUntilTrue } from "../../support/slots.js";
-import { Server } from "../extension/server.js";
+import { FakeAgentServer as Server } from "../extension/server.js";
 
 const { scenario } = useCluster({ failoverTimeoutMs: 5000, settings: { wal_level: "logical" } });
 
@@ -43,7 +43,11 @@ scenario(
     await ask(cluster, primary, "CREATE PUBLICATION outbound FOR TABLE outbound");
     const subscription = (name: string, source: string) =>
       `CREATE SUBSCRIPTION ${name} CONNECTION '${source}' PUBLICATION ${name} WITH (copy_data = false)`;
-    await ask(cluster, primary, subscription("inbound", `host=${outside.folder} port=${outside.port} user=postgres`));
+    await ask(
+      cluster,
+      primary,
+      subscription("inbound", `host=${outside.directory} port=${outside.port} user=postgres`),
+    );
     await outside.value(subscription("outbound", cluster.nodeConnectionString(primary)));
     await waitForCopies(cluster, ["outbound"]);
     for (const name of [next, other]) await waitUntilTrue(cluster, name, "EXISTS (SELECT FROM pg_subscription)");

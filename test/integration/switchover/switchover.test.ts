@@ -9,6 +9,7 @@ import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { describeError } from "../../../src/control/errors.js";
 import { serversIn, titleOf } from "../../../src/postgres/prepare/processes.js";
 import { isStopping } from "../../../src/postgres/server/postmaster.js";
+import { own, account as user } from "../../harness/installation.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, type PrimaryStatus, settle, standing } from "../../support/checks.js";
@@ -16,7 +17,6 @@ import { pgReplica } from "../../support/commands.js";
 import { backendPid, freeze } from "../../support/freeze.js";
 import type { Load } from "../../support/load.js";
 import { configure } from "../../support/settings.js";
-import { own, user } from "../prepare/servers.js";
 
 const { scenario, underLoad } = useCluster();
 
