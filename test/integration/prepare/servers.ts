@@ -111,6 +111,11 @@ export class RejoinServer extends Server {
     return super.start(this.configDir === this.pgdata ? [] : [`-c config_file=${this.configDir}/postgresql.conf`]);
   }
 
+  /** Does nothing if the server is not running. */
+  override async stop(): Promise<void> {
+    if (this.isRunning()) await super.stop();
+  }
+
   /** The next start is as a standby without an upstream. */
   standAlone(): void {
     this.write("standby.signal", "");
