@@ -1,5 +1,6 @@
 // Accidents that must neither destroy a node nor make a rejoin copy everything. The tests swap the roles of two servers.
 // @postgres 14 17
+// @long
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import {

@@ -1,4 +1,5 @@
 // Less common rejoins, with the configuration and the state directory outside the data directory.
+// @long
 import assert from "node:assert/strict";
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

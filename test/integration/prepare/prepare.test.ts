@@ -1,5 +1,6 @@
 // Rewinding and rebuilding a node with `prepare`, including runs that are killed.
 // @postgres 13 18
+// @long
 import assert from "node:assert/strict";
 import { existsSync, lstatSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
