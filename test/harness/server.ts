@@ -129,6 +129,14 @@ export class Server {
     return existsSync(this.logFile) ? readFileSync(this.logFile, "utf8") : "";
   }
 
+  /**
+   * The supervisor's messages pass through a relay, so they can reach the log after its replies.
+   * @param from an earlier length of the log
+   */
+  async waitForLog(pattern: RegExp, from = 0): Promise<void> {
+    await waitFor(`${pattern} in the log of ${this.name}`, () => pattern.test(this.log().slice(from)));
+  }
+
   /** `read`, `has` and `write` take a path in the data directory. */
   read(name: string): string {
     return readFileSync(join(this.pgdata, name), "utf8");

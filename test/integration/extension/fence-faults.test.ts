@@ -94,7 +94,7 @@ describe("fence: a backend held during its commit", () => {
   it("closes the connection when the lease ends after the check, before or after the commit record", async () => {
     assert.equal(await insertHeldAt("after_check", true), "closed");
     assert.equal(await insertHeldAt("after_commit", true), "closed");
-    assert.match(server.log(), /the lease expired during a commit/);
+    await server.waitForLog(/the lease expired during a commit/);
   });
 
   it("closes the connection if another library writes after the check and the lease has ended", async () => {

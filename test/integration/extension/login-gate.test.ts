@@ -53,7 +53,7 @@ describe("the write gate", () => {
     await grant("1.1");
     await server.renew("1.1", minute);
     assert.equal((await open("1.1")).open, false);
-    assert.match(server.log(), /refused the agent's request "open": the server is still in recovery/);
+    await server.waitForLog(/refused the agent's request "open": the server is still in recovery/);
     await server.promote();
     await assert.rejects(write(), fenced);
   });
@@ -62,7 +62,7 @@ describe("the write gate", () => {
     await server.promote();
     await grant("1.1");
     assert.equal((await open("1.1")).open, false);
-    assert.match(server.log(), /refused the agent's request "open": the lease has expired/);
+    await server.waitForLog(/refused the agent's request "open": the lease has expired/);
     await server.renew("1.1", minute);
     await assert.rejects(write(), fenced);
     await assert.rejects(

@@ -126,7 +126,7 @@ describe("supervisor: the protocol on fd 3", () => {
       server.write("postgresql.conf", text);
       const before = server.log().length;
       assert.equal((await reloaded()).tags.nosync, true);
-      assert.match(server.log().slice(before), /WARNING: .* no longer name node "a" \(pg_replica\.node_id\)/);
+      await server.waitForLog(/WARNING: .* no longer name node "a" \(pg_replica\.node_id\)/, before);
     }
     server.write("postgresql.conf", withoutTags);
     assert.equal((await reloaded()).tags.nosync, false);
@@ -161,6 +161,8 @@ describe("supervisor: the protocol on fd 3", () => {
     }
     const known = await server.ask({ type: "expire" });
     assert.equal(known.token, "0.0");
+    await server.say({ type: "log", level: "info", message: "after the invalid messages" });
+    await server.waitForLog(/after the invalid messages/);
     const complaints = server.log().match(/ignoring invalid message from the agent/g);
     assert.equal(complaints?.length, 5);
     assert.ok(
@@ -178,7 +180,7 @@ describe("supervisor: the protocol on fd 3", () => {
       assert.equal((await server.ask({ type: "token", token })).token, "3.7", token);
     }
     assert.equal((await server.ask({ type: "token", token: "4.1" })).token, "4.1");
-    assert.match(server.log(), /refused the agent's request "token"/);
+    await server.waitForLog(/refused the agent's request "token"/);
   });
 
   it("renews only for the current token, from a stamp that it issued, and for at most 10 minutes", async () => {
@@ -218,7 +220,7 @@ describe("supervisor: the protocol on fd 3", () => {
     process.kill(first, "SIGKILL");
     await waitFor("a second agent", () => agentPid(server) !== first);
     assert.equal((await client.query("SELECT 1 AS one")).rows[0].one, 1);
-    assert.match(server.log(), /agent was terminated by signal 9/);
+    await server.waitForLog(/agent was terminated by signal 9/);
     const old = await server.ask({
       type: "renew",
       token: "4.1",
@@ -332,7 +334,7 @@ describe("supervisor: process exits", () => {
         "two attempts",
         () => (server.log().match(/could not find the Node\.js program/g) ?? []).length >= 2,
       );
-      assert.match(server.log(), /"\/nowhere\/node": set pg_replica\.node_path/);
+      await server.waitForLog(/"\/nowhere\/node": set pg_replica\.node_path/);
     } finally {
       await server.destroy();
     }
@@ -348,7 +350,7 @@ describe("supervisor: process exits", () => {
       const delays = [...server.log().matchAll(/starting it again in (\d+) ms/g)].map((match) => Number(match[1]));
       assert.deepEqual(delays.slice(0, 4), [100, 200, 400, 800]);
       // An old Node.js, or half of a program, says nothing that names its cause.
-      assert.match(server.log(), /HINT: .*"\/bin\/false" \(pg_replica\.node_path\) is Node\.js 20 or newer/);
+      await server.waitForLog(/HINT: .*"\/bin\/false" \(pg_replica\.node_path\) is Node\.js 20 or newer/);
     } finally {
       await server.destroy();
     }
