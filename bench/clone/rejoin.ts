@@ -7,12 +7,11 @@ import { loadavg, tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { own } from "../../test/harness/installation.js";
-import { findPlace } from "../../test/harness/server.js";
 import { waitFor } from "../../test/harness/wait.js";
+import { caughtUp, diverge, makeStandby, RejoinServer } from "../../test/integration/prepare/servers.js";
 import { round, summarize } from "../lib/statistics.js";
 import { ByteCounter } from "./byte-counter.js";
 import { fill, numberFrom, plainCopy, timed } from "./copies.js";
-import { dsnOf, RejoinServer } from "./rejoin-server.js";
 
 const floors = { rebuildSpeed: 0.9, rewindShare: 0.05 };
 
@@ -66,25 +65,14 @@ async function writePast(primary: RejoinServer, standby: RejoinServer, gigabytes
   await primary.query(`CREATE TABLE past AS SELECT n, repeat(md5(n::text), 30) FROM generate_series(1, ${rows}) n`);
   await primary.query("DROP TABLE past");
   await primary.query("CHECKPOINT");
-  await standby.waitForReplay(primary);
+  await caughtUp(primary, standby);
   await standby.query("CHECKPOINT");
 }
 
 async function rebuild(node: RejoinServer, source: RejoinServer): Promise<void> {
-  await node.requestRejoin("rebuild", source);
-  await node.prepare("rebuilt");
-}
-
-/** Kills `old` when it has rows that `next` lacks. `next` is then promoted, and gets rows of its own. */
-async function diverge(old: RejoinServer, next: RejoinServer): Promise<void> {
-  await next.waitForReplay(old);
-  await next.stop();
-  await old.query("INSERT INTO spaced SELECT 1 FROM generate_series(1, 100)");
-  await old.query("INSERT INTO mark SELECT 'lost ' || n FROM generate_series(1, 200) n");
-  await old.killPostmaster();
-  await next.start();
-  await next.promote();
-  await next.query("INSERT INTO mark SELECT 'kept ' || n FROM generate_series(1, 200) n");
+  await node.ask(source, { method: "rebuild" });
+  const result = await node.prepare();
+  if (result.action !== "rebuilt") throw new Error(`not rebuilt: ${result.text}`);
 }
 
 interface Rewound {
@@ -95,40 +83,44 @@ interface Rewound {
 
 /** All traffic from the source passes through the counter until the node streams. */
 async function rewind(node: RejoinServer, source: RejoinServer, counter: ByteCounter): Promise<Rewound> {
-  await node.requestRejoin("rewind", source, dsnOf(counter.port));
+  await node.ask(source, { source: { node: source.name, dsn: dsnThrough(counter) } });
   const walBytes = Number(await source.value("SELECT sum(size)::bigint FROM pg_ls_waldir()"));
   const seconds = await timed(async () => {
-    await node.prepare("rewound");
-    await node.follow(dsnOf(counter.port));
-    const sql = "SELECT status = 'streaming' FROM pg_stat_wal_receiver";
-    await waitFor("the rewound node to stream", async () => (await node.value(sql)) === true, 30_000, 30);
+    const result = await node.prepare();
+    if (result.action !== "rewound") throw new Error(`not rewound: ${result.text}`);
+    node.follow({ dsn: dsnThrough(counter) });
+    await node.start();
+    await waitFor("the rewound node to stream", async () => {
+      const sql = "SELECT count(*)::int FROM pg_stat_wal_receiver WHERE status = 'streaming'";
+      return (await node.value(sql)) === 1;
+    });
   });
-  await node.waitForReplay(source);
+  await caughtUp(source, node);
   return { movedBytes: counter.receivedBytes, seconds, walBytes };
 }
 
+const dsnThrough = (counter: ByteCounter) => `host=127.0.0.1 port=${counter.port} user=postgres dbname=postgres`;
+
 async function measure(options: Options, directory: string): Promise<Record<string, unknown>> {
-  const a = new RejoinServer(await findPlace({ name: "a", directory }));
-  const b = new RejoinServer(await findPlace({ name: "b", directory }));
-  const settings = {
-    listen_addresses: "127.0.0.1",
-    wal_retrieve_retry_interval: "100ms",
-    wal_keep_size: options.walKeepSize,
-    max_wal_size: options.maxWalSize,
-    min_wal_size: "80MB",
-    shared_buffers: "128MB",
-  };
+  const a = await RejoinServer.create("a", directory, { checksums: true });
+  const b = await RejoinServer.create("b", directory, { checksums: true });
+  const settings = [
+    `wal_keep_size = '${options.walKeepSize}'`,
+    `max_wal_size = '${options.maxWalSize}'`,
+    "min_wal_size = '80MB'",
+    "shared_buffers = '128MB'",
+  ];
+  const text = `${settings.join("\n")}\n`;
   let counter: ByteCounter | null = null;
   try {
     note(`filling a server with ${options.gigabytes} GB`);
-    await a.initdb(["--data-checksums"], settings);
+    await a.initialise(undefined, text);
     await a.start();
     await a.query("CREATE TABLE spaced (n int)");
     await a.query("CREATE TABLE mark (t text)");
     await fill((sql) => a.query(sql), options.gigabytes);
-    await a.writeToken();
-    await b.initFromBackup(a, [], settings);
-    await b.follow(a.dsn);
+    await a.mark(2, 5);
+    await makeStandby(b, a, text);
     await b.stop();
     const clusterBytes = Number(await a.value("SELECT sum(pg_database_size(oid))::bigint FROM pg_database"));
     const plain: number[] = [];
@@ -142,10 +134,11 @@ async function measure(options: Options, directory: string): Promise<Record<stri
         `copy ${number} of ${options.rounds}: plain ${plain.at(-1)?.toFixed(1)} s, prepare ${product.at(-1)?.toFixed(1)} s`,
       );
     }
-    await b.follow(a.dsn);
+    b.follow(a);
+    await b.start();
     await writePast(a, b, Math.min(0.75, options.gigabytes / 2));
     note("rewinding a killed primary");
-    await diverge(a, b);
+    await diverge(a, b, "bench");
     counter = await ByteCounter.start(b.port);
     const rewound = await rewind(a, b, counter);
     const [plainS, productS] = [summarize(plain), summarize(product)];
