@@ -3,6 +3,7 @@
  * The messages are described in docs/internals/supervisor-protocol.md.
  */
 import { Socket } from "node:net";
+import { StringDecoder } from "node:string_decoder";
 import * as v from "valibot";
 import { effectiveTags } from "../../control/membership.js";
 import type { LogicalStreams, Successors } from "../../control/successors.js";
@@ -11,6 +12,7 @@ import type { AgentConfig, Token } from "../../control/types.js";
 import type { SharedStatus } from "../../postgres/access/worker-access.js";
 import type { ReplayEnd } from "../../postgres/server/startup-process.js";
 import { AgentError } from "../errors.js";
+import { DrainingSocket } from "./draining-socket.js";
 
 export interface LeaseWord {
   readonly token: Token;
@@ -183,9 +185,9 @@ export class SupervisorLink {
   #buffer = "";
 
   constructor(readonly events: SupervisorEvents) {
-    this.#socket = new Socket({ fd: 3, readable: true, writable: true });
-    this.#socket.setEncoding("utf8");
-    this.#socket.on("data", (text: string) => this.#receive(text));
+    this.#socket = new DrainingSocket(3);
+    const decoder = new StringDecoder("utf8");
+    this.#socket.on("data", (bytes: Buffer) => this.#receive(decoder.write(bytes)));
     // A "close" event follows, and the error adds nothing to it.
     this.#socket.on("error", () => this.#socket.destroy());
     this.#socket.on("close", () => this.#closed());
