@@ -3,8 +3,9 @@
 import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
-import { type DemoCluster, serverAccount } from "../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { timelineName } from "../../src/postgres/prepare/wal-chain.js";
+import { runTool } from "../harness/installation.js";
 import { watchLog } from "../harness/scenario.js";
 import { waitFor } from "../harness/wait.js";
 import { ask } from "./checks.js";
@@ -44,8 +45,7 @@ export async function promoteByHand(
   node.pauseAgent();
   try {
     if (tool === "pg_promote") await ask(cluster, name, "SELECT pg_promote(false)");
-    else
-      execFileSync(join(cluster.bindir, tool), ["promote", "-W", "-D", node.pgdata], { ...serverAccount(), cwd: "/" });
+    else await runTool(join(cluster.bindir, tool), ["promote", "-W", "-D", node.pgdata]);
     await waitUntilTrue(cluster, name, "NOT pg_is_in_recovery()");
     const isAtHistory = () =>
       titlesOfChildren(node.postmasterPid()).some((title) => /archiver +(archiving|last was) \w+\.history/.test(title));

@@ -1,4 +1,4 @@
-// Standbys that lack what the primary goes on to acknowledge, and agents that know of it.
+// Makes the standbys lag behind the primary, with agents that know the lag.
 
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { compareLsn, lsnDifference } from "../../src/control/index.js";
@@ -7,7 +7,7 @@ import { ask, names } from "./checks.js";
 import { type FrozenReceivers, freezeReceivers } from "./freeze.js";
 import type { Load } from "./load.js";
 
-/** By so many `rows` that clients have been acknowledged, and so many `bytes` of WAL. */
+/** Freezes the WAL receivers until the primary has acknowledged `rows` more rows and written `bytes` of WAL. */
 export async function leaveBehind(
   cluster: DemoCluster,
   load: Load,

@@ -1,4 +1,4 @@
-// What must hold after every fault, judged from what the clients were told and from the tables of all nodes.
+// Invariants that must hold after every fault, checked against the clients' acknowledgements and every node's tables.
 
 import assert from "node:assert/strict";
 import type pg from "pg";
@@ -21,7 +21,7 @@ export interface PrimaryStatus {
 
 const settleMs = 60_000;
 
-/** Where the cluster stands, asked of its primary, which is one of `among` (an agent that is frozen answers late). */
+/** Waits for a primary in `among`, and returns its status. Leave out frozen nodes, which are slow to fail. */
 export async function standing(
   cluster: DemoCluster,
   among: readonly string[] = names(cluster),
@@ -41,7 +41,7 @@ export function ask<T extends pg.QueryResultRow>(cluster: DemoCluster, node: str
   return withClient(serverConfig(cluster, cluster.node(node)), async (client) => (await client.query<T>(text)).rows);
 }
 
-/** One promotion since `before`, to another node when the first one is named. */
+/** Asserts exactly one promotion, of another node. */
 export function expectOnePromotion(before: PrimaryStatus, after: PrimaryStatus): void {
   assert.notEqual(after.primary, before.primary);
   assert.equal(after.timeline, before.timeline + 1);
@@ -66,7 +66,7 @@ export async function settle(load: Load, loss: AllowedLoss): Promise<void> {
   await expectHistory(cluster);
 }
 
-/** Acknowledged under a token: nothing whose statement was sent after the first acknowledgement under a newer one. */
+/** No statement sent after the first acknowledgement under a newer token was acknowledged under an older one. */
 export function expectOneWriterAtATime(acknowledged: readonly Acknowledged[]): void {
   const tenures = [...byToken(acknowledged)]
     .map(([token, rows]) => ({ token: parseToken(token), rows }))
@@ -144,15 +144,10 @@ export async function expectIdentical(cluster: DemoCluster, table: string): Prom
 
 /** All nodes answer the query alike, once each has replayed what the primary has. @returns that answer */
 export async function expectSameAnswer<T extends pg.QueryResultRow>(cluster: DemoCluster, query: string): Promise<T[]> {
-  let answers: T[][] = [];
-  await waitFor(
-    "every standby to have replayed what the primary has, and all to answer",
-    async () => {
-      const behind = await standbysBehind(cluster);
-      if (behind !== "") return behind;
-      answers = await Promise.all(names(cluster).map((name) => ask<T>(cluster, name, query)));
-      return true;
-    },
+  const answers = await waitFor(
+    "every standby to replay the primary's WAL and answer the query",
+    async () =>
+      (await standbysBehind(cluster)) || Promise.all(names(cluster).map((name) => ask<T>(cluster, name, query))),
     settleMs,
   );
   const [first = []] = answers;
@@ -162,7 +157,7 @@ export async function expectSameAnswer<T extends pg.QueryResultRow>(cluster: Dem
   return first;
 }
 
-/** A failover that is under way yet, or that load causes, ends some time: each look asks for the primary anew. */
+/** Describes the standbys that have not replayed all of the primary's WAL, or returns "". */
 export async function standbysBehind(cluster: DemoCluster): Promise<string> {
   const { primary } = await standing(cluster);
   const [end] = await ask<{ lsn: string }>(cluster, primary, "SELECT pg_current_wal_lsn() AS lsn");
@@ -181,7 +176,7 @@ function onStandbys<T extends pg.QueryResultRow>(
   return Promise.all(standbys.map(async (name) => ({ name, row: (await ask<T>(cluster, name, query))[0] })));
 }
 
-/** By the servers' own word, not the agents'. */
+/** Asks the servers, not the agents. */
 export async function expectStreaming(cluster: DemoCluster): Promise<void> {
   await waitFor(
     "every standby's receiver to stream from the primary on its timeline",

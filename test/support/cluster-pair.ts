@@ -1,9 +1,6 @@
 // Two clusters that hold the same database, of which the second starts as the standby cluster of the first.
 
 import assert from "node:assert/strict";
-import { mkdtemp } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import type { DemoCluster, DemoNode, DemoOptions } from "../../src/cli/demo/demo-cluster.js";
 import { standbyLeaderOf } from "../../src/control/progress.js";
 import { createCluster } from "../harness/cluster.js";
@@ -21,8 +18,7 @@ export function upstreamDsn(upstream: DemoCluster, follower: DemoCluster, user =
 
 /** Prepares a cluster whose clients use the same password as those of `upstream`. */
 export async function prepareSecondCluster(upstream: DemoCluster, options: Partial<DemoOptions>): Promise<DemoCluster> {
-  const directory = options.directory ?? (await mkdtemp(join(tmpdir(), "pgr-")));
-  const cluster = await createCluster({ ...options, directory, password: upstream.password });
+  const cluster = await createCluster({ ...options, password: upstream.password });
   await cluster.makeFiles();
   return cluster;
 }
@@ -40,15 +36,13 @@ export async function startStandbyCluster(cluster: DemoCluster, upstreamOptions:
 
 /** Waits until one of `nodes` leads and follows the upstream, and the others stream from it. @returns the leader */
 export async function waitForStandbyCluster(cluster: DemoCluster, nodes = cluster.nodes): Promise<DemoNode> {
-  let leaderName = "";
-  await waitFor(
+  return waitFor(
     "a standby leader that the other nodes follow",
     async () => {
       const view = await (nodes[0] as DemoNode).view();
       const leader = standbyLeaderOf(view);
       if (leader === undefined || !nodes.some(({ name }) => name === leader.name))
         return `the leader is ${leader?.name}`;
-      leaderName = leader.name;
       const problems = nodes.flatMap(({ name }) => {
         const { state, upstream, raftRole, problem } = view.members.findLast((member) => member.name === name) ?? {};
         const follows =
@@ -57,11 +51,10 @@ export async function waitForStandbyCluster(cluster: DemoCluster, nodes = cluste
           ? []
           : [`${name} is ${state}, ${raftRole}, ${problem}`];
       });
-      return problems.length === 0 || problems.join("; ");
+      return problems.length === 0 ? cluster.node(leader.name) : problems.join("; ");
     },
     deadlineMs,
   );
-  return cluster.node(leaderName);
 }
 
 /** Waits until a query returns `expected` on each of `nodes`. */

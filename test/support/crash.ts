@@ -45,9 +45,11 @@ export async function nextPrimary(
   before: PrimaryStatus,
   among = names(cluster),
 ): Promise<PrimaryStatus> {
-  const isNew = async () => (await standing(cluster, among)).token !== before.token;
-  await waitFor(`a token after ${before.token}`, isNew, deadlineMs);
-  return standing(cluster, among);
+  const isNew = async () => {
+    const now = await standing(cluster, among);
+    return now.token !== before.token && now;
+  };
+  return waitFor(`a token after ${before.token}`, isNew, deadlineMs);
 }
 
 /** Crashes a server that cannot start again. Returns the repair. */

@@ -1,4 +1,4 @@
-// A whole host that stands still and goes on: a virtual machine that is paused or migrated, memory that is swapped out.
+// Suspends a host or some of its processes, as when a virtual machine is paused or memory is swapped out.
 import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 import type { DemoCluster, DemoNode } from "../../src/cli/demo/demo-cluster.js";
 import { signal } from "../signal.js";

@@ -1,4 +1,4 @@
-// HAProxy itself, with a file of ours.
+// Runs HAProxy.
 import assert from "node:assert/strict";
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { existsSync } from "node:fs";

@@ -1,8 +1,9 @@
-// What clients do during a fault: one that knows all hosts, and on each server one that never leaves it.
+// Clients that write during a fault: one that knows all hosts, and one session on each server.
 
 import { ClusterWriter, prepareTable } from "../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
+import { compareTokens, parseToken } from "../../src/control/index.js";
 import { waitFor } from "../harness/wait.js";
 import { type Acknowledged, SessionWriter } from "./session-writer.js";
 
@@ -15,7 +16,7 @@ let tables = 0;
 export class Load {
   readonly table: string;
   readonly cluster: DemoCluster;
-  /** As applications are: elsewhere, connected by TCP. */
+  /** Connects over TCP from outside the cluster, like an application. */
   readonly client: ClusterWriter;
   readonly sessions: readonly SessionWriter[];
 
@@ -24,14 +25,14 @@ export class Load {
     this.table = table;
     const servers = cluster.nodes.map((node) => ({ name: node.name, config: serverConfig(cluster, node) }));
     this.client = new ClusterWriter({ table, servers, pauseMs, retryMs, returning: "(pg_replica.lease()).token" });
-    // On the server's own host: no partition comes between.
+    // A Unix socket is not affected by partitions.
     this.sessions = servers.map(({ name, config }, index) => {
       const local = { ...config, host: cluster.socketDirectory };
       return new SessionWriter({ server: name, config: local, table, pauseMs, firstId: (index + 1) * idsPerWriter });
     });
   }
 
-  /** With a table of its own; resolves when the client has been acknowledged something. */
+  /** Creates a table, and resolves when the first writes have been acknowledged. */
   static async start(cluster: DemoCluster): Promise<Load> {
     const primary = await cluster.waitForPrimary(cluster.nodes.map((node) => node.name));
     tables += 1;
@@ -64,12 +65,30 @@ export class Load {
     return [...this.client.indeterminate, ...this.sessions.flatMap((session) => session.indeterminate)];
   }
 
-  /** Until the client has got `count` acknowledgements of statements sent after `sinceMs`, by other servers than `notBy`. */
+  /**
+   * Waits until the client has `count` acknowledgements under a newer token than that of `before`. Use this after a
+   * failover or switchover, also if the same node is chosen again.
+   */
+  async waitForNewPrimary(before: { readonly token: string }, count = 5): Promise<void> {
+    const old = parseToken(before.token);
+    const found = () =>
+      this.client.acknowledged.filter(({ returned }) => compareTokens(parseToken(returned ?? ""), old) > 0).length;
+    await waitFor(
+      `${count} acknowledgements under a token after ${before.token}`,
+      () => found() >= count || `${found()} found; ${this.client.describe()}`,
+    );
+  }
+
+  /**
+   * Waits until servers other than `notBy` have acknowledged `count` statements sent after `sinceMs`. This does not
+   * show that the primary has changed: the old one still commits after a switchover is requested, and even for a
+   * moment after its postmaster is killed.
+   */
   async waitForClient(sinceMs: number, notBy?: string, count = 5): Promise<void> {
     const found = () =>
       this.client.acknowledged.filter(({ sentMs, server }) => sentMs >= sinceMs && server !== notBy).length;
     await waitFor(
-      `${count} acknowledgements for the client${notBy === undefined ? "" : ` elsewhere than on ${notBy}`}`,
+      `${count} acknowledgements for the client${notBy === undefined ? "" : ` from a server other than ${notBy}`}`,
       () => found() >= count || `${found()} found; ${this.client.describe()}`,
       60_000,
     );
@@ -79,13 +98,13 @@ export class Load {
     const { acknowledged, refused, breaks } = this.session(server);
     const found = () => acknowledged.filter(({ sentMs }) => sentMs >= sinceMs).length;
     await waitFor(
-      `${count} acknowledgements by ${server} in a session of its own`,
+      `${count} acknowledgements in the session on ${server}`,
       () => found() >= count || `${found()} found, ${breaks} breaks, refused last: ${refused.at(-1)?.message ?? "-"}`,
       60_000,
     );
   }
 
-  /** Until `server` has refused a statement that was sent after `sinceMs`, for want of a lease. */
+  /** Waits until `server` rejects a statement sent after `sinceMs` as read-only. */
   async waitForRefusal(server: string, sinceMs: number, deadlineMs = 60_000): Promise<void> {
     const { refused, acknowledged } = this.session(server);
     await waitFor(

@@ -1,11 +1,12 @@
-// pgbouncer itself, before a port of ours.
+// Runs PgBouncer.
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 import { open, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
-import { serverAccount } from "../../src/cli/demo/demo-cluster.js";
+import { account } from "../harness/installation.js";
+import { trackLog } from "../harness/logs.js";
 
 const directories = [...(process.env.PATH ?? "").split(":"), "/usr/sbin"];
 
@@ -23,7 +24,6 @@ export async function startPgbouncer(
 ): Promise<{ readonly stop: () => Promise<void> }> {
   const users = join(cluster.directory, "pgbouncer-users");
   const file = join(cluster.directory, "pgbouncer.ini");
-  // For whoever looks for the reason of a failure.
   const log = join(cluster.directory, "pgbouncer.log");
   await writeFile(users, `"${cluster.user}" "${cluster.password}"\n`, { mode: 0o644 });
   const lines = [
@@ -43,12 +43,13 @@ export async function startPgbouncer(
     "",
   ];
   await writeFile(file, lines.join("\n"), { mode: 0o644 });
+  const saveLog = trackLog(log);
   const output = await open(log, "a");
   // It refuses to run as root.
   const child: ChildProcess = spawn(program(), [file], {
     stdio: ["ignore", output.fd, output.fd],
     cwd: "/",
-    ...serverAccount(),
+    ...account,
   });
   const ended = new Promise<void>((resolve, reject) => {
     child.on("error", reject);
@@ -57,6 +58,7 @@ export async function startPgbouncer(
   await output.close();
   return {
     stop: () => {
+      saveLog();
       child.kill("SIGINT");
       return ended;
     },

@@ -1,10 +1,10 @@
-// A fault at the moment that no test could hit from outside: a node was granted the lease and is about to be promoted.
+// Injects a fault through the pre_promote hook, after a node is granted the lease and before it is promoted.
 import { rmSync } from "node:fs";
-import { chmod, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after } from "node:test";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
+import { temporaryDirectory } from "../harness/installation.js";
 import { signal } from "../signal.js";
 import { backendPid } from "./freeze.js";
 import { configure } from "./settings.js";
@@ -29,10 +29,8 @@ export async function trapPromotion(
   nodes: readonly string[],
   kind: TrapKind,
 ): Promise<PromotionTrap> {
-  const directory = await mkdtemp(join(tmpdir(), "pgr-trap-"));
+  const directory = temporaryDirectory();
   after(() => rm(directory, { recursive: true, force: true }));
-  // The servers' account has to get in.
-  await chmod(directory, 0o777);
   const script = join(directory, "trap.sh");
   await writeFile(script, scripts[kind], { mode: 0o755 });
   const held = join(directory, "held");

@@ -1,4 +1,4 @@
-// A client that never leaves its server and keeps its session when a statement is refused: what the fence has to stop.
+// A client that stays connected to one server even if its writes are rejected. The fence must stop it.
 import { setTimeout as delay } from "node:timers/promises";
 import pg from "pg";
 import { isUnknownOutcome } from "../../src/cli/demo/cluster-writer.js";

@@ -1,4 +1,4 @@
-// Settings of running servers, changed as an operator does.
+// Changes the settings of running servers.
 
 import { constants } from "node:fs";
 import { appendFile, open } from "node:fs/promises";

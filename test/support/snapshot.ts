@@ -1,4 +1,4 @@
-// A volume that is put back to an earlier state, data and state directory together.
+// Restores a node's volume, including its state directory, to an earlier state.
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
 import type { DemoNode } from "../../src/cli/demo/demo-cluster.js";

@@ -1,4 +1,4 @@
-// A transaction that keeps servers closed to everybody after a start: with more than 64 subtransactions, at a checkpoint.
+// A checkpoint during a transaction with more than 64 subtransactions, after which a standby rejects connections.
 
 import type pg from "pg";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";

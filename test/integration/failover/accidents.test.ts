@@ -9,6 +9,7 @@ import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, standing } from "../../support/checks.js";
+import { waitForQuorumSet } from "../../support/quorum.js";
 
 const { scenario } = useCluster({ settings: { "pg_replica.synchronous": "quorum", max_connections: "12" } });
 
@@ -19,14 +20,15 @@ async function connect(cluster: DemoCluster, name: string): Promise<pg.Client> {
   return client;
 }
 
-async function untilQuorumIsInForce(cluster: DemoCluster, primary: string): Promise<void> {
-  const sql = `SELECT FROM pg_stat_replication, pg_replica.status() s WHERE sync_state = 'quorum' AND s.synchronous = 'quorum'`;
+async function waitForQuorumStandbys(cluster: DemoCluster, primary: string): Promise<void> {
+  await waitForQuorumSet(cluster, 1, 2);
+  const sql = "SELECT FROM pg_stat_replication WHERE sync_state = 'quorum'";
   await waitFor("two quorum standbys", async () => (await ask(cluster, primary, sql)).length === 2, 30_000);
 }
 
 scenario("fails over while catalogs are locked and the standbys have typos and no local login", async (cluster) => {
   const before = await standing(cluster);
-  await untilQuorumIsInForce(cluster, before.primary);
+  await waitForQuorumStandbys(cluster, before.primary);
   const standbys = names(cluster).filter((name) => name !== before.primary);
   for (const name of standbys) {
     const { pgdata } = cluster.node(name);
@@ -41,7 +43,7 @@ scenario("fails over while catalogs are locked and the standbys have typos and n
   await locker.query("BEGIN; LOCK pg_description, pg_proc, pg_class, pg_database");
   await writer.query("INSERT INTO kept VALUES (3)");
   // New agents have never read the marker, and their SQL workers cannot connect.
-  for (const name of standbys) process.kill(cluster.node(name).agentPid() as number, "SIGKILL");
+  for (const name of standbys) cluster.node(name).killAgent();
   await cluster.node(before.primary).killHost();
 
   const { name: primary } = await cluster.waitForPrimary(standbys);
@@ -55,7 +57,7 @@ scenario("fails over while catalogs are locked and the standbys have typos and n
 
 scenario("fails over while the standbys have no free connection and their workers were terminated", async (cluster) => {
   const before = await standing(cluster);
-  await untilQuorumIsInForce(cluster, before.primary);
+  await waitForQuorumStandbys(cluster, before.primary);
   const standbys = names(cluster).filter((name) => name !== before.primary);
   const held = new Map<string, pg.Client[]>();
   try {

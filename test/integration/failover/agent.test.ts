@@ -1,4 +1,5 @@
-// Only the agent is hurt, the server beside it is healthy: killed it costs nothing, frozen it costs the lease.
+// Faults of the agent beside a healthy server. A killed agent is restarted in time; a frozen one loses the lease.
+// @long
 
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
@@ -73,24 +74,21 @@ function expectNoFailedWrite(load: Load, primary: string): void {
   assert.deepEqual([...new Set(load.client.acknowledged.map(({ server }) => server))], [primary]);
 }
 
-underLoad(
-  "killing the agents, one after the other, costs nothing: no failover, not one failed write",
-  async (cluster, load) => {
-    const before = await standing(cluster);
-    const others = cluster.nodes.filter(({ name }) => name !== before.primary);
-    for (const node of [cluster.node(before.primary), ...others]) await replaceAgent(node);
-    // The worker that has started the agent is started again, too, and its agent takes the place of the one before.
-    const primary = cluster.node(before.primary);
-    const worker = /^PPid:\s+(\d+)/m.exec(readFileSync(`/proc/${primary.agentPid()}/status`, "utf8"))?.[1];
-    await replaceAgent(primary, { end: () => process.kill(Number(worker), "SIGTERM") });
-    await outlastLeases(load, before.primary);
-    await settle(load, "none");
-    assert.deepEqual(await standing(cluster), before);
-    expectNoFailedWrite(load, before.primary);
-  },
-);
+underLoad("killing each agent in turn causes no failover and no failed write", async (cluster, load) => {
+  const before = await standing(cluster);
+  const others = cluster.nodes.filter(({ name }) => name !== before.primary);
+  for (const node of [cluster.node(before.primary), ...others]) await replaceAgent(node);
+  // The worker that has started the agent is started again, too, and its agent takes the place of the one before.
+  const primary = cluster.node(before.primary);
+  const worker = /^PPid:\s+(\d+)/m.exec(readFileSync(`/proc/${primary.agentPid()}/status`, "utf8"))?.[1];
+  await replaceAgent(primary, { end: () => process.kill(Number(worker), "SIGTERM") });
+  await outlastLeases(load, before.primary);
+  await settle(load, "none");
+  assert.deepEqual(await standing(cluster), before);
+  expectNoFailedWrite(load, before.primary);
+});
 
-scenario("an agent that has just started does not take a healthy primary for a lost one", async (cluster) => {
+scenario("a newly started agent does not consider a healthy primary lost", async (cluster) => {
   const { primary } = await standing(cluster);
   const standby = cluster.node(names(cluster).find((name) => name !== primary) ?? "");
   const agent = await findAgent({ socket: standby.socketPath });
@@ -103,9 +101,10 @@ scenario("an agent that has just started does not take a healthy primary for a l
 });
 
 underLoad(
-  "a standby whose agent is late gets no WAL of the new timeline of a primary that is chosen again",
+  "a standby with a frozen agent receives no WAL of a re-elected primary's new timeline",
   async (cluster, load) => {
-    const primary = cluster.node((await standing(cluster)).primary);
+    const status = await standing(cluster);
+    const primary = cluster.node(status.primary);
     const [late, other] = cluster.nodes.filter((node) => node !== primary);
     assert(late !== undefined && other !== undefined);
     const slots = async () => {
@@ -123,7 +122,7 @@ underLoad(
       await waitFor("both to stream from the restarted server", async () => (await slots()).length === 2, 60_000);
       const old = await slots();
       other.resumeAgent();
-      await load.waitForClient(performance.now());
+      await load.waitForNewPrimary(status);
       const left = await ask<{ name: string }>(
         cluster,
         primary.name,
@@ -143,7 +142,7 @@ underLoad(
   },
 );
 
-scenario("a reload that no agent has seen changes the lease all the same", async (cluster) => {
+scenario("a lease change is applied although the agent missed the reload", async (cluster) => {
   const { primary } = await standing(cluster);
   const standby = cluster.node(names(cluster).find((name) => name !== primary) ?? "");
   const otherMs = 4000;
@@ -157,7 +156,7 @@ scenario("a reload that no agent has seen changes the lease all the same", async
 });
 
 underLoad(
-  "a frozen agent's primary stops by itself, is replaced, and rejoins when the agent goes on",
+  "a primary with a frozen agent fences itself, is replaced, and rejoins when the agent resumes",
   async (cluster, load) => {
     const before = await standing(cluster);
     await setLease(cluster, before.primary, shortLeaseMs);
@@ -178,7 +177,7 @@ underLoad(
       const { refused, acknowledged } = load.session(old.name);
       const firstRefusedMs = refused[0]?.sentMs ?? 0;
       assert(!acknowledged.some(({ sentMs }) => sentMs > firstRefusedMs), "once fenced, it acknowledges nothing");
-      await load.waitForClient(pausedMs, old.name);
+      await load.waitForNewPrimary(before);
       const others = names(cluster).filter((name) => name !== old.name);
       const after = await standing(cluster, others);
       expectOnePromotion(before, after);
@@ -205,31 +204,26 @@ underLoad(
 );
 
 // Last: until the next failover everybody counts with the longest lease that there was.
-underLoad("killing the agent of a Raft leader that is not the primary costs nothing", async (cluster, load) => {
+underLoad("killing the agent of a Raft leader that is a standby causes no failed write", async (cluster, load) => {
   const before = await standing(cluster);
   const primary = cluster.node(before.primary);
   // Two agents, one after the other, start within the same lease here.
   await setLease(cluster, before.primary, 2 * failoverTimeoutMs);
   // A standby's agent leads only while the primary's is away: that one is kept away until it does.
-  let leader: DemoNode | null = null;
-  await waitFor(
+  const leader = await waitFor(
     "a standby's agent to be the Raft leader",
     async () => {
       if (primary.agentPid() !== null) primary.killAgent();
       for (const node of cluster.nodes) {
         if (node === primary) continue;
         const { leader: name, self } = await node.view();
-        if (name === node.name) {
-          leader = node;
-          return true;
-        }
+        if (name === node.name) return node;
         if (self.raftRole === "leader") return `${node.name} leads but does not say so`;
       }
       return "none of them leads";
     },
     30_000,
   );
-  assert(leader !== null);
   await replaceAgent(leader);
   // Renewed in time, or writes would have been refused by now.
   await setLease(cluster, before.primary, failoverTimeoutMs);

@@ -1,4 +1,5 @@
 // The slower ways in which a primary stops on a healthy host, and the ways in which the wait for it ends.
+// @long
 
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
@@ -79,7 +80,7 @@ const endings: Record<string, { limit: string; end: (scene: Scene, cluster: Demo
 };
 
 for (const [what, { limit, end, says }] of Object.entries(endings)) {
-  scenario(`a server that does not come back is waited for until ${what}`, async (cluster) => {
+  scenario(`failover waits for a crashed server until ${what}`, async (cluster) => {
     await configure(cluster, [(await standing(cluster)).primary], { "pg_replica.crash_recovery_timeout": limit });
     const scene = await commitUnreplicated(cluster);
     const log = await watchLog(cluster, scene.old.name);

@@ -1,4 +1,6 @@
-// Who is promoted and who is not: what operators say, lag, and standbys whose replay is held up.
+// Which standby is promoted, depending on tags, lag and delayed replay.
+// @postgres 13 17
+// @long
 
 import assert from "node:assert/strict";
 import pg from "pg";
@@ -33,86 +35,86 @@ async function waitUntil(cluster: DemoCluster, node: string, what: string, condi
   );
 }
 
-scenario(
-  "a node tagged nofailover is never promoted, of equals the one with the higher priority is",
-  async (cluster) => {
-    const [primary, low, high] = await roles(cluster);
-    await tag(cluster, high, "failover_priority=200", { failoverPriority: 200 });
-    const before = await standing(cluster);
-    await cluster.node(primary).killHost();
-    await cluster.waitForPrimary([low, high]);
-    const after = await standing(cluster, [low, high]);
-    expectOnePromotion(before, after);
-    assert.equal(after.primary, high, "its priority is higher and it has as much");
-    cluster.node(primary).startHost();
-    await cluster.waitForHealthy();
-
-    await tag(cluster, primary, "nofailover=true, failover_priority=900", { nofailover: true });
-    await assert.rejects(ask(cluster, low, `SELECT pg_replica.failover('${primary}')`), /may not become primary/);
-    await crashWhenReplicated(cluster, high);
-    await cluster.waitForPrimary([low, primary].filter((name) => name !== high));
-    assert.equal((await standing(cluster, [low, primary])).primary, low);
-    await cluster.waitForHealthy();
-    await tag(cluster, primary, "", { nofailover: false });
-    await tag(cluster, high, "", { failoverPriority: 100 });
-  },
-);
-
-scenario("what a paused, delayed or blocked standby has received is replayed before it is judged", async (cluster) => {
-  const [primary, delayed, paused] = await roles(cluster);
-  await ask(cluster, primary, "CREATE TABLE held (id int); INSERT INTO held SELECT generate_series(1, 100)");
-  for (const node of [delayed, paused]) {
-    await waitUntil(cluster, node, "to have the table", "to_regclass('held') IS NOT NULL");
-    await waitUntil(cluster, node, "and its rows", "(SELECT count(*) FROM held) = 100");
-  }
-  await configure(cluster, [delayed], { recovery_min_apply_delay: "1h" });
-  await waitUntil(cluster, delayed, "the delay", "current_setting('recovery_min_apply_delay') = '1h'");
-  await ask(cluster, paused, "SELECT pg_wal_replay_pause()");
-  const reader = new pg.Client(serverConfig(cluster, cluster.node(delayed)));
-  reader.on("error", () => {});
-  try {
-    await reader.connect();
-    await reader.query("BEGIN ISOLATION LEVEL REPEATABLE READ");
-    await reader.query("SELECT count(*) FROM held");
-    await ask(cluster, primary, "DELETE FROM held WHERE id <= 50");
-    // Removes rows that the reader still sees.
-    await ask(cluster, primary, "VACUUM held");
-    await ask(cluster, primary, "INSERT INTO held SELECT generate_series(101, 130)");
-    const [end] = await ask<{ lsn: string }>(cluster, primary, "SELECT pg_current_wal_flush_lsn() AS lsn");
-    for (const node of [delayed, paused]) {
-      await waitUntil(
-        cluster,
-        node,
-        "to have it all on disk",
-        `(SELECT flushed_lsn FROM pg_stat_wal_receiver) >= '${end?.lsn}'`,
-      );
-      const [row] = await ask<{ behind: boolean }>(
-        cluster,
-        node,
-        `SELECT pg_last_wal_replay_lsn() < '${end?.lsn}' AS behind`,
-      );
-      assert.equal(row?.behind, true, `${node} has not replayed it`);
-    }
-    await cluster.node(primary).killHost();
-    const after = await cluster.waitForPrimary([delayed, paused]);
-    assert.deepEqual(await ask(cluster, after.name, "SELECT count(*)::int AS rows, max(id) AS last FROM held"), [
-      { rows: 80, last: 130 },
-    ]);
-    await assert.rejects(reader.query("SELECT 1"), "the reader in the way was ended");
-  } finally {
-    await reader.end().catch(() => {});
-  }
-  await configure(cluster, [delayed], { recovery_min_apply_delay: "0" });
+scenario("failover prefers the higher priority and never promotes a node tagged nofailover", async (cluster) => {
+  const [primary, low, high] = await roles(cluster);
+  await tag(cluster, high, "failover_priority=200", { failoverPriority: 200 });
+  const before = await standing(cluster);
+  await cluster.node(primary).killHost();
+  await cluster.waitForPrimary([low, high]);
+  const after = await standing(cluster, [low, high]);
+  expectOnePromotion(before, after);
+  assert.equal(after.primary, high, "its priority is higher and it has as much");
   cluster.node(primary).startHost();
   await cluster.waitForHealthy();
-  await ask(cluster, (await standing(cluster)).primary, "DROP TABLE held");
+
+  await tag(cluster, primary, "nofailover=true, failover_priority=900", { nofailover: true });
+  await assert.rejects(ask(cluster, low, `SELECT pg_replica.failover('${primary}')`), /may not become primary/);
+  await crashWhenReplicated(cluster, high);
+  await cluster.waitForPrimary([low, primary]);
+  assert.equal((await standing(cluster, [low, primary])).primary, low);
+  await cluster.waitForHealthy();
+  await tag(cluster, primary, "", { nofailover: false });
+  await tag(cluster, high, "", { failoverPriority: 100 });
 });
+
+scenario(
+  "a paused, delayed or blocked standby replays all received WAL before positions are compared",
+  async (cluster) => {
+    const [primary, delayed, paused] = await roles(cluster);
+    await ask(cluster, primary, "CREATE TABLE held (id int); INSERT INTO held SELECT generate_series(1, 100)");
+    for (const node of [delayed, paused]) {
+      await waitUntil(cluster, node, "to have the table", "to_regclass('held') IS NOT NULL");
+      await waitUntil(cluster, node, "and its rows", "(SELECT count(*) FROM held) = 100");
+    }
+    await configure(cluster, [delayed], { recovery_min_apply_delay: "1h" });
+    await waitUntil(cluster, delayed, "the delay", "current_setting('recovery_min_apply_delay') = '1h'");
+    await ask(cluster, paused, "SELECT pg_wal_replay_pause()");
+    const reader = new pg.Client(serverConfig(cluster, cluster.node(delayed)));
+    reader.on("error", () => {});
+    try {
+      await reader.connect();
+      await reader.query("BEGIN ISOLATION LEVEL REPEATABLE READ");
+      await reader.query("SELECT count(*) FROM held");
+      await ask(cluster, primary, "DELETE FROM held WHERE id <= 50");
+      // Removes rows that the reader still sees.
+      await ask(cluster, primary, "VACUUM held");
+      await ask(cluster, primary, "INSERT INTO held SELECT generate_series(101, 130)");
+      const [end] = await ask<{ lsn: string }>(cluster, primary, "SELECT pg_current_wal_flush_lsn() AS lsn");
+      for (const node of [delayed, paused]) {
+        await waitUntil(
+          cluster,
+          node,
+          "to have it all on disk",
+          `(SELECT flushed_lsn FROM pg_stat_wal_receiver) >= '${end?.lsn}'`,
+        );
+        const [row] = await ask<{ behind: boolean }>(
+          cluster,
+          node,
+          `SELECT pg_last_wal_replay_lsn() < '${end?.lsn}' AS behind`,
+        );
+        assert.equal(row?.behind, true, `${node} has not replayed it`);
+      }
+      await cluster.node(primary).killHost();
+      const after = await cluster.waitForPrimary([delayed, paused]);
+      assert.deepEqual(await ask(cluster, after.name, "SELECT count(*)::int AS rows, max(id) AS last FROM held"), [
+        { rows: 80, last: 130 },
+      ]);
+      await assert.rejects(reader.query("SELECT 1"), "the reader in the way was ended");
+    } finally {
+      await reader.end().catch(() => {});
+    }
+    await configure(cluster, [delayed], { recovery_min_apply_delay: "0" });
+    cluster.node(primary).startHost();
+    await cluster.waitForHealthy();
+    await ask(cluster, (await standing(cluster)).primary, "DROP TABLE held");
+  },
+);
 
 /** By twice what `maximum_lag_on_failover` allows. */
 const far = { rows: 1, bytes: 2 * 16384 };
 
 underLoad(
-  "a standby that is too far behind is not promoted: the cause is reported, and an operator decides",
+  "a standby that lags too far is promoted only by an operator, and the cause is reported",
   async (cluster, load) => {
     const before = await standing(cluster);
     const standbys = names(cluster).filter((name) => name !== before.primary);
@@ -140,9 +142,8 @@ underLoad(
     }
     const [first] = standbys;
     assert.match((await pgReplica(cluster, first as string, "list")).out, why);
-    const sinceMs = performance.now();
     await ask(cluster, first as string, `SELECT pg_replica.failover('${first}', allow_data_loss => true)`);
-    await load.waitForClient(sinceMs, before.primary);
+    await load.waitForNewPrimary(before);
     const rows = await ask<{ description: string }>(
       cluster,
       first as string,
@@ -154,21 +155,18 @@ underLoad(
   },
 );
 
-underLoad(
-  "a primary whose postmaster dies comes back with what the standbys are too far behind for",
-  async (cluster, load) => {
-    const before = await standing(cluster);
-    const receivers = await leaveBehind(cluster, load, before.primary, far);
-    try {
-      cluster.node(before.primary).killPostmaster();
-    } finally {
-      receivers.end();
-    }
-    await load.waitForClient(performance.now());
-    assert.equal((await standing(cluster)).primary, before.primary);
-    await settle(load, "none");
-  },
-);
+underLoad("a crashed primary is chosen again if the standbys lag too far", async (cluster, load) => {
+  const before = await standing(cluster);
+  const receivers = await leaveBehind(cluster, load, before.primary, far);
+  try {
+    cluster.node(before.primary).killPostmaster();
+  } finally {
+    receivers.end();
+  }
+  await load.waitForNewPrimary(before);
+  assert.equal((await standing(cluster)).primary, before.primary);
+  await settle(load, "none");
+});
 
 underLoad(
   "a standby that still streams from an isolated primary is ahead, wins, and causes no delay",
@@ -187,7 +185,7 @@ underLoad(
     }
     try {
       await load.waitForRefusal(primary, cutMs);
-      await load.waitForClient(cutMs, primary);
+      await load.waitForNewPrimary(before);
       const after = await standing(cluster, [behind, ahead]);
       expectOnePromotion(before, after);
       assert.equal(after.primary, ahead);

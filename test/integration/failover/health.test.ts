@@ -1,11 +1,10 @@
-// The primary's server does not die, it only stops doing its work, or is about to; its agent sees it and acts.
+// The agent replaces a primary that hangs or is about to run out of WAL space.
 
 import assert from "node:assert/strict";
 import { statfsSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
-import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 import { freeze, freezeBackends } from "../../support/freeze.js";
 import type { Load } from "../../support/load.js";
@@ -26,8 +25,7 @@ async function expectReplaced(
   const log = await watchLog(cluster, before.primary);
   const thaw = freezeNode(cluster.node(before.primary));
   try {
-    const frozenMs = performance.now();
-    await load.waitForClient(frozenMs, before.primary);
+    await load.waitForNewPrimary(before);
     const others = names(cluster).filter((name) => name !== before.primary);
     expectOnePromotion(before, await standing(cluster, others));
     assert.match(await log(), reason);
@@ -54,11 +52,11 @@ underLoad(
     ),
 );
 
-underLoad("frozen backends lose the lease although the postmaster goes on: no commit is completed", (cluster, load) =>
+underLoad("a primary with frozen backends loses the lease, because no commit completes", (cluster, load) =>
   expectReplaced(cluster, load, freezeBackends, /this server gives up its lease: no commit was completed/),
 );
 
-underLoad("a primary whose WAL volume runs full hands over before, and loses nothing", async (cluster, load) => {
+underLoad("a primary switches over without data loss before its WAL volume is full", async (cluster, load) => {
   const before = await standing(cluster);
   const node = cluster.node(before.primary);
   const log = await watchLog(cluster, before.primary);
@@ -68,12 +66,7 @@ underLoad("a primary whose WAL volume runs full hands over before, and loses not
   await ask(cluster, node.name, `ALTER SYSTEM SET pg_replica.wal_space_reserve = '${reserveMb}MB'`);
   await ask(cluster, node.name, "SELECT pg_reload_conf()");
   try {
-    await waitFor(
-      "another primary",
-      async () => (await cluster.waitForPrimary(names(cluster))).name !== before.primary || "it is the old one",
-      60_000,
-    );
-    await load.waitForClient(performance.now(), before.primary);
+    await load.waitForNewPrimary(before);
     assert.match(await log(), /this server hands over: the WAL volume has \d+ MB left, \w has more/);
     await settle(load, "none");
     const after = await standing(cluster);

@@ -1,4 +1,6 @@
 // The primary's server, its whole host, and a standby's host are killed or frozen under load.
+// @tier quick
+// @long
 
 import assert from "node:assert/strict";
 import pg from "pg";
@@ -20,38 +22,35 @@ underLoad("a primary whose host dies is replaced, and rewound without its unrepl
   await settle(load, "unreplicated");
 });
 
-scenario(
-  "a smart shutdown of the primary waits for clients, not for pg_replica, and another takes over",
-  async (cluster) => {
-    const before = await standing(cluster);
-    const old = cluster.node(before.primary);
-    const client = new pg.Client(serverConfig(cluster, old));
-    await client.connect();
-    const log = await watchLog(cluster, before.primary);
-    const postmaster = old.postmasterPid();
-    assert(postmaster !== null);
-    signal(postmaster, "SIGTERM");
-    await waitFor("the agent to notice", async () => /waiting for all clients to disconnect/.test(await log()), 30_000);
-    await client.query("CREATE TABLE late AS SELECT 1 AS id");
-    // Nobody can connect any more: what the agent has left has to do.
-    await client.query(
-      "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'pg_replica agent' AND query !~ 'probe'",
-    );
-    await client.end();
-    await cluster.waitForPrimary(names(cluster).filter((name) => name !== before.primary));
-    await cluster.waitForHealthy();
-    const after = await standing(cluster);
-    expectOnePromotion(before, after);
-    assert.deepEqual(await ask(cluster, after.primary, "SELECT id FROM late"), [{ id: 1 }]);
-    await ask(cluster, after.primary, "DROP TABLE late");
-  },
-);
+scenario("a smart shutdown of the primary waits only for clients, and leads to a failover", async (cluster) => {
+  const before = await standing(cluster);
+  const old = cluster.node(before.primary);
+  const client = new pg.Client(serverConfig(cluster, old));
+  await client.connect();
+  const log = await watchLog(cluster, before.primary);
+  const postmaster = old.postmasterPid();
+  assert(postmaster !== null);
+  signal(postmaster, "SIGTERM");
+  await waitFor("the agent to notice", async () => /waiting for all clients to disconnect/.test(await log()), 30_000);
+  await client.query("CREATE TABLE late AS SELECT 1 AS id");
+  // Nobody can connect any more: what the agent has left has to do.
+  await client.query(
+    "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'pg_replica agent' AND query !~ 'probe'",
+  );
+  await client.end();
+  await cluster.waitForPrimary(names(cluster).filter((name) => name !== before.primary));
+  await cluster.waitForHealthy();
+  const after = await standing(cluster);
+  expectOnePromotion(before, after);
+  assert.deepEqual(await ask(cluster, after.primary, "SELECT id FROM late"), [{ id: 1 }]);
+  await ask(cluster, after.primary, "DROP TABLE late");
+});
 
 underLoad("a primary whose whole host dies is replaced, and follows when the host returns", async (cluster, load) => {
   const before = await standing(cluster);
   const log = await watchLog(cluster, before.primary);
   await cluster.node(before.primary).killHost();
-  await load.waitForClient(performance.now(), before.primary);
+  await load.waitForNewPrimary(before);
   const after = await standing(cluster);
   expectOnePromotion(before, after);
   cluster.node(before.primary).startHost();
@@ -61,7 +60,7 @@ underLoad("a primary whose whole host dies is replaced, and follows when the hos
 });
 
 underLoad(
-  "a standby whose whole host dies costs no write, and streams again when it returns",
+  "the loss of a standby's host causes no failed write, and it streams again when it returns",
   async (cluster, load) => {
     const before = await standing(cluster);
     const standby = cluster.nodes.find(({ name }) => name !== before.primary);
@@ -78,7 +77,7 @@ underLoad(
 );
 
 underLoad(
-  "a primary whose whole host freezes acknowledges nothing when it goes on, and rejoins",
+  "a primary whose host was frozen acknowledges nothing after it resumes, and rejoins",
   async (cluster, load) => {
     const before = await standing(cluster);
     const others = names(cluster).filter((name) => name !== before.primary);
@@ -86,7 +85,7 @@ underLoad(
     let thawedMs = 0;
     try {
       const frozenMs = performance.now();
-      await load.waitForClient(frozenMs, before.primary);
+      await load.waitForNewPrimary(before);
       expectOnePromotion(before, await standing(cluster, others));
       await waitFor(
         "three lease times to pass",
@@ -113,53 +112,48 @@ underLoad(
   },
 );
 
-underLoad(
-  "a dead primary is left when its successor takes long to open: its server may be back before",
-  async (cluster, load) => {
-    const before = await standing(cluster);
-    const standbys = names(cluster).filter((name) => name !== before.primary);
-    // Otherwise the old primary is chosen again whenever its last commit has not been sent.
-    await configure(cluster, [before.primary], { "pg_replica.crash_recovery_timeout": "0" });
-    const trap = await trapPromotion(cluster, standbys, "waits");
-    let log = async () => "";
-    try {
-      cluster.node(before.primary).killPostmaster();
-      await waitFor("a promotion to be held up", async () => (await trap.caught()) !== null || "none is", 30_000);
-      const caught = await trap.caught();
-      const other = standbys.find((name) => name !== caught) as string;
-      log = await watchLog(cluster, other);
-      // Who is in a hurry does not make it last longer.
-      await assert.rejects(ask(cluster, other, "SELECT pg_replica.failover()"), /a failover is already in progress/);
-      await waitFor(
-        `${other} to follow nobody`,
-        async () => {
-          const setting = "SELECT current_setting('primary_conninfo') AS upstream";
-          const [row] = await ask<{ upstream: string }>(cluster, other, setting);
-          return row?.upstream === "" || `it follows "${row?.upstream}"`;
-        },
-        30_000,
-      );
-    } finally {
-      trap.thaw();
-    }
-    await configure(cluster, standbys, { "pg_replica.pre_promote": "" });
-    await settle(load, "unreplicated");
-    expectOnePromotion(before, await standing(cluster));
-    assert.doesNotMatch(await log(), /rewinding|rebuilding/);
-  },
-);
+underLoad("standbys stop following a crashed primary while the promotion is delayed", async (cluster, load) => {
+  const before = await standing(cluster);
+  const standbys = names(cluster).filter((name) => name !== before.primary);
+  // Otherwise the old primary is chosen again whenever its last commit has not been sent.
+  await configure(cluster, [before.primary], { "pg_replica.crash_recovery_timeout": "0" });
+  const trap = await trapPromotion(cluster, standbys, "waits");
+  let log = async () => "";
+  try {
+    cluster.node(before.primary).killPostmaster();
+    await waitFor("a promotion to be held up", async () => (await trap.caught()) !== null || "none is", 30_000);
+    const caught = await trap.caught();
+    const other = standbys.find((name) => name !== caught) as string;
+    log = await watchLog(cluster, other);
+    // Who is in a hurry does not make it last longer.
+    await assert.rejects(ask(cluster, other, "SELECT pg_replica.failover()"), /a failover is already in progress/);
+    await waitFor(
+      `${other} to follow nobody`,
+      async () => {
+        const setting = "SELECT current_setting('primary_conninfo') AS upstream";
+        const [row] = await ask<{ upstream: string }>(cluster, other, setting);
+        return row?.upstream === "" || `it follows "${row?.upstream}"`;
+      },
+      30_000,
+    );
+  } finally {
+    trap.thaw();
+  }
+  await configure(cluster, standbys, { "pg_replica.pre_promote": "" });
+  await settle(load, "unreplicated");
+  expectOnePromotion(before, await standing(cluster));
+  assert.doesNotMatch(await log(), /rewinding|rebuilding/);
+});
 
 // Last: the next promotion would leave out the number of the timeline that this one begins.
-underLoad("a standby that somebody promotes by hand never takes a write, and follows again", async (cluster, load) => {
+underLoad("a manually promoted standby accepts no write and is rewound", async (cluster, load) => {
   const before = await standing(cluster);
   const [promoted = ""] = names(cluster).filter((name) => name !== before.primary);
+  const log = await watchLog(cluster, promoted);
   await ask(cluster, promoted, "SELECT pg_promote(false)");
   await waitFor(
     `${promoted} to be rewound`,
-    async () => {
-      const log = await cluster.node(promoted).logTail(2000);
-      return /which no promotion of \S+ created.*; rewinding from/.test(log) || "its log does not say so";
-    },
+    async () => /which no promotion of \S+ created.*; rewinding from/.test(await log()),
     60_000,
   );
   await cluster.waitForHealthy(60_000);

@@ -1,4 +1,4 @@
-// Asynchronous mode: what a failover loses is told when it happens, and exactly when the old primary is back.
+// Data loss in asynchronous mode is estimated at the failover, and reported exactly when the old primary returns.
 
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
@@ -13,7 +13,7 @@ import { takeSnapshot } from "../../support/snapshot.js";
 const withoutAutovacuum = ["--set", "autovacuum=off"];
 const { scenario, underLoad } = useCluster({ moreArguments: () => withoutAutovacuum });
 
-interface Told {
+interface LossEvent {
   readonly kind: string;
   readonly node: string;
   readonly lost_bytes: string | null;
@@ -21,24 +21,16 @@ interface Told {
   readonly description: string;
 }
 
-async function lossOf(cluster: DemoCluster, kind: "promote" | "loss", token: string): Promise<Told> {
-  let told: Told | undefined;
-  await waitFor(
-    `history to tell of the loss of ${token}`,
-    async () => {
-      const { primary } = await standing(cluster);
-      const text = `SELECT * FROM pg_replica.history() WHERE kind = '${kind}' AND token = '${token}'`;
-      [told] = await ask<Told>(cluster, primary, text);
-      return told !== undefined || "no such entry";
-    },
-    60_000,
-  );
-  assert(told !== undefined);
-  return told;
+function lossOf(cluster: DemoCluster, kind: "promote" | "loss", token: string): Promise<LossEvent> {
+  const text = `SELECT * FROM pg_replica.history() WHERE kind = '${kind}' AND token = '${token}'`;
+  return waitFor(`the ${kind} event of token ${token}`, async () => {
+    const { primary } = await standing(cluster);
+    return (await ask<LossEvent>(cluster, primary, text))[0];
+  });
 }
 
 underLoad(
-  "rows that only the old primary had are told of: at least so many bytes at once, transactions when it is back",
+  "history reports a lower bound of the lost bytes at once, and the lost transactions after the rejoin",
   async (cluster, load) => {
     const before = await standing(cluster);
     const standbys = names(cluster).filter((name) => name !== before.primary);
@@ -48,7 +40,7 @@ underLoad(
     } finally {
       receivers.end();
     }
-    await load.waitForClient(performance.now(), before.primary);
+    await load.waitForNewPrimary(before);
     const after = await standing(cluster, standbys);
     expectOnePromotion(before, after);
     const estimate = await lossOf(cluster, "promote", after.token);
@@ -78,11 +70,10 @@ underLoad(
   },
 );
 
-underLoad("after a switchover nothing is lost, and history says so", async (cluster, load) => {
+underLoad("history reports no loss after a switchover", async (cluster, load) => {
   const before = await standing(cluster);
-  const sinceMs = performance.now();
   await ask(cluster, before.primary, "SELECT pg_replica.failover()");
-  await load.waitForClient(sinceMs, before.primary);
+  await load.waitForNewPrimary(before);
   await settle(load, "none");
   const { token } = await standing(cluster);
   const { lost_bytes, lost_transactions } = await lossOf(cluster, "promote", token);

@@ -1,4 +1,4 @@
-// Two of three hosts are gone: nobody writes, the one that is left says why, and one more is enough to go on.
+// With two of three hosts down, no node accepts writes until a second one returns.
 
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
@@ -9,7 +9,7 @@ import { pgReplica } from "../../support/commands.js";
 
 const { underLoad } = useCluster();
 
-async function expectListSaysSo(cluster: DemoCluster, node: string): Promise<void> {
+async function expectNoMajorityReported(cluster: DemoCluster, node: string): Promise<void> {
   await waitFor(
     `${node} to notice that it is alone`,
     async () => !(await cluster.node(node).view()).quorum || "it still counts on a majority",
@@ -22,39 +22,36 @@ async function expectListSaysSo(cluster: DemoCluster, node: string): Promise<voi
   assert.equal((JSON.parse(json.out) as { quorum: boolean }).quorum, false);
 }
 
-underLoad(
-  "a primary that is left alone fences itself, and goes on as soon as one more node is back",
-  async (cluster, load) => {
-    const before = await standing(cluster);
-    const [first, second] = names(cluster).filter((name) => name !== before.primary);
-    assert(first !== undefined && second !== undefined);
-    await Promise.all([first, second].map((name) => cluster.node(name).killHost()));
-    const aloneMs = performance.now();
-    await load.waitForRefusal(before.primary, aloneMs);
-    const [lease] = await ask(cluster, before.primary, "SELECT fenced, remaining_ms FROM pg_replica.lease()");
-    assert.deepEqual(lease, { fenced: true, remaining_ms: "0" });
-    await expectListSaysSo(cluster, before.primary);
-    const { acknowledged, refused } = load.session(before.primary);
-    const fencedMs = refused.find(({ sentMs }) => sentMs >= aloneMs)?.sentMs ?? 0;
-    assert(!acknowledged.some(({ sentMs }) => sentMs > fencedMs), "once fenced, it acknowledges nothing");
-    const returnedMs = performance.now();
-    cluster.node(first).startHost();
-    await load.waitForClient(returnedMs);
-    cluster.node(second).startHost();
-    await settle(load, "none");
-    assert.deepEqual(await standing(cluster), before, "the primary takes up its lease again");
-  },
-);
+underLoad("a primary without a majority fences itself, and resumes when one standby returns", async (cluster, load) => {
+  const before = await standing(cluster);
+  const [first, second] = names(cluster).filter((name) => name !== before.primary);
+  assert(first !== undefined && second !== undefined);
+  await Promise.all([first, second].map((name) => cluster.node(name).killHost()));
+  const aloneMs = performance.now();
+  await load.waitForRefusal(before.primary, aloneMs);
+  const [lease] = await ask(cluster, before.primary, "SELECT fenced, remaining_ms FROM pg_replica.lease()");
+  assert.deepEqual(lease, { fenced: true, remaining_ms: "0" });
+  await expectNoMajorityReported(cluster, before.primary);
+  const { acknowledged, refused } = load.session(before.primary);
+  const fencedMs = refused.find(({ sentMs }) => sentMs >= aloneMs)?.sentMs ?? 0;
+  assert(!acknowledged.some(({ sentMs }) => sentMs > fencedMs), "once fenced, it acknowledges nothing");
+  const returnedMs = performance.now();
+  cluster.node(first).startHost();
+  await load.waitForClient(returnedMs);
+  cluster.node(second).startHost();
+  await settle(load, "none");
+  assert.deepEqual(await standing(cluster), before, "the primary takes up its lease again");
+});
 
 underLoad(
-  "a standby that is left alone is not promoted, and one more node is enough to go on",
+  "a standby without a majority is not promoted, and writes resume when a second node returns",
   async (cluster, load) => {
     const before = await standing(cluster);
     const [left, returning] = names(cluster).filter((name) => name !== before.primary);
     assert(left !== undefined && returning !== undefined);
     await Promise.all([before.primary, returning].map((name) => cluster.node(name).killHost()));
     const aloneMs = performance.now();
-    await expectListSaysSo(cluster, left);
+    await expectNoMajorityReported(cluster, left);
     // It has had all the time that a failover takes, and more.
     await waitFor(
       "three lease times to pass",
@@ -63,9 +60,8 @@ underLoad(
     );
     assert.deepEqual(await ask(cluster, left, "SELECT pg_is_in_recovery() AS standby"), [{ standby: true }]);
     assert.deepEqual(load.session(left).acknowledged, []);
-    const returnedMs = performance.now();
     cluster.node(returning).startHost();
-    await load.waitForClient(returnedMs);
+    await load.waitForNewPrimary(before);
     cluster.node(before.primary).startHost();
     await settle(load, "unreplicated");
   },

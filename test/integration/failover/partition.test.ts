@@ -1,4 +1,5 @@
-// Partitions between living nodes, with clients on every host and one outside: network namespaces, see test/lab/.
+// Network partitions between running nodes, with a client on every host and one outside. Uses network namespaces.
+// @long
 import assert from "node:assert/strict";
 import { failoverTimeoutMs, useLabCluster } from "../../harness/scenario.js";
 import { deafness, isolation, muteness, split, type Way } from "../../lab/cuts.js";
@@ -6,22 +7,24 @@ import { inLab } from "../../lab/in-lab.js";
 import type { Network } from "../../lab/network.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 import type { Load } from "../../support/load.js";
+import { waitForQuorumSet } from "../../support/quorum.js";
 
-inLab("partitions between living nodes", () => {
+inLab("partitions between running nodes", () => {
   const { network, underLoad } = useLabCluster({ settings: { "pg_replica.synchronous": "quorum" } });
   const cutOff: Array<readonly [string, (node: string, others: readonly string[]) => Way[]]> = [
     ["cut off from its peers", isolation],
-    ["that can not be heard by its peers", muteness],
-    ["that can not hear its peers", deafness],
+    ["that cannot send to its peers", muteness],
+    ["that cannot receive from its peers", deafness],
   ];
   for (const [how, ways] of cutOff) {
     underLoad(`a primary ${how} stops acknowledging before another one opens`, async (cluster, load) => {
+      await waitForQuorumSet(cluster, 1, 2);
       const before = await standing(cluster);
       const others = names(cluster).filter((name) => name !== before.primary);
       const cutMs = performance.now();
       const heal = await network().cut(ways(before.primary, others));
       // The client reaches both sides, and so do the sessions on the hosts.
-      await load.waitForClient(cutMs, before.primary, 20);
+      await load.waitForNewPrimary(before, 20);
       const after = await standing(cluster, others);
       expectOnePromotion(before, after);
       await load.waitForRefusal(before.primary, cutMs);
@@ -33,7 +36,7 @@ inLab("partitions between living nodes", () => {
     });
   }
 
-  underLoad("a primary and a standby that only the third node sees: the primary stays", async (cluster, load) => {
+  underLoad("a partition between the primary and one standby causes no failover", async (cluster, load) => {
     const before = await standing(cluster);
     const [standby] = names(cluster).filter((name) => name !== before.primary);
     assert(standby !== undefined);
@@ -43,7 +46,7 @@ inLab("partitions between living nodes", () => {
     assert.deepEqual(await standing(cluster), before, "its return changes nothing");
   });
 
-  underLoad("a standby that comes and goes deposes nobody", async (cluster, load) => {
+  underLoad("a standby with intermittent connectivity causes no failover", async (cluster, load) => {
     const before = await standing(cluster);
     const [standby, other] = names(cluster).filter((name) => name !== before.primary);
     assert(standby !== undefined && other !== undefined);

@@ -1,18 +1,18 @@
 // Storage stalls that outlast both the lease and pg_replica.unresponsive_timeout.
 
 import assert from "node:assert/strict";
-import { chmodSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { after } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { temporaryDirectory } from "../../harness/installation.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { SlowDisk } from "../../lab/slow-disk.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
+import { waitForQuorumSet } from "../../support/quorum.js";
 
-const folder = mkdtempSync(join(tmpdir(), "pgr-stall-"));
-chmodSync(folder, 0o755);
+const folder = temporaryDirectory();
 const disks = new Map(
   ["a", "b", "c"].map((name) => {
     mkdirSync(join(folder, name));
@@ -68,6 +68,7 @@ scenario("a stalled primary honors a pause that it cannot write to its Raft log"
 );
 
 underLoad("a primary that stalls alone is replaced without data loss", async (cluster, load) => {
+  await waitForQuorumSet(cluster, 1, 2);
   const before = await standing(cluster);
   await whileStalled([before.primary], async () => {
     await cluster.waitForPrimary(names(cluster).filter((name) => name !== before.primary));

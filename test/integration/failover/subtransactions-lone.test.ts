@@ -1,4 +1,4 @@
-// A cluster of one has nobody to tell it what became of the transactions that were open at its last checkpoint.
+// A single node gets no WAL that would resolve the transactions that were open at its last checkpoint.
 
 import assert from "node:assert/strict";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
@@ -10,21 +10,18 @@ import { checkpointWithSubtransactions } from "../../support/subtransactions.js"
 
 const { scenario } = useCluster({ names: ["a"] });
 
-scenario(
-  "a lone primary whose postmaster dies during a transaction with many subtransactions is back",
-  async (cluster) => {
-    const node = cluster.node("a");
-    await ask(cluster, "a", "CREATE TABLE kept AS SELECT 1 AS id");
-    const killed = await withClient(serverConfig(cluster, node), async (client) => {
-      await checkpointWithSubtransactions(cluster, client, ["a"]);
-      return node.killPostmaster();
-    });
-    await waitFor(
-      "another postmaster to start",
-      () => ![null, killed].includes(node.postmasterPid()) || "there is none",
-      30_000,
-    );
-    await cluster.waitForPrimary(["a"]);
-    assert.deepEqual(await ask(cluster, "a", "SELECT id FROM kept"), [{ id: 1 }]);
-  },
-);
+scenario("a single node recovers from a crash during a transaction with many subtransactions", async (cluster) => {
+  const node = cluster.node("a");
+  await ask(cluster, "a", "CREATE TABLE kept AS SELECT 1 AS id");
+  const killed = await withClient(serverConfig(cluster, node), async (client) => {
+    await checkpointWithSubtransactions(cluster, client, ["a"]);
+    return node.killPostmaster();
+  });
+  await waitFor(
+    "another postmaster to start",
+    () => ![null, killed].includes(node.postmasterPid()) || "there is none",
+    30_000,
+  );
+  await cluster.waitForPrimary(["a"]);
+  assert.deepEqual(await ask(cluster, "a", "SELECT id FROM kept"), [{ id: 1 }]);
+});

@@ -1,5 +1,5 @@
-// PostgreSQL lets nobody in after a start while a transaction with more than 64 subtransactions was open at the last
-// checkpoint, until WAL comes that tells of it again.
+// A standby rejects connections after a start if a transaction with more than 64 subtransactions was open at the last
+// checkpoint, until it receives WAL that lists all running transactions.
 
 import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -78,37 +78,40 @@ scenario("a standby that rejects connections leaves a replaced primary and follo
   await cluster.waitForHealthy(60_000);
 });
 
-scenario("an old primary that is copied during such a transaction on the next one follows that", async (cluster) => {
-  const before = await standing(cluster);
-  const old = cluster.node(before.primary);
-  const others = names(cluster).filter((name) => name !== old.name);
-  const receivers = await freezeReceivers(cluster, others);
-  try {
-    for (const text of ["SELECT pg_switch_wal()", "CREATE TABLE lost ()", "CHECKPOINT"])
-      await ask(cluster, old.name, text);
-    const text = "SELECT pg_walfile_name(redo_lsn) AS oldest FROM pg_control_checkpoint()";
-    const [needed] = await ask<{ oldest: string }>(cluster, old.name, text);
-    await old.killHost();
-    // Without the last checkpoint that both have it can not be rewound.
-    const wal = join(old.pgdata, "pg_wal");
-    for (const name of readdirSync(wal)) {
-      if (/^[0-9A-F]{24}$/.test(name) && name < (needed?.oldest ?? "")) rmSync(join(wal, name));
+scenario(
+  "an old primary that is re-cloned during a transaction with many subtransactions follows the new one",
+  async (cluster) => {
+    const before = await standing(cluster);
+    const old = cluster.node(before.primary);
+    const others = names(cluster).filter((name) => name !== old.name);
+    const receivers = await freezeReceivers(cluster, others);
+    try {
+      for (const text of ["SELECT pg_switch_wal()", "CREATE TABLE lost ()", "CHECKPOINT"])
+        await ask(cluster, old.name, text);
+      const text = "SELECT pg_walfile_name(redo_lsn) AS oldest FROM pg_control_checkpoint()";
+      const [needed] = await ask<{ oldest: string }>(cluster, old.name, text);
+      await old.killHost();
+      // Without the last checkpoint that both have it can not be rewound.
+      const wal = join(old.pgdata, "pg_wal");
+      for (const name of readdirSync(wal)) {
+        if (/^[0-9A-F]{24}$/.test(name) && name < (needed?.oldest ?? "")) rmSync(join(wal, name));
+      }
+    } finally {
+      receivers.end();
     }
-  } finally {
-    receivers.end();
-  }
-  const { primary } = await standing(cluster, others);
-  const log = await watchLog(cluster, old.name);
-  await withClient(serverConfig(cluster, cluster.node(primary)), async (client) => {
-    await checkpointWithSubtransactions(cluster, client, [primary]);
-    old.startHost();
-    await waitFor(
-      `${old.name} to be copied and to stream`,
-      async () => /^rebuilt from .*started streaming WAL/ms.test(await log()) || "it does not",
-      60_000,
-    );
-    await client.query("COMMIT");
-  });
-  await ask(cluster, primary, "CHECKPOINT");
-  await cluster.waitForHealthy(60_000);
-});
+    const { primary } = await standing(cluster, others);
+    const log = await watchLog(cluster, old.name);
+    await withClient(serverConfig(cluster, cluster.node(primary)), async (client) => {
+      await checkpointWithSubtransactions(cluster, client, [primary]);
+      old.startHost();
+      await waitFor(
+        `${old.name} to be copied and to stream`,
+        async () => /^rebuilt from .*started streaming WAL/ms.test(await log()) || "it does not",
+        60_000,
+      );
+      await client.query("COMMIT");
+    });
+    await ask(cluster, primary, "CHECKPOINT");
+    await cluster.waitForHealthy(60_000);
+  },
+);

@@ -1,18 +1,18 @@
-// Two servers and a witness: with either server gone the other two agree, in both modes.
+// Two servers and a witness survive the loss of either server, in both modes.
 
 import assert from "node:assert/strict";
 import type { ChildProcess } from "node:child_process";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { after } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { freePort } from "../../../src/cli/demo/free-ports.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 import { command, pgReplica } from "../../support/commands.js";
+import { waitForQuorumSet } from "../../support/quorum.js";
 
-const { cluster: running, underLoad } = useCluster({ names: ["a", "b"] });
+const { underLoad } = useCluster({ names: ["a", "b"] });
 
 const deadlineMs = 60_000;
 const witness = { raftPort: 0, process: null as ChildProcess | null, said: "" };
@@ -41,13 +41,12 @@ async function startWitness(cluster: DemoCluster): Promise<void> {
 async function stopWitness(): Promise<number | null> {
   const child = witness.process;
   if (child === null) return null;
+  assert.deepEqual([child.exitCode, child.signalCode], [null, null], witness.said);
   const ended = new Promise<number | null>((resolve) => child.on("exit", (code) => resolve(code)));
   child.kill("SIGTERM");
   witness.process = null;
   return ended;
 }
-
-after(() => stopWitness());
 
 async function expectVoter(cluster: DemoCluster): Promise<void> {
   await waitFor(
@@ -63,24 +62,9 @@ async function expectVoter(cluster: DemoCluster): Promise<void> {
   );
 }
 
-/** In force and settled: until a larger set is settled, an election would need the primary's own position. */
-async function expectList(cluster: DemoCluster, primary: string, wanted: RegExp): Promise<void> {
-  await waitFor(
-    `the list of ${primary} to be ${wanted}`,
-    async () => {
-      const sql = `SELECT concat_ws(' ', synchronous, current_setting('synchronous_standby_names'),
-          (SELECT kind FROM pg_replica.history() WHERE kind LIKE '%SetChange' ORDER BY index DESC LIMIT 1)) AS seen
-        FROM pg_replica.status()`;
-      const [row] = await ask<{ seen: string }>(cluster, primary, sql);
-      return wanted.test(row?.seen ?? "") || (row?.seen ?? "no answer");
-    },
-    deadlineMs,
-  );
-}
-
 const other = (name: string) => (name === "a" ? "b" : "a");
 
-underLoad("a witness votes, holds nothing, and shows itself as what it is", async (cluster) => {
+underLoad("a witness votes, is listed as a witness, and cannot be promoted", async (cluster) => {
   await startWitness(cluster);
   await expectVoter(cluster);
   const socket = join(stateDir(cluster), `.s.pg_replica.${witness.raftPort}`);
@@ -94,44 +78,44 @@ underLoad("a witness votes, holds nothing, and shows itself as what it is", asyn
   assert.match(await readFile(join(stateDir(cluster), "meta"), "utf8"), /"nodeName":"w"/);
 });
 
-underLoad("asynchronous mode: the primary's host dies, the standby and the witness go on", async (cluster, load) => {
-  const before = await standing(cluster);
-  await cluster.node(before.primary).killHost();
-  await load.waitForClient(performance.now(), before.primary);
-  expectOnePromotion(before, await standing(cluster, [other(before.primary)]));
-  cluster.node(before.primary).startHost();
-  await settle(load, "unreplicated");
-});
-
 underLoad(
-  "quorum mode: the set shrinks for a dead standby, and no row is lost with the primary",
+  "asynchronous mode: the standby and the witness fail over when the primary's host dies",
   async (cluster, load) => {
-    for (const name of names(cluster)) {
-      await ask(cluster, name, "ALTER SYSTEM SET pg_replica.synchronous = 'quorum'");
-      await ask(cluster, name, "SELECT pg_reload_conf()");
-    }
     const before = await standing(cluster);
-    const standby = other(before.primary);
-    await expectList(cluster, before.primary, /^quorum ANY 1 \(pg_replica_\d+\) settleSetChange$/);
-    await cluster.node(standby).killHost();
-    await expectList(cluster, before.primary, /^quorum +settleSetChange$/);
-    await load.waitForClient(performance.now());
-    cluster.node(standby).startHost();
-    await expectList(cluster, before.primary, /^quorum ANY 1 \(pg_replica_\d+\) settleSetChange$/);
-
     await cluster.node(before.primary).killHost();
-    await load.waitForClient(performance.now(), before.primary);
-    expectOnePromotion(before, await standing(cluster, [standby]));
+    await load.waitForNewPrimary(before);
+    expectOnePromotion(before, await standing(cluster, [other(before.primary)]));
     cluster.node(before.primary).startHost();
-    await settle(load, "none");
+    await settle(load, "unreplicated");
   },
 );
 
-underLoad("a witness that is away costs nothing, and votes again when it is back", async (cluster, load) => {
+underLoad("quorum mode: the set shrinks when the standby dies, and a failover loses no row", async (cluster, load) => {
+  for (const name of names(cluster)) {
+    await ask(cluster, name, "ALTER SYSTEM SET pg_replica.synchronous = 'quorum'");
+    await ask(cluster, name, "SELECT pg_reload_conf()");
+  }
+  const before = await standing(cluster);
+  const standby = other(before.primary);
+  await waitForQuorumSet(cluster, 1, 1);
+  await cluster.node(standby).killHost();
+  await waitForQuorumSet(cluster, 0, 0);
+  await load.waitForClient(performance.now());
+  cluster.node(standby).startHost();
+  await waitForQuorumSet(cluster, 1, 1);
+
+  await cluster.node(before.primary).killHost();
+  await load.waitForNewPrimary(before);
+  expectOnePromotion(before, await standing(cluster, [standby]));
+  cluster.node(before.primary).startHost();
+  await settle(load, "none");
+});
+
+underLoad("writes continue while the witness is stopped, and it votes again after a restart", async (cluster, load) => {
   assert.equal(await stopWitness(), 0, witness.said);
   await load.waitForClient(performance.now());
   await startWitness(cluster);
   await expectVoter(cluster);
-  assert.equal((await running().node("a").view()).members.filter(({ name }) => name === "w").length, 1);
+  assert.equal((await cluster.node("a").view()).members.filter(({ name }) => name === "w").length, 1);
   await settle(load, "none");
 });

@@ -2,19 +2,29 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { appendFileSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
-import { appendFile, mkdtemp } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import {
+  appendFileSync,
+  existsSync,
+  lstatSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
+import { appendFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { createCluster } from "../../harness/cluster.js";
+import { own, runTool } from "../../harness/installation.js";
 import { failoverTimeoutMs } from "../../harness/scenario.js";
+import { findPlace, Server } from "../../harness/server.js";
 import { ask, expectIdentical } from "../../support/checks.js";
 import { command } from "../../support/commands.js";
+import { plainServer } from "../../support/plain-server.js";
 import { fillUnlogged, unloggedRows } from "../../support/unlogged.js";
-import { listing } from "../bad-input/node.js";
-import { own, run } from "../prepare/servers.js";
 
 const role = "replicator";
 let made: DemoCluster | null = null;
@@ -28,31 +38,31 @@ async function pgReplica(cluster: DemoCluster, ...args: string[]): Promise<{ cod
   return { code, text: `${out}\n${err}` };
 }
 
-function start(node: DemoNode): void {
-  run("pg_ctl", ["-D", node.pgdata, "-w", "-l", `${node.pgdata}.plain.log`, "start"]);
-}
+/** Overrides the harness's settings, so that the server listens where PostgreSQL's defaults and the cluster expect. */
+const listening = (cluster: DemoCluster) => ({
+  listen_addresses: "localhost",
+  unix_socket_directories: cluster.socketDirectory,
+});
 
-function stop(node: DemoNode): void {
-  run("pg_ctl", ["-D", node.pgdata, "-w", "-m", "fast", "stop"]);
+async function initdb(node: DemoNode): Promise<Server> {
+  const { cluster } = node;
+  await cluster.makeFiles();
+  const authentication = ["-A", "scram-sha-256", "--pwfile", join(cluster.directory, "password")];
+  return plainServer(node).initdb(authentication, listening(cluster));
 }
 
 /** Two servers that replicate, made with PostgreSQL's own tools. */
 async function plainServers(cluster: DemoCluster, a: DemoNode, b: DemoNode): Promise<void> {
-  await cluster.makeFiles();
-  const password = join(cluster.directory, "password");
-  run("initdb", ["-D", a.pgdata, "-U", cluster.user, "-A", "scram-sha-256", "--pwfile", password, "--no-sync"]);
-  const settings = [`port = ${a.port}`, `unix_socket_directories = '${cluster.socketDirectory}'`, "fsync = off"];
-  appendFileSync(join(a.pgdata, "postgresql.conf"), `${settings.join("\n")}\nwal_level = logical\n`);
-  start(a);
+  const primary = await initdb(a);
+  primary.configure({ wal_level: "logical" });
+  await primary.start();
   await ask(cluster, "a", "CREATE TABLE kept AS SELECT id, clock_timestamp() AS at FROM generate_series(1, 1000) id");
   await ask(cluster, "a", `CREATE ROLE weak LOGIN PASSWORD '${cluster.password}'`);
   await appendFile(cluster.passfile, `*:*:*:weak:${cluster.password}\n`);
   const source = `host=127.0.0.1 port=${a.port} user=${cluster.user} passfile=${cluster.passfile}`;
-  run("pg_basebackup", ["-D", b.pgdata, "-R", "-c", "fast", "-d", source]);
-  appendFileSync(join(b.pgdata, "postgresql.conf"), `port = ${b.port}\n`);
-  start(b);
+  await (await plainServer(b).initFromBackup({ dsn: source }, ["-R"], listening(cluster))).start();
   // A previous failover manager would leave this setting behind.
-  appendFileSync(join(a.pgdata, "postgresql.conf"), "synchronous_standby_names = 'walreceiver'\n");
+  primary.configure({ synchronous_standby_names: "walreceiver" });
 }
 
 /** Suffixes that make the connection string unusable, with the expected errors. */
@@ -70,25 +80,35 @@ async function expectNoLocalLoginNeeded(cluster: DemoCluster, node: DemoNode): P
   const hba = join(node.pgdata, "pg_hba.conf");
   const original = readFileSync(hba, "utf8");
   writeFileSync(hba, `local all all reject\n${original}`);
-  run("pg_ctl", ["-D", node.pgdata, "reload"]);
+  await runTool("pg_ctl", ["-D", node.pgdata, "reload"]);
   const { code, text } = await pgReplica(cluster, "init", ...cluster.nodeArguments(node), "--dry-run");
   assert.equal(code, 0, text);
   assert.doesNotMatch(text, /not checked/);
   writeFileSync(hba, original);
-  run("pg_ctl", ["-D", node.pgdata, "reload"]);
+  await runTool("pg_ctl", ["-D", node.pgdata, "reload"]);
 }
 
-const unchanged = (node: DemoNode) => listing(node.pgdata, (path) => !/\.conf$|^pg_replica|\.signal$/.test(path));
+/** The mode, owner and contents of every file that adoption may write. */
+function configuration({ pgdata }: DemoNode): string[] {
+  const paths = readdirSync(pgdata, { recursive: true, encoding: "utf8" });
+  return paths
+    .filter((path) => /\.conf$|^pg_replica|\.signal$/.test(path))
+    .sort()
+    .map((path) => {
+      const file = lstatSync(join(pgdata, path));
+      const contents = file.isFile() ? readFileSync(join(pgdata, path), "latin1") : "";
+      return `${path} ${file.mode} ${file.uid}:${file.gid} ${contents}`;
+    });
+}
 
 test("a running database and its standby are adopted in place, and only after confirmation", async () => {
-  const directory = await mkdtemp(join(tmpdir(), "pgr-"));
-  const cluster = await createCluster({ directory, names: ["a", "b"], failoverTimeoutMs, replicationUser: role });
+  const cluster = await createCluster({ names: ["a", "b"], failoverTimeoutMs, replicationUser: role });
   made = cluster;
   const [a, b] = [cluster.node("a"), cluster.node("b")];
   await plainServers(cluster, a, b);
   await fillUnlogged(cluster, "a");
 
-  const before = unchanged(a);
+  const before = configuration(a);
   const dry = await pgReplica(cluster, "init", ...cluster.nodeArguments(a), "--dry-run");
   assert.equal(dry.code, 0, dry.text);
   assert.match(dry.text, /as node a makes these changes:/);
@@ -98,7 +118,7 @@ test("a running database and its standby are adopted in place, and only after co
   assert.match(dry.text, /wal_log_hints: off -> on \(pg_rewind requires it or data checksums\)/);
   assert.match(dry.text, /pg_hba\.conf: \+ host replication "postgres" 127\.0\.0\.1\/32 scram-sha-256/);
   assert.doesNotMatch(dry.text, /wal_level|max_wal_senders|port:/);
-  const secret = join(directory, "named");
+  const secret = join(cluster.directory, "named");
   const named = await pgReplica(cluster, "init", ...cluster.nodeArguments(a), "--secret-file", secret, "--dry-run");
   assert(named.text.includes(`${secret}: new cluster secret`), named.text);
   const tls = ["cert", "key", "ca"].flatMap((file) => [`--tls-${file}-file`, "/nowhere"]);
@@ -123,7 +143,7 @@ test("a running database and its standby are adopted in place, and only after co
     assert.equal(bad.code, 2, bad.text);
     assert.match(bad.text, wanted);
   }
-  assert.deepEqual(unchanged(a), before);
+  assert.deepEqual(configuration(a), before);
   await expectNoLocalLoginNeeded(cluster, a);
 
   const adopted = await pgReplica(
@@ -134,7 +154,7 @@ test("a running database and its standby are adopted in place, and only after co
   assert.match(adopted.text, /role replicator: created if missing/);
   assert.match(adopted.text, /pg_hba\.conf: \+ host replication "replicator" 127\.0\.0\.1\/32 scram-sha-256/);
   assert.match(adopted.text, /The server is still running with its old settings/);
-  stop(a);
+  await plainServer(a).stop();
   a.startHost();
   await cluster.waitForPrimary(["a"]);
   assert.equal(await unloggedRows(cluster, "a"), 1000);
@@ -146,11 +166,11 @@ test("a running database and its standby are adopted in place, and only after co
   const running = await pgReplica(cluster, "join", ...cluster.nodeArguments(b), ...from, "--yes");
   assert.equal(running.code, 2, running.text);
   assert.match(running.text, /a server is running in .*\nhint: Stop it first/);
-  stop(b);
-  const asked = unchanged(b);
+  await plainServer(b).stop();
+  const asked = configuration(b);
   const told = await pgReplica(cluster, "join", ...cluster.nodeArguments(b), ...from, "--dry-run");
   assert.equal(told.code, 0, told.text);
-  assert.deepEqual(unchanged(b), asked);
+  assert.deepEqual(configuration(b), asked);
   const joined = await pgReplica(cluster, "join", ...cluster.nodeArguments(b), ...from, "--yes");
   assert.equal(joined.code, 0, joined.text);
   assert.match(joined.text, /pg_replica\.replication_user = replicator/, "as on the primary");
@@ -187,8 +207,8 @@ test("join does not adopt another database or a copy that is not a standby", asy
   const cluster = made as DemoCluster;
   const [a] = cluster.nodes;
   assert(a !== undefined);
-  const stranger = join(cluster.directory, "stranger");
-  run("initdb", ["-D", stranger, "-U", cluster.user, "-A", "trust", "--no-sync"]);
+  const place = await findPlace({ name: "stranger", directory: cluster.directory, port: a.port });
+  const { pgdata: stranger } = await new Server(place).init();
   const args = cluster.nodeArguments(a).map((one) => (one === a.pgdata ? stranger : one === a.name ? "c" : one));
   args.push("--advertise-dsn", `host=127.0.0.1 port=1 user=${cluster.user} passfile=${cluster.passfile}`);
   const from = ["--from", `127.0.0.1:${a.raftPort}`, "--yes"];
@@ -197,7 +217,7 @@ test("join does not adopt another database or a copy that is not a standby", asy
   assert.match(wrong.text, /is not a copy of the cluster's database: its system identifier is \d+, not \d+/);
   const copy = join(cluster.directory, "copy");
   const source = `host=127.0.0.1 port=${a.port} user=${cluster.user} passfile=${cluster.passfile}`;
-  run("pg_basebackup", ["-D", copy, "-c", "fast", "-d", source]);
+  await runTool("pg_basebackup", ["-D", copy, "-c", "fast", "-d", source]);
   rmSync(join(copy, "standby.signal"));
   const copied = args.map((one) => (one === stranger ? copy : one));
   const own = await pgReplica(cluster, "join", ...copied, ...from);
@@ -220,19 +240,15 @@ function moveConfiguration(cluster: DemoCluster, node: DemoNode): string {
     `hba_file = '${directory}/pg_hba.conf'`,
     `ident_file = '${directory}/pg_ident.conf'`,
   ];
-  const settings = [`port = ${node.port}`, `unix_socket_directories = '${cluster.socketDirectory}'`, "fsync = off"];
-  appendFileSync(file, `${[...places, ...settings].join("\n")}\n`);
+  appendFileSync(file, `${places.join("\n")}\n`);
   return file;
 }
 
 test("with an external postgresql.conf, both the printed command and the systemd unit start the server", async () => {
-  const directory = await mkdtemp(join(tmpdir(), "pgr-"));
-  const cluster = await createCluster({ directory, names: ["a", "b"], failoverTimeoutMs });
+  const cluster = await createCluster({ names: ["a", "b"], failoverTimeoutMs });
   elsewhere = cluster;
   const a = cluster.node("a");
-  await cluster.makeFiles();
-  const password = join(cluster.directory, "password");
-  run("initdb", ["-D", a.pgdata, "-U", cluster.user, "-A", "scram-sha-256", "--pwfile", password, "--no-sync"]);
+  await initdb(a);
   const file = moveConfiguration(cluster, a);
   // The server has never run, so only the option can locate the file.
   const adopted = await pgReplica(cluster, "init", ...cluster.nodeArguments(a), "--config-file", file, "--yes");
@@ -254,7 +270,7 @@ test("with an external postgresql.conf, both the printed command and the systemd
       .split(" ");
   const prepared = await pgReplica(cluster, ...lineOf("ExecStartPre"));
   assert.equal(prepared.code, 0, prepared.text);
-  assert.equal(run("postgres", [...lineOf("ExecStart"), "-C", "port"]).trim(), String(a.port));
+  assert.equal((await runTool("postgres", [...lineOf("ExecStart"), "-C", "port"])).trim(), String(a.port));
 
   // From now on, postmaster.opts locates the file.
   a.startHost();

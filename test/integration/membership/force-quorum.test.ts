@@ -1,15 +1,17 @@
-// Two of three hosts are lost for good: the third goes on alone by an operator's word, and the others join it anew.
+// Two of three hosts are lost permanently. force-quorum lets the third continue alone, and the others join it again.
+// @long
 
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readdirSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { type DemoCluster, serverAccount } from "../../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { decodeState } from "../../../src/control/index.js";
 import { openRaftStorage, readMeta } from "../../../src/storage/index.js";
 import type { Meta } from "../../../src/storage/types.js";
-import { useCluster } from "../../harness/scenario.js";
+import { account, own } from "../../harness/installation.js";
+import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { expectIdentical, expectOneWriterAtATime, expectRows, names, standing } from "../../support/checks.js";
 import { command } from "../../support/commands.js";
@@ -34,7 +36,7 @@ async function forceQuorumIn(cluster: DemoCluster, pgdata: string, ...more: stri
 
 /** Killed right after that step. */
 function killedAt(cluster: DemoCluster, pgdata: string, step: string): void {
-  const input = { pgdata, bindir: cluster.bindir, account: serverAccount(), killAt: step };
+  const input = { pgdata, bindir: cluster.bindir, account, killAt: step };
   const ran = spawnSync(process.execPath, [driver, JSON.stringify(input)], { cwd: "/", encoding: "utf8" });
   assert.equal(ran.signal, "SIGKILL", `${step}: ${ran.stdout}${ran.stderr}`);
 }
@@ -48,7 +50,7 @@ function scratchCopy(cluster: DemoCluster, pgdata: string): string {
   const left = new Set(["base", "pg_wal", "log"]);
   const entries = readdirSync(pgdata).filter((name) => !left.has(name));
   execFileSync("cp", ["-a", ...entries.map((name) => join(pgdata, name)), scratch]);
-  execFileSync("chown", ["--reference", pgdata, scratch]);
+  own(scratch);
   return scratch;
 }
 
@@ -76,11 +78,11 @@ async function expectNewLog(pgdata: string, oldCluster: string, survivor: string
 }
 
 /** Started as it is, it is told by the survivor, keeps that, and takes no part in anything. */
-async function expectTold(cluster: DemoCluster, name: string): Promise<void> {
+async function expectSuperseded(name: string, readLog: () => Promise<string>): Promise<void> {
   await waitFor(
     `${name} to be told that its cluster was given up, and to know it at its next start`,
     async () => {
-      const log = await cluster.node(name).logTail(400);
+      const log = await readLog();
       const told = /which an operator replaced with cluster .* using force-quorum; this agent is stopping/;
       const kept =
         /the agent cannot start: .*replaced with cluster .* using force-quorum.*This node is no longer a member of either cluster\. Stop its server/;
@@ -91,7 +93,7 @@ async function expectTold(cluster: DemoCluster, name: string): Promise<void> {
 }
 
 underLoad(
-  "force-quorum abandons a permanently lost majority, with its checks, and the cluster grows again",
+  "force-quorum replaces a cluster that has lost its majority, survives interruption, and admits the old nodes",
   async (cluster, load) => {
     const before = await standing(cluster);
     const [survivor, other] = names(cluster).filter((name) => name !== before.primary) as [string, string];
@@ -161,8 +163,10 @@ underLoad(
 
     // The others come back as they were, both: a majority of the old cluster. It is over, and they are told.
     const backMs = performance.now();
-    for (const name of [other, before.primary]) cluster.node(name).startHost();
-    for (const name of [other, before.primary]) await expectTold(cluster, name);
+    const logs = new Map<string, () => Promise<string>>();
+    for (const name of [other, before.primary]) logs.set(name, await watchLog(cluster, name));
+    for (const name of logs.keys()) cluster.node(name).startHost();
+    for (const [name, log] of logs) await expectSuperseded(name, log);
     await load.waitForClient(performance.now(), before.primary);
     for (const name of [other, before.primary]) {
       const { acknowledged } = load.session(name);

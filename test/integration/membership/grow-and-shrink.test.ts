@@ -1,14 +1,15 @@
-// From one server to five and back to one, under a load that never stops and whose every acknowledged row must be there.
+// A cluster grows from one node to five and shrinks to one, under continuous load.
 
 import assert from "node:assert/strict";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { useCluster } from "../../harness/scenario.js";
+import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, expectOneWriterAtATime, expectRows, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import type { Load } from "../../support/load.js";
+import { waitForQuorumSet } from "../../support/quorum.js";
 
 const { underLoad } = useCluster({
   names: ["a", "b", "c", "d", "e"],
@@ -17,21 +18,6 @@ const { underLoad } = useCluster({
 });
 
 const deadlineMs = 60_000;
-
-/** Until commits of `primary` wait for k of n standbys, and the promise is in force. */
-async function expectSet(cluster: DemoCluster, primary: string, k: number, n: number): Promise<void> {
-  const list = k === 0 ? "" : `ANY ${k} \\(${Array(n).fill("pg_replica_\\d+").join(", ")}\\)`;
-  await waitFor(
-    `commits of ${primary} to wait for ${k} of ${n} standbys`,
-    async () => {
-      const sql =
-        "SELECT concat_ws(' ', synchronous, current_setting('synchronous_standby_names')) AS seen FROM pg_replica.status()";
-      const [row] = await ask<{ seen: string }>(cluster, primary, sql);
-      return new RegExp(`^quorum ${list}$`).test(row?.seen ?? "") || (row?.seen ?? "no answer");
-    },
-    deadlineMs,
-  );
-}
 
 async function members(cluster: DemoCluster, asked: string): Promise<string[]> {
   const rows = await ask<{ node_id: string }>(cluster, asked, "SELECT node_id FROM pg_replica.members() ORDER BY 1");
@@ -50,7 +36,7 @@ function expectNoFailure(load: Load, server: string): void {
 }
 
 /** One that was told: it follows nobody, is no replica for a load balancer, and says what it is. */
-async function expectLeft(cluster: DemoCluster, name: string): Promise<void> {
+async function expectLeft(cluster: DemoCluster, name: string, log: () => Promise<string>): Promise<void> {
   await waitFor(
     `${name} to follow no primary any more`,
     async () => {
@@ -74,13 +60,13 @@ async function expectLeft(cluster: DemoCluster, name: string): Promise<void> {
   assert.equal(replica.status, 503);
   const list = await pgReplica(cluster, name, "list");
   assert.match(list.out, new RegExp(`${name} was removed from this cluster`));
-  assert.match(await cluster.node(name).logTail(200), /this node was removed from the cluster and no longer votes/);
+  assert.match(await log(), /this node was removed from the cluster and no longer votes/);
 }
 
 underLoad(
-  "1 -> 3 -> 5 -> 3 -> 1 nodes: every write is taken but for the switchover, and none is lost",
+  "growing to five nodes and shrinking to one loses no row, and only the switchover interrupts writes",
   async (cluster, load) => {
-    await expectSet(cluster, "a", 0, 0);
+    await waitForQuorumSet(cluster, 0, 0);
     const alone = await pgReplica(cluster, "a", "remove", "a", "--yes");
     assert.deepEqual(
       [alone.code, alone.err],
@@ -88,10 +74,10 @@ underLoad(
     );
     for (const name of ["b", "c"]) await cluster.join(name, "a");
     await cluster.waitForHealthy(deadlineMs, ["a", "b", "c"]);
-    await expectSet(cluster, "a", 1, 2);
+    await waitForQuorumSet(cluster, 1, 2);
     for (const name of ["d", "e"]) await cluster.join(name, "b");
     await cluster.waitForHealthy(deadlineMs, ["a", "b", "c", "d", "e"]);
-    await expectSet(cluster, "a", 2, 4);
+    await waitForQuorumSet(cluster, 2, 4);
     const first = await raftIds(cluster);
     // In the order in which they registered, which need not be the one in which they were started.
     assert.deepEqual([...first.values()].sort(), [1, 2, 3, 4, 5]);
@@ -106,11 +92,12 @@ underLoad(
     await cluster.node("d").killHost();
     const dead = await pgReplica(cluster, "c", "remove", "d", "--yes");
     assert.deepEqual([dead.code, dead.out], [0, "d is no longer a member"], dead.err);
+    const logOfE = await watchLog(cluster, "e");
     const told = await ask(cluster, "a", "SELECT pg_replica.remove_node('e')");
     assert.deepEqual(told, [{ remove_node: "node e was removed" }]);
     assert.deepEqual(await members(cluster, "a"), ["a", "b", "c"]);
-    await expectSet(cluster, "a", 1, 2);
-    await expectLeft(cluster, "e");
+    await waitForQuorumSet(cluster, 1, 2);
+    await expectLeft(cluster, "e", logOfE);
     expectNoFailure(load, "a");
 
     // Back under the same name, as another member: its old state is what it may not bring along.
@@ -129,12 +116,13 @@ underLoad(
     await load.waitForSession("b", sinceMs);
     const { breaks } = load.session("b");
     for (const name of ["a", "e", "c"]) {
+      const log = await watchLog(cluster, name);
       const removed = await pgReplica(cluster, "b", "remove", name, "--yes");
       assert.equal(removed.code, 0, removed.err);
-      await expectLeft(cluster, name);
+      await expectLeft(cluster, name, log);
     }
     assert.deepEqual(await members(cluster, "b"), ["b"]);
-    await expectSet(cluster, "b", 0, 0);
+    await waitForQuorumSet(cluster, 0, 0);
     const last = await pgReplica(cluster, "b", "remove", "b", "--yes");
     assert.match(last.err, /^error: b is the last node that holds data\nhint: Add another data node first/);
 

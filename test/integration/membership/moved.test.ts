@@ -1,4 +1,4 @@
-// Nodes whose address, name or data are not what they were: found again, or told what to do.
+// Nodes whose name, data directory or address has changed.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -7,11 +7,11 @@ import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { freePort } from "../../../src/cli/demo/free-ports.js";
 import { writeNodeConfiguration } from "../../../src/postgres/config/settings.js";
+import { runTool } from "../../harness/installation.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
-import { run } from "../prepare/servers.js";
 
 const { scenario } = useCluster({ failoverTimeoutMs: 4000 });
 
@@ -44,7 +44,7 @@ async function memberNames(cluster: DemoCluster, asked: string): Promise<string[
 }
 
 scenario(
-  "a node is refused under another name, continues under its own, and is a new member without its state",
+  "a renamed node is rejected, and joins as a new member once its state directory is removed",
   async (cluster) => {
     const { primary, moved } = await standbyOf(cluster);
     const node = cluster.node(moved);
@@ -82,85 +82,85 @@ scenario(
   },
 );
 
-scenario("a node restored from a backup of another one is told, and comes in as a new member", async (cluster) => {
-  const { primary, moved, third } = await standbyOf(cluster);
-  const node = cluster.node(moved);
-  const idBefore = (await cluster.node(primary).view()).members.find(({ name }) => name === moved)?.id;
-  await node.stopHost();
-  const own = join(cluster.directory, "own.conf");
-  execFileSync("cp", ["-a", join(node.pgdata, "pg_replica.conf"), own]);
-  await node.wipe();
-  // With everything of the other node, as a tool that knows nothing of pg_replica makes it.
-  run("pg_basebackup", ["-D", node.pgdata, "-c", "fast", "-d", cluster.nodeConnectionString(third)]);
-  execFileSync("cp", ["-a", own, join(node.pgdata, "pg_replica.conf")]);
-  const text = await startAndRead(
-    cluster,
-    moved,
-    /the agent cannot start: .*this state directory is a copy or was restored/,
-  );
-  assert.match(
-    text,
-    /If it is gone, remove this state directory \(not the data directory\): the node registers under a new id/,
-  );
-  await node.stopHost();
-  await rm(join(node.pgdata, "pg_replica"), { recursive: true });
-  await startAndRead(cluster, moved, /registered with cluster \S+ as member \d+/);
-  await cluster.waitForHealthy(deadlineMs);
-  const { members } = await cluster.node(primary).view();
-  assert.deepEqual(members.map(({ name }) => name).sort(), ["a", "b", "c"]);
-  const id = members.find(({ name }) => name === moved)?.id ?? 0;
-  assert(id > (idBefore ?? 0), "the old id is never used again");
-});
-
 scenario(
-  "a node that comes back at another address and other ports is found again, and becomes primary there",
+  "a node restored from another node's backup is rejected until its state directory is removed",
   async (cluster) => {
-    const { primary, moved } = await standbyOf(cluster);
+    const { primary, moved, third } = await standbyOf(cluster);
     const node = cluster.node(moved);
-    const [port, raftPort, httpPort] = [await freePort(), await freePort(), await freePort()];
+    const idBefore = (await cluster.node(primary).view()).members.find(({ name }) => name === moved)?.id;
     await node.stopHost();
-    const peers = cluster.nodes.map(({ name, raftPort: old }) =>
-      name === moved ? `${name}=127.0.0.2:${raftPort}` : `${name}=127.0.0.1:${old}`,
-    );
-    writeNodeConfiguration(node.pgdata, {
-      port: String(port),
-      listen_addresses: "127.0.0.2",
-      "pg_replica.listen_addresses": "127.0.0.2",
-      "pg_replica.raft_port": String(raftPort),
-      "pg_replica.http_port": String(httpPort),
-      "pg_replica.peers": peers.join(","),
-      "pg_replica.advertise_dsn": cluster
-        .nodeConnectionString(moved)
-        .replace("host=127.0.0.1", "host=127.0.0.2")
-        .replace(/port=\d+/, `port=${port}`),
-    });
-    node.startHost();
-    const sql = `SELECT host || ':' || port AS place FROM pg_replica.members() WHERE node_id = '${moved}'`;
-    await waitFor(
-      "the others to know where it is",
-      async () => {
-        const [row] = await ask<{ place: string }>(cluster, primary, sql);
-        return row?.place === `127.0.0.2:${port}` || `it is known at ${row?.place}`;
-      },
-      deadlineMs,
-    );
-    await cluster.waitForHealthy(deadlineMs);
-    const told = await ask<{ description: string }>(
+    const own = join(cluster.directory, "own.conf");
+    execFileSync("cp", ["-a", join(node.pgdata, "pg_replica.conf"), own]);
+    await node.wipe();
+    // With everything of the other node, as a tool that knows nothing of pg_replica makes it.
+    await runTool("pg_basebackup", ["-D", node.pgdata, "-c", "fast", "-d", cluster.nodeConnectionString(third)]);
+    execFileSync("cp", ["-a", own, join(node.pgdata, "pg_replica.conf")]);
+    const text = await startAndRead(
       cluster,
-      primary,
-      `SELECT description FROM pg_replica.history() WHERE kind = 'updateMember' AND node = '${moved}'`,
+      moved,
+      /the agent cannot start: .*this state directory is a copy or was restored/,
     );
-    assert.deepEqual(told.at(-1), { description: `Node ${moved} announced a new address, connection string or tags.` });
-    const over = await pgReplica(cluster, primary, "switchover", "--candidate", moved, "--yes");
-    assert.equal(over.code, 0, over.err);
-    await waitFor(
-      "the others to stream from it",
-      async () => {
-        const { members } = await cluster.node(primary).view();
-        const seen = members.filter(({ upstream, state }) => upstream === moved && state === "streaming");
-        return seen.length === 2 || JSON.stringify(members.map(({ name, state, upstream }) => [name, state, upstream]));
-      },
-      deadlineMs,
+    assert.match(
+      text,
+      /If it is gone, remove this state directory \(not the data directory\): the node registers under a new id/,
     );
+    await node.stopHost();
+    await rm(join(node.pgdata, "pg_replica"), { recursive: true });
+    await startAndRead(cluster, moved, /registered with cluster \S+ as member \d+/);
+    await cluster.waitForHealthy(deadlineMs);
+    const { members } = await cluster.node(primary).view();
+    assert.deepEqual(members.map(({ name }) => name).sort(), ["a", "b", "c"]);
+    const id = members.find(({ name }) => name === moved)?.id ?? 0;
+    assert(id > (idBefore ?? 0), "the old id is never used again");
   },
 );
+
+scenario("a node with a new address and new ports rejoins and can become the primary", async (cluster) => {
+  const { primary, moved } = await standbyOf(cluster);
+  const node = cluster.node(moved);
+  const [port, raftPort, httpPort] = [await freePort(), await freePort(), await freePort()];
+  await node.stopHost();
+  const peers = cluster.nodes.map(({ name, raftPort: old }) =>
+    name === moved ? `${name}=127.0.0.2:${raftPort}` : `${name}=127.0.0.1:${old}`,
+  );
+  writeNodeConfiguration(node.pgdata, {
+    port: String(port),
+    listen_addresses: "127.0.0.2",
+    "pg_replica.listen_addresses": "127.0.0.2",
+    "pg_replica.raft_port": String(raftPort),
+    "pg_replica.http_port": String(httpPort),
+    "pg_replica.peers": peers.join(","),
+    "pg_replica.advertise_dsn": cluster
+      .nodeConnectionString(moved)
+      .replace("host=127.0.0.1", "host=127.0.0.2")
+      .replace(/port=\d+/, `port=${port}`),
+  });
+  node.startHost();
+  const sql = `SELECT host || ':' || port AS place FROM pg_replica.members() WHERE node_id = '${moved}'`;
+  await waitFor(
+    "the others to know where it is",
+    async () => {
+      const [row] = await ask<{ place: string }>(cluster, primary, sql);
+      return row?.place === `127.0.0.2:${port}` || `it is known at ${row?.place}`;
+    },
+    deadlineMs,
+  );
+  await cluster.waitForHealthy(deadlineMs);
+  const told = await ask<{ description: string }>(
+    cluster,
+    primary,
+    `SELECT description FROM pg_replica.history() WHERE kind = 'updateMember' AND node = '${moved}'`,
+  );
+  assert.deepEqual(told.at(-1), { description: `Node ${moved} announced a new address, connection string or tags.` });
+  const over = await pgReplica(cluster, primary, "switchover", "--candidate", moved, "--yes");
+  assert.equal(over.code, 0, over.err);
+  await waitFor(
+    "the others to stream from it",
+    async () => {
+      const { members } = await cluster.node(primary).view();
+      const seen = members.filter(({ upstream, state }) => upstream === moved && state === "streaming");
+      return seen.length === 2 || JSON.stringify(members.map(({ name, state, upstream }) => [name, state, upstream]));
+    },
+    deadlineMs,
+  );
+});

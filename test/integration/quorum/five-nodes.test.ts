@@ -1,11 +1,13 @@
-// Five nodes in quorum mode: each commit waits for two standbys, and any three nodes are enough to go on without loss.
+// Five nodes in quorum mode: each commit waits for two standbys, and any three nodes can continue without loss.
+// @long
 
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster } from "../../harness/scenario.js";
-import { waitFor } from "../../harness/wait.js";
+import { Hopeless, waitFor } from "../../harness/wait.js";
 import { ask, names, settle, standing } from "../../support/checks.js";
 import { trapPromotion } from "../../support/promotion-trap.js";
+import { waitForQuorumSet } from "../../support/quorum.js";
 
 /** So long that a promoted node's silence is told apart from one that takes too long to open, by what history says. */
 const failoverTimeoutMs = 3000;
@@ -18,77 +20,56 @@ const { underLoad } = useCluster({
 
 const deadlineMs = 60_000;
 
-/** In force, and with everybody in it. */
-async function twoOfFour(cluster: DemoCluster): Promise<void> {
-  await waitFor(
-    "commits to wait for two of four standbys",
-    async () => {
-      const { primary } = await standing(cluster);
-      const list = "SELECT current_setting('synchronous_standby_names') AS list";
-      const [row] = await ask<{ list: string }>(cluster, primary, list);
-      return /^ANY 2 \((\w+, ){3}\w+\)$/.test(row?.list ?? "") || (row?.list ?? "no answer");
-    },
-    deadlineMs,
-  );
-}
-
-underLoad("the primary's host and another one die at once: no acknowledged row is lost", async (cluster, load) => {
+underLoad("the simultaneous loss of the primary and a standby loses no acknowledged row", async (cluster, load) => {
   const before = await standing(cluster);
-  await twoOfFour(cluster);
+  await waitForQuorumSet(cluster, 2, 4);
   const other = names(cluster).find((name) => name !== before.primary) as string;
   const dead = [before.primary, other];
-  const sinceMs = performance.now();
   await Promise.all(dead.map((name) => cluster.node(name).killHost()));
-  await load.waitForClient(sinceMs, before.primary, 20);
+  await load.waitForNewPrimary(before, 20);
   for (const name of dead) cluster.node(name).startHost();
   await settle(load, "none");
 });
 
-underLoad(
-  "the host of a promoted node dies before it has opened: it is missed as an open primary is, and a third one opens",
-  async (cluster, load) => {
-    await twoOfFour(cluster);
-    const before = await standing(cluster);
-    const standbys = names(cluster).filter((name) => name !== before.primary);
-    const trap = await trapPromotion(cluster, standbys, "hostDies");
-    const sinceMs = performance.now();
-    await cluster.node(before.primary).killHost();
-    await load.waitForClient(sinceMs, before.primary, 20);
-    const caught = await trap.caught();
-    assert(caught !== null, "no promotion was trapped");
-    // Nothing of it is left, and nothing would start it again.
-    await cluster.node(caught).killHost();
-    const { primary } = await standing(
-      cluster,
-      standbys.filter((name) => name !== caught),
-    );
-    const rows = await ask<{ description: string }>(cluster, primary, "SELECT description FROM pg_replica.history()");
-    const told = rows.map(({ description }) => description);
-    assert(told.includes(`Node ${caught} was promoted but cannot be reached; choosing again.`), told.join("\n"));
-    for (const name of [before.primary, caught]) cluster.node(name).startHost();
-    await settle(load, "none");
-  },
-);
+underLoad("a third node is promoted if the chosen one dies before it accepts writes", async (cluster, load) => {
+  await waitForQuorumSet(cluster, 2, 4);
+  const before = await standing(cluster);
+  const standbys = names(cluster).filter((name) => name !== before.primary);
+  const trap = await trapPromotion(cluster, standbys, "hostDies");
+  await cluster.node(before.primary).killHost();
+  await load.waitForNewPrimary(before, 20);
+  const caught = await trap.caught();
+  assert(caught !== null, "no promotion was trapped");
+  // Nothing of it is left, and nothing would start it again.
+  await cluster.node(caught).killHost();
+  const { primary } = await standing(
+    cluster,
+    standbys.filter((name) => name !== caught),
+  );
+  const rows = await ask<{ description: string }>(cluster, primary, "SELECT description FROM pg_replica.history()");
+  const told = rows.map(({ description }) => description);
+  assert(told.includes(`Node ${caught} was promoted but cannot be reached; choosing again.`), told.join("\n"));
+  for (const name of [before.primary, caught]) cluster.node(name).startHost();
+  await settle(load, "none");
+});
 
 underLoad(
-  "a new primary takes no write and answers 503 while too few standbys have its marker, and opens when they have",
+  "a new primary rejects writes and answers 503 until enough standbys have its marker",
   async (cluster, load) => {
-    await twoOfFour(cluster);
+    await waitForQuorumSet(cluster, 2, 4);
     const before = await standing(cluster);
     const standbys = names(cluster).filter((name) => name !== before.primary);
     const trap = await trapPromotion(cluster, standbys, "othersStandStill");
     const sinceMs = performance.now();
     try {
       await cluster.node(before.primary).killHost();
-      const promoted = await markedBut(cluster, standbys, trap.caught);
+      const promoted = await waitForMarker(cluster, standbys, trap.caught);
       const markedMs = performance.now();
       await waitFor(
-        `${promoted} to have stayed shut for a lease`,
+        `${promoted} to stay closed for a lease`,
         async () => {
-          assert.deepEqual(
-            await primaryChecks(cluster, standbys),
-            standbys.map(() => 503),
-          );
+          const statuses = await primaryChecks(cluster, standbys);
+          if (statuses.some((status) => status !== 503)) throw new Hopeless(`/primary answered ${statuses}`);
           return performance.now() - markedMs >= failoverTimeoutMs || "not yet";
         },
         deadlineMs,
@@ -102,14 +83,14 @@ underLoad(
     } finally {
       trap.thaw();
     }
-    await load.waitForClient(sinceMs, before.primary, 20);
+    await load.waitForNewPrimary(before, 20);
     cluster.node(before.primary).startHost();
     await settle(load, "none");
   },
 );
 
 /** Until the trapped node has been promoted and has written its marker. @returns its name */
-async function markedBut(
+async function waitForMarker(
   cluster: DemoCluster,
   living: readonly string[],
   caught: () => Promise<string | null>,

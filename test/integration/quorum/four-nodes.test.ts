@@ -1,11 +1,10 @@
-// Four nodes in quorum mode: each commit waits for one standby, and any three nodes are enough. One may be lost without a
-// loss; with two gone nothing is acknowledged, nothing is promoted, and nothing that was acknowledged is lost.
+// Four nodes in quorum mode: each commit waits for one standby, and a majority needs three nodes.
 
 import assert from "node:assert/strict";
-import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { failoverTimeoutMs, useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
+import { waitForQuorumSet } from "../../support/quorum.js";
 
 const { underLoad } = useCluster({
   names: ["a", "b", "c", "d"],
@@ -14,25 +13,11 @@ const { underLoad } = useCluster({
 
 const deadlineMs = 60_000;
 
-async function oneOfThree(cluster: DemoCluster): Promise<void> {
-  await waitFor(
-    "commits to wait for one of three standbys",
-    async () => {
-      const { primary } = await standing(cluster);
-      const sql = `SELECT concat_ws(' ', synchronous, current_setting('synchronous_standby_names')) AS seen
-        FROM pg_replica.status()`;
-      const [row] = await ask<{ seen: string }>(cluster, primary, sql);
-      return /^quorum ANY 1 \((\w+, ){2}\w+\)$/.test(row?.seen ?? "") || (row?.seen ?? "no answer");
-    },
-    deadlineMs,
-  );
-}
-
-underLoad("one node lost costs no row, two cost the writes until one of them is back", async (cluster, load) => {
-  await oneOfThree(cluster);
+underLoad("losing one node loses no row, and losing two stops writes until one returns", async (cluster, load) => {
+  await waitForQuorumSet(cluster, 1, 3);
   const before = await standing(cluster);
   await cluster.node(before.primary).killHost();
-  await load.waitForClient(performance.now(), before.primary, 20);
+  await load.waitForNewPrimary(before, 20);
   const three = names(cluster).filter((name) => name !== before.primary);
   const second = await standing(cluster, three);
   expectOnePromotion(before, second);
@@ -56,9 +41,8 @@ underLoad("one node lost costs no row, two cost the writes until one of them is 
   const acknowledged = load.acknowledged.filter(({ sentMs }) => sentMs >= goneMs);
   assert.deepEqual(acknowledged, [], "acknowledged with two of four");
 
-  const backMs = performance.now();
   cluster.node(before.primary).startHost();
-  await load.waitForClient(backMs, second.primary);
+  await load.waitForNewPrimary(second);
   cluster.node(second.primary).startHost();
   await settle(load, "none");
 });

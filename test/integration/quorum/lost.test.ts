@@ -1,5 +1,4 @@
-// Quorum mode, and more is lost than it promises to survive: nobody is promoted by itself, it is said who is needed, and an
-// operator's word is the only way out.
+// More nodes fail than quorum mode tolerates. The cluster names the nodes it needs, and only an operator can promote.
 
 import assert from "node:assert/strict";
 import { useCluster } from "../../harness/scenario.js";
@@ -7,19 +6,16 @@ import { waitFor } from "../../harness/wait.js";
 import { ask, names, settle, standing } from "../../support/checks.js";
 import { pgReplica, psql } from "../../support/commands.js";
 import { backendPid, freeze, freezeReceivers } from "../../support/freeze.js";
+import { waitForQuorumSet } from "../../support/quorum.js";
 
 const { scenario, underLoad } = useCluster({ settings: { "pg_replica.synchronous": "quorum" } });
 
 underLoad(
-  "the primary and the only standby that has its last commits are lost: refused, named, and decided by an operator",
+  "failover needs allow_data_loss if the primary and the only up-to-date standby are lost",
   async (cluster, load) => {
     const before = await standing(cluster);
     const [left, other] = names(cluster).filter((name) => name !== before.primary) as [string, string];
-    await waitFor(
-      "quorum mode",
-      async () => (await cluster.node(left).view()).synchronous === "quorum" || "not yet",
-      60_000,
-    );
+    await waitForQuorumSet(cluster, 1, 2);
     const receivers = await freezeReceivers(cluster, [left]);
     // Its receiver goes on and acknowledges; nothing is replayed any more, and no position of it can be had.
     const thaw = freeze(await backendPid(cluster, other, "startup"));
@@ -49,9 +45,8 @@ underLoad(
       // A target alone is not the operator's acceptance of a loss.
       await ask(cluster, left, `SELECT pg_replica.failover('${left}')`);
       assert.deepEqual(await ask(cluster, left, "SELECT pg_is_in_recovery() AS standby"), [{ standby: true }]);
-      const sinceMs = performance.now();
       await ask(cluster, left, `SELECT pg_replica.failover('${left}', allow_data_loss => true)`);
-      await load.waitForClient(sinceMs, before.primary);
+      await load.waitForNewPrimary(before);
       assert.equal((await standing(cluster, [left])).primary, left);
     } finally {
       thaw();
@@ -70,18 +65,14 @@ underLoad(
 );
 
 underLoad(
-  "libpq and node-postgres leave a primary whose agent is frozen for the new one, and lose nothing",
+  "libpq and node-postgres move to the new primary without loss when the old one's agent is frozen",
   async (cluster, load) => {
     const before = await standing(cluster);
     const others = names(cluster).filter((name) => name !== before.primary);
-    await waitFor(
-      "quorum mode",
-      async () => (await cluster.node(before.primary).view()).synchronous === "quorum" || "not yet",
-      60_000,
-    );
+    await waitForQuorumSet(cluster, 1, 2);
     cluster.node(before.primary).pauseAgent();
     try {
-      await load.waitForClient(performance.now(), before.primary);
+      await load.waitForNewPrimary(before);
       const { primary } = await standing(cluster, others);
       // The old server is still up, first in the list or not, and takes connections.
       const asked = await psql(cluster, cluster.connectionString(), "SELECT current_setting('port')");
@@ -95,7 +86,7 @@ underLoad(
   },
 );
 
-scenario("with two of three hosts gone an operator is told which to bring back", async (cluster) => {
+scenario("with two of three hosts down, failover() names the nodes that must return", async (cluster) => {
   const { primary } = await standing(cluster);
   const [left, gone] = names(cluster).filter((name) => name !== primary) as [string, string];
   await Promise.all([primary, gone].map((name) => cluster.node(name).killHost()));

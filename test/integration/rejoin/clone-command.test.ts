@@ -1,4 +1,4 @@
-// Nodes that are restored by a command of the operator instead of copied, and a whole cluster that is restored from a backup.
+// Nodes that are created by a clone command, and a cluster that is restored from a backup.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -7,12 +7,14 @@ import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.js";
 import { writeNodeConfiguration } from "../../../src/postgres/config/settings.js";
+import { own, runTool } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
+import { findPlace, Server } from "../../harness/server.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
 import { command, pgReplica, psql } from "../../support/commands.js";
+import { plainServer } from "../../support/plain-server.js";
 import { configure } from "../../support/settings.js";
-import { run, user } from "../prepare/servers.js";
 
 const { scenario } = useCluster({
   names: ["a", "b"],
@@ -62,16 +64,16 @@ async function moveOn(cluster: DemoCluster, backup: string, archive: string): Pr
   );
 }
 
-scenario("a node is restored by a command, whose result is judged before it is accepted", async (cluster) => {
+scenario("join runs a clone command and validates its result", async (cluster) => {
   const a = cluster.node("a");
   const b = cluster.node("b");
   const place = (name: string) => join(cluster.directory, name);
-  const [backup, archive, stranger] = [place("backup"), place("archive"), place("stranger")];
+  const [backup, archive] = [place("backup"), place("archive")];
   mkdirSync(archive);
-  execFileSync("chown", ["--reference", a.pgdata, archive]);
+  own(archive);
   await ask(cluster, "a", "CREATE TABLE kept AS SELECT 1::bigint AS n");
-  run("pg_basebackup", ["-D", backup, "-c", "fast", "-X", "fetch", "-d", cluster.nodeConnectionString("a")]);
-  run("initdb", ["-D", stranger, "-A", "trust", "--no-sync"]);
+  await runTool("pg_basebackup", ["-D", backup, "-c", "fast", "-X", "fetch", "-d", cluster.nodeConnectionString("a")]);
+  const stranger = await new Server(await findPlace({ name: "stranger", directory: cluster.directory })).init();
 
   const restore = `cp -a ${backup}/. "$PG_REPLICA_TARGET"`;
   await expectRefused(
@@ -82,7 +84,7 @@ scenario("a node is restored by a command, whose result is judged before it is a
   await expectRefused(cluster, "true", /left no data directory in PG_REPLICA_TARGET \(.*\): no PG_VERSION/);
   await expectRefused(
     cluster,
-    `cp -a ${stranger}/. "$PG_REPLICA_TARGET"`,
+    `cp -a ${stranger.pgdata}/. "$PG_REPLICA_TARGET"`,
     /restored another database: its system identifier is \d+, but the cluster's is \d+/,
   );
   await expectRefused(
@@ -122,7 +124,7 @@ scenario("a node is restored by a command, whose result is judged before it is a
   const done = await joinB(cluster, "--clone-command", `${bare}; ${fetches}; ${target}; ${places}; ${seen}`);
   assert.equal(done.code, 0, done.text);
   assert.match(done.text, /fetching the WAL segment [0-9A-F]{24} with the copy's restore_command/);
-  assert.match(execFileSync("cat", [place("seen")], { encoding: "utf8" }), /^b a \d+ host=127\.0\.0\.1 port=/);
+  assert.match(readFileSync(place("seen"), "utf8"), /^b a \d+ host=127\.0\.0\.1 port=/);
   b.startHost();
   await cluster.waitForHealthy(deadlineMs);
   assert.match(await b.logTail(1000), /ignoring leftover point-in-time recovery settings: recovery_target_name/);
@@ -155,21 +157,13 @@ async function restoreAlone(cluster: DemoCluster, node: DemoNode): Promise<void>
   await rm(join(node.pgdata, "pg_replica"), { recursive: true, force: true });
   await rm(join(node.pgdata, "standby.signal"), { force: true });
   writeNodeConfiguration(node.pgdata, { port: String(node.port) });
-  const environment = { ...process.env, PG_REPLICA_DISABLE: "1" };
-  const pgCtl = (...args: string[]) =>
-    execFileSync(join(cluster.bindir, "pg_ctl"), ["-D", node.pgdata, "-w", ...args], {
-      ...user,
-      cwd: "/",
-      env: environment,
-      stdio: ["ignore", "ignore", "inherit"],
-    });
-  pgCtl("-l", `${node.pgdata}.plain.log`, "start");
+  const server = await plainServer(node).start([], { PG_REPLICA_DISABLE: "1" });
   const dropped = await psql(cluster, cluster.nodeConnectionString(node.name), "DROP EXTENSION pg_replica");
   assert.equal(dropped.code, 0, dropped.err);
-  pgCtl("stop");
+  await server.stop();
 }
 
-scenario("a backup that is restored beside its cluster is not overwritten by it", async (cluster) => {
+scenario("a backup restored beside its cluster is not overwritten by that cluster", async (cluster) => {
   const [a, b] = [cluster.node("a"), cluster.node("b")];
   const removed = await pgReplica(cluster, "a", "remove", "b", "--yes");
   assert.equal(removed.code, 0, removed.err);
@@ -209,7 +203,7 @@ scenario("a backup that is restored beside its cluster is not overwritten by it"
   assert.deepEqual(await ask(cluster, "b", "SELECT n FROM kept"), [{ n: "1" }]);
 });
 
-scenario("a whole cluster is restored from a backup, as another cluster", async (cluster) => {
+scenario("a cluster is restored from a backup, with a new cluster ID", async (cluster) => {
   const [a, b] = [cluster.node("a"), cluster.node("b")];
   const before = await a.view();
   await ask(cluster, "a", "INSERT INTO kept VALUES (-1)");

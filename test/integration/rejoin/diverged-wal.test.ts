@@ -1,10 +1,11 @@
 // The WAL that a rejoin discards is kept.
 
 import assert from "node:assert/strict";
-import { execFileSync, spawnSync } from "node:child_process";
+import { spawnSync } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { runTool } from "../../harness/installation.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, standing } from "../../support/checks.js";
@@ -35,14 +36,11 @@ scenario(
     cluster.node(primary).startHost();
     await cluster.waitForHealthy(deadlineMs);
 
-    const [event] = await ask(
-      cluster,
-      successor.name,
-      "SELECT description FROM pg_replica.history() WHERE kind = 'loss'",
-    );
-    const [, lsn = "", path = ""] = /keeps its WAL past (\S+) in "(.*)"/.exec(event?.description) ?? [];
+    const losses = "SELECT description FROM pg_replica.history() WHERE kind = 'loss'";
+    const event = await waitFor("the loss event", async () => (await ask(cluster, successor.name, losses))[0]);
+    const [, lsn = "", path = ""] = /keeps its WAL past (\S+) in "(.*)"/.exec(event.description) ?? [];
     const commit = new RegExp(`tx: +${lost?.xid}, .*COMMIT`);
-    assert.match(commitsIn(cluster, path, timeline, lsn), commit, event?.description);
+    assert.match(commitsIn(cluster, path, timeline, lsn), commit, event.description);
     assert.equal(readdirSync(dirname(path)).length, 1, "prepare makes no second copy");
 
     const log = await watchLog(cluster, primary);
@@ -53,10 +51,7 @@ scenario(
 
     const backup = join(cluster.directory, "backup");
     const source = ["-d", cluster.nodeConnectionString(primary), "-D", backup, "-X", "none", "-c", "fast", "--no-sync"];
-    execFileSync(join(cluster.bindir, "pg_basebackup"), source, {
-      env: { ...process.env, PGPASSFILE: cluster.passfile },
-      stdio: "pipe",
-    });
+    await runTool("pg_basebackup", source);
     assert.deepEqual(
       ["", "pgsql_tmp.diverged"].map((name) => existsSync(join(backup, "pg_replica", name))),
       [true, false],

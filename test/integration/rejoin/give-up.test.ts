@@ -1,14 +1,15 @@
-// A node stops for its rejoin, and the primary that it would rejoin from is lost at that moment. Two of three are left.
+// A node stops to rejoin, and the primary that it would rejoin from is lost at that moment.
+// @long
 
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { waitForQuorum } from "../../../src/cli/demo/demo-failover.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, names, settle, standing } from "../../support/checks.js";
 import { freezeReceivers } from "../../support/freeze.js";
+import { waitForQuorumSet } from "../../support/quorum.js";
 import { configure } from "../../support/settings.js";
 
 const { underLoad } = useCluster({ settings: { "pg_replica.synchronous": "quorum" } });
@@ -16,7 +17,7 @@ const deadlineMs = 60_000;
 
 /** The third node is promoted, and can not open before the first one has rejoined from it. @returns what the first one has logged */
 async function loseTwoPrimaries(cluster: DemoCluster): Promise<string> {
-  await waitForQuorum(cluster, await cluster.waitForPrimary(names(cluster)));
+  await waitForQuorumSet(cluster, 1, 2);
   const before = await standing(cluster);
   const others = names(cluster).filter((name) => name !== before.primary);
   const first = cluster.node(before.primary);
@@ -61,12 +62,9 @@ underLoad(
   },
 );
 
-underLoad(
-  "a new primary whose only standby is copied for longer than an opening may take opens afterwards",
-  async (cluster, load) => {
-    // pg_rewind refuses such a source, and the 23 MB of a copy take 15 s.
-    await configure(cluster, names(cluster), { full_page_writes: "off", "pg_replica.rebuild_max_rate": "1500kB" });
-    assert.match(await loseTwoPrimaries(cluster), /rebuilt from/);
-    await settle(load, "none");
-  },
-);
+underLoad("a new primary waits beyond the open timeout while its only standby is re-cloned", async (cluster, load) => {
+  // pg_rewind refuses such a source, and the 23 MB of a copy take 15 s.
+  await configure(cluster, names(cluster), { full_page_writes: "off", "pg_replica.rebuild_max_rate": "1500kB" });
+  assert.match(await loseTwoPrimaries(cluster), /rebuilt from/);
+  await settle(load, "none");
+});

@@ -1,21 +1,12 @@
-// A node whose server is being copied anew, or does not start, goes on voting: its primary writes, whatever happens to the
-// third one.
+// A node keeps voting while its server is re-cloned or fails to start, so the primary keeps its lease.
+// @long
 
 import assert from "node:assert/strict";
-import {
-  appendFileSync,
-  chownSync,
-  existsSync,
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from "node:fs";
+import { appendFileSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { waitForQuorum } from "../../../src/cli/demo/demo-failover.js";
+import { own } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, names, type PrimaryStatus, settle, standing } from "../../support/checks.js";
@@ -74,13 +65,7 @@ async function waitForWrites(
   copying: readonly string[],
 ): Promise<void> {
   const { leaseMs } = await cluster.node(primary).view();
-  const untilMs = performance.now() + leases * leaseMs;
-  const { acknowledged } = load.session(primary);
-  await waitFor(
-    `${primary} to acknowledge a write that is sent ${leases} leases from now`,
-    () => (acknowledged.at(-1)?.sentMs ?? 0) > untilMs || "not yet",
-    deadlineMs,
-  );
+  await load.waitForSession(primary, performance.now() + leases * leaseMs, 1);
   const ended = copying.filter((name) => !isCopying(cluster, name));
   assert.deepEqual(ended, [], "the copy ended before it was seen that nobody waits for it");
 }
@@ -131,7 +116,7 @@ function argumentsOf(pid: string): readonly string[] {
   }
 }
 
-underLoad("both standbys are copied anew at once, and the primary writes all the time", async (cluster, load) => {
+underLoad("writes continue while both standbys are re-cloned", async (cluster, load) => {
   const before = await standing(cluster);
   const standbys = standbysOf(cluster, before);
   await copyAnew(cluster, before, standbys);
@@ -143,7 +128,7 @@ underLoad("both standbys are copied anew at once, and the primary writes all the
   await expectCopied(cluster, standbys);
 });
 
-underLoad("one standby is copied anew while the other one's host is dead", async (cluster, load) => {
+underLoad("writes continue while one standby is re-cloned and the other is down", async (cluster, load) => {
   const before = await standing(cluster);
   const [first = "", second = ""] = standbysOf(cluster, before);
   await copyAnew(cluster, before, [first]);
@@ -164,7 +149,7 @@ underLoad(
     const voter = () => pidOf(cluster, name, "stand-in");
     const first = voter();
     assert.notEqual(first, null);
-    process.kill(pidOf(cluster, name, "prepare") ?? 0, "SIGKILL");
+    process.kill(pidOf(cluster, name, "prepare") ?? assert.fail("prepare is not running"), "SIGKILL");
     await waitFor("the voter to end", () => !existsSync(`/proc/${first}`), deadlineMs);
     await waitFor("the next one", () => voter() !== null, deadlineMs);
     await settle(load, "none");
@@ -173,23 +158,22 @@ underLoad(
   },
 );
 
-function makeDirectory(cluster: DemoCluster, path: string): string {
-  const { uid, gid } = statSync(cluster.node("a").pgdata);
+function makeDirectory(path: string): string {
   mkdirSync(path);
-  chownSync(path, uid, gid);
+  own(path);
   return path;
 }
 
-underLoad("no standby's server starts, for a new tablespace's sake, and the primary writes", async (cluster, load) => {
+underLoad("writes continue while a new tablespace keeps both standbys from starting", async (cluster, load) => {
   const before = await standing(cluster);
   const standbys = standbysOf(cluster, before);
   const create = (location: string) => ask(cluster, before.primary, `CREATE TABLESPACE space LOCATION '${location}'`);
-  const ownSpace = (name: string) => makeDirectory(cluster, join(cluster.node(name).pgdata, "space"));
+  const ownSpace = (name: string) => makeDirectory(join(cluster.node(name).pgdata, "space"));
   // On this one machine a directory of its own for each server: they work in their data directories.
   const location = "/proc/self/cwd/space";
   ownSpace(before.primary);
   await assert.rejects(create(location), { code: "58P01", message: /does not exist on ., .$/ });
-  const shared = makeDirectory(cluster, join(cluster.directory, "shared"));
+  const shared = makeDirectory(join(cluster.directory, "shared"));
   await assert.rejects(create(shared), { code: "55006", message: /would use the same files/ });
 
   // What only the startup process of a standby sees.
@@ -213,40 +197,37 @@ underLoad("no standby's server starts, for a new tablespace's sake, and the prim
   await ask(cluster, before.primary, "DROP TABLESPACE space");
 });
 
-underLoad(
-  "both standbys refuse what was put into their configuration, and the primary writes",
-  async (cluster, load) => {
-    const before = await standing(cluster);
-    const [first = "", second = ""] = standbysOf(cluster, before);
-    // `prepare` finds the one, and only the server itself the other.
-    const mistakes = new Map([
-      [first, "max_connections = many"],
-      [second, "ssl_cert_file = 'no-such-file'\nssl = on"],
-    ]);
-    const said = (name: string) =>
-      readFileSync(cluster.node(name).logFile, "utf8").split("votes until the start is done");
-    for (const [name, mistake] of mistakes) {
-      const { pgdata } = cluster.node(name);
-      appendFileSync(join(pgdata, "postgresql.conf"), `${mistake}\n`);
-      process.kill(Number(readFileSync(join(pgdata, "postmaster.pid"), "utf8").split("\n")[0]), "SIGINT");
-    }
-    await waitFor(
-      "both to vote without a server",
-      () => [...mistakes.keys()].every((name) => said(name).length > 1) || "not yet",
-      deadlineMs,
-    );
-    await waitForWrites(cluster, load, before, []);
-    expectNoGap(load, before);
-    for (const [name, mistake] of mistakes) {
-      const path = join(cluster.node(name).pgdata, "postgresql.conf");
-      writeFileSync(path, readFileSync(path, "utf8").replace(`${mistake}\n`, ""));
-      await cluster.node(name).stopHost();
-      cluster.node(name).startHost();
-    }
-    await settle(load, "none");
-    assert.deepEqual(await standing(cluster), before);
-  },
-);
+underLoad("writes continue while invalid settings keep both standbys from starting", async (cluster, load) => {
+  const before = await standing(cluster);
+  const [first = "", second = ""] = standbysOf(cluster, before);
+  // `prepare` finds the one, and only the server itself the other.
+  const mistakes = new Map([
+    [first, "max_connections = many"],
+    [second, "ssl_cert_file = 'no-such-file'\nssl = on"],
+  ]);
+  const said = (name: string) =>
+    readFileSync(cluster.node(name).logFile, "utf8").split("votes until the start is done");
+  for (const [name, mistake] of mistakes) {
+    const { pgdata } = cluster.node(name);
+    appendFileSync(join(pgdata, "postgresql.conf"), `${mistake}\n`);
+    process.kill(Number(readFileSync(join(pgdata, "postmaster.pid"), "utf8").split("\n")[0]), "SIGINT");
+  }
+  await waitFor(
+    "both to vote without a server",
+    () => [...mistakes.keys()].every((name) => said(name).length > 1) || "not yet",
+    deadlineMs,
+  );
+  await waitForWrites(cluster, load, before, []);
+  expectNoGap(load, before);
+  for (const [name, mistake] of mistakes) {
+    const path = join(cluster.node(name).pgdata, "postgresql.conf");
+    writeFileSync(path, readFileSync(path, "utf8").replace(`${mistake}\n`, ""));
+    await cluster.node(name).stopHost();
+    cluster.node(name).startHost();
+  }
+  await settle(load, "none");
+  assert.deepEqual(await standing(cluster), before);
+});
 
 const setMode = async (cluster: DemoCluster, name: string, mode: "quorum" | "async") => {
   await ask(cluster, name, `ALTER SYSTEM SET pg_replica.synchronous = '${mode}'`);
@@ -254,7 +235,7 @@ const setMode = async (cluster: DemoCluster, name: string, mode: "quorum" | "asy
 };
 
 underLoad(
-  "quorum mode: while every standby is copied commits wait, or the operator ends the promise",
+  "quorum mode: commits wait while every standby is re-cloned, until the mode is turned off",
   async (cluster, load) => {
     const before = await standing(cluster);
     const primary = cluster.node(before.primary);
@@ -284,7 +265,7 @@ underLoad(
   },
 );
 
-underLoad("a node that is removed while it is copied has nobody any more who votes for it", async (cluster) => {
+underLoad("the vote-only agent exits if its node is removed during a re-clone", async (cluster) => {
   const before = await standing(cluster);
   const [name = ""] = standbysOf(cluster, before);
   await copyAnew(cluster, before, [name]);

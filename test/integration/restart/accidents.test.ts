@@ -1,4 +1,5 @@
 // Accidents around a restart in place, in quorum mode.
+// @long
 
 import assert from "node:assert/strict";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
@@ -10,8 +11,8 @@ import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, expectIdentical, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
+import { plainServer } from "../../support/plain-server.js";
 import { fillUnlogged, unloggedRows } from "../../support/unlogged.js";
-import { run } from "../prepare/servers.js";
 
 const { scenario, underLoad } = useCluster({
   failoverTimeoutMs: 3000,
@@ -20,14 +21,18 @@ const { scenario, underLoad } = useCluster({
 const deadlineMs = 90_000;
 
 const stateFile = ({ pgdata }: DemoNode, name: string) => join(pgdata, "pg_replica", name);
-const pgCtl = ({ pgdata }: DemoNode, action: string) =>
-  run("pg_ctl", ["-D", pgdata, "-w", "-l", `${pgdata}.plain.log`, action]);
+
+/** The node that accepted the command may not have applied it yet. */
+async function pause(cluster: DemoCluster, primary: string): Promise<void> {
+  await ask(cluster, primary, "SELECT pg_replica.pause()");
+  await waitFor(`${primary} to apply the pause`, async () => (await cluster.node(primary).view()).paused);
+}
 
 /** Stops the primary and claims its permit. Returns the restart note as a snapshot from before the claim would have it. */
 async function stopAndClaim(cluster: DemoCluster): Promise<{ node: DemoNode; note: string }> {
   const node = cluster.node((await standing(cluster)).primary);
   const readNote = () => readFileSync(stateFile(node, "restart.json"), "utf8");
-  await ask(cluster, node.name, "SELECT pg_replica.pause()");
+  await pause(cluster, node.name);
   await node.stopHost();
   await waitFor("the shutdown to be recorded", () => readNote().includes("shutdownLsn"), deadlineMs);
   const note = readNote();
@@ -62,7 +67,7 @@ scenario("a restart in place drains, and a long transaction cancels it unless it
 });
 
 scenario("a paused cluster keeps unlogged rows when the primary is stopped last", async (cluster) => {
-  await ask(cluster, "a", "SELECT pg_replica.pause()");
+  await pause(cluster, "a");
   for (const name of ["b", "c", "a"]) await cluster.node(name).stopHost();
   for (const node of cluster.nodes) node.startHost();
   await cluster.waitForHealthy(deadlineMs);
@@ -87,13 +92,14 @@ for (const [kind, problem, field] of [
     const { node } = await stopAndClaim(cluster);
     const ticket = stateFile(node, "primary-start");
     writeFileSync(ticket, readFileSync(ticket, "utf8").replace(field, "0"));
-    pgCtl(node, "start");
+    const log = await watchLog(cluster, node.name);
+    const server = await plainServer(node).start();
     try {
-      assert.ok(readFileSync(`${node.pgdata}.plain.log`, "utf8").includes(`It ${problem}`));
+      assert.ok((await log()).includes(`It ${problem}`));
       assert.ok(!existsSync(ticket));
       await cluster.waitForHealthy(deadlineMs);
     } finally {
-      pgCtl(node, "stop");
+      await server.stop();
     }
     node.startHost();
   });
@@ -109,7 +115,7 @@ scenario("a server that starts outside recovery after a failover is stopped and 
   );
   await ask(cluster, primary, "INSERT INTO kept VALUES (1)");
   // The changed parameter makes the server write WAL at once.
-  run("pg_ctl", ["-D", node.pgdata, "-w", "-l", `${node.pgdata}.plain.log`, "-o", "-N 30", "start"]);
+  await plainServer(node).start(["-N", "30"]);
   await assert.rejects(ask(cluster, node.name, "INSERT INTO kept VALUES (2)"));
   await waitFor("the agent to stop the server", () => node.postmasterPid() === null, deadlineMs);
   const log = await watchLog(cluster, node.name);

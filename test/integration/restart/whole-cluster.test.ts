@@ -1,15 +1,16 @@
-// The whole cluster goes down, in good order or by a power cut, and comes up in different orders.
+// The whole cluster is stopped, cleanly or by a power failure, and started in different orders.
+// @long
 
 import assert from "node:assert/strict";
 import { appendFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { useCluster } from "../../harness/scenario.js";
+import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, names, type PrimaryStatus, settle, standing } from "../../support/checks.js";
 import { Load } from "../../support/load.js";
+import { plainServer } from "../../support/plain-server.js";
 import { configure } from "../../support/settings.js";
-import { run } from "../prepare/servers.js";
 
 const { scenario } = useCluster();
 
@@ -45,7 +46,7 @@ async function stopAtOnce(cluster: DemoCluster): Promise<void> {
   await Promise.all(cluster.nodes.map((node) => node.stopHost()));
 }
 
-scenario("stopped standbys first and started primary first, the cluster goes on with every row", async (cluster) => {
+scenario("no row is lost if the primary is stopped last and started first", async (cluster) => {
   await restart(
     cluster,
     "none",
@@ -58,23 +59,20 @@ scenario("stopped standbys first and started primary first, the cluster goes on 
   );
 });
 
-scenario(
-  "stopped primary first and started in the order of the stop, the cluster goes on with every row",
-  async (cluster) => {
-    await restart(
-      cluster,
-      "none",
-      async (before) => {
-        for (const name of [before.primary, ...standbysOf(cluster, before)]) await cluster.node(name).stopHost();
-      },
-      async (before) => {
-        for (const name of [before.primary, ...standbysOf(cluster, before)]) cluster.node(name).startHost();
-      },
-    );
-  },
-);
+scenario("no row is lost if the primary is stopped first and started first", async (cluster) => {
+  await restart(
+    cluster,
+    "none",
+    async (before) => {
+      for (const name of [before.primary, ...standbysOf(cluster, before)]) await cluster.node(name).stopHost();
+    },
+    async (before) => {
+      for (const name of [before.primary, ...standbysOf(cluster, before)]) cluster.node(name).startHost();
+    },
+  );
+});
 
-scenario("stopped all at once and started primary last, the cluster goes on with every row", async (cluster) => {
+scenario("no row is lost if all nodes are stopped at once and the primary is started last", async (cluster) => {
   await restart(
     cluster,
     "none",
@@ -85,25 +83,22 @@ scenario("stopped all at once and started primary last, the cluster goes on with
   );
 });
 
-scenario(
-  "stopped all at once, two nodes go on without the last primary, which follows when it comes",
-  async (cluster) => {
-    const { before, after } = await restart(
-      cluster,
-      "unreplicated",
-      () => stopAtOnce(cluster),
-      async (before) => {
-        const others = standbysOf(cluster, before);
-        for (const name of others) cluster.node(name).startHost();
-        await cluster.waitForPrimary(others);
-        cluster.node(before.primary).startHost();
-      },
-    );
-    assert.notEqual(after.primary, before.primary);
-  },
-);
+scenario("after a full stop, the standbys fail over without the primary, which later follows", async (cluster) => {
+  const { before, after } = await restart(
+    cluster,
+    "unreplicated",
+    () => stopAtOnce(cluster),
+    async (before) => {
+      const others = standbysOf(cluster, before);
+      for (const name of others) cluster.node(name).startHost();
+      await cluster.waitForPrimary(others);
+      cluster.node(before.primary).startHost();
+    },
+  );
+  assert.notEqual(after.primary, before.primary);
+});
 
-scenario("after a power cut of all three hosts the cluster comes up with every row", async (cluster) => {
+scenario("no row is lost after a power failure of all hosts", async (cluster) => {
   await restart(
     cluster,
     "none",
@@ -135,17 +130,17 @@ scenario("a primary that is restarted without pg_replica does not become a secon
     cluster,
     names(cluster).filter((name) => name !== primary),
   );
-  const pgCtl = (...args: string[]) => run("pg_ctl", ["-D", node.pgdata, "-w", ...args]);
-  pgCtl("-l", `${node.pgdata}.plain.log`, "start");
+  const server = await plainServer(node).start();
   try {
     await isPlainStandby();
   } finally {
-    pgCtl("stop");
+    await server.stop();
   }
   rmSync(join(node.pgdata, "standby.signal"));
+  const log = await watchLog(cluster, primary);
   node.startHost();
   await isPlainStandby();
-  assert.match(await node.logTail(), /warning: shared_preload_libraries does not name pg_replica/);
+  assert.match(await log(), /warning: shared_preload_libraries does not name pg_replica/);
   await configure(cluster, [primary], { shared_preload_libraries: "pg_replica" });
   await node.stopHost();
   node.startHost();

@@ -1,20 +1,23 @@
-// Switchovers in which something fails: before the primary has stopped they cost nothing, after that somebody opens.
+// Failures during a switchover. Before the primary stops they cancel it; afterwards another node is promoted.
 
 import assert from "node:assert/strict";
 import { rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { after } from "node:test";
 import pg from "pg";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
+import { temporaryDirectory } from "../../harness/installation.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 import { freeze, freezeReceivers } from "../../support/freeze.js";
 import { configure } from "../../support/settings.js";
 
-/** As long as it is there, archive_command hangs. */
-const archiveHangs = join(tmpdir(), `pgr-archive-hangs-${process.pid}`);
+const directory = temporaryDirectory();
+after(() => rm(directory, { recursive: true }));
+/** archive_command hangs while this file exists. */
+const archiveHangs = join(directory, "archive-hangs");
 
 const { underLoad } = useCluster({
   settings: { archive_mode: "on", archive_command: `while test -e ${archiveHangs}; do sleep 0.1; done` },
@@ -49,73 +52,72 @@ async function givenUp(cluster: DemoCluster, primary: string, candidate: string)
   return why;
 }
 
-underLoad("a candidate that receives nothing, does not replay, or is dead costs no write", async (cluster, load) => {
-  const before = await standing(cluster);
-  const { primary, candidate } = await candidateOf(cluster);
-  const receivers = await freezeReceivers(cluster, [candidate]);
-  try {
-    assert.match(
-      await givenUp(cluster, primary, candidate),
-      new RegExp(`${candidate} has replayed up to .* but has not reached`),
-    );
-  } finally {
-    receivers.thaw();
-  }
-  await ask(cluster, candidate, "SELECT pg_wal_replay_pause()");
-  try {
-    assert.match(
-      await givenUp(cluster, primary, candidate),
-      new RegExp(`${candidate} has replayed up to .* but has not reached`),
-    );
-  } finally {
-    await ask(cluster, candidate, "SELECT pg_wal_replay_resume()");
-  }
-  await cluster.node(candidate).killHost();
-  assert.match(await givenUp(cluster, primary, candidate), new RegExp(`${candidate} is unreachable`));
-  cluster.node(candidate).startHost();
-  await settle(load, "none");
-  assert.deepEqual(await standing(cluster), before, "the primary stays");
-  const { refused, indeterminate, breaks } = load.session(primary);
-  assert.deepEqual({ refused, indeterminate, breaks }, { refused: [], indeterminate: [], breaks: 0 });
-  assert.deepEqual(load.client.indeterminate, []);
-});
-
 underLoad(
-  "a long transaction is ended and leaves nothing, an archiver that hangs is not waited for",
+  "a switchover is canceled without a failed write if the candidate does not receive, does not replay or is down",
   async (cluster, load) => {
     const before = await standing(cluster);
     const { primary, candidate } = await candidateOf(cluster);
-    const long = new pg.Client(serverConfig(cluster, cluster.node(primary)));
-    long.on("error", () => {});
-    await writeFile(archiveHangs, "");
+    const receivers = await freezeReceivers(cluster, [candidate]);
     try {
-      await long.connect();
-      await long.query(`BEGIN; INSERT INTO ${load.table} (id) VALUES (-1)`);
-      // A segment that is due, so that the archiver is in the middle of its command.
-      await ask(cluster, primary, "SELECT pg_switch_wal()");
-      const sinceMs = performance.now();
-      await ask(cluster, primary, `SELECT pg_replica.failover('${candidate}')`);
-      await load.waitForClient(sinceMs, primary);
-      assert.notEqual(cluster.node(primary).postmasterPid(), null, "the old server is still waiting for its archiver");
-      await assert.rejects(long.query("COMMIT"));
+      assert.match(
+        await givenUp(cluster, primary, candidate),
+        new RegExp(`${candidate} has replayed up to .* but has not reached`),
+      );
     } finally {
-      await rm(archiveHangs, { force: true });
-      await long.end().catch(() => {});
+      receivers.thaw();
     }
+    await ask(cluster, candidate, "SELECT pg_wal_replay_pause()");
+    try {
+      assert.match(
+        await givenUp(cluster, primary, candidate),
+        new RegExp(`${candidate} has replayed up to .* but has not reached`),
+      );
+    } finally {
+      await ask(cluster, candidate, "SELECT pg_wal_replay_resume()");
+    }
+    await cluster.node(candidate).killHost();
+    assert.match(await givenUp(cluster, primary, candidate), new RegExp(`${candidate} is unreachable`));
+    cluster.node(candidate).startHost();
     await settle(load, "none");
-    const after = await standing(cluster);
-    expectOnePromotion(before, after);
-    assert.equal(after.primary, candidate);
+    assert.deepEqual(await standing(cluster), before, "the primary stays");
+    const { refused, indeterminate, breaks } = load.session(primary);
+    assert.deepEqual({ refused, indeterminate, breaks }, { refused: [], indeterminate: [], breaks: 0 });
+    assert.deepEqual(load.client.indeterminate, []);
   },
 );
 
-underLoad("a candidate whose hook refuses is passed over, and writes go on", async (cluster, load) => {
+underLoad("a switchover aborts a long transaction and does not wait for a hung archiver", async (cluster, load) => {
+  const before = await standing(cluster);
+  const { primary, candidate } = await candidateOf(cluster);
+  const long = new pg.Client(serverConfig(cluster, cluster.node(primary)));
+  long.on("error", () => {});
+  await writeFile(archiveHangs, "");
+  try {
+    await long.connect();
+    await long.query(`BEGIN; INSERT INTO ${load.table} (id) VALUES (-1)`);
+    // A segment that is due, so that the archiver is in the middle of its command.
+    await ask(cluster, primary, "SELECT pg_switch_wal()");
+    await ask(cluster, primary, `SELECT pg_replica.failover('${candidate}')`);
+    await load.waitForNewPrimary(before);
+    assert.notEqual(cluster.node(primary).postmasterPid(), null, "the old server is still waiting for its archiver");
+    await assert.rejects(long.query("COMMIT"));
+  } finally {
+    await rm(archiveHangs, { force: true });
+    await long.end().catch(() => {});
+  }
+  await settle(load, "none");
+  const next = await standing(cluster);
+  expectOnePromotion(before, next);
+  assert.equal(next.primary, candidate);
+});
+
+underLoad("a candidate whose pre_promote hook fails is skipped, and writes resume", async (cluster, load) => {
+  const before = await standing(cluster);
   const { primary, candidate } = await candidateOf(cluster);
   const log = await watchLog(cluster, candidate);
   await configure(cluster, [candidate], { "pg_replica.pre_promote": "false" });
   const bystander = names(cluster).find((name) => name !== primary && name !== candidate) as string;
   await ask(cluster, primary, `SELECT pg_replica.failover('${candidate}')`);
-  // The old primary takes writes until the candidate has caught up, so they do not show that the switchover has begun.
   const refusals =
     "SELECT FROM pg_replica.history() WHERE kind = 'release' AND description ~ 'pre_promote hook refused'";
   await waitFor(
@@ -123,7 +125,7 @@ underLoad("a candidate whose hook refuses is passed over, and writes go on", asy
     async () => (await ask(cluster, bystander, refusals)).length > 0,
     60_000,
   );
-  await load.waitForClient(performance.now(), candidate);
+  await load.waitForNewPrimary(before, 50);
   assert.notEqual((await standing(cluster)).primary, candidate);
   // It is restarted once: the stopped server shows that it was never promoted.
   await cluster.waitForHealthy();
@@ -131,11 +133,16 @@ underLoad("a candidate whose hook refuses is passed over, and writes go on", asy
   assert.doesNotMatch(await log(), /rewinding to|full copy/, "what it has is good");
   await configure(cluster, [candidate], { "pg_replica.pre_promote": "" });
   await settle(load, "none");
+  assert.deepEqual(
+    load.acknowledged.filter(({ server }) => server === candidate),
+    [],
+  );
 });
 
 underLoad(
   "if the candidate dies while the primary cannot shut down, another node opens and nothing is lost",
   async (cluster, load) => {
+    const before = await standing(cluster);
     const { primary, candidate } = await candidateOf(cluster);
     const stuck = new pg.Client(serverConfig(cluster, cluster.node(primary)));
     stuck.on("error", () => {});
@@ -150,9 +157,8 @@ underLoad(
         async () => /received fast shutdown request/.test(await log()) || "it is not",
         30_000,
       );
-      const sinceMs = performance.now();
       await cluster.node(candidate).killHost();
-      await load.waitForClient(sinceMs, candidate);
+      await load.waitForNewPrimary(before);
     } finally {
       thaw();
       await stuck.end().catch(() => {});

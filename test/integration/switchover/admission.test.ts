@@ -1,4 +1,4 @@
-// A node that another one's pg_hba.conf keeps out is told so before a switchover locks it out.
+// A node that another node's pg_hba.conf rejects is warned before a switchover would stop its replication.
 
 import assert from "node:assert/strict";
 import { readFile, writeFile } from "node:fs/promises";
@@ -25,7 +25,7 @@ async function setFirstLine(cluster: DemoCluster, name: string, line: string | n
   await waitFor(`${name} to load its pg_hba.conf`, isLoaded, 20_000);
 }
 
-scenario("join and explain name the nodes that keep this one out, and the missing lines", async (cluster) => {
+scenario("join and explain name the nodes that reject this one, and the missing pg_hba.conf lines", async (cluster) => {
   const c = cluster.node("c");
   const join = () =>
     command(cluster, "join", ...cluster.nodeArguments(c), "--from", `127.0.0.1:${cluster.node("a").raftPort}`);
@@ -65,7 +65,7 @@ scenario("join and explain name the nodes that keep this one out, and the missin
   await waitFor("b to withdraw its report of drift", isForgotten, 30_000);
 });
 
-scenario("explain says how the last attempt to reach a node's agent ended", async (cluster) => {
+scenario("explain reports why a node's agent is unreachable", async (cluster) => {
   await cluster.node("c").killHost();
   const wanted = /^c: It is unreachable .* its agent failed: connection refused at 127\.0\.0\.1:\d+$/m;
   const isTold = async () => {

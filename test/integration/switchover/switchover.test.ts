@@ -1,14 +1,16 @@
-// Planned switchovers under load, by SQL and by the command line, and what is refused.
+// Planned switchovers through SQL and the command line, and invalid requests.
+// @tier quick
+// @postgres installed 18
 
 import assert from "node:assert/strict";
-import { type ChildProcess, execFile, spawn } from "node:child_process";
+import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { promisify } from "node:util";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { describeError } from "../../../src/control/errors.js";
 import { serversIn, titleOf } from "../../../src/postgres/prepare/processes.js";
 import { isStopping } from "../../../src/postgres/server/postmaster.js";
+import { account, own, runTool } from "../../harness/installation.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, type PrimaryStatus, settle, standing } from "../../support/checks.js";
@@ -16,7 +18,6 @@ import { pgReplica } from "../../support/commands.js";
 import { backendPid, freeze } from "../../support/freeze.js";
 import type { Load } from "../../support/load.js";
 import { configure } from "../../support/settings.js";
-import { own, user } from "../prepare/servers.js";
 
 const { scenario, underLoad } = useCluster();
 
@@ -27,9 +28,8 @@ async function switchOver(
 ): Promise<PrimaryStatus> {
   const before = await standing(cluster);
   const log = await watchLog(cluster, before.primary);
-  const sinceMs = performance.now();
   await start(before);
-  await load.waitForClient(sinceMs, before.primary);
+  await load.waitForNewPrimary(before);
   await settle(load, "none");
   const after = await standing(cluster);
   expectOnePromotion(before, after);
@@ -68,7 +68,7 @@ async function stopReceiving(cluster: DemoCluster, primary: string): Promise<Chi
   mkdirSync(directory);
   own(directory);
   const args = ["-D", directory, "-d", cluster.nodeConnectionString(primary)];
-  const receiver = spawn(join(cluster.bindir, "pg_receivewal"), args, { ...user, cwd: "/", stdio: "ignore" });
+  const receiver = spawn(join(cluster.bindir, "pg_receivewal"), args, { ...account, cwd: "/", stdio: "ignore" });
   const sql = "SELECT state FROM pg_stat_replication WHERE application_name = 'pg_receivewal'";
   await waitFor(
     "pg_receivewal to receive",
@@ -80,7 +80,7 @@ async function stopReceiving(cluster: DemoCluster, primary: string): Promise<Chi
 }
 
 underLoad(
-  "a switchover by the command line waits for no archiver that hangs, ends when the candidate is open, and loses nothing",
+  "the switchover command does not wait for a hung pg_receivewal, and returns when the candidate accepts writes",
   async (cluster, load) => {
     const { primary } = await standing(cluster);
     const candidate = names(cluster).findLast((name) => name !== primary) ?? "";
@@ -99,14 +99,14 @@ underLoad(
 async function tryAllHostsOnce(cluster: DemoCluster): Promise<string> {
   const sql = "SELECT current_setting('pg_replica.node_id') WHERE txid_current() > 0";
   const args = ["-qAtXc", sql, cluster.connectionString()];
-  return (await promisify(execFile)(join(cluster.bindir, "psql"), args, { ...user, cwd: "/" })).stdout.trim();
+  return (await runTool("psql", args)).trim();
 }
 
 function isWaitedFor(cluster: DemoCluster, name: string): boolean {
   return serversIn(cluster.node(name).pgdata).some((pid) => /waiting for the primary to open/.test(titleOf(pid)));
 }
 
-scenario("a client that tries all hosts once, while the next primary is promoted, writes there", async (cluster) => {
+scenario("a multi-host connection attempt during the promotion waits for the new primary", async (cluster) => {
   const before = await standing(cluster);
   const target = standbyOf(cluster, before);
   await configure(cluster, [target], {
@@ -126,35 +126,38 @@ scenario("a client that tries all hosts once, while the next primary is promoted
   await configure(cluster, [target], { "pg_replica.pre_promote": "", recovery_end_command: "" });
 });
 
-scenario("so does one that comes while the old primary shuts down", async (cluster) => {
-  const before = await standing(cluster);
-  const target = standbyOf(cluster, before);
-  await configure(cluster, [target], { "pg_replica.connection_wait": "1min" });
-  // The shutdown waits for this process, and no failover comes when the lease runs out meanwhile.
-  const thaw = freeze(await backendPid(cluster, before.primary, "background writer"));
-  await ask(cluster, before.primary, "SELECT pg_replica.pause()");
-  let writing = Promise.resolve("");
-  try {
-    await ask(cluster, before.primary, `SELECT pg_replica.failover('${target}')`);
-    // One that is quicker than the news of the stop still finds the old primary, or none.
-    let isUnderWay = false;
-    const tryUntilOneWaits = () => {
-      if (isUnderWay) return isWaitedFor(cluster, target);
-      isUnderWay = true;
-      writing = tryAllHostsOnce(cluster).catch(describeError);
-      void writing.then(() => {
-        isUnderWay = false;
-      });
-      return false;
-    };
-    await waitFor("a client to wait", tryUntilOneWaits, 30_000);
-    assert.ok(isStopping(cluster.node(before.primary).pgdata), "the old primary has not ended yet");
-  } finally {
-    thaw();
-  }
-  assert.equal(await writing, target);
-  await ask(cluster, target, "SELECT pg_replica.resume()");
-});
+scenario(
+  "a multi-host connection attempt during the old primary's shutdown waits for the new primary",
+  async (cluster) => {
+    const before = await standing(cluster);
+    const target = standbyOf(cluster, before);
+    await configure(cluster, [target], { "pg_replica.connection_wait": "1min" });
+    // The shutdown waits for this process, and no failover comes when the lease runs out meanwhile.
+    const thaw = freeze(await backendPid(cluster, before.primary, "background writer"));
+    await ask(cluster, before.primary, "SELECT pg_replica.pause()");
+    let writing = Promise.resolve("");
+    try {
+      await ask(cluster, before.primary, `SELECT pg_replica.failover('${target}')`);
+      // One that is quicker than the news of the stop still finds the old primary, or none.
+      let isUnderWay = false;
+      const tryUntilOneWaits = () => {
+        if (isUnderWay) return isWaitedFor(cluster, target);
+        isUnderWay = true;
+        writing = tryAllHostsOnce(cluster).catch(describeError);
+        void writing.then(() => {
+          isUnderWay = false;
+        });
+        return false;
+      };
+      await waitFor("a client to wait", tryUntilOneWaits, 30_000);
+      assert.ok(isStopping(cluster.node(before.primary).pgdata), "the old primary has not ended yet");
+    } finally {
+      thaw();
+    }
+    assert.equal(await writing, target);
+    await ask(cluster, target, "SELECT pg_replica.resume()");
+  },
+);
 
 scenario("a switchover to an unknown node or to the primary itself is refused and changes nothing", async (cluster) => {
   const before = await standing(cluster);
