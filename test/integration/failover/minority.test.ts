@@ -17,7 +17,7 @@ async function expectNoMajorityReported(cluster: DemoCluster, node: string): Pro
   );
   const pretty = await pgReplica(cluster, node, "list");
   assert.equal(pretty.code, 0, pretty.err);
-  assert.match(pretty.out, new RegExp(`No majority of the members is reached from ${node}`));
+  assert.match(pretty.out, new RegExp(`${node} cannot reach a majority of the members`));
   const json = await pgReplica(cluster, node, "list", "-f", "json");
   assert.equal((JSON.parse(json.out) as { quorum: boolean }).quorum, false);
 }

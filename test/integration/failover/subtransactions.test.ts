@@ -1,5 +1,6 @@
 // A standby rejects connections after a start if a transaction with more than 64 subtransactions was open at the last
 // checkpoint, until it receives WAL that lists all running transactions.
+// @long
 
 import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";

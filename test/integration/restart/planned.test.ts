@@ -1,4 +1,5 @@
 // Reloads, restarts in place, scheduled restarts and stops for maintenance. Node a is the primary throughout.
+// @long
 
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";

@@ -1,4 +1,5 @@
 // Failures during a switchover. Before the primary stops they cancel it; afterwards another node is promoted.
+// @long
 
 import assert from "node:assert/strict";
 import { rm, writeFile } from "node:fs/promises";
