@@ -1,4 +1,4 @@
-// Who gets through a generated PgBouncer, and what its lookup role can learn.
+// Authentication through a generated PgBouncer, and the privileges of its lookup role.
 
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
@@ -42,7 +42,7 @@ async function session(config: pg.ClientConfig): Promise<pg.Client> {
 /** On the standby, which has to ask the primary. */
 async function generate(...users: string[]) {
   const flags = ["--directory", pooler.directory, "--port", `${pooler.port}`, "--user", pooler.cluster.user, ...users];
-  const ran = await pgReplica(pooler.cluster, "b", "pgbouncer", ...flags);
+  const ran = await pgReplica(pooler.cluster, "b", "pgbouncer", "generate", ...flags);
   assert.equal(ran.code, 0, ran.err);
   return ran;
 }
@@ -87,7 +87,7 @@ scenario("a new database works, and a client of a missing one gets an error", as
   await idle.end();
 });
 
-scenario("odd names and a database that is closed to PUBLIC work", async () => {
+scenario("names with special characters work, and so does a database without CONNECT for PUBLIC", async () => {
   const name = pg.escapeIdentifier(odd);
   await sql(`CREATE ROLE ${name} LOGIN PASSWORD 'one'`);
   await sql(`CREATE DATABASE ${name} OWNER ${name}`);
@@ -204,5 +204,5 @@ scenario("a pooler with the files of 0.3.0 keeps working, is reported, and can b
   assert.doesNotMatch(read("users"), /SCRAM/);
   await sql("ALTER ROLE app PASSWORD 'three'");
   assert(await getsIn(pooler.config, "app", "three"));
-  await waitFor("doctor to be content", async () => !/uses copies/.test(await doctor()), 30_000);
+  await waitFor("doctor to stop reporting the pooler", async () => !/uses copies/.test(await doctor()), 30_000);
 });

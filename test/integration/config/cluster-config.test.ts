@@ -1,15 +1,20 @@
 // The cluster configuration on real servers, through the CLI, SQL and HTTP.
+// @postgres 14 16
+// @long
 
 import assert from "node:assert/strict";
-import { appendFile, chown, readFile, stat, writeFile } from "node:fs/promises";
+import { appendFile, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import pg from "pg";
+import { parse } from "yaml";
 import type { ChangeRequest, ChangeResult } from "../../../src/agent/config/messages.js";
 import { findAgent } from "../../../src/cli/client/agent-client.js";
 import { freshFindings } from "../../../src/cli/inspect/doctor.js";
+import { own } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
-import { pgReplica, psql } from "../../support/commands.js";
+import { command, pgReplica, psql } from "../../support/commands.js";
 import { configureHttpToken } from "../../support/http-token.js";
 
 const { scenario, cluster: running } = useCluster({ failoverTimeoutMs: 6000 });
@@ -31,16 +36,16 @@ async function cli(...args: string[]): Promise<string> {
   return `${code} ${out}\n${err}`;
 }
 
-async function eventually(read: () => Promise<unknown>, pattern: RegExp): Promise<void> {
-  await waitFor(
-    String(pattern),
-    () =>
-      read()
-        .then(String, String)
-        .then((text) => pattern.test(text) || text),
-    90_000,
-  );
+async function waitForMatch(what: string, read: () => Promise<unknown>, pattern: RegExp): Promise<void> {
+  const matches = async () => {
+    const text = String(await read());
+    return pattern.test(text) || text;
+  };
+  await waitFor(`${what} to match ${pattern}`, matches, 90_000);
 }
+
+const waitForNoFindings = () =>
+  waitForMatch("the findings", async () => (await Promise.all(names.map(problems))).join(""), /^$/);
 
 scenario(
   "drift is reported without opting in, and a switchover that would lock clients out is refused",
@@ -51,7 +56,8 @@ scenario(
     await ask(cluster, "c", "ALTER SYSTEM SET maintenance_work_mem = '65536kB'");
     for (const node of names) await value(node, "pg_reload_conf()");
     const listed = async () => (await cluster.node("a").view()).members.find(({ name }) => name === "c")?.problem;
-    await eventually(
+    await waitForMatch(
+      "the problem of c",
       listed,
       /rejects clients that the primary "a" admits.*differ from the primary "a": statement_timeout$/,
     );
@@ -71,7 +77,7 @@ scenario(
 );
 
 scenario(
-  "ALTER SYSTEM beats a node's override, which beats the cluster's value, which beats local files",
+  "the order of precedence is ALTER SYSTEM, a node's override, the cluster's value, local files",
   async (cluster) => {
     await set({ work_mem: "5MB" });
     await appendFile(pathOf("a", "postgresql.conf"), "statement_timeout = '9h'");
@@ -81,7 +87,7 @@ scenario(
     assert.match(await problems("c"), /overrides the cluster's value of statement_timeout/);
     await ask(cluster, "c", "ALTER SYSTEM RESET statement_timeout");
     await value("c", "pg_reload_conf()");
-    await eventually(async () => (await Promise.all(names.map(problems))).join(""), /^$/);
+    await waitForNoFindings();
     assert.match(await cli("list"), /Cluster: orders/);
     await value("a", "pg_replica.config_unset('work_mem')");
     assert.deepEqual(await everywhere("work_mem"), ["4MB", "4MB", "4MB"]);
@@ -90,7 +96,7 @@ scenario(
   },
 );
 
-scenario("a bad change is refused with its place and cause, and changes nothing", async (cluster) => {
+scenario("an invalid change is rejected with its location and cause, and changes nothing", async (cluster) => {
   const snapshot = () => Promise.all([value("a", "pg_replica.config()"), readFile(pathOf("a", "pg_hba.conf"))]);
   const before = await snapshot();
   const cases: Array<[object, RegExp]> = [
@@ -124,7 +130,7 @@ scenario("a bad change is refused with its place and cause, and changes nothing"
   assert.deepEqual(await snapshot(), before);
 });
 
-scenario("values stay text, and secrets stay out of public reads, history and logs", async (cluster) => {
+scenario("values are stored verbatim, and secrets are hidden from public reads, history and logs", async (cluster) => {
   const text = "hunter2 é\\'\nwork_mem = '77MB'\r\n# $1 '";
   const result = await set({ "app.note": text, archive_cleanup_command: "true hunter2" });
   assert.deepEqual(await everywhere("app.note"), [text, text, text]);
@@ -155,6 +161,21 @@ scenario("concurrent changes are merged unless they name a version", async () =>
   await assert.rejects(change({ document: {}, base: 1 }), { code: "config-conflict" });
 });
 
+scenario("config_apply() replaces the document with one that import-patroni has converted", async (cluster) => {
+  const file = join(cluster.directory, "patroni.yml");
+  await writeFile(file, "postgresql:\n  parameters:\n    work_mem: 11MB\n");
+  const converted = await command(cluster, "config", "import-patroni", file);
+  assert.equal(converted.code, 0, converted.err);
+  const document = pg.escapeLiteral(JSON.stringify(parse(converted.out)));
+  await value("b", `pg_replica.config_apply(${document}, dry_run => true)`);
+  assert.deepEqual(await everywhere("work_mem"), ["5MB", "5MB", "5MB"]);
+  await assert.rejects(value("b", `pg_replica.config_apply(${document}, if_version => 1)`), /version/);
+  await value("b", `pg_replica.config_apply(${document})`);
+  assert.deepEqual(await everywhere("work_mem"), ["11MB", "11MB", "11MB"]);
+  assert.doesNotMatch(String(await value("b", "pg_replica.config()::text")), /hunter2/);
+  await value("b", "pg_replica.config_rollback()");
+});
+
 scenario("existing SQL grants and HTTP tokens cannot change the configuration", async (cluster) => {
   await ask(cluster, "a", "CREATE ROLE operator IN ROLE pg_monitor");
   await ask(cluster, "a", "GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA pg_replica TO operator");
@@ -178,17 +199,16 @@ scenario("existing SQL grants and HTTP tokens cannot change the configuration", 
       body: JSON.stringify(body),
     });
   const [ordinary, privileged] = [await configureHttpToken(cluster, "b"), "0123456789abcdef0123"];
-  const { uid, gid } = await stat(pathOf("b", "."));
   await writeFile(pathOf("b", "config-token"), privileged, { mode: 0o600 });
-  await chown(pathOf("b", "config-token"), uid, gid);
+  own(pathOf("b", "config-token"));
   await value("b", "pg_replica.config_set('pg_replica.http_config_token_file', 'config-token', 'b')");
-  await eventually(async () => (await send("GET", privileged)).text(), /hunter2/);
+  await waitForMatch("GET /config", async () => (await send("GET", privileged)).text(), /hunter2/);
 
   const patch = { ttl: 7, postgresql: { parameters: { work_mem: "6MB" } } };
   assert.equal((await send("PATCH", ordinary, patch)).status, 403);
   const patched = await send("PATCH", privileged, patch);
   assert.deepEqual(await everywhere("work_mem"), ["6MB", "6MB", "6MB"]);
-  await eventually(async () => (await cluster.node("c").view()).leaseMs, /^7000$/);
+  await waitForMatch("the lease", async () => (await cluster.node("c").view()).leaseMs, /^7000$/);
   const echoed = await send("PUT", privileged, await patched.json());
   assert.deepEqual([echoed.status, echoed.headers.get("etag")], [200, patched.headers.get("etag")]);
   assert.equal((await send("PUT", privileged, await (await send("GET", ordinary)).json())).status, 400);
@@ -200,10 +220,10 @@ scenario("a node that was down catches up, and an overwritten file is restored",
   const { nodes } = await set({ work_mem: "7MB" });
   assert.equal(nodes.find(({ node }) => node === "c")?.state, "pending");
   cluster.node("c").startHost();
-  await eventually(() => setting("c", "work_mem"), /^7MB$/);
+  await waitForMatch("work_mem", () => setting("c", "work_mem"), /^7MB$/);
   await writeFile(pathOf("c", "pg_replica.cluster.conf"), "");
   await value("c", "pg_reload_conf()");
-  await eventually(() => readFile(pathOf("c", "pg_replica.cluster.conf")), /work_mem = '7MB'/);
+  await waitForMatch("the file", () => readFile(pathOf("c", "pg_replica.cluster.conf")), /work_mem = '7MB'/);
 });
 
 scenario("a server that cannot start with new settings falls back, and the rollout stops", async (cluster) => {
@@ -222,5 +242,5 @@ scenario("a server that cannot start with new settings falls back, and the rollo
     /did not start/,
   );
   assert.match(await cli("config", "rollback", "--yes"), /^0 /);
-  await eventually(async () => (await Promise.all(names.map(problems))).join(""), /^$/);
+  await waitForNoFindings();
 });

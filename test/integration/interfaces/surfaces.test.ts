@@ -1,10 +1,15 @@
-// SQL, HTTP, command line and libpq's multi-host URL, on every node, before and after a failover.
+// The SQL, HTTP and command-line interfaces and libpq's multi-host URI, on every node.
+// @tier quick
+// @long
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { existsSync } from "node:fs";
 import { appendFile, chmod, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { freePort } from "../../../src/cli/demo/free-ports.js";
+import { knownPaths } from "../../../src/http/app.js";
 import { failoverTimeoutMs, useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, type PrimaryStatus, settle, standing } from "../../support/checks.js";
@@ -13,7 +18,7 @@ import { configureHttpToken, tokenFile } from "../../support/http-token.js";
 
 const { scenario, underLoad } = useCluster();
 
-scenario("every surface of every node tells the same, before and after a failover", async (cluster) => {
+scenario("all interfaces of all nodes agree, before and after a failover", async (cluster) => {
   const before = await standing(cluster);
   await expectSurfaces(cluster, before);
   await cluster.node(before.primary).killHost();
@@ -24,6 +29,42 @@ scenario("every surface of every node tells the same, before and after a failove
   const after = await standing(cluster);
   expectOnePromotion(before, after);
   await expectSurfaces(cluster, after);
+});
+
+scenario("watch refreshes the member list, and status prints it once", async (cluster) => {
+  const watch = cluster.spawn(["watch", "1", "--socket", cluster.node("a").socketPath], "pipe");
+  let output = "";
+  watch.stdout?.on("data", (data: Buffer) => {
+    output += data.toString();
+  });
+  const tables = (text: string) => text.match(/Cluster: /g)?.length ?? 0;
+  try {
+    await waitFor("watch to print the list twice", () => tables(output) >= 2 || output);
+  } finally {
+    watch.kill("SIGTERM");
+  }
+  const { out, err } = await pgReplica(cluster, "a", "status");
+  assert.equal(tables(out), 1, err);
+  for (const { port } of cluster.nodes) for (const text of [output, out]) assert(text.includes(`:${port}`), text);
+});
+
+scenario("discover finds a member to join, even for the first node", async (cluster) => {
+  const port = await freePort();
+  const member = `127.0.0.1:${cluster.node("b").raftPort}`;
+  const options = [
+    ...["--node-id", "new", "--peers", `b=${member},new=127.0.0.1:${port}`, "--raft-port", String(port)],
+    ...["--listen-addresses", "127.0.0.1", "--secret-file", cluster.secretFile],
+  ];
+  for (const first of [[], ["--first"]]) {
+    const { code, out, err } = await command(cluster, "discover", ...options, ...first);
+    assert.deepEqual([code, out], [0, member], err);
+  }
+});
+
+scenario("the bash completion script completes a command", async (cluster) => {
+  const { out } = await command(cluster, "completion", "bash");
+  const script = `${out}\nCOMP_WORDS=(pg_replica swi) COMP_CWORD=1; _pg_replica; echo "\${COMPREPLY[@]}"`;
+  assert.equal(execFileSync("bash", { input: script, encoding: "utf8" }).trim(), "switchover");
 });
 
 scenario("HTTP changes the cluster only for callers with the token", async (cluster) => {
@@ -45,15 +86,16 @@ scenario("HTTP changes the cluster only for callers with the token", async (clus
   assert.equal((await send("/pause", {}, null))[0], 401);
   assert.equal((await send("/pause", {}, `${token}0`))[0], 401);
   assert.deepEqual(await send("/pause", {}, token), [200, "automatic failover is paused"]);
-  await waitFor(
-    "the node that was asked to have applied it",
-    async () => {
-      const config = await fetch(`http://127.0.0.1:${cluster.node(standby).httpPort}/config`);
-      return ((await config.json()) as { pause: boolean }).pause || "not paused yet";
-    },
-    10_000,
-  );
+  await waitFor("/config to show the pause", async () => {
+    const config = await fetch(`http://127.0.0.1:${cluster.node(standby).httpPort}/config`);
+    return ((await config.json()) as { pause: boolean }).pause || "not paused yet";
+  });
   assert.equal((await send("/config", { pause: null }, token, "PATCH"))[0], 200);
+  assert.equal((await send("/pause", {}, token))[0], 200);
+  assert.deepEqual(await send("/resume", {}, token), [200, "automatic failover is on"]);
+  assert.deepEqual(await send("/ui/token", {}, token), [200, "the token is valid"]);
+  const report = { name: "unknown", revision: "", state: "down" };
+  assert.equal((await send("/pooler", report, token))[0], 401, "the token is not a pooler key");
   assert.equal((await send("/switchover", { leader: standby }, token))[0], 412);
   assert.equal((await send("/failover", { candidate: "nobody" }, token))[0], 412);
   assert.deepEqual(await standing(cluster), before);
@@ -63,12 +105,15 @@ scenario("HTTP changes the cluster only for callers with the token", async (clus
   const after = await standing(cluster);
   expectOnePromotion(before, after);
   assert.equal(after.primary, standby);
+  // The primary's agent exits with its server, so it answers before the result is known.
+  assert.equal((await send("/failover", { candidate: before.primary }, token))[0], 202);
+  await cluster.waitForPrimary([before.primary]);
+  await cluster.waitForHealthy();
+  expectOnePromotion(after, await standing(cluster));
   await chmod(join(cluster.node(standby).pgdata, tokenFile), 0o644);
   assert.equal((await send("/pause", {}, token))[0], 503, "others could have read the token");
-  await waitFor(
-    "the log to say why",
-    async () => /http-token \(pg_replica\.http_token_file\) can be read/.test(await cluster.node(standby).logTail(500)),
-    10_000,
+  await waitFor("the log to say why", async () =>
+    /http-token \(pg_replica\.http_token_file\) can be read/.test(await cluster.node(standby).logTail(500)),
   );
 });
 
@@ -84,18 +129,14 @@ scenario("a node is reloaded and re-cloned, and a scheduled switchover starts on
   };
   await appendFile(join(pgdata, "postgresql.conf"), "log_autovacuum_min_duration = 4711\n");
   assert.equal((await send("/reload", {}))[0], 202);
-  await waitFor(
-    "the setting to count",
-    async () => {
-      const [row] = await ask<{ value: string }>(
-        cluster,
-        asked,
-        "SELECT current_setting('log_autovacuum_min_duration') AS value",
-      );
-      return row?.value === "4711ms" || `it is ${row?.value}`;
-    },
-    10_000,
-  );
+  await waitFor("the setting to take effect", async () => {
+    const [row] = await ask<{ value: string }>(
+      cluster,
+      asked,
+      "SELECT current_setting('log_autovacuum_min_duration') AS value",
+    );
+    return row?.value === "4711ms" || `it is ${row?.value}`;
+  });
   const reloaded = await pgReplica(cluster, standby, "reload");
   assert.equal(reloaded.out.split("\n").length, 3, reloaded.err);
 
@@ -117,6 +158,12 @@ scenario("a node is reloaded and re-cloned, and a scheduled switchover starts on
   await assert.rejects(stat(stray), /ENOENT/);
   assert.match(await cluster.node(asked).logTail(1000), /an operator asked for a new copy of/);
   await cluster.waitForHealthy();
+  await writeFile(stray, "a relation that no server has");
+  assert.deepEqual(await send("/reinitialize", { from_leader: true }), [200, "reinitialize started"]);
+  await waitFor(`${asked} to stream with a new copy`, async () => {
+    return !existsSync(stray) && (await cluster.node(asked).view()).self.state === "streaming";
+  });
+  await cluster.waitForHealthy();
   assert.deepEqual(await standing(cluster), before);
 
   const seen = async () => {
@@ -131,7 +178,7 @@ scenario("a node is reloaded and re-cloned, and a scheduled switchover starts on
     });
   assert.deepEqual(await order(3_600_000), [202, "Switchover scheduled"]);
   assert.equal((await order(3_600_000))[0], 409);
-  await waitFor("the order to be seen", async () => (await seen()).scheduled_switchover?.to === standby, 10_000);
+  await waitFor("/cluster to show the schedule", async () => (await seen()).scheduled_switchover?.to === standby);
   const flushed = await pgReplica(cluster, standby, "flush", "--yes");
   assert.equal(flushed.code, 0, flushed.err);
   assert.equal((await send("/switchover", {}, "DELETE"))[0], 404);
@@ -148,7 +195,7 @@ scenario("a node is reloaded and re-cloned, and a scheduled switchover starts on
   assert((last?.[1] ?? 0) > 0, "where the timeline was left");
 });
 
-scenario("a report has what helps, and none of the cluster's secrets", async (cluster) => {
+scenario("a report contains the diagnostic files and none of the cluster's secrets", async (cluster) => {
   const { primary } = await standing(cluster);
   const node = cluster.node(primary);
   const token = await configureHttpToken(cluster, primary);
@@ -186,7 +233,7 @@ scenario("a report has what helps, and none of the cluster's secrets", async (cl
   assert.equal(again.code, 2, "a file that is there is not written over");
 });
 
-scenario("the event stream tells each decision once, and goes on when its node is restarted", async (cluster) => {
+scenario("events --follow prints each event once, and continues after its node restarts", async (cluster) => {
   const before = await standing(cluster);
   const stream = cluster.spawn(
     ["events", "--follow", "-f", "json", "--socket", cluster.node(before.primary).socketPath],
@@ -206,7 +253,7 @@ scenario("the event stream tells each decision once, and goes on when its node i
     };
     // It begins with what is new: something has to happen until it is seen to listen.
     await waitFor(
-      "a pause to be told",
+      "a pause event",
       async () => {
         if (told().some(({ kind }) => kind === "pause")) return true;
         for (const change of ["pause", "resume"]) await pgReplica(cluster, before.primary, change, "--yes");
@@ -217,7 +264,7 @@ scenario("the event stream tells each decision once, and goes on when its node i
     const changed = await pgReplica(cluster, before.primary, "switchover", "--yes");
     assert.equal(changed.code, 0, changed.err);
     await waitFor(
-      "the switchover to be told by the restarted node",
+      "the restarted node to report the switchover",
       () => told().some(({ kind, token }) => kind === "opened" && token !== before.token) || said,
       60_000,
     );
@@ -238,7 +285,7 @@ scenario("the event stream tells each decision once, and goes on when its node i
   await cluster.waitForHealthy();
 });
 
-scenario("a dump of a cluster's database restores, and the extension is dropped without a rest", async (cluster) => {
+scenario("a dump can be restored, and DROP EXTENSION leaves nothing behind", async (cluster) => {
   const { primary } = await standing(cluster);
   const { port, address } = cluster.node(primary);
   const env = { ...process.env, PGPASSFILE: cluster.passfile };
@@ -270,7 +317,7 @@ scenario("a dump of a cluster's database restores, and the extension is dropped 
   await ask(cluster, primary, "DROP TABLE kept");
 });
 
-scenario("a node that is left alone says so, and does not say it again and again", async (cluster) => {
+scenario("a node without a majority logs that once, and does not flood its log", async (cluster) => {
   const { primary } = await standing(cluster);
   const [left = "", ...others] = [...names(cluster)].sort((a, b) => Number(a === primary) - Number(b === primary));
   const said = await watchLog(cluster, left);
@@ -301,21 +348,17 @@ scenario("a node that is left alone says so, and does not say it again and again
   assert.match(await said(), /a majority of the members is reachable again/);
 });
 
-underLoad("a paused cluster does not fail over by itself, a resumed one does", async (cluster, load) => {
+underLoad("a paused cluster does not fail over until it is resumed", async (cluster, load) => {
   const before = await standing(cluster);
   const [standby, other] = names(cluster).filter((name) => name !== before.primary);
   assert(standby !== undefined && other !== undefined);
   assert.deepEqual(await ask(cluster, standby, "SELECT pg_replica.pause()"), [
     { pause: "automatic failover is paused" },
   ]);
-  await waitFor(
-    "every node to know of the pause",
-    async () => {
-      const views = await Promise.all(cluster.nodes.map((node) => node.view()));
-      return views.every(({ paused }) => paused) || "not all do";
-    },
-    10_000,
-  );
+  await waitFor("every node to know of the pause", async () => {
+    const views = await Promise.all(cluster.nodes.map((node) => node.view()));
+    return views.every(({ paused }) => paused) || "not all do";
+  });
   const killedMs = performance.now();
   await cluster.node(before.primary).killHost();
   await waitFor(
@@ -339,17 +382,13 @@ underLoad("a paused cluster does not fail over by itself, a resumed one does", a
 
 /** What the agents hear of each other is a moment old and is waited for; what they say of themselves is not. */
 async function expectSurfaces(cluster: DemoCluster, at: PrimaryStatus): Promise<void> {
-  await waitFor(
-    "every node to know every member, the leader and the promotion as they are",
-    async () => {
-      for (const name of names(cluster)) {
-        const problem = await knowledgeProblem(cluster, name, at);
-        if (problem !== null) return `${name}: ${problem}`;
-      }
-      return true;
-    },
-    15_000,
-  );
+  await waitFor("every node to know every member, the leader and the promotion as they are", async () => {
+    for (const name of names(cluster)) {
+      const problem = await knowledgeProblem(cluster, name, at);
+      if (problem !== null) return `${name}: ${problem}`;
+    }
+    return true;
+  });
   for (const name of names(cluster)) {
     await expectSql(cluster, name, at);
     await expectHttp(cluster, name, at);
@@ -415,21 +454,40 @@ async function expectSql(cluster: DemoCluster, name: string, at: PrimaryStatus):
     "SELECT token, node FROM pg_replica.history() WHERE kind = 'opened' ORDER BY index DESC LIMIT 1",
   );
   assert.deepEqual(opened, [{ token: at.token, node: at.primary }]);
+  const events = "SELECT token, node FROM pg_replica.events WHERE kind = 'opened' ORDER BY index DESC LIMIT 1";
+  assert.deepEqual(await ask(cluster, name, events), opened);
 }
+
+const pageFiles = ["/ui", "/ui/page.js", "/ui/page.css", "/ui/icon.svg"];
+
+/** The nodes of an asynchronous cluster on which each path answers 200. */
+const okOn = {
+  all: [
+    ...["/read-only", "/health", "/liveness", "/readiness"],
+    ...["/patroni", "/cluster", "/history", "/config", "/metrics", ...pageFiles],
+  ],
+  primary: [
+    ...["/", "/primary", "/master", "/read-write", "/leader"],
+    ...["/read-only-sync", "/read-only-synchronous", "/read-only-quorum"],
+  ],
+  standby: ["/replica", "/async", "/asynchronous"],
+  none: ["/sync", "/synchronous", "/quorum", "/standby-leader", "/standby_leader"],
+};
 
 async function expectHttp(cluster: DemoCluster, name: string, at: PrimaryStatus): Promise<void> {
   const isPrimary = name === at.primary;
   const get = (path: string) => fetch(`http://127.0.0.1:${cluster.node(name).httpPort}${path}`);
-  const codes = await Promise.all(
-    ["/primary", "/replica", "/health", "/cluster", "/metrics"].map(async (path) => [path, (await get(path)).status]),
-  );
-  assert.deepEqual(Object.fromEntries(codes), {
-    "/primary": isPrimary ? 200 : 503,
-    "/replica": isPrimary ? 503 : 200,
-    "/health": 200,
-    "/cluster": 200,
-    "/metrics": 200,
-  });
+  const wanted = [
+    ...[...okOn.all, ...(isPrimary ? okOn.primary : okOn.standby)].map((path) => [path, 200] as const),
+    ...[...okOn.none, ...(isPrimary ? okOn.standby : okOn.primary)].map((path) => [path, 503] as const),
+  ];
+  const codes = [];
+  for (const path of [...knownPaths, ...pageFiles]) {
+    const response = await get(path);
+    await response.arrayBuffer();
+    codes.push([path, response.status]);
+  }
+  assert.deepEqual(Object.fromEntries(codes), Object.fromEntries(wanted), name);
   const body = (await (await get("/cluster")).json()) as {
     members: ReadonlyArray<{ name: string; role: string; port: number; last_seen: string }>;
   };

@@ -34,6 +34,22 @@ scenario("commits wait for a required second site whose only standby is tagged n
   const accepted = await pgReplica(cluster, "a", "config", "set", "quorum.second_site=required", "--yes");
   assert.equal(accepted.code, 0, accepted.err);
   await waitForSecondSite(cluster);
+  const statuses = async (node: string) => {
+    const paths = [
+      "/sync",
+      "/synchronous",
+      "/quorum",
+      "/read-only-sync",
+      "/read-only-synchronous",
+      "/read-only-quorum",
+    ];
+    const get = async (path: string) => (await fetch(`http://127.0.0.1:${cluster.node(node).httpPort}${path}`)).status;
+    return [...new Set(await Promise.all(paths.map(get)))].join();
+  };
+  await waitFor("only c to pass the health checks for synchronous standbys", async () => {
+    const found = `b: ${await statuses("b")}, c: ${await statuses("c")}`;
+    return found === "b: 503, c: 200" || found;
+  });
 
   await configure(cluster, names, { "pg_replica.synchronous": "async" });
   await waitsFor("");
