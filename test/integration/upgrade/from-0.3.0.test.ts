@@ -1,3 +1,7 @@
+// A rolling upgrade from release 0.3.0, with failovers between the releases, a logical slot and an archive.
+// @postgres installed
+// @long
+
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { join } from "node:path";

@@ -1,20 +1,15 @@
 // Private copies of the PostgreSQL installation, so that each node of a cluster can run its own release of pg_replica.
-import { execFile, execFileSync } from "node:child_process";
+import { execFile } from "node:child_process";
 import { existsSync } from "node:fs";
 import { cp, mkdir, mkdtemp, readdir, rename, rm, symlink } from "node:fs/promises";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { findBindir } from "../../../src/cli/setup/bindir.js";
+import { bindir, pgConfig, pgConfigPath } from "../../harness/installation.js";
 
 const run = promisify(execFile);
 const repository = fileURLToPath(new URL("../../../../", import.meta.url));
-const pgConfig = join(findBindir(undefined), "pg_config");
-const [bindir = "", libdir = "", pkglibdir = "", sharedir = ""] = execFileSync(
-  pgConfig,
-  ["--bindir", "--libdir", "--pkglibdir", "--sharedir"],
-  { encoding: "utf8" },
-).split("\n");
+const [libdir, pkglibdir, sharedir] = [pgConfig("--libdir"), pgConfig("--pkglibdir"), pgConfig("--sharedir")];
 
 /** The root directory under which the build being tested is installed. */
 export const currentBuild = "/";
@@ -31,7 +26,7 @@ export async function buildRelease(commit: string): Promise<string> {
     // Tests do not use the network, so the release is bundled with the current npm packages.
     await symlink(join(repository, "node_modules"), join(cwd, "node_modules"));
     await run(process.execPath, ["scripts/bundle.mjs"], { cwd });
-    await run("make", ["-s", "install", "with_llvm=no", `PG_CONFIG=${pgConfig}`, `DESTDIR=${cwd}/root`], { cwd });
+    await run("make", ["-s", "install", "with_llvm=no", `PG_CONFIG=${pgConfigPath}`, `DESTDIR=${cwd}/root`], { cwd });
     await rename(join(cwd, "root"), root);
     return root;
   } finally {

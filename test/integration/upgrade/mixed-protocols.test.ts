@@ -1,4 +1,5 @@
-// Agents of two releases in one cluster: builds that announce another version of the peer protocol, one node at a time.
+// Clusters whose agents announce different versions of the peer protocol.
+// @long
 
 import assert from "node:assert/strict";
 import { chmod, writeFile } from "node:fs/promises";
@@ -28,7 +29,7 @@ async function build(cluster: DemoCluster, { oldest, newest }: ProtocolRange): P
   return program;
 }
 
-/** With another build; until its agent is up, for others may take it for what it was before. */
+/** Waits for the new agent, because until then the other nodes may still show the old one's state. */
 async function restartWith(cluster: DemoCluster, name: string, program: string): Promise<void> {
   await configure(cluster, [name], { "pg_replica.node_path": program });
   const node = cluster.node(name);
@@ -42,7 +43,19 @@ async function restartWith(cluster: DemoCluster, name: string, program: string):
   );
 }
 
-underLoad("a cluster is upgraded one node at a time, and goes back, under load", async (cluster, load) => {
+underLoad("a cluster fails over while its nodes support different protocol versions", async (cluster, load) => {
+  const before = await standing(cluster);
+  const [upgraded, other] = names(cluster).filter((name) => name !== before.primary) as [string, string];
+  await restartWith(cluster, upgraded, await build(cluster, { oldest: 1, newest: spokenProtocol.newest + 1 }));
+  await cluster.waitForHealthy(deadlineMs);
+  await cluster.node(before.primary).killHost();
+  await load.waitForClient(performance.now(), before.primary);
+  expectOnePromotion(before, await standing(cluster, [upgraded, other]));
+  cluster.node(before.primary).startHost();
+  await settle(load, "unreplicated");
+});
+
+underLoad("a rolling upgrade and a standby's downgrade lose no commit", async (cluster, load) => {
   const before = await standing(cluster);
   const newest = spokenProtocol.newest + 1;
   const next = await build(cluster, { oldest: 1, newest });
@@ -52,7 +65,7 @@ underLoad("a cluster is upgraded one node at a time, and goes back, under load",
   await cluster.waitForHealthy(deadlineMs);
   const after = await standing(cluster);
   expectOnePromotion(before, after);
-  // The one after next: it speaks the cluster's version, and no older one.
+  // The release after next supports the cluster's version, but no older one.
   const [standby] = names(cluster).filter((name) => name !== after.primary) as [string];
   await restartWith(cluster, standby, await build(cluster, { oldest: newest, newest: newest + 1 }));
   await cluster.waitForHealthy(deadlineMs);
@@ -62,7 +75,7 @@ underLoad("a cluster is upgraded one node at a time, and goes back, under load",
 });
 
 underLoad(
-  "a node of a release too far away is refused, both sides say why, and nothing changes",
+  "a node with an incompatible protocol is rejected, both sides log why, and the cluster is unaffected",
   async (cluster, load) => {
     const { primary, token } = await standing(cluster);
     const [far, other] = names(cluster).filter((name) => name !== primary) as [string, string];
@@ -75,7 +88,7 @@ underLoad(
       /the peer at \S+ (?:\(member \d\) )?speaks versions 7 to 8 of the peer protocol, but this node speaks versions? 1 to \d: upgrade pg_replica on this node, one release at a time/,
     ];
     await waitFor(
-      `${far} and ${primary} to say why they do not talk`,
+      `${far} and ${primary} to log the incompatibility`,
       async () => {
         const [own, theirs, third] = await Promise.all(said.map((read) => read()));
         const missing = [wanted[0]?.test(own ?? ""), wanted[1]?.test(theirs ?? ""), wanted[1]?.test(third ?? "")];
@@ -83,7 +96,7 @@ underLoad(
       },
       deadlineMs,
     );
-    // It is no leader and elects nobody; its server can be read.
+    // The node causes no election, and its server stays readable.
     await load.waitForClient(performance.now());
     assert.deepEqual([await term(), (await standing(cluster)).token], [before, token]);
     const [row] = await ask<{ recovery: boolean }>(cluster, far, "SELECT pg_is_in_recovery() AS recovery");

@@ -2,12 +2,12 @@
 
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { chmod, chown, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after } from "node:test";
-import { type DemoCluster, serverAccount } from "../../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { guestRequest } from "../../../src/transport/index.js";
+import { own, temporaryDirectory } from "../../harness/installation.js";
 import { type Scenarios, useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, names, settle, standing } from "../../support/checks.js";
@@ -30,7 +30,7 @@ const current: { version: string } = JSON.parse(
 const deadlineMs = 60_000;
 
 // Not under build/, which the servers' user may be unable to read.
-const directory = await mkdtemp(join(tmpdir(), "pgr-releases-"));
+const directory = temporaryDirectory();
 const installation = (name: string) => new Installation(join(directory, name));
 const secretFile = join(directory, "secret");
 /** Release 0.1.0 authenticates with this line. */
@@ -51,10 +51,8 @@ export function testUpgradeFrom(previous: Release): Scenarios {
       moreArguments: () => ["--secret-file", secretFile],
     },
     async () => {
-      await chmod(directory, 0o755);
       await writeFile(secretFile, `${comment}\n${secret}\n`, { mode: 0o600 });
-      const account = serverAccount();
-      if (account !== null) await chown(secretFile, account.uid, account.gid);
+      own(secretFile);
       const release = await buildRelease(previous.commit);
       for (const name of ["a", "b", "c"]) {
         await installation(name).create();
