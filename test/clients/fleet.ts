@@ -1,8 +1,6 @@
 // One writing client for each way of reaching the primary, configured with what pg_replica prints. Needs the lab.
 
-import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
-import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
@@ -10,12 +8,14 @@ import { ClusterWriter } from "../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../src/cli/demo/demo-failover.js";
 import { freePorts } from "../../src/cli/demo/free-ports.js";
+import { pgConfig } from "../harness/installation.js";
 import { waitFor } from "../harness/wait.js";
 import { isolation } from "../lab/cuts.js";
 import { type Network, outside } from "../lab/network.js";
 import { ask, names, standing } from "../support/checks.js";
 import { pgReplica } from "../support/commands.js";
 import { startHaproxy } from "../support/haproxy.js";
+import { javaWriter } from "./jdbc.js";
 import { TestPooler } from "./pooler.js";
 
 export const faults = ["switchover", "crash", "silent"] as const;
@@ -27,9 +27,8 @@ export interface Commit {
   readonly ackedMs: number;
 }
 
-const jdbcJar = process.env.JDBC_JAR ?? "/usr/share/java/postgresql.jar";
 const insert = "INSERT INTO fleet VALUES (0) RETURNING inet_server_port()";
-const source = (name: string) => fileURLToPath(new URL(`../../../test/clients/${name}`, import.meta.url));
+const libpqSource = fileURLToPath(new URL("../../../test/clients/writer.c", import.meta.url));
 
 /** The longest interval between two commits, up to the first one on another server; null before that commit. */
 export function gapMs(commits: readonly Commit[]): number | null {
@@ -48,7 +47,7 @@ export class Fleet {
   ) {}
 
   async start(): Promise<void> {
-    assert(existsSync(jdbcJar), "install libpostgresql-jdbc-java and default-jdk-headless, or set JDBC_JAR");
+    const [java, ...javaArguments] = javaWriter();
     const { cluster } = this;
     const { primary } = await standing(cluster);
     const printed = async (...args: string[]) => (await pgReplica(cluster, primary, ...args)).out;
@@ -60,15 +59,16 @@ export class Fleet {
     this.#stops.push(() => pooler.stop());
 
     const libpq = join(cluster.directory, "writer");
-    const path = (flag: string) => execFileSync(join(cluster.bindir, "pg_config"), [flag], { encoding: "utf8" }).trim();
-    execFileSync("cc", [source("writer.c"), "-o", libpq, "-I", path("--includedir"), "-L", path("--libdir"), "-lpq"]);
+    const libdir = pgConfig("--libdir");
+    const flags = ["-I", pgConfig("--includedir"), "-L", libdir, `-Wl,-rpath,${libdir}`, "-lpq"];
+    execFileSync("cc", [libpqSource, "-o", libpq, ...flags]);
     // Without these options, a direct client that has sent a statement to a dead host waits for TCP to give up.
     const uri = ["uri", "-U", cluster.user, "--socket-timeout", "3", "--connect-timeout", "2"];
     this.#spawn("libpq", libpq, await printed(...uri));
     this.#spawn("haproxy", libpq, `postgresql://${cluster.user}@127.0.0.1:${write}/postgres`);
     this.#spawn("pgbouncer", libpq, `postgresql://${cluster.user}@127.0.0.1:${pooler.port}/postgres`);
     const url = await printed(...uri, "--driver", "jdbc");
-    this.#spawn("jdbc", "java", "-XX:TieredStopAtLevel=1", "-cp", jdbcJar, source("Writer.java"), url);
+    this.#spawn("jdbc", java, ...javaArguments, url);
 
     // node-postgres takes one host, so the application tries them in turn.
     const servers = cluster.nodes.map((node) => ({ name: String(node.port), config: serverConfig(cluster, node) }));

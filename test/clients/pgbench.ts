@@ -3,7 +3,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
 import type pg from "pg";
-import { missingAfter } from "../../src/cli/client/wait-until.js";
+import { waitFor } from "../harness/wait.js";
 
 export class Pgbench {
   readonly #child: ChildProcess;
@@ -37,8 +37,8 @@ export class Pgbench {
   async commitsFor(seconds: number): Promise<void> {
     const count = () => this.#output.match(/^progress: [\d.]+ s, [1-9]/gm)?.length ?? 0;
     const wanted = count() + seconds;
-    const missing = await missingAfter(120_000, 50, () => count() >= wanted || this.#child.exitCode !== null);
-    if (missing !== null) throw new Error(`pgbench commits nothing:\n${this.#output.slice(-2000)}`);
+    const isDone = () => count() >= wanted || this.#child.exitCode !== null || this.#output.slice(-2000);
+    await waitFor("pgbench to commit", isDone, 120_000);
   }
 
   async stop(): Promise<{ readonly transactions: number; readonly errors: readonly string[] }> {

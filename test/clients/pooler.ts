@@ -3,13 +3,15 @@
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import { appendFileSync, readFileSync, rmSync } from "node:fs";
+import { appendFileSync, openSync, readFileSync, rmSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import type pg from "pg";
 import { withClient } from "../../src/cli/demo/cluster-writer.js";
-import { type DemoCluster, serverAccount } from "../../src/cli/demo/demo-cluster.js";
+import type { DemoCluster } from "../../src/cli/demo/demo-cluster.js";
 import { freePorts } from "../../src/cli/demo/free-ports.js";
 import { poolerPaths, unitName } from "../../src/cli/routing/pgbouncer/files.js";
+import { account } from "../harness/installation.js";
+import { trackLog } from "../harness/logs.js";
 import { waitFor } from "../harness/wait.js";
 import { standing } from "../support/checks.js";
 import { pgReplica } from "../support/commands.js";
@@ -19,6 +21,8 @@ type Part = "pgbouncer" | "follower";
 export class TestPooler {
   readonly directory: string;
   readonly #running = new Map<Part, ChildProcess>();
+  /** Stays open, because the watchdog can still log after the directory has been deleted. */
+  readonly #logFile: number;
   /** What both processes have logged. */
   log = "";
 
@@ -27,6 +31,8 @@ export class TestPooler {
     readonly port: number,
   ) {
     this.directory = join(cluster.directory, `pooler${port}`);
+    this.#logFile = openSync(`${this.directory}.log`, "a");
+    trackLog(`${this.directory}.log`);
   }
 
   static async start(cluster: DemoCluster, ...options: string[]): Promise<TestPooler> {
@@ -79,10 +85,11 @@ export class TestPooler {
       stdio: ["ignore", "ignore", "pipe"],
       cwd: "/",
       env,
-      ...serverAccount(),
+      ...account,
     });
     child.stderr.on("data", (data) => {
       this.log += data;
+      writeSync(this.#logFile, data);
     });
     child.on("exit", () => this.#running.delete(part));
     this.#running.set(part, child);

@@ -38,7 +38,7 @@ scenario(
 );
 
 scenario(
-  "a standby that is promoted by hand archives none of its timeline, and resumes after the rewind",
+  "a manually promoted standby archives none of its timeline, and resumes archiving after the rewind",
   async (cluster) => {
     const { primary, other } = await roles(cluster);
     const { timeline } = await standing(cluster);

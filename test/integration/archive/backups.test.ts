@@ -1,12 +1,14 @@
 // Point-in-time recovery with pgBackRest, re-cloning from each kind of source, and declared slots throughout.
+// @postgres installed
+// @long
 
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
 import { readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { freePort } from "../../../src/cli/demo/free-ports.js";
+import { runTool } from "../../harness/installation.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
+import { findPlace, Server } from "../../harness/server.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, names } from "../../support/checks.js";
 import { pgReplica, psql } from "../../support/commands.js";
@@ -22,7 +24,6 @@ import {
   waitForCopies,
   waitUntilTrue,
 } from "../../support/slots.js";
-import { user } from "../prepare/servers.js";
 
 // With wal_keep_size = 0, only slots retain WAL.
 const { scenario } = useCluster({
@@ -33,9 +34,8 @@ const { scenario } = useCluster({
 
 const pgbackrest = ({ directory }: DemoCluster) => `pgbackrest --config=${directory}/pgbackrest.conf --stanza=main`;
 
-function shell({ directory, passfile, bindir }: DemoCluster, command: string): void {
-  const env = { PATH: `${bindir}:${process.env.PATH}`, HOME: directory, PGPASSFILE: passfile };
-  execFileSync("sh", ["-ec", command], { ...user, cwd: directory, env, encoding: "utf8" });
+function shell({ directory, passfile }: DemoCluster, command: string): Promise<string> {
+  return runTool("/bin/sh", ["-ec", command], { HOME: directory, PGPASSFILE: passfile });
 }
 
 /** Puts the row into a segment of its own, and lets every node remove the WAL that it does not retain. */
@@ -69,58 +69,60 @@ async function takeBackup(cluster: DemoCluster, primary: string): Promise<void> 
   writeFileSync(join(directory, "pgbackrest.conf"), `${options.join("\n")}\n`);
   const { pgdata, port } = cluster.node(primary);
   const onPrimary = `${pgbackrest(cluster)} --pg1-path=${pgdata} --pg1-port=${port} --pg1-user=postgres --pg1-socket-path=${socketDirectory}`;
-  shell(cluster, `${onPrimary} stanza-create`);
+  await shell(cluster, `${onPrimary} stanza-create`);
   await configure(cluster, names(cluster), {
     archive_command: `test ! -e ../away && ${pgbackrest(cluster)} --pg1-path="$PWD" archive-push %p`,
   });
   await writeSegment(cluster, primary, [], 1);
-  shell(cluster, `${onPrimary} --type=full --exclude=pg_replica/ backup`);
+  await shell(cluster, `${onPrimary} --type=full --exclude=pg_replica/ backup`);
 }
 
-scenario("pgBackRest restores to a point after two failovers during which the archive was away", async (cluster) => {
-  let { primary } = await roles(cluster);
-  await ask(cluster, primary, "CREATE TABLE changes (n int)");
-  await takeBackup(cluster, primary);
-  const away = join(cluster.directory, "away");
-  writeFileSync(away, "");
-  for (const n of [2, 4]) {
-    await writeSegment(cluster, primary, names(cluster), n);
-    await writeSegment(cluster, primary, names(cluster), n + 1);
-    const old = cluster.node(primary);
-    await old.killHost();
-    primary = (await cluster.waitForPrimary(names(cluster).filter((name) => name !== old.name))).name;
-    old.startHost();
-    await cluster.waitForHealthy(deadlineMs);
-    const isComplete = async () => !/lacks WAL/.test((await pgReplica(cluster, primary, "doctor")).out);
-    await waitFor("every node to have the unarchived WAL", isComplete, deadlineMs);
-  }
-  await insert(cluster, primary, 6);
-  const [target] = await ask(cluster, primary, "SELECT clock_timestamp()::text AS time, pg_current_wal_lsn() AS lsn");
-  rmSync(away);
-  await writeSegment(cluster, primary, names(cluster), 7);
-  await waitUntilTrue(
-    cluster,
-    primary,
-    `(SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = 'pg_replica_wal') > '${target?.lsn}'`,
-  );
+scenario(
+  "pgBackRest restores to a point after two failovers during which the archive was unavailable",
+  async (cluster) => {
+    let { primary } = await roles(cluster);
+    await ask(cluster, primary, "CREATE TABLE changes (n int)");
+    await takeBackup(cluster, primary);
+    const away = join(cluster.directory, "away");
+    writeFileSync(away, "");
+    for (const n of [2, 4]) {
+      await writeSegment(cluster, primary, names(cluster), n);
+      await writeSegment(cluster, primary, names(cluster), n + 1);
+      const old = cluster.node(primary);
+      await old.killHost();
+      primary = (await cluster.waitForPrimary(names(cluster).filter((name) => name !== old.name))).name;
+      old.startHost();
+      await cluster.waitForHealthy(deadlineMs);
+      const isComplete = async () => !/lacks WAL/.test((await pgReplica(cluster, primary, "doctor")).out);
+      await waitFor("every node to have the unarchived WAL", isComplete, deadlineMs);
+    }
+    await insert(cluster, primary, 6);
+    const [target] = await ask(cluster, primary, "SELECT clock_timestamp()::text AS time, pg_current_wal_lsn() AS lsn");
+    rmSync(away);
+    await writeSegment(cluster, primary, names(cluster), 7);
+    await waitUntilTrue(
+      cluster,
+      primary,
+      `(SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = 'pg_replica_wal') > '${target?.lsn}'`,
+    );
 
-  const [restored, port] = [join(cluster.directory, "restored"), await freePort()];
-  shell(
-    cluster,
-    `${pgbackrest(cluster)} --pg1-path=${restored} --type=time --target='${target?.time}' --target-action=promote --archive-mode=off restore`,
-  );
-  shell(
-    cluster,
-    `rm -f restored/standby.signal; PG_REPLICA_DISABLE=1 pg_ctl -D restored -o '-p ${port}' -l restored.log -w start`,
-  );
-  try {
-    const value = async (sql: string) => (await psql(cluster, `host=127.0.0.1 port=${port} user=postgres`, sql)).out;
-    await waitFor("the end of recovery", async () => (await value("SELECT pg_is_in_recovery()")) === "f", deadlineMs);
-    assert.deepEqual((await value("TABLE changes ORDER BY n")).split("\n"), numbers(1, 6));
-  } finally {
-    shell(cluster, "pg_ctl -D restored -m immediate stop");
-  }
-});
+    const restored = new Server(await findPlace({ name: "restored", directory: cluster.directory }));
+    const { pgdata, port } = restored;
+    await shell(
+      cluster,
+      `${pgbackrest(cluster)} --pg1-path=${pgdata} --type=time --target='${target?.time}' --target-action=promote --archive-mode=off restore`,
+    );
+    rmSync(join(pgdata, "standby.signal"), { force: true });
+    try {
+      await restored.start([`-p ${port}`], { PG_REPLICA_DISABLE: "1" });
+      const value = async (sql: string) => (await psql(cluster, `host=127.0.0.1 port=${port} user=postgres`, sql)).out;
+      await waitFor("the end of recovery", async () => (await value("SELECT pg_is_in_recovery()")) === "f", deadlineMs);
+      assert.deepEqual((await value("TABLE changes ORDER BY n")).split("\n"), numbers(1, 6));
+    } finally {
+      await restored.destroy();
+    }
+  },
+);
 
 scenario("declared slots appear on every node", async (cluster) => {
   const { primary } = await roles(cluster);
@@ -154,7 +156,7 @@ scenario("reinit restores a backup from two timelines ago", async (cluster) => {
 });
 
 scenario(
-  "a failing command falls back to a standby, and the copy gets the slots with their older WAL",
+  "reinit falls back from a failing clone_command to a standby, and copies the slots with their WAL",
   async (cluster) => {
     const { primary, next, other } = await roles(cluster);
     await configure(cluster, [next], { "pg_replica.clone_command": "exit 1", "pg_replica.clone_from": "standby" });

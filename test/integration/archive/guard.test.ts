@@ -1,9 +1,11 @@
 // Only timelines that the cluster chose reach an archive that all nodes share.
+// @postgres 14 15 16
 
 import assert from "node:assert/strict";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { placeholderHistory, readHistory } from "../../../src/postgres/wal/timeline-history.js";
+import { major } from "../../harness/installation.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import {
@@ -19,16 +21,15 @@ import { ask, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { configureAll } from "../../support/settings.js";
 import { deadlineMs, roles, switchOver } from "../../support/slots.js";
-import { serverMajor } from "../extension/server.js";
 
-const needsModules = { skip: serverMajor() < 15 && "PostgreSQL 13 and 14 have no archive modules" };
+const needsModules = { skip: major < 15 && "PostgreSQL 13 and 14 have no archive modules" };
 const command = copyTo("../archive");
 const { scenario } = useCluster({
   failoverTimeoutMs: 6000,
   settings: { archive_mode: "on", archive_command: command, restore_command: "cp ../archive/%f %p" },
 });
 
-scenario("a standby that is promoted by hand archives nothing, before or after its restart", async (cluster) => {
+scenario("a manually promoted standby archives nothing, before or after its restart", async (cluster) => {
   const { primary, other } = await roles(cluster);
   const { timeline } = await standing(cluster);
   await waitForFiles(sharedArchive(cluster), [historyFile(timeline), await fillSegment(cluster, primary)]);

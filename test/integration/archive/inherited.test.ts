@@ -57,7 +57,7 @@ async function waitForOutput(cluster: DemoCluster, node: string, command: string
 }
 
 scenario(
-  "a new primary keeps inherited WAL past the limit and through a restart, while standbys report giving it up",
+  "a new primary keeps inherited WAL past the limit and across a restart, and standbys report removing it",
   async (cluster) => {
     const { primary, next, other } = await roles(cluster);
     const segment = await failToArchive(cluster, primary);

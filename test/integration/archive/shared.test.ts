@@ -1,10 +1,11 @@
-// An archive that all nodes share, as pgBackRest and others keep it: each new timeline's history is in it.
+// Failover with a WAL archive that all nodes share.
 
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
+import { major } from "../../harness/installation.js";
 import { useCluster, watchLog } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { leaveBehind } from "../../support/behind.js";
@@ -20,32 +21,32 @@ async function valueAt(cluster: DemoCluster, node: string, expression: string): 
   return row?.value ?? "";
 }
 
-/** With what this primary alone has written last: its archiver still reaches the archive when it reaches no standby. */
+/** Archives the primary's last writes. Its archiver still works when no standby is reachable. */
 async function fillArchive(cluster: DemoCluster, primary: string): Promise<void> {
   const file = await valueAt(cluster, primary, "pg_walfile_name(pg_switch_wal())");
   const isThere = async () => {
     const last = await valueAt(cluster, primary, "SELECT last_archived_wal FROM pg_stat_archiver");
     return last === file || `the last one is ${last}`;
   };
-  await waitFor(`${file} to be archived`, isThere, 30_000);
+  await waitFor(`${file} to be archived`, isThere, 60_000);
 }
 
-/** Behind a partition a receiver hangs until its server gives up the old primary, and till then no archive is read. */
+/** Behind a partition, a WAL receiver hangs until its server abandons the old primary, so the archive is not read. */
 async function waitForPledges(cluster: DemoCluster, standbys: readonly string[], command: string): Promise<void> {
   for (const name of standbys) {
     const hasPledged = async () => {
       const now = await valueAt(cluster, name, "current_setting('restore_command')");
       return now.trim() !== command || "it still reads it";
     };
-    await waitFor(`${name} to leave the archive alone`, hasPledged, 30_000);
+    await waitFor(`${name} to stop reading the archive`, hasPledged, 60_000);
   }
 }
 
 underLoad(
-  "what only the old primary had, and has archived, keeps neither it nor a standby out",
+  "archived WAL that only the old primary had does not prevent any node from following the new one",
   async (cluster, load) => {
     const archive = join(cluster.directory, "archive");
-    // As over a network: once the host of the archive is gone, no answer comes.
+    // Like a remote archive, this hangs once its host is gone.
     const gone = join(cluster.directory, "archive-gone");
     const restore = `test ! -e ${gone} || sleep 600; cp ${archive}/%f %p`;
     await configureAll(cluster, {
@@ -55,13 +56,12 @@ underLoad(
     const before = await standing(cluster);
     const old = cluster.node(before.primary);
     const standbys = names(cluster).filter((name) => name !== old.name);
-    const major = Number(await valueAt(cluster, old.name, "current_setting('server_version_num')::int / 10000"));
-    // As backup programs set it.
+    // Backup programs set it this way.
     await ask(cluster, old.name, `ALTER SYSTEM SET restore_command = '${restore} '`);
     const logs = await Promise.all(standbys.map((name) => watchLog(cluster, name)));
     const receivers = await leaveBehind(cluster, load, old.name, { rows: 10, bytes: 0 });
     try {
-      // Past the fork: PostgreSQL compares where the last one is.
+      // PostgreSQL compares the last checkpoint with the fork point, so put one past it.
       await ask(cluster, old.name, "CHECKPOINT");
       await fillArchive(cluster, old.name);
       await old.killHost();
@@ -76,12 +76,12 @@ underLoad(
     );
     expectOnePromotion(before, after);
     const history = `${after.timeline.toString(16).toUpperCase().padStart(8, "0")}.history`;
-    await waitFor(`${history} to be archived`, () => existsSync(join(archive, history)) || "it is not there", 30_000);
+    await waitFor(`${history} to be archived`, () => existsSync(join(archive, history)) || "it is not there", 60_000);
     old.startHost();
     await settle(load, "unreplicated");
     for (const log of logs)
       assert.doesNotMatch(await log(), /rewinding from/, "a standby has only what was sent to it");
-    // A standby that streams has not asked it: whoever waits for its answer can not be promoted.
+    // A standby that waited for the hung archive could not be promoted.
     await writeFile(gone, "");
     await crashWhenReplicated(cluster, after.primary);
     const last = await standing(

@@ -12,7 +12,7 @@ import { command, pgReplica } from "../../support/commands.js";
 
 const { scenario } = useCluster({ failoverTimeoutMs: 5000 });
 
-scenario("--revoke-pooler-keys ends a key whose revocation the survivor missed", async (cluster) => {
+scenario("--revoke-pooler-keys revokes a key whose revocation the survivor missed", async (cluster) => {
   const digest = poolerKeyDigest("key");
   const admit = async (name: string, isNew: boolean) => {
     const agent = await findAgent({ socket: cluster.node(name).socketPath });

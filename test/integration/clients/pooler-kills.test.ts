@@ -1,7 +1,8 @@
 // Holds a switchover at each step, kills or cuts off one participant, and checks that the pooler does not stay paused.
+// @long
 
 import assert from "node:assert/strict";
-import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after } from "node:test";
 import pg from "pg";
@@ -9,6 +10,7 @@ import type { DemoCluster, DemoNode } from "../../../src/cli/demo/demo-cluster.j
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { useLabCluster } from "../../harness/scenario.js";
+import { childPids } from "../../harness/server.js";
 import { waitFor } from "../../harness/wait.js";
 import { isolation } from "../../lab/cuts.js";
 import { inLab } from "../../lab/in-lab.js";
@@ -81,8 +83,7 @@ const victims: Record<string, (scene: Scene) => unknown> = {
   "the follower and its watchdog die": async ({ pooler }) => {
     const pid = pooler.pid("follower");
     signal(pid, "SIGSTOP");
-    const children = readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8").match(/\d+/g) ?? [];
-    for (const child of children) signal(Number(child), "SIGKILL");
+    for (const child of childPids(pid)) signal(child, "SIGKILL");
     await pooler.kill("follower");
   },
   "PgBouncer dies": ({ pooler }) => pooler.kill("pgbouncer"),

@@ -1,4 +1,5 @@
 // Switchovers that drain: through the generated PgBouncer, and without a pooler.
+// @long
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";

@@ -1,4 +1,5 @@
-// Sessions through HAProxy and PgBouncer outlast an agent, but not a primary that has been replaced.
+// Sessions through HAProxy and PgBouncer survive an agent's failure, and end when their primary is replaced.
+// @long
 
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
@@ -7,7 +8,7 @@ import { after } from "node:test";
 import pg from "pg";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
-import { freePorts } from "../../../src/cli/demo/free-ports.js";
+import { freePort, freePorts } from "../../../src/cli/demo/free-ports.js";
 import { poolerPaths, primaryIni } from "../../../src/cli/routing/pgbouncer/files.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { useCluster } from "../../harness/scenario.js";
@@ -94,25 +95,28 @@ scenario(
   },
 );
 
-scenario("a follower that learns of a move after PgBouncer spares the transactions on the primary", async (cluster) => {
-  const pooler = await TestPooler.start(cluster);
-  try {
-    await pooler.kill("follower");
-    const client = await session(pooler.config);
-    await client.query("BEGIN");
-    writeFileSync(poolerPaths(pooler.directory).primary, primaryIni({ host: "127.0.0.1", port: 1 }));
-    pooler.log = "";
-    pooler.launch("follower");
-    await waitFor("the follower to resume PgBouncer", () => /serving node/.test(pooler.log), 30_000);
-    await client.query("COMMIT");
-    await client.end();
-  } finally {
-    await pooler.stop();
-  }
-});
+scenario(
+  "a follower that starts with a stale primary.ini does not end transactions on the current primary",
+  async (cluster) => {
+    const pooler = await TestPooler.start(cluster);
+    try {
+      await pooler.kill("follower");
+      const client = await session(pooler.config);
+      await client.query("BEGIN");
+      writeFileSync(poolerPaths(pooler.directory).primary, primaryIni({ host: "127.0.0.1", port: await freePort() }));
+      pooler.log = "";
+      pooler.launch("follower");
+      await waitFor("the follower to resume PgBouncer", () => /serving node/.test(pooler.log), 30_000);
+      await client.query("COMMIT");
+      await client.end();
+    } finally {
+      await pooler.stop();
+    }
+  },
+);
 
 scenario(
-  "the proxies let go of a frozen primary once it is replaced, and keep idle pooled clients",
+  "the proxies close sessions on a frozen primary once it is replaced, and keep idle pooled clients",
   async (cluster) => {
     const old = await cluster.waitForPrimary(names(cluster));
     const busy = await Promise.all([routes.primary, routes.pooler, routes.sessionPooler].map(session));

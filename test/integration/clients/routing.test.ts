@@ -1,4 +1,5 @@
-// Clients that know no node: HAProxy with a file as it is written for Patroni, and with the one that `haproxy` prints.
+// Routing clients with HAProxy (a Patroni-style file and a generated one), PgBouncer and a virtual IP address.
+// @long
 
 import assert from "node:assert/strict";
 import { chmod, mkdir, readFile, writeFile } from "node:fs/promises";
@@ -20,7 +21,7 @@ const patroniFile = fileURLToPath(new URL("../../../../packaging/haproxy/haproxy
 const vipHook = fileURLToPath(new URL("../../../../packaging/hooks/vip", import.meta.url));
 const { scenario } = useCluster();
 
-/** The file with nothing but addresses and ports put in. */
+/** The shipped file, with only its addresses and ports replaced. */
 async function patroniStyle(cluster: DemoCluster, write: number, read: number): Promise<string> {
   let text = await readFile(patroniFile, "utf8");
   cluster.nodes.forEach((node, index) => {
@@ -37,7 +38,7 @@ async function throughPort<T>(cluster: DemoCluster, port: number, use: (client: 
     ...{ host: "127.0.0.1", port, user, password, database: "postgres" },
     ...{ connectionTimeoutMillis: 5000, query_timeout: 5000 },
   });
-  // HAProxy ends sessions of a server that went down; what matters is told by the query.
+  // HAProxy ends the sessions of a server that is down. The query reports that by itself.
   client.on("error", () => {});
   await client.connect();
   try {
@@ -59,7 +60,7 @@ async function leadsTo(cluster: DemoCluster, port: number): Promise<string> {
   });
 }
 
-scenario("the tools find nothing wrong with a cluster that is right", async (cluster) => {
+scenario("config check and explain report no problem on a healthy cluster", async (cluster) => {
   const { primary } = await standing(cluster);
   for (const node of cluster.nodes) {
     const checked = await command(
@@ -87,7 +88,7 @@ scenario("the tools find nothing wrong with a cluster that is right", async (clu
   assert.equal(broken.code, 2);
 });
 
-scenario("HAProxy leads to the primary and the standbys, and over to the next primary", async (cluster) => {
+scenario("HAProxy routes to the primary and the standbys, before and after a failover", async (cluster) => {
   const before = await standing(cluster);
   const [write = 0, read = 0, printedWrite = 0, printedRead = 0] = await freePorts(4);
   const ports = ["--bind", "127.0.0.1", "--port", String(printedWrite), "--replica-port", String(printedRead)];
@@ -102,7 +103,7 @@ scenario("HAProxy leads to the primary and the standbys, and over to the next pr
       waitFor(
         `port ${port} to lead to: ${wanted.join(" or ")}`,
         async () => {
-          // In turn to whoever is taken for healthy, until the checks have noticed: one look might be luck.
+          // HAProxy rotates among the servers that it considers healthy, so one connection could be right by chance.
           for (let look = 0; look < 3; look++) {
             const seen = await leadsTo(cluster, port);
             if (!wanted.includes(seen)) return seen;
@@ -132,7 +133,7 @@ scenario("HAProxy leads to the primary and the standbys, and over to the next pr
   }
 });
 
-scenario("pgbouncer behind HAProxy goes on with the next primary without being told", async (cluster) => {
+scenario("PgBouncer behind HAProxy follows a failover and a switchover without reconfiguration", async (cluster) => {
   const { primary } = await standing(cluster);
   const [write = 0, read = 0, pooled = 0] = await freePorts(3);
   const ports = ["--bind", "127.0.0.1", "--port", String(write), "--replica-port", String(read)];
@@ -170,11 +171,11 @@ scenario("pgbouncer behind HAProxy goes on with the next primary without being t
   }
 });
 
-scenario("a virtual address goes with the primary, by the hook that is shipped", async (cluster) => {
+scenario("the vip hook moves a virtual IP address with the primary", async (cluster) => {
   const before = await standing(cluster);
   const programs = join(cluster.directory, "programs");
   await mkdir(programs);
-  // Instead of the system's: keeps each node's addresses in a file, and knows what the hook asks.
+  // A stand-in for ip(8) that keeps each node's addresses in a file.
   const fake = `#!/bin/sh
 addresses=${cluster.directory}/addresses-$PG_REPLICA_NODE
 case "$1 $2 $3" in
@@ -185,8 +186,10 @@ case "$1 $2 $3" in
 esac
 `;
   await writeFile(join(programs, "ip"), fake);
+  // The hook must not announce the address on the real network.
+  await writeFile(join(programs, "arping"), "#!/bin/sh\n");
   await writeFile(join(programs, "vip"), await readFile(vipHook, "utf8"));
-  for (const name of ["ip", "vip"]) await chmod(join(programs, name), 0o755);
+  for (const name of ["ip", "arping", "vip"]) await chmod(join(programs, name), 0o755);
   const hook = `PATH=${programs}:$PATH vip 10.0.0.100/24 eth0`;
   await configure(cluster, names(cluster), { "pg_replica.on_role_change": hook });
   const holders = async () => {

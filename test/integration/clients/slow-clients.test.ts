@@ -2,10 +2,10 @@
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { freePorts } from "../../../src/cli/demo/free-ports.js";
+import { javaWriter } from "../../clients/jdbc.js";
 import { TestPooler } from "../../clients/pooler.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
@@ -14,7 +14,6 @@ import { pgReplica } from "../../support/commands.js";
 import { startHaproxy } from "../../support/haproxy.js";
 
 const { scenario } = useCluster({ names: ["a"], failoverTimeoutMs: 5000 });
-const jdbcJar = process.env.JDBC_JAR ?? "/usr/share/java/postgresql.jar";
 
 /** Longer than the lease, which limits nothing here. The transfers are larger than the sockets' buffers. */
 const slow = 9;
@@ -84,11 +83,9 @@ scenario("slow work succeeds through the URIs, HAProxy and PgBouncer", async (cl
         output: "1",
       },
     ]);
-    if (existsSync(jdbcJar)) {
-      const java = `java -XX:TieredStopAtLevel=1 -cp ${jdbcJar} test/clients/Writer.java`;
-      const script = `exec 3< <(exec ${java} "$1" "SELECT 1 FROM pg_sleep(${slow})" 2>&1); head -1 <&3; kill $!`;
-      checks.push({ name: "jdbc: long query", script, url: jdbc, output: "1" });
-    }
+    const java = javaWriter().join(" ");
+    const script = `exec 3< <(exec ${java} "$1" "SELECT 1 FROM pg_sleep(${slow})" 2>&1); head -1 <&3; kill $!`;
+    checks.push({ name: "jdbc: long query", script, url: jdbc, output: "1" });
     const results = await Promise.all(checks.map(async ({ name, script, url }) => [name, await run(script, url)]));
     await locking;
     assert.deepEqual(Object.fromEntries(results), Object.fromEntries(checks.map(({ name, output }) => [name, output])));

@@ -1,9 +1,10 @@
 // The cluster configuration with Debian's file layout, a new node, a re-clone and a witness.
 
 import assert from "node:assert/strict";
-import { appendFile, chown, mkdir, readFile, rename, rm, stat, symlink, writeFile } from "node:fs/promises";
+import { appendFile, mkdir, readFile, rename, rm, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { freePort } from "../../../src/cli/demo/free-ports.js";
+import { own, pgConfig } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
@@ -45,7 +46,7 @@ scenario("a new node starts with its own overrides, not with its source's", asyn
   assert.deepEqual([await show("b", "shared_buffers"), await show("b", "work_mem")], ["24MB", "64MB"]);
 });
 
-scenario("a witness accepts changes, including that of the mode", async (cluster) => {
+scenario("a witness accepts changes, including a change of the synchronous mode", async (cluster) => {
   const port = await freePort();
   const peers = `a=127.0.0.1:${cluster.node("a").raftPort},w=127.0.0.1:${port}`;
   const secret = ["--secret-file", cluster.secretFile];
@@ -54,11 +55,7 @@ scenario("a witness accepts changes, including that of the mode", async (cluster
     ...["--peers", peers, "--listen-addresses", "127.0.0.1", "--http-port", "0", ...secret],
   ]);
   const view = () => cluster.node("a").view();
-  await waitFor(
-    "the witness to vote",
-    async () => (await view()).members[2]?.raftRole === "voter" || "not yet",
-    deadlineMs,
-  );
+  await waitFor("the witness to vote", async () => (await view()).members[2]?.raftRole === "voter", deadlineMs);
   for (const mode of ["quorum", "async"]) {
     const { out, err } = await command(
       cluster,
@@ -71,7 +68,7 @@ scenario("a witness accepts changes, including that of the mode", async (cluster
       ...secret,
     );
     assert.match(out, /applied on a, b$/, err);
-    await waitFor(mode, async () => (await view()).synchronous === mode || "not yet", deadlineMs);
+    await waitFor(mode, async () => (await view()).synchronous === mode, deadlineMs);
   }
 });
 
@@ -81,13 +78,12 @@ scenario("a re-clone keeps the node's own files", async () => {
 });
 
 scenario(
-  "with files outside the data directory, a node falls back, and recovers once the cause is gone",
+  "a node with configuration files outside its data directory falls back after a failed start, and recovers",
   async (cluster) => {
     const node = cluster.node("b");
     await node.stopHost();
-    const { uid, gid } = await stat(node.pgdata);
     await mkdir(etc());
-    await chown(etc(), uid, gid);
+    own(etc());
     const files = [
       "postgresql.conf",
       "pg_hba.conf",
@@ -104,7 +100,7 @@ scenario(
     // The supervisor takes the location from the last command line.
     await writeFile(join(node.pgdata, "postmaster.opts"), `postgres "--config-file=${etc("postgresql.conf")}"\n`);
     node.startHost();
-    const streams = async () => (await node.view()).self.state === "streaming" || "not yet";
+    const streams = async () => (await node.view()).self.state === "streaming";
     await waitFor("b to stream", streams, deadlineMs);
     await run("config", "allow", "203.0.113.7");
     assert.match(await readFile(etc("pg_hba.conf"), "utf8"), /203.0.113.7\/32/);
@@ -117,9 +113,8 @@ scenario(
       [await show("b", "shared_preload_libraries"), await show("b", "shared_buffers")],
       ["pg_replica", "24MB"],
     );
-    const [libdir] = await ask(cluster, "a", "SELECT setting FROM pg_config WHERE name = 'PKGLIBDIR'");
     await rm(etc("extra.so"));
-    await symlink(join(libdir?.setting, "plpgsql.so"), etc("extra.so"));
+    await symlink(join(pgConfig("--pkglibdir"), "plpgsql.so"), etc("extra.so"));
     await run("restart", "b");
     assert.match(await show("b", "shared_preload_libraries"), /extra.so, pg_replica/);
   },

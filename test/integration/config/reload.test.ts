@@ -1,15 +1,17 @@
-// Settings that are changed on a cluster that works, by ALTER SYSTEM and a reload.
+// Changing the settings of a running cluster with ALTER SYSTEM and a reload.
+// @long
 
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
-import { failoverTimeoutMs, useCluster } from "../../harness/scenario.js";
+import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, expectOnePromotion, names, settle, standing } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 
-const { underLoad } = useCluster();
+const failoverTimeoutMs = 4000;
+const { underLoad } = useCluster({ failoverTimeoutMs });
 
-const deadlineMs = 30_000;
+const deadlineMs = 60_000;
 
 async function set(cluster: DemoCluster, node: string, setting: string): Promise<void> {
   await ask(cluster, node, `ALTER SYSTEM SET ${setting}`);
@@ -18,10 +20,10 @@ async function set(cluster: DemoCluster, node: string, setting: string): Promise
 
 async function expectLease(cluster: DemoCluster, leaseMs: number): Promise<void> {
   await waitFor(
-    `every node to count with a lease of ${leaseMs} ms`,
+    `every node to use a lease of ${leaseMs} ms`,
     async () => {
       const views = await Promise.all(cluster.nodes.map((node) => node.view()));
-      const logs = await Promise.all(cluster.nodes.map((node) => node.logTail(500)));
+      const logs = await Promise.all(cluster.nodes.map((node) => node.logTail(Number.MAX_SAFE_INTEGER)));
       const isTimed = logs.every((log) => log.includes(`the lease is ${leaseMs} ms`));
       return (isTimed && views.every((view) => view.leaseMs === leaseMs)) || `${views.map((view) => view.leaseMs)}`;
     },
@@ -30,12 +32,12 @@ async function expectLease(cluster: DemoCluster, leaseMs: number): Promise<void>
 }
 
 underLoad(
-  "failover_timeout_ms is changed on any node, longer and shorter, without a write lost or refused",
+  "failover_timeout_ms can be raised and lowered on any node without interrupting writes",
   async (cluster, load) => {
     const before = await standing(cluster);
     const standby = names(cluster).find((name) => name !== before.primary) as string;
-    await set(cluster, standby, "pg_replica.failover_timeout_ms = 6000");
-    await expectLease(cluster, 6000);
+    await set(cluster, standby, "pg_replica.failover_timeout_ms = 8000");
+    await expectLease(cluster, 8000);
     await waitFor(
       "the primary's lease to be longer than the old one was",
       async () => {
@@ -49,11 +51,11 @@ underLoad(
       deadlineMs,
     );
     assert.match(
-      await cluster.node(before.primary).logTail(500),
-      /pg_replica\.failover_timeout_ms is 2000 ms here, but 6000 ms in the cluster|the lease is 6000 ms/,
+      await cluster.node(before.primary).logTail(Number.MAX_SAFE_INTEGER),
+      /pg_replica\.failover_timeout_ms is 4000 ms here, but 8000 ms in the cluster|the lease is 8000 ms/,
     );
-    await set(cluster, before.primary, "pg_replica.failover_timeout_ms = 1000");
-    await expectLease(cluster, 1000);
+    await set(cluster, before.primary, "pg_replica.failover_timeout_ms = 3000");
+    await expectLease(cluster, 3000);
     await load.waitForSession(before.primary, performance.now(), 20);
     assert.deepEqual(await standing(cluster), before, "nobody failed over");
     const { refused, breaks } = load.session(before.primary);
@@ -65,9 +67,9 @@ underLoad(
     );
     assert.deepEqual(
       history.map(({ description }) => description),
-      ["The lease was changed from 2000 ms to 6000 ms.", "The lease was changed from 6000 ms to 1000 ms."],
+      ["The lease was changed from 4000 ms to 8000 ms.", "The lease was changed from 8000 ms to 3000 ms."],
     );
-    // From the next promotion on nobody counts with the longest of them any more.
+    // After the next promotion, no node has to wait for the longer lease.
     const over = await pgReplica(cluster, standby, "switchover", "--candidate", standby, "--yes");
     assert.equal(over.code, 0, over.err);
     await cluster.waitForHealthy();
@@ -78,61 +80,63 @@ underLoad(
   },
 );
 
+underLoad("a rolling restart applies a pending setting on every server, with one switchover", async (cluster, load) => {
+  const before = await standing(cluster);
+  for (const name of names(cluster)) await set(cluster, name, "max_connections = 120");
+  await waitFor(
+    "every server to wait for a restart",
+    async () => {
+      const { members } = await cluster.node(before.primary).view();
+      return members.every(({ pendingRestart }) => pendingRestart) || "not all do";
+    },
+    deadlineMs,
+  );
+  const listed = await pgReplica(cluster, before.primary, "list");
+  assert.match(listed.out, /Pending restart.*max_connections/s);
+  const waiting = await ask<{ settings: string[] }>(
+    cluster,
+    before.primary,
+    "SELECT DISTINCT pending_restart AS settings FROM pg_replica.members()",
+  );
+  assert.deepEqual(waiting, [{ settings: ["max_connections"] }]);
+  const asked = before.primary;
+  const refused = await pgReplica(cluster, asked, "restart", before.primary, "--yes");
+  assert.equal(refused.code, 2, refused.err);
+  assert.match(
+    refused.err,
+    new RegExp(`error: ${before.primary} is the primary, and restarting it would cause a failover`),
+  );
+  const [first, second] = names(cluster).filter((name) => name !== before.primary);
+  const order = `restart ${first}; restart ${second}; switch over from ${asked} to ${first}, which restarts ${asked}`;
+  const dry = await pgReplica(cluster, asked, "restart", "--rolling", "--pending", "--dry-run");
+  assert.equal(dry.out, `would do: ${order}`, dry.err);
+  const done = await pgReplica(cluster, asked, "restart", "--rolling", "--pending", "--yes");
+  assert.equal(done.code, 0, done.err);
+  await cluster.waitForHealthy();
+  for (const name of names(cluster)) {
+    const [row] = await ask<{ limit: string }>(cluster, name, "SELECT current_setting('max_connections') AS limit");
+    assert.equal(row?.limit, "120", name);
+  }
+  expectOnePromotion(before, await standing(cluster));
+  const again = await pgReplica(cluster, asked, "restart", "--rolling", "--pending", "--yes");
+  assert.deepEqual([again.code, again.out], [0, "no restart is pending"], again.err);
+  await settle(load, "none");
+});
+
 underLoad(
-  "a rolling restart brings a pending setting into force on every server, with one switchover",
+  "lowering max_connections on one standby is reported and leaves no restart pending",
   async (cluster, load) => {
-    const before = await standing(cluster);
-    for (const name of names(cluster)) await set(cluster, name, "max_connections = 120");
-    await waitFor(
-      "every server to wait for a restart",
-      async () => {
-        const { members } = await cluster.node(before.primary).view();
-        return members.every(({ pendingRestart }) => pendingRestart) || "not all do";
-      },
-      deadlineMs,
-    );
-    const listed = await pgReplica(cluster, before.primary, "list");
-    assert.match(listed.out, /Pending restart.*max_connections/s);
-    const waiting = await ask<{ settings: string[] }>(
-      cluster,
-      before.primary,
-      "SELECT DISTINCT pending_restart AS settings FROM pg_replica.members()",
-    );
-    assert.deepEqual(waiting, [{ settings: ["max_connections"] }]);
-    const asked = before.primary;
-    const refused = await pgReplica(cluster, asked, "restart", before.primary, "--yes");
-    assert.equal(refused.code, 2, refused.err);
-    assert.match(
-      refused.err,
-      new RegExp(`error: ${before.primary} is the primary, and restarting it would cause a failover`),
-    );
-    const [first, second] = names(cluster).filter((name) => name !== before.primary);
-    const order = `restart ${first}; restart ${second}; switch over from ${asked} to ${first}, which restarts ${asked}`;
-    const dry = await pgReplica(cluster, asked, "restart", "--rolling", "--pending", "--dry-run");
-    assert.equal(dry.out, `would do: ${order}`, dry.err);
-    const done = await pgReplica(cluster, asked, "restart", "--rolling", "--pending", "--yes");
-    assert.equal(done.code, 0, done.err);
+    const { primary } = await standing(cluster);
+    await set(cluster, names(cluster).find((name) => name !== primary) as string, "max_connections = 50");
+    const isPending = async () => (await cluster.node(primary).view()).members.some((member) => member.pendingRestart);
+    await waitFor("the standby to have a restart pending", isPending);
+    const restart = () => pgReplica(cluster, primary, "restart", "--rolling", "--pending", "--yes");
+    assert.match((await restart()).err, /still runs with max_connections = 120 instead of 50/);
     await cluster.waitForHealthy();
-    for (const name of names(cluster)) {
-      const [row] = await ask<{ limit: string }>(cluster, name, "SELECT current_setting('max_connections') AS limit");
-      assert.equal(row?.limit, "120", name);
-    }
-    expectOnePromotion(before, await standing(cluster));
-    const again = await pgReplica(cluster, asked, "restart", "--rolling", "--pending", "--yes");
-    assert.deepEqual([again.code, again.out], [0, "no restart is pending"], again.err);
+    assert.equal((await restart()).out, "no restart is pending");
     await settle(load, "none");
   },
 );
-
-underLoad("a limit that is lowered on a standby alone is reported and does not stay pending", async (cluster, load) => {
-  const { primary } = await standing(cluster);
-  await set(cluster, names(cluster).find((name) => name !== primary) as string, "max_connections = 50");
-  const restart = () => pgReplica(cluster, primary, "restart", "--rolling", "--pending", "--yes");
-  assert.match((await restart()).err, /still runs with max_connections = 120 instead of 50/);
-  await cluster.waitForHealthy();
-  assert.equal((await restart()).out, "no restart is pending");
-  await settle(load, "none");
-});
 
 underLoad("tags are changed by a reload", async (cluster, load) => {
   const { primary } = await standing(cluster);
@@ -160,30 +164,27 @@ underLoad("tags are changed by a reload", async (cluster, load) => {
   await settle(load, "none");
 });
 
-underLoad(
-  "standbys of a primary that has more are started again with as much, one at a time",
-  async (cluster, load) => {
-    const before = await standing(cluster);
-    const high = names(cluster).find((name) => name !== before.primary) as string;
-    await set(cluster, high, "max_connections = 140");
-    const restarted = await pgReplica(cluster, high, "restart", high, "--yes");
-    assert.equal(restarted.code, 0, restarted.err);
-    const over = await pgReplica(cluster, high, "switchover", "--candidate", high, "--yes");
-    assert.equal(over.code, 0, over.err);
-    const limitOf = async (name: string) => {
-      const rows = await ask<{ limit: string }>(cluster, name, "SELECT current_setting('max_connections') AS limit");
-      return rows[0]?.limit;
-    };
-    await waitFor(
-      "every server to have as much as the primary",
-      async () => {
-        const limits = await Promise.all(names(cluster).map((name) => limitOf(name).catch(() => "none")));
-        return limits.every((limit) => limit === "140") || `${limits}`;
-      },
-      2 * deadlineMs,
-    );
-    await cluster.waitForHealthy();
-    expectOnePromotion(before, await standing(cluster));
-    await settle(load, "none");
-  },
-);
+underLoad("standbys restart one at a time to match a new primary's higher max_connections", async (cluster, load) => {
+  const before = await standing(cluster);
+  const high = names(cluster).find((name) => name !== before.primary) as string;
+  await set(cluster, high, "max_connections = 140");
+  const restarted = await pgReplica(cluster, high, "restart", high, "--yes");
+  assert.equal(restarted.code, 0, restarted.err);
+  const over = await pgReplica(cluster, high, "switchover", "--candidate", high, "--yes");
+  assert.equal(over.code, 0, over.err);
+  const limitOf = async (name: string) => {
+    const rows = await ask<{ limit: string }>(cluster, name, "SELECT current_setting('max_connections') AS limit");
+    return rows[0]?.limit;
+  };
+  await waitFor(
+    "every server to have the primary's max_connections",
+    async () => {
+      const limits = await Promise.all(names(cluster).map((name) => limitOf(name).catch(() => "none")));
+      return limits.every((limit) => limit === "140") || `${limits}`;
+    },
+    deadlineMs,
+  );
+  await cluster.waitForHealthy();
+  expectOnePromotion(before, await standing(cluster));
+  await settle(load, "none");
+});

@@ -12,7 +12,7 @@ export function launchBrowser(): Promise<Browser> {
     .split(":")
     .flatMap((directory) => names.map((name) => join(directory, name)))
     .find((path) => existsSync(path));
-  assert(found !== undefined, "no chromium in PATH: run scripts/test.sh, or apt-get install chromium");
+  assert(found !== undefined, "no chromium in PATH: run scripts/test-release.sh, or apt-get install chromium");
   // Chromium's own sandbox refuses to start as root.
   const sandbox = process.getuid?.() === 0 ? ["--no-sandbox"] : [];
   return chromium.launch({
@@ -23,9 +23,9 @@ export function launchBrowser(): Promise<Browser> {
 
 const axeSource = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
 
-/** No fault of any weight by axe's rules for WCAG 2.2 A and AA. */
+/** Fails on any violation of axe's rules for WCAG 2.2 A and AA. */
 export async function expectAccessible(page: Page, what: string): Promise<void> {
-  // By the debugger, which the page's content security policy does not hold back.
+  // The debugger is exempt from the page's content security policy.
   await page.evaluate(axeSource);
   const faults = await page.evaluate(async () => {
     const { axe } = globalThis as unknown as { axe: { run(options: unknown): Promise<{ violations: Fault[] }> } };

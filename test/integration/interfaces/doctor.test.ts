@@ -1,7 +1,8 @@
 // Readiness checks on real servers: what they find, where it is shown, and which operations they refuse.
+// @long
 
 import assert from "node:assert/strict";
-import { chmod, chown, mkdir, readFile, rm, stat, writeFile } from "node:fs/promises";
+import { chmod, mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { findAgent } from "../../../src/cli/client/agent-client.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
@@ -9,6 +10,7 @@ import { freshFindings } from "../../../src/cli/inspect/doctor.js";
 import type { Diagnosis } from "../../../src/control/diagnosis.js";
 import { LocalChecks } from "../../../src/postgres/checks/local-checks.js";
 import { Authority } from "../../certificates.js";
+import { major, own } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, standing } from "../../support/checks.js";
@@ -35,9 +37,8 @@ async function withLines(node: string, file: string, lines: string, body: () => 
 }
 
 async function createFile(node: string, file: string, text: string, mode = 0o600): Promise<void> {
-  const { uid, gid } = await stat(pathOf(node, "."));
   await writeFile(pathOf(node, file), text, { mode });
-  await chown(pathOf(node, file), uid, gid);
+  own(pathOf(node, file));
 }
 
 /** Fresh findings, one per line. Drift is left out, because these tests edit a single node's files. */
@@ -54,8 +55,8 @@ async function doctor(cluster: DemoCluster, node: string, ...args: string[]) {
   return { code, ...(JSON.parse(out) as { failover_ready: boolean; findings: Diagnosis[] }) };
 }
 
-async function eventually(read: () => Promise<string>, pattern: RegExp): Promise<void> {
-  await waitFor(String(pattern), () => read().then((text) => pattern.test(text) || text), 60_000);
+async function waitForMatch(read: () => Promise<string>, pattern: RegExp): Promise<void> {
+  await waitFor(`output that matches ${pattern}`, () => read().then((text) => pattern.test(text) || text), 60_000);
 }
 
 scenario("a healthy cluster passes, however its settings are spelled", async (cluster) => {
@@ -148,14 +149,14 @@ scenario("a query that fails leaves its check unknown", async ({ bindir }) => {
     { pgdata: pathOf("c", "."), bindir, configFile: pathOf("c", "postgresql.conf") },
     {
       inspect: () => Promise.reject(new Error("lock timeout")),
-      versionNum: 150000,
+      versionNum: major * 10_000,
       hooks: () => ({ prePromote: "exit 0", onRoleChange: "" }),
     },
   );
   assert.deepEqual(new Set((await checks.run(true)).findings.map(({ level }) => level)), new Set(["unknown"]));
 });
 
-scenario("a typo on the primary is shown everywhere and refuses every kind of switchover", async (cluster) => {
+scenario("a typo on the primary is shown everywhere and blocks every kind of switchover", async (cluster) => {
   const before = await standing(cluster);
   const token = await configureHttpToken(cluster, "b");
   const agent = await findAgent({ socket: cluster.node("b").socketPath });
@@ -163,7 +164,7 @@ scenario("a typo on the primary is shown everywhere and refuses every kind of sw
   await withLines("a", conf, "work_men = 8MB", async () => {
     await reload("a");
     const rows = async (query: string) => JSON.stringify(await ask(cluster, "b", query));
-    await eventually(() => rows("SELECT problem FROM pg_replica.members() WHERE node_id = 'a'"), /work_men/);
+    await waitForMatch(() => rows("SELECT problem FROM pg_replica.members() WHERE node_id = 'a'"), /work_men/);
     assert.match(await rows("SELECT * FROM pg_replica.readiness()"), /"node_id":"a".*"blocks":\["restart"\]/);
     assert.match(await (await http("a", "/metrics")).text(), /^pg_replica_readiness_errors\S+ 1$/m);
     for (const name of ["list", "explain", "doctor"])
@@ -193,7 +194,7 @@ scenario("a typo on the primary is shown everywhere and refuses every kind of sw
     await assert.rejects(ask(cluster, "c", "SELECT pg_replica.failover('b')"), refusal);
     const headers = { authorization: `Bearer ${token}`, "content-type": "application/json" };
     assert.equal((await http("b", "/switchover", { method: "POST", headers, body: '{"leader": "a"}' })).status, 412);
-    await eventually(
+    await waitForMatch(
       () => rows("SELECT description FROM pg_replica.history()"),
       /scheduled switchover was canceled: .*work_men/,
     );
@@ -218,13 +219,13 @@ scenario("a candidate that rejects replication logins or lacks its hook is refus
   ] as const) {
     await withLines("b", file, line, async () => {
       await reload("b");
-      await eventually(problems, problem);
+      await waitForMatch(problems, problem);
       assert.match((await dryRun("b")).err, problem);
       assert.equal((await dryRun("c")).code, 0);
     });
     await reload("b");
   }
-  await eventually(problems, /^$/);
+  await waitForMatch(problems, /^$/);
 });
 
 scenario("a restarted old primary is not a replica until it has been rewound", async (cluster) => {
@@ -232,9 +233,9 @@ scenario("a restarted old primary is not a replica until it has been rewound", a
   // Without replication connections the next commit exists only on a.
   await withLines("a", "pg_hba.conf", "host replication all all reject", async () => {
     await reload("a");
-    await eventually(() => check("b"), /replication login to a failed/);
+    await waitForMatch(() => check("b"), /replication login to a failed/);
     assert.match((await pgReplica(cluster, "a", "restart", "b", "--yes")).err, /node "b" would fail to replicate/);
-    await eventually(
+    await waitForMatch(
       async () => String((await ask(cluster, "a", "SELECT pg_terminate_backend(pid) FROM pg_stat_replication")).length),
       /^0$/,
     );
@@ -250,12 +251,12 @@ scenario("a restarted old primary is not a replica until it has been rewound", a
   await withLines(primary.name, "pg_hba.conf", "host all all all reject", async () => {
     await reload(primary.name);
     a.startHost();
-    await eventually(() => status("/health"), /^200$/);
+    await waitForMatch(() => status("/health"), /^200$/);
     await ask(cluster, "a", "TABLE lost");
     for (const path of ["/replica", "/read-only", "/async", "/readiness"])
       assert.equal(await status(path), "503", path);
   });
   await pgReplica(cluster, primary.name, "reload", primary.name);
-  await eventually(() => status("/replica"), /^200$/);
+  await waitForMatch(() => status("/replica"), /^200$/);
   await assert.rejects(ask(cluster, "a", "TABLE lost"), /does not exist/);
 });

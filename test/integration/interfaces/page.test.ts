@@ -1,4 +1,5 @@
-// The live page in a real browser: what it shows, that it follows a failover without a reload, and what it changes.
+// The status page in a real browser.
+// @long
 import assert from "node:assert/strict";
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
@@ -17,13 +18,12 @@ const images =
   process.env.UPDATE_SCREENSHOTS === "1" ? fileURLToPath(new URL("../../../../docs/images", import.meta.url)) : null;
 const deadlineMs = 30_000;
 let browser: Browser;
-// A browser's start loads the machine like nothing that a cluster has to stand: it comes first, and the page's tests are
-// not about how fast a primary is missed.
+// Starting a browser overloads the machine, so do it before the cluster runs.
 const { scenario } = useCluster({ failoverTimeoutMs: 6000 }, async () => {
   browser = await launchBrowser();
   if (images !== null) await mkdir(images, { recursive: true });
 });
-after(() => browser.close());
+after(() => browser?.close());
 
 /** The page of `node`. Anything that the browser complains of fails the test. */
 async function onPage(
@@ -98,45 +98,48 @@ async function standbysOf(cluster: DemoCluster): Promise<{ primary: string; stan
   return { primary, standby, other };
 }
 
-scenario("it shows the cluster, in light and dark, without a fault of access or policy", async (cluster) => {
-  const { primary, standby, other } = await standbysOf(cluster);
-  const { headers } = await fetch(`http://127.0.0.1:${cluster.node(standby).httpPort}/`, {
-    headers: { Accept: "text/html" },
-  });
-  const policy = headers.get("content-security-policy") ?? "";
-  assert.match(policy, /default-src 'none'; script-src 'self'; style-src 'self'/);
-  assert.doesNotMatch(policy, /unsafe|\*/);
-  const named = await pgReplica(cluster, primary, "config", "set", "name=orders", "--yes");
-  assert.equal(named.code, 0, named.err);
-  for (const scheme of ["light", "dark"] as const) {
-    await onPage(
-      cluster,
-      standby,
-      async (page) => {
-        await sees(page, "#pill", "healthy");
-        await sees(page, "h1", "orders");
-        await sees(page, "#outlook", "Failover would work now");
-        await sees(page, "#headline", `${primary} is the primary and accepts writes; 2 of 2 standbys are streaming.`);
-        await sees(page, `.node[data-member=${primary}]`, "Primary");
-        for (const name of [standby, other]) {
-          await sees(page, `.edge[data-to=${name}]`, / B/);
-          await sees(page, `#rows tr[data-member=${name}]`, /Replica.*streaming/);
-        }
-        await sees(page, "#events li", "opened");
-        await page.waitForFunction(`document.querySelectorAll(".plot canvas").length === 2`);
-        await sees(page, "#last-change", `Node ${primary} has been the primary since`);
-        assert.equal(await page.locator("#facts").isVisible(), false);
-        await shoot(page, `page-${scheme}`);
-        await page.locator("summary").click();
-        await sees(page, "#facts", /Term.*Token.*Lease left/);
-        await expectAccessible(page, scheme);
-      },
-      scheme,
-    );
-  }
-});
+scenario(
+  "the page shows the cluster in both color schemes, without accessibility or CSP violations",
+  async (cluster) => {
+    const { primary, standby, other } = await standbysOf(cluster);
+    const { headers } = await fetch(`http://127.0.0.1:${cluster.node(standby).httpPort}/`, {
+      headers: { Accept: "text/html" },
+    });
+    const policy = headers.get("content-security-policy") ?? "";
+    assert.match(policy, /default-src 'none'; script-src 'self'; style-src 'self'/);
+    assert.doesNotMatch(policy, /unsafe|\*/);
+    const named = await pgReplica(cluster, primary, "config", "set", "name=orders", "--yes");
+    assert.equal(named.code, 0, named.err);
+    for (const scheme of ["light", "dark"] as const) {
+      await onPage(
+        cluster,
+        standby,
+        async (page) => {
+          await sees(page, "#pill", "healthy");
+          await sees(page, "h1", "orders");
+          await sees(page, "#outlook", "Failover would work now");
+          await sees(page, "#headline", `${primary} is the primary and accepts writes; 2 of 2 standbys are streaming.`);
+          await sees(page, `.node[data-member=${primary}]`, "Primary");
+          for (const name of [standby, other]) {
+            await sees(page, `.edge[data-to=${name}]`, / B/);
+            await sees(page, `#rows tr[data-member=${name}]`, /Replica.*streaming/);
+          }
+          await sees(page, "#events li", "opened");
+          await page.waitForFunction(`document.querySelectorAll(".plot canvas").length === 2`);
+          await sees(page, "#last-change", `Node ${primary} has been the primary since`);
+          assert.equal(await page.locator("#facts").isVisible(), false);
+          await shoot(page, `page-${scheme}`);
+          await page.locator("summary").click();
+          await sees(page, "#facts", /Term.*Token.*Lease left/);
+          await expectAccessible(page, scheme);
+        },
+        scheme,
+      );
+    }
+  },
+);
 
-scenario("it follows a failover without a reload", async (cluster) => {
+scenario("the page follows a failover without a reload", async (cluster) => {
   const before = await standing(cluster);
   const { primary, standby, other } = await standbysOf(cluster);
   await onPage(cluster, standby, async (page) => {
@@ -159,7 +162,7 @@ scenario("it follows a failover without a reload", async (cluster) => {
   expectOnePromotion(before, await standing(cluster));
 });
 
-scenario("with the token and the keyboard alone it pauses, resumes and switches over", async (cluster) => {
+scenario("pause, resume and switchover work with the token, using only the keyboard", async (cluster) => {
   const before = await standing(cluster);
   const { standby } = await standbysOf(cluster);
   await onPage(cluster, standby, async (page) => {
@@ -195,7 +198,7 @@ scenario("with the token and the keyboard alone it pauses, resumes and switches 
   assert.equal(after.primary, standby);
 });
 
-scenario("it says when the connection is lost, goes on at another node, and comes home", async (cluster) => {
+scenario("the page reports a lost connection, falls back to another node, and returns to its own", async (cluster) => {
   const { standby } = await standbysOf(cluster);
   await onPage(cluster, standby, async (page) => {
     await sees(page, "#pill", "healthy");

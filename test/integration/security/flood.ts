@@ -1,5 +1,5 @@
-// A process that holds as many connections as it can to some ports, finishes none, and opens them again when they end.
-// Arguments: how many, from how many addresses, ports. It tells its parent each time it has opened that many more.
+// Keeps many unfinished connections open to the given loopback ports, and reopens those that end.
+// Arguments: COUNT SOURCE-ADDRESSES PORT... It notifies its parent after every COUNT connections.
 import { connect } from "node:net";
 import { Duplex } from "node:stream";
 import { connect as connectTls } from "node:tls";

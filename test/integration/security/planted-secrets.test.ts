@@ -2,10 +2,11 @@
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { appendFile, chown, readFile, stat, writeFile } from "node:fs/promises";
+import { appendFile, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { freePorts } from "../../../src/cli/demo/free-ports.js";
+import { own } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, names, standing } from "../../support/checks.js";
@@ -42,10 +43,9 @@ async function configure(cluster: DemoCluster, ...args: string[]): Promise<void>
 
 async function plantInFiles(cluster: DemoCluster, name: string): Promise<void> {
   const { pgdata } = cluster.node(name);
-  const { uid, gid } = await stat(pgdata);
   const add = async (file: string, ...lines: string[]) => {
     await appendFile(join(pgdata, file), `${lines.join("\n")}\n`, { mode: 0o600 });
-    await chown(join(pgdata, file), uid, gid);
+    own(join(pgdata, file));
   };
   await add("token", token);
   await add("config-token", marker("configbearer"));
@@ -240,10 +240,10 @@ scenario("no output contains a planted secret", async (cluster) => {
     const log = await readFile(logFile, "utf8");
     logs += log;
     // The agent logs the output of a failed hook, as PostgreSQL does that of its commands.
-    const own = log
+    const agentLines = log
       .split("\n")
       .filter((line) => /pg_replica:|"restore_command"/.test(line) && !/ exited with 1: /.test(line));
-    outputs.set(`${name} log`, own.join("\n"));
+    outputs.set(`${name} log`, agentLines.join("\n"));
   }
 
   for (const place of ["earlier", "recoveryendcommand", "alterrole", "subscription", "data", "onrolechange"]) {

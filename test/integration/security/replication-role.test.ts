@@ -1,4 +1,5 @@
-// The other nodes stream, copy and rewind as a role that is no superuser; its password and its name are changed under load.
+// Streaming, cloning and rewinding with a replication role that is not a superuser.
+// @postgres 14
 
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
@@ -7,6 +8,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { runFailoverRounds } from "../../../src/cli/demo/demo-failover.js";
 import { replicationRoleSql } from "../../../src/postgres/bootstrap/replication-role.js";
+import { major } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, expectStreaming, names, settle, standing } from "../../support/checks.js";
@@ -15,7 +17,7 @@ import { pgReplica } from "../../support/commands.js";
 const role = "replicator";
 const { underLoad } = useCluster({ replicationUser: role, settings: { log_connections: "on" } });
 
-/** Who streams from the primary now. */
+/** The roles that stream from the primary. */
 async function streamingRoles(cluster: DemoCluster): Promise<string[]> {
   const { primary } = await standing(cluster);
   const text = "SELECT usename::text AS role FROM pg_stat_replication WHERE application_name LIKE 'pg_replica%'";
@@ -44,12 +46,12 @@ function setPassword(cluster: DemoCluster, user: string, password: string): void
   assert.equal(spawnSync("mv", [copy, cluster.passfile]).status, 0);
 }
 
-underLoad("a killed primary is replaced and rewound without a superuser's connection", async (cluster, load) => {
+underLoad("a failed primary is replaced and rewound without a superuser connection", async (cluster, load) => {
   const { primary } = await standing(cluster);
   const [row] = await ask(cluster, primary, `SELECT rolsuper, rolreplication FROM pg_roles WHERE rolname = '${role}'`);
   assert.deepEqual(row, { rolsuper: false, rolreplication: true });
   await expectRole(cluster, role);
-  // A better match than PostgreSQL's own, whose numbers are bigints: who looks at this server must not call it.
+  // This matches integer arguments better than the built-in function. No node may call it.
   await ask(
     cluster,
     primary,
@@ -72,44 +74,42 @@ underLoad("a killed primary is replaced and rewound without a superuser's connec
   assert.deepEqual(await ask(cluster, last, "SELECT * FROM public.trap"), []);
 });
 
-underLoad("its password is replaced, and then the role itself, while clients write", async (cluster, load) => {
-  const start = await standing(cluster);
-  const password = randomBytes(18).toString("base64url");
-  await ask(cluster, start.primary, `ALTER ROLE ${role} PASSWORD '${password}'`);
-  const standby = names(cluster).find((name) => name !== start.primary) as string;
-  const { out } = await pgReplica(cluster, standby, "explain");
-  assert.match(
-    out,
-    new RegExp(`^${start.primary}: It rejects the password of ${standby}, .* On ${standby}, correct`, "m"),
-  );
-  setPassword(cluster, role, password);
-  // Whoever streams is not asked again: now they are.
-  await ask(cluster, start.primary, "SELECT pg_terminate_backend(pid) FROM pg_stat_replication");
-  await expectStreaming(cluster);
-  const next = "replicator2";
-  const nextPassword = randomBytes(18).toString("base64url");
-  setPassword(cluster, next, nextPassword);
-  const [version] = await ask<{ major: number }>(
-    cluster,
-    start.primary,
-    "SELECT current_setting('server_version_num')::int / 10000 AS major",
-  );
-  const statements = replicationRoleSql({ name: next, password: nextPassword, major: version?.major ?? 0 });
-  for (const statement of statements) await ask(cluster, start.primary, statement);
-  for (const name of names(cluster)) {
-    await ask(cluster, name, `ALTER SYSTEM SET pg_replica.replication_user = '${next}'`);
-    await ask(cluster, name, "SELECT pg_reload_conf()");
-  }
-  await expectRole(cluster, next);
-  assert.deepEqual(await standing(cluster), start, "none of it costs a failover");
-  const { refused, indeterminate, breaks } = load.session(start.primary);
-  assert.deepEqual({ refused, indeterminate, breaks }, { refused: [], indeterminate: [], breaks: 0 });
-  cluster.node(start.primary).killPostmaster();
-  await waitFor(
-    `a token after ${start.token}`,
-    async () => (await standing(cluster)).token !== start.token || "none yet",
-    60_000,
-  );
-  await settle(load, "none");
-  await expectRole(cluster, next);
-});
+underLoad(
+  "the replication role's password, and then the role itself, can be replaced under load",
+  async (cluster, load) => {
+    const start = await standing(cluster);
+    const password = randomBytes(18).toString("base64url");
+    await ask(cluster, start.primary, `ALTER ROLE ${role} PASSWORD '${password}'`);
+    const standby = names(cluster).find((name) => name !== start.primary) as string;
+    const { out } = await pgReplica(cluster, standby, "explain");
+    assert.match(
+      out,
+      new RegExp(`^${start.primary}: It rejects the password of ${standby}, .* On ${standby}, correct`, "m"),
+    );
+    setPassword(cluster, role, password);
+    // Open streams do not authenticate again, so end them.
+    await ask(cluster, start.primary, "SELECT pg_terminate_backend(pid) FROM pg_stat_replication");
+    await expectStreaming(cluster);
+    const next = "replicator2";
+    const nextPassword = randomBytes(18).toString("base64url");
+    setPassword(cluster, next, nextPassword);
+    const statements = replicationRoleSql({ name: next, password: nextPassword, major });
+    for (const statement of statements) await ask(cluster, start.primary, statement);
+    for (const name of names(cluster)) {
+      await ask(cluster, name, `ALTER SYSTEM SET pg_replica.replication_user = '${next}'`);
+      await ask(cluster, name, "SELECT pg_reload_conf()");
+    }
+    await expectRole(cluster, next);
+    assert.deepEqual(await standing(cluster), start, "there was no failover");
+    const { refused, indeterminate, breaks } = load.session(start.primary);
+    assert.deepEqual({ refused, indeterminate, breaks }, { refused: [], indeterminate: [], breaks: 0 });
+    cluster.node(start.primary).killPostmaster();
+    await waitFor(
+      `a token after ${start.token}`,
+      async () => (await standing(cluster)).token !== start.token || "none yet",
+      60_000,
+    );
+    await settle(load, "none");
+    await expectRole(cluster, next);
+  },
+);

@@ -1,10 +1,11 @@
 // Revocations on a running cluster. test/unit/agent/process/revocation.test.ts covers secrets and certificates.
 
 import assert from "node:assert/strict";
-import { chown, stat, writeFile } from "node:fs/promises";
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
+import { own } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
@@ -15,13 +16,12 @@ const tokenOf = (file: string) => `the-token-in-file-${file}`;
 
 scenario("a replaced token file ends its event streams, and a rollback does not bring it back", async (cluster) => {
   const { pgdata, httpPort } = cluster.node("a");
-  const { uid, gid } = await stat(pgdata);
   const get = (path: string, file: string) =>
     fetch(`http://127.0.0.1:${httpPort}${path}`, { headers: { Authorization: `Bearer ${tokenOf(file)}` } });
   const statuses = () => Promise.all(["old", "new"].map(async (file) => (await get("/cluster", file)).status));
   const use = async (file: string, expected: string, ...more: string[]) => {
     await writeFile(join(pgdata, file), tokenOf(file), { mode: 0o600 });
-    await chown(join(pgdata, file), uid, gid);
+    own(join(pgdata, file));
     const settings = [`pg_replica.http_token_file=${file}`, "pg_replica.http_protect_reads=on", ...more];
     const { code, err } = await pgReplica(cluster, "a", "config", "set", "--yes", "--node", "a", ...settings);
     assert.equal(code, 0, err);

@@ -1,16 +1,16 @@
-// A cluster with everything on: mutual TLS and a secret between the agents, SCRAM, HTTP over TLS with protected reads.
+// Certificates, keys and a token for a cluster with mutual TLS between the agents, and HTTPS with protected reads.
 import { randomBytes } from "node:crypto";
-import { chmodSync, chownSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { chmodSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { type DemoOptions, serverAccount } from "../../../src/cli/demo/demo-cluster.js";
+import type { DemoOptions } from "../../../src/cli/demo/demo-cluster.js";
 import { Authority, type Certified } from "../../certificates.js";
+import { own, temporaryDirectory } from "../../harness/installation.js";
 
 export class SecureFiles {
-  readonly directory = mkdtempSync(join(tmpdir(), "pgr-tls-"));
-  /** Of the nodes, for the agents' connections and for HTTP. */
+  readonly directory = temporaryDirectory();
+  /** Signs the nodes' certificates, for the agents' connections and for HTTP. */
   readonly nodes = new Authority();
-  /** Of those who may change the cluster over HTTP. */
+  /** Signs the certificates of clients that may change the cluster over HTTP. */
   readonly clients = new Authority();
   readonly token = randomBytes(24).toString("hex");
 
@@ -29,8 +29,7 @@ export class SecureFiles {
   write(path: string, text: string): void {
     const file = this.path(path);
     writeFileSync(file, text, { mode: 0o600 });
-    const account = serverAccount();
-    if (account !== null) chownSync(file, account.uid, account.gid);
+    own(file);
   }
 
   /** A certificate for `name`, where its node looks for it. */

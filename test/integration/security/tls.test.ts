@@ -1,4 +1,5 @@
-// A cluster with mutual TLS, SCRAM and HTTP over TLS: the failovers of a plain one, attacks, floods, and new secrets.
+// A cluster with mutual TLS, SCRAM and HTTPS: failover, invalid requests, connection floods and credential rotation.
+// @long
 
 import assert from "node:assert/strict";
 import { type ChildProcess, fork, spawnSync } from "node:child_process";
@@ -39,7 +40,7 @@ after(() => {
 
 const deadlineMs = 30_000;
 
-underLoad("a switchover loses nothing, asked from elsewhere with a certificate", async (cluster, load) => {
+underLoad("a remote switchover requires a certificate and loses no commit", async (cluster, load) => {
   const start = await standing(cluster);
   const [candidate = ""] = names(cluster).filter((name) => name !== start.primary);
   const since = performance.now();
@@ -91,8 +92,8 @@ interface Attempt {
   readonly secret: Buffer;
 }
 
-/** Sends, until the other side has closed. @returns what came back */
-function until(socket: Socket, start: (socket: Socket) => void, event: string): Promise<Buffer> {
+/** Calls `start` on `event`. @returns all that was received until the other side closed */
+function exchange(socket: Socket, start: (socket: Socket) => void, event: string): Promise<Buffer> {
   return new Promise((resolve, reject) => {
     const parts: Buffer[] = [];
     const timer = setTimeout(() => reject(new Error("the node did not close the connection")), deadlineMs);
@@ -107,7 +108,7 @@ function until(socket: Socket, start: (socket: Socket) => void, event: string): 
 }
 
 function plain({ node }: Attempt, bytes: Buffer): Promise<Buffer> {
-  return until(connect({ host: "127.0.0.1", port: node.raftPort }), (socket) => socket.write(bytes), "connect");
+  return exchange(connect({ host: "127.0.0.1", port: node.raftPort }), (socket) => socket.write(bytes), "connect");
 }
 
 function secured({ node }: Attempt, tls: ConnectionOptions, start: (socket: Socket) => void): Promise<Buffer> {
@@ -118,7 +119,7 @@ function secured({ node }: Attempt, tls: ConnectionOptions, start: (socket: Sock
     checkServerIdentity: () => undefined,
     ...tls,
   });
-  return until(socket, start, "secureConnect");
+  return exchange(socket, start, "secureConnect");
 }
 
 function certificateOf(name: string) {
@@ -368,7 +369,7 @@ const attacks: ReadonlyArray<readonly [string, (attempt: Attempt) => Promise<voi
         assert.deepEqual([tried.status, tried.stdout.trim()], [3, "EACCES"]);
       }
       for (const line of ["{}\n", "x".repeat(300_000), `{"command":"pause","args":[]}\n`, "\0\n"]) {
-        const answer = await until(connect(node.socketPath), (socket) => socket.write(line), "connect");
+        const answer = await exchange(connect(node.socketPath), (socket) => socket.write(line), "connect");
         // A line that is too long may be cut off before its answer has come.
         assert.match(
           answer.toString(),
@@ -428,7 +429,7 @@ async function stateAtRest(cluster: DemoCluster): Promise<State> {
   return stateOf(cluster);
 }
 
-scenario("attacks on every surface are refused and change nothing", async (cluster) => {
+scenario("invalid and unauthorized requests are rejected on every interface, and change nothing", async (cluster) => {
   const { primary } = await standing(cluster);
   await ask(
     cluster,
@@ -450,7 +451,7 @@ scenario("attacks on every surface are refused and change nothing", async (clust
 });
 
 scenario(
-  "10,000 half-open connections and TLS handshakes start no election, and no failover has to wait for the lease",
+  "10,000 half-open connections and TLS handshakes cause no election and do not delay a failover",
   async (cluster) => {
     const start = await stateAtRest(cluster);
     const script = fileURLToPath(new URL("flood.js", import.meta.url));
@@ -479,7 +480,7 @@ scenario(
 );
 
 scenario(
-  "secrets, certificates and the password of the servers are replaced under way, and a failover follows",
+  "secrets, certificates and the superuser's password can be rotated online, and failover still works",
   async (cluster) => {
     const start = await stateAtRest(cluster);
     const old = readFileSync(cluster.secretFile, "utf8").trim();
@@ -555,7 +556,7 @@ scenario(
   },
 );
 
-scenario("a certificate that ends soon is named in the log, by config check and in /metrics", async (cluster) => {
+scenario("the log, config check and /metrics report a certificate that expires soon", async (cluster) => {
   const b = cluster.node("b");
   const endMs = Date.parse(new X509Certificate(files.issue("b", 9).cert).validTo);
   const day = new Date(endMs).toISOString().slice(0, 10);
@@ -570,44 +571,47 @@ scenario("a certificate that ends soon is named in the log, by config check and 
   assert.equal((await pgReplica(cluster, "b", "reload", "b")).code, 0);
 });
 
-scenario("no secret is where others can see it", async (cluster) => {
-  const pem = (text: string) => text.split("\n").slice(1, -2);
-  const secrets = [
-    ...readFileSync(cluster.secretFile, "utf8").trim().split("\n"),
-    cluster.password,
-    newPassword,
-    files.token,
-    ...nodeNames.flatMap((name) => pem(readFileSync(files.path(name, "key.pem"), "utf8"))),
-  ];
-  const headers = { Authorization: `Bearer ${files.token}` };
-  const places: Array<readonly [string, string]> = [];
-  for (const node of cluster.nodes) {
-    const state = join(node.pgdata, "pg_replica");
-    assert.equal(statSync(state).mode & 0o777, 0o700);
-    for (const name of readdirSync(state)) {
-      const file = join(state, name);
-      if (!statSync(file).isFile()) continue;
-      assert.equal(statSync(file).mode & 0o077, 0, file);
-      places.push([file, readFileSync(file, "latin1")]);
+scenario(
+  "no secret appears in state files, logs, settings, output, process arguments or environments",
+  async (cluster) => {
+    const pem = (text: string) => text.split("\n").slice(1, -2);
+    const secrets = [
+      ...readFileSync(cluster.secretFile, "utf8").trim().split("\n"),
+      cluster.password,
+      newPassword,
+      files.token,
+      ...nodeNames.flatMap((name) => pem(readFileSync(files.path(name, "key.pem"), "utf8"))),
+    ];
+    const headers = { Authorization: `Bearer ${files.token}` };
+    const places: Array<readonly [string, string]> = [];
+    for (const node of cluster.nodes) {
+      const state = join(node.pgdata, "pg_replica");
+      assert.equal(statSync(state).mode & 0o777, 0o700);
+      for (const name of readdirSync(state)) {
+        const file = join(state, name);
+        if (!statSync(file).isFile()) continue;
+        assert.equal(statSync(file).mode & 0o077, 0, file);
+        places.push([file, readFileSync(file, "latin1")]);
+      }
+      places.push([node.logFile, readFileSync(node.logFile, "utf8")]);
+      const settings = await ask(cluster, node.name, "SELECT name, setting, reset_val FROM pg_settings");
+      places.push([`${node.name}'s pg_settings`, JSON.stringify(settings)]);
+      for (const path of ["/cluster", "/patroni", "/config", "/history", "/metrics"]) {
+        places.push([`${node.name}${path}`, (await askHttp(node, path, { headers })).text]);
+      }
+      places.push([`${node.name}'s list`, (await pgReplica(cluster, node.name, "list", "-f", "json")).out]);
+      places.push([`${node.name}'s history`, (await pgReplica(cluster, node.name, "history", "-f", "json")).out]);
     }
-    places.push([node.logFile, readFileSync(node.logFile, "utf8")]);
-    const settings = await ask(cluster, node.name, "SELECT name, setting, reset_val FROM pg_settings");
-    places.push([`${node.name}'s pg_settings`, JSON.stringify(settings)]);
-    for (const path of ["/cluster", "/patroni", "/config", "/history", "/metrics"]) {
-      places.push([`${node.name}${path}`, (await askHttp(node, path, { headers })).text]);
+    const { processes, texts } = seenOfProcesses(cluster);
+    assert.equal(processes > 15, true, `${processes} processes`);
+    places.push(...texts);
+    for (const [place, text] of places) {
+      for (const [index, secret] of secrets.entries()) {
+        assert.equal(secret.length >= 16 && text.includes(secret), false, `secret ${index} in ${place}`);
+      }
     }
-    places.push([`${node.name}'s list`, (await pgReplica(cluster, node.name, "list", "-f", "json")).out]);
-    places.push([`${node.name}'s history`, (await pgReplica(cluster, node.name, "history", "-f", "json")).out]);
-  }
-  const { processes, texts } = seenOfProcesses(cluster);
-  assert.equal(processes > 15, true, `${processes} processes`);
-  places.push(...texts);
-  for (const [place, text] of places) {
-    for (const [index, secret] of secrets.entries()) {
-      assert.equal(secret.length >= 16 && text.includes(secret), false, `secret ${index} in ${place}`);
-    }
-  }
-});
+  },
+);
 
 /** Arguments and environments of all that runs for the cluster. */
 function seenOfProcesses(cluster: DemoCluster): { processes: number; texts: Array<readonly [string, string]> } {

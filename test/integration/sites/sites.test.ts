@@ -1,4 +1,5 @@
 // One cluster across sites: quorum policies, the loss of a site, cascading and read replicas.
+// @long
 
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
@@ -25,7 +26,7 @@ function streamsFrom(cluster: DemoCluster, node: string, upstream: string) {
 }
 
 scenario(
-  "a policy that the members cannot keep is refused, and doctor predicts the loss of each site",
+  "a policy that the members cannot satisfy is rejected, and doctor predicts the loss of each site",
   async (cluster) => {
     await addWitness(cluster);
     assert.match((await set(cluster, "quorum.acks=4")).err, /quorum\.acks: .* can list only 3/);

@@ -1,4 +1,6 @@
 // A standby cluster: following, a planned swap, and a promotion after the loss of the other side.
+// @postgres 13
+// @long
 
 import assert from "node:assert/strict";
 import { after } from "node:test";
@@ -42,7 +44,7 @@ scenario(
       "demote-cluster",
       "--yes",
       "--upstream",
-      "host=127.0.0.1 password=hunter2",
+      `host=127.0.0.1 port=${west.node("x").port} password=hunter2`,
     );
     assert.match(leaked.err, /it contains a password/);
     assert.doesNotMatch(leaked.err, /hunter2/);

@@ -1,4 +1,5 @@
 // A standby cluster of three nodes through failovers on both sides.
+// @long
 
 import assert from "node:assert/strict";
 import { after } from "node:test";
@@ -25,7 +26,7 @@ after(() => west?.destroy());
 const rows = "SELECT string_agg(v, ' ' ORDER BY v) FROM t";
 const slotPosition = "SELECT restart_lsn::text FROM pg_replication_slots WHERE slot_name = 'west'";
 
-function drill(name: string, body: (east: DemoCluster, primary: string) => Promise<void>): void {
+function withBothClusters(name: string, body: (east: DemoCluster, primary: string) => Promise<void>): void {
   scenario(name, async (east) => {
     west ??= await prepareSecondCluster(east, { names: ["x", "y", "z"], failoverTimeoutMs, settings });
     await body(east, (await standing(east)).primary);
@@ -40,7 +41,7 @@ async function freezeMemberStreams(cluster: DemoCluster, node: string): Promise<
   for (const { pid } of senders) process.kill(pid, "SIGSTOP");
 }
 
-drill("one stream feeds the standby cluster, and never confirms a commit", async (east, primary) => {
+withBothClusters("one stream feeds the standby cluster, and never confirms a commit", async (east, primary) => {
   await ask(east, primary, "CREATE TABLE t AS SELECT '1' AS v");
   await startStandbyCluster(west, ["--upstream", upstreamDsn(east, west), "--upstream-slot", "west"]);
   await waitForValue(west, rows, "1");
@@ -52,22 +53,25 @@ drill("one stream feeds the standby cluster, and never confirms a commit", async
   assert.equal(doctor.code, 0, doctor.out);
 });
 
-drill("nodes that received WAL which the upstream's failover loses are rewound", async (east, primary) => {
-  await freezeMemberStreams(east, primary);
-  // The commit waits for a quorum that it never gets.
-  const unacknowledged = assert.rejects(ask(east, primary, "INSERT INTO t VALUES ('lost')"));
-  await waitForValue(west, rows, "1 lost");
-  await east.node(primary).killHost();
-  await unacknowledged;
-  const next = await east.waitForPrimary(east.nodes.map(({ name }) => name).filter((name) => name !== primary));
-  await ask(east, next.name, "INSERT INTO t VALUES ('2')");
-  await waitForValue(west, rows, "1 2");
-  await waitForStandbyCluster(west);
-  assert.deepEqual(await countRejoins(west), { rewinds: 3, copies: 0 });
-  east.node(primary).startHost();
-});
+withBothClusters(
+  "nodes are rewound if the upstream's failover loses WAL that they have received",
+  async (east, primary) => {
+    await freezeMemberStreams(east, primary);
+    // The commit waits for a quorum that it never gets.
+    const unacknowledged = assert.rejects(ask(east, primary, "INSERT INTO t VALUES ('lost')"));
+    await waitForValue(west, rows, "1 lost");
+    await east.node(primary).killHost();
+    await unacknowledged;
+    const next = await east.waitForPrimary(east.nodes.map(({ name }) => name).filter((name) => name !== primary));
+    await ask(east, next.name, "INSERT INTO t VALUES ('2')");
+    await waitForValue(west, rows, "1 2");
+    await waitForStandbyCluster(west);
+    assert.deepEqual(await countRejoins(west), { rewinds: 3, copies: 0 });
+    east.node(primary).startHost();
+  },
+);
 
-drill("the upstream keeps the WAL that only the lost standby leader had received", async (east, primary) => {
+withBothClusters("the upstream keeps the WAL that only the lost standby leader had received", async (east, primary) => {
   const leader = await waitForStandbyCluster(west);
   await freezeMemberStreams(west, leader.name);
   for (let segment = 0; segment < 4; segment++)
@@ -85,7 +89,7 @@ drill("the upstream keeps the WAL that only the lost standby leader had received
   await waitForValue(east, `SELECT (${slotPosition})::pg_lsn >= '${lsn}'`, true, [east.node(primary)]);
 });
 
-drill("switchover, rolling restart and reinit work in a standby cluster", async (east, primary) => {
+withBothClusters("switchover, rolling restart and reinit work in a standby cluster", async (east, primary) => {
   const leader = await waitForStandbyCluster(west);
   const other = west.nodes.find((node) => node !== leader)?.name ?? "";
   for (const args of [
@@ -104,7 +108,7 @@ drill("switchover, rolling restart and reinit work in a standby cluster", async 
   await waitForValue(west, rows, "1 2 3 4");
 });
 
-drill(
+withBothClusters(
   "a node that misses a swap follows without a copy, and both clusters fail over afterwards",
   async (east, primary) => {
     const leader = await waitForStandbyCluster(west);
@@ -133,7 +137,7 @@ drill(
   },
 );
 
-drill("set-upstream after a swap forgets the handover, and rewinds nothing", async (east, primary) => {
+withBothClusters("set-upstream after a swap forgets the handover, and rewinds nothing", async (east, primary) => {
   const leader = await waitForStandbyCluster(west);
   const standbyCluster = async () => (await leader.view()).standbyCluster;
   assert.equal((await standbyCluster())?.handedOver?.to, (await east.node(primary).view()).clusterId);

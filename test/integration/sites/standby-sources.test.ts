@@ -1,67 +1,54 @@
 // A standby cluster that follows the archive of a server without pg_replica, then the server itself, and finally replaces it.
 
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
-import { appendFileSync, mkdtempSync, readFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { serverAccount } from "../../../src/cli/demo/demo-cluster.js";
-import { freePort } from "../../../src/cli/demo/free-ports.js";
 import { createCluster } from "../../harness/cluster.js";
+import { runTool } from "../../harness/installation.js";
 import { failoverTimeoutMs } from "../../harness/scenario.js";
+import { findPlace, Server } from "../../harness/server.js";
+import { copyTo } from "../../support/archives.js";
 import { ask } from "../../support/checks.js";
 import { changeRole, startStandbyCluster, waitForStandbyCluster, waitForValue } from "../../support/cluster-pair.js";
 import { pgReplica } from "../../support/commands.js";
 
-const cluster = await createCluster({
-  directory: mkdtempSync(join(tmpdir(), "pgr-")),
-  names: ["x", "y", "z"],
-  failoverTimeoutMs,
-});
-const port = await freePort();
+const cluster = await createCluster({ names: ["x", "y", "z"], failoverTimeoutMs });
+const plain = new Server(await findPlace({ name: "plain", directory: cluster.directory }));
 const path = (name: string) => join(cluster.directory, name);
-const run = (program: string, ...args: string[]) =>
-  execFileSync(program === "mkdir" ? program : join(cluster.bindir, program), args, {
-    ...serverAccount(),
-    cwd: cluster.directory,
-    env: { PATH: process.env.PATH, PGPASSFILE: cluster.passfile },
-    stdio: "pipe",
-  });
-const dsn = `host=127.0.0.1 port=${port} user=postgres passfile=${cluster.passfile}`;
-const sql = (...statements: string[]) => run("psql", "-X", "-d", dsn, ...statements.flatMap((text) => ["-c", text]));
+const dsn = `host=127.0.0.1 port=${plain.port} user=postgres passfile=${cluster.passfile}`;
 const rows = "SELECT string_agg(v, ' ' ORDER BY v) FROM t";
-let isRunning = false;
+
+async function sql(...statements: string[]): Promise<void> {
+  for (const statement of statements) await plain.query(statement);
+}
 
 after(async () => {
-  if (isRunning) run("pg_ctl", "-D", path("plain"), "-m", "immediate", "stop");
+  await plain.destroy();
   await cluster.destroy();
 });
 
 test("a standby cluster follows an archive, then a plain primary, and is promoted in its place", async () => {
   await cluster.makeFiles();
-  run("mkdir", path("archive"));
-  run("initdb", "-D", path("plain"), "-U", "postgres", "-A", "scram-sha-256", "--pwfile", path("password"));
-  const settings = [
-    `port = ${port}`,
-    `unix_socket_directories = '${cluster.socketDirectory}'`,
-    "archive_mode = on",
-    `archive_command = 'cp %p ${path("archive")}/%f'`,
-  ];
-  appendFileSync(path("plain/postgresql.conf"), `${settings.join("\n")}\n`);
-  run("pg_ctl", "-D", path("plain"), "-l", path("plain.log"), "-w", "start");
-  isRunning = true;
-  sql("CREATE TABLE t AS SELECT '1' AS v");
-  run("pg_basebackup", "-d", dsn, "-D", path("backup"), "-X", "none", "-c", "fast");
+  await plain.initdb(["--auth-host", "scram-sha-256", "--pwfile", path("password")], {
+    listen_addresses: "127.0.0.1",
+    // The cluster inherits these settings.
+    fsync: "on",
+    archive_mode: "on",
+    archive_command: copyTo(path("archive")),
+  });
+  await plain.start();
+  await sql("CREATE TABLE t AS SELECT '1' AS v");
+  await runTool("pg_basebackup", ["-d", dsn, "-D", path("backup"), "-X", "none", "-c", "fast", "--no-sync"]);
 
   const restore = `KEY=hunter2 cp ${path("archive")}/%f %p`;
   const options = ["--restore-command", restore, "--clone-command", `cp -a ${path("backup")}/. "$PG_REPLICA_TARGET"`];
   await startStandbyCluster(cluster, [...options, "--set", "archive_mode=off"]);
-  sql("INSERT INTO t VALUES ('2')", "SELECT pg_switch_wal()");
+  await sql("INSERT INTO t VALUES ('2')", "SELECT pg_switch_wal()");
   await waitForValue(cluster, rows, "1 2");
   const first = await waitForStandbyCluster(cluster);
   await first.killHost();
-  sql("INSERT INTO t VALUES ('3')", "SELECT pg_switch_wal()");
+  await sql("INSERT INTO t VALUES ('3')", "SELECT pg_switch_wal()");
   await waitForValue(
     cluster,
     rows,
@@ -75,18 +62,17 @@ test("a standby cluster follows an archive, then a plain primary, and is promote
   }
   assert.doesNotMatch(JSON.stringify(await first.view()), /hunter2/);
 
-  sql("ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()");
+  await sql("ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()");
   assert.match(
     (await pgReplica(cluster, "y", "set-upstream", "--upstream", dsn, "--yes")).err,
     /would count as a synchronous standby/,
   );
-  sql("ALTER SYSTEM RESET synchronous_standby_names", "SELECT pg_reload_conf()");
+  await sql("ALTER SYSTEM RESET synchronous_standby_names", "SELECT pg_reload_conf()");
   await changeRole(cluster, "y", "set-upstream", "--upstream", dsn);
-  sql("INSERT INTO t VALUES ('4')");
+  await sql("INSERT INTO t VALUES ('4')");
   await waitForValue(cluster, rows, "1 2 3 4");
 
-  run("pg_ctl", "-D", path("plain"), "-m", "fast", "-w", "stop");
-  isRunning = false;
+  await plain.stop();
   const { node } = await changeRole(cluster, "y", "promote-cluster", "--allow-data-loss");
   await ask(cluster, String(node), "INSERT INTO t VALUES ('5')");
   await waitForValue(cluster, rows, "1 2 3 4 5");

@@ -1,3 +1,7 @@
+// Logical consumers across repeated failovers under load.
+// @postgres 15
+// @long
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { measureChangeStreams } from "../../../bench/clients/change-streams.js";

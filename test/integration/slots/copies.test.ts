@@ -1,4 +1,5 @@
 // Copies of logical slots on a standby whose sessions are older than the copy, and with a large snapshot.
+// @postgres 13 14
 
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync, statSync } from "node:fs";
@@ -52,14 +53,19 @@ async function connectUnguarded(cluster: DemoCluster, node: string, slot: string
   await waitUntilTrue(cluster, node, `to_regclass('${slot}_done') IS NOT NULL`);
   // A session computes its horizon only for a row that is hinted as deleted, and a standby hints only flushed commits.
   await ask(cluster, node, "CHECKPOINT");
-  for (;;) {
+  return waitFor(`a session on ${node} to start before the slots are copied again`, async () => {
     await ask(cluster, node, `SELECT pg_drop_replication_slot(slot_name) ${guards} AND NOT active`);
     const client = new pg.Client(serverConfig(cluster, cluster.node(node))).on("error", () => undefined);
-    await client.connect();
-    await client.query(`${begin}; TABLE ${slot}1`);
-    if ((await client.query(`SELECT ${guards}`)).rowCount === 0) return client;
-    await client.end();
-  }
+    let isUnguarded = false;
+    try {
+      await client.connect();
+      await client.query(`${begin}; TABLE ${slot}1`);
+      isUnguarded = (await client.query(`SELECT ${guards}`)).rowCount === 0;
+      return isUnguarded && client;
+    } finally {
+      if (!isUnguarded) await client.end();
+    }
+  });
 }
 
 async function restartAgent(cluster: DemoCluster, name: string): Promise<void> {

@@ -1,23 +1,25 @@
-// A cluster that both subscribes to and publishes for an outside server loses its primary's host while the standbys are behind.
+// A cluster that subscribes to and publishes for another server loses its primary's host while the standbys lag.
+// @postgres 14 18
 
 import assert from "node:assert/strict";
 import { after, before } from "node:test";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { useCluster } from "../../harness/scenario.js";
+import { findPlace, Server } from "../../harness/server.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask } from "../../support/checks.js";
 import { pgReplica } from "../../support/commands.js";
 import { deadlineMs, roles, waitForCopies, waitUntilTrue } from "../../support/slots.js";
-import { Server } from "../extension/server.js";
 
 const { scenario } = useCluster({ failoverTimeoutMs: 5000, settings: { wal_level: "logical" } });
 
 let outside: Server;
 before(async () => {
-  const settings = { shared_preload_libraries: null, wal_level: "logical", wal_retrieve_retry_interval: "200ms" };
-  outside = await (await Server.create(settings)).start();
+  outside = new Server(await findPlace());
+  await outside.init({ wal_level: "logical", wal_retrieve_retry_interval: "200ms" });
+  await outside.start();
 });
-after(() => outside.destroy());
+after(() => outside?.destroy());
 
 async function waitOutside(condition: string): Promise<void> {
   await waitFor(condition, async () => (await outside.value(`SELECT ${condition}`)) === true, deadlineMs);
@@ -43,7 +45,7 @@ scenario(
     await ask(cluster, primary, "CREATE PUBLICATION outbound FOR TABLE outbound");
     const subscription = (name: string, source: string) =>
       `CREATE SUBSCRIPTION ${name} CONNECTION '${source}' PUBLICATION ${name} WITH (copy_data = false)`;
-    await ask(cluster, primary, subscription("inbound", `host=${outside.folder} port=${outside.port} user=postgres`));
+    await ask(cluster, primary, subscription("inbound", outside.dsn));
     await outside.value(subscription("outbound", cluster.nodeConnectionString(primary)));
     await waitForCopies(cluster, ["outbound"]);
     for (const name of [next, other]) await waitUntilTrue(cluster, name, "EXISTS (SELECT FROM pg_subscription)");

@@ -1,4 +1,6 @@
 // Users' replication slots and unarchived WAL across changes of primary.
+// @postgres 16 17
+// @long
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -7,6 +9,7 @@ import { join } from "node:path";
 import { withClient } from "../../../src/cli/demo/cluster-writer.js";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";
 import { serverConfig } from "../../../src/cli/demo/demo-failover.js";
+import { major } from "../../harness/installation.js";
 import { useCluster } from "../../harness/scenario.js";
 import { waitFor } from "../../harness/wait.js";
 import { ask, names, standing } from "../../support/checks.js";
@@ -23,6 +26,7 @@ import {
   waitUntilTrue,
 } from "../../support/slots.js";
 
+const needsFailoverSlots = { skip: major < 17 && "failover slots need PostgreSQL 17" };
 const { scenario } = useCluster({
   failoverTimeoutMs: 5000,
   settings: {
@@ -46,15 +50,6 @@ SELECT s.r ->> 'slot_name' AS name, coalesce((s.r ->> 'failover')::bool, false) 
   coalesce((s.r ->> 'synced')::bool, false) AS synced, s.r ->> 'confirmed_flush_lsn' AS confirmed
 FROM (SELECT to_jsonb(p) AS r FROM pg_replication_slots p WHERE slot_name = 'sub' AND NOT temporary) s`;
 const slots = (cluster: DemoCluster, node: string) => ask<Slot>(cluster, node, slotsSql);
-
-async function major(cluster: DemoCluster): Promise<number> {
-  const [row] = await ask<{ version: number }>(
-    cluster,
-    names(cluster)[0] ?? "",
-    "SELECT current_setting('server_version_num')::int / 10000 AS version",
-  );
-  return row?.version ?? 0;
-}
 
 async function standbySlots(cluster: DemoCluster, node: string): Promise<string> {
   const [row] = await ask<{ value: string }>(
@@ -80,7 +75,7 @@ async function makeFailoverSlot(cluster: DemoCluster, primary: string): Promise<
   await ask(cluster, primary, "SELECT pg_create_logical_replication_slot('sub', 'test_decoding', false, false, true)");
   const standbys = names(cluster).filter((name) => name !== primary);
   await waitFor(
-    "the slot to be kept in step on every standby",
+    "the slot to be synchronized on every standby",
     async () => {
       // A standby takes it over when the primary's has moved past what the standby has.
       await withClient(serverConfig(cluster, cluster.node(primary)), (client) => client.query("CHECKPOINT"));
@@ -134,12 +129,12 @@ async function checkFailoverSlot(cluster: DemoCluster): Promise<void> {
   assert.deepEqual(await consume(cluster, next, "sub"), numbers(11, 20), "nothing is missing and nothing comes twice");
   await waitFor("the new primary to wait for both standbys", () => bothStream(next), deadlineMs);
   await waitFor(
-    "the old primary to wait for nobody: on a standby it would only stop a subscriber",
+    "the old primary to clear synchronized_standby_slots",
     async () => (await standbySlots(cluster, primary)) === "",
     deadlineMs,
   );
   await waitFor(
-    "the old primary to keep the new one's slot",
+    "the old primary to synchronize the slot",
     async () => {
       await consume(cluster, next, "sub");
       const [slot] = await slots(cluster, primary);
@@ -151,7 +146,7 @@ async function checkFailoverSlot(cluster: DemoCluster): Promise<void> {
 
 scenario("unread changes and unarchived WAL survive a rolling restart", async (cluster) => {
   const { primary, next } = await roles(cluster);
-  const twoPhase = (await major(cluster)) >= 14 ? ", false, true" : "";
+  const twoPhase = major >= 14 ? ", false, true" : "";
   await ask(cluster, primary, "CREATE TABLE changes (n int)");
   await ask(cluster, primary, `SELECT pg_create_logical_replication_slot('cdc', 'test_decoding'${twoPhase})`);
   await ask(cluster, primary, "SELECT pg_create_physical_replication_slot('backup', true)");
@@ -177,36 +172,33 @@ scenario("unread changes and unarchived WAL survive a rolling restart", async (c
   await waitForCopies(cluster, ["backup", "cdc"]);
 });
 
-scenario(
-  "after a crash, a slot decodes overlapping transactions with the catalog rows of their time",
-  async (cluster) => {
-    const { primary, next, other } = await roles(cluster);
-    const config = serverConfig(cluster, cluster.node(primary));
-    await withClient(config, (first) =>
-      withClient(config, async (second) => {
-        // Moves the restart position to a point at which a transaction is running. Decoding from there needs the snapshot.
-        await first.query("BEGIN; INSERT INTO changes VALUES (4)");
-        await second.query("CHECKPOINT");
-        await second.query("BEGIN; INSERT INTO changes VALUES (5)");
-        await first.query("COMMIT");
-        assert.deepEqual(await consume(cluster, primary, "cdc"), ["4"]);
-        await first.query("CHECKPOINT");
-        assert.deepEqual(await consume(cluster, primary, "cdc"), []);
-        await second.query("COMMIT");
-      }),
-    );
-    await ask(cluster, primary, "DROP TABLE changes; CREATE TABLE changes (n int); INSERT INTO changes VALUES (6)");
-    await ask(cluster, primary, "VACUUM FULL pg_class");
-    await ask(cluster, primary, "VACUUM pg_attribute");
-    await waitForCopies(cluster, ["backup", "cdc"]);
-    for (const name of [next, other]) await waitUntilTrue(cluster, name, "6 IN (TABLE changes)");
+scenario("after a crash, a slot decodes overlapping transactions with their historic catalog rows", async (cluster) => {
+  const { primary, next, other } = await roles(cluster);
+  const config = serverConfig(cluster, cluster.node(primary));
+  await withClient(config, (first) =>
+    withClient(config, async (second) => {
+      // Moves the restart position to a point at which a transaction is running. Decoding from there needs the snapshot.
+      await first.query("BEGIN; INSERT INTO changes VALUES (4)");
+      await second.query("CHECKPOINT");
+      await second.query("BEGIN; INSERT INTO changes VALUES (5)");
+      await first.query("COMMIT");
+      assert.deepEqual(await consume(cluster, primary, "cdc"), ["4"]);
+      await first.query("CHECKPOINT");
+      assert.deepEqual(await consume(cluster, primary, "cdc"), []);
+      await second.query("COMMIT");
+    }),
+  );
+  await ask(cluster, primary, "DROP TABLE changes; CREATE TABLE changes (n int); INSERT INTO changes VALUES (6)");
+  await ask(cluster, primary, "VACUUM FULL pg_class");
+  await ask(cluster, primary, "VACUUM pg_attribute");
+  await waitForCopies(cluster, ["backup", "cdc"]);
+  for (const name of [next, other]) await waitUntilTrue(cluster, name, "6 IN (TABLE changes)");
 
-    await crashWhenReplicated(cluster, primary);
-    const { name } = await cluster.waitForPrimary([next, other]);
-    await insert(cluster, name, 7);
-    assert.deepEqual(await consume(cluster, name, "cdc"), numbers(5, 7));
-  },
-);
+  await crashWhenReplicated(cluster, primary);
+  const { name } = await cluster.waitForPrimary([next, other]);
+  await insert(cluster, name, 7);
+  assert.deepEqual(await consume(cluster, name, "cdc"), numbers(5, 7));
+});
 
 scenario("a consumer receives a commit only after a standby has it", async (cluster) => {
   const { primary, next, other } = await roles(cluster);
@@ -254,24 +246,33 @@ scenario("dropping a slot or its database removes the copies and releases the ca
   }
 });
 
-scenario("a new slot survives an immediate switchover, and so do PostgreSQL's own failover slots", async (cluster) => {
+scenario("a new slot survives an immediate switchover", async (cluster) => {
   const { primary, next } = await roles(cluster);
   await ask(cluster, primary, "SELECT pg_create_logical_replication_slot('young', 'test_decoding')");
   await insert(cluster, primary, 0);
   await switchOver(cluster, next);
   assert.deepEqual(await consume(cluster, next, "young"), ["0"]);
-  if ((await major(cluster)) < 17) return;
-  await checkFailoverSlot(cluster);
-  assert.deepEqual(await consume(cluster, (await roles(cluster)).primary, "young"), numbers(1, 20));
 });
 
-scenario("a standby that becomes cascaded drops its synchronized failover slots", async (cluster) => {
-  if ((await major(cluster)) < 17) return;
-  const { primary, next, other } = await roles(cluster);
-  if ((await slots(cluster, primary)).length === 0) await makeFailoverSlot(cluster, primary);
-  await succeed(cluster, primary, "config", "set", `pg_replica.tags=replicatefrom=${next}`, "--node", other, "--yes");
-  await waitUntilTrue(cluster, other, "NOT EXISTS (SELECT FROM pg_replication_slots WHERE failover)");
-  await waitUntilTrue(cluster, other, "current_setting('sync_replication_slots') = 'off'");
-  await succeed(cluster, primary, "config", "unset", "pg_replica.tags", "--node", other, "--yes");
-  await waitUntilTrue(cluster, other, "current_setting('sync_replication_slots') = 'on'");
-});
+scenario(
+  "a native failover slot survives a switchover, and so does a copied slot beside it",
+  async (cluster) => {
+    await checkFailoverSlot(cluster);
+    assert.deepEqual(await consume(cluster, (await roles(cluster)).primary, "young"), numbers(1, 20));
+  },
+  needsFailoverSlots,
+);
+
+scenario(
+  "a standby that becomes cascaded drops its synchronized failover slots",
+  async (cluster) => {
+    const { primary, next, other } = await roles(cluster);
+    if ((await slots(cluster, primary)).length === 0) await makeFailoverSlot(cluster, primary);
+    await succeed(cluster, primary, "config", "set", `pg_replica.tags=replicatefrom=${next}`, "--node", other, "--yes");
+    await waitUntilTrue(cluster, other, "NOT EXISTS (SELECT FROM pg_replication_slots WHERE failover)");
+    await waitUntilTrue(cluster, other, "current_setting('sync_replication_slots') = 'off'");
+    await succeed(cluster, primary, "config", "unset", "pg_replica.tags", "--node", other, "--yes");
+    await waitUntilTrue(cluster, other, "current_setting('sync_replication_slots') = 'on'");
+  },
+  needsFailoverSlots,
+);
