@@ -1,5 +1,4 @@
 // libpq, JDBC, node-postgres, HAProxy and PgBouncer find the next primary. bench/clients.sh measures how fast.
-// @long
 import assert from "node:assert/strict";
 import { Fleet, faults } from "../../clients/fleet.js";
 import { useLabCluster } from "../../harness/scenario.js";

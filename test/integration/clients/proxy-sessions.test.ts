@@ -1,5 +1,4 @@
 // Sessions through HAProxy and PgBouncer survive an agent's failure, and end when their primary is replaced.
-// @long
 
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";

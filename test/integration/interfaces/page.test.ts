@@ -1,5 +1,4 @@
 // The status page in a real browser.
-// @long
 import assert from "node:assert/strict";
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";

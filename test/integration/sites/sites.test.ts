@@ -1,5 +1,4 @@
 // One cluster across sites: quorum policies, the loss of a site, cascading and read replicas.
-// @long
 
 import assert from "node:assert/strict";
 import type { DemoCluster } from "../../../src/cli/demo/demo-cluster.js";

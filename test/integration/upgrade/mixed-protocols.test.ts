@@ -1,5 +1,4 @@
 // Clusters whose agents announce different versions of the peer protocol.
-// @long
 
 import assert from "node:assert/strict";
 import { chmod, writeFile } from "node:fs/promises";
