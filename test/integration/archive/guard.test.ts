@@ -1,4 +1,5 @@
 // Only timelines that the cluster chose reach an archive that all nodes share.
+// @postgres 14 15 16
 
 import assert from "node:assert/strict";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -28,7 +29,7 @@ const { scenario } = useCluster({
   settings: { archive_mode: "on", archive_command: command, restore_command: "cp ../archive/%f %p" },
 });
 
-scenario("a standby that is promoted by hand archives nothing, before or after its restart", async (cluster) => {
+scenario("a manually promoted standby archives nothing, before or after its restart", async (cluster) => {
   const { primary, other } = await roles(cluster);
   const { timeline } = await standing(cluster);
   await waitForFiles(sharedArchive(cluster), [historyFile(timeline), await fillSegment(cluster, primary)]);

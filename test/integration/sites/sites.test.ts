@@ -25,7 +25,7 @@ function streamsFrom(cluster: DemoCluster, node: string, upstream: string) {
 }
 
 scenario(
-  "a policy that the members cannot keep is refused, and doctor predicts the loss of each site",
+  "a policy that the members cannot satisfy is rejected, and doctor predicts the loss of each site",
   async (cluster) => {
     await addWitness(cluster);
     assert.match((await set(cluster, "quorum.acks=4")).err, /quorum\.acks: .* can list only 3/);
