@@ -120,6 +120,7 @@ export class RemoteSite {
     next.markers.push({ at: next.end, token: { term: this.#term, index: 1 } });
     server.copy(next, next.end);
     server.phase = "primary";
+    this.#cluster.world.note(`remote node ${server.id} is promoted at ${flushed} to timeline ${next.timeline}`);
     this.role = "primary";
     this.handedOver = null;
   }
@@ -129,13 +130,14 @@ export class RemoteSite {
     const server = this.#best;
     if (this.role !== "standby" || server === undefined) return false;
     const own = { timeline: server.timeline, lsn: toLsn(server.replayed), marker: server.markerToken };
-    if (judgePromotion(remoteClusterId, own, upstream).kind !== "proven") return false;
+    if (judgePromotion({ clusterId: remoteClusterId }, own, upstream).kind !== "proven") return false;
     this.promote(1000);
     return true;
   }
 
   stop(server: Server, forMs: number): void {
     const { world } = this.#cluster;
+    world.note(`remote node ${server.id} stops at ${server.flushed} for ${forMs.toFixed()} ms`);
     server.phase = "down";
     server.life++;
     (server as RemoteServer).disconnect();

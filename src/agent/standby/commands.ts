@@ -144,7 +144,7 @@ async function promoteCluster(node: StandbyNode, context: CommandContext, args: 
       "Name another node with --candidate.",
     );
   }
-  const proof = judgePromotion(state.clusterId, { timeline, lsn, marker }, servers);
+  const proof = judgePromotion(state, { timeline, lsn, marker }, servers);
   if (proof.kind === "writable") {
     throw new CommandError(
       "upstream-writable",
@@ -162,7 +162,7 @@ async function promoteCluster(node: StandbyNode, context: CommandContext, args: 
     throw new CommandError("not-fenced", [proof.why, ...failures].join("; "), hint);
   }
   const end = walEndOf({ state, gossip: node.gossip, now: context.clock.now() }, candidate.id)?.lsn ?? lsn;
-  const offered = handoversTo(state.clusterId, servers)[0]?.lsn;
+  const offered = handoversTo(state, servers)[0]?.lsn;
   const known = offered ?? node.gossip.get(leader ?? 0)?.gossip.upstreamLsn ?? handedOver?.lsn;
   const lostBytes = planned ? 0 : known === undefined ? null : Math.max(0, lsnDifference(known, end));
   const loss = `commits that the upstream made after ${end} are lost${lostBytes ? ` (at least ${lostBytes} bytes of WAL)` : ""}`;
@@ -228,7 +228,7 @@ async function chooseCandidate(
   // Clients are waiting, so the other site is asked only if its answer can change the choice.
   if (conflict !== null) {
     const { servers } = await survey(dsn, requireAccess(node).askRole);
-    ({ best, conflict } = choose(handoversTo(state.clusterId, servers)[0]?.timeline ?? null));
+    ({ best, conflict } = choose(handoversTo(state, servers)[0]?.timeline ?? null));
   }
   if (best === undefined)
     throw new CommandError("no-candidate", "no node that may be promoted is running", "See pg_replica list.");

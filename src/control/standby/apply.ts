@@ -23,7 +23,7 @@ import type { Command, ControlState, Lsn, StandbyCluster, Upstream } from "../ty
  * markers this cluster has not seen, and their tokens must still be older. Without a handover, the node may yet replay
  * such a marker, even one that the upstream's own planned promotion has raised.
  */
-const termMargin = { planned: 1000, forced: 100_000 };
+export const termMargin = { planned: 1000, forced: 100_000 };
 
 /** Ends the cluster's own history. Its promotions, synchronous set and slots describe WAL that may now be rewound. */
 export function asStandbyCluster(

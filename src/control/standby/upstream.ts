@@ -5,6 +5,7 @@ import { compareLsn } from "../lsn.js";
 import { isElectable } from "../membership.js";
 import { tokensEqual } from "../token.js";
 import type { ControlState, HandedOver, Lsn, Member, Token } from "../types.js";
+import { termMargin } from "./apply.js";
 import { comparePoints, isOnHistory, type WalHistory, type WalPoint } from "./history.js";
 
 /** The result of `pg_replica.cluster_role()`. Any role with pg_monitor can read it, so it holds no secret. */
@@ -56,11 +57,11 @@ export function whyUnfit(
 
 /** Returns why the standby leader must not follow this server now, or null. */
 export function whyNoSource(state: ControlState, server: RemoteServer): string | null {
-  const { isWritable, cluster, history } = server;
+  const { isWritable, history } = server;
   const unfit = whyUnfit(state, server);
   if (unfit !== null) return unfit;
   // A cluster that has handed over to this one has no primary, but its nodes can supply the last WAL.
-  const hasLastWal = cluster?.handedOver?.to === state.clusterId && history.timeline === cluster.handedOver.timeline;
+  const hasLastWal = handoversTo(state, [server]).some(({ timeline }) => timeline === history.timeline);
   // A fenced server may have WAL that its cluster has abandoned.
   if (!isWritable && !hasLastWal) return "it is not a writable primary";
   // A replaced primary that nothing fences must not cost this cluster the WAL of its successor.
@@ -127,18 +128,31 @@ export type PromotionProof =
   | { readonly kind: "proven"; readonly from: string; readonly slot: string }
   | { readonly kind: "writable" | "replaying" | "upstream-silent" | "unproven"; readonly why: string };
 
-/** The handovers to `clusterId` that these servers report, each with the cluster that made it. */
-export function handoversTo(clusterId: string, servers: readonly RemoteRole[]): Array<HandedOver & { from: string }> {
+type Successor = Pick<ControlState, "clusterId" | "standby" | "termOffset">;
+
+/** The unused handovers to this cluster that these servers report, each with the cluster that made it. */
+export function handoversTo(state: Successor, servers: readonly RemoteRole[]): Array<HandedOver & { from: string }> {
   return servers.flatMap(({ cluster }) =>
-    cluster?.handedOver?.to === clusterId ? [{ from: cluster.clusterId, ...cluster.handedOver }] : [],
+    cluster?.handedOver?.to === state.clusterId && !mayBeUsed(state, cluster.handedOver)
+      ? [{ from: cluster.clusterId, ...cluster.handedOver }]
+      : [],
   );
 }
 
-export function judgePromotion(clusterId: string, own: Replayed, servers: readonly RemoteRole[]): PromotionProof {
+/**
+ * A cluster keeps reporting its handover after the successor has been promoted. A node that missed that promotion still has
+ * the handover's marker and position, so its own data cannot tell.
+ */
+function mayBeUsed({ standby, termOffset }: Successor, { token, timeline }: HandedOver): boolean {
+  if (standby?.timeline !== undefined) return timeline < standby.timeline;
+  // Using a handover raises this cluster's terms by the margin, for good.
+  return termOffset !== undefined && token.term + termMargin.planned <= (standby?.since.term ?? 0);
+}
+
+export function judgePromotion(state: Successor, own: Replayed, servers: readonly RemoteRole[]): PromotionProof {
   const primary = servers.find(({ inRecovery }) => !inRecovery);
   if (primary !== undefined) return { kind: "writable", why: `the upstream still has a primary at ${primary.name}` };
-  const offers = handoversTo(clusterId, servers);
-  // A node that was down may still show an earlier handover. Its marker is then no longer the newest in this node's data.
+  const offers = handoversTo(state, servers);
   const met = offers.find(
     ({ token, timeline, lsn }) =>
       tokensEqual(own.marker, token) && own.timeline === timeline && compareLsn(own.lsn, lsn) >= 0,

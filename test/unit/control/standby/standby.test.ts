@@ -16,6 +16,7 @@ import {
   type RemoteServer,
   slotPosition,
   whyLeaderNotCopyable,
+  whyNoSource,
 } from "../../../../src/control/standby/upstream.js";
 import { judgeHistory } from "../../../../src/control/standby/verdict.js";
 import { compareTokens } from "../../../../src/control/token.js";
@@ -359,21 +360,22 @@ describe("a planned promotion", () => {
     } as const,
   });
   const level = { timeline: 2, lsn: "0/300", marker: foreign };
+  const west = { clusterId: "west" };
 
   test("needs a handover to this cluster, all of its WAL, and no primary", () => {
-    assert.equal(judgePromotion("west", level, [demoted()]).kind, "proven");
-    assert.equal(judgePromotion("west", { ...level, lsn: "0/2FF" }, [demoted()]).kind, "replaying");
-    assert.equal(judgePromotion("west", level, [demoted({ to: "north" })]).kind, "unproven");
-    assert.equal(judgePromotion("west", level, []).kind, "unproven");
+    assert.equal(judgePromotion(west, level, [demoted()]).kind, "proven");
+    assert.equal(judgePromotion(west, { ...level, lsn: "0/2FF" }, [demoted()]).kind, "replaying");
+    assert.equal(judgePromotion(west, level, [demoted({ to: "north" })]).kind, "unproven");
+    assert.equal(judgePromotion(west, level, []).kind, "unproven");
     assert.equal(
-      judgePromotion("west", level, [demoted(), { name: "b", inRecovery: false, cluster: null }]).kind,
+      judgePromotion(west, level, [demoted(), { name: "b", inRecovery: false, cluster: null }]).kind,
       "writable",
     );
   });
 
   test("waits for an agent that is restarting, unless another one has answered", () => {
     const silent = { name: "b", inRecovery: true, cluster: null, isAgentSilent: true };
-    const judge = (...servers: Parameters<typeof judgePromotion>[2]) => judgePromotion("west", level, servers).kind;
+    const judge = (...servers: Parameters<typeof judgePromotion>[2]) => judgePromotion(west, level, servers).kind;
     assert.equal(judge(silent), "upstream-silent");
     assert.equal(judge({ ...silent, isAgentSilent: false }), "unproven");
     assert.equal(judge(silent, demoted()), "proven");
@@ -387,9 +389,27 @@ describe("a planned promotion", () => {
     assert.deepEqual([lacks(2, "0/2FF"), lacks(2, "0/300"), lacks(3, "0/400")], [true, false, false]);
   });
 
+  test("cannot use a handover again on a node that missed the promotion, or fetch WAL for it", () => {
+    const cluster = standbyCluster();
+    const offer = demoted({ to: cluster.state.clusterId });
+    const source = server({ ...offer, isWritable: false, history: history(2, "0/300") });
+    const verdicts = () => [judgePromotion(cluster.state, level, [offer]).kind, whyNoSource(cluster.state, source)];
+    assert.deepEqual(verdicts(), ["proven", null]);
+
+    cluster.apply({ type: "promoteCluster", from: current(cluster), node: 1, ...level, planned: true, text: "" });
+    cluster.apply({ type: "setUpstream", from: current(cluster), upstream, discardsHistory: true, text: "" });
+    assert.deepEqual(verdicts(), ["unproven", "it is not a writable primary"]);
+    cluster.apply({ type: "upstreamTimeline", since: cluster.state.standby?.since as Token, timeline: 4 });
+    assert.deepEqual(verdicts(), ["unproven", "it is not a writable primary"]);
+
+    const next = { timeline: 4, lsn: "0/900" };
+    const newer = demoted({ to: cluster.state.clusterId, ...next });
+    assert.equal(judgePromotion(cluster.state, { ...level, ...next }, [offer, newer]).kind, "proven");
+  });
+
   test("cannot use an earlier handover again", () => {
     assert.equal(
-      judgePromotion("west", { timeline: 4, lsn: "0/900", marker: { term: 2000, index: 1 } }, [demoted()]).kind,
+      judgePromotion(west, { timeline: 4, lsn: "0/900", marker: { term: 2000, index: 1 } }, [demoted()]).kind,
       "unproven",
     );
   });
