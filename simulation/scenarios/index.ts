@@ -3,6 +3,7 @@ import { timelineBetweenTenures } from "./archive.js";
 import { exitBeforePromotion } from "./exit-notice.js";
 import type { Scenario } from "./script.js";
 import { promotionInOtherSite, taggedSecondSite, taggedStrictStandby } from "./sites.js";
+import { upstreamReusesTimeline } from "./standby.js";
 import { streamsWaitForStandbys } from "./streams.js";
 
 export const scenarios: readonly Scenario[] = [
@@ -12,4 +13,5 @@ export const scenarios: readonly Scenario[] = [
   taggedStrictStandby,
   promotionInOtherSite,
   streamsWaitForStandbys,
+  upstreamReusesTimeline,
 ];

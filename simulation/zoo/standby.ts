@@ -1,6 +1,8 @@
 /** Bugs in standby clusters and in the swap of roles. */
+
+import { upstreamReusesTimeline } from "../scenarios/standby.js";
 import type { SwapKnobs } from "../standby/swaps.js";
-import { bug, leaseMs, type Mutant } from "./mutant.js";
+import { bug, exposedBy, leaseMs, type Mutant } from "./mutant.js";
 import { livePrimary, never } from "./scenarios.js";
 
 const quiet: SwapKnobs = { startsAsStandby: true, swapEvery: never, disasterEvery: never, remoteFailoverEvery: never };
@@ -20,6 +22,16 @@ const upstream = "src/control/standby/upstream.js";
 const apply = "src/control/standby/apply.js";
 
 export const standby: readonly Mutant[] = [
+  exposedBy(
+    upstreamReusesTimeline,
+    bug(
+      "standby-notices-lost-source-late",
+      "5f",
+      "A standby leader that has stopped streaming checks its source no sooner than one that streams.",
+      "src/agent/standby/tracker.js",
+      { "stage.source !== null && !watch.isStreaming": "false" },
+    ),
+  ),
   bug(
     "standby-promoted-before-replay",
     "5f",
@@ -33,10 +45,7 @@ export const standby: readonly Mutant[] = [
     "5f",
     "A cluster takes a handover that names another.",
     upstream,
-    {
-      "cluster?.handedOver?.to === clusterId ?": "cluster?.handedOver ?",
-      "cluster?.handedOver?.to === state.clusterId &&": "cluster?.handedOver &&",
-    },
+    { "cluster?.handedOver?.to === state.clusterId &&": "cluster?.handedOver &&" },
     under({ swapEvery: 1 }),
   ),
   bug(

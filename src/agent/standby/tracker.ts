@@ -126,7 +126,11 @@ export class Tracker {
     const isStalled = this.#isStalled(stage, seen);
     this.#isStranded = isStalled && watch.receiverWaitsForMs >= stalledMs / 2;
     if (stage.isOutdated || rejoiner.rebuildAsked || hasRejoined || isStalled) return this.#detach(action, seen);
-    if (action.source === null && standby?.upstream.dsn) this.#ask(stage, () => this.#survey(access, stage, standby));
+    if (action.source !== null || !standby?.upstream.dsn) return;
+    // The receiver reconnects by itself, even if its source has been rewound and promoted again meanwhile.
+    if (stage.source !== null && !watch.isStreaming)
+      stage.askAtMs = Math.min(stage.askAtMs, this.#options.clock.now() + retryMs);
+    this.#ask(stage, () => this.#survey(access, stage, standby));
   }
 
   /** Handles `reinit` while the server is down. */
