@@ -26,6 +26,9 @@ need_test_programs() {
   plan_program pgbouncer pgbouncer
   plan_program systemd-analyze systemd
   plan_program rpmbuild rpm
+  plan_program pgbackrest pgbackrest
+  plan_program javac default-jdk-headless
+  plan_debian_packages libpostgresql-jdbc-java
   plan_program debootstrap debootstrap
   plan_program eatmydata eatmydata
   plan_program systemd-nspawn systemd-container

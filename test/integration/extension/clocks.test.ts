@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { after, before, beforeEach, describe, it } from "node:test";
 import { childPids } from "../../harness/server.js";
 import { waitFor } from "../../harness/wait.js";
-import { signal } from "../../signal.js";
 import { allClocks, ShiftedClocks } from "../../lab/clock-shim.js";
+import { signal } from "../../signal.js";
 import { FakeAgentServer } from "./server.js";
 
 const fenced = { code: "25006" };
