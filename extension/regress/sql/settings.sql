@@ -9,4 +9,6 @@ ALTER SYSTEM SET pg_replica.node_id = 'Node One';
 ALTER SYSTEM SET pg_replica.tags = 'nofailovr';
 ALTER SYSTEM SET pg_replica.tags = 'failover_priority=high';
 ALTER SYSTEM SET pg_replica.synchronous = 'remote_apply';
+-- the range is listed above; PostgreSQL 17 reworded this message
+\set VERBOSITY sqlstate
 ALTER SYSTEM SET pg_replica.failover_timeout_ms = '10ms';
