@@ -70,7 +70,11 @@ scenario(
     await ask(cluster, next, "CHECKPOINT");
     assert.ok(existsSync(join(cluster.node(next).pgdata, "pg_wal", segment)));
     rmSync(fullFile(cluster));
+    const [before] = await ask<{ lsn: string }>(cluster, next, "SELECT pg_current_wal_lsn()::text AS lsn");
     await waitForFiles(sharedArchive(cluster), [segment, await fillSegment(cluster, next)]);
+    // Until the cluster has recorded this progress, the restarted agent may queue the inherited files once more.
+    const hasAdvanced = `(SELECT restart_lsn > '${before?.lsn}' FROM pg_replication_slots WHERE slot_name = 'pg_replica_wal')`;
+    for (const name of names(cluster)) await waitUntilTrue(cluster, name, hasAdvanced);
   },
 );
 
