@@ -104,6 +104,8 @@ export abstract class Server {
   #reconnecting = false;
   #flushing = false;
   #replaying = false;
+  /** The end of the last shutdown checkpoint that this server wrote. Unlike `shutdownAt`, it outlasts a start. */
+  #shutdownCheckpoint: { readonly branch: Branch; readonly at: number } | null = null;
 
   constructor(
     readonly cluster: Cluster,
@@ -320,9 +322,11 @@ export abstract class Server {
       this.leaveRecovery();
       if (hangsAfter) this.hungUntilMs = cluster.world.nowMs + foreverMs;
     };
-    // At most one server hangs indefinitely, so that the cluster can still recover.
+    // At most one server hangs indefinitely, so that the cluster can still recover. Only an operator can replace the sole
+    // member of the durability set.
+    const isIrreplaceable = String(cluster.truth.durability.members) === String(this.id);
     const isStuck = (one?: Server) => one && one !== this && (one.phase === "promoting" || one.isHungForever);
-    const mayHang = cluster.knobs.promoteHangMs < foreverMs || !cluster.servers.some(isStuck);
+    const mayHang = cluster.knobs.promoteHangMs < foreverMs || !(isIrreplaceable || cluster.servers.some(isStuck));
     const hangs = mayHang && cluster.chance(cluster.knobs.hangingPromoteChance);
     if (hangs) cluster.marks.promotionHung++;
     // The disk hangs after the end of recovery, while the agent keeps renewing.
@@ -382,6 +386,7 @@ export abstract class Server {
       if (wasPrimary) this.append();
       this.flushed = this.written;
       this.shutdownAt = this.flushed;
+      if (wasPrimary) this.#shutdownCheckpoint = { branch: this.branch, at: this.flushed };
       this.stoppedAsPrimary = wasPrimary;
       ship(cluster, this);
       // WAL senders get some time to send the shutdown checkpoint.
@@ -530,6 +535,7 @@ export abstract class Server {
 
   /** No transaction is open at a shutdown checkpoint, and the initial data ends with one. */
   #mayReject(): boolean {
+    if (this.#shutdownCheckpoint?.branch === this.branch && this.#shutdownCheckpoint.at === this.written) return false;
     return this.shutdownAt === null && this.timeline > 1 && !this.cluster.world.faultsPaused;
   }
 
