@@ -71,9 +71,13 @@ export function whyNoSource(state: ControlState, server: RemoteServer): string |
 
 /** Chooses the server that the standby leader follows. */
 export function chooseSource(state: ControlState, servers: readonly RemoteServer[]): RemoteServer | undefined {
+  // A handover ends its timeline, so a server that is past it has an abandoned timeline with the same number.
+  const isPastHandover = (server: RemoteServer) =>
+    handoversTo(state, [server]).some((offer) => comparePoints(server.history, offer) > 0);
+  const rank = (server: RemoteServer) => (server.isWritable ? 0 : isPastHandover(server) ? 2 : 1);
   return servers
     .filter((server) => whyNoSource(state, server) === null)
-    .sort((a, b) => Number(b.isWritable) - Number(a.isWritable) || comparePoints(b.history, a.history))[0];
+    .sort((a, b) => rank(a) - rank(b) || comparePoints(b.history, a.history))[0];
 }
 
 /** Returns why no node may be replaced by a copy of the standby leader, or null. It may hold the only copy of a commit. */

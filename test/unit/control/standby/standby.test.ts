@@ -407,6 +407,13 @@ describe("a planned promotion", () => {
     assert.equal(judgePromotion(cluster.state, { ...level, ...next }, [offer, newer]).kind, "proven");
   });
 
+  test("fetches the last WAL from the most advanced server that is not past the handover", () => {
+    const { state } = standbyCluster();
+    const at = (lsn: string) =>
+      server({ ...demoted({ to: state.clusterId }), isWritable: false, history: history(2, lsn) });
+    assert.equal(chooseSource(state, ["0/200", "0/400", "0/300"].map(at))?.history.lsn, "0/300");
+  });
+
   test("cannot use an earlier handover again", () => {
     assert.equal(
       judgePromotion(west, { timeline: 4, lsn: "0/900", marker: { term: 2000, index: 1 } }, [demoted()]).kind,
