@@ -209,7 +209,9 @@ export class AgentProcess extends Process {
       createTransport: ({ events }) => this.#transport(events),
       request: async (address, request, timeoutMs) => {
         const peer = this.#processes[hostOf(address)];
-        if (request.kind === "command" && request.command === "view" && !world.nodes[hostOf(address)]) {
+        // A cluster that has shrunk to one member would rightly yield to the competing one.
+        const isCompetitor = !world.nodes[hostOf(address)] && this.state.members.length > 1;
+        if (request.kind === "command" && request.command === "view" && isCompetitor) {
           return this.call(2 * oneWayMs, "competing cluster", () => ({ ok: true, result: competingCluster }));
         }
         const events = peer?.events;
