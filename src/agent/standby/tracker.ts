@@ -252,7 +252,7 @@ export class Tracker {
     source: RemoteServer | null,
     end: WalPoint | null,
   ): Promise<void> {
-    const { selfId, state, clock } = this.#options;
+    const { selfId, state, clock, submit } = this.#options;
     const { record, follower } = this.#parts;
     const { token } = action;
     const { standby } = state();
@@ -266,6 +266,9 @@ export class Tracker {
     // Recorded before any WAL arrives, so that the upstream's markers are never taken for this cluster's.
     await record.savePointedAt(token);
     const isLeader = action.source === null;
+    // The upstream can hand over as soon as this node streams, and its timeline tells a new handover from a used one.
+    if (isLeader && source?.isWritable && standby.timeline === undefined)
+      await submit({ type: "upstreamTimeline", since: standby.since, timeline: source.history.timeline });
     await access.attach({
       dsn: source?.dsn ?? null,
       // No list of synchronous standbys that pg_replica writes can match this name.
