@@ -58,6 +58,7 @@ export const memberFrames: readonly object[] = [
   ...apps.map((message) => ({ t: "app", message })),
   { t: "ping" },
   { t: "pong" },
+  { t: "reconnect" },
 ];
 
 const encodedFrames = memberFrames.map((frame) => ({ bytes: encodeFrame(frame), json: JSON.stringify(frame) }));

@@ -12,7 +12,7 @@ import type { Problems } from "./problems.js";
 import { parseGuestRequest } from "./schemas.js";
 import type { Tuning } from "./tuning.js";
 import type { GuestResponse, PeerIdentity, TransportOptions } from "./types.js";
-import { parseMemberFrame, raftFrame } from "./wire.js";
+import { parseMemberFrame, raftFrame, reconnectFrame } from "./wire.js";
 
 /** Guests send only small requests. */
 const maxGuestFrameBytes = 1024 * 1024;
@@ -30,6 +30,8 @@ export interface IncomingEvents {
 export class IncomingLink {
   /** Set once the peer is identified as a member. */
   peer: PeerIdentity | null = null;
+  /** True if either side ends this connection only to replace it. */
+  isReplaced = false;
   readonly #options: TransportOptions;
   readonly #tuning: Tuning;
   readonly #problems: Problems;
@@ -90,7 +92,13 @@ export class IncomingLink {
   credentialsChanged(isOtherCa: boolean): void {
     // The end of a handshake checks its secret again.
     const known = this.peer ?? this.#guest;
-    if (isOtherCa || (known !== null && !this.#hasAcceptedSecret(known.id))) this.close();
+    if (!isOtherCa && (known === null || this.#hasAcceptedSecret(known.id))) return;
+    this.#replace(this.peer === null ? null : reconnectFrame(this.#acceptor.peerVersion));
+  }
+
+  #replace(last: object | null): void {
+    this.isReplaced = true;
+    this.#connection.close(last);
   }
 
   #hasAcceptedSecret(id: NodeId): boolean {
@@ -191,6 +199,9 @@ export class IncomingLink {
         return;
       case "pong":
         throw new FrameError("sent an unsolicited reply");
+      case "reconnect":
+        this.#replace(null);
+        return;
       case "app":
         events.onApp(peer.id, parsed.message);
         return;

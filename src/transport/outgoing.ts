@@ -12,7 +12,7 @@ import type { Problems } from "./problems.js";
 import { RoundTrip } from "./round-trip.js";
 import type { Tuning } from "./tuning.js";
 import type { AppMessage, PeerIdentity, TransportOptions } from "./types.js";
-import { parseMemberFrame, raftFrame } from "./wire.js";
+import { parseMemberFrame, raftFrame, reconnectFrame } from "./wire.js";
 
 export interface OutgoingEvents {
   /** @param version the peer's newest protocol version */
@@ -57,6 +57,9 @@ export class OutgoingLink {
   #secret: Uint8Array | null = null;
   #established = false;
   #peerUsesLegacySecrets = false;
+  #peerVersion = 0;
+  /** True if either side ends the current connection only to replace it. */
+  #isReplaced = false;
   #failure: string | null = null;
   /** The socket whose connection attempt is still unanswered, or null. */
   #unheard: Socket | null = null;
@@ -130,7 +133,13 @@ export class OutgoingLink {
 
   /** Reconnects if the link's secret is no longer accepted or the CAs have changed. */
   credentialsChanged(isOtherCa: boolean): void {
-    if (isOtherCa || !isAccepted(this.#secret, this.#options.credentials())) this.#connection?.close();
+    if (!isOtherCa && isAccepted(this.#secret, this.#options.credentials())) return;
+    this.#replace(this.#established ? reconnectFrame(this.#peerVersion) : null);
+  }
+
+  #replace(last: object | null): void {
+    this.#isReplaced = true;
+    this.#connection?.close(last);
   }
 
   sendRaft(message: Message): void {
@@ -254,6 +263,8 @@ export class OutgoingLink {
     }
     if (this.#timer !== null) clearTimeout(this.#timer);
     this.#established = true;
+    this.#isReplaced = false;
+    this.#peerVersion = dialer.peerVersion;
     this.#peerUsesLegacySecrets = dialer.peerUsesLegacySecrets;
     this.#failure = null;
     this.#delayMs = this.#options.reconnectMinMs;
@@ -282,6 +293,10 @@ export class OutgoingLink {
       this.#options.events.onRaft(answer.message);
       return;
     }
+    if (answer.t === "reconnect") {
+      this.#replace(null);
+      return;
+    }
     if (answer.t !== "pong") throw new FrameError("sent a message on a connection reserved for replies");
     this.#roundTrip.answered(performance.now());
     this.#unanswered = 0;
@@ -297,7 +312,7 @@ export class OutgoingLink {
     this.#failure = describeFailure(ending, opened, wasEstablished);
     this.#reportEnding(ending, opened, wasEstablished);
     this.#retryLater();
-    if (wasEstablished) this.#events.onDown();
+    if (wasEstablished && !this.#isReplaced) this.#events.onDown();
   }
 
   #reportEnding(ending: Ending, opened: boolean, wasEstablished: boolean): void {

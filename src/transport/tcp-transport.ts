@@ -40,8 +40,6 @@ class TcpTransport implements Transport {
   /** Peers not yet reported as disconnected. A killed process closes both links, which must count once. */
   readonly #present = new Set<NodeId>();
   readonly #spoken = new Map<NodeId, number>();
-  /** True while this node closes links because of new credentials, which does not indicate a peer failure. */
-  #isRenewing = false;
   #beats = 0;
   #stopBeat: (() => void) | null = null;
   #stopped = false;
@@ -108,11 +106,9 @@ class TcpTransport implements Transport {
     const { tls } = this.#credentials;
     if (tls !== null) this.#entrance.renew(tls);
     const isOtherCa = before.tls?.ca !== tls?.ca;
-    this.#isRenewing = true;
     for (const link of [...this.#outgoing.values(), ...this.#incoming.values(), ...this.#strangers]) {
       link.credentialsChanged(isOtherCa);
     }
-    this.#isRenewing = false;
   }
 
   setPeers(peers: ReadonlyArray<{ readonly id: NodeId; readonly address: string }>): void {
@@ -225,11 +221,11 @@ class TcpTransport implements Transport {
     const id = link.peer?.id;
     if (id === undefined || this.#incoming.get(id) !== link) return;
     this.#incoming.delete(id);
-    this.#onDown(id);
+    if (!link.isReplaced) this.#onDown(id);
   }
 
   #onDown(id: NodeId): void {
-    if (this.#stopped || !this.#present.delete(id) || this.#isRenewing) return;
+    if (this.#stopped || !this.#present.delete(id)) return;
     this.#options.events.onDisconnect(id);
   }
 }

@@ -8,7 +8,16 @@ export type MemberFrame =
   | { readonly t: "raft"; readonly message: Message }
   | { readonly t: "app"; readonly message: AppMessage }
   | { readonly t: "ping" }
-  | { readonly t: "pong" };
+  | { readonly t: "pong" }
+  | { readonly t: "reconnect" };
+
+/**
+ * The last frame on a link that is closed for new credentials, or null if the peer does not know it. Without it, the
+ * peer would conclude that this process has ended, and start an election.
+ */
+export function reconnectFrame(protocol: number): MemberFrame | null {
+  return protocol >= 3 ? { t: "reconnect" } : null;
+}
 
 export function raftFrame(message: Message): object {
   if (message.type === "AppendEntries") {
@@ -30,6 +39,7 @@ export function parseMemberFrame(value: unknown): MemberFrame {
   switch (value.t) {
     case "ping":
     case "pong":
+    case "reconnect":
       return { t: value.t };
     case "app":
       return { t: "app", message: wellFormed("message", () => parseAppMessage(value.message)) };

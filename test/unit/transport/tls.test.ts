@@ -132,9 +132,7 @@ it("the secret is replaced while the nodes talk, and the old one counts for noth
       [2, b],
     ] as const) {
       give(id, ...secrets);
-      const told = node.disconnects.length;
       node.transport.credentialsChanged();
-      assert.equal(node.disconnects.length, told, "links that it closes itself are no sign that the peer has ended");
       await talk();
     }
   }
@@ -142,9 +140,26 @@ it("the secret is replaced while the nodes talk, and the old one counts for noth
     "both links",
     () => a.transport.connected().length === 1 && b.transport.connected().length === 1,
   );
+  assert.deepEqual([a.disconnects, b.disconnects], [[], []], "neither side concludes that the other has ended");
   const at = { host: "127.0.0.1", port: a.port, tls: null, timeoutMs: 5000 };
   await assert.rejects(guestRequest({ ...at, secret: old }, { kind: "clusterInfo" }), { code: "TRANSPORT_DENIED" });
   assert.equal((await guestRequest({ ...at, secret: next }, { kind: "clusterInfo" })).ok, true);
+  await a.transport.stop();
+  await waitForTransport("a real disconnect to be reported", () => b.disconnects.length === 1);
+});
+
+it("a peer of protocol 2 gets no unknown frame when a secret is withdrawn", async (t) => {
+  const [old, next] = [Buffer.alloc(32, 1), Buffer.alloc(32, 2)];
+  let secrets = [old, next];
+  const a = await startNode(t, 1, { credentials: () => ({ secrets, tls: null }) });
+  const b = await startNode(t, 2, {
+    credentials: () => ({ secrets: [old, next], tls: null }),
+    protocol: { oldest: 1, newest: 2 },
+  });
+  await connectPair(a, b);
+  secrets = [next];
+  a.transport.credentialsChanged();
+  await waitForTransport("the peer to see a plain disconnect", () => b.disconnects.length > 0);
 });
 
 it("certificates and the CA are replaced while the nodes talk, and the old CA counts for nothing afterwards", async (t) => {
@@ -180,6 +195,7 @@ it("certificates and the CA are replaced while the nodes talk, and the old CA co
     }
   }
   const at = { host: "127.0.0.1", port: a.port, secret: null, timeoutMs: 5000 };
+  assert.deepEqual([a.disconnects, b.disconnects], [[], []], "neither side concludes that the other has ended");
   const late = { ...old.issue("DNS:n2"), ca: next.ca };
   await assert.rejects(guestRequest({ ...at, tls: late }, { kind: "clusterInfo" }), { name: "TransportError" });
   assert.equal((await guestRequest({ ...at, tls: next.issue() }, { kind: "clusterInfo" })).ok, true);
