@@ -3,7 +3,7 @@
  * its start, so a restart or promotion in between finds it incomplete. The repairs are the product's own code.
  */
 
-import { historyForks, segmentName } from "../../src/postgres/prepare/wal-chain.js";
+import { historyForks, segmentName, timelineName } from "../../src/postgres/prepare/wal-chain.js";
 import { forkSegments } from "../../src/postgres/wal/switch-segment.js";
 import { withoutUnreached } from "../../src/postgres/wal/timeline-history.js";
 import { type Branch, toLsn } from "./wal.js";
@@ -138,8 +138,10 @@ export class WalFiles {
 
   /** The repair that the product makes before each start and promotion. */
   complete(): void {
-    const newest = Math.max(1, ...this.#histories.keys());
-    const files = forkSegments(this.historyOf(newest), newest, BigInt(this.#size), (name) => this.#lengths.has(name));
+    const histories = [...this.#histories.keys()].map((timeline) => `${timelineName(timeline)}.history`);
+    const files = forkSegments([...histories, ...this.#lengths.keys()], BigInt(this.#size), (name) =>
+      this.historyOf(Number.parseInt(name.slice(0, 8), 16)),
+    );
     for (const { source, target, length } of files) {
       const there = Math.min(length, this.#lengths.get(source) ?? 0);
       this.#keep(target, Math.max(there, this.#lengths.get(target) ?? 0));

@@ -6,7 +6,7 @@
  * reaches the switch point again, it has lost WAL that it confirmed, cannot resume streaming, and panics if promoted.
  * The missing WAL is still in the parent's file.
  */
-import { closeSync, existsSync, fsyncSync, openSync, readdirSync, readSync, writeSync } from "node:fs";
+import { closeSync, fsyncSync, openSync, readdirSync, readSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { readTextSync } from "../../storage/limited-read.js";
 import { historyForks, newestTimeline, segmentName, timelineName } from "../prepare/wal-chain.js";
@@ -26,24 +26,50 @@ const chunkBytes = 1 << 20;
  */
 export function completeForkSegments(pgdata: string, isRunning: boolean): string[] {
   const walDirectory = join(pgdata, "pg_wal");
-  const newest = newestTimeline(readdirSync(walDirectory));
-  if (newest === 1) return [];
-  const history = readTextSync(join(walDirectory, `${timelineName(newest)}.history`), "latin1");
+  const files = readdirSync(walDirectory);
+  if (newestTimeline(files) === 1) return [];
   const size = BigInt(readControlFile(pgdata).walSegmentBytes);
-  return forkSegments(history, newest, size, (name) => existsSync(join(walDirectory, name)))
+  return forkSegments(files, size, (name) => readTextSync(join(walDirectory, name), "latin1"))
     .filter(({ source, target, length }) =>
       complete(join(walDirectory, source), join(walDirectory, target), length, isRunning),
     )
     .map(({ target }) => target);
 }
 
-/** Lists the files that contain a switch point, each with the file that has its first `length` bytes. */
+/** `target` contains a switch point, and `source` has its first `length` bytes. */
+interface ForkSegment {
+  readonly target: string;
+  readonly source: string;
+  readonly length: number;
+}
+
+/**
+ * Lists the segments among `files` that contain a switch point, parents first. The newest timeline's history is not
+ * enough: a running server can still be on a sibling of it.
+ */
 export function forkSegments(
+  files: readonly string[],
+  size: bigint,
+  readHistory: (name: string) => string,
+): ForkSegment[] {
+  const names = new Set(files);
+  const begun = files
+    .filter((name) => /^[0-9A-F]{24}$/.test(name))
+    .map((name) => Number.parseInt(name.slice(0, 8), 16));
+  const segments = [...new Set([...begun, newestTimeline(files)])].flatMap((timeline) => {
+    const name = `${timelineName(timeline)}.history`;
+    return names.has(name) ? segmentsOf(readHistory(name), timeline, size, (segment) => names.has(segment)) : [];
+  });
+  const distinct = new Map(segments.map((segment) => [`${segment.target} ${segment.source}`, segment]));
+  return [...distinct.values()].sort((a, b) => Number(a.target > b.target) - Number(a.target < b.target));
+}
+
+function segmentsOf(
   history: string,
   timeline: number,
   size: bigint,
   isThere: (name: string) => boolean,
-): Array<{ readonly target: string; readonly source: string; readonly length: number }> {
+): ForkSegment[] {
   const forks = historyForks(history);
   return forks.flatMap(({ lsn }, index) => {
     const target = segmentName(forks[index + 1]?.timeline ?? timeline, lsn / size, size);

@@ -6,7 +6,7 @@ import { after, test } from "node:test";
 import type pg from "pg";
 import { replicationRoleSql } from "../../../../src/postgres/bootstrap/replication-role.js";
 import { createLocalServer } from "../../../../src/postgres/local-server.js";
-import { complete } from "../../../../src/postgres/wal/switch-segment.js";
+import { complete, forkSegments } from "../../../../src/postgres/wal/switch-segment.js";
 import { place, readWritten } from "../../../../src/postgres/wal/switch-segment-fetch.js";
 import { crc32c } from "../../../../src/storage/crc32c.js";
 
@@ -58,6 +58,19 @@ test("a complete segment is unchanged", () => {
     assert.equal(completed(whole, whole, isInOrder), null);
     assert.equal(completed(firstPart(1 << 20), whole, isInOrder), null, "the parent has less");
   }
+});
+
+test("the first segment of a timeline is repaired although a sibling timeline is newer", () => {
+  const history = "1\t0/10\tx\n2\t0/43\tx\n";
+  const segment = (timeline: number) => `0000000${timeline}0000000000000000`;
+  const files = ["00000003.history", "00000004.history", segment(3), segment(2), segment(1)];
+  assert.deepEqual(
+    forkSegments(files, 1n << 24n, () => history),
+    [
+      { source: segment(1), target: segment(2), length: 0x10 },
+      { source: segment(2), target: segment(3), length: 0x43 },
+    ],
+  );
 });
 
 /** A primary, to a role that only replicates. */
