@@ -188,7 +188,11 @@ export class Cluster {
     // A machine is identified by its Raft ID, so one that is removed before it has joined must not register again.
     for (const { id } of before.members.filter((member) => memberById(state, member.id) === undefined)) {
       const host = this.servers[id];
-      if (host !== undefined && !host.meta?.raftId) world.after(0, "switch off", () => host.retire());
+      if (host === undefined || host.meta?.raftId) continue;
+      world.after(0, "switch off", () => {
+        host.retire();
+        if (host.machine.running) crash(world, host.machine, "agent");
+      });
     }
   }
 }

@@ -59,10 +59,14 @@ function toggleTag({ random, knobs }: Cluster, agent: AgentProcess): void {
   agent.propose({ type: "updateMember", member: { ...member, tags } });
 }
 
-/** After the faults, clears the tags, and accepts data loss if an election needs a node that will never return. */
-export function repair({ disks }: Cluster, agent: AgentProcess): void {
+/**
+ * After the faults, clears the tags, removes members that have no machine, and accepts data loss if an election needs a
+ * node that will never return.
+ */
+export function repair({ disks, world }: Cluster, agent: AgentProcess): void {
   const { state } = agent;
   for (const member of state.members) {
+    if (member.id > world.maxNodes) agent.command("remove", { node: member.name });
     if (member.tags.nofailover || member.tags.nosync !== clearedTags(member.tags).nosync)
       agent.propose({ type: "updateMember", member: { ...member, tags: clearedTags(member.tags) } });
   }
