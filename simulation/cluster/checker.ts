@@ -26,6 +26,11 @@ export class Checker {
   #promised: Observed | null = null;
   /** The newest acknowledged write, promised or not. */
   #acknowledged: Observed | null = null;
+  /**
+   * The same without repairs before an opening, to which I45 does not apply. A successor that lacks such a repair
+   * cannot open until the operator repeats it, so it is never lost silently.
+   */
+  #acknowledgedWhileOpen: Observed | null = null;
   #newestAckToken: Token | null = null;
   readonly #holders = new Map<string, NodeId>();
   /** Token of a switchover whose chosen node has everything up to the shutdown. */
@@ -83,7 +88,9 @@ export class Checker {
     if (this.#cluster.world.healed) this.acknowledgedSinceHeal++;
     if (this.#cluster.truth.durability.inForce !== null) this.#promise(told, server);
     const last = this.#acknowledged;
-    if (last === null || last.branch !== told.branch || last.at < told.at) this.#acknowledged = told;
+    if (last !== null && last.branch === told.branch && last.at >= told.at) return;
+    this.#acknowledged = told;
+    if (server.lease.open) this.#acknowledgedWhileOpen = told;
   }
 
   /** A statement that reads what is visible, on a primary with a live and open lease. */
@@ -190,6 +197,7 @@ export class Checker {
     }
     this.#cluster.marks.asyncLoss++;
     this.#acknowledged = null;
+    this.#acknowledgedWhileOpen = null;
   }
 
   /** A node was told to stream from the primary of `token`: its WAL must be a part of that primary's history. */
@@ -223,7 +231,7 @@ export class Checker {
       this.#cluster.switchoverWaits.checkCancellation(before, command.text, command.atMs);
     if (command.type === "beginSetChange") this.#setChangeBegan(before, command.atMs);
     if (command.type === "promote") this.#promoteCommitted(command.token, command.node, command.lsn, before);
-    this.#cluster.crashes.committed(command, before, this.#acknowledged);
+    this.#cluster.crashes.committed(command, before, this.#acknowledgedWhileOpen);
     if (command.type === "grant") this.#checkLeasesEndWithin(0, "early-grant");
     if (command.type === "settleLease") this.#checkLeasesEndWithin(state.leaseMs, "early-settlement");
     const was = before.durability;
