@@ -9,14 +9,15 @@ import { scheduleFor } from "../../../simulation/zoo/hunt.js";
 import { mutants } from "../../../simulation/zoo/index.js";
 import { records } from "../../../simulation/zoo/records.js";
 
-test("the schedules in seeds.txt break no invariant", async () => {
-  const schedules = recordedSeeds();
-  assert(schedules.length > 0);
-  for (const { seed, nodes, stack } of schedules) {
+const schedules = recordedSeeds();
+assert(schedules.length > 0);
+
+for (const { seed, nodes, stack } of schedules) {
+  test(`seed ${seed} of the ${stack} stack on ${nodes} nodes breaks no invariant`, async () => {
     const { violation } = await simulate({ seed, nodes, stack });
     if (violation !== null) assert.fail(await failureReport(failing(seed, nodes, stack)));
-  }
-});
+  });
+}
 
 for (const mutant of mutants) {
   test(`the schedule that kills ${mutant.name} breaks no invariant`, async () => {
