@@ -1,5 +1,6 @@
 /** Logical slots with their consumers, VACUUM, checkpoints and the archive, and the checks of docs/internals/retention.md. */
-import { smallSnapshotLength } from "../../src/control/retention/record.js";
+import { isDeepStrictEqual } from "node:util";
+import { type RecordedSlot, smallSnapshotLength } from "../../src/control/retention/record.js";
 import { catalogGuard, oldestXmin, type Removal, slotNamed, walGuard } from "../../src/control/retention/slot-rules.js";
 import { tokensEqual } from "../../src/control/token.js";
 import type { Command, ControlState } from "../../src/control/types.js";
@@ -192,7 +193,11 @@ export class RetentionModel {
     if (before.archive === undefined && state.archive)
       this.#protectedFrom = segmentAt(fromLsn(state.promotions.at(-1)?.forkLsn ?? state.archive.fromLsn));
     if (command.type !== "recordSlots") return;
-    const large = command.record.slots.find(({ logical }) => (logical?.snapshot.length ?? 0) > smallSnapshotLength);
+    // A state from before all members spoke protocol 3 stays in the record until its successor is replicated.
+    const isKept = (slot: RecordedSlot) => isDeepStrictEqual(slot, slotNamed(before.slots?.slots ?? [], slot.name));
+    const large = command.record.slots.find(
+      (slot) => (slot.logical?.snapshot.length ?? 0) > smallSnapshotLength && !isKept(slot),
+    );
     if (large !== undefined && before.slots?.isChecked)
       throw new Violation("large-entry", `the snapshot of slot ${large.name} is in the Raft log`);
     for (const { name } of before.slots?.slots ?? []) {
