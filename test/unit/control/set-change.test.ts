@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { versionNeeded } from "../../../src/control/command-versions.js";
 import type { LeaderInput } from "../../../src/control/decisions.js";
 import { decideLeader } from "../../../src/control/failover.js";
 import { type Heard, hear } from "../../../src/control/heard.js";
-import { isStranded, noneUnsynced, trackUnsynced } from "../../../src/control/set-change.js";
+import { hasCaughtUp, isStranded, noneUnsynced, setChange, trackUnsynced } from "../../../src/control/set-change.js";
 import type { CommandBody, Gossip } from "../../../src/control/types.js";
 import { memberViews } from "../../../src/control/view.js";
 import {
@@ -315,4 +316,126 @@ test("no change begins while the primary does not renew: a smaller k would deman
   // Nor does a leader know better that was just elected.
   assert.equal(wants(cluster, { ...alone, lastAcceptedMs: null }), null);
   assert.deepEqual(wants(cluster, alone), [[1], 0]);
+});
+
+/** Raft progress in which only these voters answer the leader. */
+const active = (...ids: number[]) => ({ progress: ids.map((id) => ({ id, match: 50, recentActive: true })) });
+
+function tag(cluster: Cluster, id: number, change: Partial<typeof tags>): void {
+  const member = cluster.state.members.find((one) => one.id === id);
+  assert.ok(member);
+  cluster.apply({ type: "updateMember", member: { ...member, tags: { ...tags, ...change } } });
+}
+
+test("no change begins without a primary, or before a leader that has just started accepts a renewal", () => {
+  const cluster = quorumCluster();
+  tag(cluster, 3, { nosync: true });
+  const started = (lastAcceptedMs: number | null) =>
+    setChange(leaderInput(cluster.state, { now: 500, lastAcceptedMs }));
+  assert.notEqual(started(490), null);
+  assert.equal(started(null), null);
+  cluster.begin();
+  assert.equal(started(490), null);
+});
+
+test("a change that overrides no standby's tags is understood by every release, even if the primary is tagged", () => {
+  const cluster = quorumCluster(["a", "b", "c"], 1, [1, 2]);
+  tag(cluster, 1, { nosync: true });
+  const action = setChange(leaderInput(cluster.state, { gossip: heard(cluster, [2, 3]) }));
+  assert.ok(action?.type === "propose" && action.command.type === "beginSetChange");
+  assert.equal(versionNeeded(action.command), 1);
+  assert.equal(action.command.text, "Commits will wait for 1 of b, c besides the primary a.");
+});
+
+test("without quorum rules, a learner does not enter the set", () => {
+  const cluster = quorumCluster(["a", "b", "c"], 1, [1, 2]);
+  const raft = { voters: [1, 2], learners: [3] };
+  assert.equal(setChange(leaderInput(cluster.state, { raft, gossip: heard(cluster, [2, 3]) })), null);
+});
+
+test("a standby that is not being copied stays in the set however long it does not stream", () => {
+  const cluster = quorumCluster();
+  assert.equal(wants(cluster, { gossip: heard(cluster, [3]), unsyncedSinceMs: new Map([[2, 0]]) }), null);
+});
+
+test("standbys in a long copy stay in the set while the other voters are no majority", () => {
+  const cluster = quorumCluster(["a", "b", "c", "d"]);
+  const copying = (...ids: number[]) => ({
+    gossip: heard(cluster, ids, { state: "rejoining" }),
+    unsyncedSinceMs: new Map(ids.map((id) => [id, 0])),
+  });
+  assert.equal(wants(cluster, copying(3, 4)), null);
+  assert.deepEqual(wants(cluster, copying(4)), [[1, 2, 3], 1]);
+});
+
+test("a primary whose only other live voter is rejoining does not continue alone", () => {
+  const cluster = quorumCluster();
+  const gossip = heard(cluster, [3], { state: "rejoining" });
+  assert.equal(wants(cluster, { gossip, unsyncedSinceMs: late(2, 3), raft: active(1, 3) }), null);
+});
+
+test("standbys that are rejoining, or were last heard over a lease ago, leave when too few others remain", () => {
+  const shrinks = (change: (cluster: Cluster) => Change) => {
+    const cluster = quorumCluster(["a", "b", "c", "d", "w"], 2);
+    return wants(cluster, { unsyncedSinceMs: late(3, 4), ...change(cluster) });
+  };
+  const heardAgo = (ms: number) => () => ({
+    raft: active(1, 2, 5),
+    gossip: new Map([3, 4].map((id) => [id, { receivedAtMs: now - ms, gossip: gossip(id) }])),
+  });
+  const rejoining = (cluster: Cluster) => ({ gossip: heard(cluster, [3, 4], { state: "rejoining" }) });
+  assert.deepEqual(shrinks(rejoining), [[1, 2], 1]);
+  assert.deepEqual(shrinks(heardAgo(1001)), [[1, 2], 1]);
+  assert.equal(shrinks(heardAgo(1000)), null);
+});
+
+test("a primary is stranded only if it is open and enough electable standbys were heard within a lease", () => {
+  const cluster = quorumCluster();
+  const idle = (id: number, agoMs = 0) =>
+    [id, { receivedAtMs: now - agoMs, gossip: gossip(id, { state: "in recovery" }) }] as const;
+  const isAlone = (...said: ReadonlyArray<readonly [number, Heard]>) =>
+    isStranded({ state: cluster.state, now, gossip: new Map(said) });
+  assert.equal(isAlone(idle(2), idle(3, 1000)), true);
+  assert.equal(isAlone(idle(2), idle(3, 1001)), false, "c is silent");
+  assert.equal(isAlone(idle(1), idle(2)), false, "a primary that restarted in recovery is not its own standby");
+  cluster.begin();
+  cluster.promote(1, cluster.first);
+  cluster.grant();
+  assert.equal(isAlone(idle(2), idle(3)), false, "a has not opened");
+  cluster.opened(3, "0/300");
+  assert.equal(isAlone(idle(2), idle(3)), true);
+  tag(cluster, 3, { nofailover: true });
+  assert.equal(isAlone(idle(2), idle(3)), false, "c cannot be promoted");
+});
+
+test("a standby has caught up only by a recent write position of the primary", () => {
+  const cluster = steadyCluster();
+  const caughtUp = (primary: Partial<Gossip> | "unheard", agoMs = 0) => {
+    const all = new Map(heard(cluster, [2]));
+    if (primary === "unheard") all.delete(1);
+    else all.set(1, { receivedAtMs: now - agoMs, gossip: gossip(1, { role: "primary", ...primary }) });
+    return hasCaughtUp({ state: cluster.state, gossip: all, now }, 2);
+  };
+  assert.equal(caughtUp({ writeLsn: "0/300" }, 1000), true);
+  assert.equal(caughtUp({ writeLsn: "0/300" }, 1001), false);
+  assert.equal(caughtUp({ role: "stopped", state: "unreachable", writeLsn: null }), false);
+  assert.equal(caughtUp("unheard"), false);
+});
+
+test("a streaming standby has not caught up before the primary opens, or after its own removal", () => {
+  const cluster = steadyCluster();
+  const caughtUp = () => hasCaughtUp({ state: cluster.state, gossip: heard(cluster, [3]), now }, 3);
+  cluster.begin();
+  cluster.promote(2, cluster.first);
+  cluster.grant();
+  assert.equal(caughtUp(), false);
+  cluster.opened(3, "0/300");
+  assert.equal(caughtUp(), true);
+  cluster.apply({ type: "removeMember", id: 3 });
+  assert.equal(caughtUp(), false);
+});
+
+test("a witness has no not-streaming timer", () => {
+  const { state } = quorumCluster(["a", "b", "w"]);
+  assert.deepEqual([...trackUnsynced(noneUnsynced, { state, gossip: new Map(), now }).sinceMs.keys()], [2]);
 });
