@@ -274,3 +274,53 @@ test("the holder of a token that is no longer current can neither begin nor sett
   cluster.failover(2, token, 3, "0/200");
   cluster.refused({ type: "beginSetChange", token, version, members: [1, 2], acks: 1, text: "" }, "stale-token");
 });
+
+test("a node outside the set enters it on promotion, even if the guarantee is already suspended", () => {
+  const cluster = quorumCluster(["a", "b", "c"], 1, [1, 2]);
+  for (const node of [2, 3]) {
+    cluster.begin({ allowDataLoss: true });
+    cluster.promote(node, cluster.first);
+  }
+  assert.deepEqual(cluster.state.durability.members, [1, 2, 3]);
+});
+
+test("a set that overrides tags still admits only data nodes that are members", () => {
+  const cluster = quorumCluster(["a", "b", "w"]);
+  const { version } = cluster.state.durability;
+  const begin = {
+    type: "beginSetChange",
+    token: cluster.first,
+    version,
+    acks: 1,
+    despiteTags: true,
+    text: "",
+  } as const;
+  for (const id of [3, 9]) cluster.refused({ ...begin, members: [1, id] }, "bad-set");
+  cluster.apply({ ...begin, members: [1, 2] });
+});
+
+test("history says when commits wait for the primary alone", () => {
+  const cluster = quorumCluster();
+  beginSet(cluster, [1], 0);
+  settleSet(cluster);
+  assert.equal(cluster.state.history.at(-1)?.text, "Commits wait for the primary a alone.");
+});
+
+test("the set in a promotion is ignored if quorum mode ended after it was proposed", () => {
+  const cluster = quorumCluster();
+  const token = cluster.begin();
+  cluster.apply({ type: "durabilityMode", mode: "async" });
+  const { durability } = cluster.state;
+  const set = { members: [2, 3], acks: 1 };
+  cluster.apply({ type: "promote", token, node: 2, parent: cluster.first, lsn: "0/200", set, text: "" });
+  assert.deepEqual(cluster.state.durability, durability);
+});
+
+test("a pending removal survives the removal and the promotion of other nodes", () => {
+  const cluster = quorumCluster(["a", "b", "c", "w"]);
+  cluster.apply({ type: "removeMember", id: 3 });
+  cluster.apply({ type: "removeMember", id: 4 });
+  assert.deepEqual(cluster.state.leaving, [3]);
+  cluster.failover(2, cluster.first, 3, "0/200");
+  assert.deepEqual(cluster.state.leaving, [3]);
+});

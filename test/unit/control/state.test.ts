@@ -339,3 +339,140 @@ test("random commands keep the invariants: one holder a token, tokens grow, phas
     { numRuns: 200 },
   );
 });
+
+const founding = {
+  type: "bootstrap",
+  clusterId: "x",
+  systemIdentifier: "7",
+  serverMajor: 15,
+  leaseMs: 500,
+  member: newMember("a"),
+} as const;
+const upstream = { dsn: "host=other", slot: "s", restoreCommand: null };
+
+test("a cluster cannot be founded with a lease below the minimum", () => {
+  const cluster = new Cluster();
+  cluster.refused({ ...founding, leaseMs: 499 }, "bad-lease");
+  cluster.apply(founding);
+});
+
+test("a cluster that is founded with an upstream is a standby cluster, and promotes no node", () => {
+  const cluster = new Cluster();
+  cluster.apply({ ...founding, upstream });
+  assert.deepEqual(cluster.state.standby?.upstream, upstream);
+  cluster.refused({ ...begin, from: cluster.state.current }, "standby-cluster");
+});
+
+test("a disk that joins under another name does not take over the ID of its old name", () => {
+  assert.equal(newCluster(["a", "b"]).add(newMember("c", { incarnation: "disk-b" })), 3);
+});
+
+test("an update can change each address and the tags, but not the name or the kind", () => {
+  const member = { id: 1, ...newMember("a") };
+  for (const change of [{ address: "x:7400" }, { httpAddress: null }, { tags: { ...tags, nofailover: true } }]) {
+    const cluster = newCluster(["a"]);
+    cluster.apply({ type: "updateMember", member: { ...member, ...change } });
+    assert.deepEqual(cluster.state.members, [{ ...member, ...change }]);
+  }
+  for (const change of [{ name: "z" }, { kind: "witness" }] as const) {
+    newCluster(["a"]).refused({ type: "updateMember", member: { ...member, ...change } }, "identity");
+  }
+});
+
+/** Applies a command twice, and asserts that it takes effect only the first time. */
+function applyTwice(cluster: Cluster, body: CommandBody): void {
+  const before = cluster.state;
+  cluster.apply(body);
+  const after = cluster.state;
+  assert.notDeepEqual(after, before, `${body.type} takes effect`);
+  cluster.apply(body);
+  assert.deepEqual(cluster.state, after, `a repeated ${body.type} changes nothing`);
+}
+
+test("a repeated command is accepted and changes nothing, not even the history", () => {
+  const cluster = steadyCluster();
+  applyTwice(cluster, { type: "notice", text: "Node b dropped a slot." });
+  applyTwice(cluster, { type: "updateMember", member: { id: 2, ...newMember("b", { dsn: "host=x" }) } });
+  applyTwice(cluster, { type: "pause", paused: true });
+  applyTwice(cluster, { type: "settings", leaseMs: 2000 });
+  applyTwice(cluster, { type: "handover", from: cluster.first, target: 2 });
+  applyTwice(cluster, { type: "release", token: cluster.first, shutdownLsn: "0/300", text: "t" });
+  const token = cluster.begin();
+  for (const target of [2, 3, null]) {
+    applyTwice(cluster, { type: "amendRecruit", token, target, allowDataLoss: false, text: "t" });
+  }
+  cluster.promote(2, cluster.first);
+  cluster.grant();
+  applyTwice(cluster, { type: "marked", token, timeline: 3, forkLsn: "0/300" });
+});
+
+test("a second release of a token keeps the shutdown position of the first", () => {
+  const cluster = steadyCluster();
+  for (const shutdownLsn of ["0/300", null]) {
+    cluster.apply({ type: "release", token: cluster.first, shutdownLsn, text: "" });
+  }
+  assert.equal(cluster.state.released?.shutdownLsn, "0/300");
+});
+
+test("a switchover ends when its target is removed, but not when another node is", () => {
+  const cluster = steadyCluster();
+  cluster.apply({ type: "handover", from: cluster.first, target: 2 });
+  cluster.apply({ type: "removeMember", id: 3 });
+  assert.equal(cluster.state.handover?.target, 2);
+  cluster.apply({ type: "removeMember", id: 2 });
+  assert.equal(cluster.state.handover, null);
+});
+
+test("a switchover to any node is refused while the role is being handed to another cluster", () => {
+  const cluster = steadyCluster();
+  cluster.apply({ type: "demoteCluster", from: cluster.first, upstream, successor: "other" });
+  cluster.refused({ type: "handover", from: cluster.first, target: null }, "handover-in-progress");
+});
+
+test("an earlier primary's cancellation and release have no effect on a later switchover", () => {
+  const cluster = steadyCluster();
+  cluster.apply({ type: "release", token: cluster.first, shutdownLsn: "0/300", text: "" });
+  const from = cluster.failover(2, cluster.first, 3, "0/300");
+  cluster.apply({ type: "handover", from, target: 3 });
+  cluster.refused({ type: "cancelHandover", from: cluster.first, text: "" }, "stale-token");
+  cluster.apply({ type: "cancelHandover", from, text: "" });
+  assert.equal(cluster.state.handover, null);
+});
+
+test("an opening does not mark earlier promotions as opened", () => {
+  const cluster = steadyCluster();
+  cluster.begin();
+  cluster.promote(2, cluster.first);
+  cluster.grant();
+  cluster.failover(3, cluster.first, 3, "0/200");
+  assert.deepEqual(
+    cluster.state.promotions.map(({ hasOpened }) => hasOpened === true),
+    [true, false, true],
+  );
+});
+
+test("the promotion of an adopted database records where its earlier WAL ends", () => {
+  const cluster = newCluster(["a"]);
+  const token = cluster.begin({ reason: "bootstrap" });
+  cluster.apply({ type: "promote", token, node: 1, parent: null, lsn: "0/500", adopted: true, text: "" });
+  assert.equal(cluster.state.promotions.at(-1)?.adoptedAt, "0/500");
+});
+
+test("history names the primary that a failover replaces and the target that an operator chooses, if any", () => {
+  const cluster = newCluster();
+  const last = () => cluster.state.history.at(-1);
+  const token = cluster.begin({ reason: "bootstrap" });
+  assert.equal(last()?.node, null);
+  const amend = { type: "amendRecruit", token, allowDataLoss: false, text: "" } as const;
+  cluster.apply({ ...amend, target: 2 });
+  assert.equal(last()?.node, "b");
+  cluster.apply({ ...amend, target: null });
+  assert.equal(last()?.node, null);
+  cluster.promote(1, null);
+  cluster.grant();
+  cluster.opened(2, "0/100");
+  cluster.apply({ type: "handover", from: token, target: null });
+  assert.equal(last()?.text, "Switchover from a to the most advanced node was asked for.");
+  cluster.begin();
+  assert.equal(last()?.node, "a");
+});
