@@ -62,3 +62,26 @@ test("a node reports a setting that differs from the cluster's mode", () => {
   assert.match(modeDisagreement({ ...input, selfId: 1, configured: "async" }) ?? "", /another member's setting/);
   assert.equal(modeDisagreement({ ...input, selfId: 2, configured: "quorum" }), null);
 });
+
+test("a promoted node neither proposes its mode nor reports a difference until it has opened", () => {
+  const cluster = quorumCluster();
+  cluster.begin();
+  cluster.promote(1, cluster.first);
+  cluster.grant();
+  const input = { selfId: 1, configured: "async", isChanged: true, gossip: heard("async", "async"), now } as const;
+  assert.equal(wantedMode({ ...input, state: cluster.state }), null);
+  assert.equal(modeDisagreement({ ...input, state: cluster.state }), null);
+  cluster.opened(3, "0/200");
+  assert.equal(wantedMode({ ...input, state: cluster.state }), "async");
+});
+
+test("no difference is reported by a primary that is about to begin quorum mode, or in a standby cluster", () => {
+  const cluster = steadyCluster();
+  const input = { configured: "quorum", isChanged: true, gossip: heard("quorum", "quorum"), now } as const;
+  const report = (selfId: number) => modeDisagreement({ ...input, selfId, state: cluster.state });
+  assert.equal(report(1), null);
+  assert.notEqual(report(2), null);
+  const upstream = { dsn: "host=other", slot: "s", restoreCommand: null };
+  cluster.apply({ type: "setUpstream", from: cluster.first, upstream, discardsHistory: true, text: "" });
+  assert.equal(report(2), null);
+});

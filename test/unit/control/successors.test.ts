@@ -8,7 +8,7 @@ import {
   successorsOf,
 } from "../../../src/control/successors.js";
 import type { Gossip, Member } from "../../../src/control/types.js";
-import { gossip, steadyCluster, tags } from "./fixtures.js";
+import { gossip, quorumCluster, steadyCluster, tags } from "./fixtures.js";
 
 type Said = Record<number, Partial<Gossip> | "silent">;
 
@@ -118,4 +118,35 @@ test("doctor warns if logical replication is in use and goes on without its stan
   assert.deepEqual(primary.check(stuck, false), []);
   assert.equal(primary.check(stuck, true)[0]?.fix, "Restore replication to b.");
   assert.deepEqual(primaryOf(1).check({}, true), []);
+});
+
+test("a standby that is shutting down is not waited for once it is late", () => {
+  const primary = primaryOf(3, witness);
+  primary.run(1);
+  primary.run(11, stuck);
+  assert.deepEqual(primary.run(1, { 2: { ...stuck[2], state: "stopping" } }), waitsFor([], 0));
+});
+
+test("a standby without a receive position keeps up by its replay position", () => {
+  const primary = primaryOf(3, witness);
+  const restoring = () => ({ 2: { state: "in recovery", receiveLsn: null, replayLsn: primary.lsnAgo(0) } }) as const;
+  for (let second = 0; second < 20; second++) assert.deepEqual(primary.run(1, restoring()), waitsFor([2], 1));
+});
+
+/** Node 1 is the primary, and every standby keeps up. */
+function inputOf({ state }: ReturnType<typeof steadyCluster>, voters: number[]): SuccessorInput {
+  const said = (id: number) => gossip(id, { token: state.current });
+  return { state, selfId: 1, voters, now: 0, flushLsn: "0/200", said, isCascaded: () => false };
+}
+
+test("a learner does not count, because no election reads its position", () => {
+  const input = inputOf(steadyCluster(), [1, 2]);
+  assert.deepEqual(successorsOf(input, pursue(input, new Map())), waitsFor([2], 1));
+});
+
+test("doctor does not warn about lagging standbys while the quorum guarantee is in force", () => {
+  const warnings = (cluster: ReturnType<typeof steadyCluster>) =>
+    checkStreams(inputOf(cluster, [1, 2, 3]), waitsFor([], 0), { isUsed: true, refused: [] }).length;
+  assert.equal(warnings(steadyCluster()), 1);
+  assert.equal(warnings(quorumCluster()), 0);
 });
