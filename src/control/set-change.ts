@@ -62,7 +62,7 @@ function wantedSet(input: LeaderInput, holder: NodeId): SyncSet {
   const staying = standbys.filter((id) => !state.leaving.includes(id));
   const without = setOf(input, holder, staying);
   // A node that is being removed leaves only when the others can acknowledge without it.
-  if (livingOf(input, staying, without.acks === staying.length).length >= without.acks) {
+  if (livingOf(input, staying, true).length >= without.acks) {
     return withoutCopied(input, holder, staying, without);
   }
   const withAll = setOf(input, holder, standbys);

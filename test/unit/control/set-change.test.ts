@@ -157,6 +157,13 @@ test("a node that is to be removed leaves the set when the others can acknowledg
   assert.deepEqual(next.type === "propose" && next.command, { type: "removeMember", id: 2 });
 });
 
+test("a node that is to be removed stays while it is the only one of several standbys that streams", () => {
+  const cluster = quorumCluster(["a", "b", "c", "d"]);
+  cluster.apply({ type: "removeMember", id: 2 });
+  assert.equal(wants(cluster, { unsyncedSinceMs: late(3, 4) }), null);
+  assert.deepEqual(wants(cluster, { unsyncedSinceMs: late(3) }), [[1, 3, 4], 1]);
+});
+
 test("where every standby has to acknowledge, one that does not stream leaves after D, and comes back when it streams", () => {
   const cluster = quorumCluster(["a", "b", "w"]);
   assert.equal(wants(cluster, { unsyncedSinceMs: new Map([[2, now - 1000]]) }), null);
