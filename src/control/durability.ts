@@ -92,7 +92,7 @@ export function promotedIn(durability: Durability, node: NodeId, allowDataLoss: 
   const inForce = allowDataLoss ? null : durability.inForce;
   const isSame = isMember && target === durability.target && inForce === durability.inForce;
   if (isSame) return durability;
-  const members = isMember ? durability.members : union(durability.members, [node]);
+  const members = union(durability.members, [node]);
   return { ...durability, version: durability.version + 1, members, target, inForce };
 }
 
@@ -118,7 +118,7 @@ export function changingTo(durability: Durability, target: SyncSet): Durability 
   return {
     ...durability,
     version: durability.version + 1,
-    members: isFirst ? target.members : union(durability.members, target.members),
+    members: union(durability.members, target.members),
     acks: isFirst ? target.acks : Math.min(durability.acks, target.acks),
     target,
   };
