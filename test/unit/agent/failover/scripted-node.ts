@@ -1,0 +1,116 @@
+/** A node on a manual clock, for testing one step of a failover without the reconciler. */
+import assert from "node:assert/strict";
+import type { NodeContext } from "../../../../src/agent/context.js";
+import { NodeRecord } from "../../../../src/agent/failover/node-record.js";
+import type { Clock } from "../../../../src/agent/runtime/clock.js";
+import { ServerMonitor } from "../../../../src/agent/server/monitor.js";
+import type { AgentConfig, CommandBody, Outcome } from "../../../../src/control/types.js";
+import { unreachable } from "../../../../src/postgres/server/observe.js";
+import type { ServerObservation } from "../../../../src/postgres/types.js";
+import { emptyNodeState } from "../../../../src/storage/node-state.js";
+import type { NodeState } from "../../../../src/storage/types.js";
+import type { Cluster } from "../../control/fixtures.js";
+import { accepted, configOf, LogLines, nodeContext } from "../fakes.js";
+
+export class ManualClock implements Clock {
+  nowMs = 0;
+  readonly #timers = new Set<{ readonly atMs: number; readonly run: () => void }>();
+  readonly now = () => this.nowMs;
+  readonly bootMs = this.now;
+  readonly wallMs = this.now;
+  readonly after = (ms: number, run: () => void) => {
+    const timer = { atMs: this.nowMs + ms, run };
+    this.#timers.add(timer);
+    return () => void this.#timers.delete(timer);
+  };
+
+  /** Advances from timer to timer until `work` ends. Fails if it never would. */
+  async finish<T>(work: Promise<T>): Promise<T> {
+    let isDone = false;
+    const end = () => {
+      isDone = true;
+    };
+    work.then(end, end);
+    for (let fired = 0; ; fired += 1) {
+      await new Promise((resolve) => setImmediate(resolve));
+      if (isDone) return work;
+      const [next] = [...this.#timers].sort((a, b) => a.atMs - b.atMs);
+      assert.ok(next !== undefined && fired < 1000, "the work does not end");
+      this.#timers.delete(next);
+      this.nowMs = Math.max(this.nowMs, next.atMs);
+      next.run();
+    }
+  }
+}
+
+/** Its server starts as a standby on timeline 2 that has no upstream and has replayed all its WAL. */
+export class ScriptedNode {
+  readonly clock = new ManualClock();
+  readonly log = new LogLines();
+  /** The steps taken, in order. Writing the node's state is "record", and a proposal is named by its type. */
+  readonly steps: string[] = [];
+  /** What happens during a step. The step waits for it, and fails if it throws. */
+  readonly during: Record<string, (() => unknown) | undefined> = {};
+  readonly submitted: CommandBody[] = [];
+  /** The outcomes of the next proposals. Later ones are accepted. */
+  readonly outcomes: Outcome[] = [];
+  readonly context: NodeContext;
+  readonly record: NodeRecord;
+  readonly watch: ServerMonitor;
+  settings: Partial<AgentConfig> = {};
+  polls = 0;
+  seen: ServerObservation = {
+    ...unreachable(""),
+    reachable: true,
+    why: null,
+    inRecovery: true,
+    timeline: 2,
+    replayLsn: "0/200",
+    receiveLsn: "0/200",
+    replayDone: true,
+    primaryConninfo: "",
+  };
+  /** How the server differs from `seen` at each poll, counted from 1. */
+  atPoll: (poll: number) => Partial<ServerObservation> = () => ({});
+
+  constructor(
+    readonly cluster: Cluster,
+    selfId: number,
+    nodeState: Partial<NodeState> = {},
+  ) {
+    this.context = {
+      ...nodeContext,
+      selfId,
+      selfName: cluster.state.members.find(({ id }) => id === selfId)?.name ?? "",
+      clock: this.clock,
+      log: this.log.logger,
+      state: () => cluster.state,
+      config: () => configOf(this.settings),
+      submit: async (command) => {
+        this.submitted.push(command);
+        await this.step(command.type);
+        return this.outcomes.shift() ?? accepted;
+      },
+    };
+    const store = { writeNodeState: () => this.step("record") };
+    this.record = new NodeRecord({ nodeState: { ...emptyNodeState, ...nodeState }, bootId: "boot", store });
+    const observe = async () => ({ ...this.seen, ...this.atPoll(++this.polls) });
+    this.watch = new ServerMonitor({ ...this.context, server: { observe } }, this.record);
+  }
+
+  async step(name: string): Promise<void> {
+    this.steps.push(name);
+    await this.during[name]?.();
+  }
+
+  /** Changes the server and lets the agent observe it. */
+  async observe(change: Partial<ServerObservation> = {}): Promise<void> {
+    this.seen = { ...this.seen, ...change };
+    await this.watch.look();
+    this.polls = 0;
+  }
+}
+
+export const failWith = (error: Error) => () => Promise.reject(error);
+export const hang = () => new Promise<never>(() => undefined);
+export const systemError = (code: string) => Object.assign(new Error(code), { code });
