@@ -5,6 +5,7 @@ import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import type { Token } from "../../../../src/control/types.js";
 import { steadyCluster } from "../../control/fixtures.js";
 import { FakeSupervisor, LogLines, nodeContext, settle } from "../fakes.js";
+import { ManualClock } from "./scripted-node.js";
 
 const token: Token = { term: 2, index: 7 };
 const newer: Token = { term: 3, index: 1 };
@@ -16,10 +17,10 @@ afterEach(() => {
   for (const keeper of keepers.splice(0)) keeper.forget();
 });
 
-function keeper(supervisor = new FakeSupervisor()) {
+function keeper(supervisor = new FakeSupervisor(), manualClock?: ManualClock) {
   const sent: Array<{ token: Token; stampNs: string }> = [];
   const log = new LogLines();
-  const made = { unfit: null as string | null, leaderKnown: true, leaseMs };
+  const made = { unfit: null as string | null, leaderKnown: true, leaseMs, leaseCeilingMs: leaseMs };
   const clocks = { monotonicMs: 0, bootMs: 0, wallMs: 0 };
   const lease = new LeaseKeeper({
     ...nodeContext,
@@ -27,7 +28,13 @@ function keeper(supervisor = new FakeSupervisor()) {
     log: log.logger,
     leaseMs: () => made.leaseMs,
     reconciler: { unfit: () => made.unfit },
-    clock: { ...systemClock, now: () => clocks.monotonicMs, bootMs: () => clocks.bootMs, wallMs: () => clocks.wallMs },
+    state: () => ({ ...nodeContext.state(), leaseMs: made.leaseMs, leaseCeilingMs: made.leaseCeilingMs }),
+    clock: manualClock ?? {
+      ...systemClock,
+      now: () => clocks.monotonicMs,
+      bootMs: () => clocks.bootMs,
+      wallMs: () => clocks.wallMs,
+    },
     router: {
       sendRenewal: (of, stampNs) => {
         if (made.leaderKnown) sent.push({ token: of, stampNs });
@@ -258,4 +265,129 @@ test("with less than half of the lease left, it is renewed once per heartbeat in
     counts.push(sent.length);
   }
   assert.deepEqual(counts, [0, 1, 1, 2, 2]);
+});
+
+/** Holds `token` with a confirmed lease, on a manual clock that still reads 0. */
+async function holder() {
+  const clock = new ManualClock();
+  const made = keeper(new FakeSupervisor(), clock);
+  const confirm = async () => {
+    made.lease.confirmed(token, made.sent.at(-1)?.stampNs ?? "");
+    await settle();
+  };
+  await made.lease.hold(token);
+  await confirm();
+  return Object.assign(made, { clock, confirm });
+}
+
+test("holding the same token again leaves the lease as it is", async () => {
+  const { supervisor, lease, log } = await holder();
+  await lease.hold(token);
+  assert.deepEqual(supervisor.names(), ["token", "stamp", "renew"]);
+  assert.deepEqual(log.lines, []);
+});
+
+test("an unhealthy server installs its token but requests no lease", async () => {
+  const made = keeper();
+  made.unfit = "commits hang";
+  await made.lease.hold(token);
+  await settle();
+  assert.deepEqual([made.lease.token, made.sent], [token, []]);
+});
+
+test("no renewal starts without a token, or while another waits for its stamp", async () => {
+  assert.equal(keeper().lease.renew(), false);
+  const { supervisor, lease } = await holder();
+  supervisor.hold();
+  assert.deepEqual([lease.renew(), lease.renew()], [true, false]);
+});
+
+test("a new agent assumes that its predecessor has just renewed the lease", () => {
+  const clock = new ManualClock();
+  clock.nowMs = 500;
+  assert.equal(keeper(new FakeSupervisor(), clock).lease.endsByMs, 500 + leaseMs + 1);
+});
+
+test("the lease may run for its full duration after the last confirmation, until all backends have exited", async () => {
+  const { lease, clock, confirm } = await holder();
+  clock.nowMs = 500;
+  await confirm();
+  lease.forget();
+  assert.equal(lease.endsByMs, 500 + leaseMs + 1);
+  lease.backendsExited();
+  assert.ok(lease.endsByMs <= clock.nowMs);
+});
+
+test("shortening the lease does not move the end of one that is running", async () => {
+  const made = await holder();
+  Object.assign(made, { leaseMs: 1000, leaseCeilingMs: 1000 });
+  assert.equal(made.lease.endsByMs, leaseMs + 1);
+});
+
+test("the age of the last confirmation is infinite once the token is forgotten", async () => {
+  const { lease, clock } = await holder();
+  clock.nowMs = 500;
+  assert.equal(lease.confirmedAgoMs, 500);
+  lease.forget();
+  assert.equal(lease.confirmedAgoMs, Number.POSITIVE_INFINITY);
+});
+
+test("a refusal is logged only for the token that is held", async () => {
+  const { lease, log } = await holder();
+  lease.refused({ term: 1, index: 1 }, "it is not the newest");
+  lease.refused(token, "it is being replaced");
+  assert.deepEqual(log.lines, ["warning: the Raft leader refused to renew the lease: it is being replaced"]);
+});
+
+test("a recurring problem is logged again only after a renewal that restored half of the lease", async () => {
+  for (const [lateMs, lines] of [
+    [leaseMs / 2, 2],
+    [leaseMs / 2 + 1, 1],
+  ] as const) {
+    const { supervisor, lease, log, confirm } = await holder();
+    lease.refused(token, "this node is not the Raft leader");
+    supervisor.nowMs += lateMs;
+    await confirm();
+    lease.refused(token, "this node is not the Raft leader");
+    assert.equal(log.lines.length, lines);
+  }
+});
+
+test("opening fails for a token other than the one that is open", async () => {
+  const { lease } = await holder();
+  assert.equal(await lease.openWord(token), true);
+  assert.equal(await lease.openWord(newer), false);
+});
+
+test("an expired lease is closed at once, and the next renewal restores it without opening it", async () => {
+  const { lease, confirm } = await holder();
+  await lease.openWord(token);
+  await lease.expire();
+  assert.deepEqual([lease.token, lease.live, lease.open], [token, false, false]);
+  lease.renew();
+  await settle();
+  await confirm();
+  assert.deepEqual([lease.live, lease.open], [true, false]);
+});
+
+for (const [when, event, isLive, endsAtMs] of [
+  ["it is confirmed", "confirm", true, 10],
+  ["the token is forgotten", "forget", false, 10],
+  ["its time is up", null, false, 200],
+] as const) {
+  test(`the wait for a lease ends as soon as ${when}`, async () => {
+    const clock = new ManualClock();
+    const { lease, sent } = keeper(new FakeSupervisor(), clock);
+    await lease.hold(token);
+    if (event === "confirm") clock.after(10, () => lease.confirmed(token, sent[0]?.stampNs ?? ""));
+    if (event === "forget") clock.after(10, () => lease.forget());
+    assert.equal(await clock.finish(lease.awaitLive(token, 200)), isLive);
+    assert.equal(clock.nowMs, endsAtMs);
+  });
+}
+
+test("a wait that has no time left succeeds only for the token of the live lease", async () => {
+  const { lease } = await holder();
+  assert.equal(await lease.awaitLive(token, 0), true);
+  assert.equal(await lease.awaitLive(newer, 0), false);
 });
