@@ -1,0 +1,206 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Rejoiner } from "../../../../src/agent/failover/rejoin.js";
+import { Shutdown } from "../../../../src/agent/server/shutdown.js";
+import type { LossClaim, NodeAction } from "../../../../src/control/decisions.js";
+import { formatToken } from "../../../../src/control/token.js";
+import type { Token } from "../../../../src/control/types.js";
+import type { RejoinIntent } from "../../../../src/postgres/types.js";
+import { steadyCluster } from "../../control/fixtures.js";
+import { bodyOfType, FakeSupervisor } from "../fakes.js";
+import { failWith, hang, ScriptedNode, systemError } from "./scripted-node.js";
+
+const stopping = ["record", "intent", "stop"];
+
+/** Node 1 was the primary, and has diverged from its successor, node 2. */
+class FormerPrimary extends ScriptedNode {
+  readonly token: Token;
+  readonly loss: LossClaim;
+  readonly rejoiner: Rejoiner;
+  intent: RejoinIntent | null = null;
+  whyNoPrimary: string | null = null;
+  whyNotCopyable: string | null = null;
+  lostCommits = 3;
+  /** True if the reconciler has a more urgent action, so that it waits for nothing. */
+  isUrgent = false;
+  postponedMs = 0;
+
+  constructor({ wasGivenUp = false } = {}) {
+    const cluster = steadyCluster();
+    super(cluster, 1);
+    this.token = cluster.failover(2, cluster.first, 3, "0/200");
+    this.loss = { token: this.token, lost: cluster.first, fromLsn: "0/200", endLsn: "0/300", timeline: 2 };
+    const shutdown = new Shutdown({
+      ...this.context,
+      lease: { forget: () => undefined },
+      link: new FakeSupervisor().link,
+      postmaster: { stop: () => void this.step("stop"), waitForShutdownCheckpoint: hang, endBackends: () => 0 },
+      store: {
+        writeFile: async (_name, text) => {
+          await this.step("intent");
+          this.intent = JSON.parse(text);
+        },
+      },
+    });
+    this.rejoiner = new Rejoiner(
+      {
+        ...this.context,
+        rejoinGivenUp: wasGivenUp ? formatToken(this.token) : "",
+        network: { whyNoPrimary: async () => this.whyNoPrimary, whyNotCopyable: async () => this.whyNotCopyable },
+        server: {
+          countCommits: () => this.step("count").then(() => this.lostCommits),
+          divergedWal: {
+            keep: () => this.step("keep WAL").then(() => ({ path: "/kept", isComplete: true })),
+            prune: hang,
+          },
+        },
+      },
+      {
+        record: this.record,
+        watch: this.watch,
+        shutdown,
+        reconciler: {
+          unlessUrgent: async (work) => (this.isUrgent ? undefined : work),
+          postponePoll: (ms) => Object.assign(this, { postponedMs: ms }),
+          propose: async (command) => void (await this.context.submit(command)),
+        },
+      },
+    );
+  }
+
+  rejoin(change: Partial<Extract<NodeAction, { type: "rejoin" }>> = {}): Promise<void> {
+    const { token } = this;
+    const primary = { id: 2, name: "b", dsn: "host=b" };
+    return this.rejoiner.rejoin({ type: "rejoin", token, primary, method: "rewind", timeline: 3, text: "", ...change });
+  }
+}
+
+test("a server keeps running while its source is not a primary, and the source is asked again later", async () => {
+  const node = new FormerPrimary();
+  node.whyNoPrimary = "it is in recovery";
+  await node.rejoin();
+  assert.deepEqual(node.steps, []);
+  assert.ok(node.log.has('cannot rejoin from node "b" yet: it is in recovery'));
+  assert.equal(node.postponedMs, 1000);
+});
+
+test("an urgent action ends the check of the source without stopping the server or delaying the next poll", async () => {
+  const node = new FormerPrimary();
+  node.isUrgent = true;
+  await node.rejoin();
+  assert.deepEqual([node.steps, node.log.lines, node.postponedMs], [[], [], 0]);
+});
+
+test("in a standby cluster, the source need not be a primary", async () => {
+  const node = new FormerPrimary();
+  node.whyNoPrimary = "it is in recovery";
+  await node.rejoin({ method: "rebuild", otherSources: [] });
+  assert.deepEqual(node.steps, stopping);
+});
+
+test("an abandoned rejoin is requested again 10 s after the start", async () => {
+  const node = new FormerPrimary({ wasGivenUp: true });
+  node.clock.nowMs = 9999;
+  await node.rejoin();
+  assert.deepEqual(node.steps, []);
+  node.clock.nowMs = 10_000;
+  await node.rejoin();
+  assert.deepEqual(node.steps, stopping);
+});
+
+test("an operator's reinit does not wait after an abandoned rejoin, and copies the requested source", async () => {
+  const node = new FormerPrimary({ wasGivenUp: true });
+  Object.assign(node.rejoiner, { rebuildAsked: true, rebuildSource: "c" });
+  await node.rejoin({ method: "rebuild" });
+  assert.deepEqual(node.steps, stopping);
+  assert.equal(node.intent?.cloneSource, "c");
+  assert.equal(node.rejoiner.rebuildAsked, false);
+});
+
+test("the source of a canceled reinit is not used for a later rejoin", async () => {
+  const node = new FormerPrimary();
+  Object.assign(node.rejoiner, { rebuildAsked: true, rebuildSource: "c" });
+  node.rejoiner.cancelRebuild();
+  await node.rejoin({ method: "rebuild" });
+  assert.deepEqual(node.steps, stopping);
+  assert.equal(node.intent?.cloneSource, undefined);
+});
+
+for (const [behavior, method, wasGivenUp, whyNotCopyable, steps] of [
+  ["a failed copy is not repeated while its cause remains", "rebuild", true, "no free WAL sender", []],
+  ["a failed copy is repeated once its cause is gone", "rebuild", true, null, stopping],
+  [
+    "the first copy is attempted without checking that it can succeed",
+    "rebuild",
+    false,
+    "no free WAL sender",
+    stopping,
+  ],
+  ["a rewind is repeated even if the source cannot be copied", "rewind", true, "no free WAL sender", stopping],
+] as const) {
+  test(behavior, async () => {
+    const node = new FormerPrimary({ wasGivenUp });
+    node.clock.nowMs = 10_000;
+    node.whyNotCopyable = whyNotCopyable;
+    await node.rejoin({ method });
+    assert.deepEqual(node.steps, steps);
+  });
+}
+
+test("a node whose disk is too full to request the rejoin remains a candidate", async () => {
+  const node = new FormerPrimary();
+  node.during.intent = failWith(systemError("ENOSPC"));
+  await assert.rejects(node.rejoin(), /ENOSPC/);
+  assert.equal(node.record.rejoinUnder(null), null);
+  assert.equal(node.steps.includes("stop"), false);
+});
+
+test("a full disk does not make a node forget an earlier, unfinished rejoin", async () => {
+  const node = new FormerPrimary();
+  await node.record.saveRejoin(node.loss.lost);
+  node.during.intent = failWith(systemError("ENOSPC"));
+  await assert.rejects(node.rejoin(), /ENOSPC/);
+  assert.deepEqual(node.record.rejoinUnder(null), node.loss.lost);
+});
+
+test("after any other error the request may be on disk, so the node counts as rejoining", async () => {
+  const node = new FormerPrimary();
+  node.during.intent = failWith(systemError("EIO"));
+  await assert.rejects(node.rejoin(), /EIO/);
+  assert.deepEqual(node.record.rejoinUnder(null), node.token);
+});
+
+test("lost commits are counted, kept and reported before the server is stopped", async () => {
+  const node = new FormerPrimary();
+  await node.rejoin({ loss: node.loss });
+  assert.deepEqual(node.steps, ["count", "keep WAL", "notice", "loss", ...stopping]);
+  assert.equal(bodyOfType(node.submitted, "loss")?.transactions, 3);
+});
+
+test("diverged WAL is kept if its commits cannot be counted", async () => {
+  const node = new FormerPrimary();
+  node.during.count = failWith(new Error("timed out"));
+  await node.rejoin({ loss: node.loss });
+  assert.ok(node.steps.includes("keep WAL"));
+  assert.equal(bodyOfType(node.submitted, "loss")?.transactions, null);
+});
+
+test("diverged WAL without commits is not kept", async () => {
+  const node = new FormerPrimary();
+  node.lostCommits = 0;
+  await node.rejoin({ loss: node.loss });
+  assert.deepEqual(node.steps, ["count", "loss", ...stopping]);
+});
+
+test("a former primary whose WAL ends at the switch point reports no loss without reading its WAL", async () => {
+  const node = new FormerPrimary();
+  await node.rejoiner.reportLoss({ ...node.loss, endLsn: node.loss.fromLsn });
+  assert.deepEqual(node.steps, ["loss"]);
+  assert.equal(bodyOfType(node.submitted, "loss")?.transactions, 0);
+});
+
+test("WAL is copied only for a rejoin, which would discard it", async () => {
+  const node = new FormerPrimary();
+  await node.rejoiner.reportLoss(node.loss);
+  assert.deepEqual(node.steps, ["count", "loss"]);
+});
