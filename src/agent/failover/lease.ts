@@ -85,7 +85,7 @@ export class LeaseKeeper {
 
   /** Installs `token` in shared memory, where it may already be after an agent restart, and starts renewing. */
   async hold(token: Token): Promise<void> {
-    if (this.#token !== null && tokensEqual(this.#token, token)) return;
+    if (tokensEqual(this.#token, token)) return;
     this.forget();
     const askedAt = readClocks(this.#options.clock);
     const { link } = this.#options;

@@ -116,7 +116,7 @@ export class Promoter {
     const early = isSure && watch.last?.inRecovery !== false ? this.#endRecovery(token, parent) : null;
     // The error is rethrown where the promise is awaited.
     early?.catch(() => undefined);
-    if (lease.token === null || !tokensEqual(lease.token, token)) await lease.hold(token);
+    if (!tokensEqual(lease.token, token)) await lease.hold(token);
     // An agent that restarted while its primary stayed healthy only resumes the renewals.
     if (lease.open && this.#options.state().phase.kind === "steady") return;
     if (!(await lease.awaitLive(token, this.#patienceMs))) {
