@@ -2,9 +2,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { PoolerSweep, type PoolerSweepOptions } from "../../../../src/agent/api/pooler-sweep.js";
 import { Poolers, type PoolersOptions } from "../../../../src/agent/api/poolers.js";
+import type { Heard } from "../../../../src/control/heard.js";
 import { poolerRoleName } from "../../../../src/control/pooler-keys.js";
-import { steadyCluster } from "../../control/fixtures.js";
+import { type PoolerReport, routeExpiryMs, routePollMs } from "../../../../src/control/route.js";
+import type { Gossip, SwitchoverProgress } from "../../../../src/control/types.js";
+import { gossip, newMember, steadyCluster } from "../../control/fixtures.js";
 import { nodeContext } from "../fakes.js";
+import { SteppedClock } from "../stepped-clock.js";
 
 test("only a serving primary that has caught up says that a key is revoked", async () => {
   const cluster = steadyCluster(["a", "b", "c"]);
@@ -65,4 +69,205 @@ test("the primary also drops the roles that were created before force-quorum", a
     },
   }).poll();
   assert.deepEqual(dropped, [poolerRoleName("gone")]);
+});
+
+/** An agent in a cluster whose primary is a (ID 1), and in which the pooler key "key" is registered. */
+function agent(selfId = 1) {
+  const cluster = steadyCluster();
+  cluster.apply({ type: "poolerKey", digest: "key", valid: true });
+  const clock = new SteppedClock();
+  const heard = new Map<number, Heard>();
+  const dropped: string[] = [];
+  const lease = { token: cluster.first, live: true, open: true };
+  const switchover = { progress: null as SwitchoverProgress | null };
+  const reconciler = { leaving: false, serverGone: false, switchover };
+  const poolers = new Poolers({
+    ...nodeContext,
+    selfId,
+    clock,
+    gossip: heard,
+    state: () => cluster.state,
+    server: {
+      poolerRoles: {
+        list: async () => ["key", "revoked"].map(poolerRoleName),
+        disable: async () => undefined,
+        drop: async (name) => void dropped.push(name),
+      },
+    },
+    readBarrier: { caughtUp: true },
+    lease,
+    driver: { status: () => ({ applied: cluster.index }) },
+    reconciler,
+  });
+  const ask = (report: Partial<PoolerReport> & { digest?: string } = {}) =>
+    clock.finish(
+      poolers.poll({ digest: "key", name: "p", revision: "", state: "serving", usesLookup: true, ...report }),
+    );
+  return {
+    cluster,
+    clock,
+    dropped,
+    lease,
+    reconciler,
+    poolers,
+    ask,
+    hearPrimary: (said: Partial<Gossip>) => heard.set(1, { receivedAtMs: 0, gossip: gossip(1, said) }),
+    beginDrain: () => Object.assign(switchover, { progress: { text: "draining", draining: true } }),
+  };
+}
+
+type Change = (node: ReturnType<typeof agent>) => unknown;
+
+async function statusAfter(selfId: number, ...changes: Change[]): Promise<string> {
+  const node = agent(selfId);
+  for (const change of changes) change(node);
+  return (await node.ask()).status;
+}
+
+test("the primary's agent pauses the poolers unless its server accepts writes under the current token", async () => {
+  const promoteAgain: Change = ({ cluster }) => {
+    cluster.begin();
+    cluster.promote(1, cluster.first);
+  };
+  const cases: Array<[string, Change]> = [
+    ["not open", ({ lease }) => Object.assign(lease, { open: false })],
+    ["expired", ({ lease }) => Object.assign(lease, { live: false })],
+    ["earlier token", promoteAgain],
+    ["stopping", ({ reconciler }) => Object.assign(reconciler, { leaving: true })],
+    ["exited", ({ reconciler }) => Object.assign(reconciler, { serverGone: true })],
+  ];
+  assert.equal(await statusAfter(1), "open");
+  for (const [what, change] of cases) assert.equal(await statusAfter(1, change), "hold", what);
+});
+
+test("a standby's agent pauses the poolers from a release or failover until the next primary opens", async () => {
+  const { cluster, ask } = agent(2);
+  const steps: Array<[() => unknown, string]> = [
+    [() => undefined, "open"],
+    [() => cluster.apply({ type: "release", token: cluster.first, shutdownLsn: "0/200", text: "t" }), "hold"],
+    [() => cluster.failover(3, cluster.first, 3, "0/200"), "open"],
+    [() => cluster.begin(), "hold"],
+    [() => cluster.promote(1, cluster.first), "hold"],
+    [() => cluster.grant(), "hold"],
+    [() => cluster.opened(4, "0/200"), "open"],
+  ];
+  for (const [index, [step, status]] of steps.entries()) {
+    step();
+    assert.equal((await ask()).status, status, `step ${index}`);
+  }
+});
+
+test("in a switchover, a standby's agent pauses the poolers once the primary drains or stops", async () => {
+  const handover: Change = ({ cluster }) => cluster.apply({ type: "handover", from: cluster.first, target: 2 });
+  const cases: Array<[Partial<Gossip>, string]> = [
+    [{ state: "running", switchover: { text: "writing a checkpoint", draining: false } }, "open"],
+    [{ state: "running", switchover: { text: "draining", draining: true } }, "hold"],
+    [{ state: "stopping" }, "hold"],
+    [{ state: "stopped" }, "hold"],
+  ];
+  for (const [said, status] of cases) {
+    const hear: Change = ({ hearPrimary }) => hearPrimary({ role: "primary", ...said });
+    assert.equal(await statusAfter(2, hear, handover), status, JSON.stringify(said));
+    assert.equal(await statusAfter(2, hear), "open", "the last gossip outlasts a canceled switchover");
+  }
+});
+
+test("a route names the primary and the HTTP endpoints, and says whether it comes from the primary", async () => {
+  const { cluster, ask } = agent();
+  cluster.add(newMember("d", { httpAddress: "https://d:8443" }));
+  cluster.add(newMember("e", { httpAddress: null }));
+  const route = await ask();
+  assert.deepEqual(route.primary, { name: "a", host: "a", port: 5432 });
+  assert.deepEqual(route.agents, ["http://a:8008", "http://b:8008", "http://c:8008", "https://d:8443"]);
+  assert.deepEqual([route.fromHolder, (await agent(2).ask()).fromHolder], [true, false]);
+  cluster.begin();
+  const { primary, fromHolder } = await ask();
+  assert.deepEqual([primary, fromHolder], [null, false]);
+});
+
+test("a poll is answered at once if the pooler's route is outdated, and otherwise when the route changes", async () => {
+  const { cluster, clock, poolers, ask } = agent();
+  const { revision } = await ask();
+  assert.equal(clock.now(), 0);
+  clock.after(100, () => poolers.notify());
+  clock.after(200, () => {
+    cluster.begin();
+    poolers.notify();
+  });
+  assert.deepEqual([(await ask({ revision })).status, clock.now()], ["hold", 200]);
+});
+
+test("during a drain, only a pooler that has drained is kept waiting for a change", async () => {
+  const { clock, ask, beginDrain } = agent();
+  beginDrain();
+  const { revision } = await ask();
+  await ask({ revision, state: "serving" });
+  assert.equal(clock.now(), 0);
+  await ask({ revision, state: "drained" });
+  assert.equal(clock.now(), routePollMs);
+});
+
+test("a pooler counts as drained only if it says so in reply to the current drain", async () => {
+  const { poolers, ask, beginDrain } = agent();
+  const before = await ask();
+  beginDrain();
+  const { revision } = await ask({ revision: before.revision, state: "drained" });
+  assert.deepEqual(poolers.undrained(), ["p"], "the report predates the drain");
+  await ask({ revision, state: "serving" });
+  assert.deepEqual(poolers.undrained(), ["p"], "it still has transactions");
+  await ask({ revision, state: "drained" });
+  assert.deepEqual(poolers.undrained(), []);
+  beginDrain();
+  assert.deepEqual(poolers.undrained(), ["p"], "it may have resumed between the drains");
+});
+
+test("a pooler that paused because the lease had lapsed does not count as drained", async () => {
+  const { poolers, lease, ask, beginDrain } = agent();
+  beginDrain();
+  lease.live = false;
+  await ask({ revision: (await ask()).revision, state: "drained" });
+  assert.deepEqual(poolers.undrained(), ["p"]);
+});
+
+test("a pooler is forgotten when it is down, its key is revoked, or it has been silent for 3 s", async () => {
+  const { cluster, clock, poolers, ask } = agent();
+  cluster.apply({ type: "poolerKey", digest: "other", valid: true });
+  for (const report of [{ name: "down" }, { name: "revoked", digest: "other" }, { name: "silent" }]) await ask(report);
+  await clock.advance(routeExpiryMs - 1);
+  assert.deepEqual(poolers.connected(), ["down", "revoked", "silent"]);
+  await ask({ name: "down", state: "down" });
+  cluster.apply({ type: "poolerKey", digest: "other", valid: false });
+  assert.deepEqual(poolers.connected(), ["silent"]);
+  await clock.advance(1);
+  assert.deepEqual(poolers.connected(), []);
+});
+
+test("a new agent gives the poolers a second to reconnect, unless no key is registered", async () => {
+  const { clock, poolers } = agent();
+  assert.equal(poolers.areKnown, false);
+  await clock.advance(1000);
+  assert.equal(poolers.areKnown, true);
+  const unpooled = agent();
+  unpooled.cluster.apply({ type: "poolerKey", digest: "key", valid: false });
+  assert.equal(unpooled.poolers.areKnown, true);
+});
+
+test("only the primary warns of poolers that use copies of the passwords", async () => {
+  const warnedOf = async (selfId: number) => {
+    const { poolers, ask } = agent(selfId);
+    await ask({ name: "lookup" });
+    await ask({ name: "copies", usesLookup: false });
+    return poolers.findings.map(({ subject }) => subject);
+  };
+  assert.deepEqual([await warnedOf(1), await warnedOf(2)], [["copies"], []]);
+});
+
+test("only the primary drops the role of a revoked key", async () => {
+  const droppedBy = async (selfId: number) => {
+    const { clock, poolers, dropped } = agent(selfId);
+    poolers.notify();
+    await clock.advance(0);
+    return dropped;
+  };
+  assert.deepEqual([await droppedBy(1), await droppedBy(2)], [[poolerRoleName("revoked")], []]);
 });
