@@ -1,10 +1,19 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SlotKeeper } from "../../../../src/agent/server/slots.js";
-import type { Gossip, Token } from "../../../../src/control/types.js";
+import type { WalSpace } from "../../../../src/control/health.js";
+import type { Gossip, Lsn, Token } from "../../../../src/control/types.js";
 import type { MemberSlots } from "../../../../src/postgres/replication/slots.js";
 import type { LogicalSlotWish, ServerObservation } from "../../../../src/postgres/types.js";
-import { type Cluster, gossip, newCluster, quorumCluster, steadyCluster } from "../../control/fixtures.js";
+import {
+  type Cluster,
+  gossip,
+  newCluster,
+  newMember,
+  quorumCluster,
+  steadyCluster,
+  tags,
+} from "../../control/fixtures.js";
 import { clockAt, LogLines, live, nodeContext, settle } from "../fakes.js";
 
 /** Node 2's keeper, over what its server and the others say. */
@@ -18,23 +27,33 @@ class Keeper {
   readonly gone = new Set([3]);
   leaving = false;
   isFull = false;
+  /** The volume while it is not full; null if it has not been measured. */
+  walSpace: WalSpace | null = null;
   nowMs = 0;
   readonly log = new LogLines();
   problem: string | null = null;
+  readonly readBarrier = { caughtUp: true };
+  /** The token of an unfinished rejoin. */
+  rejoin: Token | null = null;
+  /** Null while pg_control cannot be read. */
+  redoLsn: Lsn | null = null;
 
   constructor(cluster: Cluster, markerToken: Token | null, more: Partial<ServerObservation> = {}) {
     this.seen = { reachable: true, inRecovery: true, markerToken, receiver: null, ...more };
     const self = this;
     this.keeper = new SlotKeeper({
-      readBarrier: { caughtUp: true },
+      readBarrier: this.readBarrier,
       ...nodeContext,
       selfId: 2,
-      postmaster: { oldestWalLsn: async () => null, redoLsn: () => assert.fail("pg_control is unreadable") },
+      postmaster: {
+        oldestWalLsn: async () => null,
+        redoLsn: () => this.redoLsn ?? assert.fail("pg_control is unreadable"),
+      },
       state: () => cluster.state,
       gossip: this.said,
       peerStatus: { isAlive: (id) => !this.gone.has(id) },
       health: live(() => ({
-        walSpace: this.isFull ? { freeBytes: 0, reserveBytes: 1024, fillBytesPerSecond: 0 } : null,
+        walSpace: this.isFull ? { freeBytes: 0, reserveBytes: 1024, fillBytesPerSecond: 0 } : this.walSpace,
       })),
       clock: clockAt(() => this.nowMs),
       reconciler: {
@@ -44,6 +63,7 @@ class Keeper {
         get leaving() {
           return self.leaving;
         },
+        record: { rejoinUnder: () => this.rejoin },
       },
       server: {
         maintainSlots: async (wanted) => {
@@ -69,6 +89,29 @@ function twoPromotions(): { cluster: Cluster; first: Token; second: Token } {
   const first = cluster.failover(1, null, 2, "0/100");
   const second = cluster.failover(2, first, 3, "0/200");
   return { cluster, first, second };
+}
+
+const streaming = { receiver: { status: "streaming", latestEndLsn: null } } as const;
+
+/** A former primary cluster that now follows an upstream, with a as the standby leader. */
+function standbyCluster(): { cluster: Cluster; token: Token } {
+  const cluster = steadyCluster();
+  const upstream = { dsn: "host=up", slot: "standby", restoreCommand: null };
+  cluster.apply({ type: "setUpstream", from: cluster.first, upstream, discardsHistory: true, text: "" });
+  cluster.apply({ type: "standbyLeader", from: cluster.state.current as Token, node: 1, text: "" });
+  return { cluster, token: cluster.state.current as Token };
+}
+
+function tagReplicateFrom(cluster: Cluster, id: number, name: string, replicatefrom: string): void {
+  cluster.apply({ type: "updateMember", member: { id, ...newMember(name, { tags: { ...tags, replicatefrom } }) } });
+}
+
+async function roundsMade(node: Keeper, rounds: number): Promise<number> {
+  for (let round = 0; round < rounds; round++) {
+    node.keeper.regularRound();
+    await settle();
+  }
+  return node.slots.splice(0).length;
 }
 
 test("a slot advances only to a position that its member reports in the same history", () => {
@@ -313,4 +356,164 @@ test("nothing is held back for a member that has not streamed for an hour, even 
     node.slots.map(({ members }) => members[0]?.hasNoClaim),
     [undefined, undefined, true],
   );
+});
+
+test("a standby skips rounds beside a witness, but not while another node is being promoted", async () => {
+  const cluster = steadyCluster(["a", "b", "c", "w"]);
+  const token = cluster.first;
+  const node = new Keeper(cluster, token, streaming);
+  node.gone.clear();
+  node.walSpace = { freeBytes: 1 << 30, reserveBytes: 1024, fillBytesPerSecond: 0 };
+  node.says(1, { token, role: "primary", state: "running" });
+  node.says(3, { token });
+  assert.equal(await roundsMade(node, 6), 2);
+  cluster.begin();
+  cluster.promote(3, token);
+  assert.equal(await roundsMade(node, 6), 6);
+});
+
+test("a witness has no slot", () => {
+  const cluster = steadyCluster(["a", "b", "w"]);
+  const node = new Keeper(cluster, cluster.first);
+  node.keeper.maintain();
+  assert.deepEqual(
+    node.slots[0]?.members.map(({ id }) => id),
+    [1],
+  );
+});
+
+test("slots are left alone while the server is unreachable or the node is leaving", () => {
+  const cluster = steadyCluster();
+  const unreachable = new Keeper(cluster, cluster.first, { reachable: false });
+  const leaving = Object.assign(new Keeper(cluster, cluster.first), { leaving: true });
+  for (const node of [unreachable, leaving]) {
+    node.keeper.maintain();
+    assert.deepEqual(node.slots, []);
+  }
+});
+
+test("a node leaves its slots alone until it has applied its own addition to the cluster", () => {
+  const cluster = steadyCluster(["a"]);
+  const node = new Keeper(cluster, cluster.first);
+  node.keeper.maintain();
+  assert.equal(node.slots.length, 0);
+  cluster.add(newMember("b"));
+  node.keeper.maintain();
+  assert.equal(node.slots.length, 1);
+});
+
+test("the primary's slot on a standby stays at the restart point, or where it is if that cannot be read", () => {
+  const cluster = steadyCluster();
+  const node = new Keeper(cluster, cluster.first);
+  node.says(1, { token: cluster.first, role: "primary", state: "running", replayLsn: null, writeLsn: "0/900" });
+  for (node.redoLsn of ["0/150", null]) node.keeper.maintain();
+  assert.deepEqual(
+    node.slots.map(({ members }) => members[0]?.confirmedLsn),
+    ["0/150", null],
+  );
+});
+
+test("the chosen node disconnects older streams only until it has left recovery", () => {
+  const cluster = steadyCluster();
+  const node = new Keeper(cluster, cluster.first);
+  cluster.begin();
+  cluster.promote(2, cluster.first);
+  cluster.grant();
+  node.keeper.maintain();
+  node.seen = { ...node.seen, inRecovery: false };
+  node.keeper.maintain();
+  assert.deepEqual(
+    node.slots.map(({ isChosen }) => isChosen),
+    [true, false],
+  );
+});
+
+test("a standby that streams from a replaced primary does not count as following", async () => {
+  const cluster = steadyCluster();
+  const node = new Keeper(cluster, cluster.first, streaming);
+  cluster.failover(3, cluster.first, 3, "0/200");
+  await node.keeper.maintain();
+  assert.equal(node.logical[0]?.following, false);
+});
+
+test("a member is cascaded only while it has the tag and streams from a standby", () => {
+  const cluster = steadyCluster(["a", "b", "c", "d"]);
+  tagReplicateFrom(cluster, 4, "d", "c");
+  const node = new Keeper(cluster, cluster.first);
+  const cases: Array<[id: number, upstream: string | null, isCascaded: boolean]> = [
+    [4, "c", true],
+    [4, "b", true],
+    [4, "a", false],
+    [4, null, false],
+    [3, "b", false],
+  ];
+  for (const [id, upstream, isCascaded] of cases) {
+    node.says(id, { token: cluster.first, upstream });
+    assert.equal(node.keeper.isCascaded(id), isCascaded, `${id} streams from ${upstream}`);
+  }
+});
+
+test("the primary retains WAL for a cascaded member, but no rows, and subscribers do not wait for it", async () => {
+  const cluster = newCluster(["a", "b", "c"]);
+  const token = cluster.failover(2, null, 2, "0/100");
+  tagReplicateFrom(cluster, 3, "c", "a");
+  const node = new Keeper(cluster, token, { inRecovery: false });
+  node.gone.clear();
+  node.says(1, { token, upstream: "b" });
+  node.says(3, { token, upstream: "a", replayLsn: "0/180" });
+  await node.keeper.maintain();
+  assert.deepEqual(node.slots[0]?.members, [
+    { id: 1, confirmedLsn: "0/200", letGo: false, hasNoReaders: false, noReceiverForMs: undefined },
+    { id: 3, confirmedLsn: "0/180", letGo: false, hasNoReaders: true, noReceiverForMs: undefined, hasNoClaim: true },
+  ]);
+  assert.deepEqual(node.logical[0]?.streaming, [1]);
+});
+
+test("a cascaded standby does not synchronize failover slots", async () => {
+  const cluster = steadyCluster();
+  const token = cluster.first;
+  tagReplicateFrom(cluster, 2, "b", "c");
+  const node = new Keeper(cluster, token, streaming);
+  for (const upstream of ["c", "a"]) {
+    node.says(2, { token, upstream });
+    await node.keeper.maintain();
+  }
+  assert.deepEqual(
+    node.logical.map(({ following, isCascaded }) => [following, isCascaded]),
+    [
+      [false, true],
+      [true, undefined],
+    ],
+  );
+});
+
+test("in a standby cluster, slots are named after the current token and advance only on the same timeline", () => {
+  const { cluster, token } = standbyCluster();
+  const node = new Keeper(cluster, null, { timeline: 5 });
+  node.gone.clear();
+  node.says(1, { timeline: 5, replayLsn: "0/250" });
+  node.says(3, { timeline: 4, replayLsn: "0/240" });
+  node.keeper.maintain();
+  assert.deepEqual(
+    node.slots.map((wish) => [wish.token, wish.isChosen, wish.members.map(({ confirmedLsn }) => confirmedLsn)]),
+    [[token, false, ["0/250", null]]],
+  );
+});
+
+test("in a standby cluster, a node offers no slots while it replays its log or has an unfinished rejoin", () => {
+  const { cluster, token } = standbyCluster();
+  const replaying = new Keeper(cluster, null);
+  replaying.readBarrier.caughtUp = false;
+  const rejoining = Object.assign(new Keeper(cluster, null), { rejoin: token });
+  for (const node of [replaying, rejoining]) {
+    node.keeper.maintain();
+    assert.deepEqual(node.slots, []);
+  }
+});
+
+test("in a standby cluster, no round is skipped", async () => {
+  const node = new Keeper(standbyCluster().cluster, null, streaming);
+  node.gone.clear();
+  for (const id of [1, 3]) node.says(id, {});
+  assert.equal(await roundsMade(node, 6), 6);
 });
