@@ -13,75 +13,17 @@ import { ownMarker, withOrigin } from "../../../../src/control/standby/origin.js
 import {
   chooseSource,
   judgePromotion,
-  type RemoteServer,
   slotPosition,
   whyLeaderNotCopyable,
   whyNoSource,
 } from "../../../../src/control/standby/upstream.js";
 import { judgeHistory } from "../../../../src/control/standby/verdict.js";
 import { compareTokens } from "../../../../src/control/token.js";
-import type { Gossip, HandedOver, Token } from "../../../../src/control/types.js";
+import type { HandedOver, Token } from "../../../../src/control/types.js";
 import { sampleBefore } from "../../../../src/postgres/standby/compare-wal.js";
 import { upstreamProblem } from "../../../../src/postgres/standby/input.js";
-import { type Cluster, gossip, leaderInput, nodeInput, position, steadyCluster } from "../fixtures.js";
-
-const upstream = { dsn: "host=up", slot: "standby", restoreCommand: null };
-const foreign: Token = { term: 50, index: 9 };
-const current = ({ state }: Cluster) => state.current as Token;
-
-function standbyCluster(): Cluster {
-  const cluster = steadyCluster();
-  cluster.apply({ type: "setUpstream", from: cluster.first, upstream, discardsHistory: true, text: "" });
-  cluster.apply({ type: "standbyLeader", from: current(cluster), node: 1, text: "" });
-  return cluster;
-}
-
-function promoted(planned: boolean): Cluster {
-  const cluster = standbyCluster();
-  cluster.apply({
-    type: "promoteCluster",
-    from: current(cluster),
-    node: 1,
-    marker: foreign,
-    timeline: 4,
-    lsn: "0/400",
-    planned,
-    text: "",
-  });
-  return cluster;
-}
-
-/** `history(3, "0/500", [1, "0/100"], [2, "0/200"])` is at 0/500 on timeline 3. */
-function history(timeline: number, lsn: string, ...forks: Array<[number, string]>): WalHistory {
-  return { timeline, lsn, ancestors: forks.map(([ancestor, at]) => ({ timeline: ancestor, lsn: at })) };
-}
-
-function server(change: Partial<RemoteServer> = {}): RemoteServer {
-  const facts = {
-    name: "up:5432",
-    dsn: "host=up",
-    major: 15,
-    systemIdentifier: steadyCluster().state.systemIdentifier,
-  };
-  const role = { inRecovery: false, isWritable: true, waitsForAnyStandby: false, cluster: null };
-  return { ...facts, ...role, history: history(1, "0/900"), oldestLsn: "0/0", ...change };
-}
-
-function heard(...said: Array<Partial<Gossip> | null>): Map<number, Heard> {
-  const standby = { role: "standby", state: "streaming", timeline: 1, receiveLsn: null } as const;
-  return new Map(
-    said.flatMap((change, index) =>
-      change === null
-        ? []
-        : [
-            [
-              index + 1,
-              { receivedAtMs: 10_000, positionAtMs: 10_000, gossip: gossip(index + 1, { ...standby, ...change }) },
-            ],
-          ],
-    ),
-  );
-}
+import { leaderInput, nodeInput, position, steadyCluster } from "../fixtures.js";
+import { current, foreign, heard, history, promoted, server, standbyCluster, upstream } from "./builders.js";
 
 describe("the log", () => {
   const demoting = () => {
