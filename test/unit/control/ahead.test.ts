@@ -124,3 +124,11 @@ test("gossiped positions do not count while the old lease may be valid", () => {
     null,
   );
 });
+
+test("no other proposal is made ahead of the commit", () => {
+  const cluster = steadyCluster();
+  cluster.add(newMember("c", { incarnation: "new" }));
+  const state = begun(cluster, null);
+  assert.ok(state !== null);
+  assert.equal(promoteAhead(leaderInput(state)), null, "the old disk's removal is due");
+});

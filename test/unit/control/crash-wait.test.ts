@@ -4,7 +4,8 @@ import { checkCrashWait, OutageClock, unreplicatedFrom } from "../../../src/cont
 import type { LeaderInput } from "../../../src/control/decisions.js";
 import { decideLeader } from "../../../src/control/failover.js";
 import type { Gossip, Member, Report } from "../../../src/control/types.js";
-import { gossip, leaderInput, position, quorumCluster, steadyCluster, tags } from "./fixtures.js";
+import { gossip, leaderInput, newCluster, position, quorumCluster, steadyCluster, tags } from "./fixtures.js";
+import { elect, heard, release, retag } from "./leader-fixtures.js";
 
 const now = 100_000;
 
@@ -133,8 +134,8 @@ test("the time limit spans all attempts of one outage", () => {
 test("the search for commits starts at the best replay position of a standby with the primary's marker", () => {
   const { state, first: token } = steadyCluster();
   const from = (b: Partial<Gossip>, c: Partial<Gossip>) => {
-    const heard = [b, c].map((said, i) => [i + 2, { receivedAtMs: 0, gossip: gossip(i + 2, said) }] as const);
-    return unreplicatedFrom({ state, gossip: new Map(heard) }, 1, token);
+    const said = [b, c].map((one, i) => [i + 2, { receivedAtMs: 0, gossip: gossip(i + 2, one) }] as const);
+    return unreplicatedFrom({ state, gossip: new Map(said) }, 1, token);
   };
   assert.deepEqual(from({ token, replayLsn: "0/A00", receiveLsn: "0/2000" }, { token }), { timeline: 2, lsn: "0/A00" });
   assert.deepEqual(from({ token, replayLsn: "0/A00", timeline: 3 }, { token }), { timeline: 2, lsn: "0/200" });
@@ -146,4 +147,61 @@ test("doctor warns of a crash_recovery_timeout that is too short to save anythin
   assert.match(checkCrashWait(state, 1, 30)[0]?.problem ?? "", /30 ms is too short/);
   for (const timeoutMs of [0, 30_000, undefined]) assert.deepEqual(checkCrashWait(state, 1, timeoutMs), []);
   assert.deepEqual(checkCrashWait(quorumCluster().state, 1, 30), []);
+});
+
+test("a standby that has the shutdown checkpoint is promoted before the last commit is known", () => {
+  const cluster = steadyCluster();
+  release(cluster, "0/300");
+  assert.match(decide({ cluster }), promotedAtOnce);
+});
+
+test("a primary that has reported its position is ranked instead of awaited", () => {
+  assert.match(decide({ ownLsn: "0/280" }), promotedAtOnce);
+});
+
+test("a primary that is being rewound or copied is not awaited", () => {
+  assert.match(decide({ said: { state: "rejoining" } }), /^Node b .*which cannot be promoted again/);
+});
+
+test("a primary that was removed is not awaited", () => {
+  const cluster = steadyCluster();
+  cluster.begin();
+  const standbys = { 2: position({ token: cluster.first }), 3: position({ token: cluster.first }) };
+  const change = { selfId: 2, gossip: heard({ 1: { role: "stopped", crashWaitMs: 30_000 } }) };
+  assert.match(elect(cluster, standbys, change), /waiting for a to recover/);
+  cluster.apply({ type: "removeMember", id: 1 });
+  assert.equal(elect(cluster, standbys, change), "promote 2");
+});
+
+test("a recovering primary counts as lost after a full lease of silence", () => {
+  const said = { role: "standby", state: "starting" } as const;
+  assert.match(decide({ said, silentMs: 1000 }), /waiting for a/);
+  assert.match(decide({ said, silentMs: 1001 }), promotedAtOnce);
+});
+
+test("the time limit also starts in a cluster that has never had a primary", () => {
+  const clock = new OutageClock();
+  clock.note(newCluster().state, 7);
+  assert.equal(clock.sinceMs, 7);
+});
+
+test("the search for commits starts only from a running standby that could succeed the primary", () => {
+  const cluster = steadyCluster();
+  const token = cluster.first;
+  const startWith = (id: number, change: Partial<Gossip> = {}) => {
+    const said = heard({ 2: { token }, [id]: { token, replayLsn: "0/A00", ...change } });
+    return unreplicatedFrom({ state: cluster.state, gossip: said }, 1, token)?.lsn;
+  };
+  assert.equal(startWith(3), "0/A00");
+  assert.equal(startWith(1), "0/200", "the primary's own crash recovery");
+  assert.equal(startWith(3, { role: "stopped" }), "0/200");
+  assert.equal(startWith(3, { replayLsn: null }), "0/200");
+  retag(cluster, 3, { nofailover: true });
+  assert.equal(startWith(3), "0/200");
+});
+
+test("doctor ignores crash_recovery_timeout on a node that is never promoted", () => {
+  const cluster = steadyCluster();
+  retag(cluster, 2, { nofailover: true });
+  assert.deepEqual(checkCrashWait(cluster.state, 2, 30), []);
 });
