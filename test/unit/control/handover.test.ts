@@ -6,9 +6,11 @@ import {
   expectedSuccessor,
   isCheckpointWorthwhile,
   notReadyFor,
+  reportedProgress,
 } from "../../../src/control/handover.js";
 import type { Gossip, Token } from "../../../src/control/types.js";
 import { type Cluster, gossip, newMember, quorumCluster, steadyCluster, tags } from "./fixtures.js";
+import { retag } from "./leader-fixtures.js";
 
 const lsn = "0/300";
 
@@ -101,4 +103,38 @@ test("a scheduled switchover keeps its drain options", () => {
   cluster.apply({ type: "schedule", from: cluster.first, target: null, dueMs: 1, due: "then", drain });
   cluster.apply({ type: "startScheduled", from: cluster.first, missed: false });
   assert.deepEqual(cluster.state.handover?.drain, drain);
+});
+
+test("without a target, only the standbys that can be promoted are reported as not ready", () => {
+  const cluster = steadyCluster(["a", "b", "w"]);
+  assert.equal(ask(cluster, null, []), "b is unreachable");
+  retag(cluster, 2, { nofailover: true });
+  assert.equal(judge(cluster, [{ id: 2 }]), "no other node can be promoted");
+});
+
+test("a standby that the second-site rule left out of the set can be the target", () => {
+  const cluster = quorumCluster(undefined, 1, [1, 3]);
+  cluster.apply({ type: "configure", base: 0, document: { quorum: { second_site: "preferred" } }, summary: "" });
+  assert.equal(ask(cluster, 2, [{ id: 2 }]), null);
+});
+
+test("a handover to another cluster needs no local candidate, and has no local successor", () => {
+  const cluster = steadyCluster();
+  const upstream = { dsn: "host=up", slot: "standby", restoreCommand: null };
+  cluster.apply({ type: "demoteCluster", from: cluster.first, upstream, successor: "other" });
+  assert.equal(judge(cluster, []), null);
+  assert.equal(expectedSuccessor(inputOf(cluster, both)), null);
+});
+
+test("progress counts only during a switchover, from a primary that is reachable and holds its lease", () => {
+  const cluster = steadyCluster();
+  const lease = { token: cluster.first, remainingMs: 900 };
+  const primary = { id: 1, role: "primary", lease, switchover: { text: "draining", draining: true } } as const;
+  const progress = (said: Array<Partial<Gossip>>, agoMs?: number) => reportedProgress(inputOf(cluster, said, agoMs));
+  assert.equal(progress([primary]), null);
+  cluster.apply({ type: "handover", from: cluster.first, target: 2 });
+  assert.equal(progress([primary], 1000), "draining");
+  assert.equal(progress([primary], 1001), null);
+  assert.equal(progress([{ ...primary, lease: null }]), null);
+  assert.equal(progress([]), null);
 });

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import * as fc from "fast-check";
 import { LeaseGrantor, LeaseHolder, leaseTimings } from "../../../src/control/lease.js";
 import type { Token } from "../../../src/control/types.js";
-import { steadyCluster } from "./fixtures.js";
+import { newCluster, steadyCluster } from "./fixtures.js";
 
 const leaseMs = 1000;
 const waitMs = 1021;
@@ -213,4 +213,46 @@ test("a holder settles a shorter lease once the last longer one has run out, and
   assert.equal(holder.settlement(cluster.state), null);
   cluster.failover(2, first, 3, "0/200");
   cluster.refused(late, "stale-token");
+});
+
+test("a node that is not the leader renews nothing", () => {
+  const { state, first } = steadyCluster();
+  const grantor = leading();
+  grantor.stepDown();
+  assert.equal(grantor.request({ state, from: 1, token: first, stampNs: "1", now: 1 }).ok, false);
+});
+
+test("a renewal whose round began in an earlier term is not confirmed in a later one", () => {
+  const { state, first } = steadyCluster();
+  const grantor = leading(0, 0, 7);
+  grantor.roundStarted({ term: 5, sequence: 1 }, [{ from: 1, token: first, stampNs: "1" }]);
+  assert.deepEqual(grantor.roundConfirmed({ term: 7, sequence: 1 }, state), []);
+});
+
+test("neither the first primary nor a re-elected one renews before its grant is applied", () => {
+  for (const cluster of [newCluster(), steadyCluster()]) {
+    const parent = cluster.state.current;
+    cluster.begin();
+    const token = cluster.promote(1, parent);
+    const ask = () => leading().request({ state: cluster.state, from: 1, token, stampNs: "1", now: 1 }).ok;
+    assert.equal(ask(), false);
+    cluster.grant();
+    assert.equal(ask(), true);
+  }
+});
+
+test("a shorter lease is settled only on a confirmation of the latest extension, while the token is held", () => {
+  const cluster = steadyCluster();
+  cluster.apply({ type: "settings", leaseMs: 500 });
+  const holder = new LeaseHolder();
+  const settles = (extended: number, confirmed: number) => {
+    holder.extends(extended, 500);
+    holder.lastsOnlyFrom(confirmed);
+    return holder.settlement(cluster.state) !== null;
+  };
+  holder.hold(cluster.first);
+  assert.equal(settles(200, 100), false);
+  assert.equal(settles(300, 300), true);
+  holder.forget();
+  assert.equal(settles(400, 400), false);
 });
