@@ -10,6 +10,7 @@ import {
 } from "../../../src/control/index.js";
 import type { Gossip } from "../../../src/control/types.js";
 import { gossip, steadyCluster } from "./fixtures.js";
+import { heard as heardFrom, now, retag } from "./leader-fixtures.js";
 
 const megabyte = 1024 * 1024;
 const leaseMs = 3000;
@@ -139,4 +140,35 @@ test("a successor must be electable, seen within a lease and streaming, and have
   assert.deepEqual(names({ token: null }), []);
   const own = new Map([[1, { receivedAtMs: 0, gossip: gossip(1, streaming) }]]);
   assert.deepEqual(successorsOf(cluster.state, 1, own, 0), []);
+});
+
+test("a forced checkpoint gets the whole unresponsive timeout", () => {
+  const after = (unchangedMs: number) =>
+    kind({ checkpoint: { unchangedMs, timeoutMs: 30_000 }, unresponsiveTimeoutMs: 60_000 });
+  assert.deepEqual([90_001, 120_000, 120_001].map(after), ["slow", "slow", "hung"]);
+});
+
+test("a reserve of 0 disables the space checks, however fast the volume fills", () => {
+  const wal = { freeBytes: megabyte, reserveBytes: 0, fillBytesPerSecond: 100 * megabyte };
+  assert.equal(kind({ wal }), "fit");
+  assert.equal(mustLetGo(wal), false);
+});
+
+test("a volume without space or inodes is handed over to the roomiest standby, wherever it is listed", () => {
+  const wal = { freeBytes: 0, reserveBytes: 64 * megabyte, fillBytesPerSecond: 0 };
+  const c = { ...b, id: 3, name: "c", walRoomBytes: 500 * megabyte };
+  assert.equal(why({ wal, successors: [b, c] }), "the WAL volume has no space or no inodes left, b has more");
+});
+
+test("the volume does not count as filling once the server has stopped writing WAL", () => {
+  const primary = { atMs: 0, freeBytes: 100 * megabyte, writeLsn: "0/0" };
+  assert.equal(fillBytesPerSecond([primary, { atMs: 2000, freeBytes: 0, writeLsn: null }]), 0);
+});
+
+test("a standby that is tagged nofailover is not a successor", () => {
+  const cluster = steadyCluster();
+  retag(cluster, 2, { nofailover: true });
+  const streaming = heardFrom({ 2: { token: cluster.first }, 3: { token: cluster.first } });
+  const names = successorsOf(cluster.state, 1, streaming, now).map(({ name }) => name);
+  assert.deepEqual(names, ["c"]);
 });

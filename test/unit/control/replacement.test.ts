@@ -1,12 +1,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Heard, hear } from "../../../src/control/heard.js";
-import { whyNoReplacement } from "../../../src/control/replacement.js";
+import { type ReplacementInput, whyNoReplacement } from "../../../src/control/replacement.js";
 import type { Gossip } from "../../../src/control/types.js";
 import { gossip, quorumCluster, steadyCluster } from "./fixtures.js";
+import { retag } from "./leader-fixtures.js";
 
 /** Node 1 is the primary. Null stands for a dead node. */
-function obstacle(nodes: ReadonlyArray<Partial<Gossip> | null>, cluster = steadyCluster()): string {
+function obstacle(
+  nodes: ReadonlyArray<Partial<Gossip> | null>,
+  cluster = steadyCluster(),
+  other: Partial<ReplacementInput> = {},
+): string {
   const heard = new Map<number, Heard>();
   nodes.forEach((change, index) => {
     const role = index === 0 ? ({ role: "primary", writeLsn: "0/200" } as const) : {};
@@ -14,9 +19,8 @@ function obstacle(nodes: ReadonlyArray<Partial<Gossip> | null>, cluster = steady
     heard.set(said.id, hear(said, said.id, heard, change === null ? -60_000 : 0));
   });
   const { state } = cluster;
-  return (
-    whyNoReplacement({ state, selfId: 1, voters: [1, 2, 3], gossip: heard, nowMs: 0, maximumLagOnFailover: 16 }) ?? ""
-  );
+  const input = { state, selfId: 1, voters: [1, 2, 3], gossip: heard, nowMs: 0, maximumLagOnFailover: 16 };
+  return whyNoReplacement({ ...input, ...other }) ?? "";
 }
 
 const stalled = { storageVerified: false };
@@ -47,4 +51,34 @@ test("a pause or resume counts before the stalled primary has applied it", () =>
   paused.apply({ type: "pause", paused: true });
   assert.match(obstacle([stalled, { applied: 0, paused: false }, {}], paused), /paused/);
   assert.equal(obstacle([stalled, { applied: 2, paused: false }, {}], paused), "");
+});
+
+test("a standby cannot take over if it lacks the marker, is tagged nofailover or does not count in an election", () => {
+  const noneEligible = "no standby is eligible for promotion";
+  const onlyC = [healthy, null, healthy];
+  assert.equal(obstacle(onlyC), "");
+  assert.equal(obstacle([healthy, null, { token: null }]), noneEligible);
+  assert.equal(obstacle(onlyC, steadyCluster(), { voters: [1, 2] }), noneEligible);
+  assert.equal(obstacle(onlyC, quorumCluster(undefined, 1, [1, 2])), noneEligible);
+  const tagged = steadyCluster();
+  retag(tagged, 3, { nofailover: true });
+  assert.equal(obstacle(onlyC, tagged), noneEligible);
+});
+
+test("a learner's storage does not count towards the majority", () => {
+  assert.match(obstacle([stalled, healthy, null, healthy], steadyCluster(["a", "b", "c", "d"])), /no majority/);
+});
+
+test("a node on 0.1.0 does not hide a pause that another node has applied", () => {
+  assert.match(obstacle([stalled, { applied: 2, paused: true }, { applied: 3 }]), /paused/);
+});
+
+test("lag is no obstacle without a limit, or if the primary's position is unknown", () => {
+  assert.equal(obstacle([{ writeLsn: "0/300" }, {}, {}], steadyCluster(), { maximumLagOnFailover: -1 }), "");
+  assert.equal(obstacle([{ writeLsn: null }, {}, {}]), "");
+});
+
+test("the lag of a standby that has received nothing since its start is measured at its replay position", () => {
+  assert.equal(obstacle([{}, { receiveLsn: null }, null]), "");
+  assert.match(obstacle([{}, { receiveLsn: null, replayLsn: "0/100" }, null]), /maximum_lag_on_failover/);
 });

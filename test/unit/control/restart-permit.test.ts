@@ -4,8 +4,10 @@ import { decodeState, encodeState } from "../../../src/control/command.js";
 import { decideLeader } from "../../../src/control/failover.js";
 import { forceQuorum } from "../../../src/control/force-quorum.js";
 import { isReleased } from "../../../src/control/membership.js";
+import { unclaimedPermit, wouldFailOver } from "../../../src/control/restart-permit.js";
 import type { CommandBody, Gossip, Token } from "../../../src/control/types.js";
 import { type Cluster, gossip, leaderInput, steadyCluster } from "./fixtures.js";
+import { grantTo, release } from "./leader-fixtures.js";
 
 const permit = (token: Token, shutdownLsn = "0/500"): CommandBody => ({ type: "permitRestart", token, shutdownLsn });
 const claim = (token: Token, id: string, shutdownLsn = "0/500"): CommandBody => ({
@@ -73,4 +75,36 @@ test("a paused primary that returns as a standby is promoted again", () => {
   const cluster = stoppedCluster();
   cluster.apply({ type: "pause", paused: true });
   assert.equal(decide(cluster, { role: "standby" }, 0)?.target, 1);
+});
+
+test("only the open primary gets a permit, and not after its release", () => {
+  const cluster = steadyCluster();
+  const token = grantTo(cluster, 2, cluster.first);
+  cluster.refused(permit(token), "no-permit");
+  cluster.opened(3, "0/200");
+  cluster.refused(permit(cluster.first), "stale-token");
+  release(cluster);
+  cluster.refused(permit(token), "no-permit");
+});
+
+test("a claim is refused if no permit was ever issued", () => {
+  const cluster = steadyCluster();
+  cluster.refused(claim(cluster.first, "x"), "no-permit");
+});
+
+test("a former primary's permit neither serves its successor nor keeps it from getting its own", () => {
+  const cluster = stoppedCluster();
+  const token = cluster.failover(2, cluster.first, 3, "0/200");
+  assert.equal(unclaimedPermit(cluster.state), null);
+  cluster.refused(claim(token, "x"), "no-permit");
+  cluster.apply(permit(token, "0/300"));
+  cluster.apply(claim(token, "x", "0/300"));
+});
+
+test("a stopping primary is replaced only if another node can be promoted and failover is not paused", () => {
+  const cluster = steadyCluster();
+  assert.equal(wouldFailOver(cluster.state, 1), true);
+  assert.equal(wouldFailOver(steadyCluster(["a", "w"]).state, 1), false);
+  cluster.apply({ type: "pause", paused: true });
+  assert.equal(wouldFailOver(cluster.state, 1), false);
 });

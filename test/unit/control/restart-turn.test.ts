@@ -40,3 +40,14 @@ test("standbys restart one at a time, even after waiting for the same node", () 
   assert.deepEqual(going([3, 4]), [3]);
   assert.deepEqual(going([4]), [4]);
 });
+
+test("no standby restarts during a switchover or failover", () => {
+  const cluster = steadyCluster();
+  const others = new Map([1, 3].map((id) => [id, { receivedAtMs: now, gossip: gossip(id) }]));
+  const isTurn = () => isTurnToRestart({ state: cluster.state, selfId: 2, gossip: others, now }, 60_000);
+  assert.ok(isTurn());
+  cluster.apply({ type: "handover", from: cluster.first, target: 3 });
+  assert.ok(!isTurn());
+  cluster.begin();
+  assert.ok(!isTurn());
+});
