@@ -94,18 +94,18 @@ function acceptsLoss(input: LeaderInput, recruit: Recruit): boolean {
 function electWithLoss(input: LeaderInput, recruit: Recruit, missing: string): Choice {
   const inSet = electors(input);
   const everybody = [...inSet, ...dataVoters(input).filter((member) => !inSet.includes(member))];
-  const found = positionsOf(input, everybody).filter(({ member }) => isElectable(member));
-  if (found.length === 0) return notYet(`no node that can be promoted has reported; ${missing}`);
+  const electable = positionsOf(input, everybody).filter(({ member }) => isElectable(member));
+  if (electable.length === 0) return notYet(`no node that can be promoted has reported; ${missing}`);
   const why = stragglers(input, everybody);
   if (why !== null) return notYet(why);
-  const best = preferred(input, recruit, found);
+  const best = preferred(input, recruit, withOrigin(input.state, recruit, electable));
   const loss = `an operator accepted the loss of acknowledged commits that only ${absent(input)} may have`;
-  return { best, text: describeChoice(input, recruit, best, found.length, loss) };
+  return { best, text: describeChoice(input, recruit, best, electable.length, loss) };
 }
 
 /** Ranks candidates by their proven positions. History and the log still record whose WAL the chosen node continues. */
 function electOfSet(input: LeaderInput, recruit: Recruit, found: readonly Candidate[]): Choice {
-  const all = [...found, ...positionsOf(input, reserves(input))];
+  const all = withOrigin(input.state, recruit, [...found, ...positionsOf(input, reserves(input))]);
   const proven = all.map(({ member, report }) => ({ member, report: provenReport(input, found, report) }));
   const choice = chooseOfSet(input, recruit, proven);
   if ("ready" in choice) return choice;

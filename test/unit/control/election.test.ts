@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { formatToken } from "../../../src/control/token.js";
 import type { Token } from "../../../src/control/types.js";
-import { newCluster, position, quorumCluster, steadyCluster } from "./fixtures.js";
+import { beginSet, newCluster, position, quorumCluster, steadyCluster } from "./fixtures.js";
 import { down, elect, grantTo, heard, pause, promotion, responding, retag } from "./leader-fixtures.js";
 
 const at = (token: Token, lsn = "0/200") => position({ token, lsn });
@@ -140,8 +140,8 @@ test("a node that failed to open twice yields only within the lag limit, counted
 });
 
 /** A standby cluster took over at 0/400 on timeline 4, and a has been granted its lease. No node has a marker yet. */
-function takenOver(names?: readonly string[]) {
-  const cluster = steadyCluster(names);
+function takenOver() {
+  const cluster = steadyCluster();
   const from = () => cluster.state.current as Token;
   const upstream = { dsn: "host=up", slot: "standby", restoreCommand: null };
   cluster.apply({ type: "setUpstream", from: from(), upstream, discardsHistory: true, text: "" });
@@ -160,4 +160,18 @@ test("after a swap of roles, the election waits for a node with the other cluste
   const raft = responding(2, 3);
   assert.match(elect(cluster, { 2: behind, 3: behind }, { raft }), /the last WAL of the cluster that handed over/);
   assert.equal(elect(cluster, { 2: behind, 3: complete }, { raft }), "promote 3");
+});
+
+test("after a swap of roles, a node on an abandoned timeline does not win a quorum election by its LSN", () => {
+  const chosen = (members: readonly number[], allowDataLoss: boolean) => {
+    const cluster = takenOver();
+    cluster.apply({ type: "durabilityMode", mode: "quorum" });
+    cluster.apply({ type: "configure", base: 0, document: { quorum: { second_site: "preferred" } }, summary: "" });
+    beginSet(cluster, members, members.length === 1 ? 0 : 1);
+    cluster.begin({ reason: "not-renewed", allowDataLoss });
+    return elect(cluster, { 2: position({ timeline: 3, lsn: "0/900" }), 3: complete });
+  };
+  assert.equal(chosen([1, 2, 3], false), "promote 3");
+  assert.equal(chosen([1, 3], false), "promote 3", "it is outside the set");
+  assert.equal(chosen([1], true), "promote 3", "too few positions, with the loss accepted");
 });
