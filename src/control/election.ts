@@ -229,7 +229,7 @@ function preferred(input: LeaderInput, recruit: Recruit, eligible: readonly Cand
 
 /** Returns how much of the old primary's WAL is lost, or undefined if there was no primary. */
 function lossBy(input: LeaderInput, recruit: Recruit, chosen: Candidate): Loss | undefined {
-  if (recruit.reason === "bootstrap" || input.state.lastGranted === null) return undefined;
+  if (input.state.lastGranted === null) return undefined;
   if (hasAllKnown(input, chosen)) return nothingLost;
   return estimateLoss(lastPrimaryPosition(input, recruit), chosen.report.lsn);
 }

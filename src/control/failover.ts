@@ -503,9 +503,7 @@ function openTimeoutMs({ state, openAttempts }: LeaderInput): Millis {
 
 function holderName({ state }: LeaderInput): string {
   const holder = currentHolder(state);
-  if (holder !== null) return nodeName(state, holder);
-  const last = promotionOf(state, state.current);
-  return last === undefined ? "the primary" : nodeName(state, last.holder);
+  return holder === null ? "the primary" : nodeName(state, holder);
 }
 
 function propose(command: Extract<LeaderAction, { type: "propose" }>["command"]): LeaderAction {

@@ -82,7 +82,7 @@ export function expectedSuccessor(input: Omit<HandoverInput, "lsn">): NodeId | n
 /** Compares the replayed position, which shows that the receiver, replay and the agent all work. */
 function missingOf(input: HandoverInput, member: Member | undefined, target: NodeId | null): string | null {
   const { state, lsn } = input;
-  if (member === undefined || !isElectable(member)) return `${nodeName(state, target ?? 0)} can no longer be promoted`;
+  if (!isElectable(member)) return `${nodeName(state, target ?? 0)} can no longer be promoted`;
   const { id, name } = member;
   if (hasSet(state.durability) && !state.durability.members.includes(id) && !isReserve(state, member)) {
     return `${name} is not in the synchronous set, so it may lack acknowledged commits`;

@@ -55,7 +55,6 @@ function tooFewOfSet(input: LeaderInput, found: readonly Candidate[]): string | 
 /** The number of positions that, together with the witnesses, make a majority of the voters: r = majority - others. */
 function neededVoters(input: LeaderInput): number {
   const of = (voters: readonly NodeId[]) => {
-    if (voters.length === 0) return 0;
     const data = voters.filter((id) => memberById(input.state, id)?.kind === "data").length;
     return majorityOf(voters.length) - (voters.length - data);
   };
