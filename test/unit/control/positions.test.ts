@@ -103,3 +103,13 @@ test("a marker counts in full if it was written before the guarantee came into f
   cluster.begin();
   assert.deepEqual(provenOfB(cluster, token), at(token, "0/260"));
 });
+
+test("a gossiped position counts only after the primary's release is in the log", () => {
+  const cluster = steadyCluster();
+  cluster.begin();
+  const gossip = heard({ 2: { token: cluster.first, endOf: cluster.first } });
+  const lsnOfB = () => positionOf(leaderInput(cluster.state, { gossip }), 2)?.lsn;
+  assert.equal(lsnOfB(), undefined);
+  release(cluster);
+  assert.equal(lsnOfB(), "0/200");
+});
