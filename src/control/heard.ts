@@ -56,14 +56,18 @@ function reachedBy({ role, token, timeline, replayLsn }: Gossip): Reached | unde
   return { token, timeline, lsn: replayLsn };
 }
 
-/** Returns the later report, unless it is behind the earlier one in the same history. */
+/** Returns the later report, unless it is behind the earlier one. */
 export function furthest(before: Reached | undefined, now: Reached | undefined): Reached | undefined {
   if (before === undefined || now === undefined) return now ?? before;
-  return compareTokens(now.token, before.token) < 0 || isBehind(now, before) ? before : now;
+  return isBehind(now, before) ? before : now;
 }
 
-/** Compares only positions with the same timeline and marker. A rewind changes one of the two. */
+/**
+ * True for an older marker, or for a lower position with the same marker and timeline. A rewind changes one of the two,
+ * and the node then reports no position until it has a marker that is at least as new.
+ */
 export function isBehind(now: Pick<Gossip, "token" | "timeline"> & { readonly lsn: Lsn }, before: Reached): boolean {
+  if (now.token !== null && compareTokens(now.token, before.token) < 0) return true;
   const isSame = tokensEqual(now.token, before.token) && now.timeline === before.timeline;
   return isSame && compareLsn(now.lsn, before.lsn) < 0;
 }

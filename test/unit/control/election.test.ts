@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { hear } from "../../../src/control/heard.js";
 import { formatToken } from "../../../src/control/token.js";
 import type { Token } from "../../../src/control/types.js";
-import { beginSet, newCluster, position, quorumCluster, steadyCluster } from "./fixtures.js";
+import { beginSet, gossip, newCluster, position, quorumCluster, steadyCluster } from "./fixtures.js";
 import { down, elect, grantTo, heard, pause, promotion, responding, retag } from "./leader-fixtures.js";
 
 const at = (token: Token, lsn = "0/200") => position({ token, lsn });
@@ -174,4 +175,18 @@ test("after a swap of roles, a node on an abandoned timeline does not win a quor
   assert.equal(chosen([1, 2, 3], false), "promote 3");
   assert.equal(chosen([1, 3], false), "promote 3", "it is outside the set");
   assert.equal(chosen([1], true), "promote 3", "too few positions, with the loss accepted");
+});
+
+test("in quorum mode, a standby that was restored to before a marker does not count towards an election", () => {
+  const cluster = quorumCluster();
+  const second = cluster.failover(2, cluster.first, 3, "0/200");
+  cluster.begin();
+  const said = new Map(heard({ 3: { token: second, timeline: 3, replayLsn: "0/300" } }));
+  said.set(3, hear(gossip(3, { token: cluster.first, replayLsn: "0/180" }), 3, said, 99_999));
+  const given = {
+    1: position({ token: second, lsn: "0/250", timeline: 3 }),
+    3: position({ token: cluster.first, lsn: "0/180" }),
+  };
+  assert.match(elect(cluster, given, { gossip: said }), /need 1 more of .*c \(its disk was restored/);
+  assert.equal(elect(cluster, given), "promote 1");
 });
