@@ -139,13 +139,16 @@ function best(found: readonly Candidate[]): Candidate {
   return found.reduce((a, b) => (comparePositions(b.report, a.report) > 0 ? b : a));
 }
 
+/** The old primary was restarted during a pause. No other node is promoted while the pause lasts. */
+function isForHolderOnly({ state }: LeaderInput, { reason, target }: Recruit): boolean {
+  return state.paused && reason === "released" && target !== null;
+}
+
 function plannedTarget(input: LeaderInput, recruit: Recruit): string | null {
   const target = recruit.target === null ? undefined : memberById(input.state, recruit.target);
   if (target === undefined || positionOf(input, target.id) !== null) return null;
-  // The old primary was restarted during a pause. No other node is promoted while the pause lasts.
-  if (input.state.paused && recruit.reason === "released") {
+  if (isForHolderOnly(input, recruit))
     return `automatic failover is paused; waiting for ${target.name}, the last primary`;
-  }
   if (recruit.reason !== "switchover" || input.now - input.phaseSinceMs > plannedLimitMs(input.state.leaseMs)) {
     return null;
   }
@@ -191,7 +194,7 @@ function insteadOf(
   const lastTwo = input.state.promotions.slice(-2);
   const isInVain = lastTwo.every(({ holder, forkLsn }) => holder === first.member.id && forkLsn === null);
   const others = eligible.filter((one) => one !== first && tokensEqual(one.report.token, first.report.token));
-  if (lastTwo.length < 2 || !isInVain || others.length === 0) return null;
+  if (lastTwo.length < 2 || !isInVain || others.length === 0 || isForHolderOnly(input, recruit)) return null;
   const next = preferred(input, recruit, others);
   const limit = input.maximumLagOnFailover;
   const isTooFar = limit >= 0 && lsnDifference(first.report.lsn, next.report.lsn) > limit;

@@ -61,7 +61,7 @@ export const failoverTable: readonly FailoverRow[] = [
     phases: ["steady", "granted"],
     when: "paused, the holder has released its lease, and its server is heard of as a standby again; one that had not opened yet, after the retry delay",
     act: (input) =>
-      input.state.paused && isReleased(input.state) && isHolderBack(input) && !isJustGranted(input)
+      input.state.paused && isReleased(input.state) && mayHolderResume(input) && !isJustGranted(input)
         ? begin(
             input,
             "released",
@@ -76,6 +76,7 @@ export const failoverTable: readonly FailoverRow[] = [
     when: "the holder has started as a standby without claiming its restart permit",
     act: (input) => {
       if (unclaimedPermit(input.state) === null || !isHolderBack(input)) return null;
+      if (input.state.paused && !mayHolderResume(input)) return null;
       const holder = currentHolder(input.state);
       const text = `Node ${holderName(input)} started as a standby instead of restarting in place.`;
       return begin(input, "released", text, input.state.paused ? holder : null);
@@ -351,6 +352,9 @@ function whyNotOpen(input: LeaderInput): string {
 
 function whyPrimaryIsAwaited(input: LeaderInput): string | null {
   const name = holderName(input);
+  if (input.state.paused && isHolderBack(input) && !mayHolderResume(input)) {
+    return `${name} has restarted as a standby and is tagged nofailover or in maintenance; automatic failover is paused`;
+  }
   if (isReleased(input.state)) return `${name} has released its lease; waiting for it: automatic failover is paused`;
   if (isRestarting(input)) return `waiting for ${name} to restart`;
   if (unclaimedPermit(input.state) !== null && (input.state.paused || !hasAlternative(input))) {
@@ -368,6 +372,10 @@ function isHolderBack(input: LeaderInput): boolean {
   const role = input.gossip.get(holder)?.gossip.role;
   // A holder that is still in recovery reports the role "promoting".
   return role === "standby" || role === "promoting";
+}
+
+function mayHolderResume(input: LeaderInput): boolean {
+  return isHolderBack(input) && isElectable(memberById(input.state, currentHolder(input.state) ?? 0));
 }
 
 function beginSwitchover(input: LeaderInput): LeaderAction {

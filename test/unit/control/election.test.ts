@@ -4,7 +4,18 @@ import { hear } from "../../../src/control/heard.js";
 import { formatToken } from "../../../src/control/token.js";
 import type { Token } from "../../../src/control/types.js";
 import { beginSet, gossip, newCluster, position, quorumCluster, steadyCluster } from "./fixtures.js";
-import { down, elect, grantTo, heard, pause, promotion, responding, retag } from "./leader-fixtures.js";
+import {
+  decide,
+  down,
+  elect,
+  grantTo,
+  heard,
+  pause,
+  promotion,
+  release,
+  responding,
+  retag,
+} from "./leader-fixtures.js";
 
 const at = (token: Token, lsn = "0/200") => position({ token, lsn });
 
@@ -189,4 +200,29 @@ test("in quorum mode, a standby that was restored to before a marker does not co
   };
   assert.match(elect(cluster, given, { gossip: said }), /need 1 more of .*c \(its disk was restored/);
   assert.equal(elect(cluster, given), "promote 1");
+});
+
+test("during a pause, no other node replaces a restarted primary that has failed to open twice", () => {
+  const cluster = steadyCluster();
+  pause(cluster);
+  for (let attempt = 0; attempt < 3; attempt++) {
+    release(cluster);
+    cluster.begin({ reason: "released", target: 1 });
+    if (attempt === 2) break;
+    cluster.promote(1, cluster.first);
+    cluster.grant();
+  }
+  const level = position({ token: cluster.first, lsn: "0/200" });
+  assert.equal(elect(cluster, { 1: level, 2: level, 3: level }), "promote 1");
+  pause(cluster, false);
+  assert.equal(elect(cluster, { 1: level, 2: level, 3: level }), "promote 2");
+});
+
+test("during a pause, the leader says why a restarted primary that is tagged nofailover stays a standby", () => {
+  const cluster = steadyCluster();
+  pause(cluster);
+  release(cluster);
+  assert.equal(decide(cluster, { gossip: heard({ 1: {} }) }), "begin released for 1");
+  retag(cluster, 1, { nofailover: true });
+  assert.match(decide(cluster, { gossip: heard({ 1: {} }) }), /^a has restarted as a standby and is tagged nofailover/);
 });
