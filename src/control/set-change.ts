@@ -11,7 +11,7 @@ import { isActive, onlyVotes } from "./positions.js";
 import type { QuorumPolicy } from "./sites/policy.js";
 import { keepsPolicy, quorumPolicy, setDespiteTags, strongestSet } from "./sites/sync-set.js";
 import { formatToken, tokensEqual } from "./token.js";
-import type { CommandBody, ControlState, SyncSet, Token } from "./types.js";
+import type { CommandBody, ControlState, Member, SyncSet, Token } from "./types.js";
 
 /** A standby within one WAL segment of the primary's write position has caught up. */
 const walSlackBytes = 16 * 1024 * 1024;
@@ -81,7 +81,7 @@ function wantedUnder(policy: QuorumPolicy, input: LeaderInput, holder: NodeId, t
   const primary = memberById(state, holder);
   if (primary === undefined) return null;
   const present = state.durability.target ?? state.durability;
-  const able = state.members.filter((one) => one !== primary && canSync(one) && !state.leaving.includes(one.id));
+  const able = withoutLeaving(policy, input, primary);
   const mayEnter = (id: NodeId) =>
     state.phase.kind === "steady" ? hasCaughtUp(input, id) : isStreaming(state, gossip.get(id), now);
   const standbys = able.map(({ id }) => id).filter((id) => present.members.includes(id) || mayEnter(id));
@@ -96,6 +96,18 @@ function wantedUnder(policy: QuorumPolicy, input: LeaderInput, holder: NodeId, t
   if (awaited !== null && input.isUnderstood?.(changeTo(state, token, awaited)) !== false) return awaited;
   // After force-quorum there may be no member in another site. A local standby is then better than none.
   return strongestSet({ ...policy, second_site: "preferred", strict: true }, primary, available, raft.voters);
+}
+
+/** The standbys that may be in the set. One that is being removed stays until the others can confirm without it. */
+function withoutLeaving(policy: QuorumPolicy, input: LeaderInput, primary: Member): readonly Member[] {
+  const { state, raft } = input;
+  const { members } = state.durability.target ?? state.durability;
+  const all = state.members.filter((one) => one !== primary && canSync(one));
+  const staying = all.filter(({ id }) => !state.leaving.includes(id));
+  const ready = staying.filter(({ id }) => (members.includes(id) ? !isLate(input, id) : hasCaughtUp(input, id)));
+  const acksOf = (standbys: readonly Member[]) => strongestSet(policy, primary, standbys, raft.voters)?.acks ?? 0;
+  if (acksOf(ready) >= acksOf(staying)) return staying;
+  return all.filter((one) => staying.includes(one) || members.includes(one.id));
 }
 
 /** Measured in leases. A rewind finishes within this time, whereas a copy may take hours. */

@@ -104,6 +104,19 @@ test("under a rule, a standby that is being removed leaves the set", () => {
   assert.deepEqual(proposed(cluster), [[1, 2], 1]);
 });
 
+test("under a rule, a standby that is being removed stays until the others can confirm without it", () => {
+  for (const [policy, members, names, standbys, expected] of [
+    [{ acks: 1 }, [1, 2], "abc", { 3: "disconnected" }, null],
+    [{ acks: 1 }, [1, 2], "abc", {}, [[1, 3], 1]],
+    [{ acks: 1 }, [1, 2, 3, 4], "abcd", { 3: "disconnected", 4: "disconnected" }, [[1, 2], 1]],
+    [{ acks: 1 }, [1, 2], "abw", {}, [[1], 0]],
+  ] as const) {
+    const cluster = under(policy, [...members], names);
+    cluster.apply({ type: "removeMember", id: 2 });
+    assert.deepEqual(proposed(cluster, standbys), expected, JSON.stringify([names, standbys]));
+  }
+});
+
 test("under a rule, rejoining standbys leave the set, but their votes do not let the primary continue alone", () => {
   const cluster = under({ acks: 1 }, [1, 2, 3, 4], "abcd");
   assert.deepEqual(proposed(cluster, { 3: "rejoining", 4: "rejoining" }), [[1, 2], 1]);
