@@ -72,6 +72,8 @@ export class Rejoiner {
     // Count while the lost WAL still exists, but yield to a failover that needs this node's position.
     await reconciler.unlessUrgent(this.reportLoss(action.loss ?? null, action.token));
     if (!tokensEqual(state().current, action.token)) return;
+    // A reinit has arrived meanwhile, and the next pass decides on a copy.
+    if (this.rebuildAsked && action.method === "rewind" && state().phase.kind === "steady") return;
     // Record the rejoin first: until the new marker arrives, this node no longer vouches for WAL that it has acknowledged.
     await record.saveRejoin(action.token);
     try {

@@ -117,6 +117,16 @@ test("an operator's reinit does not wait after an abandoned rejoin, and copies t
   assert.equal(node.rejoiner.rebuildAsked, false);
 });
 
+test("a reinit that arrives while a rewind is being prepared replaces the rewind", async () => {
+  const node = new FormerPrimary();
+  const rewind = node.rejoin();
+  node.rejoiner.rebuildAsked = true;
+  await rewind;
+  assert.deepEqual([node.steps, node.rejoiner.rebuildAsked], [[], true]);
+  await node.rejoin({ method: "rebuild" });
+  assert.equal(node.intent?.method, "rebuild");
+});
+
 test("the source of a canceled reinit is not used for a later rejoin", async () => {
   const node = new FormerPrimary();
   Object.assign(node.rejoiner, { rebuildAsked: true, rebuildSource: "c" });
