@@ -30,6 +30,8 @@ export class LeaseKeeper {
   readonly #options: LeaseKeeperOptions;
   readonly #holder = new LeaseHolder();
   #token: Token | null = null;
+  /** Counts the calls of `forget`, each of which cancels a `hold` that is under way. */
+  #forgotten = 0;
   #renewing = false;
   #sentAtMs = Number.NEGATIVE_INFINITY;
   #confirmedAtMs: number | null = null;
@@ -87,10 +89,12 @@ export class LeaseKeeper {
   async hold(token: Token): Promise<void> {
     if (tokensEqual(this.#token, token)) return;
     this.forget();
+    const forgotten = this.#forgotten;
     const askedAt = readClocks(this.#options.clock);
     const { link } = this.#options;
     // Send both requests together, because each round trip lengthens the outage.
     const [word, stampNs] = await Promise.all([link.token(token), link.stamp()]);
+    if (forgotten !== this.#forgotten) return;
     if (!tokensEqual(word.token, token)) {
       this.#options.log.error(
         `not holding the lease: this server's shared-memory lease has a newer token than ${token.term}.${token.index}`,
@@ -116,6 +120,7 @@ export class LeaseKeeper {
    * expired explicitly.
    */
   forget(): void {
+    this.#forgotten += 1;
     this.#token = null;
     this.#word = null;
     this.#confirmedAtMs = null;

@@ -68,6 +68,16 @@ test("a new holder requests its timestamp while installing the token, and renews
   assert.equal(sent.length, 1);
 });
 
+test("a token that is forgotten while it is being installed is not renewed", async () => {
+  const { supervisor, lease, sent } = keeper();
+  supervisor.hold();
+  const held = lease.hold(token);
+  lease.forget();
+  supervisor.release();
+  await held;
+  assert.deepEqual([lease.token, sent], [null, []]);
+});
+
 test("the stamp is taken before the renewal is sent", async () => {
   const { supervisor, lease, sent } = keeper();
   supervisor.hold();
