@@ -22,7 +22,7 @@ function isText(node: AnyNode): boolean {
 
 /** A comparison, or an operand of `if`, `while`, `?:`, `!`, `&&` or `||` that cannot be divided further. */
 function isCondition(node: AnyNode, parent: AnyNode): boolean {
-  if (isJunction(node) || isNegation(node) || node.type === "Literal") return false;
+  if (isJunction(node) || isNegation(node) || node.type === "Literal" || node.type === "ObjectExpression") return false;
   if (node.type === "BinaryExpression" && comparisons.has(node.operator)) return true;
   return (
     isJunction(parent) ||
