@@ -2,31 +2,32 @@ import type { Clock } from "../../../src/agent/runtime/clock.js";
 
 /** A clock that jumps from one timer to the next, and only when the test asks it to. */
 export class SteppedClock implements Clock {
-  /** Added to the wall clock, which can be set back. */
-  wallOffsetMs = Date.UTC(2030, 0, 1);
-  #nowMs = 0;
+  nowMs = 0;
   readonly #timers = new Set<{ readonly dueMs: number; readonly run: () => void }>();
 
-  readonly now = () => this.#nowMs;
+  /** @param wallOffsetMs added to the wall clock, which can be set back */
+  constructor(public wallOffsetMs = 0) {}
+
+  readonly now = () => this.nowMs;
   readonly bootMs = this.now;
-  readonly wallMs = () => this.#nowMs + this.wallOffsetMs;
+  readonly wallMs = () => this.nowMs + this.wallOffsetMs;
 
   readonly after = (ms: number, run: () => void) => {
-    const timer = { dueMs: this.#nowMs + ms, run };
+    const timer = { dueMs: this.nowMs + ms, run };
     this.#timers.add(timer);
     return () => void this.#timers.delete(timer);
   };
 
   async advance(ms: number): Promise<void> {
-    const untilMs = this.#nowMs + ms;
+    const untilMs = this.nowMs + ms;
     do await new Promise(setImmediate);
     while (this.#runNext(untilMs));
-    this.#nowMs = untilMs;
+    this.nowMs = untilMs;
   }
 
-  /** Runs timers until `work` settles. @throws if that takes more than two minutes on this clock */
-  async finish<T>(work: Promise<T>): Promise<T> {
-    const untilMs = this.#nowMs + 120_000;
+  /** Runs timers until `work` settles. @throws if that takes more than `limitMs` on this clock */
+  async finish<T>(work: Promise<T>, limitMs = 120_000): Promise<T> {
+    const untilMs = this.nowMs + limitMs;
     let isSettled = false;
     void Promise.allSettled([work]).then(() => {
       isSettled = true;
@@ -41,7 +42,7 @@ export class SteppedClock implements Clock {
     const [next] = [...this.#timers].sort((a, b) => a.dueMs - b.dueMs);
     if (next === undefined || next.dueMs > untilMs) return false;
     this.#timers.delete(next);
-    this.#nowMs = next.dueMs;
+    this.nowMs = Math.max(this.nowMs, next.dueMs);
     next.run();
     return true;
   }

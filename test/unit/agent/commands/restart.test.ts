@@ -24,7 +24,7 @@ const defaults = {
 function agent(name: "a" | "b", change: Partial<typeof defaults> = {}, overrides: Partial<CommandContext> = {}) {
   const { pending, whyNotInPlace, isNoteWritable } = { ...defaults, ...change };
   const cluster = steadyCluster(["a", "b", "c", "w"]);
-  const clock = new SteppedClock();
+  const clock = new SteppedClock(Date.UTC(2030, 0, 1));
   const events: string[] = [];
   const store = { readFile: async () => null, writeFile: async () => {} };
   const schedule = new RestartSchedule({ ...nodeContext, clock, store }, async () => {});

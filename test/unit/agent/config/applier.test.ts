@@ -7,7 +7,7 @@ import { type ConfigDocument, type NodeConfig, nodeConfig } from "../../../../sr
 import type { Effect, Membership, ServerConfiguration } from "../../../../src/postgres/cluster-config/types.js";
 import { steadyCluster } from "../../control/fixtures.js";
 import { LogLines, nodeContext } from "../fakes.js";
-import { VirtualClock } from "./virtual-clock.js";
+import { SteppedClock } from "../stepped-clock.js";
 
 const workMem = (work_mem: string): ConfigDocument => ({ postgresql: { parameters: { work_mem } } });
 const firstInstallation = ["confirmStart", "validate", "install", "reload"];
@@ -16,7 +16,7 @@ const installation = ["validate", "install", "reload"];
 /** Node b's applier, over a server whose files are a value. */
 class Node {
   readonly cluster = steadyCluster(["a", "b", "c", "w"]);
-  readonly clock = new VirtualClock();
+  readonly clock = new SteppedClock();
   readonly log = new LogLines();
   readonly readBarrier = { caughtUp: true };
   readonly applier: ConfigApplier;

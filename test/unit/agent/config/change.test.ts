@@ -9,7 +9,7 @@ import { nodeName } from "../../../../src/control/membership.js";
 import type { CommandBody, ControlState, Member, Outcome } from "../../../../src/control/types.js";
 import type { Objection, Validation } from "../../../../src/postgres/cluster-config/types.js";
 import { newMember, steadyCluster } from "../../control/fixtures.js";
-import { VirtualClock } from "./virtual-clock.js";
+import { SteppedClock } from "../stepped-clock.js";
 
 const common = (parameters: Record<string, string>): ConfigDocument => ({ postgresql: { parameters } });
 const workMem = (work_mem: string) => ({ parameters: { work_mem } });
@@ -28,7 +28,7 @@ function objectionTo({ parameters, pg_hba }: NodeConfig): Objection | null {
 /** The primary a, the standby b and a witness, as seen by the node that runs the command. */
 class Session {
   readonly cluster = steadyCluster(["a", "b", "w"]);
-  readonly clock = new VirtualClock();
+  readonly clock = new SteppedClock();
   /** Each validation that was requested, as "server:node". */
   readonly checks: string[] = [];
   /** Replaces the usual answer to "server:command". */
@@ -74,7 +74,8 @@ class Session {
       submit: async (command) => this.submit(command),
       askMember: async (member, command, args) => this.#answer(member, command, args),
     };
-    return this.clock.finish(changeConfig(context as ChangeContext, request));
+    // SQL and the CLI wait 30 s for a command.
+    return this.clock.finish(changeConfig(context as ChangeContext, request), 30_000);
   }
 
   async refuses(request: ChangeRequest, error: object): Promise<void> {

@@ -5,7 +5,7 @@ import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import type { Token } from "../../../../src/control/types.js";
 import { steadyCluster } from "../../control/fixtures.js";
 import { FakeSupervisor, LogLines, nodeContext, settle } from "../fakes.js";
-import { ManualClock } from "./scripted-node.js";
+import { SteppedClock } from "../stepped-clock.js";
 
 const token: Token = { term: 2, index: 7 };
 const newer: Token = { term: 3, index: 1 };
@@ -17,7 +17,7 @@ afterEach(() => {
   for (const keeper of keepers.splice(0)) keeper.forget();
 });
 
-function keeper(supervisor = new FakeSupervisor(), manualClock?: ManualClock) {
+function keeper(supervisor = new FakeSupervisor(), manualClock?: SteppedClock) {
   const sent: Array<{ token: Token; stampNs: string }> = [];
   const log = new LogLines();
   const made = { unfit: null as string | null, leaderKnown: true, leaseMs, leaseCeilingMs: leaseMs };
@@ -279,7 +279,7 @@ test("with less than half of the lease left, it is renewed once per heartbeat in
 
 /** Holds `token` with a confirmed lease, on a manual clock that still reads 0. */
 async function holder() {
-  const clock = new ManualClock();
+  const clock = new SteppedClock();
   const made = keeper(new FakeSupervisor(), clock);
   const confirm = async () => {
     made.lease.confirmed(token, made.sent.at(-1)?.stampNs ?? "");
@@ -313,7 +313,7 @@ test("no renewal starts without a token, or while another waits for its stamp", 
 });
 
 test("a new agent assumes that its predecessor has just renewed the lease", () => {
-  const clock = new ManualClock();
+  const clock = new SteppedClock();
   clock.nowMs = 500;
   assert.equal(keeper(new FakeSupervisor(), clock).lease.endsByMs, 500 + leaseMs + 1);
 });
@@ -386,7 +386,7 @@ for (const [when, event, isLive, endsAtMs] of [
   ["its time is up", null, false, 200],
 ] as const) {
   test(`the wait for a lease ends as soon as ${when}`, async () => {
-    const clock = new ManualClock();
+    const clock = new SteppedClock();
     const { lease, sent } = keeper(new FakeSupervisor(), clock);
     await lease.hold(token);
     if (event === "confirm") clock.after(10, () => lease.confirmed(token, sent[0]?.stampNs ?? ""));

@@ -1,8 +1,6 @@
 /** A node on a manual clock, for testing one step of a failover without the reconciler. */
-import assert from "node:assert/strict";
 import type { NodeContext } from "../../../../src/agent/context.js";
 import { NodeRecord } from "../../../../src/agent/failover/node-record.js";
-import type { Clock } from "../../../../src/agent/runtime/clock.js";
 import { ServerMonitor } from "../../../../src/agent/server/monitor.js";
 import type { AgentConfig, CommandBody, Outcome } from "../../../../src/control/types.js";
 import { unreachable } from "../../../../src/postgres/server/observe.js";
@@ -11,41 +9,11 @@ import { emptyNodeState } from "../../../../src/storage/node-state.js";
 import type { NodeState } from "../../../../src/storage/types.js";
 import type { Cluster } from "../../control/fixtures.js";
 import { accepted, configOf, LogLines, nodeContext } from "../fakes.js";
-
-export class ManualClock implements Clock {
-  nowMs = 0;
-  readonly #timers = new Set<{ readonly atMs: number; readonly run: () => void }>();
-  readonly now = () => this.nowMs;
-  readonly bootMs = this.now;
-  readonly wallMs = this.now;
-  readonly after = (ms: number, run: () => void) => {
-    const timer = { atMs: this.nowMs + ms, run };
-    this.#timers.add(timer);
-    return () => void this.#timers.delete(timer);
-  };
-
-  /** Advances from timer to timer until `work` ends. Fails if it never would. */
-  async finish<T>(work: Promise<T>): Promise<T> {
-    let isDone = false;
-    const end = () => {
-      isDone = true;
-    };
-    work.then(end, end);
-    for (let fired = 0; ; fired += 1) {
-      await new Promise((resolve) => setImmediate(resolve));
-      if (isDone) return work;
-      const [next] = [...this.#timers].sort((a, b) => a.atMs - b.atMs);
-      assert.ok(next !== undefined && fired < 1000, "the work does not end");
-      this.#timers.delete(next);
-      this.nowMs = Math.max(this.nowMs, next.atMs);
-      next.run();
-    }
-  }
-}
+import { SteppedClock } from "../stepped-clock.js";
 
 /** Its server starts as a standby on timeline 2 that has no upstream and has replayed all its WAL. */
 export class ScriptedNode {
-  readonly clock = new ManualClock();
+  readonly clock = new SteppedClock();
   readonly log = new LogLines();
   /** The steps taken, in order. Writing the node's state is "record", and a proposal is named by its type. */
   readonly steps: string[] = [];

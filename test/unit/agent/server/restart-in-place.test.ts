@@ -12,7 +12,7 @@ const shutdownLsn = "0/300";
 /** The host of primary a. Its successive agents share the state directory, and propose to the real state machine. */
 class Host {
   readonly cluster;
-  readonly clock = new SteppedClock();
+  readonly clock = new SteppedClock(Date.UTC(2030, 0, 1));
   readonly log = new LogLines();
   readonly events: string[] = [];
   note: string | null = null;
