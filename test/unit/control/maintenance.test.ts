@@ -5,9 +5,18 @@ import type { LeaderInput } from "../../../src/control/decisions.js";
 import { decideLeader } from "../../../src/control/failover.js";
 import { maintenanceRisks } from "../../../src/control/maintenance.js";
 import { postponesQuorumMode, surrenderVote } from "../../../src/control/surrendered-vote.js";
-import type { CommandBody } from "../../../src/control/types.js";
+import type { CommandBody, MemberView, NodeView } from "../../../src/control/types.js";
 import { fakeMember, primaryView } from "../http/fake-view.js";
-import { type Cluster, gossip, leaderInput, newMember, position, quorumCluster, steadyCluster } from "./fixtures.js";
+import {
+  type Cluster,
+  gossip,
+  leaderInput,
+  newMember,
+  position,
+  quorumCluster,
+  steadyCluster,
+  tags,
+} from "./fixtures.js";
 
 const on = (id: number): CommandBody => ({ type: "maintenance", id, on: true });
 const off = (id: number): CommandBody => ({ type: "maintenance", id, on: false });
@@ -112,6 +121,38 @@ test("taking out the last synchronous standby states what quorum mode no longer 
   ];
   const risks = maintenanceRisks(primaryView({ members, synchronous: "quorum" }), "c").join(" ");
   assert.match(risks, /keeps its vote in quorum mode.*acknowledged by a alone/);
+});
+
+/** The risks of stopping b, in a cluster of the primary a and standbys b, c... that differ from healthy voters as given. */
+function risksOfB(synchronous: NodeView["synchronous"], ...standbys: Array<Partial<MemberView>>): string {
+  const members = [{}, ...standbys].map((change, at) => fakeMember(at + 1, "abcde".charAt(at), change));
+  return maintenanceRisks(primaryView({ members, synchronous }), "b").join(" ");
+}
+
+test("a learner is no risk to stop, and does not count towards the majority", () => {
+  const learner = { raftRole: "learner" } as const;
+  assert.equal(risksOfB("async", learner, {}), "");
+  assert.equal(risksOfB("async", {}, {}, {}), "");
+  assert.match(risksOfB("async", {}, {}, learner), /^While b is down, the loss of one more node stops writes/);
+});
+
+test("stopping the last other voter leaves the primary as the only one, or in quorum mode stops writes", () => {
+  assert.match(risksOfB("async", {}), /^When b stops, a becomes the only voter\..*requires force-quorum/);
+  assert.match(
+    risksOfB("quorum", {}),
+    /^Stopping b leaves no majority and stops writes, because a node keeps its vote/,
+  );
+});
+
+test("another node in maintenance counts as a voter only while it runs, and never as a successor", () => {
+  const maintenance = { sinceMs: 1 };
+  assert.match(risksOfB("async", {}, { maintenance }), /^While b is down, .* No node can take over from a\.$/);
+  assert.match(risksOfB("async", {}, { maintenance, state: "stopped" }), /^When b stops, a becomes the only voter/);
+});
+
+test("in quorum mode, no vote is given up, and a remaining standby keeps the guarantee unless it is tagged nosync", () => {
+  assert.equal(risksOfB("quorum", {}, {}), "While b is down, the loss of one more node stops writes.");
+  assert.match(risksOfB("quorum", {}, { tags: { ...tags, nosync: true } }), /No synchronous standby remains/);
 });
 
 function whileStopping(cluster: Cluster): LeaderInput {
