@@ -2,7 +2,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decodeState, encodeState } from "../../../src/control/command.js";
 import { decideLeader } from "../../../src/control/failover.js";
-import { forceQuorum, mayLackAcknowledged } from "../../../src/control/force-quorum.js";
+import {
+  type ClusterIdentity,
+  forceQuorum,
+  isCompeting,
+  mayLackAcknowledged,
+} from "../../../src/control/force-quorum.js";
 import { leaderInput, position, quorumCluster } from "./fixtures.js";
 
 const options = { selfId: 2, incarnation: "new", clusterId: "new cluster", index: 90, atMs: 1 };
@@ -73,4 +78,31 @@ test("in quorum mode a node may lack what was acknowledged, unless every member 
     mayLackAcknowledged({ ...state, durability: { ...durability, acks, members } }, 2);
   assert.deepEqual([within(1), within(2), within(1, [1, 3])], [true, false, true]);
   assert.equal(mayLackAcknowledged({ ...state, durability: { ...durability, inForce: null } }, 2), false);
+});
+
+test("force-quorum refuses a witness", () => {
+  assert.throws(() => forceQuorum(quorumCluster(["a", "w", "c"]).state, options), /member 2 is not a data node/);
+});
+
+test("force-quorum revokes every join token", () => {
+  const cluster = quorumCluster();
+  for (const hash of ["one", "two"]) cluster.apply({ type: "createJoinToken", hash, expiresMs: 1000, uses: 1 });
+  assert.deepEqual(
+    forceQuorum(cluster.state, options).joinTokens?.map(({ revoked }) => revoked),
+    [true, true],
+  );
+});
+
+test("the forced state is unchanged by a snapshot", () => {
+  const forced = forceQuorum(quorumCluster().state, options);
+  assert.deepEqual(decodeState(encodeState(forced)), forced);
+});
+
+test("only another cluster of the same database competes, unless it has been superseded", () => {
+  const own = { clusterId: "own", systemIdentifier: "7" };
+  const competes = (change: Partial<ClusterIdentity>) => isCompeting({ ...own, ...change }, own, ["old"]);
+  assert.equal(competes({ clusterId: "other" }), true);
+  for (const change of [{}, { clusterId: "old" }, { clusterId: null }, { clusterId: "other", systemIdentifier: "8" }]) {
+    assert.equal(competes(change), false, JSON.stringify(change));
+  }
 });

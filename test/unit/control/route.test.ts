@@ -44,3 +44,28 @@ test("after any answers, silence ends the pause, and the target never returns to
   });
   fc.assert(property, { seed: 1 });
 });
+
+test("the holder's answer is the best, and then the one with the most log applied, in any order of arrival", () => {
+  const holder = { ...route(1, "drain", true), applied: 5 };
+  const current = { ...route(1, "hold"), applied: 9 };
+  const lagging = { ...route(1, "open"), applied: 7 };
+  const best = (answers: Route[]) => {
+    const table = new RouteTable();
+    for (const [agent, answer] of answers.entries()) table.heard(String(agent), answer, 0);
+    return table.best(0);
+  };
+  for (const standbys of [
+    [lagging, lagging, current],
+    [current, lagging, lagging],
+  ]) {
+    assert.equal(best(standbys), current);
+    assert.equal(best([...standbys, holder]), holder);
+    assert.equal(best([holder, ...standbys]), holder);
+  }
+});
+
+test("a hold that the primary's own agent asks for is marked as such", () => {
+  const table = new RouteTable();
+  table.heard("a", route(1, "hold", true), 0);
+  assert.deepEqual(table.goal(0), { paused: true, primary: null, isHolderAlive: true });
+});

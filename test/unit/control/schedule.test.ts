@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { decodeState, encodeState } from "../../../src/control/command.js";
 import { decideNode } from "../../../src/control/follow.js";
 import { dueSwitchover } from "../../../src/control/schedule.js";
-import { nodeInput, steadyCluster } from "./fixtures.js";
+import { type Cluster, nodeInput, steadyCluster } from "./fixtures.js";
 
 const dueMs = 1_900_000_000_000;
 const due = "2030-03-17T17:46:40.000Z";
@@ -63,6 +63,62 @@ test("a schedule is dropped when its time was missed", () => {
   assert.match(late.state.history.at(-1)?.text ?? "", /was dropped: by the clock of \w+, which decides/);
   assert.equal(late.state.scheduled, undefined);
 });
+
+test("a switchover cannot be scheduled to a witness or a node in maintenance", () => {
+  const cluster = steadyCluster(["a", "b", "w"]);
+  cluster.apply({ type: "maintenance", id: 2, on: true });
+  for (const target of [2, 3]) {
+    cluster.refused({ type: "schedule", from: cluster.first, target, dueMs, due }, "not-electable");
+  }
+});
+
+test("history names the primary and the target of a scheduled switchover", () => {
+  for (const [target, name] of [
+    [2, "b"],
+    [null, "the most advanced standby"],
+  ] as const) {
+    const cluster = steadyCluster();
+    cluster.apply({ type: "schedule", from: cluster.first, target, dueMs, due });
+    const { node, text } = cluster.state.history.at(-1) ?? assert.fail();
+    assert.deepEqual([node, text], ["a", `Switchover to ${name} was scheduled for ${due} by a.`]);
+  }
+});
+
+test("a scheduled switchover starts with the drain options that it was given", () => {
+  const cluster = steadyCluster();
+  const drain = { timeoutMs: 2000, force: true };
+  cluster.apply({ type: "schedule", from: cluster.first, target: 2, dueMs, due, drain });
+  cluster.apply(dueSwitchover(cluster.state, dueMs) ?? assert.fail());
+  assert.deepEqual(cluster.state.handover?.drain, drain);
+});
+
+test("a late start of an earlier primary's schedule does not affect the next one", () => {
+  const cluster = steadyCluster();
+  cluster.apply({ type: "schedule", from: cluster.first, target: 3, dueMs, due });
+  const late = dueSwitchover(cluster.state, dueMs) ?? assert.fail();
+  const second = cluster.failover(2, cluster.first, 3, "0/200");
+  cluster.apply({ type: "schedule", from: second, target: 3, dueMs, due });
+  cluster.refused(late, "not-scheduled");
+});
+
+for (const [when, happen, cause] of [
+  ["a failover overtakes its start", (cluster) => cluster.begin(), /was dropped: a failover had begun/],
+  [
+    "its target was removed",
+    (cluster) => cluster.apply({ type: "removeMember", id: 3 }),
+    /was dropped: .*not a member/,
+  ],
+] satisfies Array<[string, (cluster: Cluster) => unknown, RegExp]>) {
+  test(`a schedule is dropped if ${when}, and history says why`, () => {
+    const cluster = steadyCluster();
+    cluster.apply({ type: "schedule", from: cluster.first, target: 3, dueMs, due });
+    const start = dueSwitchover(cluster.state, dueMs) ?? assert.fail();
+    happen(cluster);
+    cluster.apply(start);
+    assert.deepEqual([cluster.state.scheduled, cluster.state.handover], [undefined, null]);
+    assert.match(cluster.state.history.at(-1)?.text ?? "", cause);
+  });
+}
 
 test("a requested copy is made only by a standby of a writable primary", () => {
   const cluster = steadyCluster();
