@@ -47,7 +47,7 @@ function removeLeaving({ state }: LeaderInput): LeaderAction | null {
 function removeStrangers(input: LeaderInput): LeaderAction | null {
   const { voters, learners } = input.raft;
   const id = [...voters, ...learners].find((one) => memberById(input.state, one) === undefined);
-  if (id === undefined || (voters.length === 1 && voters[0] === id)) return null;
+  if (id === undefined) return null;
   if (voters.includes(id)) {
     const rest = voters.filter((one) => one !== id);
     // Without an active majority of the remaining voters, nothing could be committed after this change.
