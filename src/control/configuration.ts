@@ -10,7 +10,7 @@ import { currentHolder, majorityOf, memberById, nodeName, successorOf } from "./
 import { isActive } from "./positions.js";
 import { hasCaughtUp } from "./set-change.js";
 import { keepsUpWithLeader } from "./standby/leader.js";
-import { isAway } from "./surrendered-vote.js";
+import { isAway, leavesMajority } from "./surrendered-vote.js";
 import type { Member } from "./types.js";
 
 /** A learner this close to the end of the log, in entries, is caught up; the rest comes with the next append. */
@@ -76,10 +76,10 @@ function addMissing(input: LeaderInput): LeaderAction | null {
 function withdrawVote(input: LeaderInput): LeaderAction | null {
   const { state, raft, selfId } = input;
   const isBusy = (id: number) => id === selfId || id === currentHolder(state) || state.durability.members.includes(id);
-  const member = state.members.find(({ id, tags }) => tags.novote && raft.voters.includes(id) && !isBusy(id));
+  const member = state.members.find(
+    ({ id, tags }) => tags.novote && raft.voters.includes(id) && !isBusy(id) && leavesMajority(input, id),
+  );
   if (member === undefined || state.phase.kind !== "steady") return null;
-  const rest = raft.voters.filter((id) => id !== member.id);
-  if (rest.filter((id) => isActive(input, id)).length < majorityOf(rest.length)) return null;
   return change({ type: "addLearner", id: member.id }, `node "${member.name}" is tagged novote and stops voting`);
 }
 

@@ -37,7 +37,7 @@ export function surrenderVote(input: LeaderInput): LeaderAction | null {
   return { type: "confChange", change: { transition: "auto", ops: [{ type: "addLearner", id }] }, text };
 }
 
-function leavesMajority(input: LeaderInput, leaving: NodeId): boolean {
+export function leavesMajority(input: LeaderInput, leaving: NodeId): boolean {
   const rest = input.raft.voters.filter((id) => id !== leaving);
   return rest.filter((id) => isActive(input, id)).length >= majorityOf(rest.length);
 }

@@ -75,6 +75,13 @@ test("a node that is tagged novote keeps its vote while the others have no live 
   assert.equal(next(cluster), null);
 });
 
+test("of two nodes that are tagged novote, one that is down loses its vote first", () => {
+  const cluster = steadyCluster();
+  for (const id of [2, 3]) retag(cluster, id, { novote: true });
+  assert.equal(next(cluster, { raft: responding(1, 2) }), "addLearner 3");
+  assert.equal(next(cluster, { raft: responding(1, 3) }), "addLearner 2");
+});
+
 test("the Raft leader and the primary keep their votes although they are tagged novote", () => {
   for (const id of [1, 2]) {
     const cluster = steadyCluster();
