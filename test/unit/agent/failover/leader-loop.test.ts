@@ -2,10 +2,21 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import type { RaftDriver } from "../../../../src/agent/consensus/raft-driver.js";
 import { LeaderLoop } from "../../../../src/agent/failover/leader-loop.js";
+import { notUnderstood } from "../../../../src/control/command-versions.js";
 import type { Command, ControlState, Gossip, Outcome, Token } from "../../../../src/control/types.js";
 import type { NodeId, ReadState, Status } from "../../../../src/raft/types.js";
-import { beginSet, type Cluster, gossip, newCluster, settleSet, steadyCluster } from "../../control/fixtures.js";
+import {
+  beginSet,
+  type Cluster,
+  gossip,
+  newCluster,
+  position,
+  settleSet,
+  steadyCluster,
+} from "../../control/fixtures.js";
+import { down, pause, release, retag } from "../../control/leader-fixtures.js";
 import { LogLines, nodeContext, settle, votersOf } from "../fakes.js";
+import { SteppedClock } from "../stepped-clock.js";
 
 /** Long, so that no wait of the loop ends by itself during a test. */
 const leaseMs = 60_000;
@@ -87,15 +98,19 @@ interface Answer {
 
 type Heard = Map<NodeId, { receivedAtMs: number; gossip: Gossip }>;
 
-function loopWith(driver: FakeDriver): { loop: LeaderLoop; answers: Answer[]; log: LogLines; heard: Heard } {
+function loopWith(
+  driver: FakeDriver,
+  clock = nodeContext.clock,
+): { loop: LeaderLoop; answers: Answer[]; log: LogLines; heard: Heard } {
   const answers: Answer[] = [];
   const log = new LogLines();
   const heard: Heard = new Map();
-  for (const { id } of driver.state.members) heard.set(id, { receivedAtMs: performance.now(), gossip: gossip(id) });
+  for (const { id } of driver.state.members) heard.set(id, { receivedAtMs: clock.now(), gossip: gossip(id) });
   const loop = new LeaderLoop({
     ...nodeContext,
     selfId: 1,
     selfName: "a",
+    clock,
     driver: driver as unknown as RaftDriver,
     log: log.logger,
     gossip: heard,
@@ -430,4 +445,399 @@ test("a wait with a countdown is logged once", (t) => {
   t.mock.timers.enable({ apis: ["setTimeout"] });
   for (let tick = 0; tick < 5; tick++, nowMs += 100) loop.evaluate();
   assert.equal(info.mock.calls.filter((call) => /may run for another/.test(call.arguments[0])).length, 1);
+});
+
+/** A driver whose proposals stay in the log until the test commits or rejects them. */
+class ManualDriver extends FakeDriver {
+  override electedAtMs = 0;
+  readonly pending: Array<{ term: number; command: Command; resolve: (outcome: Outcome) => void }> = [];
+  statusChange: Partial<Status> = {};
+  /** The peer protocol version of every member. */
+  protocol = 3;
+
+  override answer = (command: Command) =>
+    new Promise<Outcome>((resolve) => this.pending.push({ term: this.term, command, resolve }));
+
+  override status(): Status {
+    const { index } = this.cluster;
+    const lastIndex = index + this.pending.length;
+    return { ...super.status(), commit: index, applied: index, lastIndex, ...this.statusChange };
+  }
+
+  proposedAt(index: number) {
+    return this.pending[index - this.cluster.index - 1] ?? null;
+  }
+
+  refusalOf(command: Command) {
+    return notUnderstood(command, { members: this.state.members, spoken: new Map(), oldest: this.protocol });
+  }
+
+  /** Applies the oldest pending proposal. */
+  commit(): void {
+    const first = this.pending.shift();
+    assert.ok(first);
+    this.cluster.term = first.term;
+    first.resolve(this.cluster.apply(first.command));
+    this.state = this.cluster.state;
+  }
+
+  /** Fails the oldest pending proposal. */
+  reject(code: string): void {
+    const first = this.pending.shift();
+    assert.ok(first);
+    first.resolve({ ok: false, code, message: "refused" });
+  }
+}
+
+/** Node 1 was elected at time 0 of a stepped clock. The lease lasts 1000 ms. */
+function leaderOf(cluster: Cluster) {
+  const clock = new SteppedClock();
+  const driver = new ManualDriver(cluster);
+  const parts = loopWith(driver, clock);
+  const pending = () => driver.pending.map(({ command }) => command.type);
+
+  /** Ticks once after `ms`, just after the holder has asked for a renewal. Returns the pending proposals. */
+  async function tickAfter(ms: number) {
+    driver.state = cluster.state;
+    await clock.advance(ms);
+    const { lastGranted } = cluster.state;
+    if (lastGranted !== null) parts.loop.renewal(lastGranted.holder, lastGranted.token, "1");
+    parts.loop.evaluate();
+    return pending();
+  }
+
+  /** Rejects the pending proposal, and returns the time until the next one. */
+  async function retryDelayAfter(code: string): Promise<number> {
+    const rejectedAtMs = clock.nowMs;
+    driver.reject(code);
+    await tickAfter(0);
+    while (pending().length === 0 && clock.nowMs - rejectedAtMs < 2000) await tickAfter(50);
+    return clock.nowMs - rejectedAtMs;
+  }
+
+  function promoted(): NodeId | undefined {
+    const command = driver.pending[0]?.command;
+    return command?.type === "promote" ? command.node : undefined;
+  }
+
+  return { ...parts, clock, driver, pending, tickAfter, retryDelayAfter, promoted };
+}
+
+/** Node b has been chosen to replace a, whose lease may still be running. */
+function awaitingGrant() {
+  const cluster = steadyCluster();
+  cluster.begin();
+  cluster.promote(2, cluster.first);
+  return cluster;
+}
+
+/** W for a lease of 1000 ms. */
+const waitOutMs = 1021;
+
+test("only a leader that has committed an entry of its term and applied its log makes proposals", async () => {
+  const { index } = newCluster();
+  const cases: Array<[Partial<Status>, string[]]> = [
+    [{}, ["begin"]],
+    [{ role: "follower" }, []],
+    [{ termCommitted: false }, []],
+    [{ applied: index - 1 }, []],
+  ];
+  for (const [change, expected] of cases) {
+    const { driver, tickAfter } = leaderOf(newCluster());
+    driver.statusChange = change;
+    assert.deepEqual(await tickAfter(0), expected, JSON.stringify(change));
+  }
+});
+
+test("the grant is proposed as soon as the old lease has ended, without waiting for a tick", async () => {
+  const { clock, pending, tickAfter } = leaderOf(awaitingGrant());
+  await tickAfter(0);
+  await clock.advance(waitOutMs);
+  assert.deepEqual(pending(), []);
+  await clock.advance(1);
+  assert.deepEqual(pending(), ["grant"]);
+});
+
+test("a re-elected leader waits out the lease again, whether or not a tick saw it campaign", async () => {
+  for (const isSeen of [true, false]) {
+    const { driver, clock, tickAfter } = leaderOf(awaitingGrant());
+    await tickAfter(1000);
+    Object.assign(driver, { role: "candidate", term: driver.term + 2 });
+    if (isSeen) await tickAfter(0);
+    Object.assign(driver, { role: "leader", electedAtMs: clock.nowMs });
+    assert.deepEqual(await tickAfter(waitOutMs), []);
+    assert.deepEqual(await tickAfter(1), ["grant"]);
+  }
+});
+
+test("a deposed leader stops reporting its wait, and each change of role is logged once", async () => {
+  const { driver, loop, log, tickAfter } = leaderOf(awaitingGrant());
+  await tickAfter(0);
+  await tickAfter(50);
+  assert.match(loop.waitingFor, /^b will be promoted as soon as it is safe/);
+  Object.assign(driver, { role: "follower", term: 6 });
+  await tickAfter(50);
+  await tickAfter(50);
+  assert.equal(loop.waitingFor, "");
+  assert.deepEqual(
+    log.lines.filter((line) => line.includes("Raft leader")),
+    ["info: this node is the Raft leader of term 5", "info: this node is no longer the Raft leader (term 6)"],
+  );
+});
+
+test("a late report for an earlier token does not count", async () => {
+  const cluster = awaitingGrant();
+  const earlier = cluster.state.current as Token;
+  const token = cluster.begin();
+  const { loop, tickAfter, promoted } = leaderOf(cluster);
+  loop.report(2, token, position({ token: cluster.first, lsn: "0/200" }));
+  loop.report(3, earlier, position({ token: cluster.first, lsn: "0/100" }));
+  assert.deepEqual(await tickAfter(500), []);
+  loop.report(3, token, position({ token: cluster.first, lsn: "0/300" }));
+  assert.equal(promoted(), 3);
+});
+
+test("the reports of one election are not used in the next", async () => {
+  const cluster = steadyCluster();
+  const token = cluster.begin();
+  const { driver, loop, tickAfter } = leaderOf(cluster);
+  for (const id of [2, 3]) loop.report(id, token, position({ token: cluster.first }));
+  assert.deepEqual(await tickAfter(200), ["promote"]);
+  driver.commit();
+  await tickAfter(0);
+  cluster.begin();
+  assert.deepEqual(await tickAfter(200), []);
+});
+
+test("a new leader keeps the reports for a token that it has not applied yet", async () => {
+  const cluster = steadyCluster();
+  cluster.begin();
+  const { driver, loop, tickAfter, promoted } = leaderOf(cluster);
+  cluster.promote(2, cluster.first);
+  const between = cluster.state;
+  const token = cluster.begin();
+  driver.statusChange = { termCommitted: false };
+  loop.evaluate();
+  loop.report(2, token, position({ token: cluster.first, lsn: "0/200" }));
+  loop.report(3, token, position({ token: cluster.first, lsn: "0/300" }));
+  driver.state = between;
+  loop.evaluate();
+  driver.statusChange = {};
+  await tickAfter(200);
+  assert.equal(promoted(), 3);
+});
+
+test("a standby's report overrides the position that it has gossiped", () => {
+  for (const isDown of [false, true]) {
+    const cluster = steadyCluster();
+    release(cluster, "0/300");
+    const token = cluster.begin({ reason: "released" });
+    const { loop, heard, promoted } = leaderOf(cluster);
+    const said = gossip(3, { endOf: cluster.first, token: cluster.first, replayLsn: "0/300" });
+    heard.set(3, { receivedAtMs: 0, gossip: said });
+    if (isDown) loop.report(3, token, down);
+    loop.evaluate();
+    assert.equal(promoted(), isDown ? undefined : 3);
+  }
+});
+
+test("a position received after the release is acted on without waiting for a tick", () => {
+  const cluster = steadyCluster();
+  release(cluster, "0/300");
+  const { loop, pending } = leaderOf(cluster);
+  loop.positionHeard();
+  assert.deepEqual(pending(), ["begin"]);
+});
+
+/** Node a's server has stopped, and its release is in the log but not committed. */
+function releasing(cluster: ReturnType<typeof steadyCluster>) {
+  const leader = leaderOf(cluster);
+  const command = { type: "release", token: cluster.first, shutdownLsn: null, text: "t" } as const;
+  leader.heard.set(1, { receivedAtMs: 0, gossip: gossip(1, { role: "stopped", state: "stopped" }) });
+  void leader.driver.propose({ ...command, atMs: 0, by: "a" });
+  leader.loop.releaseProposed(command);
+  return { ...leader, command };
+}
+
+test("a repeated release starts only one failover", () => {
+  const { loop, command, pending } = releasing(steadyCluster());
+  loop.releaseProposed(command);
+  assert.deepEqual(pending(), ["release", "begin"]);
+});
+
+test("a release starts no failover while automatic failover is paused", () => {
+  const cluster = steadyCluster();
+  pause(cluster);
+  assert.deepEqual(releasing(cluster).pending(), ["release"]);
+});
+
+test("a release lets the chosen node have its grant early only once it is committed", async () => {
+  const { driver, tickAfter } = releasing(awaitingGrant());
+  assert.deepEqual(await tickAfter(0), ["release"]);
+  driver.commit();
+  assert.deepEqual(await tickAfter(0), ["grant"]);
+});
+
+test("a grant that was proposed with its promotion is not proposed again", async () => {
+  const cluster = newCluster();
+  const token = cluster.begin({ reason: "bootstrap" });
+  const { driver, loop, tickAfter } = leaderOf(cluster);
+  for (const id of [1, 2, 3]) loop.report(id, token, position());
+  assert.deepEqual(await tickAfter(0), ["promote", "grant"]);
+  driver.commit();
+  assert.deepEqual(await tickAfter(0), ["grant"]);
+});
+
+test("a switchover is canceled 10 s after its request or after the primary last reported progress", async () => {
+  for (const reportsProgress of [false, true]) {
+    const cluster = steadyCluster();
+    const { clock, heard, tickAfter } = leaderOf(cluster);
+    await tickAfter(0);
+    await tickAfter(5000);
+    cluster.apply({ type: "handover", from: cluster.first, target: null });
+    await tickAfter(0);
+    if (reportsProgress) {
+      await tickAfter(9000);
+      const lease = { token: cluster.first, remainingMs: 900 };
+      const switchover = { text: "writing a checkpoint", draining: false };
+      heard.set(1, { receivedAtMs: clock.nowMs, gossip: gossip(1, { role: "primary", lease, switchover }) });
+      await tickAfter(0);
+    }
+    assert.deepEqual(await tickAfter(10_000), []);
+    assert.deepEqual(await tickAfter(1), ["cancelHandover"]);
+  }
+});
+
+test("the time allowed for opening doubles after each timeout, until a primary opens", async () => {
+  const cluster = steadyCluster();
+  const { driver, tickAfter } = leaderOf(cluster);
+  const grantToB = async () => {
+    await tickAfter(0);
+    cluster.promote(2, cluster.first);
+    cluster.grant();
+    await tickAfter(0);
+  };
+  const timesOutAfter = async (ms: number) => {
+    await grantToB();
+    assert.deepEqual(await tickAfter(ms), [], `after ${ms} ms`);
+    assert.deepEqual(await tickAfter(1), ["begin"], `after ${ms + 1} ms`);
+    driver.commit();
+  };
+  cluster.begin();
+  for (const ms of [10_000, 20_000, 40_000]) await timesOutAfter(ms);
+  await grantToB();
+  cluster.opened(3, "0/200");
+  await tickAfter(0);
+  cluster.begin();
+  await timesOutAfter(10_000);
+});
+
+test("a leadership transfer to one primary does not delay the transfer to its successor", async () => {
+  const cluster = steadyCluster();
+  const { driver, tickAfter } = leaderOf(cluster);
+  for (const id of [2, 3]) {
+    cluster.failover(id, cluster.state.current, id + 1, "0/200");
+    await tickAfter(0);
+    await tickAfter(250);
+  }
+  assert.deepEqual(driver.transfers, [2, 3]);
+});
+
+test("the interval between leadership transfers is reset after one has lasted", async () => {
+  const cluster = newCluster();
+  cluster.failover(2, null, 2, "0/100");
+  const { driver, clock, tickAfter } = leaderOf(cluster);
+  for (const ms of [0, 250, 1000, 1000]) await tickAfter(ms);
+  assert.equal(driver.transfers.length, 2, "the interval has grown");
+  driver.role = "follower";
+  await tickAfter(60_000);
+  Object.assign(driver, { role: "leader", term: driver.term + 2, electedAtMs: clock.nowMs });
+  for (const ms of [0, 250, 1000]) await tickAfter(ms);
+  assert.equal(driver.transfers.length, 4);
+});
+
+test("tagged standbys are proposed for the synchronous set only when every member supports that", async () => {
+  const cluster = steadyCluster();
+  cluster.apply({ type: "configure", base: 0, document: { quorum: { strict: true } }, summary: "" });
+  cluster.apply({ type: "durabilityMode", mode: "quorum" });
+  for (const id of [2, 3]) retag(cluster, id, { nosync: true });
+  const { driver, tickAfter } = leaderOf(cluster);
+  driver.protocol = 2;
+  assert.deepEqual(await tickAfter(0), []);
+  driver.protocol = 3;
+  assert.deepEqual(await tickAfter(0), ["beginSetChange"]);
+});
+
+test("the failure of a proposal from an earlier term does not end the wait for the current one", async () => {
+  const { driver, tickAfter } = leaderOf(newCluster());
+  await tickAfter(0);
+  driver.term += 2;
+  assert.deepEqual(await tickAfter(0), ["begin", "begin"]);
+  driver.reject("lost");
+  assert.deepEqual(await tickAfter(1000), ["begin"]);
+});
+
+test("a rejected proposal is retried after a twentieth of the lease, doubling up to a whole lease", async () => {
+  const { tickAfter, retryDelayAfter } = leaderOf(newCluster());
+  await tickAfter(0);
+  for (const ms of [50, 100, 200, 400, 800, 1000, 1000]) assert.equal(await retryDelayAfter("lost"), ms);
+});
+
+test("a proposal does not inherit the backoff of another", async () => {
+  const cluster = newCluster();
+  const { tickAfter, retryDelayAfter } = leaderOf(cluster);
+  await tickAfter(0);
+  await retryDelayAfter("lost");
+  cluster.begin({ reason: "bootstrap" });
+  cluster.promote(1, null);
+  assert.equal(await retryDelayAfter("stale-token"), 0, "the grant follows the rejected begin");
+  assert.equal(await retryDelayAfter("lost"), 50);
+});
+
+test("a leadership transfer delays every proposal, but only by the shortest backoff", async () => {
+  const cluster = newCluster();
+  const { pending, tickAfter, retryDelayAfter } = leaderOf(cluster);
+  await tickAfter(0);
+  await retryDelayAfter("lost");
+  assert.equal(await retryDelayAfter("transferring"), 50);
+  cluster.begin({ reason: "bootstrap" });
+  cluster.promote(1, null);
+  assert.equal(await retryDelayAfter("transferring"), 50);
+  assert.deepEqual(pending(), ["grant"]);
+});
+
+test("only rejected proposals are logged, by their text or else their type", async () => {
+  const cluster = newCluster();
+  const { driver, log, tickAfter, retryDelayAfter } = leaderOf(cluster);
+  await tickAfter(0);
+  await retryDelayAfter("lost");
+  driver.commit();
+  cluster.promote(1, null);
+  await tickAfter(0);
+  await retryDelayAfter("lost");
+  assert.match(
+    log.lines.slice(1).join("\n"),
+    /^info: The cluster gets its first primary.*refused\ninfo: grant: refused$/,
+  );
+});
+
+test("a new leader's wait for its own log is reported but not logged", async () => {
+  const { driver, loop, log, tickAfter } = leaderOf(steadyCluster());
+  driver.statusChange = { termCommitted: false };
+  await tickAfter(0);
+  assert.match(loop.waitingFor, /apply its log/);
+  assert.equal(log.has(loop.waitingFor), false);
+});
+
+test("a wait that ends and recurs is logged again", async () => {
+  const cluster = steadyCluster();
+  pause(cluster);
+  const { clock, loop, log, tickAfter } = leaderOf(cluster);
+  for (let episode = 0; episode < 2; episode += 1) {
+    await tickAfter(0);
+    await clock.advance(1000);
+    loop.evaluate();
+  }
+  const line = "info: a is not renewing its lease; waiting for it: automatic failover is paused";
+  assert.deepEqual(log.lines.slice(1), [line, line]);
 });
