@@ -7,7 +7,8 @@ import {
   SplitBrainDetector,
 } from "../../../../src/agent/membership/split-brain.js";
 import { forceQuorum } from "../../../../src/control/force-quorum.js";
-import { quorumCluster } from "../../control/fixtures.js";
+import type { ControlState } from "../../../../src/control/types.js";
+import { newMember, quorumCluster, steadyCluster } from "../../control/fixtures.js";
 import { settle } from "../fakes.js";
 
 function claim(clusterId: string, members = 1, writable = false): Claim {
@@ -74,4 +75,62 @@ test("a cluster of one yields only to a cluster that has a primary and lists the
   assert.equal(isOriginalOf(other({ ...member("a"), host: "x" }, member("b", "primary")), own), false, "a namesake");
   assert.equal(isOriginalOf({ ...original, clusterId: "new" }, own), false, "the same cluster");
   assert.equal(isOriginalOf(original, { ...own, members: [...own.members, member("d")] }), false, "not alone");
+});
+
+const server = (name: string, role: "primary" | "stopped", port = 5432) => ({ name, host: name, port, role });
+
+/** Node a polls its peers, of which only b answers, with the view of a cluster that has these members. */
+async function poll(state: ControlState, members: Claim["members"], isLeader = true) {
+  const asked: string[] = [];
+  const reasons: string[] = [];
+  const own = state.members.map(({ name }) => server(name, name === "a" ? "primary" : "stopped"));
+  new SplitBrainDetector({
+    state: () => state,
+    isLeader: () => isLeader,
+    peers: () => ["a", "b", "c"].map((name) => ({ name, host: name, port: 7400 })),
+    view: () => ({ ...claim(state.clusterId), members: own }),
+    ask: async ({ name }) => {
+      asked.push(name);
+      if (name !== "b") throw new Error("unreachable");
+      return { ...claim("other"), members };
+    },
+    stepDown: (text) => reasons.push(text),
+  }).look();
+  await settle();
+  return { asked, reasons };
+}
+
+/** Node a after force-quorum, and after the given nodes have joined it. */
+function forced(...joined: string[]): ControlState {
+  const cluster = steadyCluster();
+  cluster.state = forceQuorum(cluster.state, { selfId: 1, incarnation: "new", clusterId: "new", index: 9, atMs: 1 });
+  for (const name of joined) cluster.add(newMember(name));
+  return cluster.state;
+}
+
+test("peers that are not members are polled only by the leader of a forced or one-node cluster", async () => {
+  const cases: Array<[string, ControlState, boolean, string[]]> = [
+    ["one node", steadyCluster(["a"]).state, true, ["b", "c"]],
+    ["two nodes", steadyCluster(["a", "c"]).state, true, []],
+    ["forced, two nodes", forced("c"), true, ["b"]],
+    ["forced, two nodes, a follower", forced("c"), false, []],
+  ];
+  for (const [name, state, isLeader, expected] of cases) {
+    assert.deepEqual((await poll(state, [server("b", "primary")], isLeader)).asked, expected, name);
+  }
+});
+
+test("a forced cluster does not step down for a smaller one", async () => {
+  assert.deepEqual((await poll(forced("c"), [server("b", "primary")])).reasons, []);
+});
+
+test("a one-node cluster steps down only if a peer's cluster lists its server", async () => {
+  const reasonsWith = async (member: Claim["members"][number]) =>
+    (await poll(steadyCluster(["a"]).state, [server("b", "primary"), member])).reasons;
+  assert.deepEqual(await reasonsWith(server("a", "stopped")), [
+    "this node created a second cluster while its peers were unreachable: " +
+      "this node's cluster cluster is superseded by cluster other of node b",
+  ]);
+  assert.deepEqual(await reasonsWith(server("a", "stopped", 5433)), [], "another server on the same host");
+  assert.deepEqual(await reasonsWith(server("c", "stopped")), [], "a larger cluster without this node");
 });
