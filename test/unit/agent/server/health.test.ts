@@ -1,10 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { HealthMonitor } from "../../../../src/agent/server/health.js";
-import type { CommandBody, Outcome, Token } from "../../../../src/control/types.js";
+import type { CommandBody, Gossip, Outcome, Token } from "../../../../src/control/types.js";
 import { ServerError } from "../../../../src/postgres/errors.js";
 import type { ServerObservation } from "../../../../src/postgres/types.js";
 import { gossip, steadyCluster } from "../../control/fixtures.js";
+import { grantTo } from "../../control/leader-fixtures.js";
 import { configOf, LogLines, live, nodeContext, settle } from "../fakes.js";
 
 const megabyte = 1024 * 1024;
@@ -37,6 +38,18 @@ class Holder {
   checkpointsAsked = 0;
   checkpointerHangs = true;
   seen: Partial<ServerObservation> = { inRecovery: false, writeLsn: "0/100", checkpointTimeoutMs: 300_000 };
+  /** The volumes on which test writes were made. */
+  readonly writes: string[] = [];
+  readonly heard = new Map([
+    [1, { receivedAtMs: Number.POSITIVE_INFINITY, gossip: gossip(1, { role: "primary" }) }],
+    [
+      2,
+      {
+        receivedAtMs: Number.POSITIVE_INFINITY,
+        gossip: gossip(2, { token: this.cluster.first, walRoomBytes: 500 * megabyte }),
+      },
+    ],
+  ]);
   readonly keeper = new HealthMonitor({
     ...nodeContext,
     selfId: 1,
@@ -59,22 +72,13 @@ class Holder {
         const redoLsn = this.lastCheckpoint();
         return redoLsn === null ? null : { redoLsn, walSegmentBytes: 16 * megabyte };
       },
-      probeWalWrite: async () => undefined,
+      probeWalWrite: async () => void this.writes.push("wal"),
     },
-    store: { probeWrite: async () => undefined },
+    store: { probeWrite: async () => void this.writes.push("state") },
     driver: { status: () => ({ config: { voters: [1, 2] } }) },
     lease: this.lease,
     state: () => this.cluster.state,
-    gossip: new Map([
-      [1, { receivedAtMs: Number.POSITIVE_INFINITY, gossip: gossip(1, { role: "primary" }) }],
-      [
-        2,
-        {
-          receivedAtMs: Number.POSITIVE_INFINITY,
-          gossip: gossip(2, { token: this.cluster.first, walRoomBytes: 500 * megabyte }),
-        },
-      ],
-    ]),
+    gossip: this.heard,
     reconciler: live(() => ({ observation: this.seen as ServerObservation })),
     leaseMs: () => leaseMs,
     config: () => configOf({ unresponsiveTimeoutMs: timeoutMs, walSpaceReserve: 64 * megabyte }),
@@ -97,6 +101,21 @@ class Holder {
   after(ms: number): void {
     this.clock.activeMs += ms;
     this.keeper.act();
+  }
+
+  async measure(): Promise<void> {
+    this.keeper.measure();
+    await settle();
+  }
+
+  hear(id: number, change: Partial<Gossip>): void {
+    this.heard.set(id, { receivedAtMs: Number.POSITIVE_INFINITY, gossip: gossip(id, change) });
+  }
+
+  loseDataDirectory(): void {
+    this.lastCheckpoint = () => {
+      throw new Error("cannot read global/pg_control: EIO");
+    };
   }
 }
 
@@ -338,4 +357,181 @@ test("a probe failure is logged again after a recovery", async () => {
     await settle();
   }
   assert.equal(node.log.lines.filter((line) => line.includes("the commit probe failed")).length, 2);
+});
+
+test("an I/O error costs the lease within one lease, but any other failure only after the timeout", async () => {
+  const cases: Array<[string, Error, number]> = [
+    ["an I/O error", later("SERVER_STATEMENT", "58030"), leaseMs],
+    ["no answer", later("SERVER_DEADLINE", null), timeoutMs + 1],
+    ["an error that is not from the server", new Error("socket closed"), timeoutMs + 1],
+  ];
+  for (const [name, error, expectedMs] of cases) {
+    const node = new Holder();
+    node.probe();
+    node.commits.pop()?.reject(error);
+    node.answer();
+    await settle();
+    const expiredAtMs = [leaseMs, timeoutMs, timeoutMs + 1].find((ms) => {
+      node.after(ms - node.clock.activeMs);
+      return node.lease.expired > 0;
+    });
+    assert.equal(expiredAtMs, expectedMs, name);
+  }
+});
+
+test("a holder that has not opened is not asked to commit", () => {
+  const node = new Holder();
+  node.lease.open = false;
+  node.probe();
+  assert.equal(node.commits.length, 0);
+});
+
+test("storage is tested only while the primary is unresponsive, and the WAL volume only on the other nodes", async () => {
+  for (const [unresponsive, isHolder, expected] of [
+    [false, false, []],
+    [true, false, ["state", "wal"]],
+    [true, true, ["state"]],
+  ] as const) {
+    const node = new Holder();
+    if (!isHolder) {
+      node.cluster.failover(2, node.cluster.first, 3, "0/200");
+      node.lease.token = null;
+    }
+    node.hear(isHolder ? 1 : 2, { role: "primary", ...(unresponsive && { unresponsive }) });
+    node.seen = { ...node.seen, reachable: true, inRecovery: !isHolder };
+    node.keeper.probe();
+    await settle();
+    assert.deepEqual(node.writes, expected);
+    assert.equal(node.keeper.gossip().storageVerified, unresponsive);
+  }
+});
+
+test("a node whose server is not running gossips nothing about its storage", () => {
+  const node = new Holder();
+  node.seen = { reachable: false };
+  assert.deepEqual(node.keeper.gossip(), { paused: false });
+});
+
+test("a primary gossips that it is unresponsive both before and after it gives up its lease", () => {
+  const node = new Holder();
+  node.probe();
+  const states = [0, leaseMs, timeoutMs].map((ms) => {
+    node.after(ms);
+    return [node.keeper.gossip().unresponsive, node.lease.expired];
+  });
+  assert.deepEqual(states, [
+    [undefined, 0],
+    [true, 0],
+    [true, 1],
+  ]);
+});
+
+test("a node that has lost its token neither reports nor acts on its last probes", () => {
+  const node = new Holder();
+  node.probe();
+  Object.assign(node.lease, { token: null, open: false, live: false });
+  node.after(timeoutMs + 1);
+  assert.equal(node.keeper.unresponsive(), null);
+  assert.deepEqual(node.log.lines, []);
+});
+
+test("the lease is expired once, however long the supervisor takes to answer", async () => {
+  const node = new Holder();
+  const answers: Array<() => void> = [];
+  node.lease.expire = () => new Promise((resolve) => answers.push(resolve));
+  node.probe();
+  node.after(timeoutMs + 1);
+  node.after(leaseMs);
+  assert.equal(answers.length, 1);
+  node.lease.open = false;
+  answers[0]?.();
+  await settle();
+  node.after(leaseMs);
+  assert.equal(answers.length, 1);
+});
+
+test("each change of health is logged once, and a fenced primary does not claim to keep its lease", async () => {
+  const node = new Holder();
+  node.probe();
+  node.after(leaseMs);
+  node.after(leaseMs);
+  node.after(timeoutMs);
+  node.lease.live = false;
+  node.hear(2, { role: "promoting" });
+  node.after(leaseMs);
+  node.answer();
+  await settle();
+  node.after(leaseMs);
+  node.after(leaseMs);
+  assert.deepEqual(node.log.lines, [
+    "warning: this server is unresponsive but keeps its lease: no commit was completed within 250 ms",
+    "warning: this server gives up its lease: no commit was completed within 5000 ms",
+    "info: the local server is healthy again",
+  ]);
+});
+
+test("only an open primary that is short of WAL space and not being replaced requests a switchover", async () => {
+  const cases: Array<[string, (node: Holder) => unknown, number]> = [
+    ["short of space", () => undefined, 1],
+    ["enough space", (node) => Object.assign(node, { freeBytes: 1000 * megabyte }), 0],
+    ["not open", (node) => Object.assign(node.lease, { open: false }), 0],
+    ["during a switchover", ({ cluster }) => cluster.apply({ type: "handover", from: cluster.first, target: 2 }), 0],
+    [
+      "open, but not yet recorded as open",
+      (node) => {
+        node.lease.token = grantTo(node.cluster, 1, node.cluster.first);
+        node.hear(2, { token: node.lease.token, walRoomBytes: 500 * megabyte });
+      },
+      0,
+    ],
+  ];
+  for (const [name, arrange, requests] of cases) {
+    const node = new Holder();
+    node.freeBytes = 10 * megabyte;
+    arrange(node);
+    await node.measure();
+    node.after(1);
+    await settle();
+    assert.equal(node.submitted.length, requests, name);
+    assert.equal(node.log.has("not accepted"), false, name);
+  }
+});
+
+test("the rate at which the WAL volume fills is measured over the last five seconds", async () => {
+  const node = new Holder();
+  const rateAfter = async (ms: number) => {
+    node.clock.activeMs += ms;
+    await node.measure();
+    return node.keeper.walSpace?.fillBytesPerSecond;
+  };
+  await rateAfter(0);
+  node.freeBytes -= 16 * megabyte;
+  node.seen = { ...node.seen, writeLsn: "0/1000100" };
+  assert.equal(await rateAfter(2000), 8 * megabyte);
+  assert.equal(await rateAfter(2000), 4 * megabyte);
+  assert.equal(await rateAfter(2000), 0);
+});
+
+test("an unreadable data directory is logged once, and retried every second even with plenty of space", async () => {
+  const node = new Holder();
+  node.freeBytes = 100 * 1024 * megabyte;
+  await node.measure();
+  node.loseDataDirectory();
+  await node.measure();
+  await node.measure();
+  node.clock.activeMs += leaseMs;
+  assert.notEqual(node.keeper.unfit(), null);
+  assert.equal(node.log.lines.length, 1);
+  node.lastCheckpoint = () => "0/100";
+  node.keeper.regularMeasure();
+  await settle();
+  assert.equal(node.keeper.unfit(), null);
+});
+
+test("a control file that is read while it is being written does not cost the lease", async () => {
+  const node = new Holder();
+  node.redoLsn = null;
+  await node.measure();
+  node.after(leaseMs);
+  assert.equal(node.lease.expired, 0);
 });
