@@ -1,11 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RestartSchedule } from "../../../../src/agent/server/restart-schedule.js";
-import { accepted, nodeContext, settle } from "../fakes.js";
+import { accepted, LogLines, nodeContext, settle } from "../fakes.js";
 
 /** A machine whose state directory and clock outlive its agents. */
-function machine() {
-  let file: string | null = null;
+function machine(initialFile: string | null = null) {
+  let file = initialFile;
+  const log = new LogLines();
   let wallMs = 0;
   let timer: (() => void) | null = null;
   const events: unknown[] = [];
@@ -17,10 +18,12 @@ function machine() {
   };
   return {
     events,
+    log,
     async startAgent() {
       const schedule = new RestartSchedule(
         {
           ...nodeContext,
+          log: log.logger,
           clock: { ...nodeContext.clock, wallMs: () => wallMs, after },
           store: {
             readFile: async () => file,
@@ -68,4 +71,26 @@ test("a canceled restart does not run, and an overdue one is recorded as skipped
   await schedule.add({ dueMs: 2000 });
   await advanceTo(63_000);
   assert.match(events.join(), /^The restart .* was skipped: the node was not running at that time\.$/);
+});
+
+test("of two concurrent requests, the second is refused and does not replace the first", async () => {
+  const { startAgent } = machine();
+  const schedule = await startAgent();
+  const first = schedule.add({ dueMs: 1000 });
+  await assert.rejects(schedule.add({ dueMs: 2000 }), { code: "in-progress" });
+  await first;
+  assert.deepEqual((await startAgent()).current, { dueMs: 1000 });
+});
+
+test("a missing, empty or damaged file schedules nothing, and only a damaged one causes a warning", async () => {
+  for (const [file, warns] of [
+    [null, false],
+    ["", false],
+    ['{"dueMs":', true],
+    ['{"dueMs":"soon"}', true],
+  ] as const) {
+    const { startAgent, log } = machine(file);
+    assert.equal((await startAgent()).current, null);
+    assert.equal(log.has("ignoring unreadable file"), warns, String(file));
+  }
 });
