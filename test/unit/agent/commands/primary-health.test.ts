@@ -8,6 +8,7 @@ import {
 import { systemClock } from "../../../../src/agent/process/system-clock.js";
 import type { Phase, Token } from "../../../../src/control/types.js";
 import { gossip } from "../../control/fixtures.js";
+import { SteppedClock } from "../stepped-clock.js";
 
 const token: Token = { term: 2, index: 7 };
 
@@ -58,4 +59,33 @@ test("an unresponsive primary is not healthy, although it keeps its lease", asyn
   const said = gossip(2, { lease: { token, remainingMs: 50 }, unresponsive: true });
   const peerStatus = { ...options.peerStatus, gossip: new Map([[2, { receivedAtMs: 0, gossip: said }]]) };
   assert.equal(await isPrimaryHealthy({ ...options, peerStatus }), false);
+});
+
+/** Returns the answer, and how long it took. */
+async function timed(options: PrimaryHealthOptions): Promise<[isHealthy: boolean, waitedMs: number]> {
+  const clock = new SteppedClock();
+  return [await clock.finish(isPrimaryHealthy({ ...options, clock })), clock.nowMs];
+}
+
+test("a live primary has one lease period, and at most 10 s, to report its lease", async () => {
+  assert.deepEqual(await timed(cluster(true, 1000).options), [false, 1000]);
+  assert.deepEqual(await timed(cluster(true, 60_000).options), [false, 10_000]);
+});
+
+test("a silent primary is unhealthy at once, although it last reported a lease", async () => {
+  const { options, says } = cluster(false, 1000);
+  says(1000);
+  assert.deepEqual(await timed(options), [false, 0]);
+});
+
+test("the primary judges itself by its lease, not by its gossip", async () => {
+  const { options, says } = cluster(true, 1000);
+  assert.deepEqual(await timed({ ...options, selfId: 2, lease: { live: true } }), [true, 0]);
+  says(1000);
+  assert.deepEqual(await timed({ ...options, selfId: 2, lease: { live: false } }), [false, 1000]);
+});
+
+test("a standby cluster, which is steady but grants no lease, has no healthy primary", async () => {
+  const driver = { state: { phase: { kind: "steady" } as Phase, lastGranted: null } };
+  assert.deepEqual(await timed({ ...cluster(true, 1000).options, driver }), [false, 0]);
 });

@@ -1,0 +1,161 @@
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import type { Args } from "../../../../src/agent/commands/context.js";
+import { checkNode, preflight } from "../../../../src/agent/commands/preflight.js";
+import { CommandError } from "../../../../src/agent/errors.js";
+import { type Finding, type Operation, restartBlocker } from "../../../../src/control/findings.js";
+import { type Cluster, quorumCluster, steadyCluster } from "../../control/fixtures.js";
+import { standbyCluster, tagNofailover } from "../../control/standby/builders.js";
+import { type ContextFacts, fakeContext } from "./fake-context.js";
+
+interface Facts extends Pick<ContextFacts, "members"> {
+  readonly cluster?: () => Cluster;
+  /** What each node's checks find, or how the request to it fails. */
+  readonly findings?: Readonly<Record<string, readonly Finding[] | Error>>;
+  readonly dead?: readonly number[];
+}
+
+const typo = restartBlocker("configuration", "work_men", "a typo", "Fix it.");
+const blocking = (operation: Operation): Finding => ({ ...typo, blocks: [operation] });
+const noLoginTo = (peer: number): Finding => ({ ...blocking("replication"), check: "login", peer });
+const tooOld = new CommandError("unknown-command", 'unknown command "check"');
+const unreachable = new CommandError("unreachable", "connection refused");
+
+/** The agent of node a, which is the primary by default. A node tests only the logins that it is asked to test. */
+function agent({ cluster = steadyCluster, findings = {}, dead = [], ...facts }: Facts = {}) {
+  const loginsOf: Record<string, unknown> = {};
+  const check = async (name: string, logins: unknown) => {
+    loginsOf[name] = logins;
+    const found = findings[name] ?? [];
+    if (found instanceof Error) throw found;
+    return found.filter(({ peer }) => peer === undefined || !Array.isArray(logins) || logins.includes(peer));
+  };
+  const fake = fakeContext(cluster(), {
+    ...facts,
+    isAlive: (id) => !dead.includes(id),
+    checkReadiness: (logins) => check("a", logins),
+    askMember: ({ name }, _, { logins }) => check(name, logins),
+  });
+  return { ...fake, loginsOf };
+}
+
+/** `refusal` matches the message, and is null if the operation is allowed. */
+function testCases(args: Args, cases: ReadonlyArray<readonly [what: string, facts: Facts, refusal: RegExp | null]>) {
+  for (const [what, facts, refusal] of cases) {
+    test(`is ${refusal === null ? "allowed" : "refused"} ${what}`, async () => {
+      const result = preflight(agent(facts).context, args);
+      await (refusal === null ? result : assert.rejects(result, { code: "not-ready", message: refusal }));
+    });
+  }
+}
+
+describe("a readiness check", () => {
+  test("runs on this node unless another is named", async () => {
+    const { context, asked } = agent({ findings: { a: [typo], b: [noLoginTo(3)] } });
+    assert.deepEqual(await checkNode(context, {}), [typo]);
+    assert.deepEqual(await checkNode(context, { node: "b" }), [noLoginTo(3)]);
+    assert.deepEqual(asked, [["b", "check", {}]]);
+  });
+
+  test("tests only the requested logins, and ignores entries that are not node IDs", async () => {
+    const { context, loginsOf } = agent();
+    await checkNode(context, { logins: [2, "c", null] });
+    await checkNode(context, { node: "b", logins: [3] });
+    assert.deepEqual(loginsOf, { a: [2], b: [3] });
+  });
+
+  test("reports why a node could not be checked", async () => {
+    for (const [facts, problem] of [
+      [{ dead: [2] }, "not checked: the node is unreachable"],
+      [{ findings: { b: unreachable } }, "not checked: connection refused"],
+      [{ findings: { b: tooOld } }, "not checked: the node is older than 0.3.0"],
+    ] as const) {
+      const [finding] = await checkNode(agent(facts).context, { node: "b" });
+      assert.deepEqual([finding?.level, finding?.problem], ["unknown", problem]);
+    }
+  });
+});
+
+describe("a restart", () => {
+  const fellBack = { config: { version: 2, failed: true } };
+  const pending = { pendingRestart: true };
+  testCases({ restart: "b" }, [
+    ["if the server would not start again", { findings: { b: [typo] } }, /"b" would fail to restart/],
+    ["if only another server would not start again", { findings: { a: [typo] } }, null],
+    ["if the node cannot be checked", { findings: { b: unreachable } }, null],
+    ["if it would end streaming for good", { findings: { b: [noLoginTo(1)] } }, /"b" would fail to replicate/],
+    [
+      "if the node already fails to stream",
+      { findings: { b: [noLoginTo(1)] }, members: { b: { state: "starting" } } },
+      null,
+    ],
+    ["if only the login to another standby fails", { findings: { b: [noLoginTo(3)] } }, null],
+    ["with pending settings", { members: { b: pending } }, null],
+    [
+      "with pending settings that another node could not start with",
+      { members: { b: pending, c: fellBack } },
+      /"c" did not start/,
+    ],
+    ["without pending settings, although another node has fallen back", { members: { a: pending, c: fellBack } }, null],
+    [
+      "for the node that has fallen back, so that it can try the new settings again",
+      { findings: { b: [{ ...typo, check: "fallback" }] }, members: { b: { ...pending, ...fellBack } } },
+      null,
+    ],
+  ]);
+
+  test("needs no login test in a standby cluster, which has no primary", async () => {
+    const { context, loginsOf } = agent({ cluster: standbyCluster });
+    await preflight(context, { restart: "b" });
+    assert.deepEqual(loginsOf, { b: [] });
+  });
+});
+
+describe("a switchover to any node", () => {
+  const noHook = [blocking("promotion")];
+  testCases({}, [
+    ["if one candidate cannot be promoted", { findings: { c: noHook } }, /"c" cannot be promoted/],
+    ["if only the primary cannot be promoted", { findings: { a: noHook } }, null],
+    [
+      "if only a node that is tagged nofailover cannot be promoted",
+      { cluster: () => tagNofailover(steadyCluster(), 3), findings: { c: noHook } },
+      null,
+    ],
+    [
+      "if the primary cannot log in to a candidate that does not answer",
+      { findings: { a: [noLoginTo(3)], c: unreachable } },
+      null,
+    ],
+    [
+      "if the primary cannot log in to a candidate that is too old to be checked",
+      { findings: { a: [noLoginTo(3)], c: tooOld } },
+      /"a" would fail to replicate/,
+    ],
+    ["in a standby cluster, where it stops no server", { cluster: standbyCluster, findings: { a: [typo] } }, null],
+  ]);
+});
+
+describe("a switchover to a named node", () => {
+  const twoAcks = { cluster: () => quorumCluster(["a", "b", "c", "d"], 2), findings: { c: [noLoginTo(2)] } };
+  testCases({ target: "b" }, [
+    [
+      "if the candidate would lock clients out",
+      { findings: { b: [blocking("switchover")] } },
+      /"b" would lock clients out/,
+    ],
+    ["if the candidate would lose a slot", { findings: { b: [blocking("slots")] } }, /"b" needs attention/],
+    ["if enough other standbys can confirm the candidate's commits", twoAcks, null],
+    ["if one of the standbys that it would need is down", { ...twoAcks, dead: [4] }, /"c" would fail to replicate/],
+  ]);
+
+  test("tests the standbys' logins only if the old primary alone cannot confirm commits", async () => {
+    for (const [acks, expected] of [
+      [1, { a: [2], b: [] }],
+      [2, { a: [2], b: [2], c: [2] }],
+    ] as const) {
+      const { context, loginsOf } = agent({ cluster: () => quorumCluster(["a", "b", "c"], acks) });
+      await preflight(context, { target: "b" });
+      assert.deepEqual(loginsOf, expected);
+    }
+  });
+});
