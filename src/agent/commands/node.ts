@@ -37,7 +37,7 @@ export async function reinitNode(context: CommandContext, args: Args): Promise<u
   await requireRestartable(context, member);
   const source = args.source === undefined ? undefined : String(args.source);
   if (source !== undefined) await requireCloneSource(context, member.name, source);
-  if (source === undefined || source === "primary") await requireCopyable(context);
+  if (source === undefined || source === "primary" || source === context.view().primary) await requireCopyable(context);
   context.rebuildServer(source);
   return `node "${member.name}" is stopping and will be cloned from ${describeCloneSource(source)}`;
 }

@@ -104,6 +104,11 @@ describe("reinit", () => {
       { ...unreadablePrimary, args: { source: "primary" } },
       "not-copyable",
     ],
+    [
+      "if the source is the primary's name and the primary cannot be copied",
+      { ...unreadablePrimary, args: { source: "c" } },
+      "not-copyable",
+    ],
   ]);
 });
 
