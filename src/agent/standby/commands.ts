@@ -180,7 +180,8 @@ async function promoteCluster(node: StandbyNode, context: CommandContext, args: 
       planned,
       text,
     });
-  await (planned && args.dry_run !== true ? withSlot(requireAccess(node), candidate, proof.slot, promote) : promote());
+  if (planned && args.dry_run !== true) await withSlot(context, requireAccess(node), candidate, proof.slot, promote);
+  else await promote();
   const warnings = planned
     ? []
     : [
@@ -192,8 +193,9 @@ async function promoteCluster(node: StandbyNode, context: CommandContext, args: 
 
 /** A promotion's checkpoint could remove the WAL that the demoted cluster needs before that cluster has connected. */
 async function withSlot(
+  context: CommandContext,
   access: UpstreamAccess,
-  { name, dsn }: Member,
+  { id, name, dsn }: Member,
   slot: string,
   promote: () => Promise<void>,
 ): Promise<void> {
@@ -206,7 +208,8 @@ async function withSlot(
   } catch (error) {
     // After a timeout, the promotion may still take place.
     const isRefused = error instanceof CommandError && error.code !== "timeout" && error.code !== "lost";
-    if (isRefused) await access.dropSlot(dsn, slot).catch(() => undefined);
+    // A duplicate of this request may have promoted the node.
+    if (isRefused && currentHolder(context.state()) !== id) await access.dropSlot(dsn, slot).catch(() => undefined);
     throw error;
   }
 }

@@ -261,6 +261,13 @@ describe("promote-cluster", () => {
     assert.deepEqual([...slots], [slot]);
   });
 
+  test("keeps the slot if a duplicate of the request has promoted the node first", async () => {
+    const { run, cluster, slots } = promoting();
+    await Promise.all([run("promoteCluster"), assert.rejects(run("promoteCluster"), { code: "stale-token" })]);
+    assert.deepEqual(cluster.state.phase, { kind: "promoted", holder: 1 });
+    assert.deepEqual([...slots], [slot]);
+  });
+
   test("a dry run creates no slot and submits nothing", async () => {
     const { run, slots, submitted } = promoting({ args: { dry_run: true } });
     assert.equal((await run("promoteCluster")).lossless, true);
