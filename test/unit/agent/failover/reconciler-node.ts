@@ -1,0 +1,265 @@
+/** A real reconciler and lease keeper, with a fake server, supervisor and disk. */
+import { LeaseKeeper } from "../../../../src/agent/failover/lease.js";
+import { Reconciler, type ReconcilerOptions } from "../../../../src/agent/failover/reconciler.js";
+import { systemClock } from "../../../../src/agent/process/system-clock.js";
+import type { Clock } from "../../../../src/agent/runtime/clock.js";
+import type { Hooks } from "../../../../src/agent/server/hooks.js";
+import type { CommandBody, ControlState, Gossip, Outcome, Report, Token } from "../../../../src/control/types.js";
+import { formatSyncList } from "../../../../src/postgres/replication/sync-standbys.js";
+import type { LocalServer, RejoinIntent, ServerObservation } from "../../../../src/postgres/types.js";
+import { emptyNodeState } from "../../../../src/storage/node-state.js";
+import type { NodeState } from "../../../../src/storage/types.js";
+import { type Cluster, gossip } from "../../control/fixtures.js";
+import { configOf, FakeSupervisor, LogLines, live, nodeContext, settle, waitForAgent } from "../fakes.js";
+
+/** Long, so that nothing runs out by itself. */
+export const leaseMs = 60_000;
+
+export class Node {
+  readonly supervisor = new FakeSupervisor();
+  readonly log = new LogLines();
+  readonly submitted: CommandBody[] = [];
+  readonly reports: Report[] = [];
+  readonly stops: string[] = [];
+  /** `stops` at each time that gossip was sent out of turn. */
+  readonly toldAfterStops: string[][] = [];
+  /** Under which new connections were made to wait. */
+  readonly holds: Token[] = [];
+  endSessions = (): void => undefined;
+  readonly ends: string[] = [];
+  readonly intents: RejoinIntent[] = [];
+  /** What happened, in order, of all that matters for safety. */
+  readonly events: string[] = [];
+  /** The files that `prepare` left in the state directory. */
+  readonly files = new Map<string, string>();
+  saved: NodeState;
+  outcome: Outcome = { ok: true };
+  veto: string | null = null;
+  unhealthy: string | null = null;
+  /** Of the primary's WAL. */
+  oldestLsn: string | null = null;
+  heardTimeline = 1;
+  maintainSlots = async (): Promise<void> => undefined;
+  /** Whether the standbys of the list have what was written. */
+  flushed = true;
+  whileHookRuns: (() => void) | null = null;
+  whyNoPrimary: string | null = null;
+  timesAskedForPrimary = 0;
+  /** Of every name; null: none is resolved. */
+  addresses: readonly string[] | null = ["10.0.0.1"];
+  /** The server waits for a receiver before it shuts down. */
+  isHeldUp = false;
+  readonly ended: number[] = [];
+  /** The disk takes until this resolves. */
+  disk: Promise<void> = Promise.resolve();
+  readonly seen: { -readonly [K in keyof ServerObservation]: ServerObservation[K] };
+  readonly gossip = new Map<number, { receivedAtMs: number; gossip: Gossip }>();
+  readonly server: { -readonly [K in keyof LocalServer]: LocalServer[K] };
+  readonly lease: LeaseKeeper;
+  readonly reconciler: Reconciler;
+  /** Renewals that were sent and not yet answered. */
+  readonly renewals: Array<{ token: Token; stampNs: string }> = [];
+  state: ControlState;
+
+  constructor(
+    readonly cluster: Cluster,
+    selfId: number,
+    nodeState: Partial<NodeState> = {},
+    seen: Partial<ServerObservation> = {},
+    private readonly rejoinGivenUp = "",
+    rejoining = false,
+    readonly clock: Clock = systemClock,
+  ) {
+    this.state = cluster.state;
+    this.saved = { ...emptyNodeState, ...nodeState };
+    this.seen = {
+      reachable: true,
+      why: null,
+      rejecting: false,
+      refusing: false,
+      inRecovery: true,
+      timeline: 1,
+      replayLsn: "0/100",
+      receiveLsn: null,
+      writeLsn: null,
+      flushLsn: null,
+      replayPaused: false,
+      lowerThanPrimary: [],
+      lagSeconds: null,
+      receiver: null,
+      replayDone: true,
+      primaryConninfo: "",
+      synchronousStandbyNames: "",
+      requiredStandbys: 0,
+      primarySlotName: "",
+      readsArchive: false,
+      waitsForArchive: false,
+      markerToken: null,
+      pendingSettings: [],
+      collations: {},
+      postmasterStartTime: "now",
+      checkpointTimeoutMs: 300_000,
+      standbys: [],
+      ...seen,
+    };
+    const unexpected = () => Promise.reject(new Error("not expected in this test"));
+    this.server = {
+      observe: async () => ({ ...this.seen }),
+      pledge: async () => ({ lsn: "0/100", timeline: 1, markerToken: this.seen.markerToken, lastPrimaryLsn: null }),
+      promote: async () => {
+        this.events.push("promote");
+        this.seen.inRecovery = false;
+        return { timeline: 2, forkLsn: "0/100" };
+      },
+      leftTimelineAt: () => null,
+      follow: async () => {
+        this.events.push("follow");
+      },
+      followUnasked: async (target) => {
+        this.events.push(`follow ${target?.slotName ?? "nobody"} by file`);
+        this.seen.primaryConninfo = target?.dsn ?? "";
+      },
+      writeMarker: async () => {
+        this.events.push("marker");
+      },
+      setSyncList: async ({ members, acks }) => {
+        this.events.push(`list ${acks} of ${members.join(" ")}`);
+        this.seen.synchronousStandbyNames = formatSyncList({ members, acks });
+        this.seen.requiredStandbys = acks;
+      },
+      writeRecord: async () => {
+        this.events.push("record");
+        return "0/250";
+      },
+      switchWal: async () => {
+        this.events.push("switch");
+      },
+      isFlushedBy: async () => this.flushed,
+      maintainSlots: unexpected,
+      keepLogicalSlots: unexpected,
+      probeCommit: unexpected,
+      probeConnection: unexpected,
+      checkpoint: async () => "0/280",
+      endSessions: async () => this.endSessions(),
+      countCommits: unexpected,
+      inspect: async () => [],
+      countClients: unexpected,
+      holdTransactions: unexpected,
+      openTransactions: unexpected,
+      close: async () => undefined,
+    };
+    this.lease = new LeaseKeeper({
+      ...nodeContext,
+      clock,
+      link: this.supervisor.link,
+      log: this.log.logger,
+      leaseMs: () => leaseMs,
+      reconciler: { unfit: () => this.reconciler.unfit() },
+      router: {
+        sendRenewal: (token, stampNs) => {
+          this.renewals.push({ token, stampNs });
+          return true;
+        },
+      },
+    });
+    const mayVeto = () => this.veto !== null || this.whileHookRuns !== null;
+    const hooks: Pick<Hooks, "mayVeto" | "prePromote" | "roleChanged"> = {
+      get mayVeto() {
+        return mayVeto();
+      },
+      prePromote: async () => {
+        this.whileHookRuns?.();
+        return this.veto === null ? { kind: "approved" } : { kind: "refused", why: this.veto };
+      },
+      roleChanged: () => undefined,
+    };
+    const options: ReconcilerOptions = {
+      ...nodeContext,
+      clock,
+      selfId,
+      selfName: "n",
+      log: this.log.logger,
+      server: this.server,
+      lease: this.lease,
+      hooks: hooks as Hooks,
+      connectionHold: { promoting: (token) => this.holds.push(token) },
+      state: () => this.state,
+      driver: { status: () => ({ removedAt: 0 }) },
+      readBarrier: { caughtUp: true },
+      bootId: "",
+      quorumStatus: { ledForMs: 0 },
+      gossip: this.gossip,
+      network: {
+        isAuthenticated: () => true,
+        whyNotCopyable: async () => null,
+        whyNoPrimary: async () => {
+          this.timesAskedForPrimary += 1;
+          return this.whyNoPrimary;
+        },
+        addressesOf: async () => this.addresses,
+      },
+      retention: { takeOver: async () => undefined, beforeSwitchover: async () => undefined },
+      slots: { maintain: () => this.maintainSlots() },
+      peerStatus: live(() => ({ newestTimeline: this.heardTimeline, oldestLsn: () => this.oldestLsn })),
+      health: { unfit: () => this.unhealthy, wantsToLeave: false },
+      poolers: { areKnown: true, connected: () => [], undrained: () => [] },
+      exitNotice: { ended: (_token, lsn) => this.ends.push(String(lsn)), answered: async () => undefined },
+      submit: async (command) => {
+        this.events.push(command.type);
+        this.submitted.push(command);
+        return this.outcome;
+      },
+      router: { sendReport: (_token, report) => this.reports.push(report) },
+      nodeState: this.saved,
+      rejoinGivenUp: this.rejoinGivenUp,
+      config: () => configOf({ prePromoteTimeoutMs: 1000, ...(rejoining ? { standsInFor: "rejoin" } : {}) }),
+      store: {
+        writeNodeState: async (state) => {
+          await settle();
+          await this.disk;
+          this.saved = state;
+          this.events.push(`saved ${state.pledge} ${state.pointedAt} ${state.promotedUnder}`);
+        },
+        readFile: async (name) => this.files.get(name) ?? null,
+        writeFile: async (_name, text) => {
+          this.intents.push(JSON.parse(text));
+        },
+      },
+      link: {
+        allowRepair: () => void this.events.push("repair allowed"),
+        expire: () => this.supervisor.link.expire().finally(() => this.events.push("expired")),
+      },
+
+      announce: () => this.toldAfterStops.push([...this.stops]),
+      postmaster: {
+        stop: (mode) => this.stops.push(mode),
+        waitForShutdownCheckpoint: async () => {
+          await waitForAgent("all receivers to have the WAL", () => !this.isHeldUp);
+          return "0/300";
+        },
+        endBackends: (pids) => {
+          this.ended.push(...pids);
+          this.isHeldUp = false;
+          return 0;
+        },
+      },
+    };
+    this.reconciler = new Reconciler(options);
+  }
+
+  apply(change: (cluster: Cluster) => void): void {
+    change(this.cluster);
+    this.state = this.cluster.state;
+  }
+
+  /** A standby of the current primary says that it has replayed so much. */
+  hear(id: number, replayLsn: string): void {
+    const said = gossip(id, { replayLsn, token: this.state.current });
+    this.gossip.set(id, { receivedAtMs: this.clock.now(), gossip: said });
+  }
+
+  /** The Raft leader confirms every renewal that was sent. */
+  confirmAll(): void {
+    for (const { token, stampNs } of this.renewals.splice(0)) this.lease.confirmed(token, stampNs);
+  }
+}
