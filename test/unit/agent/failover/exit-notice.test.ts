@@ -10,6 +10,7 @@ import type { ControlState, Lsn } from "../../../../src/control/types.js";
 import type { ServerObservation } from "../../../../src/postgres/types.js";
 import { gossip, steadyCluster } from "../../control/fixtures.js";
 import { nodeContext } from "../fakes.js";
+import { SteppedClock } from "../stepped-clock.js";
 
 /** Node 2 follows node 1, the primary. */
 function standby() {
@@ -67,6 +68,47 @@ test("an exit notice is accepted only from the primary", async () => {
   await end.heard(1, gossip(1, { endOf: { term: 1, index: 1 } }));
   await end.heard(1, gossip(1));
   assert.deepEqual(asked, []);
+});
+
+/** A node whose replay of node 1's WAL never finishes. `waits` has a signal for each wait that has begun. */
+function replaying(selfId: number) {
+  const cluster = steadyCluster();
+  const cancellation = new Cancellation();
+  const waits: AbortSignal[] = [];
+  const settled = (_waitLsn: Lsn | null, signal: AbortSignal) => new Promise<null>(() => waits.push(signal));
+  const end = new ExitNotice({
+    ...nodeContext,
+    selfId,
+    clock: new SteppedClock(),
+    state: () => cluster.state,
+    reconciler: { cancellation, pledger: { settled } },
+  });
+  return { cluster, cancellation, waits, hear: () => void end.heard(1, gossip(1, { endOf: cluster.first })) };
+}
+
+test("a primary does not answer its own exit notice", () => {
+  const { waits, hear } = replaying(1);
+  hear();
+  assert.equal(waits.length, 0);
+});
+
+test("a repeated exit notice does not start a second wait for replay", () => {
+  const { waits, hear } = replaying(2);
+  hear();
+  hear();
+  assert.equal(waits.length, 1);
+});
+
+test("a standby waits for replay until the next primary has been granted its lease", () => {
+  const { cluster, cancellation, waits, hear } = replaying(2);
+  hear();
+  cluster.begin();
+  cluster.promote(3, cluster.first);
+  cancellation.check();
+  assert.equal(waits[0]?.aborted, false);
+  cluster.grant();
+  cancellation.check();
+  assert.equal(waits[0]?.aborted, true);
 });
 
 test("a primary announces its final WAL position", () => {
