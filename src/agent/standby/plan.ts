@@ -50,6 +50,7 @@ export async function planFromUpstream(situation: Situation, upstream: Upstream)
   const { access, state } = situation;
   const source = await findSource(access, state, upstream.dsn);
   if (typeof source === "string") return waiting(source);
+  if (situation.wantsCopy && !source.isWritable) return waiting("the upstream has no writable primary to copy");
   const judged = await judge(situation, source, upstream.restoreCommand !== null);
   // Only a writable primary shows which history counts.
   if (judged.verdict.kind !== "follow" && !source.isWritable) return waiting(judged.verdict.why);

@@ -88,7 +88,12 @@ describe("the standby leader", () => {
         "follow host=e1",
       ],
       ["is copied again on request", { e1: primary(longer) }, { wantsCopy: true }, "rebuild from host=e1"],
-      ["is not copied from an upstream that has no primary", { e1: demoted(longer) }, { wantsCopy: true }, /^wait/],
+      [
+        "is not copied from an upstream that has no primary",
+        { e1: demoted(longer) },
+        { wantsCopy: true },
+        "wait: the upstream has no writable primary to copy",
+      ],
     ],
     planFor,
   );
