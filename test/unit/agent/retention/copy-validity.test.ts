@@ -1,38 +1,24 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { versionNeeded } from "../../../../src/control/command-versions.js";
-import { blockerOf } from "../../../../src/control/findings.js";
 import { parseLsn } from "../../../../src/control/lsn.js";
-import { refusal } from "../../../../src/control/outcome.js";
 import type { CommandBody } from "../../../../src/control/types.js";
-import { logicalSlot, lsn, Model, type Node } from "./model.js";
-
-const history = ({ cluster }: Model) => cluster.state.history.map(({ text }) => text).join("\n");
-const blocker = ({ retention }: Node) => blockerOf(retention.findings, "slots")?.problem ?? "";
-const recorded = ({ cluster }: Model) => cluster.state.slots?.slots.map(({ name }) => name);
-const removal = (database: number, xid: number, at = 100) => ({ lsn: lsn(at), database, xid });
-
-async function withSlot(prepare: (model: Model) => unknown = () => undefined): Promise<Model> {
-  const model = new Model();
-  model.a.put(logicalSlot("cdc", 90));
-  prepare(model);
-  await model.synchronize();
-  return model;
-}
-
-/** Returns a function that completes the upgrade. */
-function keepOldMember(model: Model): () => void {
-  const { submit } = model;
-  model.submit = (command) => (versionNeeded(command) > 2 ? refusal("old-member", "upgrade c") : submit(command));
-  return () => Object.assign(model, { submit });
-}
+import {
+  beforeUpgrade,
+  blocker,
+  history,
+  keepOldMember,
+  largeSnapshot,
+  logicalSlot,
+  lsn,
+  Model,
+  recorded,
+  removal,
+  withSlot,
+} from "./model.js";
 
 /** Node b has been promoted with a slot that lags, while a member runs 0.3.0. */
 async function carriedBeforeUpgrade(prepare: (model: Model) => unknown) {
-  let upgrade = (): void => undefined;
-  const model = await withSlot((one) => {
-    upgrade = keepOldMember(one);
-  });
+  const { model, upgrade } = await beforeUpgrade();
   await model.promote(model.b);
   prepare(model);
   await model.synchronize();
@@ -147,8 +133,6 @@ test("a standby that cannot search its WAL blocks a switchover until the slot ha
   assert.equal(blocker(model.c), "");
 });
 
-const largeSnapshot = "ab".repeat(4000);
-
 /** Advances eight slots' consumers every 2 s for a minute. Returns the size of each entry. */
 async function entrySizes(model: Model): Promise<number[]> {
   const sizes: number[] = [];
@@ -158,7 +142,7 @@ async function entrySizes(model: Model): Promise<number[]> {
     if (outcome.ok) sizes.push(JSON.stringify(command).length);
     return outcome;
   };
-  for (; model.nowMs < 60_000; model.nowMs += 2000) {
+  for (; model.clock.nowMs < 60_000; model.clock.nowMs += 2000) {
     model.write();
     for (const node of model.standbys) node.data = model.a.data;
     const { logical } = logicalSlot("", model.a.data.position, largeSnapshot);
@@ -198,9 +182,9 @@ test("a node whose WAL lacks the snapshot does not offer the slot", async () => 
 test("the primary retains catalog rows for ten minutes for a slot that it can no longer record", async () => {
   const model = await withSlot();
   model.a.put(logicalSlot("cdc", 100, "ab".repeat(1024 * 1024 + 1)));
-  for (model.nowMs of [0, 600_000]) await model.synchronize();
+  for (model.clock.nowMs of [0, 600_000]) await model.synchronize();
   assert.equal(model.a.slots.get("pg_replica_catalog")?.catalogXmin, 90);
-  model.nowMs += 1;
+  model.clock.nowMs += 1;
   await model.synchronize();
   assert.deepEqual([...model.a.slots.keys(), ...model.b.slots.keys()], ["cdc"]);
   assert.match(history(model), /stopped carrying replication slot "cdc": its snapshot is too large/);
@@ -209,7 +193,7 @@ test("the primary retains catalog rows for ten minutes for a slot that it can no
 test("a slot that has not moved stays recorded however long no standby confirms anything", async () => {
   const model = await withSlot();
   model.a.listing = { replicatedLsn: null };
-  for (model.nowMs of [0, 600_001]) await model.synchronize();
+  for (model.clock.nowMs of [0, 600_001]) await model.synchronize();
   assert.deepEqual(recorded(model), ["cdc"]);
 });
 
@@ -223,7 +207,7 @@ test("the ten minutes begin again when a node is promoted a second time", async 
   await outrunStandbys();
   await model.promote(model.b);
   await model.synchronize();
-  model.nowMs = 600_001;
+  model.clock.nowMs = 600_001;
   await model.promote(model.a);
   await outrunStandbys();
   assert.deepEqual(recorded(model), ["cdc"]);
@@ -232,9 +216,9 @@ test("the ten minutes begin again when a node is promoted a second time", async 
 test("a streaming standby that cannot follow the record gives up its catalog rows after ten minutes", async () => {
   const model = await withSlot();
   model.b.hearsPrimary = false;
-  for (model.nowMs of [0, 600_000]) await model.b.retention.refresh();
+  for (model.clock.nowMs of [0, 600_000]) await model.b.retention.refresh();
   assert(model.b.slots.has("cdc"));
-  model.nowMs += 1;
+  model.clock.nowMs += 1;
   await model.b.retention.refresh();
   assert.deepEqual([...model.b.slots.keys()], ["pg_replica_wal"]);
   await model.promote(model.b);

@@ -2,31 +2,56 @@
 
 import { logicalSlot } from "../../../../simulation/postgres/slots.js";
 import { toLsn as lsn } from "../../../../simulation/postgres/wal.js";
-import { Retention } from "../../../../src/agent/retention/retention.js";
-import type { SlotState } from "../../../../src/control/retention/record.js";
-import { type LocalSlot, mappingLsn, oldestXmin, type Removal } from "../../../../src/control/retention/slot-rules.js";
+import { Retention, type RetentionOptions } from "../../../../src/agent/retention/retention.js";
+import { versionNeeded } from "../../../../src/control/command-versions.js";
+import { blockerOf } from "../../../../src/control/findings.js";
+import type { WalSpace } from "../../../../src/control/health.js";
+import { refusal } from "../../../../src/control/outcome.js";
+import type { LogicalState, SlotState } from "../../../../src/control/retention/record.js";
+import {
+  isUserSlot,
+  type LocalSlot,
+  mappingLsn,
+  oldestXmin,
+  type Removal,
+} from "../../../../src/control/retention/slot-rules.js";
 import type { CommandBody, Outcome, Token } from "../../../../src/control/types.js";
 import { ServerError } from "../../../../src/postgres/errors.js";
 import type { SlotAccess, SlotListing } from "../../../../src/postgres/replication/slot-access-types.js";
-import type { ServerObservation } from "../../../../src/postgres/types.js";
+import type { ServerObservation, SlotsFound } from "../../../../src/postgres/types.js";
 import { steadyCluster } from "../../control/fixtures.js";
-import { clockAt, LogLines, live, nodeContext } from "../fakes.js";
+import { LogLines, live, nodeContext } from "../fakes.js";
+import { SteppedClock } from "../stepped-clock.js";
 
 export { logicalSlot, lsn };
 
 const streaming = { status: "streaming" } as ServerObservation["receiver"];
+const noSpace: WalSpace = { freeBytes: 0, reserveBytes: 1, fillBytesPerSecond: 0 };
 
 export class Node {
   readonly slots = new Map<string, LocalSlot>();
   readonly log = new LogLines();
-  readonly retention: Retention;
+  readonly files = new Map<string, string>();
+  /** The listings and changes that the agent has asked for, such as "list" and "drop cdc". */
+  calls: string[] = [];
+  readonly access = this.#access();
+  readonly options: RetentionOptions;
+  retention: Retention;
   /** What replay transfers. Catalog rows from before `vacuumed` are gone. */
   data: { readonly position: number; readonly vacuumed: number; readonly marker: Token };
   listing: Partial<SlotListing> = {};
   walStart: string | null = null;
+  /** Overrides the slot keeper's view, which can be several seconds old. */
+  found: Partial<SlotsFound> = {};
+  walSpace: WalSpace | null = null;
   isFull = false;
   isCascaded = false;
   hearsPrimary = true;
+  isCaughtUp = true;
+  isReachable = true;
+  isLeaving = false;
+  /** Applies while the node is a standby. */
+  isStreaming = true;
   writeError: ServerError | null = null;
   /** Undefined for the library of 0.3.0. */
   oldReaders: number[] | undefined = [];
@@ -40,43 +65,72 @@ export class Node {
     readonly id: number,
   ) {
     this.data = { position: 100, vacuumed: 0, marker: model.cluster.first };
-    this.retention = new Retention({
+    this.options = {
       ...nodeContext,
       selfId: id,
-      clock: { ...clockAt(() => model.nowMs), after: (_ms, run) => clearImmediate.bind(null, setImmediate(run)) },
+      clock: model.clock,
       log: this.log.logger,
       state: () => model.cluster.state,
       submit: async (command) => model.submit(command),
-      store: { readFile: async () => null, writeFile: async () => undefined },
-      server: { slotAccess: this.#access() },
+      store: {
+        readFile: async (name) => this.files.get(name) ?? null,
+        writeFile: async (name, text) => void this.files.set(name, text),
+      },
+      server: { slotAccess: this.access },
       slots: live(() => ({
         isCascaded: () => this.isCascaded,
         found: {
           hasFailoverSlots: false,
-          foreign: [...this.slots.keys()].map((name) => ({ name, kind: "logical" as const, isIdle: true })),
+          foreign: this.userSlots.map((name) => ({ name, kind: "logical" as const, isIdle: true })),
+          ...this.found,
         },
       })),
-      health: live(() => ({ walSpace: this.isFull ? { freeBytes: 0, reserveBytes: 1, fillBytesPerSecond: 0 } : null })),
+      health: live(() => ({ walSpace: this.isFull ? noSpace : this.walSpace })),
       peerStatus: { isAlive: () => this.hearsPrimary },
-      readBarrier: { caughtUp: true },
+      readBarrier: live(() => ({ caughtUp: this.isCaughtUp })),
       reconciler: live(() => ({
         observation: {
-          reachable: true,
+          reachable: this.isReachable,
           markerToken: this.data.marker,
-          receiver: this.model.primary === this ? null : streaming,
+          receiver: this.model.primary !== this && this.isStreaming ? streaming : null,
         },
-        leaving: false,
+        leaving: this.isLeaving,
       })),
-    });
+    };
+    this.retention = new Retention(this.options);
+  }
+
+  get userSlots(): string[] {
+    return [...this.slots.keys()].filter(isUserSlot);
+  }
+
+  restartAgent(change: Partial<RetentionOptions> = {}): void {
+    this.retention = new Retention({ ...this.options, ...change });
+  }
+
+  round(): Promise<void> {
+    return this.model.clock.finish(this.retention.refresh());
+  }
+
+  /** Unlike `round`, this does nothing if the agent sees no need. */
+  tick(): Promise<void> {
+    this.retention.tick();
+    return this.model.clock.advance(2000);
   }
 
   put(slot: SlotState, more: Partial<LocalSlot> = {}): void {
     this.slots.set(slot.name, { ...slot, isActive: false, isInvalid: false, ...more });
   }
 
+  #beginChange(verb: string, name: string): void {
+    this.calls.push(`${verb} ${name}`);
+    if (this.slots.get(name)?.isActive) throw new ServerError("SERVER_STATEMENT", `slot "${name}" is active`);
+  }
+
   #access(): SlotAccess {
     return {
       list: async () => {
+        this.calls.push("list");
         const slots = [...this.slots.values()];
         this.model.afterList();
         return {
@@ -89,8 +143,15 @@ export class Node {
           ...{ isArchiving: false, decodesOnStandby: false, ...this.listing },
         };
       },
-      write: async (slot) => (this.writeError ? Promise.reject(this.writeError) : this.put(slot)),
-      drop: async (name) => void this.slots.delete(name),
+      write: async (slot) => {
+        this.#beginChange("write", slot.name);
+        if (this.writeError) throw this.writeError;
+        this.put(slot);
+      },
+      drop: async (name) => {
+        this.#beginChange("drop", name);
+        this.slots.delete(name);
+      },
       create: async (name) => this.put(logicalSlot(name, this.data.position)),
       endOldReaders: async () => {
         this.hasEndedReaders = true;
@@ -114,7 +175,7 @@ export class Node {
 
 export class Model {
   readonly cluster = steadyCluster();
-  nowMs = 0;
+  readonly clock = new SteppedClock();
   readonly loggedSnapshots = new Map<string, string>();
   readonly a: Node = new Node(this, 1);
   readonly b: Node = new Node(this, 2);
@@ -135,18 +196,70 @@ export class Model {
     this.primary.data = { ...data, position: data.position + 1, vacuumed };
   }
 
-  async synchronize(): Promise<void> {
-    for (const node of this.standbys) node.data = this.primary.data;
-    for (const node of [this.primary, ...this.standbys]) await node.retention.refresh();
+  replicate(standbys = this.standbys): void {
+    for (const node of standbys) node.data = this.primary.data;
   }
 
-  async promote(node: Node): Promise<void> {
+  async synchronize(): Promise<void> {
+    this.replicate();
+    for (const node of [this.primary, ...this.standbys]) await node.round();
+  }
+
+  /** Begins a failover, up to the point where `node` may leave recovery. */
+  choose(node: Node): Token {
     this.cluster.begin();
     const token = this.cluster.promote(node.id, node.data.marker);
     this.cluster.grant();
+    return token;
+  }
+
+  async promote(node: Node): Promise<void> {
+    const token = this.choose(node);
     await node.retention.takeOver(token, node.data.marker);
     this.cluster.opened(token.index, lsn(node.data.position));
     node.data = { ...node.data, marker: token };
     this.primary = node;
   }
+}
+
+/** Too large to be recorded once every member is upgraded. */
+export const largeSnapshot = "ab".repeat(4000);
+
+export const history = ({ cluster }: Model) => cluster.state.history.map(({ text }) => text).join("\n");
+export const blocker = ({ retention }: Node) => blockerOf(retention.findings, "slots")?.problem ?? "";
+export const recorded = ({ cluster }: Model) => cluster.state.slots?.slots.map(({ name }) => name);
+export const removal = (database: number, xid: number, at = 100) => ({ lsn: lsn(at), database, xid });
+
+export function physicalSlot(name: string, position: number | null): SlotState {
+  return { name, restartLsn: position === null ? null : lsn(position), catalogXmin: 0 };
+}
+
+export function withLogical(slot: SlotState, change: Partial<LogicalState>): SlotState {
+  return { ...slot, logical: { ...(slot.logical as LogicalState), ...change } };
+}
+
+/** Node a is the primary, and has had one round with the logical slot "cdc". So have the standbys. */
+export async function withSlot(prepare: (model: Model) => unknown = () => undefined): Promise<Model> {
+  const model = new Model();
+  model.a.put(logicalSlot("cdc", 90));
+  prepare(model);
+  await model.synchronize();
+  return model;
+}
+
+/** Returns a function that completes the upgrade. */
+export function keepOldMember(model: Model): () => void {
+  const { submit } = model;
+  model.submit = (command) => (versionNeeded(command) > 2 ? refusal("old-member", "upgrade c") : submit(command));
+  return () => Object.assign(model, { submit });
+}
+
+/** Like `withSlot`, while a member runs 0.3.0. */
+export async function beforeUpgrade(prepare: (model: Model) => unknown = () => undefined) {
+  let upgrade = (): void => undefined;
+  const model = await withSlot((one) => {
+    upgrade = keepOldMember(one);
+    prepare(one);
+  });
+  return { model, upgrade };
 }

@@ -10,17 +10,7 @@ import { covers, isUserSlot } from "../../../../src/control/retention/slot-rules
 import type { CommandBody } from "../../../../src/control/types.js";
 import { ServerError } from "../../../../src/postgres/errors.js";
 import { settle } from "../fakes.js";
-import { logicalSlot, lsn, Model, type Node } from "./model.js";
-
-async function withSlot(prepare: (model: Model) => unknown = () => undefined): Promise<Model> {
-  const model = new Model();
-  model.a.put(logicalSlot("cdc", 90));
-  prepare(model);
-  await model.synchronize();
-  return model;
-}
-
-const history = ({ cluster }: Model) => cluster.state.history.map(({ text }) => text).join("\n");
+import { history, logicalSlot, lsn, Model, type Node, withSlot } from "./model.js";
 
 /** Returns how many logical slots a promotion kept. */
 async function runSchedule(seed: number): Promise<number> {
