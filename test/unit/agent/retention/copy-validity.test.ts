@@ -11,6 +11,7 @@ import {
   logicalSlot,
   lsn,
   Model,
+  physicalSlot,
   recorded,
   removal,
   withSlot,
@@ -58,6 +59,19 @@ test("an existing copy is dropped if a mapping file that was replayed is missing
   await model.synchronize();
   assert.match(blocker(model.b), /pg_logical\/mappings/);
   assert.deepEqual([model.b.slots.has("cdc"), model.c.slots.has("cdc")], [false, true]);
+});
+
+test("a mapping file that replay has yet to create does not prevent a copy", async () => {
+  const { b } = await withSlot(({ a }) => Object.assign(a, { mappings: ["map-5-4eb-0_70-2e0-2e1"] }));
+  assert.deepEqual([b.userSlots, blocker(b)], [["cdc"], ""]);
+});
+
+test("an old transaction does not block a switchover because of a physical slot", async () => {
+  const { b } = await withSlot(({ a, b }) => {
+    a.put(physicalSlot("cdc", 90));
+    b.oldReaders = [4711];
+  });
+  assert.deepEqual([b.userSlots, blocker(b)], [["cdc"], ""]);
 });
 
 test("a former primary whose disk was restored offers the recorded state, and has a dropped slot checked", async () => {

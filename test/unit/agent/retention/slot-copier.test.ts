@@ -1,0 +1,266 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { refusal } from "../../../../src/control/outcome.js";
+import type { SlotState } from "../../../../src/control/retention/record.js";
+import { catalogGuard, type LocalSlot } from "../../../../src/control/retention/slot-rules.js";
+import { ServerError } from "../../../../src/postgres/errors.js";
+import {
+  beforeUpgrade,
+  blocker,
+  history,
+  largeSnapshot,
+  logicalSlot,
+  lsn,
+  type Model,
+  physicalSlot,
+  recorded,
+  removal,
+  withSlot,
+} from "./model.js";
+
+/** From this version on, a logical slot on a standby can be a user's. */
+const onVersion16 = ({ a, b, c }: Model) => {
+  for (const node of [a, b, c]) node.listing = { decodesOnStandby: true };
+};
+
+/** The primary records a state that only node c has the WAL for. */
+async function recordAheadOfB(model: Model, slot: SlotState): Promise<void> {
+  model.write();
+  model.a.put(slot);
+  for (const _round of [1, 2]) {
+    model.replicate([model.c]);
+    await model.a.round();
+  }
+}
+
+test("a standby has no copy of a logical slot until it has replayed the restart position", async () => {
+  const model = await withSlot();
+  await recordAheadOfB(model, logicalSlot("cdc", 101));
+  for (const _round of [1, 2]) {
+    await model.b.round();
+    assert.deepEqual(model.b.userSlots, []);
+  }
+  await model.synchronize();
+  assert.equal(model.b.slots.get("cdc")?.restartLsn, lsn(101));
+});
+
+test("the copy of a physical slot goes no further than replay", async () => {
+  const model = await withSlot();
+  await recordAheadOfB(model, physicalSlot("barman", 101));
+  await model.b.round();
+  assert.equal(model.b.slots.get("barman")?.restartLsn, lsn(100));
+});
+
+test("the copy of a slot that reserves no WAL reserves none", async () => {
+  const { b } = await withSlot(({ a }) => a.put(physicalSlot("barman", null)));
+  assert.deepEqual([b.slots.get("barman")?.restartLsn, blocker(b)], [null, ""]);
+});
+
+test("an earlier copy stays until the new snapshot is replayed", async () => {
+  const model = await withSlot();
+  await recordAheadOfB(model, logicalSlot("cdc", 95, largeSnapshot));
+  await model.b.round();
+  assert.equal(model.b.slots.get("cdc")?.restartLsn, lsn(90));
+  await model.synchronize();
+  const copy = model.b.slots.get("cdc");
+  assert.deepEqual([copy?.restartLsn, copy?.logical?.snapshot], [lsn(95), largeSnapshot]);
+});
+
+test("a standby gives up a slot's WAL at max_slot_wal_keep_size", async () => {
+  const model = await withSlot();
+  model.a.data = { ...model.a.data, position: 2 ** 21 };
+  model.b.listing = { keepLimitMb: 1 };
+  model.c.listing = { keepLimitMb: 2 };
+  await model.synchronize();
+  assert.deepEqual([...model.b.slots.keys()], [catalogGuard]);
+  assert.deepEqual([...model.c.slots.keys()], [catalogGuard, "cdc", "pg_replica_wal"]);
+});
+
+test("a standby drops a copy whose catalog rows it finds removed in the WAL", async () => {
+  const { model } = await beforeUpgrade();
+  model.b.removedRows = [removal(5, 95)];
+  for (const _round of [1, 2]) await model.synchronize();
+  assert.deepEqual([model.b.userSlots, model.c.userSlots], [[], ["cdc"]]);
+});
+
+test("a copy that is in use is left to its consumer, and dropped afterwards if the original is gone", async () => {
+  const model = await withSlot(onVersion16);
+  const { a, b } = model;
+  b.put(logicalSlot("cdc", 92), { isActive: true });
+  a.put(logicalSlot("cdc", 95));
+  await model.synchronize();
+  assert.deepEqual([b.slots.get("cdc")?.catalogXmin, blocker(b)], [92, ""]);
+  a.slots.delete("cdc");
+  await model.synchronize();
+  assert.deepEqual([[...b.slots.keys()], b.log.lines], [["cdc"], []]);
+  b.put(logicalSlot("cdc", 92));
+  await model.synchronize();
+  assert.deepEqual(b.userSlots, []);
+});
+
+test("a restarted agent drops the copy of a dropped slot without a notice, and spares a user's later slot of that name", async () => {
+  const model = await withSlot(onVersion16);
+  model.b.restartAgent();
+  model.a.slots.delete("cdc");
+  for (const _round of [1, 2]) await model.synchronize();
+  assert.deepEqual(model.b.userSlots, []);
+  assert.doesNotMatch(history(model), /dropped/);
+  model.b.put(logicalSlot("cdc", 100));
+  await model.synchronize();
+  assert.deepEqual(model.b.userSlots, ["cdc"]);
+});
+
+test("a former primary's original becomes a copy", async () => {
+  const model = await withSlot(onVersion16);
+  await model.promote(model.b);
+  model.b.put(logicalSlot("cdc", 95));
+  await model.synchronize();
+  assert.equal(model.a.slots.get("cdc")?.catalogXmin, 95);
+  model.b.slots.delete("cdc");
+  await model.synchronize();
+  assert.deepEqual(model.a.userSlots, []);
+  assert.doesNotMatch(history(model), /dropped/);
+});
+
+for (const [what, position, isDeclared, expected] of [
+  ["becomes a copy if it is declared", 50, true, 90],
+  ["becomes a copy if it reserves no WAL", null, false, 90],
+  ["is otherwise left alone", 50, false, 50],
+] as const) {
+  test(`a standby's physical slot with a recorded name ${what}`, async () => {
+    const model = await withSlot(({ a, b, cluster }) => {
+      a.put(physicalSlot("barman", 90));
+      b.put(physicalSlot("barman", position));
+      const slots = { barman: { type: "physical" } } as const;
+      if (isDeclared) cluster.apply({ type: "configure", base: 0, document: { slots }, summary: "" });
+    });
+    await model.synchronize();
+    assert.equal(model.b.slots.get("barman")?.restartLsn, lsn(expected));
+  });
+}
+
+test("a promotion does not overwrite a slot that a user created on the standby", async () => {
+  const model = await withSlot((one) => {
+    onVersion16(one);
+    one.b.put(logicalSlot("cdc", 50));
+  });
+  await model.promote(model.b);
+  assert.equal(model.b.slots.get("cdc")?.catalogXmin, 50);
+});
+
+for (const [what, copy] of [
+  ["is missing", null],
+  ["was invalidated", { isNative: true, isInvalid: true }],
+  ["has a namesake without the failover option", {}],
+] satisfies Array<[string, Partial<LocalSlot> | null]>) {
+  test(`a failover slot that ${what} on a standby blocks a switchover, and a failover records only its loss`, async () => {
+    const model = await withSlot((one) => {
+      onVersion16(one);
+      for (const node of [one.a, one.b, one.c]) node.put(logicalSlot("synced", 90), { isNative: true });
+      for (const node of [one.a, one.c]) node.put(logicalSlot("native", 90), { isNative: true });
+      if (copy !== null) one.b.put(logicalSlot("native", 90), copy);
+    });
+    assert.match(blocker(model.b), /"native": PostgreSQL has not synchronized/);
+    assert.equal(blocker(model.c), "");
+    await model.promote(model.b);
+    const { native, lost, isChecked } = model.cluster.state.slots ?? {};
+    assert.deepEqual([recorded(model), native, lost, isChecked], [["cdc"], ["synced"], ["native"], true]);
+  });
+}
+
+test("a promotion waits until the loss of a slot is recorded", async () => {
+  const model = await withSlot(({ b }) => Object.assign(b, { walStart: lsn(96) }));
+  model.submit = () => refusal("timeout", "the outcome is unknown");
+  await assert.rejects(model.promote(model.b), /could not record the loss/);
+});
+
+test("a former primary keeps its originals, even if they have left the recorded WAL behind or are not recorded yet", async () => {
+  const model = await withSlot(({ a }) => a.put(physicalSlot("barman", 90)));
+  const { a } = model;
+  a.put(logicalSlot("cdc", 98));
+  a.put(physicalSlot("barman", 98), { catalogXmin: 98 });
+  a.put(logicalSlot("young", 98));
+  a.walStart = lsn(96);
+  const before = new Map(a.slots);
+  await model.promote(a);
+  assert.deepEqual(a.slots, before);
+});
+
+for (const [what, chosen, slot, isNative, isChecked] of [
+  ["a former primary's unrecorded logical slot", "a", logicalSlot("young", 95), false, false],
+  ["a recorded slot", "a", logicalSlot("cdc", 95), false, true],
+  ["a physical slot", "a", physicalSlot("young", 95), false, true],
+  ["a failover slot", "a", logicalSlot("young", 95), true, true],
+  ["a table synchronization slot", "a", logicalSlot("pg_1_sync_2_3", 95), false, true],
+  ["a standby's stale copy", "b", logicalSlot("stale", 95), false, true],
+] as const) {
+  test(`${what} ${isChecked ? "leaves the record as it is" : "clears the checked mark"} at a promotion`, async () => {
+    const model = await withSlot();
+    const { isChecked: _mark, version = 0, ...rest } = model.cluster.state.slots ?? {};
+    model[chosen].put(slot, { isNative });
+    await model.promote(model[chosen]);
+    const expected = isChecked ? { version, isChecked } : { version: version + 1 };
+    assert.deepEqual(model.cluster.state.slots, { ...rest, ...expected });
+  });
+}
+
+test("a promotion that loses nothing does not wait for an entry in a record that is not checked yet", async () => {
+  const { model } = await beforeUpgrade();
+  model.a.put(logicalSlot("young", 95));
+  model.submit = () => refusal("timeout", "the outcome is unknown");
+  await assert.doesNotReject(model.promote(model.a));
+});
+
+for (const [what, chosen, oldReaders, ended] of [
+  ["a standby with the library of 0.3.0 terminates all sessions", "b", undefined, "all sessions"],
+  ["a former primary with the library of 0.3.0 terminates no session", "a", undefined, null],
+  ["a former primary terminates the transactions that its library lists", "a", [4711], "the sessions with PID 4711"],
+] satisfies Array<[string, "a" | "b", number[] | undefined, string | null]>) {
+  test(`the promotion of ${what}`, async () => {
+    const model = await withSlot();
+    const node = Object.assign(model[chosen], { oldReaders });
+    await model.promote(node);
+    assert.equal(node.hasEndedReaders, ended !== null);
+    assert(ended === null || node.log.has(`warning: terminating ${ended}`));
+  });
+}
+
+test("an ordinary promotion logs no warning", async () => {
+  const model = await withSlot();
+  await model.promote(model.b);
+  assert.deepEqual(model.b.log.lines, []);
+});
+
+const timeout = () => new ServerError("SERVER_DEADLINE", "a session has not exited");
+
+test("with the library of 0.3.0, sessions that cannot be terminated cost the logical slots but not the promotion", async () => {
+  const model = await withSlot(({ a }) => a.put(physicalSlot("barman", 90)));
+  model.b.oldReaders = undefined;
+  model.b.access.endOldReaders = () => Promise.reject(timeout());
+  await model.promote(model.b);
+  assert.deepEqual([model.b.userSlots, recorded(model)], [["barman"], ["barman"]]);
+  assert.match(history(model), /lost replication slot "cdc": could not terminate its sessions/);
+});
+
+test("any other failure to terminate sessions delays the promotion and keeps the slots", async () => {
+  for (const [oldReaders, error] of [
+    [[4711], timeout()],
+    [undefined, new Error("unexpected")],
+  ] as const) {
+    const model = await withSlot();
+    Object.assign(model.b, { oldReaders }).access.endOldReaders = () => Promise.reject(error);
+    await assert.rejects(model.promote(model.b), error);
+    assert.deepEqual([model.b.userSlots, recorded(model)], [["cdc"], ["cdc"]]);
+  }
+});
+
+test("a former primary that cannot guard the catalog keeps its logical slots, but removes them from the record", async () => {
+  const model = await withSlot(({ a }) => a.put(physicalSlot("barman", 90)));
+  model.a.put(physicalSlot(catalogGuard, null));
+  model.a.writeError = new ServerError("SERVER_STATEMENT", "the agent has no background workers");
+  await model.promote(model.a);
+  assert.deepEqual(
+    [model.a.userSlots, recorded(model), model.cluster.state.slots?.lost],
+    [["cdc", "barman"], ["barman"], []],
+  );
+});
