@@ -71,6 +71,8 @@ export class Retention {
   readonly #parts: Parts | null;
   #findings: readonly Finding[] = [];
   #listing: SlotListing | null = null;
+  /** The record's version at the time of that listing. */
+  #listedVersion: number | undefined;
   readonly #queue = new Queue();
   /** The position at which the WAL volume was last found full. */
   #fullAtLsn = 0n;
@@ -150,6 +152,8 @@ export class Retention {
     const { foreign, hasFailoverSlots } = this.#options.slots.found;
     const listing = this.#listing;
     if (listing === null || listing.isArchiving || hasFailoverSlots || archive || config?.document.slots) return true;
+    // The listing lacks any guard that was written afterwards, for a slot that may no longer be recorded.
+    if (slots?.version !== this.#listedVersion) return true;
     const local = listing.slots.filter(({ name }) => !isMemberSlot(name));
     return [local, foreign, this.#findings, slots?.slots, slots?.native].some((list) => list?.length);
   }
@@ -227,6 +231,7 @@ export class Retention {
     // A holder in recovery has restarted, and may have slots that it has yet to record.
     if (token === null || isHolder === listing.inRecovery) return;
     this.#listing = listing;
+    this.#listedVersion = this.#options.state().slots?.version;
     if (!isHolder && this.#options.slots.isCascaded(this.#options.selfId)) await local.dropNative(listing);
     const floorLsn = this.#floor(listing);
     const findings = isHolder

@@ -51,6 +51,36 @@ for (const [what, change, isNeeded] of [
   });
 }
 
+/** The cluster's first slot is recorded at a position that node b has not replayed. */
+async function firstSlotAheadOfB(): Promise<Model> {
+  const model = new Model();
+  await model.synchronize();
+  model.write();
+  model.replicate([model.c]);
+  model.a.put(logicalSlot("cdc", 101));
+  await model.a.round();
+  return model;
+}
+
+test("a standby drops its guards if the only slot is dropped before it was copied, and then stops its rounds", async () => {
+  const { a, b } = await firstSlotAheadOfB();
+  await b.tick();
+  assert.deepEqual([...b.slots.keys()], [catalogGuard, walGuard]);
+  a.slots.delete("cdc");
+  await a.round();
+  for (const _round of [1, 2]) await b.tick();
+  b.calls = [];
+  await b.tick();
+  assert.deepEqual([[...b.slots.keys()], b.calls], [[], []]);
+});
+
+test("a new primary drops its catalog guard if its promotion lost the only slot", async () => {
+  const model = await firstSlotAheadOfB();
+  await model.promote(model.b);
+  await model.b.tick();
+  assert.deepEqual([...model.b.slots.keys()], []);
+});
+
 for (const [what, change] of [
   ["its server does not answer", ({ b }) => Object.assign(b, { isReachable: false })],
   ["it is leaving", ({ b }) => Object.assign(b, { isLeaving: true })],
