@@ -9,7 +9,6 @@ import {
   keepOldMember,
   largeSnapshot,
   logicalSlot,
-  lsn,
   Model,
   physicalSlot,
   recorded,

@@ -168,6 +168,13 @@ for (const [what, copy] of [
   });
 }
 
+test("a promotion removes only the slots that it loses from the record", async () => {
+  const model = await withSlot(({ a }) => a.put(logicalSlot("recent", 98)));
+  model.b.walStart = lsn(96);
+  await model.promote(model.b);
+  assert.deepEqual([model.b.userSlots, recorded(model)], [["recent"], ["recent"]]);
+});
+
 test("a promotion waits until the loss of a slot is recorded", async () => {
   const model = await withSlot(({ b }) => Object.assign(b, { walStart: lsn(96) }));
   model.submit = () => refusal("timeout", "the outcome is unknown");

@@ -89,8 +89,11 @@ test("a slot that has not moved survives a second failover to a node that missed
 test("a new slot that cannot be recorded is a finding, and never appears in the history", async () => {
   const model = await withSlot();
   model.a.put(logicalSlot("young", 101));
-  for (model.clock.nowMs of [0, staleLimitMs + 1]) await model.a.round();
+  await model.a.round();
   assert.deepEqual(recorded(model), ["cdc"]);
+  model.clock.nowMs = staleLimitMs + 1;
+  model.a.put(logicalSlot("cdc", 95));
+  await model.a.round();
   assert.match(model.a.retention.findings[0]?.problem ?? "", /"young" would not survive .* not replicated yet/);
   assert.doesNotMatch(history(model), /young/);
 });
